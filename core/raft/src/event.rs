@@ -120,6 +120,11 @@ impl Event {
         matches!(self.kind, EventKind::QuorumLost | EventKind::ElectionPostponed)
     }
 
+    /// The leader from now on, if this event changes it; 0 is none.
+    pub fn new_leader(&self) -> Option<u64> {
+        if let EventKind::LeaderChanged { to, .. } = self.kind { Some(to) } else { None }
+    }
+
     fn write_vote(
         &self,
         f: &mut Formatter<'_>,
@@ -199,8 +204,8 @@ impl Display for Event {
                 write!(f, "and starts an election to get leadership.")
             }
             K::Configured(ConfState { voters, learners, .. }) => {
-                write!(f, "{id:x} switched to configuration voters=({})", decimal(voters))?;
-                if learners.is_empty() { Ok(()) } else { write!(f, " learners=({})", decimal(learners)) }
+                write!(f, "{id:x} switched to configuration voters=({})", hexadecimal(voters))?;
+                if learners.is_empty() { Ok(()) } else { write!(f, " learners=({})", hexadecimal(learners)) }
             }
             K::ConfChangeIgnored { pending, applied } => {
                 write!(f, "{id:x} ignoring conf change: ")?;
@@ -228,6 +233,6 @@ fn name_of(role: Role) -> &'static str {
     }
 }
 
-fn decimal(ids: &[u64]) -> String {
-    ids.iter().map(u64::to_string).collect::<Vec<_>>().join(" ")
+fn hexadecimal(ids: &[u64]) -> String {
+    ids.iter().map(|id| format!("{id:x}")).collect::<Vec<_>>().join(" ")
 }

@@ -6,6 +6,7 @@ pub(crate) mod backend_log;
 pub(crate) mod changes;
 pub(crate) mod event_log;
 pub(crate) mod heartbeats;
+pub(crate) mod leader_changes;
 pub(crate) mod maintenance_log;
 pub(crate) mod node_log;
 pub(crate) mod runtime_log;

@@ -9,6 +9,7 @@ use crate::report::apply_metrics::ApplyMetrics;
 use crate::report::changes::Changes;
 use crate::report::event_log;
 use crate::report::heartbeats::Heartbeats;
+use crate::report::leader_changes::LeaderChanges;
 use crate::report::node_log;
 use crate::report::runtime_log;
 use crate::running::Ended;
@@ -66,6 +67,7 @@ pub(crate) struct RaftLoop {
     changes: Changes,
     apply_metrics: ApplyMetrics,
     heartbeats: Heartbeats,
+    leader_changes: LeaderChanges,
     /// The members as the transport knows them.
     cluster: Option<Arc<Cluster>>,
     wake_at: Option<u64>,
@@ -93,6 +95,7 @@ impl RaftLoop {
             changes: Changes::new(driver.member.id, driver.member.cluster, cluster),
             apply_metrics: ApplyMetrics::default(),
             heartbeats: Heartbeats::default(),
+            leader_changes: LeaderChanges::default(),
             cluster: None,
             wake_at: None,
             shows_views: vec![false; driver.mailboxes.len()],
@@ -245,6 +248,12 @@ impl RaftLoop {
                 RuntimeEvent::Member(event) => {
                     if let Event::SnapshotReceived(install) = event {
                         self.install = install;
+                    }
+                    if let Event::Raft(event) = &event
+                        && let Some(leader) = event.new_leader()
+                        && !self.leader_changes.record(leader, event.term, &member.stats.member)
+                    {
+                        continue;
                     }
                     node_log::write(event, began.elapsed(), member, config);
                 }

@@ -1,4 +1,4 @@
-//! Updates the apply, leader and alarm metrics from each new view.
+//! Updates the apply and alarm metrics from each new view.
 
 use apply::{Alarm, Counts, RequestKind};
 use node::View;
@@ -6,7 +6,6 @@ use shared::Member;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use types::MemberId;
 
 /// The values of the previous view, to compute differences from.
 #[derive(Debug, Default)]
@@ -14,7 +13,6 @@ pub(crate) struct ApplyMetrics {
     counts: Counts,
     /// Time spent on entries that no view has shown yet.
     unshown: Duration,
-    leader: Option<MemberId>,
     alarms: Arc<BTreeSet<Alarm>>,
 }
 
@@ -35,11 +33,6 @@ impl ApplyMetrics {
     pub fn look(&mut self, view: &View, took: Duration, node: &mut node::Member, member: &Member) {
         let (slow, stats) = (member.limits.slow_read, &member.stats.member);
         let (took, costliest) = (took + std::mem::take(&mut self.unshown), node.take_costliest());
-        // Regaining the same leader after having none also counts as a change.
-        if view.leader != self.leader {
-            self.leader = view.leader;
-            stats.leader_changes.add(u64::from(view.leader.is_some()));
-        }
         if !Arc::ptr_eq(&self.alarms, &view.state.alarms) {
             let before = std::mem::replace(&mut self.alarms, view.state.alarms.clone());
             before.difference(&self.alarms).for_each(|alarm| stats.set_alarm(*alarm, false));
