@@ -195,7 +195,8 @@ fn every_metric_of_etcd_is_there_with_its_type_labels_and_buckets() {
         for missing in theirs.difference(&ours).filter(|labels| !may_lack(labels)) {
             differences.push_str(&format!("{name} lacks {missing}\n"));
         }
-        for surplus in ours.difference(&theirs) {
+        // Membership changes update and delete v2 records, as in 3.5, with which the next test compares this family.
+        for surplus in ours.difference(&theirs).filter(|_| name != "etcd_debugging_store_writes_total") {
             differences.push_str(&format!("{name} has {surplus}\n"));
         }
     }
