@@ -44,12 +44,13 @@ impl SocketCharge {
         &self.client.budget
     }
 
-    /// Whether the connection must be closed for `unread_bytes` of requests that the server cannot read at present.
+    /// Whether the connection must be closed for `unread_bytes` of requests that the server cannot read at present. The
+    /// kernel accepts them without asking, so this starts well before the intake is full.
     pub fn must_drop_input(&self, unread_bytes: u64) -> bool {
         let intake = &self.budget().intake;
         unread_bytes > UNREAD_BYTES_MAX
-            && self.budget().are_sockets_full()
-            && !intake.allows(self.client.intake.load(Relaxed), intake.used(), Tier::Small)
+            && self.budget().socket_bytes() >= self.budget().present_share_bytes()
+            && !intake.allows(self.client.intake.load(Relaxed), intake.used(), Tier::Ahead)
     }
 }
 

@@ -539,6 +539,37 @@ fn responses_in_socket_buffers_are_counted_and_bounded_and_arrive_whole() {
 }
 
 #[test]
+fn while_sockets_are_full_a_stalled_grpc_connection_buffers_little_and_others_are_served() {
+    run("full-sockets", &[], async |member| {
+        let mut socket = member.socket(2).await;
+        if os::socket::queues(std::os::fd::AsFd::as_fd(&socket)).is_none() {
+            return;
+        }
+        member.fill(5).await;
+        let mut others = admission::SocketCharge::new(&member.clients().open(Default::default(), 0));
+        others.set(BUDGET / 8);
+        let mut builder = h2::client::Builder::new();
+        builder.initial_connection_window_size(1 << 30).initial_window_size(1 << 30);
+        let (sender, mut connection) = builder.handshake(&mut socket).await.unwrap();
+        let mut rpc = Client(sender).start("KV/Range", &range("k", "l")).await;
+        let budget = member.clients().budget();
+        tokio::select! {
+            biased;
+            _ = &mut connection => panic!("the connection is closed"),
+            () = tokio::task::yield_now() => {}
+        }
+        let other = member.connect(3).await;
+        assert_eq!(other.call::<RangeResponse>("KV/Range", &range("k", "l")).await.unwrap().kvs.len(), 5);
+        member.until(|| budget.socket_bytes() - others.bytes() <= 48 << 10).await;
+        tokio::select! {
+            biased;
+            response = rpc.next::<RangeResponse>() => assert_eq!(response.unwrap().kvs.len(), 5),
+            never = async { drop(connection.await); std::future::pending().await } => never,
+        }
+    });
+}
+
+#[test]
 fn requests_that_no_handler_reads_count_against_the_budget() {
     run("unread-requests", &[], async |member| {
         member.fill(5).await;

@@ -103,11 +103,6 @@ fn has_room(services: &Services, peer: &Rc<Peer>, limit: Option<&ConnectionLimit
     has_memory && !limit.is_some_and(ConnectionLimit::is_nearly_reached)
 }
 
-/// What HTTP and TLS buffer in front of a full socket.
-fn blocked_bytes(peer: &Peer) -> u64 {
-    if peer.is_encrypted { 256 << 10 } else { 192 << 10 }
-}
-
 /// Serves `connection` within its client's share of the memory budget.
 pub(crate) async fn serve(connection: Connection, services: Rc<Services>, limits: &Limits) {
     let (peer, buffers) = (connection.peer.clone(), connection.buffers.clone());
@@ -119,7 +114,7 @@ pub(crate) async fn serve(connection: Connection, services: Rc<Services>, limits
     let mut outcome = memory.try_add(connection_bytes(&peer));
     if outcome.is_ok() {
         let serving = Box::pin(serve_protocol(connection, services, limits, accounts.clone(), account()));
-        outcome = buffers.charge_during(account, blocked_bytes(&peer), serving).await;
+        outcome = buffers.charge_during(account, serving).await;
     }
     if let Err(rejection) = outcome {
         accounts.reject(accounts.anonymous(), rejection);
@@ -135,7 +130,7 @@ async fn scrape_within_budget(
     account: Rc<Account>,
 ) -> HttpResponse {
     let mut memory = Reservation::new(&account);
-    let _fits_any_budget = memory.wait_for(blocked_bytes(&http.peer)).await;
+    let _fits_any_budget = memory.wait_for(METRICS_PAGE_BYTES).await;
     http.yield_when_stalled(&account, READ_GRACE);
     let response = services.answer_http(request, http).await;
     // Released after the first write, by when a blocked socket is charged.
@@ -205,3 +200,6 @@ async fn serve_protocol(
         }
     }
 }
+
+/// An estimate of its buffer.
+const METRICS_PAGE_BYTES: u64 = 256 << 10;

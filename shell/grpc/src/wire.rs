@@ -214,9 +214,16 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> State<IO> {
         Poll::Ready(Ok(()))
     }
 
-    /// Ready when more may be gathered.
-    fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.gathered.len() - self.written >= GATHERED_MAX {
+    /// Ready with the number of bytes that may be gathered.
+    fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        // What the sockets no longer take must not pile up here or in TLS instead.
+        let is_tight = self.activity.accounts.anonymous().budget().are_sockets_full();
+        let is_full = if is_tight {
+            self.gathered.len() >= TIGHT_GATHERED_MAX || !self.is_flushed
+        } else {
+            self.gathered.len() - self.written >= GATHERED_MAX
+        };
+        if is_full {
             self.is_refused = true;
             if self.turn_bytes >= TURN_BYTES_MAX {
                 // Small responses to other RPCs, and other connections, come first.
@@ -232,7 +239,12 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> State<IO> {
         if self.gathered.capacity() == 0 {
             self.gathered = SPARE.take();
         }
-        Poll::Ready(Ok(()))
+        if is_tight {
+            self.gathered.shrink_to(TIGHT_GATHERED_MAX);
+            return Poll::Ready(Ok(TIGHT_GATHERED_MAX - self.gathered.len()));
+        }
+        // A client may allow frames of megabytes.
+        Poll::Ready(Ok(2 * GATHERED_MAX))
     }
 
     /// Reads through `HeaderRewriter`, which rewrites headers before `h2` sees them.
@@ -306,10 +318,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<IO> {
 
 impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<IO> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let state = &mut *self.state.borrow_mut();
-        ready!(state.poll_room(cx))?;
-        state.gathered.extend_from_slice(bytes);
-        Poll::Ready(Ok(bytes.len()))
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
@@ -318,9 +327,13 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<IO> {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let state = &mut *self.state.borrow_mut();
-        ready!(state.poll_room(cx))?;
-        slices.iter().for_each(|slice| state.gathered.extend_from_slice(slice));
-        Poll::Ready(Ok(slices.iter().map(|slice| slice.len()).sum()))
+        let (room, mut taken) = (ready!(state.poll_room(cx))?, 0);
+        for slice in slices {
+            let part = &slice[..slice.len().min(room - taken)];
+            state.gathered.extend_from_slice(part);
+            taken += part.len();
+        }
+        Poll::Ready(Ok(taken))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -353,6 +366,8 @@ thread_local! {
 
 /// Gathered bytes at which `h2` is asked to wait for the socket.
 const GATHERED_MAX: usize = 64 * 1024;
+/// The same while socket buffers have used up their part of the memory budget.
+const TIGHT_GATHERED_MAX: usize = 16 * 1024;
 /// Written bytes after which `h2` has to wait for its next turn, however much the socket takes.
 const TURN_BYTES_MAX: usize = 256 * 1024;
 /// A larger buffer is freed rather than kept.

@@ -26,14 +26,13 @@ pub struct SocketBuffers(Weak<RefCell<Socket>>);
 
 impl SocketBuffers {
     /// Runs `serving`, which owns the connection, and charges the buffers to the present `account` until they are empty.
-    /// `blocked_bytes` is what the protocols hold in front of a full socket. A socket that cannot be measured is left alone.
+    /// A socket that cannot be measured is left alone.
     ///
     /// # Errors
     /// The connection was closed, because its client has no memory for the requests that it has sent ahead.
     pub async fn charge_during(
         &self,
         account: impl Fn() -> Rc<Account>,
-        blocked_bytes: u64,
         serving: impl Future<Output = ()>,
     ) -> Result<(), Rejection> {
         let Some(socket) = self.0.upgrade().filter(|_| account().budget().bytes().is_some()) else {
@@ -49,6 +48,8 @@ impl SocketBuffers {
                 }
                 let socket = &mut *socket.borrow_mut();
                 if socket.is_blocked != blocked.is_some() {
+                    // Buffers grow by doubling, and TLS keeps a copy.
+                    let blocked_bytes = BLOCKED_BYTES_MAX.min(2 * socket.offered_bytes);
                     blocked = socket.is_blocked.then(|| BlockedOutput::new(&account(), blocked_bytes));
                 }
                 socket.poll_checks(cx, &mut timer).map(Err)
@@ -92,6 +93,7 @@ impl SocketIo {
             output_bytes: 0,
             unmeasured_bytes: 0,
             input_bytes: 0,
+            offered_bytes: 0,
             unsent_limit: None,
             is_blocked: false,
             has_drained: false,
@@ -116,8 +118,10 @@ struct Socket {
     unmeasured_bytes: u64,
     /// Input of which nothing was read between the last two checks. Input that is being read counts as requests.
     input_bytes: u64,
+    /// The largest write since the socket last took a whole one, which tells the size of the writer's buffer.
+    offered_bytes: u64,
     unsent_limit: Option<u64>,
-    /// Whether the last write had to wait while socket buffers were full.
+    /// Whether the last write had to wait for that limit.
     is_blocked: bool,
     /// Whether a measurement since the last write has found less output.
     has_drained: bool,
@@ -215,10 +219,6 @@ impl Socket {
     }
 
     fn poll_send(&mut self, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        // A blocked socket keeps its limit, so that free room goes to clients that read.
-        if !self.is_blocked {
-            self.adjust_limit(slices.iter().map(|slice| slice.len() as u64).sum());
-        }
         match (self.unsent_limit, slices) {
             (None, [bytes]) => return self.stream.io().poll_write(cx, bytes),
             (None, _) => return self.stream.io().poll_write_vectored(cx, slices),
@@ -266,10 +266,19 @@ impl AsyncWrite for SocketIo {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let socket = &mut *self.0.borrow_mut();
+        let bytes = slices.iter().map(|slice| slice.len() as u64).sum();
+        socket.offered_bytes = socket.offered_bytes.max(bytes);
+        // A blocked socket keeps its limit, so that free room goes to clients that read.
+        if !socket.is_blocked {
+            socket.adjust_limit(bytes);
+        }
         let sent = socket.poll_send(cx, slices);
         socket.is_blocked = sent.is_pending() && socket.unsent_limit.is_some();
         socket.has_drained = false;
         if let Poll::Ready(Ok(count)) = sent {
+            if count as u64 == bytes {
+                socket.offered_bytes = 0;
+            }
             socket.unmeasured_bytes += count as u64;
             socket.recharge();
             if socket.is_charged() {
@@ -294,6 +303,8 @@ impl AsyncWrite for SocketIo {
 
 /// The most by which the estimate exceeds the queue, apart from the last write.
 const UNMEASURED_BYTES_MAX: u64 = 256 << 10;
+/// The writer of a larger buffer has reserved it.
+const BLOCKED_BYTES_MAX: u64 = 256 << 10;
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(50);
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// For how long a finished connection is kept without progress. Linux gives up a closed socket after about as long.

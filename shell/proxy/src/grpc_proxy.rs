@@ -150,6 +150,8 @@ fn serve(
     .and_then(|_| {
         pool.serve(monitoring, http_only, move |_| {
             let mut services = Services::new();
+            let budget = proxy(&settings).budget.clone();
+            services.charge_sockets_to(move |peer| grpc::Admission::open(&*budget, peer, None, false));
             answer_http(&mut services, &proxy(&settings), false);
             services
         })

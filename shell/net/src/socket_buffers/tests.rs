@@ -41,9 +41,7 @@ fn serve(
     handler: impl AsyncFnOnce(SocketIo) + 'static,
 ) -> JoinHandle<Result<(), Rejection>> {
     let (io, account) = (SocketIo::new(stream), account.clone());
-    tokio::task::spawn_local(async move {
-        io.buffers().charge_during(|| account.clone(), 1000, handler(io)).await
-    })
+    tokio::task::spawn_local(async move { io.buffers().charge_during(|| account.clone(), handler(io)).await })
 }
 
 fn other_sockets(account: &Account, bytes: u64) -> SocketCharge {
@@ -98,7 +96,7 @@ fn while_sockets_are_full_a_stalled_reader_queues_one_segment_and_loses_nothing(
             let queued = move || os::socket::queues(socket.as_fd()).unwrap().output_bytes;
             let served =
                 serve(account, stream, async |mut io| io.write_all(&response(2 << 20)).await.unwrap());
-            until(|| budget.used_bytes() - budget.intake_bytes() == 1000).await;
+            until(|| budget.used_bytes() - budget.intake_bytes() == BLOCKED_BYTES_MAX).await;
             until(|| (1..2 * SEGMENT_BYTES).contains(&queued())).await;
             let mut received = vec![0; 1 << 20];
             client.read_exact(&mut received[..500_000]).await.unwrap();
