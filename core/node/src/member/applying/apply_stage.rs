@@ -86,10 +86,13 @@ pub struct ApplyStage {
     /// The entry that apply has begun and not finished.
     unfinished: Option<Entry>,
     /// See [`crate::Member::take_costliest`]; with its operations and its size.
-    costliest: Option<((usize, usize), Entry, Result<usize, Refusal>)>,
+    costliest: Option<((usize, usize), Entry, Outcome)>,
     /// What [`ApplyStage::lease_keys`] has encoded since the last run: many requests for a large lease cost as much as one.
     lease_keys: BTreeMap<LeaseId, Answer>,
 }
+
+/// The bytes of an entry's response without its header, or its error.
+type Outcome = Result<usize, Refusal>;
 
 impl ApplyStage {
     pub fn limit_buffer(&mut self, limits: backend::Limits) {
@@ -238,7 +241,7 @@ impl ApplyStage {
         }
     }
 
-    fn record_applied(&mut self, entry: Entry, effort: usize, outcome: Result<usize, Refusal>) {
+    fn record_applied(&mut self, entry: Entry, effort: usize, outcome: Outcome) {
         if let Some(events) = &mut self.applied_events {
             events.push(Event::Applied(Box::new(entry.clone())));
         }
@@ -255,7 +258,7 @@ impl ApplyStage {
         }
     }
 
-    pub fn take_costliest(&mut self) -> Option<(Entry, Result<usize, Refusal>)> {
+    pub fn take_costliest(&mut self) -> Option<(Entry, Outcome)> {
         self.costliest.take().map(|(_, entry, outcome)| (entry, outcome))
     }
 
