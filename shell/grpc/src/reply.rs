@@ -150,7 +150,10 @@ impl LongMessage {
             if piece.is_empty() {
                 continue;
             }
-            let prepaid = if self.is_reserved { piece.len() } else { 0 };
+            // A piece that a full socket blocks outlives the reservation if the stream is reset.
+            let may_stay =
+                replies.account().budget().are_sockets_full() && !replies.account().is_translated();
+            let prepaid = if self.is_reserved && !may_stay { piece.len() } else { 0 };
             match prefix.take() {
                 Some(prefix) => replies.send_part(prefix, vec![piece], prepaid, self.left)?,
                 None => replies.send_part(piece, Vec::new(), prepaid, self.left)?,
