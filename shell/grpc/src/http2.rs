@@ -199,7 +199,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             cx.waker().wake_by_ref();
         }
         if self.stall.poll_dead(cx, self.wire.stuck_at()).is_ready() {
-            if written.is_pending() && !self.activity.has_written.get() {
+            if written.is_pending() && self.must_close_stalled() {
                 return Poll::Ready(Err(Ended::Stuck));
             }
             // A slow client may still be reading a wide window. One that is not will fill the socket.
@@ -216,6 +216,14 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             keepalive.ping();
         }
         Poll::Pending
+    }
+
+    /// etcd keeps the connection of a paused client, so it is closed only if it has ended or others need its memory.
+    fn must_close_stalled(&self) -> bool {
+        let account = self.activity.account();
+        let is_memory_short = account.budget().waiting() > 0 || account.budget().are_sockets_full();
+        !self.activity.has_written.get()
+            && (self.ended.is_some() || self.wire.is_closing() || is_memory_short)
     }
 
     /// Lets a client that sends large requests send each in one round trip. Others keep the narrow window, which bounds

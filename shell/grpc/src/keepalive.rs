@@ -60,7 +60,7 @@ impl Keepalive {
     }
 }
 
-/// Detects a client that has stopped reading its responses. grpc-go's server uses the TCP user timeout for this.
+/// Detects a client that has stopped reading its responses.
 pub(crate) struct Stall {
     timeout: Duration,
     /// Bytes that had been taken when the timer was set.
@@ -75,7 +75,7 @@ impl Stall {
         Stall { timeout, taken_bytes: 0, timer: None }
     }
 
-    /// Ready when output has made no progress for the timeout. `stuck_at` is the bytes written so far, or `None` if
+    /// Ready each time that output has made no progress for the timeout. `stuck_at` is the bytes written so far, or `None` if
     /// output is not blocked.
     pub(crate) fn poll_dead(&mut self, cx: &mut Context<'_>, stuck_at: Option<u64>) -> Poll<()> {
         let Some(taken_bytes) = stuck_at else {
@@ -88,6 +88,10 @@ impl Stall {
         if has_moved {
             timer.as_mut().reset(tokio::time::Instant::now() + timeout);
         }
-        timer.as_mut().poll(cx)
+        std::task::ready!(timer.as_mut().poll(cx));
+        // The next poll starts a new timer.
+        self.timer = None;
+        cx.waker().wake_by_ref();
+        Poll::Ready(())
     }
 }

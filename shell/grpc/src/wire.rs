@@ -52,6 +52,8 @@ struct State<IO> {
     meter: Meter,
     activity: Rc<Activity>,
     last_sign: Instant,
+    /// `h2` has finished, and waits only for its output to leave.
+    is_closing: bool,
 }
 
 impl<IO> Wire<IO> {
@@ -73,6 +75,7 @@ impl<IO> Wire<IO> {
             meter,
             activity,
             last_sign: Instant::now(),
+            is_closing: false,
         };
         Wire { state: Rc::new(RefCell::new(state)) }
     }
@@ -92,6 +95,10 @@ impl<IO> Wire<IO> {
         let state = self.state.borrow();
         let is_stuck = state.has_unwritten() || state.activity.pace.is_waited_for();
         is_stuck.then_some(state.taken_bytes)
+    }
+
+    pub(crate) fn is_closing(&self) -> bool {
+        self.state.borrow().is_closing
     }
 
     /// See [`Meter::take_frames_read`].
@@ -346,6 +353,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<IO> {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.state.borrow_mut().is_closing = true;
         let state = &mut *self.state.borrow_mut();
         ready!(state.poll_write_gathered(cx))?;
         Pin::new(&mut state.io).poll_shutdown(cx)

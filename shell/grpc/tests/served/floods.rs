@@ -99,6 +99,20 @@ fn half_closed_connection_whose_output_is_stuck_ends() {
 }
 
 #[test]
+fn a_paused_client_keeps_its_connection_while_memory_is_plentiful() {
+    let limits = Limits { keepalive_timeout: Duration::from_millis(10), ..Limits::default() };
+    piped(limits, async |mut client| {
+        let call = raw::call(1, "Range", &range("ready", 50_000));
+        client.pipe.write_all(&[raw::GREETING, &call].concat()).await.unwrap();
+        while raw::handled(&client.services, "Range", Code::Ok) == 0 {
+            tokio::task::yield_now().await;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        client.pipe.read_exact(&mut vec![0; 50_000]).await.unwrap();
+    });
+}
+
+#[test]
 fn calls_wait_while_many_bytes_of_answers_do() {
     piped(Limits::default(), async |Piped { pipe, services, .. }| {
         // Its windows are small, and grow only when the answers are read below.
