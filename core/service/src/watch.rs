@@ -12,6 +12,7 @@ mod feed;
 mod loans;
 mod long;
 mod outlet;
+mod retention;
 mod rpc;
 mod sessions;
 mod stream;

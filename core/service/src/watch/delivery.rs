@@ -1,6 +1,7 @@
 //! The task that steps a thread's hub and hands its messages to the streams.
 
 use super::loans::Loans;
+use super::retention::Retention;
 use super::{Activity, Responses, WatchHost};
 use crate::Error;
 use crate::wait::timeout;
@@ -53,26 +54,6 @@ pub(super) async fn run(host: Rc<impl WatchHost>) {
     }
 }
 
-/// The compacted history that the hub keeps, and since when.
-#[derive(Default)]
-struct Retention(Option<(i64, u64)>);
-
-impl Retention {
-    /// Releases that history after `RETENTION_MAX`. Until then, returns the time that is left.
-    fn limit(&mut self, host: &impl WatchHost) -> Option<Duration> {
-        let mut hub = host.sessions().hub.borrow_mut();
-        let hub = hub.as_mut()?;
-        self.0.take_if(|(revision, _)| Some(*revision) != hub.retained_history());
-        let (_, since) = *self.0.get_or_insert((hub.retained_history()?, host.now()));
-        let rest = RETENTION_MAX.saturating_sub(host.since(since));
-        if rest.is_zero() {
-            hub.release_history();
-            return None;
-        }
-        Some(rest)
-    }
-}
-
 #[derive(Clone, Copy, Default)]
 struct Sent {
     /// Streams that got their first message of the round.
@@ -109,8 +90,6 @@ fn nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).expect("no step takes centuries")
 }
 
-/// How long a synced watcher whose client does not read may keep the pages of compacted history from being reused.
-const RETENTION_MAX: Duration = Duration::from_secs(2);
 /// The most that one write to a stream is taken to cost.
 const STREAM_COST_MAX: Duration = Duration::from_micros(5);
 /// The pause after a step, as a multiple of its duration.

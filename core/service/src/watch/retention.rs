@@ -1,0 +1,63 @@
+//! How long the hub may keep compacted history for synced watchers whose clients are slow.
+//!
+//! etcd queues their events in memory for any time. A retained view instead keeps pages from being reused, so it is
+//! released before that harms other clients.
+
+use super::WatchHost;
+use apply::Quota;
+use std::time::Duration;
+
+const AGE_MAX: Duration = Duration::from_secs(120);
+const GROWTH_BYTES_MAX: u64 = 16 << 20;
+
+#[derive(Default)]
+pub(super) struct Retention(Option<Start>);
+
+#[derive(Clone, Copy)]
+struct Start {
+    /// See [`watch::Hub::retained_history`].
+    revision: i64,
+    at: u64,
+    file_bytes: u64,
+}
+
+impl Retention {
+    /// Releases the retained history if it is due. Otherwise returns the time that it has left, if there is any.
+    pub fn limit(&mut self, host: &impl WatchHost) -> Option<Duration> {
+        let mut hub = host.sessions().hub.borrow_mut();
+        let hub = hub.as_mut()?;
+        self.0.take_if(|start| Some(start.revision) != hub.retained_history());
+        let (revision, file_bytes) = (hub.retained_history()?, hub.view()?.data().file().size_bytes());
+        let start = *self.0.get_or_insert(Start { revision, at: host.now(), file_bytes });
+        let rest = time_left(host.since(start.at), start.file_bytes, file_bytes, host.settings().quota);
+        if rest.is_none() {
+            hub.release_history();
+        }
+        rest
+    }
+}
+
+fn time_left(age: Duration, file_bytes_before: u64, file_bytes: u64, quota: Quota) -> Option<Duration> {
+    let has_grown = file_bytes > file_bytes_before + GROWTH_BYTES_MAX;
+    // The next writes may need the pages that the compaction has freed, and NOSPACE would stop all clients.
+    let is_near_quota = !quota.allows(file_bytes, file_bytes / 4);
+    (age < AGE_MAX && !has_grown && !is_near_quota).then(|| AGE_MAX - age)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn history_is_kept_until_it_is_old_or_costs_space() {
+        let seconds_left = |age, before_mib: u64, mib: u64| {
+            let quota = Quota::from_flag(1000 << 20);
+            time_left(Duration::from_secs(age), before_mib << 20, mib << 20, quota).map(|rest| rest.as_secs())
+        };
+        assert_eq!([seconds_left(40, 100, 116), seconds_left(40, 100, 1)], [Some(80); 2]);
+        assert_eq!(
+            [seconds_left(120, 100, 100), seconds_left(0, 100, 117), seconds_left(0, 801, 801)],
+            [None; 3]
+        );
+    }
+}
