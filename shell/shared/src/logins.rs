@@ -68,6 +68,7 @@ struct Checks {
 struct Verified {
     /// The HMAC of the stored hash and the password, so a password change invalidates it.
     digest: hmac::Tag,
+    stored: Bytes,
     /// Another password was tried, and no bcrypt run has paid for that yet. A client learns from the speed of the response
     /// whether its password is the cached one, so it could otherwise guess as fast as it can send.
     is_contested: bool,
@@ -82,6 +83,22 @@ impl Checks {
         !verified.is_contested
     }
 
+    /// What the cache tells of a login that is abandoned before its turn. Only the server log learns this, not the client.
+    fn without_bcrypt(
+        &self,
+        user: &str,
+        digest: &hmac::Tag,
+        password: &[u8],
+        stored: &[u8],
+    ) -> Option<Abandoned> {
+        match self.right.lock().get(user).filter(|verified| verified.stored == stored) {
+            Some(verified) if verified.digest.as_ref() == digest.as_ref() => None,
+            // bcrypt ignores the end of a longer one.
+            Some(_) if password.len() < auth::LENGTH_MAX => Some(Abandoned::WrongPassword),
+            _ => Some(Abandoned::Unchecked),
+        }
+    }
+
     /// Checks a password, and runs bcrypt unless it is cached. The caller has a turn.
     fn verify(&self, user: &str, digest: hmac::Tag, password: &[u8], stored: &[u8]) -> bool {
         if self.right.lock().get(user).is_some_and(|verified| verified.digest.as_ref() == digest.as_ref()) {
@@ -93,7 +110,10 @@ impl Checks {
             if right.len() >= VERIFIED_MAX {
                 right.clear();
             }
-            right.insert(user.to_owned(), Verified { digest, is_contested: false });
+            right.insert(
+                user.to_owned(),
+                Verified { digest, stored: Bytes::copy_from_slice(stored), is_contested: false },
+            );
         } else if let Some(verified) = right.get_mut(user) {
             verified.is_contested = false;
         }
@@ -191,7 +211,8 @@ impl Logins {
         if self.checks.is_known_at_once(user, &digest) {
             return true;
         }
-        let mut attempt = Attempt { user: user.to_owned(), unreported: Some(Abandoned::Unchecked), report };
+        let unreported = self.checks.without_bcrypt(user, &digest, &password, &stored);
+        let mut attempt = Attempt { user: user.to_owned(), unreported, report };
         let place = Place::take(&self.checks, of);
         let _turn_of_address = place.turn.acquire().await.expect("it is never closed");
         // Identical logins that queued behind a successful one do not wait for other addresses again.
@@ -335,6 +356,8 @@ mod tests {
         assert_eq!(reports, Vec::from_iter(result.is_none().then_some(Abandoned::WrongPassword)));
         assert_eq!(abandon("right").1, []);
         assert_eq!(abandon("right"), (Some(true), Vec::new()), "the abandoned check has filled the cache");
+        let _turn = logins.checks.turn.acquire().await.unwrap();
+        assert_eq!(abandon("wrong"), (None, vec![Abandoned::WrongPassword]));
     }
 
     #[tokio::test]

@@ -64,10 +64,13 @@ fn log_wrong_password(user: &str) {
 }
 
 pub(crate) fn log_abandoned_login(user: &str, outcome: shared::Abandoned) {
-    static UNCHECKED_LOGINS: Sampler = Sampler::new();
+    static ABANDONED_LOGINS: Sampler = Sampler::new();
+    if !ABANDONED_LOGINS.admits() {
+        return;
+    }
     if outcome == shared::Abandoned::WrongPassword {
         log_wrong_password(user);
-    } else if UNCHECKED_LOGINS.admits() {
+    } else {
         tracing::warn!(user, "client left before its password was checked");
     }
 }
