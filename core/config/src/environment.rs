@@ -67,7 +67,7 @@ pub(crate) fn read(
         }
         if name.starts_with("ETCD_") {
             let line = Notice::warn("unrecognized environment variable");
-            let value = redact_unknown_variable(name, value);
+            let value = redact_unknown_variable(value);
             notices.push(line.text("environment-variable", format!("{name}={value}")));
         }
     }

@@ -37,17 +37,9 @@ pub(crate) fn redact_value(flag: &str, value: &str) -> String {
     }
 }
 
-/// The same for a variable that no flag reads, such as `ETCD_ROOT_PASSWORD` of Bitnami's image. Only its name tells what it holds.
-pub(crate) fn redact_unknown_variable(name: &str, value: &str) -> String {
-    let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
-    if !value.is_empty() && (has(&["PASS", "PWD", "SECRET", "TOKEN", "CREDENTIAL"]) || name.ends_with("KEY"))
-    {
-        MASK.to_owned()
-    } else if has(&["USER", "AUTH"]) {
-        redact_user(value)
-    } else {
-        gostd::redact_urls(value).into_owned()
-    }
+/// The same for a variable that no flag reads, such as `ETCD_ROOT_PASSWORD` of Bitnami's image. It can hold anything.
+pub(crate) fn redact_unknown_variable(value: &str) -> &str {
+    if matches!(value, "" | "0" | "1" | "true" | "false") { value } else { MASK }
 }
 
 /// Masks the password in `name:password`.
@@ -75,6 +67,7 @@ mod tests {
             ("", "ETCD_DISCOVERY_PROXY", "u:hunter2@h:1"),
             ("", "ETCD_ROOT_PASSWORD", "hunter2"),
             ("", "ETCD_USER", "u:hunter2"),
+            ("", "ETCD_OPTS", "--user root:hunter2"),
             ("", "ETCD_ENDPOINTS", "http://u:hunter2@h:1"),
             ("", "ETCD_LISTEN_PEER_URLS", "http://u:hunter2@h"),
             ("--listen-peer-urls=http://u:hunter2@h", "A", ""),
