@@ -57,7 +57,7 @@ async fn gather(endpoints: &[String], way: &Way) -> Result<Survey, Failure> {
     let any = client(endpoints).map_err(Failure::error)?;
     super::progress("listing the members");
     let pb::MemberListResponse { header, members } =
-        any.member_list(pb::MemberListRequest::default()).await.map_err(Failure::error)?;
+        any.member_list(pb::MemberListRequest::default()).await.map_err(explain)?;
     let pages = rafthttp::Client::new(way.pages.clone());
     let mut asked = Vec::new();
     for member in &members {
@@ -88,7 +88,7 @@ async fn gather(endpoints: &[String], way: &Way) -> Result<Survey, Failure> {
         facts.members.push(found);
     }
     let names: BTreeMap<u64, String> = members.iter().map(|member| (member.id, name_of(member))).collect();
-    let alarms = any.alarm(pb::AlarmRequest::default()).await.map_err(Failure::error)?.alarms;
+    let alarms = any.alarm(pb::AlarmRequest::default()).await.map_err(explain)?.alarms;
     facts.alarms = alarms
         .iter()
         .map(|alarm| {
@@ -110,8 +110,23 @@ async fn gather(endpoints: &[String], way: &Way) -> Result<Survey, Failure> {
         members: members.iter().map(|member| (MemberId(member.id), member.peer_ur_ls.clone())).collect(),
     };
     let has_auth = may_have_auth(&any, way.config(endpoints), facts.version).await;
+    if has_auth && facts.members.iter().any(|member| member.hash.is_none() && !member.is_learner) {
+        findings.push(Finding::new(node::preflight::Grade::Remark, NEEDS_ROOT));
+    }
     let clients = ClientAccess::new(has_auth, members.iter().flat_map(|member| &member.client_ur_ls));
     Ok(Survey::new(facts, topology, clients, findings))
+}
+
+const NEEDS_ROOT: &str = "with auth enabled, the checks need --user with the root role";
+
+fn explain(error: client::Error) -> Failure {
+    use client::Code::{InvalidArgument, PermissionDenied};
+    match error {
+        client::Error::Status { code: InvalidArgument | PermissionDenied, .. } => {
+            Failure::error(format!("{error}; {NEEDS_ROOT}"))
+        }
+        error => Failure::error(error),
+    }
 }
 
 /// False only if the cluster confirms that auth is disabled. Before 3.7 it denies AuthStatus to all but root.
