@@ -73,7 +73,8 @@ impl Request {
 
     fn head(&self, origin: &http::Uri) -> http::Result<http::Request<()>> {
         /// A label of the server's request metrics.
-        static API_VERSION: LazyLock<String> = LazyLock::new(|| types::ETCD_VERSION.to_string());
+        static API_VERSION: LazyLock<String> =
+            LazyLock::new(|| format!("{}.{}", types::ETCD_VERSION.major, types::ETCD_VERSION.minor));
         let mut uri = origin.clone().into_parts();
         uri.path_and_query = Some(PathAndQuery::from_static(self.path));
         let mut head = http::Request::post(uri)
