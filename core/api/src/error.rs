@@ -106,6 +106,7 @@ errors! {
     UNKNOWN_HEALTH_SERVICE = NotFound, "unknown service";
 
     // Timeouts, members and streams.
+    TIMEOUT_WITHOUT_LEADER = DeadlineExceeded, "context deadline exceeded";
     TIMEOUT_LEADER_FAILED =
         Unavailable, "etcdserver: request timed out, possibly due to previous leader failure";
     TIMEOUT_CONNECTION_LOST = Unavailable, "etcdserver: request timed out, possibly due to connection lost";

@@ -40,7 +40,12 @@ pub(crate) async fn to_leader<T>(
             }
         }
     };
-    timeout(host, host.settings().request_timeout, attempts).await.ok_or(error::TIMEOUT)?
+    let began = host.now();
+    match timeout(host, host.settings().request_timeout, attempts).await {
+        Some(result) => result,
+        None if crate::interceptor::is_leaderless_since(host, began) => Err(error::NO_LEADER.into()),
+        None => Err(error::TIMEOUT.into()),
+    }
 }
 
 fn targets(host: &impl Host, leader: Option<MemberId>) -> Vec<Leader> {

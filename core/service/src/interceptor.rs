@@ -57,6 +57,12 @@ pub async fn require_leader(host: &impl Host) -> Result<()> {
     Ok(())
 }
 
+/// Whether the member has known no leader since the time `began`.
+pub(crate) fn is_leaderless_since(host: &impl Host, began: u64) -> bool {
+    host.published().is_some_and(|view| view.leader.is_none())
+        && host.since(began) <= host.since_leader_change()
+}
+
 /// Runs a stream that requires a leader.
 ///
 /// # Errors

@@ -245,11 +245,12 @@ fn get(key: &Bytes) -> RangeRequest {
 
 /// Whether a write that failed with `error` may still be applied (contract C26).
 fn is_outcome_unknown(error: &Error) -> bool {
-    error.message.starts_with(error::TIMEOUT.text)
+    error.code == Code::DeadlineExceeded || error.message.starts_with(error::TIMEOUT.text)
 }
 
 fn is_transient(error: &Error) -> bool {
-    matches!(error.code, Code::Unavailable | Code::ResourceExhausted) || *error == error::TOO_MANY_REQUESTS
+    matches!(error.code, Code::Unavailable | Code::ResourceExhausted | Code::DeadlineExceeded)
+        || *error == error::TOO_MANY_REQUESTS
 }
 
 /// A lease as Go prints it in hexadecimal: a sign, and no leading zeros.

@@ -87,6 +87,9 @@ impl<H: Host> Drop for Withdrawal<'_, H> {
 
 /// The error for a write that has timed out, with the likely cause as etcd names it.
 fn timeout_error(host: &impl Host, began: u64) -> api::ApiError {
+    if crate::interceptor::is_leaderless_since(host, began) {
+        return error::TIMEOUT_WITHOUT_LEADER;
+    }
     let (Some(view), own) = (host.published(), host.settings().id) else { return error::TIMEOUT };
     let Some(leader) = view.leader else { return error::TIMEOUT };
     let until_election = host.since(began).saturating_sub(host.since_leader_change());

@@ -79,9 +79,9 @@ pub(crate) async fn delete(caller: &Caller<impl Host>, key: Bytes) -> Result<Del
     Ok(DeleteRangeResponse { header: Some(caller.header().at(answer.revision)), ..decode(&answer.body)? })
 }
 
-/// Replaces the code of `error` with UNKNOWN, as etcd's Lock and Election services do.
+/// Replaces the code of `error` with UNKNOWN, as etcd's Lock and Election services do for all but an expired deadline.
 pub fn plain(error: Error) -> Error {
-    Error { code: Code::Unknown, ..error }
+    if error.code == Code::DeadlineExceeded { error } else { Error { code: Code::Unknown, ..error } }
 }
 
 /// The oldest KV under `prefix`, with the response header.

@@ -318,9 +318,9 @@ impl Timing {
         self.tick_ns.saturating_mul(self.election_ticks)
     }
 
-    /// Nanoseconds that a request may wait for a leader. Source: etcd's `ReqTimeout`.
-    pub(crate) fn request_timeout_ns(&self) -> u64 {
-        self.election_ns().saturating_mul(2).saturating_add(5_000_000_000)
+    /// Nanoseconds that a request may wait for a leader: a second more than etcd's `ReqTimeout`, so that its handler times out first.
+    pub(crate) fn leader_wait_ns(&self) -> u64 {
+        self.election_ns().saturating_mul(2).saturating_add(6_000_000_000)
     }
 }
 

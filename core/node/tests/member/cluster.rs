@@ -276,7 +276,7 @@ fn a_change_that_nobody_waits_for_any_more_is_not_made() {
     one.member.withdraw(wishes[1]);
     one.run();
     assert_eq!(wishes.map(|id| one.refused.contains(&id)), [false, true]);
-    one.pass_to(8 * SECOND);
+    one.pass_to(9 * SECOND);
     assert!(wishes.iter().all(|id| one.refused.contains(id)));
 }
 
@@ -454,7 +454,7 @@ fn a_proposal_waits_for_a_leader() {
     let old = propose(&mut one);
     one.pass_to(6 * SECOND);
     assert!(!one.refused.contains(&old), "etcd's request timeout is 7 s");
-    one.pass_to(8 * SECOND);
+    one.pass_to(9 * SECOND);
     assert_eq!(one.refused.last(), Some(&old), "nobody waits for it any more");
     propose(&mut one);
     one.member.handle(Input::Message(Box::new(heartbeat())));

@@ -33,21 +33,36 @@ fn writes_that_wait_for_a_leader_end_with_their_clients() {
     cluster.kill(1);
     curl::poll(&metrics, "\netcd_server_has_leader 0\n");
 
+    // Clients that stay get the HTTP statuses and errors of Go etcd 3.7.
+    let patient = [
+        ("kv/put", r#"{"key":"cHV0"}"#, "504 ", "context deadline exceeded"),
+        ("lock/unlock", r#"{"key":"cHV0"}"#, "504 ", "context deadline exceeded"),
+        ("lease/timetolive", r#"{"ID":7}"#, "503 ", "etcdserver: no leader"),
+    ];
+    std::thread::scope(|scope| {
+        for (path, body, status, text) in patient {
+            let request = format!("{endpoint}/v3/{path} -d {body}");
+            scope.spawn(move || {
+                let response = curl::curl(&request);
+                assert!(response.starts_with(status) && response.contains(text), "{path}: {response}");
+            });
+        }
+    });
+
     programs
         .run("etcdctl-3.7", &["--endpoints", &endpoint, "--command-timeout=500ms", "put", "grpc", "late"]);
     let clients = [
-        post(&endpoint, "/v3/kv/put", r#"{"key":"anNvbg=="}"#),
+        post(&endpoint, "/v3/kv/txn", r#"{"success":[{"request_put":{"key":"anNvbg=="}}]}"#),
         post(&endpoint, "/v3/lock/lock", r#"{"name":"bG9jaw==","lease":7}"#),
         post(&endpoint, "/v2/keys/late?value=1", ""),
     ];
     curl::poll(&metrics, "\netcd_server_proposals_pending 3\n");
     drop(clients);
     curl::poll(&metrics, "\netcd_server_proposals_pending 0\n");
-    // They were cancelled, and have not merely timed out.
-    curl::expect(
-        &metrics,
-        r#"grpc_code="Unavailable",grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 0"#,
-    );
+    // The transaction was cancelled, and has not merely timed out.
+    let cancelled =
+        r#"grpc_code="Canceled",grpc_method="Txn",grpc_service="etcdserverpb.KV",grpc_type="unary"} 1"#;
+    curl::expect(&metrics, cancelled);
 
     cluster.run(1, &own, &[]);
     curl::poll(&format!(r#"{endpoint}/v3/kv/put -d {{"key":"bmV3"}}"#), "200 ");

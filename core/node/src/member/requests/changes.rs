@@ -47,7 +47,7 @@ impl ConfChanges {
     /// Proposes the next change once the previous one is applied, so that it is validated against the resulting membership.
     pub fn propose_changes(&mut self, replica: &mut Replica, proposals: &Proposals, now: u64) {
         // Drop changes whose clients have left or timed out, and no longer expect them to take effect.
-        let age_max = replica.settings.timing.request_timeout_ns();
+        let age_max = replica.settings.timing.leader_wait_ns();
         self.queue.retain_mut(|pending| {
             let is_old = pending.since.get_or_insert(now).saturating_add(age_max) <= now;
             let is_dropped = is_old || proposals.is_withdrawn(pending.id);

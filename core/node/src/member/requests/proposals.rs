@@ -175,7 +175,7 @@ impl Proposals {
             } else {
                 replica.propose_data(proposal.data.clone())
             };
-            let age_max = if is_local { replica.settings.timing.request_timeout_ns() } else { AGE_NS_MAX };
+            let age_max = if is_local { replica.settings.timing.leader_wait_ns() } else { AGE_NS_MAX };
             if may_wait && outcome == Err(Failure::NoLeader) && since.saturating_add(age_max) > now {
                 self.queue.push_back(proposal);
                 continue;
