@@ -144,12 +144,9 @@ async fn a_watcher_waits_for_uncached_history_on_another_thread() {
             watch::Content::Events { batch, .. } => batch.len(),
             _ => 0,
         };
-        let mut events = next().await;
         assert!(timeout(Duration::from_millis(50), feed.next()).await.is_err(), "it has read on this thread");
         drop(busy);
-        while events < 100 {
-            events += next().await;
-        }
+        assert_eq!(next().await, 100);
     };
     LocalSet::new().run_until(test).await;
 }
