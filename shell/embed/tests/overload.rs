@@ -282,6 +282,17 @@ fn unread_json_responses_count_against_the_budget() {
 }
 
 #[test]
+fn a_json_watch_is_charged_about_the_90_kib_that_it_takes() {
+    run("json-watch", &[], async |member| {
+        let (mut socket, body) = (member.socket(2).await, r#"{"create_request":{"key":"aw=="}}"#);
+        let request = format!("POST /v3/watch HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        socket.write_all(request.as_bytes()).await.unwrap();
+        socket.read_u8().await.unwrap();
+        assert!((80 << 10..128 << 10).contains(&member.used_bytes()), "{}", member.used_bytes());
+    });
+}
+
+#[test]
 fn a_herd_of_lists_waits_for_memory_and_is_served_whole() {
     run("herd", &[], async |member| {
         member.fill(2).await;

@@ -5,7 +5,7 @@ use std::future::{Future, pending};
 use std::pin::Pin;
 use std::rc::Rc;
 
-use admission::{Account, Charge, Reservation};
+use admission::{Account, Charge, Rejection, Reservation};
 use bytes::Bytes;
 use grpc::{Body, BodyWriter, CallAnswers, CallRequests, Code, HttpConnection, HttpResponse, Status};
 use http::{HeaderMap, Method, header, request};
@@ -33,8 +33,16 @@ pub(crate) async fn answer(
     if !is_post(head) {
         return method_not_allowed(dialect);
     }
-    let charge = Charge::intake(connection.account(&head.headers), REQUEST_BYTES);
+    let bytes = if route.flow == Flow::Unary { REQUEST_BYTES } else { STREAM_BYTES };
+    let charge = Charge::intake(connection.account(&head.headers), bytes);
     match route.method().path {
+        // The RPC would be rejected too, but only after its pipe was built. Watchers reconnect by the thousand.
+        path @ "/etcdserverpb.Watch/Watch" if charge.account().is_flooding() => {
+            let status =
+                Status { code: Code::Unavailable, ..connection.reject(charge.account(), Rejection::Memory) };
+            connection.count_rejected(path, &status);
+            return stream_error(&status, dialect);
+        }
         "/etcdserverpb.Watch/Watch" => connection.yield_when_stalled(charge.account(), grpc::WATCH_GRACE),
         "/etcdserverpb.KV/Range" => connection.yield_when_stalled(charge.account(), grpc::READ_GRACE),
         _ => {}
@@ -277,6 +285,8 @@ fn broken(malformed: Malformed) -> Status {
 
 /// The state of a request and of its pipe to the gRPC server.
 const REQUEST_BYTES: u64 = 48 << 10;
+/// The same for a stream, which also keeps its tasks and buffers in both directions.
+const STREAM_BYTES: u64 = 64 << 10;
 /// A message that makes the pipe's buffers grow, and what they then keep until the stream ends.
 const PIPE_FILLING_BYTES: usize = 16 << 10;
 const FILLED_PIPE_BYTES: u64 = 80 << 10;

@@ -114,14 +114,21 @@ async fn serve(
         }
     };
     let answering = async {
+        // The library's write buffer never shrinks.
+        let mut write_buffer = admission::Charge::intake(connection.account(&head.headers), 0);
         let response = call::answer(&path, &head, body.boxed_unsync(), connection, dialect).await;
         let mut lines = Lines { body: response.into_body(), held: Vec::new() };
         while let Some(line) = lines.next().await {
+            let mut bytes = line.len();
             outgoing.feed(Message::text(line)).await?;
-            // The lines that are ready share a socket write.
-            while let Some(Some(line)) = lines.next().now_or_never() {
+            // Short lines that are ready share a socket write. A line's memory is reserved only until the next is requested.
+            while bytes < WRITE_BUFFER_BYTES
+                && let Some(Some(line)) = lines.next().now_or_never()
+            {
+                bytes += line.len();
                 outgoing.feed(Message::text(line)).await?;
             }
+            write_buffer.set(write_buffer.bytes().max(bytes as u64));
             outgoing.flush().await?;
         }
         outgoing.close().await
