@@ -44,6 +44,11 @@ pub trait WatchHost: Host {
     /// Called once, before the thread's first stream opens.
     fn prepare(self: &Rc<Self>) {}
 
+    /// The free space of the backend's disk, as recently measured.
+    fn free_disk_bytes(&self) -> u64 {
+        u64::MAX
+    }
+
     /// Counts or logs.
     fn observe(&self, activity: Activity<'_>);
 }

@@ -477,6 +477,9 @@ impl Hub {
         self.first_responses.finish(id);
         let Some(Watcher { stream, place, spec, .. }) = self.watchers.remove(&id) else { return };
         self.work += 1;
+        if self.is_empty() {
+            self.release_history();
+        }
         self.future_starts.remove(&(stream, spec.start_revision, id));
         if let Some(stream) = self.streams.get_mut(&stream) {
             stream.waiting.remove(&id);

@@ -56,8 +56,9 @@ pub(crate) async fn snapshot(
         root.ensure_sound().map_err(corrupt)?;
         Ok(view?.state.store.data().file().size_bytes())
     };
+    let is_disk_tight = || caller.member().stats.debugging.free_disk_bytes.get() < FREE_DISK_BYTES_MIN;
     while let Some(blob) = read.recv().await {
-        wait_for_client(replies.turn(), file_bytes, file_bytes_max).await?;
+        wait_for_client(replies.turn(), file_bytes, file_bytes_max, is_disk_tight).await?;
         sent += blob.len() as u64;
         count_sent(&caller, &caller.account, "Snapshot", &[], blob.len());
         let version = version.clone();
@@ -103,17 +104,19 @@ fn file_bytes_max(size: u64, quota: Quota) -> u64 {
     (quota - quota / 10).max(size + GROWTH_BYTES_MIN.max(size / 2))
 }
 
-/// Waits until the client has `room` for the next chunk, however long that takes.
+/// Waits until the client has `room` for the next chunk.
 ///
 /// # Errors
-/// That of `file_bytes`. UNAVAILABLE, on which clients retry, once it exceeds `file_bytes_max`.
+/// That of `file_bytes`. UNAVAILABLE, on which clients retry, once it exceeds `file_bytes_max`, or if the client stalls
+/// while the disk is tight: commits may be waiting for the space of a replaced file that this snapshot keeps.
 async fn wait_for_client(
     room: impl Future<Output = ()>,
     file_bytes: impl Fn() -> Result<u64, Status>,
     file_bytes_max: u64,
+    is_disk_tight: impl Fn() -> bool,
 ) -> Result<(), Status> {
-    let mut room = std::pin::pin!(room);
-    while file_bytes()? <= file_bytes_max {
+    let (mut room, begin) = (std::pin::pin!(room), Instant::now());
+    while file_bytes()? <= file_bytes_max && !(is_disk_tight() && begin.elapsed() >= STALL_MAX) {
         if timeout(GROWTH_CHECK_INTERVAL, &mut room).await.is_ok() {
             return Ok(());
         }
@@ -130,6 +133,8 @@ const BLOBS_AHEAD: usize = 8;
 const SNAPSHOT_BYTES: u64 = 2 << 20;
 /// The file growth that is allowed however small the snapshot is.
 const GROWTH_BYTES_MIN: u64 = 256 << 20;
+const FREE_DISK_BYTES_MIN: u64 = 128 << 20;
+const STALL_MAX: Duration = Duration::from_secs(60);
 const GROWTH_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
@@ -145,11 +150,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_growth_ends_the_wait_for_a_slow_client() {
+    async fn only_growth_or_a_tight_disk_ends_the_wait_for_a_slow_client() {
         let room = || tokio::time::sleep(Duration::from_secs(600));
-        assert!(wait_for_client(room(), || Ok(5), 5).await.is_ok());
+        assert!(wait_for_client(room(), || Ok(5), 5, || false).await.is_ok());
         let begin = Instant::now();
-        assert!(wait_for_client(room(), || Ok(begin.elapsed().as_secs()), 5).await.is_err());
+        assert!(wait_for_client(room(), || Ok(begin.elapsed().as_secs()), 5, || false).await.is_err());
         assert_eq!(begin.elapsed().as_secs(), 6);
+        assert!(wait_for_client(room(), || Ok(5), 5, || true).await.is_err());
+        assert_eq!(begin.elapsed().as_secs(), 66);
     }
 }

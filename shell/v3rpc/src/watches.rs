@@ -21,6 +21,10 @@ impl WatchHost for Local {
         self.member().proposer.push(ToNode::ShowViews { thread: self.thread(), is_shown: is_subscribed });
     }
 
+    fn free_disk_bytes(&self) -> u64 {
+        self.member().stats.debugging.free_disk_bytes.get()
+    }
+
     fn prepare(self: &Rc<Self>) {
         crate::usage::serve_lags(self);
         let local = self.clone();

@@ -109,6 +109,9 @@ impl<R: Responses> Sessions<R> {
         assert!(outlet.is_some(), "a stream is closed once");
         if let Some(hub) = &mut *self.hub.borrow_mut() {
             hub.close(id);
+            if hub.retained_history().is_some() {
+                self.wake();
+            }
             host.observe(Activity::Counts(hub.counts()));
         }
         if self.is_empty() || self.is_closing() {

@@ -26,7 +26,8 @@ impl Hub {
         let has_next = |view: &&View| (view.history_from()..=view.revision()).contains(&group.next);
         match group.mode {
             Mode::Unsynced => (group.next >= newest.compact_revision()).then(|| newest.clone()),
-            Mode::Synced => std::iter::once(newest).chain(self.retained.iter().rev()).find(has_next).cloned(),
+            // Oldest first: a compaction at this very revision removes a put whose key the revision also deletes.
+            Mode::Synced => self.retained.iter().chain([newest]).find(has_next).cloned(),
         }
     }
 
@@ -47,7 +48,7 @@ impl Hub {
 
     fn is_needed(&self, old: &View) -> bool {
         let kept_from = self.retained.get(1).or(self.view.as_ref()).map_or(0, View::history_from);
-        let deleted = old.history_from()..kept_from.min(old.revision() + 1);
+        let deleted = old.history_from()..=kept_from.min(old.revision());
         if deleted.is_empty() {
             return false;
         }

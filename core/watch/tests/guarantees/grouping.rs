@@ -148,3 +148,14 @@ fn retained_history_serves_no_new_watcher_and_none_after_its_release() {
     it.hub.release_history();
     assert_eq!(it.read(1), [cancelled(0)]);
 }
+
+#[test]
+fn retained_history_ends_with_the_last_watcher() {
+    let mut it = Watching::new();
+    it.watch("a", 0);
+    it.put(&["a"], 1);
+    it.compact();
+    assert_eq!(it.hub.retained_history(), Some(2));
+    it.hub.close(it.stream);
+    assert_eq!(it.hub.retained_history(), None);
+}

@@ -75,6 +75,7 @@ pub(crate) fn spawn(
     queue: Arc<BackendQueue>,
     member: Arc<Member>,
     disk: Arc<dyn Disk>,
+    snap_dir: std::path::PathBuf,
     pause: Duration,
     log: BackendLog,
 ) -> std::io::Result<JoinHandle<()>> {
@@ -101,6 +102,7 @@ pub(crate) fn spawn(
                 WriterStep::Event(event) => {
                     times.ended(&event);
                     member.stats.debugging.pinned_states.set(writer.pinned_states().unwrap_or(1) as u64);
+                    member.stats.debugging.free_disk_bytes.set(disk.free_bytes(&snap_dir).unwrap_or(0));
                     member.proposer.push(ToNode::Backend(node::BackendEvent(event)));
                     // Take new tasks after each event, so that commits run between compaction batches even without a pause.
                     queue.wait(Some(Duration::ZERO), &mut writer, &mut times)

@@ -91,6 +91,7 @@ impl Workers {
             queue.clone(),
             member.clone(),
             disk.clone(),
+            driver.config.data_dir.join("member/snap"),
             *compaction_pause,
             log,
         )?;

@@ -23,6 +23,8 @@ pub struct DebuggingStats {
     pub commit_writes: Histogram,
     /// States of the backend that were pinned at the last commit.
     pub pinned_states: Counter,
+    /// The free space of the backend's disk at the last commit.
+    pub free_disk_bytes: Counter,
     /// What apply has done since the process started.
     pub applied: AppliedStats,
     stream_failures: [AtomicU64; StreamApi::ALL.len()],
@@ -37,6 +39,7 @@ impl Default for DebuggingStats {
             commit_spills: Histogram::new(&SHORT_NS),
             commit_writes: Histogram::new(&SHORT_NS),
             pinned_states: Counter::default(),
+            free_disk_bytes: Counter::default(),
             applied: AppliedStats::default(),
             stream_failures: Default::default(),
         }
