@@ -75,7 +75,37 @@ pub fn txn(request: &TxnRequest, max_ops: usize) -> Result<(), ApiError> {
     fields(request, Budget { operations: max_ops, levels: TXN_LEVELS_MAX })?;
     Writes::of(&request.success)?;
     Writes::of(&request.failure)?;
-    Ok(())
+    check_kept_fields(request, None).map(drop)
+}
+
+/// Rejects a put that keeps the value or lease of a key which an open-ended delete has just removed. Go members crash on
+/// such an entry, again at each start. Takes and returns the lowest key from which all may be deleted by now.
+fn check_kept_fields<'a>(
+    request: &'a TxnRequest,
+    before: Option<&'a [u8]>,
+) -> Result<Option<&'a [u8]>, ApiError> {
+    let lowest = |a: Option<&'a [u8]>, b: Option<&'a [u8]>| a.into_iter().chain(b).min();
+    let mut after = before;
+    for branch in [&request.success, &request.failure] {
+        let mut deleted_from = before;
+        for operation in branch {
+            match &operation.request {
+                Some(Request::RequestDeleteRange(delete)) if delete.range_end[..] == [0] => {
+                    deleted_from = lowest(deleted_from, Some(&delete.key));
+                }
+                Some(Request::RequestPut(put))
+                    if (put.ignore_value || put.ignore_lease)
+                        && deleted_from.is_some_and(|from| *from <= put.key[..]) =>
+                {
+                    return Err(error::DUPLICATE_KEY);
+                }
+                Some(Request::RequestTxn(nested)) => deleted_from = check_kept_fields(nested, deleted_from)?,
+                _ => {}
+            }
+        }
+        after = lowest(after, deleted_from);
+    }
+    Ok(after)
 }
 
 /// The operations and nesting levels that remain for a nested transaction.
@@ -301,6 +331,25 @@ mod tests {
         check(vec![txn_op(vec![delete_op("a", "")], vec![]), txn_op(vec![put_op("a")], vec![])], duplicate);
         check(vec![txn_op(vec![delete_op("a", "\0")], vec![]), txn_op(vec![put_op("b")], vec![])], Ok(()));
         check(vec![delete_op("b", "a"), put_op("a")], Ok(()));
+    }
+
+    #[test]
+    fn a_put_keeps_nothing_of_a_key_that_an_open_ended_delete_has_removed() {
+        let duplicate = Err(error::DUPLICATE_KEY);
+        for ignore_value in [false, true] {
+            let put = PutRequest {
+                key: "b".into(),
+                ignore_value,
+                ignore_lease: !ignore_value,
+                ..Default::default()
+            };
+            let (keep, delete) = (|| op(Request::RequestPut(put.clone())), || delete_op("b", "\0"));
+            check(vec![delete(), keep()], duplicate);
+            check(vec![txn_op(vec![delete()], vec![]), txn_op(vec![], vec![keep()])], duplicate);
+            check(vec![keep(), delete()], Ok(()));
+            check(vec![delete_op("c", "\0"), keep()], Ok(()));
+            check(vec![txn_op(vec![delete()], vec![keep()])], Ok(()));
+        }
     }
 
     #[test]
