@@ -40,6 +40,8 @@ var (
 		"Go sorts each chunk by itself, and skips or repeats keys")
 	fatalCompaction = exempt("not sent: a compaction at a revision that put a key inside an open-ended delete (with --mixed, that transaction)",
 		"Go loses the key, and crashes on the next read")
+	fatalPut = exempt("not sent: ignore_value or ignore_lease in a transaction that puts a key inside an open-ended delete",
+		"Go crashes if that key is the deleted one; oxetcd rejects it")
 	compactedHash = exempt("not sent: HashKV at a revision whose compaction was not physical, or at 0 after a compaction at 0",
 		"the response depends on whether that compaction has finished; for 0, Go returns the hash of an empty store")
 	racingWatcher = exempt("not sent: a write before a new watcher has its history, or a compaction or cancellation while events are in flight",

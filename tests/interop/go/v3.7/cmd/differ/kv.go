@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
@@ -53,6 +54,24 @@ func (d *dice) txnRequest() *pb.TxnRequest {
 		request := d.txnOfDepth(0)
 		if !fatalCompaction.applies(hasOverlookedDuplicate(request)) {
 			return request
+		}
+	}
+}
+
+func (d *dice) survivableTxn() *pb.TxnRequest {
+	request := d.txnOfDepth(0)
+	if hasOverlookedDuplicate(request) {
+		keepNothing(request)
+	}
+	return request
+}
+
+func keepNothing(request *pb.TxnRequest) {
+	for _, operation := range slices.Concat(request.Success, request.Failure) {
+		if put := operation.GetRequestPut(); fatalPut.applies(put.GetIgnoreValue() || put.GetIgnoreLease()) {
+			put.IgnoreValue, put.IgnoreLease = false, false
+		} else if nested := operation.GetRequestTxn(); nested != nil {
+			keepNothing(nested)
 		}
 	}
 }

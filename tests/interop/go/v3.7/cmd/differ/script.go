@@ -65,7 +65,7 @@ func (d *dice) write() call {
 	case draw < 450:
 		return call{kvPut, d.putRequest()}
 	case draw < 900:
-		return call{kvTxn, d.txnOfDepth(0)}
+		return call{kvTxn, d.survivableTxn()}
 	case draw < 980:
 		return call{kvDelete, d.deleteRequest()}
 	case draw < 985:
