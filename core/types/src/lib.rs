@@ -1,16 +1,18 @@
 //! Identities and counters as types of their own, revisions, versions, and the dialect of a cluster.
 //!
-//! Layer: above `stdx` only. Holds no behaviour but parsing, printing and ordering.
+//! Layer: above `stdx` only. Holds no behaviour but parsing, printing, ordering and counting quorums.
 
 mod dialect;
 mod ids;
 mod revision;
 mod version;
+mod voters;
 
 pub use dialect::Dialect;
 pub use ids::{ClusterId, LeaseId, LogIndex, MemberId, RequestId, RequestIds, Term};
 pub use revision::{REVISION_KEY_LEN, Revision, TOMBSTONE_KEY_LEN};
 pub use version::{ParseVersionError, Version};
+pub use voters::Voters;
 
 /// The release of etcd whose behaviour this is, and what peers and clients are told.
 pub const ETCD_VERSION: Version = Version::new(3, 7, 5);
