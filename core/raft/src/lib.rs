@@ -24,6 +24,7 @@ pub mod describe;
 mod election;
 mod event;
 mod follower;
+mod founder;
 mod late_votes;
 mod leader;
 mod log;
