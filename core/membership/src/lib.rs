@@ -24,6 +24,7 @@ mod strict;
 mod url;
 mod v2_request;
 mod v2_snapshot;
+mod voters;
 
 pub use change::{Change, Rejection};
 pub use cluster::{Cluster, Downgrade, Write};
@@ -36,6 +37,7 @@ pub use strict::{Connections, StrictRefusal};
 pub use url::{UrlError, parse_url};
 pub use v2_request::V2Request;
 pub use v2_snapshot::{V2Membership, v2_snapshot};
+pub use voters::voters_of;
 
 use types::MemberId;
 
