@@ -54,15 +54,15 @@ pub use offline::salvage;
 pub use offline::stored_keys::{StoredKeys, StoredKeysError};
 pub use offline::survey::{survey, survey_directory, survey_wal, survey_with_topology};
 pub use recovery::boot;
+pub use recovery::boot::v2_keys::V2Keys;
 pub use recovery::boot::{BootConfig, BootError, BootInfo, Booted, Joining, boot, renew};
-pub use recovery::checksums::checksums_path;
-pub use recovery::lost_wal;
-pub use recovery::recorded;
-pub use recovery::rejoin::{Founding, RejoinStep, Rejoining};
-pub use recovery::repair::{Repair, RepairEvent, RepairStep};
-pub use recovery::v2_keys::V2Keys;
-pub use recovery::verify_database::{
+pub use recovery::database::checksums::checksums_path;
+pub use recovery::database::verify_database::{
     VerifiedDatabase, verify_database, verify_received, verify_received_indexing,
 };
+pub use recovery::repair::{Repair, RepairEvent, RepairStep};
+pub use recovery::start::recorded;
+pub use recovery::start::rejoin::{Founding, RejoinStep, Rejoining};
+pub use recovery::wal_loss::lost_wal;
 pub use runtime::{Action, Completion, End, Recovery, RepairSource, Runtime, RuntimeEvent, Standing};
 pub use snapshot_stream::{HeldChunks, ReceiveError, SnapshotReceiver, SnapshotSender};

@@ -15,9 +15,9 @@ use crate::member::features::Features;
 use crate::member::io::{Failure, Input, Output, Reply};
 use crate::member::supervisor::{self, Bar, Condition, Defect, Ending};
 use crate::recovery::boot::{BootConfig, BootError, BootInfo, Booted};
-use crate::recovery::fence_review::{FenceReview, Outcome};
-use crate::recovery::lost_wal::Fence;
+use crate::recovery::fence::fence_review::{FenceReview, Outcome};
 use crate::recovery::repair::Repair;
+use crate::recovery::wal_loss::lost_wal::Fence;
 use crate::standby::Base;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -92,7 +92,7 @@ impl Runtime {
         features: Features,
     ) -> Result<Self, BootError> {
         if features.index_file.is_none() {
-            crate::recovery::index_file::forget(&*disk, &recover::paths(&config));
+            crate::recovery::database::index_file::forget(&*disk, &recover::paths(&config));
             crate::member::durability::received_index::discard(&*disk, &recover::paths(&config).snap);
         }
         let cause = match recover::first_boot(cx, &disk, &config, &features).await {
@@ -376,7 +376,11 @@ impl Runtime {
     fn begin(&mut self, booted: Booted, is_first: bool) -> Result<(), BootError> {
         let (paths, applier) = (recover::paths(&self.config), booted.member.applier());
         if is_first {
-            crate::recovery::standby::check(&paths, applier.standby(), self.features.standby.as_deref())?;
+            crate::recovery::boot::standby::check(
+                &paths,
+                applier.standby(),
+                self.features.standby.as_deref(),
+            )?;
         }
         if applier.is_standby() {
             // Remove any base that a crash left before the WAL recorded it.

@@ -2,7 +2,7 @@
 //!
 //! A standby is a cluster of one member from its first start, so a promotion has nothing to rebuild (decision 23).
 
-pub use crate::recovery::standby::{Base, Own, prepare_base};
+pub use crate::recovery::boot::standby::{Base, Own, prepare_base};
 pub use apply::standby::{Position, Promotion, Record};
 
 use parking_lot::Mutex;

@@ -38,7 +38,7 @@ pub struct Extensions {
     services: Vec<Extension>,
     pub(crate) settings: Settings,
     /// The identity that `--auto-rejoin` has obtained.
-    pub(crate) introduction: Option<crate::bootstrap::joining::JoinInfo>,
+    pub(crate) introduction: Option<crate::bootstrap::peers::joining::JoinInfo>,
 }
 
 impl Extensions {

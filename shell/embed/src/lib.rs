@@ -20,8 +20,8 @@ mod stateful_set;
 mod tasks;
 mod v2_proxy;
 
-pub use bootstrap::discovery::Discovery;
-pub use bootstrap::joining::JoinError;
+pub use bootstrap::founders::discovery::Discovery;
+pub use bootstrap::peers::joining::JoinError;
 pub use configure::dry_run;
 pub use configure::from_config::options as options_from;
 pub use configure::options::{Address, Options};

@@ -1,8 +1,8 @@
 //! The `etcd` program: flags, logging, startup, signals and shutdown. `main` calls [`run`] and does nothing else.
 
-use crate::bootstrap::locked::start_when_unlocked;
+use crate::bootstrap::directory::locked::start_when_unlocked;
+use crate::bootstrap::directory::removal;
 use crate::bootstrap::rejoin::is_of_removed_member;
-use crate::bootstrap::removal;
 use crate::configure::data_dir;
 use crate::configure::from_config::options;
 use crate::fail_points;

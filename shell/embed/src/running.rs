@@ -1,6 +1,6 @@
 //! Starting and stopping.
 
-use crate::bootstrap::joining;
+use crate::bootstrap::peers::joining;
 use crate::configure::descriptors;
 use crate::configure::options::{Address, Options};
 use crate::configure::settings::{Settings, V2Api};
@@ -152,7 +152,7 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     if let Some(discovery) = options.discovery.take().filter(|_| joining::is_new(&options.boot)) {
         options.boot.initial_cluster = discovery.find(&options.boot.name, &options.advertise_peer_urls)?;
     }
-    crate::bootstrap::url_discovery::complete(&mut options)?;
+    crate::bootstrap::founders::url_discovery::complete(&mut options)?;
     // Query the peers before binding. A bound port does not respond yet, so members that start together would wait for each other.
     let introduction = joining::introduce(&options)?;
     let tls = options.security.clients.as_ref();

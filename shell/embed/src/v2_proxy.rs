@@ -1,7 +1,7 @@
 //! Runs the `etcd` program as a v2 proxy instead of a member.
 
 use crate::JoinError;
-use crate::bootstrap::srv_discovery;
+use crate::bootstrap::founders::srv_discovery;
 use crate::configure::security::ProxySecurity;
 use crate::configure::{descriptors, from_config};
 use crate::running::{StartError, bind, http_only};

@@ -5,11 +5,11 @@
 
 use crate::offline::from_snapshot::{Additions, RestoreConfig, RestoreError, restore_with};
 use crate::offline::survey::{read_existing_log, read_file};
+use crate::recovery::boot::force_new_cluster::DEFAULT_PEER_URL;
+use crate::recovery::boot::v2_recovery::Recovery;
 use crate::recovery::boot::{BootError, load_cluster};
-use crate::recovery::force_new_cluster::DEFAULT_PEER_URL;
+use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;
-use crate::recovery::restore::Scan;
-use crate::recovery::v2_recovery::Recovery;
 use apply::Payload;
 use proto::raftpb::Entry;
 use std::path::PathBuf;

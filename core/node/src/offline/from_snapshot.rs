@@ -7,12 +7,12 @@
 //! Source: `docs/internals/formats/backend.md 11`. `docs/compat.md` lists the differences from Go's `etcdutl`.
 
 use crate::member::internal::alarms::FIRST_TERM;
+use crate::recovery::boot::inspect::unsupported_version;
 use crate::recovery::boot::{BootError, Identity, create_buckets};
-use crate::recovery::checksums::checksums_path;
-use crate::recovery::foreign_database::{membership_changes, open};
-use crate::recovery::inspect::unsupported_version;
+use crate::recovery::database::checksums::checksums_path;
+use crate::recovery::database::foreign_database::{membership_changes, open};
+use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::{Paths, make_dirs, missing_dirs};
-use crate::recovery::restore::Scan;
 use aws_lc_rs::digest::{Context, SHA256};
 use backend::{Bucket, META_CONSISTENT_INDEX, META_SCHEDULED_COMPACT, META_TERM};
 use bytes::Bytes;

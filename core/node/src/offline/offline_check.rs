@@ -1,12 +1,12 @@
 //! `etcdutl verify`: checks a stopped data directory or a snapshot file, and changes nothing.
 
+use crate::recovery::boot::v2_recovery::Recovery;
 use crate::recovery::boot::{BootError, LogContent, read_log};
-use crate::recovery::foreign_wal;
+use crate::recovery::database::restore::Scan;
+use crate::recovery::database::verify_database::verify_and_scan;
 use crate::recovery::paths::Paths;
-use crate::recovery::restore::Scan;
-use crate::recovery::skew::Skew;
-use crate::recovery::v2_recovery::Recovery;
-use crate::recovery::verify_database::verify_and_scan;
+use crate::recovery::wal_loss::foreign_wal;
+use crate::recovery::wal_loss::skew::Skew;
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use snap::SnapshotName;
 use std::path::{Path, PathBuf};

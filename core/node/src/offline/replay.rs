@@ -7,7 +7,7 @@ pub use inspect::Contents;
 use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::event::Events;
 use crate::member::io::{Policy, Settings, Timing};
-use crate::recovery::restore::Scan;
+use crate::recovery::database::restore::Scan;
 use apply::{Applier, Quota};
 use backend::{Bucket, Writer, WriterStep};
 use lease::Lessor;
@@ -66,13 +66,15 @@ impl Replay {
     /// [`ReplayError`], as for all methods.
     pub fn open(disk: Arc<dyn Disk>, path: &Path) -> Result<Self, ReplayError> {
         let (shared, path) = (disk.clone(), path.to_owned());
-        let job =
-            Job::new(async move |cx| crate::recovery::foreign_database::open(&cx, &shared, &path).await);
+        let job = Job::new(async move |cx| {
+            crate::recovery::database::foreign_database::open(&cx, &shared, &path).await
+        });
         let (db, mut scan) = drive(&*disk, job).map_err(|error| match error {
             bolt::Error::Disk(error) => ReplayError::Disk(error.to_string()),
             other => invalid(other),
         })?;
-        crate::recovery::verify_database::check_buckets(&db.root(), &Bucket::ALL).map_err(invalid)?;
+        crate::recovery::database::verify_database::check_buckets(&db.root(), &Bucket::ALL)
+            .map_err(invalid)?;
         scan.bad.take().map_or(Ok(()), |reason| Err(invalid(reason)))?;
         if let Some(reason) = crate::offline::from_snapshot::check_versions(&scan) {
             return Err(invalid(reason));

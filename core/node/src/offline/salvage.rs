@@ -5,10 +5,10 @@
 
 use crate::offline::offline_check::Progress;
 use crate::recovery::boot::BootError;
-use crate::recovery::checksums;
+use crate::recovery::database::checksums;
+use crate::recovery::database::restore::Scan;
+use crate::recovery::database::verify_database::{check_content, verify_database};
 use crate::recovery::paths::{Paths, make_dirs};
-use crate::recovery::restore::Scan;
-use crate::recovery::verify_database::{check_content, verify_database};
 use backend::Bucket;
 use bolt::{Change, Diagnosis, PageId};
 use bytes::Bytes;

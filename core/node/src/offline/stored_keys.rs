@@ -1,11 +1,11 @@
 //! `etcdutl snapshot get`: the keys in a snapshot or in a stopped member's database, read as a member reads them.
 
 use crate::offline::offline_check::{Progress, Verdict, digest};
+use crate::recovery::boot::inspect::unsupported_version;
 use crate::recovery::boot::{LogContent, read_log};
-use crate::recovery::checksums::checksums_path;
-use crate::recovery::inspect::unsupported_version;
+use crate::recovery::database::checksums::checksums_path;
+use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;
-use crate::recovery::restore::Scan;
 use apply::Payload;
 use backend::{Bucket, Data, FileState};
 use mvcc::{RangeRead, Store, View};
@@ -130,7 +130,7 @@ impl StoredKeys {
             },
             &mut |done, total| progress("reading the database", done, total),
         )?;
-        crate::recovery::verify_database::check_buckets(&file.root, &[Bucket::Key, Bucket::Meta])?;
+        crate::recovery::database::verify_database::check_buckets(&file.root, &[Bucket::Key, Bucket::Meta])?;
         let compacted = compact_revision(&file.root, &scan)?;
         if let Some(what) = scan.bad.take() {
             return Err(file.root.report_bad_record(Bucket::Key.name().as_bytes(), &[], what).into());

@@ -3,6 +3,14 @@
 //! A new member creates its directories, then the backend with its buckets, then the WAL with the bootstrap entries. The WAL is created
 //! last and atomically, because its presence marks the directory as initialized.
 
+pub(crate) mod force_new_cluster;
+pub(crate) mod history;
+pub(crate) mod inspect;
+pub(crate) mod membership_repair;
+pub(crate) mod standby;
+pub(crate) mod v2_keys;
+pub(crate) mod v2_recovery;
+
 use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::applying::growth::Growth;
 use crate::member::carry_over::CarryOver;
@@ -14,22 +22,19 @@ use crate::member::event::Event;
 use crate::member::internal::alarms::OrphanedAlarms;
 use crate::member::io::{Policy, Settings, Timing};
 use crate::member::{Member, UNAPPLIED_BYTES_MAX};
-use crate::recovery::checksums;
-use crate::recovery::force_new_cluster::{force_new_cluster, is_go_backup};
-use crate::recovery::foreign_wal;
-use crate::recovery::history;
-use crate::recovery::index_file;
-use crate::recovery::inspect::{BootLimits, check};
-use crate::recovery::loss_record::LossRecord;
-use crate::recovery::lost_wal::{self, REMEDY};
-use crate::recovery::membership_repair;
-use crate::recovery::open_backend::{open_backend, open_indexed};
+use crate::recovery::boot::force_new_cluster::{force_new_cluster, is_go_backup};
+use crate::recovery::boot::inspect::{BootLimits, check};
+use crate::recovery::boot::v2_recovery::Recovery;
+use crate::recovery::database::checksums;
+use crate::recovery::database::index_file;
+use crate::recovery::database::open_backend::{open_backend, open_indexed};
+use crate::recovery::database::restore::Scan;
+use crate::recovery::database::unreadable;
 use crate::recovery::paths::{Paths, make_dirs};
-use crate::recovery::restore::Scan;
-use crate::recovery::skew::{Resolved, Skew};
-use crate::recovery::standby;
-use crate::recovery::unreadable;
-use crate::recovery::v2_recovery::Recovery;
+use crate::recovery::wal_loss::foreign_wal;
+use crate::recovery::wal_loss::loss_record::LossRecord;
+use crate::recovery::wal_loss::lost_wal::{self, REMEDY};
+use crate::recovery::wal_loss::skew::{Resolved, Skew};
 use apply::{Applier, Options as ApplyOptions, Payload, Quota};
 use backend::{Bucket, Writer};
 use bytes::Bytes;

@@ -16,10 +16,11 @@ use crate::member::carry_over::CarryOver;
 use crate::member::io::Input;
 use crate::member::supervisor::Bar;
 use crate::recovery::boot::{BootConfig, BootError, BootInfo, LogContent, read_log};
-use crate::recovery::loss_record::LossRecord;
-use crate::recovery::lost_wal::{self, Fence, Finding};
+use crate::recovery::database::checksums;
 use crate::recovery::paths::{Paths, make_dirs};
-use crate::recovery::{checksums, foreign_wal};
+use crate::recovery::wal_loss::foreign_wal;
+use crate::recovery::wal_loss::loss_record::LossRecord;
+use crate::recovery::wal_loss::lost_wal::{self, Fence, Finding};
 use crate::snapshot_stream::SnapshotReceiver;
 use event::Events;
 use pacing::Pacing;
@@ -118,7 +119,7 @@ impl Repair {
         if is_alone && !can_rebuild && received.is_none() && harmless.is_none() {
             return Err(no_source(&paths, cause));
         }
-        let history = crate::recovery::history::report_of_log(&disk, &paths, &log, config.now_ms);
+        let history = crate::recovery::boot::history::report_of_log(&disk, &paths, &log, config.now_ms);
         let oldest = unknown.and_then(|index| Some((index, log.term(index)?)));
         let oldest = oldest.unwrap_or((LogIndex(log.snapshot.index), Term(log.snapshot.term)));
         let restored = raft::Restored {

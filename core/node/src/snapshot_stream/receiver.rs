@@ -5,7 +5,7 @@
 
 use super::{BEGIN, CHUNK, CHUNKS_MAX, DATA, END, FRAME_LEN, HeldChunks};
 use crate::member::durability::reclaiming_disk::INDEX_FILE_NAME;
-use crate::recovery::verify_database::verify_received_indexing;
+use crate::recovery::database::verify_database::verify_received_indexing;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use types::LogIndex;

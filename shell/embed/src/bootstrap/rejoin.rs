@@ -1,10 +1,13 @@
 //! What precedes boot: the checks for a copied or fenced directory, `--auto-rejoin` and `--initial-restore-url`.
 
-use crate::bootstrap::joining::{self, JoinInfo};
-use crate::bootstrap::others::Others;
-use crate::bootstrap::rejoin_client::RejoinError;
-use crate::bootstrap::waiting::WaitingServer;
-use crate::bootstrap::{copy, fence, removal, survivor};
+use crate::bootstrap::directory::copy;
+use crate::bootstrap::directory::fence;
+use crate::bootstrap::directory::removal;
+use crate::bootstrap::peers::joining::{self, JoinInfo};
+use crate::bootstrap::peers::others::Others;
+use crate::bootstrap::peers::waiting::WaitingServer;
+use crate::bootstrap::replace::rejoin_client::RejoinError;
+use crate::bootstrap::replace::survivor;
 use crate::stateful_set::StatefulSet;
 use crate::{Options, Running, StartError};
 use config::{ClusterState, Config};

@@ -1,6 +1,6 @@
 //! From the flags to what [`crate::start`] needs.
 
-use crate::bootstrap::discovery::Discovery;
+use crate::bootstrap::founders::discovery::Discovery;
 use crate::configure::options::{Address, Options};
 use crate::configure::security::Security;
 use crate::embedded::Extensions;
@@ -272,7 +272,7 @@ fn boot_config(config: &Config) -> Result<BootConfig, String> {
         config.check_bootstrap().map_err(|error| error.to_string())?;
         vec![(config.name.clone(), texts(&config.initial_advertise_peer_urls))]
     } else if !config.settings.text("discovery-srv").is_empty() {
-        let cluster = crate::bootstrap::srv_discovery::find(config)?;
+        let cluster = crate::bootstrap::founders::srv_discovery::find(config)?;
         let addresses = dial::blocking::await_hosts(&config.founder(&cluster).hosts_to_resolve());
         let members = config.members_of(&cluster, &addresses).map_err(|error| error.to_string())?;
         members.iter().map(|(name, urls)| (name.clone(), texts(urls))).collect()

@@ -1,6 +1,6 @@
 //! What a member is started with.
 
-use crate::bootstrap::discovery::Discovery;
+use crate::bootstrap::founders::discovery::Discovery;
 use crate::configure::security::Security;
 use crate::embedded::Extensions;
 use crate::tasks::corruption::CorruptionChecks;

@@ -1,6 +1,6 @@
 //! Opens the runtime, and starts and stops the threads of each boot: the backend's writer, the scrub and the index file's writer.
 
-use crate::bootstrap::joining::JoinInfo;
+use crate::bootstrap::peers::joining::JoinInfo;
 use crate::configure::options::Options;
 use crate::drive::backend_thread::{self, BackendQueue};
 use crate::drive::raft_loop::Driver;

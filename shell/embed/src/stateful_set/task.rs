@@ -1,7 +1,7 @@
 //! Runs [`service::stateful_set`] on a network thread, and tells the operator what it finds.
 
 use super::StatefulSet;
-use crate::bootstrap::joining::HttpPeers;
+use crate::bootstrap::peers::joining::HttpPeers;
 use crate::running::local;
 use grpc::{Mailbox, MailboxReceiver, NetPool, mailbox};
 use membership::stateful_set::Spec;

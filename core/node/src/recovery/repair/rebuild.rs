@@ -3,8 +3,8 @@
 use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::io::Settings;
 use crate::recovery::boot::{BootConfig, BootError, LogContent, create_buckets};
+use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;
-use crate::recovery::restore::Scan;
 use apply::Applier;
 use backend::{Writer, WriterStep};
 use lease::Lessor;

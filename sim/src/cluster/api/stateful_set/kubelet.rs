@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 /// The chart's `terminationGracePeriodSeconds`.
 pub const GRACE_NS: u64 = 180 * SECOND_NS;
-/// How long a removed member idles; see `shell/embed/src/bootstrap/removal.rs`.
+/// How long a removed member idles; see `shell/embed/src/bootstrap/directory/removal.rs`.
 const RETURN_AFTER_NS: u64 = 30 * SECOND_NS;
 
 /// One ordinal of the StatefulSet.

@@ -1,0 +1,175 @@
+//! Before a fenced member exits, it checks with its peers whether the reason for the fence still holds.
+//!
+//! Meanwhile it neither votes nor acknowledges entries. The evidence that it needs depends on that reason; see [`Question`].
+
+mod rollback;
+
+use crate::member::integrity::history::digest::Digest;
+use crate::member::integrity::history::peer::Peer;
+use crate::member::integrity::history::report::Report;
+use crate::member::io::{Input, Timing};
+use crate::member::peer_message::PeerMessage;
+use crate::member::supervisor::Bar;
+use crate::recovery::boot::history::digest_of_log;
+use crate::recovery::boot::{BootConfig, BootInfo, read_log};
+use crate::recovery::paths::Paths;
+use crate::recovery::wal_loss::lost_wal::{Fence, Finding};
+use proto::raftpb::{Message, MessageType};
+use rollback::Rollback;
+use std::collections::BTreeMap;
+use types::MemberId;
+use vfs::Disk;
+
+/// Election timeouts after which an inconclusive review upholds the fence.
+const REVIEW_ELECTIONS: u64 = 10;
+/// Election timeouts for which a tentative outcome must stay uncontradicted. A Go member without a leader campaigns in that time.
+const HEARING_ELECTIONS: u64 = 2;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Lift,
+    /// The member may return, but must recover its Raft log before it votes.
+    Recover,
+    Uphold,
+}
+
+/// What would disprove the finding.
+enum Question {
+    /// The member lost an acknowledged entry. Has the cluster lost it too, or elected a new leader?
+    Rollback(Rollback),
+    /// Its history differed from the quorum's. Has a quorum the same digest now?
+    Divergence { digest: Digest, peers: BTreeMap<MemberId, Peer> },
+    /// The member is a sole voter, and a leader outside its member list contacted it. Is that leader gone? There is no other voter that the
+    /// fence could protect, so it is lifted if no leader sends anything.
+    Stranger { is_heard: bool },
+}
+
+pub(crate) struct FenceReview {
+    pub info: BootInfo,
+    pub fence: Fence,
+    /// The term of the WAL.
+    pub term: u64,
+    question: Question,
+    last_index: u64,
+    timing: Timing,
+    connected: Vec<MemberId>,
+    began_at: Option<u64>,
+    leaning: Option<(Outcome, u64)>,
+    report_at: u64,
+    /// A peer has reported that this member was removed, so no further messages will arrive.
+    is_removed: bool,
+}
+
+impl FenceReview {
+    /// Starts a review. Returns `None` unless the directory has a fence that peers can disprove.
+    pub fn begin(disk: &dyn Disk, config: &BootConfig) -> Option<Self> {
+        let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
+        let (fence, log) = (Fence::read(disk, &paths.data).ok()??, read_log(disk, &paths).ok()?);
+        let question = match Finding::read(disk, &paths).bar {
+            _ if fence.is_of_sole_voter() => Question::Stranger { is_heard: false },
+            // For a directory that has never served, the peers' member lists decide; see `Fence::is_obsolete`.
+            _ if fence.members.is_empty() || fence.unpublished().is_some() => return None,
+            Some(Bar::LostEntries(Some(lost))) => {
+                Question::Rollback(Rollback::new(log.own(), lost, log.last_index()))
+            }
+            Some(Bar::Diverged { is_of_log: true, .. }) => {
+                Question::Divergence { digest: digest_of_log(disk, &paths, &log)?, peers: BTreeMap::new() }
+            }
+            _ => return None,
+        };
+        Some(Self {
+            info: log.info(),
+            fence,
+            term: log.hard_state.term,
+            question,
+            last_index: log.last_index(),
+            timing: config.timing,
+            connected: Vec::new(),
+            began_at: None,
+            leaning: None,
+            report_at: 0,
+            is_removed: false,
+        })
+    }
+
+    /// Takes an input, and returns the response to it.
+    pub fn take(&mut self, input: Input) -> Option<Message> {
+        match input {
+            Input::Connections(peers) => self.connected = peers.into_iter().map(|(id, _)| id).collect(),
+            Input::Removed => self.is_removed = true,
+            Input::Message(message) => return self.take_message(&message),
+            _ => {}
+        }
+        None
+    }
+
+    fn take_message(&mut self, message: &Message) -> Option<Message> {
+        let from = MemberId(message.from);
+        let is_listed = self.fence.members.iter().any(|member| member.id == from);
+        let is_from_leader = matches!(message.r#type(), MessageType::MsgApp | MessageType::MsgHeartbeat);
+        match &mut self.question {
+            // The leader may have joined after this directory was copied.
+            Question::Rollback(rollback) if is_listed || is_from_leader => return rollback.take(message),
+            Question::Rollback(_) => {}
+            Question::Divergence { digest, peers } => {
+                if let Some(PeerMessage::History(report)) = PeerMessage::decode(message).filter(|_| is_listed)
+                {
+                    peers.entry(from).or_default().take_report(digest, report, None, 0);
+                }
+            }
+            Question::Stranger { is_heard } => *is_heard |= is_from_leader,
+        }
+        None
+    }
+
+    /// The reports that are due; they ask the peers for their history at the entry in question.
+    pub fn reports(&mut self, now: u64) -> Vec<Message> {
+        let index = match &self.question {
+            _ if now < self.report_at => return Vec::new(),
+            Question::Rollback(rollback) => rollback.lost_index(),
+            Question::Divergence { digest, .. } => digest.head().index,
+            Question::Stranger { .. } => return Vec::new(),
+        };
+        self.report_at = now + self.timing.tick_ns;
+        let report = Report { asks_for: Some(index), last_index: self.last_index, ..Report::default() };
+        let report = PeerMessage::History(report);
+        self.connected.iter().map(|to| report.encode(self.info.member, *to)).collect()
+    }
+
+    /// Returns the outcome, or `None` while the review is in progress.
+    pub fn outcome(&mut self, now: u64) -> Option<Outcome> {
+        let voters: Vec<_> = self.fence.members.iter().filter(|it| !it.is_learner).map(|it| it.id).collect();
+        let leaning = match &self.question {
+            _ if self.is_removed => return Some(Outcome::Uphold),
+            Question::Rollback(rollback) if rollback.proof().is_some() => return rollback.proof(),
+            Question::Rollback(rollback) => rollback.leaning(&voters),
+            Question::Divergence { digest, peers } => compare(digest, peers, self.info.member, &voters),
+            Question::Stranger { is_heard: true } => return Some(Outcome::Uphold),
+            Question::Stranger { is_heard: false } => Some(Outcome::Lift),
+        };
+        if self.leaning.map(|(outcome, _)| outcome) != leaning {
+            self.leaning = leaning.map(|outcome| (outcome, now));
+        }
+        let (election_ns, began_at) = (self.timing.election_ns(), *self.began_at.get_or_insert(now));
+        match self.leaning {
+            Some((outcome, since)) => (now >= since + HEARING_ELECTIONS * election_ns).then_some(outcome),
+            None => (now >= began_at + REVIEW_ELECTIONS * election_ns).then_some(Outcome::Uphold),
+        }
+    }
+}
+
+/// Upholds the fence if any peer's digest differs. Lifts it if a quorum has this member's digest up to the end of the shorter Raft log.
+fn compare(
+    digest: &Digest,
+    peers: &BTreeMap<MemberId, Peer>,
+    own: MemberId,
+    voters: &[MemberId],
+) -> Option<Outcome> {
+    if peers.values().any(|peer| peer.difference().is_some()) {
+        return Some(Outcome::Uphold);
+    }
+    let agrees =
+        |peer: &Peer| peer.head().is_some_and(|head| peer.agrees_at(head.index.min(digest.head().index)));
+    let agreeing = voters.iter().filter(|id| **id == own || peers.get(id).is_some_and(agrees));
+    (agreeing.count() > voters.len() / 2).then_some(Outcome::Lift)
+}

@@ -1,0 +1,4 @@
+//! How a member starts.
+
+pub mod recorded;
+pub(crate) mod rejoin;

@@ -1,0 +1,399 @@
+//! The data directory of a member whose WAL is lost, corrupt or rolled back. Such a member may have forgotten votes and
+//! acknowledged entries, so it must not vote under its ID until it has recovered them from a quorum.
+//!
+//! A directory that is rolled back, or holds another history, is consistent in itself: only its peers can tell. The file
+//! `member/fenced` keeps their finding. Go etcd ignores the file.
+
+use crate::member::supervisor::{Bar, LostEntry};
+use crate::recovery::boot::{BootError, read_log};
+use crate::recovery::fence::fence_validity::is_void;
+use crate::recovery::paths::{Paths, make_dirs};
+use membership::Member;
+use std::path::{Path, PathBuf};
+use types::MemberId;
+use vfs::{Cx, Disk, OpenMode};
+
+pub use crate::member::integrity::lost_log::LOST_QUORUM_REMEDY;
+
+/// Ends the text of an error about a lost WAL.
+pub const REMEDY: &str = "start the member on an empty data directory with --initial-cluster-state=existing, or \
+     replace the member (etcdctl member replace, or --auto-rejoin), or restore a snapshot if quorum is lost";
+
+const FENCE: &str = "fenced";
+/// The new name of a fence for a diverged history, once it was lifted because the peers had been restored too.
+const LIFTED: &str = "fenced.lifted";
+const FENCE_BYTES_MAX: usize = 1 << 16;
+const ASIDE_PREFIX: &str = "replaced-";
+
+/// What a fence records. Its presence is what counts: a crash can leave it without content.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Fence {
+    /// The ID that must not vote.
+    pub own: Option<MemberId>,
+    /// The members as the directory knows them.
+    pub members: Vec<Member>,
+}
+
+impl Fence {
+    /// The fence for the directory of `member`.
+    pub fn of(member: &crate::Member) -> Self {
+        Self { own: Some(member.id()), members: member.applier().cluster().members().cloned().collect() }
+    }
+
+    pub(crate) fn is_of_sole_voter(&self) -> bool {
+        self.own.is_some() && self.members.iter().filter(|it| !it.is_learner).map(|it| it.id).eq(self.own)
+    }
+
+    /// The member's own record, if the directory was bootstrapped or restored and has never served.
+    pub fn unpublished(&self) -> Option<&Member> {
+        self.members.iter().find(|member| Some(member.id) == self.own && member.client_urls.is_empty())
+    }
+
+    /// Whether the fence may be lifted, given the member `lists` of the peers. When a cluster is restored or bootstrapped again
+    /// one member at a time, the IDs repeat, and the old leader fences the first new directories. They are valid once the
+    /// peers are new too.
+    pub fn is_obsolete(&self, lists: &[Vec<Member>]) -> bool {
+        self.unpublished().is_some_and(|own| {
+            lists.iter().flatten().any(|member| member.id == own.id)
+                && membership::replace::awaits_first_start(&own.peer_urls, lists) == Some(true)
+        })
+    }
+
+    /// The fence of `data_dir`, if it has one.
+    ///
+    /// # Errors
+    /// The file exists but cannot be read.
+    pub fn read(disk: &dyn Disk, data_dir: &Path) -> vfs::Result<Option<Self>> {
+        let Some(bytes) = content(disk, &Paths::new(data_dir, None))? else { return Ok(None) };
+        let mut lines = bytes.split(|byte| *byte == b'\n');
+        let own = lines.next().and_then(|line| membership::parse_member_id(line).ok());
+        Ok(Some(Self { own, members: lines.filter_map(|line| Member::from_json(line).ok()).collect() }))
+    }
+}
+
+fn content(disk: &dyn Disk, paths: &Paths) -> vfs::Result<Option<Vec<u8>>> {
+    read_small(disk, &paths.member.join(FENCE))
+}
+
+/// The content of a marker file, if it exists.
+pub(crate) fn read_small(disk: &dyn Disk, path: &Path) -> vfs::Result<Option<Vec<u8>>> {
+    if !disk.exists(path)? {
+        return Ok(None);
+    }
+    let mut bytes = vec![0; FENCE_BYTES_MAX];
+    let length = disk.open(path, OpenMode::Read)?.read_at(0, &mut bytes)?;
+    bytes.truncate(length);
+    Ok(Some(bytes))
+}
+
+/// The reason for a fence, stored between the member's ID and the member list. Each release skips the lines that it does not know.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Finding {
+    /// Why the member must not vote; oxetcd 0.2.0 did not record it.
+    pub bar: Option<Bar>,
+    /// The term and index of the last entry in the Raft log; oxetcd 0.3.0 wrote none.
+    pub wal_end: Option<(u64, u64)>,
+}
+
+impl Finding {
+    /// Combines `bar` with the current end of the Raft log.
+    pub fn new(bar: Bar, raft: &raft::Raft) -> Self {
+        let last = raft.status().last;
+        Self { bar: Some(bar), wal_end: raft.term_of(last).map(|term| (term.0, last.0)) }
+    }
+
+    pub fn read(disk: &dyn Disk, paths: &Paths) -> Self {
+        let bytes = content(disk, paths).ok().flatten().unwrap_or_default();
+        let text = String::from_utf8_lossy(&bytes);
+        let field = |name: &str| text.lines().skip(1).find_map(|line| line.strip_prefix(name));
+        let numbers = |text: &str| text.split_once(' ').and_then(|(a, b)| a.parse().ok().zip(b.parse().ok()));
+        let diverged = field("diverged: ").map(|finding| Bar::Diverged {
+            finding: finding.replace(char::is_control, "?"),
+            is_of_log: field("differs in: ") == Some("log"),
+        });
+        let lost = field("lost: ").and_then(|line| {
+            let (leader, rest) = line.split_once(' ')?;
+            let (leader, (term, index)) =
+                (membership::parse_member_id(leader.as_bytes()).ok()?, numbers(rest)?);
+            Some(Bar::LostEntries(Some(LostEntry { leader, term, index })))
+        });
+        Self { bar: diverged.or(lost), wal_end: field("wal ends: ").and_then(numbers) }
+    }
+
+    fn lines(&self) -> Vec<String> {
+        let mut lines = match &self.bar {
+            Some(Bar::LostEntries(Some(it))) => vec![format!("lost: {} {} {}", it.leader, it.term, it.index)],
+            Some(Bar::Diverged { finding, is_of_log }) => {
+                vec![
+                    format!("diverged: {finding}"),
+                    format!("differs in: {}", if *is_of_log { "log" } else { "keys" }),
+                ]
+            }
+            Some(Bar::LostEntries(None)) | None => Vec::new(),
+        };
+        lines.extend(self.wal_end.map(|(term, index)| format!("wal ends: {term} {index}")));
+        lines
+    }
+}
+
+fn is_diverged(disk: &dyn Disk, paths: &Paths) -> bool {
+    matches!(Finding::read(disk, paths).bar, Some(Bar::Diverged { .. }))
+}
+
+impl BootError {
+    /// Whether the WAL is lost, corrupt or rolled back, so that the member must not vote with this directory.
+    pub fn is_lost_wal(&self) -> bool {
+        use wal::Error::{Corrupt, NoSegment, SnapshotMismatch};
+        match self {
+            Self::Log(Corrupt { .. } | NoSegment { .. } | SnapshotMismatch { .. }) => true,
+            Self::Refused { reason, .. } | Self::Inconsistent { reason, .. } => reason.ends_with(REMEDY),
+            _ => false,
+        }
+    }
+}
+
+/// Rejects a directory whose fence is not [void](is_void). Everything that votes with an existing WAL calls this first.
+pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
+    let path = paths.member.join(FENCE);
+    if let Some(fence) = Fence::read(disk, &paths.data)? {
+        let finding = Finding::read(disk, paths);
+        if read_log(disk, paths).is_ok_and(|log| is_void(&fence, &finding, &log)) {
+            return Ok(());
+        }
+        let finding = match finding.bar {
+            Some(Bar::Diverged { finding, .. }) => {
+                format!("{finding}; to keep this history instead use --force-new-cluster")
+            }
+            _ if fence.is_of_sole_voter() => {
+                "another cluster with the same ID counts this sole voter as its member; to keep this directory, stop the \
+                 members of that cluster and start this one again"
+                    .to_owned()
+            }
+            _ if content(disk, paths)?.is_some_and(|bytes| bytes.is_empty()) => {
+                "it must not vote, but a full disk or a crash left the file without the reason; see the server log of \
+                 the run before"
+                    .to_owned()
+            }
+            _ => "its WAL was lost or rolled back".to_owned(),
+        };
+        return Err(paths.refused(format!("{} records that {finding}; {REMEDY}", path.display())));
+    }
+    Ok(())
+}
+
+/// Durably keeps the member of `data_dir` from starting. An existing fence stays as it is.
+///
+/// # Errors
+/// Writing or fsyncing the file failed.
+pub async fn fence(cx: &Cx, disk: &dyn Disk, data_dir: &Path, fence: &Fence) -> vfs::Result<()> {
+    fence_for(cx, disk, data_dir, fence, &Finding::default()).await
+}
+
+/// Like [`fence`], and records `finding` as the reason.
+pub(crate) async fn fence_for(
+    cx: &Cx,
+    disk: &dyn Disk,
+    data_dir: &Path,
+    fence: &Fence,
+    finding: &Finding,
+) -> vfs::Result<()> {
+    let dir = Paths::new(data_dir, None).member;
+    if !disk.exists(&dir.join(FENCE))? {
+        let own = fence.own.map(|own| own.to_string()).unwrap_or_default();
+        let lines: Vec<String> = [own]
+            .into_iter()
+            .chain(finding.lines())
+            .chain(fence.members.iter().map(Member::to_json))
+            .collect();
+        let file = disk.open(&dir.join(FENCE), OpenMode::Create { mode: 0o600 })?;
+        file.write_at(0, lines.join("\n").as_bytes())?;
+        cx.sync_data(&file).await?;
+    }
+    cx.sync_dir(&dir).await
+}
+
+/// Removes the fence, if any: it is void or disproved, or the member founds a new cluster.
+///
+/// # Errors
+/// Removing the file or fsyncing its directory failed.
+pub async fn unfence(cx: &Cx, disk: &dyn Disk, data_dir: &Path) -> vfs::Result<()> {
+    let dir = Paths::new(data_dir, None).member;
+    if disk.exists(&dir.join(FENCE))? {
+        disk.remove_file(&dir.join(FENCE))?;
+        cx.sync_dir(&dir).await?;
+    }
+    Ok(())
+}
+
+/// Lifts a fence that [is obsolete](Fence::is_obsolete), unless the restored peers have confirmed it. Returns whether it did.
+///
+/// # Errors
+/// Renaming or removing the file, or fsyncing its directory, failed.
+pub async fn lift_obsolete(cx: &Cx, disk: &dyn Disk, data_dir: &Path) -> vfs::Result<bool> {
+    let paths = Paths::new(data_dir, None);
+    if is_confirmed(disk, &paths) {
+        return Ok(false);
+    }
+    if is_diverged(disk, &paths) {
+        cx.rename(&paths.member.join(FENCE), &paths.member.join(LIFTED)).await?;
+        cx.sync_dir(&paths.member).await?;
+    }
+    unfence(cx, disk, data_dir).await.map(|()| true)
+}
+
+/// Whether a restored member was fenced again by restored peers: they have used another snapshot.
+fn is_confirmed(disk: &dyn Disk, paths: &Paths) -> bool {
+    is_diverged(disk, paths) && disk.exists(&paths.member.join(LIFTED)).unwrap_or(false)
+}
+
+/// Rules out mistakes that only look like a lost WAL, before the old ID is removed for good.
+///
+/// # Errors
+/// The WAL is at its default place despite `wal_dir`, a restore was given another WAL directory, or another process has the database open.
+pub fn check_replaceable(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path>) -> Result<(), BootError> {
+    let (paths, default) = (Paths::new(data_dir, wal_dir), Paths::new(data_dir, None).wal);
+    if !wal::exists(disk, &paths.wal)? && wal::exists(disk, &default)? {
+        return Err(paths.refused(format!("its WAL is in {}; check --wal-dir", default.display())));
+    }
+    match crate::recovery::boot::open_to_read(disk, &paths, &paths.db) {
+        Err(error @ BootError::InUse(_)) => Err(error),
+        Ok(root) if !wal::exists(disk, &paths.wal)? => {
+            let scan = crate::recovery::start::recorded::scan_buckets(
+                &root,
+                &[backend::Bucket::Meta, backend::Bucket::Cluster],
+            );
+            crate::recovery::wal_loss::foreign_wal::check_without_wal(disk, &paths, &scan)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether `etcdutl snapshot restore` made the directory, and nothing has happened in it since: only it writes a snapshot in
+/// term 1. It no longer counts once a quorum that was restored from another snapshot has fenced it.
+pub fn is_restored(disk: &dyn Disk, data_dir: &Path, fence: &Fence) -> bool {
+    let names = list(disk, &Paths::new(data_dir, None).snap).unwrap_or_default();
+    fence.unpublished().is_some()
+        && !is_confirmed(disk, &Paths::new(data_dir, None))
+        && names.iter().filter_map(|name| snap::SnapshotName::parse(name)).any(|name| name.term.0 == 1)
+}
+
+/// Moves the member's files, if it has any, to `member/replaced-N`, and returns that. The WAL directory gets its own
+/// `replaced-N`, as it may be a mount point or a link.
+///
+/// The fence is written first and moved last, so what a crash leaves cannot boot, and the next call continues.
+///
+/// # Errors
+/// A file operation or an fsync failed.
+pub async fn set_aside(
+    cx: &Cx,
+    disk: &dyn Disk,
+    data_dir: &Path,
+    wal_dir: Option<&Path>,
+) -> vfs::Result<Option<PathBuf>> {
+    let Paths { member, wal, .. } = Paths::new(data_dir, wal_dir);
+    if !list(disk, &wal)?.iter().any(|name| is_segment(name))
+        && !list(disk, &member)?.iter().any(|name| is_current(name))
+    {
+        return Ok(None);
+    }
+    make_dirs(disk, &member)?;
+    cx.sync_dir(data_dir).await?;
+    fence(cx, disk, data_dir, &Fence::default()).await?;
+    move_entries(cx, disk, &wal, is_segment).await?;
+    move_entries(cx, disk, &member, is_current).await
+}
+
+fn list(disk: &dyn Disk, dir: &Path) -> vfs::Result<Vec<String>> {
+    if disk.exists(dir)? { disk.list(dir) } else { Ok(Vec::new()) }
+}
+
+fn is_segment(name: &str) -> bool {
+    Path::new(name).extension().is_some_and(|extension| extension == "wal")
+}
+
+fn is_current(name: &str) -> bool {
+    !name.starts_with(ASIDE_PREFIX) && !matches!(name, "lost+found" | "wal")
+}
+
+/// Moves entries of `dir` into a new directory below it, so that nothing is overwritten.
+async fn move_entries(
+    cx: &Cx,
+    disk: &dyn Disk,
+    dir: &Path,
+    is_moved: fn(&str) -> bool,
+) -> vfs::Result<Option<PathBuf>> {
+    let mut names = list(disk, dir)?;
+    let unused = (1..=names.len() + 1)
+        .map(|number| format!("{ASIDE_PREFIX}{number}"))
+        .find(|name| !names.contains(name));
+    let aside = dir.join(unused.expect("there are more candidates than names"));
+    names.retain(|name| is_moved(name));
+    if names.is_empty() {
+        return Ok(None);
+    }
+    names.sort_by_key(|name| name == FENCE);
+    make_dirs(disk, &aside)?;
+    cx.sync_dir(dir).await?;
+    for name in names {
+        cx.rename(&dir.join(&name), &aside.join(&name)).await?;
+        cx.sync_dir(&aside).await?;
+        cx.sync_dir(dir).await?;
+    }
+    Ok(Some(aside))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use stdx::prng::Prng;
+    use vfs::mem::{Damage, MemDisk};
+
+    #[test]
+    fn a_fence_that_a_full_disk_left_empty_names_no_wrong_cause() {
+        let (disk, paths) = (MemDisk::new(), Paths::new(Path::new("/d"), None));
+        make_dirs(&disk, &paths.member).unwrap();
+        disk.open(&paths.member.join(FENCE), OpenMode::Create { mode: 0o600 }).unwrap();
+        let error = check(&disk, &paths).unwrap_err();
+        assert!(error.is_lost_wal() && error.to_string().contains("without the reason"), "{error}");
+    }
+
+    #[test]
+    fn a_crash_while_files_are_set_aside_loses_none_and_leaves_no_part_to_boot() {
+        for wal_dir in ["/d/member/wal", "/w"].map(Path::new) {
+            let files = [wal_dir.join("0.wal"), wal_dir.join("1.wal"), "/d/member/snap/db".into()];
+            let run = |disk: &MemDisk| {
+                let own = disk.clone();
+                vfs::drive(
+                    disk,
+                    vfs::Job::new(move |cx| async move {
+                        set_aside(&cx, &own, Path::new("/d"), Some(wal_dir)).await
+                    }),
+                )
+            };
+            let left = |disk: &MemDisk| files.iter().filter(|file| disk.exists(file).unwrap()).count();
+            let is_fenced = |disk: &MemDisk| Fence::read(disk, Path::new("/d")).unwrap().is_some();
+            for ops in 1.. {
+                let disk = MemDisk::new();
+                for file in &files {
+                    make_dirs(&disk, file.parent().unwrap()).unwrap();
+                    disk.open(file, OpenMode::Create { mode: 0o600 }).unwrap();
+                }
+                disk.settle();
+                disk.crash_after(disk.op_count() + ops);
+                let is_complete = run(&disk).is_ok();
+                for disk in [disk.kill(), disk.crash(Damage::LoseAll, &mut Prng::new(ops))] {
+                    assert!(is_fenced(&disk) || [0, 3].contains(&left(&disk)), "{ops}");
+                    run(&disk).unwrap();
+                    assert!(!is_fenced(&disk) && left(&disk) == 0, "{ops}");
+                    let is_kept = |file: &PathBuf| {
+                        disk.files().iter().any(|(path, _)| path.file_name() == file.file_name())
+                    };
+                    assert!(files.iter().all(is_kept), "{ops}");
+                }
+                if is_complete {
+                    break;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Keeps a copy of a data directory away from the cluster that it was copied from; see [`membership::copy`].
+
+use crate::bootstrap::directory::removal;
+use crate::bootstrap::peers::joining;
+use crate::bootstrap::peers::waiting::WaitingServer;
+use crate::configure::descriptors;
+use crate::running::{bind, http_only};
+use crate::{Options, StartError};
+use futures_util::future::join_all;
+use grpc::{Listener, NetPool, Services, SocketFile, SocketOptions, text_error};
+use membership::Member;
+use membership::copy::{self, Observation, Responder, Verdict};
+use os::RealDisk;
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::runtime::{Builder, LocalOptions};
+use types::{ClusterId, MemberId};
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const LOOKS_LIKE_COPY: &str = "the data directory looks like a copy, because its peer URLs do not lead here, and \
+    --initial-cluster names none of its members";
+const REMEDY: &str = "to make a cluster of its own from a copy, use etcdutl snapshot restore --skip-hash-check on its \
+    member/snap/db; if this is the member itself, correct --initial-advertise-peer-urls or run etcdctl member update";
+
+/// Returns once the member may contact the peers that its directory names.
+///
+/// # Errors
+/// The directory is a copy of a running member's, or the peers cannot reach this pod at its recorded peer URL.
+pub(crate) fn check(options: &Options) -> Result<(), StartError> {
+    let (disk, boot, advertised) = (RealDisk::new(), &options.boot, &options.advertise_peer_urls);
+    if joining::is_new(boot) {
+        return Ok(());
+    }
+    let members = node::recorded::members(&disk, &boot.data_dir);
+    let is_of_other_pod = is_of_other_pod(options, &members);
+    if !is_of_other_pod && !copy::is_suspect(advertised, &members) {
+        return Ok(());
+    }
+    let identity = node::recorded::identity(&disk, &boot.data_dir, boot.wal_dir.as_deref());
+    // Boot reports an unreadable WAL or a removed member.
+    let Some((cluster, id)) = identity else { return Ok(()) };
+    let Some(own) = members.iter().find(|member| member.id == id) else { return Ok(()) };
+    let (probe, recorded) = (Probe::start(options)?, own.peer_urls.join(","));
+    let mut probes = WaitingServer::for_probes(options)?;
+    loop {
+        match observe(options, &probe, (cluster, id), &members)? {
+            Verdict::Start => break,
+            Verdict::Rejoin => {
+                removal::record(&boot.data_dir);
+                break;
+            }
+            Verdict::Copy => {
+                return Err(StartError::Failed(format!(
+                    "data directory {} is a copy: its member {id} is running at {recorded}, and this process advertises {}. \
+                     Starting would disturb that cluster; {REMEDY}",
+                    boot.data_dir.display(),
+                    advertised.join(",")
+                )));
+            }
+            Verdict::Unreachable => {
+                return Err(StartError::Flags(format!(
+                    "the other members dial this one at the peer URL {recorded}, but it now advertises {}. Scheme and port \
+                     cannot change in a rollout; undo the change, or make it while the StatefulSet has one replica. \
+                     If this pod is no longer a member, delete its volume",
+                    advertised.join(",")
+                )));
+            }
+            _ if is_of_other_pod => {
+                let reason = format!(
+                    "this volume is that of the member at {recorded}, or a copy of it; give each pod its own volume, or an empty one"
+                );
+                if probes.set_reason(&reason) {
+                    tracing::warn!("local-member-id" = %id, "waiting: {reason}");
+                }
+            }
+            _ if probes.set_reason(LOOKS_LIKE_COPY) => tracing::warn!(
+                "local-member-id" = %id,
+                "recorded-peer-urls" = recorded,
+                remedy = REMEDY,
+                "waiting: {LOOKS_LIKE_COPY}"
+            ),
+            _ => {}
+        }
+        std::thread::sleep(RETRY_INTERVAL);
+    }
+    Ok(())
+}
+
+/// Whether the volume belongs to another pod of the StatefulSet. The members would mistake this pod for that one, and a
+/// scale-down would remove the wrong member.
+fn is_of_other_pod(options: &Options, members: &[Member]) -> bool {
+    let (Some(set), boot) = (&options.extensions.settings.stateful_set, &options.boot) else { return false };
+    let id = node::recorded::member_id(&RealDisk::new(), &boot.data_dir, boot.wal_dir.as_deref());
+    let own = members.iter().find(|member| Some(member.id) == id);
+    own.and_then(|own| set.pods.ordinal_at(&own.peer_urls)).is_some_and(|ordinal| ordinal != set.pods.own())
+}
+
+fn observe(
+    options: &Options,
+    probe: &Probe,
+    (cluster, id): (ClusterId, MemberId),
+    members: &[Member],
+) -> Result<Verdict, StartError> {
+    let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
+    let client = &rafthttp::Client::new(options.limits.dialing.clone());
+    let urls_of =
+        |is_own| members.iter().filter(move |it| (it.id == id) == is_own).flat_map(|it| &it.peer_urls);
+    let list_at = async |url: &String| client.members(url).await.ok().filter(|(found, _)| *found == cluster);
+    // The requests run concurrently, so that an address that drops packets costs only one timeout.
+    let look_at = async |url: &String| {
+        let (_, list) = tokio::join!(client.ping(url, &probe.query), list_at(url));
+        let is_original = list.is_some() && !client.is_other_member(url, cluster, id).await;
+        (list, is_original)
+    };
+    let (at_own, originals): (Vec<_>, Vec<_>) =
+        runtime.block_on(join_all(urls_of(true).map(look_at))).into_iter().unzip();
+    let (mut responder, mut lists) = (Responder::Itself, Vec::new());
+    if !probe.was_reached.load(Ordering::SeqCst) {
+        let at_peers = runtime.block_on(join_all(urls_of(false).map(&list_at)));
+        responder = if originals.contains(&true) { Responder::Original } else { Responder::Nobody };
+        lists.extend(at_own.into_iter().chain(at_peers).flatten().flat_map(|(_, list)| list));
+    }
+    let pods = options.extensions.settings.stateful_set.as_ref().map(|set| &set.pods);
+    let recorded: Vec<_> = urls_of(true).cloned().collect();
+    let is_recorded_at_pod = pods.map(|pods| pods.ordinal_at(&recorded) == Some(pods.own()));
+    let mut is_removed = false;
+    if let Some(pods) = pods.filter(|_| is_recorded_at_pod == Some(true)) {
+        // Dial the other pods with this pod's scheme and port, which differ from those in the recorded URLs.
+        let ordinals =
+            members.iter().filter(|it| it.id != id).filter_map(|it| pods.ordinal_at(&it.peer_urls));
+        let urls: Vec<_> = ordinals.map(|ordinal| pods.url(ordinal)).collect();
+        let at_pods = runtime.block_on(join_all(urls.iter().map(&list_at)));
+        lists.extend(at_pods.into_iter().flatten().flat_map(|(_, list)| list));
+        let removals = join_all(urls.iter().map(|url| client.has_removed(url, cluster, id)));
+        is_removed = runtime.block_on(removals).contains(&true);
+    }
+    let as_listed = lists.iter().filter(|member| member.id == id);
+    let known_to_peers: &Vec<_> = &as_listed.flat_map(|member| member.peer_urls.clone()).collect();
+    lists.extend_from_slice(members);
+    let is_renamed = members.iter().any(|it| it.id == id && !["", &options.boot.name].contains(&&*it.name));
+    let lists_only_strangers = responder == Responder::Nobody
+        && copy::describes_a_cluster(options.extensions.settings.listed.len(), is_renamed)
+        && !joining::lists_any(options, &lists)?;
+    let advertised = &options.advertise_peer_urls;
+    Ok(copy::judge(Observation {
+        advertised,
+        known_to_peers,
+        responder,
+        lists_only_strangers,
+        is_recorded_at_pod,
+        is_removed,
+    }))
+}
+
+/// Detects whether a peer URL leads to this process: it listens on the peer ports, until dropped, for a request with a random query.
+struct Probe {
+    query: String,
+    was_reached: Arc<AtomicBool>,
+    pool: NetPool,
+    socket_files: Vec<SocketFile>,
+}
+
+impl Probe {
+    fn start(options: &Options) -> Result<Self, StartError> {
+        let mut nonce = [0; 8];
+        os::entropy::fill(&mut nonce)?;
+        let (budget, tls) =
+            (descriptors::Budget::new(os::process::fd_limit()), options.security.peers.as_ref());
+        let listeners = bind(
+            &options.peer_addresses,
+            tls,
+            &budget.peers,
+            SocketOptions { reuse_port: options.reuse_port },
+        )?;
+        let probe = Self {
+            query: format!("oxetcd-probe={:016x}", u64::from_be_bytes(nonce)),
+            was_reached: Arc::default(),
+            pool: NetPool::start(NonZeroUsize::MIN, "probe")?,
+            socket_files: listeners.iter().filter_map(Listener::socket_file).collect(),
+        };
+        let (query, was_reached) = (probe.query.clone(), probe.was_reached.clone());
+        probe.pool.serve(listeners, http_only(), move |_| {
+            let (query, was_reached, mut services) = (query.clone(), was_reached.clone(), Services::new());
+            services.http(move |request, _| {
+                was_reached.fetch_or(request.uri().query() == Some(&query), Ordering::SeqCst);
+                std::future::ready(text_error(503, "this member is starting"))
+            });
+            services
+        })?;
+        Ok(probe)
+    }
+}
+
+impl Drop for Probe {
+    fn drop(&mut self) {
+        self.pool.stop();
+        self.socket_files.iter().for_each(SocketFile::remove);
+    }
+}

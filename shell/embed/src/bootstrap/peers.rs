@@ -1,0 +1,5 @@
+//! What a member asks and tells its peers before it boots.
+
+pub(crate) mod joining;
+pub(crate) mod others;
+pub(crate) mod waiting;

@@ -1,0 +1,189 @@
+//! How a new member learns of a cluster that exists already.
+
+use crate::configure::options::Options;
+use membership::Member;
+use membership::bootstrap::{Status, Waiting};
+use node::{BootConfig, Joining};
+use os::RealDisk;
+use rafthttp::Client;
+use service::Clock;
+use service::join::{self, Peers, Rejection};
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::runtime::{Builder, LocalOptions};
+use types::{ClusterId, MemberId, Version};
+
+/// Why a new member cannot join or bootstrap its cluster. The messages are Go etcd's.
+#[derive(Debug, thiserror::Error)]
+pub enum JoinError {
+    /// The check against the peers failed, for example because their member list or version does not match.
+    #[error(transparent)]
+    Rejected(Rejection),
+    /// Discovery failed.
+    #[error("{0}")]
+    Discovery(String),
+    /// The async runtime for querying the peers could not be created.
+    #[error("cannot query peers: {0}")]
+    Runtime(#[from] io::Error),
+}
+
+/// What a new member has learned from its peers before it boots.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct JoinInfo {
+    /// The cluster ID and this member's ID, if it joins an existing cluster.
+    pub joining: Option<Joining>,
+    /// The other members, with their peer URLs.
+    pub members: Vec<(MemberId, Vec<String>)>,
+    /// See [`node::Features::returns_to`].
+    pub returns_to: Option<Vec<Member>>,
+}
+
+/// Whether the member has no WAL yet. An unreadable directory counts as not new, so that boot reports the error.
+pub(crate) fn is_new(boot: &BootConfig) -> bool {
+    let log_dir = boot.wal_dir.clone().unwrap_or_else(|| boot.data_dir.join("member").join("wal"));
+    !wal::exists(&RealDisk::new(), &log_dir).unwrap_or(true)
+}
+
+/// Queries the peers in `--initial-cluster` if this member is new: for its ID if it joins, and otherwise to check that it has
+/// not been bootstrapped already.
+///
+/// # Errors
+/// [`JoinError`].
+pub(crate) fn introduce(options: &Options) -> Result<JoinInfo, JoinError> {
+    if let Some(introduction) = &options.extensions.introduction {
+        return Ok(introduction.clone());
+    }
+    let boot = &options.boot;
+    if !is_new(boot) || (boot.initial_cluster.len() <= 1 && !options.joins_existing) {
+        return Ok(JoinInfo::default());
+    }
+    let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
+    runtime.block_on(async {
+        let peers = HttpPeers {
+            client: Client::new(options.limits.dialing.clone()),
+            logs_failures: options.joins_existing,
+        };
+        let flags =
+            join::Flags { name: &boot.name, initial_cluster: &boot.initial_cluster, token: &boot.token };
+        if !options.joins_existing {
+            join::check_new(&peers, &flags).await.map_err(rejected)?;
+            return Ok(JoinInfo::default());
+        }
+        let join::Place { joining, members, has_run, .. } =
+            join::find_place(&peers, &flags).await.map_err(rejected)?;
+        let others = members.iter().filter(|member| member.id != joining.member);
+        let others = others.map(|member| (member.id, member.peer_urls.clone())).collect();
+        Ok(JoinInfo { joining: Some(joining), members: others, returns_to: has_run.then_some(members) })
+    })
+}
+
+/// See [`service::stateful_set::find_learner`].
+pub(crate) async fn as_learner(
+    options: &Options,
+    urls: &[String],
+    fenced: Option<MemberId>,
+    known: &[Member],
+) -> Option<JoinInfo> {
+    let peers = HttpPeers::new(options.limits.dialing.clone());
+    let (joining, members) = service::stateful_set::find_learner(&peers, urls, fenced, known).await?;
+    tracing::info!("local-member-id" = %joining.member, "rejoining as a learner");
+    let others = members.into_iter().filter(|other| other.id != joining.member);
+    let members = others.map(|other| (other.id, other.peer_urls)).collect();
+    Some(JoinInfo { joining: Some(joining), members, returns_to: None })
+}
+
+/// The member lists of the peers that respond at `urls`.
+pub(crate) fn member_lists(options: &Options, urls: &[String]) -> Result<Vec<Vec<Member>>, JoinError> {
+    let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
+    Ok(runtime.block_on(async {
+        let peers = HttpPeers::new(options.limits.dialing.clone());
+        join::member_lists(&peers, urls.iter().map(String::as_str).collect()).await
+    }))
+}
+
+/// See [`join::lists_any`].
+pub(crate) fn lists_any(options: &Options, members: &[Member]) -> Result<bool, JoinError> {
+    let (boot, client) = (&options.boot, Client::new(options.limits.dialing.clone()));
+    let initial_cluster = &options.extensions.settings.listed;
+    let flags = join::Flags { name: &boot.name, initial_cluster, token: &boot.token };
+    let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
+    Ok(runtime.block_on(join::lists_any(&HttpPeers { client, logs_failures: false }, &flags, members)))
+}
+
+fn rejected(rejection: Rejection) -> JoinError {
+    if let Rejection::Incompatible { found: Some((member, version)), supported } = &rejection {
+        tracing::warn!(
+            "remote-member-id" = %member,
+            "remote-member-cluster-version" = %version,
+            "minimum-cluster-version-supported" = %supported.start(),
+            "maximum-cluster-version-supported" = %supported.end(),
+            "cluster version of remote member is not compatible"
+        );
+    }
+    JoinError::Rejected(rejection)
+}
+
+/// The peers, over their peer ports.
+pub(crate) struct HttpPeers {
+    client: Rc<Client>,
+    /// False where the peers need not be up yet, as in a new cluster.
+    logs_failures: bool,
+}
+
+impl HttpPeers {
+    pub fn new(dialing: rafthttp::Dialing) -> Self {
+        Self { client: Client::new(dialing), logs_failures: false }
+    }
+}
+
+impl Clock for HttpPeers {
+    fn now(&self) -> u64 {
+        os::clock::monotonic_ns()
+    }
+
+    fn sleep(&self, duration: Duration) -> impl Future<Output = ()> {
+        tokio::time::sleep(duration)
+    }
+}
+
+impl Peers for HttpPeers {
+    async fn members(&self, url: &str) -> Option<(ClusterId, Vec<Member>)> {
+        let response = self.client.members(url).await;
+        if let (Err(error), true) = (&response, self.logs_failures) {
+            tracing::warn!(address = format!("{url}/members"), %error, "failed to get cluster response");
+        }
+        response.ok()
+    }
+
+    async fn downgrade_is_enabled(&self, url: &str) -> Option<bool> {
+        self.client.downgrade_is_enabled(url).await.ok()
+    }
+
+    async fn has_removed(&self, url: &str, cluster: ClusterId, id: MemberId) -> bool {
+        self.client.has_removed(url, cluster, id).await
+    }
+
+    async fn waits_to_join(&self, url: &str) -> bool {
+        self.client.status(url).await.is_ok_and(|status| status == Status::Waiting(Waiting::ToRejoin))
+    }
+
+    async fn cluster_version(&self, peer: &Member) -> Option<Version> {
+        self.client.version(&peer.peer_urls).await.ok()?.etcdcluster.parse().ok()
+    }
+
+    async fn resolve(&self, url: &str) -> Result<String, String> {
+        let (Some((scheme @ ("http" | "https"), _)), Some(address)) =
+            (url.split_once("://"), dial::Address::of_url(url, 0))
+        else {
+            return Ok(url.to_owned());
+        };
+        match dial::Resolver::system().resolve(&address).await {
+            Ok(found) => Ok(format!("{scheme}://{}", found[0])),
+            Err(error) => {
+                tracing::warn!(url, host = %address, %error, "failed to resolve URL Host");
+                Err(format!("failed to resolve {url:?} ({error})"))
+            }
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! `--auto-rejoin` as a client of the other members: it drives [`membership::replace`] for this one.
+
+use crate::bootstrap::peers::joining::JoinInfo;
+use crate::bootstrap::rejoin::Rejoin;
+use client::{Client, Credentials, PasswordFile};
+use gostd::arg::to_path;
+use membership::Member;
+use membership::replace::{Observation, Replacement, Step};
+use node::Joining;
+use proto::etcdserverpb as pb;
+use std::sync::Arc;
+use std::time::Duration;
+use types::{ClusterId, MemberId};
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Why an attempt to rejoin failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RejoinError {
+    #[error("no voter responds at the peer URLs of --initial-cluster")]
+    NoPeer,
+    #[error(
+        "the members that respond at --initial-cluster belong to a cluster at other peer URLs; their data directories may \
+         be copies of it. If it is the right cluster, put the peer URLs of etcdctl member list into --initial-cluster"
+    )]
+    OtherCluster,
+    #[error("{0}")]
+    Flags(String),
+    #[error(transparent)]
+    Rpc(#[from] client::Error),
+    #[error(transparent)]
+    Obstacle(#[from] membership::replace::Obstacle),
+}
+
+impl Rejoin {
+    /// Removes this member's old ID, if any, adds it as a learner, and returns the new identity. Each step is derived from a
+    /// fresh member list, so it is safe to call again after an RPC with an unknown outcome.
+    pub(crate) async fn become_learner(
+        &self,
+        urls: &[String],
+        fenced: Option<MemberId>,
+        known: &[Member],
+    ) -> Result<JoinInfo, RejoinError> {
+        let client = self.client(known.iter())?;
+        loop {
+            let survey = client.survey(PROBE_TIMEOUT).await?;
+            let members = &survey.list.members;
+            let replacement = Replacement::of_self(urls, fenced, members);
+            if replacement.old.is_none()
+                && let Some(twin) = members.iter().find(|member| member.name == self.0.name)
+            {
+                return Err(RejoinError::Flags(format!(
+                    "member {} has this name at other peer URLs; if it is gone, run etcdctl member replace --peer-urls",
+                    MemberId(twin.id)
+                )));
+            }
+            match replacement.next_of_self(Observation { members, healthy: &survey.healthy() })? {
+                Step::Remove(id) => {
+                    client.member_remove(pb::MemberRemoveRequest { id: id.0 }).await?;
+                    tracing::warn!("old-member-id" = %id, "removed this member's old ID, whose WAL is lost");
+                }
+                Step::AddLearner => {
+                    client
+                        .member_add(pb::MemberAddRequest { peer_ur_ls: urls.to_vec(), is_learner: true })
+                        .await?;
+                }
+                Step::Start(member) => {
+                    tracing::info!("local-member-id" = %member, "rejoining as a learner");
+                    let cluster = ClusterId(survey.list.header.unwrap_or_default().cluster_id);
+                    let others = members.iter().filter(|other| other.id != member.0);
+                    let members =
+                        others.map(|other| (MemberId(other.id), other.peer_ur_ls.clone())).collect();
+                    return Ok(JoinInfo {
+                        joining: Some(Joining { cluster, member }),
+                        members,
+                        returns_to: None,
+                    });
+                }
+                Step::CatchUp(_) | Step::Promote(_) | Step::Done(_) => {
+                    unreachable!("`of_self` retires an identity that has started")
+                }
+            }
+        }
+    }
+
+    /// Promotes this member if it is a learner, and retries until it is a voter. Call it once the member is ready.
+    pub async fn promote(self, member: Arc<shared::Member>, id: MemberId) {
+        loop {
+            let known = member.view().map(|view| view.state.cluster.members().cloned().collect::<Vec<_>>());
+            if let Some(known) = known {
+                let Some(own) = known.iter().find(|own| own.id == id && own.is_learner) else { return };
+                if let Err(error) = self.try_promote(own, &known).await {
+                    tracing::warn!(error = self.explain(&error), "failed to promote this learner; retrying");
+                }
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    async fn try_promote(&self, own: &Member, known: &[Member]) -> Result<(), RejoinError> {
+        let client = self.client(known.iter())?;
+        let survey = client.survey(PROBE_TIMEOUT).await?;
+        let members = &survey.list.members;
+        let replacement = Replacement { old: None, peer_urls: own.peer_urls.clone(), is_forced: false };
+        if let Step::Promote(id) = replacement.next(Observation { members, healthy: &[own.id] })? {
+            client.promote_at_leader(&survey, id).await?;
+            tracing::info!("local-member-id" = %id, "rejoined as a voter");
+        }
+        Ok(())
+    }
+
+    /// A client of the voters among `known`.
+    fn client<'a>(&self, known: impl Iterator<Item = &'a Member>) -> Result<Client, RejoinError> {
+        let voters = known.filter(|member| !member.is_learner);
+        let mut endpoints: Vec<_> = voters.flat_map(|voter| voter.client_urls.clone()).collect();
+        endpoints.sort_unstable();
+        endpoints.dedup();
+        if endpoints.is_empty() {
+            return Err(RejoinError::NoPeer);
+        }
+        Ok(Client::new(client::Config { endpoints, ..self.client_config().map_err(RejoinError::Flags)? })?)
+    }
+
+    /// Builds the client configuration. It reads the files on each call, so that rotated secrets take effect.
+    pub(crate) fn client_config(&self) -> Result<client::Config, String> {
+        let text = |flag| self.0.settings.text(flag);
+        let failed = |error: tls::Error| format!("TLS flags of --auto-rejoin: {error}");
+        let identity = tls::Identity::from_flags(text("auto-rejoin-cert-file"), text("auto-rejoin-key-file"))
+            .map_err(failed)?;
+        let ca = [text("auto-rejoin-trusted-ca-file"), text("trusted-ca-file")]
+            .into_iter()
+            .find(|file| !file.is_empty());
+        let has_tls = identity.is_some() || ca.is_some();
+        let trust = ca.map_or(tls::Trust::System, |file| tls::Trust::File(to_path(file)));
+        let options = tls::ClientOptions {
+            identity,
+            trust,
+            protocol: Some(tls::Protocol::Http2),
+            ..Default::default()
+        };
+        let tls = has_tls.then(|| tls::Client::new(options).map(Arc::new)).transpose().map_err(failed)?;
+        let credentials =
+            self.password()?.map(|file| Credentials::password(text("auto-rejoin-user"), file.password()));
+        Ok(client::Config { tls, credentials, ..client::Config::default() })
+    }
+
+    fn password(&self) -> Result<Option<PasswordFile>, String> {
+        const FLAG: &str = "auto-rejoin-password-file";
+        match (self.0.settings.text("auto-rejoin-user"), self.0.settings.text(FLAG)) {
+            ("", "") => Ok(None),
+            ("", _) | (_, "") => {
+                Err("set both --auto-rejoin-user and --auto-rejoin-password-file, or neither".into())
+            }
+            (_, path) => PasswordFile::read(FLAG, &to_path(path)).map(Some),
+        }
+    }
+
+    /// The text of `setback`, with the remedy if the credentials were rejected.
+    pub(crate) fn explain(&self, setback: &RejoinError) -> String {
+        match setback {
+            RejoinError::Rpc(error) if error.is_access_denied() => {
+                self.password().ok().flatten().and_then(|file| file.explain(error)).unwrap_or_else(|| {
+                    format!("{error}; --auto-rejoin-user or --auto-rejoin-cert-file must name a user with the root role")
+                })
+            }
+            RejoinError::Rpc(error) if error.to_string().contains("unhealthy cluster") => {
+                format!("{error}: etcd adds a member only while all others are up; start or remove the one that is down")
+            }
+            RejoinError::Rpc(error) if ["deadline exceeded", "no leader"].iter().any(|it| error.to_string().contains(it)) => format!(
+                "{error}: the other members have no quorum, or their client URLs are unreachable; start those that are \
+                 down, or if their data is lost, name a survivor with --auto-rejoin-survivor (recovery.survivor in the Helm chart)"
+            ),
+            _ => setback.to_string(),
+        }
+    }
+}
