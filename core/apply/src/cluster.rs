@@ -162,7 +162,7 @@ pub(crate) fn apply_change(
     max_learners: usize,
 ) -> std::result::Result<Vec<Write>, Rejection> {
     match change {
-        Change::Remove(id) if cluster.voters().map(|voter| voter.id).eq([id]) => Err(Rejection::IdNotFound),
+        Change::Remove(id) if cluster.voter_set().is_sole(id) => Err(Rejection::IdNotFound),
         _ => cluster.apply(change, max_learners),
     }
 }

@@ -245,7 +245,7 @@ impl Archiver {
         self.is_sealed = apply::seal::is_sealed(&view.state.alarms);
         drop(view);
         self.voters = notes::hash_of(cluster.voters().map(|voter| voter.id));
-        self.is_alone = rank == 0 && cluster.voters().count() == 1;
+        self.is_alone = rank == 0 && cluster.voter_set().is_sole(self.settings.member);
         self.watch_clock(cluster.members().count(), host);
         let has_become_leader = std::mem::replace(&mut self.rank, rank) > 0 && rank == 0;
         if host.now() < self.paused_until && !has_become_leader {

@@ -144,15 +144,14 @@ impl Replacement {
     }
 
     fn remove(&self, old: MemberId, seen: Observation<'_>) -> Result<Step, Obstacle> {
-        let voters = seen.members.iter().filter(|member| !member.is_learner).map(|voter| MemberId(voter.id));
-        let needed = voters.clone().count() / 2 + 1;
-        let healthy = voters.filter(|id| *id != old && seen.healthy.contains(id)).count();
-        match (seen.healthy.contains(&old), self.is_forced) {
+        let voters = crate::voters_of(seen.members).abstaining(|id| id == old);
+        let is_healthy = |id| seen.healthy.contains(&id);
+        match (is_healthy(old), self.is_forced) {
             (true, false) => Err(Obstacle::Healthy(old)),
             // If it is down, the quorum that confirmed the member list consists of others.
             (false, true) => Ok(Step::Remove(old)),
-            _ if healthy < needed => Err(Obstacle::NoQuorum { healthy, needed }),
-            _ => Ok(Step::Remove(old)),
+            _ if voters.is_quorum(is_healthy) => Ok(Step::Remove(old)),
+            _ => Err(Obstacle::NoQuorum { healthy: voters.count(is_healthy), needed: voters.quorum() }),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The order in which members leave a cluster, so that it neither loses its quorum nor waits for an election.
 
 use crate::prune::{NoQuorum, Step};
-use types::MemberId;
+use types::{MemberId, Voters};
 
 /// What is known of one member.
 #[derive(Clone, Copy, Debug)]
@@ -29,8 +29,12 @@ pub(crate) fn next(members: &[Candidate], leader: Option<MemberId>) -> Result<St
 
 /// Checks that the healthy voters among `members` are a quorum of them, and returns the first.
 pub(crate) fn check_quorum(members: &[Candidate]) -> Result<MemberId, NoQuorum> {
-    let voters = members.iter().filter(|member| !member.is_learner);
-    let needed = voters.clone().count() / 2 + 1;
-    let healthy: Vec<_> = voters.filter(|voter| voter.is_healthy).collect();
-    if healthy.len() < needed { Err(NoQuorum { healthy: healthy.len(), needed }) } else { Ok(healthy[0].id) }
+    let candidates = members.iter().filter(|member| !member.is_learner);
+    let voters: Voters = candidates.clone().map(|voter| voter.id).collect();
+    let healthy: Vec<_> = candidates.filter(|voter| voter.is_healthy).map(|voter| voter.id).collect();
+    if voters.is_quorum(|id| healthy.contains(&id)) {
+        Ok(healthy[0])
+    } else {
+        Err(NoQuorum { healthy: healthy.len(), needed: voters.quorum() })
+    }
 }

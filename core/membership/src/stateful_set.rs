@@ -14,7 +14,7 @@ use crate::prune::{NoQuorum, Step};
 use crate::shrink::{self, Candidate};
 use crate::{Cluster, Member};
 use std::ops::Range;
-use types::MemberId;
+use types::{MemberId, Voters};
 
 /// Ordinals that are looked up in DNS. A larger cluster has some of its members among them.
 const SEARCHED: Range<u32> = 0..9;
@@ -194,7 +194,7 @@ impl Pods {
             Some(ordinal) => spec.replicas_to_have(ordinal),
             None => Some(0),
         };
-        let quorum = voters.clone().count() / 2 + 1;
+        let quorum = voters.clone().map(|voter| voter.id).collect::<Voters>().quorum();
         let mut replicas: Vec<_> = voters.filter_map(needed_by).collect();
         replicas.sort_unstable();
         replicas.get(quorum - 1).copied().filter(|needed| !spec.is_stopped() && *needed > spec.replicas())

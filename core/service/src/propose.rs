@@ -96,9 +96,9 @@ fn timeout_error(host: &impl Host, began: u64) -> api::ApiError {
     if !until_election.is_zero() && until_election < 2 * host.settings().election_timeout {
         return error::TIMEOUT_LEADER_FAILED;
     }
-    let voters = || view.state.cluster.voters();
     let is_connected = if leader == own {
-        2 * voters().filter(|voter| voter.id == own || host.is_connected(voter.id)).count() > voters().count()
+        // The error is about connections, so a voter that recovers a lost log counts.
+        view.state.cluster.voter_set().is_quorum(|id| id == own || host.is_connected(id))
     } else {
         host.is_connected(leader)
     };

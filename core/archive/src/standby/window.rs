@@ -10,7 +10,7 @@ use crate::timelines::catalog::{self, Timeline};
 use crate::timelines::history::History;
 use node::standby::{Position, Primary, Record, Source};
 use std::collections::{BTreeSet, VecDeque};
-use types::MemberId;
+use types::{MemberId, Voters};
 
 /// How late an upload of another history may arrive and still show the fork.
 const OVERLAP_NS: u64 = 5 * SECOND_NS;
@@ -175,8 +175,10 @@ impl Window {
             Note::Alive(beat) if beat.at.index >= last.index => Some(beat.member),
             _ => None,
         });
-        let left = last.voter_count.saturating_sub(stopped.len() as u64);
-        left > last.voter_count / 2 && !archiving.collect::<BTreeSet<_>>().is_subset(&stopped)
+        // A voter that recovers a lost log counts: it may vote again at any moment.
+        let voters = usize::try_from(last.voter_count).unwrap_or(usize::MAX);
+        voters.saturating_sub(stopped.len()) >= Voters::quorum_of(voters)
+            && !archiving.collect::<BTreeSet<_>>().is_subset(&stopped)
     }
 
     pub fn describe(&self, record: &Record, source: &mut Source) {

@@ -4,6 +4,7 @@
 //! [`Correction`] tells a restore about those that a later step has put in doubt.
 
 use std::collections::BTreeMap;
+use types::Voters;
 
 /// Clocks that differ by less are taken as equal.
 pub(crate) const TOLERANCE_US: u64 = 1_000_000;
@@ -93,8 +94,10 @@ impl Clock {
 
     /// Takes the peers' wall clocks minus this host's monotonic one, in a cluster of so many `members`.
     pub fn set_peers(&mut self, offsets_us: &[i64], members: usize, now_ns: u64) {
+        // Every member has a clock, whether or not it may vote in Raft.
         let is_shared = |offset_us: &&i64| {
-            offsets_us.iter().filter(|other_us| are_equal(**other_us, **offset_us)).count() > members / 2
+            offsets_us.iter().filter(|other_us| are_equal(**other_us, **offset_us)).count()
+                >= Voters::quorum_of(members)
         };
         let shared = offsets_us.iter().find(is_shared).copied();
         if self.peers_us.is_some_and(|old_us| shared.is_none_or(|new_us| !are_equal(old_us, new_us))) {

@@ -14,7 +14,7 @@ use prost::Message;
 use proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
 use proto::raftpb::{ConfChange, EntryType, MessageType};
 use raft::{Raft, Role, Status};
-use types::{LogIndex, MemberId, RequestId, RequestIds};
+use types::{LogIndex, MemberId, RequestId, RequestIds, Voters};
 
 /// Entries committed and not applied at which proposals are rejected, as in etcd.
 const BACKLOG_ENTRIES_MAX: u64 = 5000;
@@ -77,6 +77,17 @@ impl Replica {
 
     pub fn cluster(&self) -> &Cluster {
         self.apply.applier().cluster()
+    }
+
+    /// The voters of the applied membership. Those that are known to recover a lost Raft log abstain, including this member.
+    pub fn voters(&self) -> Voters {
+        self.cluster().voter_set().abstaining(|id| {
+            if id == self.settings.own {
+                self.supervisor.state().is_recovering()
+            } else {
+                self.peers.is_recovering(id)
+            }
+        })
     }
 
     /// Whether this member leads and has applied all entries of earlier terms.

@@ -9,7 +9,7 @@ mod setup;
 pub use clients::ClientAccess;
 pub use releases::peer_warning;
 pub use setup::{Handshake, Setup, Topology};
-use types::{ETCD_VERSION, Version};
+use types::{ETCD_VERSION, Version, Voters};
 
 /// How much a finding matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -124,7 +124,7 @@ impl ClusterFacts {
             findings.push(Finding::new(Grade::Remark, text));
         }
         let voters = self.members.iter().filter(|member| !member.is_learner).count();
-        if (1..=2).contains(&voters) {
+        if Voters::quorum_of(voters) == voters {
             let text =
                 format!("clients wait while a member restarts, because the quorum of {voters} is {voters}");
             findings.push(Finding::new(Grade::Remark, text));

@@ -91,12 +91,10 @@ impl Exam<'_> {
 
     /// Adds the step that replaces `member`, a running one, or else restores the cluster if the others have no quorum.
     fn with_replacement(&self, finding: Finding, member: &Member) -> Finding {
-        let others =
-            self.cluster.voters().filter(|other| other.id != member.id && other.is_working()).count();
-        if self.cluster.voters().count() == 1 && !member.is_learner {
+        if self.cluster.voter_set().is_sole(types::MemberId(member.id)) {
             let restore = "etcdutl snapshot restore BACKUP --data-dir NEW_DIR".to_owned();
             finding.run("No other member has the data. Stop it, and restore a backup", [restore])
-        } else if others >= self.cluster.quorum() {
+        } else if self.cluster.is_quorum(|other| other.id != member.id && other.is_working()) {
             let replace = self.command_without(member, &format!("member replace {:x} --force", member.id));
             finding
                 .run(format!("Stop {}, move its data directory away, and replace it", member.name), [replace])

@@ -7,6 +7,7 @@ use proto::etcdserverpb as pb;
 use serde::Serialize;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use types::{MemberId, Voters};
 use usage::report::Vitals;
 
 /// Bounds the work that a member list can cause.
@@ -106,9 +107,15 @@ impl<'a> Cluster<'a> {
         self.members.iter().find(|member| member.id == id)
     }
 
-    /// The number of voters that a commit needs.
-    pub(super) fn quorum(&self) -> usize {
-        self.voters().count() / 2 + 1
+    /// The voters, of which those that recover a lost Raft log abstain.
+    pub(super) fn voter_set(&self) -> Voters {
+        let voters: Voters = self.voters().map(|voter| MemberId(voter.id)).collect();
+        voters.abstaining(|id| self.member(id.0).is_some_and(|member| member.state == Some("recovering")))
+    }
+
+    /// Whether the members that satisfy `test` are a quorum.
+    pub(super) fn is_quorum(&self, test: impl Fn(&Member<'a>) -> bool) -> bool {
+        self.voter_set().is_quorum(|id| self.member(id.0).is_some_and(&test))
     }
 
     /// `None` if no member could be asked for a linearizable read, and a voter may be up.

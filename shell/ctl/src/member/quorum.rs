@@ -1,9 +1,9 @@
 //! The warning that a membership change ends the quorum. Only interactive users get it: scripts grow clusters that way.
 
-use crate::session::census::{Census, quorum};
+use crate::session::census::Census;
 use crate::session::timeout::is_symptom;
 use client::Config;
-use proto::etcdserverpb as pb;
+use types::{MemberId, Voters};
 
 /// A change of the voters.
 #[derive(Clone, Copy, Debug)]
@@ -22,10 +22,7 @@ impl Forecast {
         if !cli::is_interactive() {
             return Self(None);
         }
-        let is_safe = |census: &Census| {
-            let (up, voters) = count_after(change, census, |member| census.has_reached(member));
-            !census.members.is_empty() && up >= quorum(voters)
-        };
+        let is_safe = |census: &Census| voters_after(change, census).is_quorum(|id| census.has_reached(id));
         Self(warning(change, &Census::take(config, is_safe)))
     }
 
@@ -41,40 +38,40 @@ impl Forecast {
 }
 
 fn warning(change: Change, census: &Census) -> Option<String> {
-    let reached = census.voters().filter(|voter| census.has_reached(voter)).count();
-    let is_view_partial = reached < quorum(census.voters().count());
+    let is_view_partial = !census.voters().is_quorum(|id| census.has_reached(id));
     let has_leader = census.replies.iter().any(|reply| reply.has_leader == Some(true));
     // Nothing is known, or there is no quorum left to end.
     if census.members.is_empty() || (is_view_partial && !has_leader) {
         return None;
     }
     // A leader without a reachable quorum means that client URLs are unreachable from here, so silence proves nothing.
-    let is_up =
-        |member: &pb::Member| census.has_reached(member) || (is_view_partial && !member.name.is_empty());
-    let (up, voters) = count_after(change, census, is_up);
+    let has_started = |id| census.member(id).is_some_and(|member| !member.name.is_empty());
+    let is_up = |id| census.has_reached(id) || (is_view_partial && has_started(id));
+    let voters = voters_after(change, census);
     let remedy = match change {
         Change::AddVoter => "until the new member has started; `member add --learner` avoids that",
         Change::Promote(_) | Change::Remove(_) => "until enough of the other voters run",
     };
-    (voters > 0 && up < quorum(voters)).then(|| {
+    (!voters.is_empty() && !voters.is_quorum(is_up)).then(|| {
         format!(
-            "this change ends the quorum: {up} of {voters} voters reachable, and a quorum needs {}. The cluster is \
+            "this change ends the quorum: {} of {} voters reachable, and a quorum needs {}. The cluster is \
              unavailable {remedy}",
-            quorum(voters)
+            voters.count(is_up),
+            voters.len(),
+            voters.quorum()
         )
     })
 }
 
-/// The voters that are up after the change, and all voters.
-fn count_after(change: Change, census: &Census, is_up: impl Fn(&pb::Member) -> bool) -> (usize, usize) {
-    let votes = |member: &&pb::Member| match change {
-        Change::Promote(id) if id == member.id => true,
-        Change::Remove(id) if id == member.id => false,
-        _ => !member.is_learner,
-    };
-    let voters = || census.members.iter().filter(votes);
-    let added = usize::from(matches!(change, Change::AddVoter));
-    (voters().filter(|voter| is_up(voter)).count(), voters().count() + added)
+fn voters_after(change: Change, census: &Census) -> Voters {
+    let voters = census.voters();
+    match change {
+        // The cluster has yet to choose its ID, and no member has this one.
+        Change::AddVoter => voters.with(MemberId(0)),
+        Change::Promote(id) if census.member(MemberId(id)).is_some() => voters.with(MemberId(id)),
+        Change::Promote(_) => voters,
+        Change::Remove(id) => voters.without(MemberId(id)),
+    }
 }
 
 #[cfg(test)]

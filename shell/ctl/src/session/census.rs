@@ -6,6 +6,7 @@ use proto::etcdserverpb as pb;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::task::JoinSet;
+use types::{MemberId, Voters};
 
 /// A little more than the default election timeout, for which oxetcd holds the watch of [`leader`] if it has none.
 pub(crate) const TIMEOUT: Duration = Duration::from_millis(1200);
@@ -39,8 +40,13 @@ impl Census {
         census
     }
 
-    pub(crate) fn voters(&self) -> impl Iterator<Item = &pb::Member> {
-        self.members.iter().filter(|member| !member.is_learner)
+    /// None abstains: a member that recovers a lost Raft log serves no RPC, so it is not reached.
+    pub(crate) fn voters(&self) -> Voters {
+        membership::voters_of(&self.members)
+    }
+
+    pub(crate) fn member(&self, id: MemberId) -> Option<&pb::Member> {
+        self.members.iter().find(|member| member.id == id.0)
     }
 
     /// The replies that are known to come from `member`.
@@ -51,8 +57,8 @@ impl Census {
         })
     }
 
-    pub(crate) fn has_reached(&self, member: &pb::Member) -> bool {
-        self.replies_of(member).next().is_some()
+    pub(crate) fn has_reached(&self, id: MemberId) -> bool {
+        self.member(id).is_some_and(|member| self.replies_of(member).next().is_some())
     }
 
     async fn collect(&mut self, config: &Config, is_enough: impl Fn(&Self) -> bool) {
@@ -82,11 +88,6 @@ impl Census {
             }
         }
     }
-}
-
-/// The number of voters that a cluster of `voters` needs.
-pub(crate) fn quorum(voters: usize) -> usize {
-    voters / 2 + 1
 }
 
 fn at(config: &Config, endpoint: &str) -> Config {

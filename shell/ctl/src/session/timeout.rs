@@ -1,6 +1,6 @@
 //! Why a request has timed out.
 
-use super::census::{Census, Reply, TIMEOUT, quorum};
+use super::census::{Census, Reply, TIMEOUT};
 use crate::member::label;
 use client::Config;
 use std::collections::BTreeSet;
@@ -97,24 +97,25 @@ fn cause(census: &Census, endpoints: &[String]) -> Option<String> {
 
 /// `leaderless` is a given endpoint that has no leader.
 fn cause_among_members(census: &Census, has_leader: bool, leaderless: Option<&Reply>) -> String {
-    let missing: Vec<_> = census.voters().filter(|voter| !census.has_reached(voter)).map(label).collect();
-    let voters = census.voters().count();
-    let reached = voters - missing.len();
-    let mut count = format!("{reached} of {voters} voters reachable");
-    if reached < quorum(voters) {
-        count += &format!(", and a quorum needs {}", quorum(voters));
+    let (voters, is_reached) = (census.voters(), |id| census.has_reached(id));
+    let missing: Vec<_> =
+        voters.iter().filter(|id| !is_reached(*id)).filter_map(|id| census.member(id)).map(label).collect();
+    let has_quorum = voters.is_quorum(is_reached);
+    let mut count = format!("{} of {} voters reachable", voters.count(is_reached), voters.len());
+    if !has_quorum {
+        count += &format!(", and a quorum needs {}", voters.quorum());
     }
     if !missing.is_empty() {
         count += &format!("; no response from {}", missing.join(", "));
     }
     match (has_leader, leaderless) {
-        (false, _) if reached < quorum(voters) => format!("no leader: {count}"),
+        (false, _) if !has_quorum => format!("no leader: {count}"),
         (false, _) => format!("no leader: {count}; an election is in progress, or the peer links are broken"),
         (true, Some(reply)) => {
             format!("no leader at {}, but other members have one: {count}", reply.endpoint)
         }
         // Members notice a lost quorum only after an election timeout, and client URLs may be unreachable from here.
-        (true, None) if reached < quorum(voters) => format!("the quorum may be lost: {count}"),
+        (true, None) if !has_quorum => format!("the quorum may be lost: {count}"),
         (true, None) => format!("the cluster has a leader and a quorum: {count}. {SLOW}"),
     }
 }

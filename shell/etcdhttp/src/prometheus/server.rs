@@ -121,7 +121,7 @@ fn membership(page: &mut Page, member: &shared::Member) {
         .labelled(&[("cluster_id", &member.cluster.to_string())], 1u64);
     if let Some(view) = member.view() {
         page.gauge("oxetcd_cluster_voters", "Voters in the member list.")
-            .value(view.state.cluster.voters().count() as u64);
+            .value(view.state.cluster.voter_set().len() as u64);
     }
     let Some(shared::PodStatus { replicas, rivals, .. }) = member.pod.lock().clone() else { return };
     page.gauge(

@@ -209,7 +209,7 @@ impl ApplyStage {
     }
 
     fn other_voters(&self) -> usize {
-        self.applier.cluster().voters().filter(|voter| voter.id != self.settings.own).count()
+        self.applier.cluster().voter_set().without(self.settings.own).len()
     }
 
     /// Commits the removal of another voter at once, and holds its reply until then, as etcd does. The WAL fsyncs no commit

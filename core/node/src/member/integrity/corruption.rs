@@ -5,7 +5,7 @@
 
 use mvcc::HashAnswer;
 use std::collections::BTreeMap;
-use types::MemberId;
+use types::{MemberId, Voters};
 
 /// A peer's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +68,9 @@ pub fn minority(hashes: &[(MemberId, u32)], members: usize) -> Vec<MemberId> {
     if by_hash.len() <= 1 {
         return Vec::new();
     }
-    let majority = by_hash.iter().find(|(_, with)| with.len() > members / 2).map(|(hash, _)| *hash);
+    // As in etcd, every member that has a hash counts, also a learner.
+    let majority =
+        by_hash.iter().find(|(_, with)| with.len() >= Voters::quorum_of(members)).map(|(hash, _)| *hash);
     match majority {
         Some(majority) => {
             by_hash.into_iter().filter(|(hash, _)| *hash != majority).flat_map(|(_, with)| with).collect()

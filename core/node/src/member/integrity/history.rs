@@ -220,7 +220,7 @@ impl History {
             status.leader.filter(|id| self.peers.get(id).is_none_or(|peer| peer.difference().is_none()));
         Electorate {
             own: replica.settings.own,
-            voters: replica.cluster().voters().map(|member| member.id).collect(),
+            voters: replica.voters(),
             is_led: leader.is_some() && replica.raft.term_of(status.commit) == Some(status.term),
             revision: replica.apply.applier().revision(),
             peers: &self.peers,
@@ -300,7 +300,8 @@ impl History {
                     .get(&id)
                     .is_some_and(|it| it.report.is_some() && matches!(it.relation, Relation::Agrees(_)))
         };
-        let first = replica.cluster().voters().map(|member| member.id).filter(|id| is_candidate(*id)).min();
+        let voters = replica.voters();
+        let first = voters.iter().find(|id| voters.may_vote(*id) && is_candidate(*id));
         if first == Some(own) && now >= self.deposes_at && !self.leaves_state_to_alarm {
             self.deposes_at = now + replica.settings.timing.election_ns();
             arbiter::transfer(replica, Motive::LeaderDiffers);
@@ -351,10 +352,10 @@ impl History {
                 .filter(|it| it.index >= needed && it.revision > extent.compacted.max(0))
                 .unwrap_or(digest.head()),
         };
-        let is_voter = |id| replica.cluster().member(id).is_some_and(|member| !member.is_learner);
+        let voters = replica.voters();
         let is_news = |peer: &Peer| is_urgent || peer.hashes.has_news_at(point.revision);
         let unlinkable = due.filter(|(id, peer)| {
-            peer.report.is_none() && is_voter(*id) && is_news(peer)
+            peer.report.is_none() && voters.contains(*id) && is_news(peer)
                 || peer.hashes.is_wanted && peer.shares_lineage(digest)
         });
         let mut chosen: Vec<_> = unlinkable.chain(linked.map(|(_, id, peer)| (id, peer))).collect();
@@ -368,7 +369,7 @@ impl History {
         chosen.extend(opponents.collect::<Vec<_>>());
         let mut round = Round::new(replica.ids.next_id().0, point, extent, digest, &chosen, now);
         if self.trust == Trust::Pending && disputed.is_none() {
-            round.request.set_sufficient(leader, replica.cluster().voters().count() / 2);
+            round.request.set_sufficient(replica.settings.own, leader, voters);
         }
         if self.can_hash {
             self.request = Some(round.request.clone());

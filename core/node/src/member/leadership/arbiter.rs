@@ -130,9 +130,10 @@ fn best_follower(replica: &Replica, motive: Motive<'_>) -> Option<MemberId> {
 
 /// The connected followers that could win an election.
 fn followers(replica: &Replica) -> impl Iterator<Item = &Progress> {
-    replica.raft.progress().iter().filter(|peer| {
+    let voters = replica.voters();
+    replica.raft.progress().iter().filter(move |peer| {
         let id = MemberId(peer.id);
-        !peer.is_learner && replica.connected_since(id).is_some() && !replica.peers.is_recovering(id)
+        voters.may_vote(id) && replica.connected_since(id).is_some()
     })
 }
 
@@ -147,13 +148,18 @@ pub(crate) fn others_might_commit(replica: &Replica, entry: LogIndex, is_hung: b
 /// the entry: it does not reach the voter, or its own disk `is_hung` and the voter first needs older entries or a snapshot from it.
 fn could_commit(replica: &Replica, follower: &Progress, entry: LogIndex, is_hung: bool, least: Link) -> bool {
     let (own, from) = (replica.settings.own, MemberId(follower.id));
-    let voters = || replica.raft.progress().iter().filter(|peer| !peer.is_learner);
-    let would_acknowledge = |voter: &&Progress| {
+    let would_acknowledge = |voter: &Progress| {
         let id = MemberId(voter.id);
         let is_unreached = id != own && replica.connected_since(id).is_none();
         let is_starved = is_hung && (voter.waits_for_disk || voter.state == ProgressState::Snapshot);
         (voter.matched >= entry.0 || is_unreached || is_starved)
             && (id == from || replica.peers.link(own, from, id) >= least)
     };
-    would_acknowledge(&follower) && voters().filter(would_acknowledge).count() > voters().count() / 2
+    would_acknowledge(follower)
+        && replica.voters().is_quorum(|id| progress_of(replica, id).is_some_and(would_acknowledge))
+}
+
+/// What this leader knows about the Raft log of `id`.
+pub(super) fn progress_of(replica: &Replica, id: MemberId) -> Option<&Progress> {
+    replica.raft.progress().iter().find(|peer| peer.id == id.0)
 }

@@ -47,8 +47,8 @@ impl FastFailover {
             *lost = LostLeader { id, term: status.term, elections: lost.elections + 1, notifications: 0 };
         }
         lost.notifications += 1;
-        let (voters, own) = (replica.raft.conf_state().voters, replica.settings.own);
-        let turn = voters.iter().filter(|voter| **voter != id.0).position(|voter| *voter == own.0);
+        let (voters, own) = (replica.voters().without(id), replica.settings.own);
+        let turn = voters.iter().filter(|voter| voters.may_vote(*voter)).position(|voter| voter == own);
         let has_turn = turn.is_some_and(|turn| lost.notifications > STAGGER * (turn + lost.elections));
         arbiter::leader_exited(replica, has_turn && lost.elections < ELECTIONS_MAX);
         (status.leader == Some(id)).then_some(status.term)

@@ -183,7 +183,7 @@ impl LeaderPriority {
         let own = replica.settings.own;
         replica.supervisor.state().serves()
             && status.leader.is_some()
-            && replica.cluster().voters().any(|voter| voter.id == own)
+            && replica.voters().may_vote(own)
             && arbiter::reach(replica, own) == Link::Up
             && self.strain < STRAIN_MAX
     }

@@ -135,8 +135,8 @@ impl SlowDisk {
     /// first by a little, and that does not count.
     fn has_alternative(&mut self, replica: &Replica, age: u64) -> bool {
         let Some(entry) = self.unapplied.as_mut().filter(|_| age >= SLOW_NS) else { return false };
-        let voters = replica.raft.progress().iter().filter(|peer| !peer.is_learner);
-        let count = voters.filter(|voter| voter.matched >= entry.index.0).count();
+        let has_entry = |id| arbiter::progress_of(replica, id).is_some_and(|it| it.matched >= entry.index.0);
+        let count = replica.voters().count(has_entry);
         if count > entry.acknowledged.0 {
             entry.acknowledged = (count, age);
         }

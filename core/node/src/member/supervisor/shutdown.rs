@@ -52,7 +52,7 @@ pub(crate) fn leave_if_removed(replica: &mut Replica, now: u64) {
         replica.timers.set(Timer::Leave, now + LEAVE_NS);
         // A last voter leads as soon as it learns that the removal is committed. A transfer could overtake that news: in its new
         // term the voter would ignore this member's heartbeats, and need this member's vote forever.
-        if replica.cluster().voters().count() > 1 {
+        if replica.voters().len() > 1 {
             arbiter::transfer(replica, Motive::Leaving);
         }
     }

@@ -58,7 +58,7 @@ pub(super) fn all_voters_agree(cluster: &Cluster) -> bool {
     let hashes = hashes(cluster);
     cluster.is_listed
         && hashes.len() > 1
-        && hashes.len() == cluster.voters().count()
+        && hashes.len() == cluster.voter_set().len()
         && hashes.iter().all(|(_, hash)| *hash == hashes[0].1)
 }
 
@@ -104,8 +104,10 @@ fn split<'a>(
     let mut sides = BTreeMap::<i64, Vec<&Member>>::new();
     values.for_each(|(member, value)| sides.entry(value).or_default().push(member));
     let mut sides: Vec<_> = sides.into_values().collect();
-    sides.sort_by_key(|side| std::cmp::Reverse(side.len()));
-    let is_decided = sides[0].iter().filter(|member| !member.is_learner).count() >= cluster.quorum();
+    let is_quorum =
+        |side: &[&Member]| cluster.is_quorum(|voter| side.iter().any(|member| member.id == voter.id));
+    sides.sort_by_key(|side| std::cmp::Reverse((is_quorum(side), side.len())));
+    let is_decided = is_quorum(&sides[0]);
     Divergence { is_decided, sides, evidence, may_pass: false }
 }
 

@@ -4,6 +4,7 @@ use super::super::cluster::{Member, Presence};
 use super::super::facts::{Read, Visit};
 use super::super::report::{Check, Finding, Gap};
 use super::{Exam, consistency, names};
+use types::MemberId;
 
 pub(super) fn check(exam: &mut Exam) {
     let cluster = exam.cluster;
@@ -26,9 +27,10 @@ pub(super) fn check(exam: &mut Exam) {
 
 fn no_quorum(exam: &Exam) -> Finding {
     let cluster = exam.cluster;
+    let all = cluster.voter_set();
     let (up, missing): (Vec<&Member>, Vec<&Member>) =
-        cluster.voters().partition(|member| member.is_up() && member.state != Some("recovering"));
-    let (voters, needed) = (up.len() + missing.len(), cluster.quorum());
+        cluster.voters().partition(|member| member.is_up() && all.may_vote(MemberId(member.id)));
+    let (voters, needed) = (all.len(), all.quorum());
     let finding = |detail: String| {
         let message = format!("writes and linearizable reads fail: {detail}");
         Finding::critical(Check::Quorum, "no-quorum", message).if_it_lasts()
@@ -40,7 +42,7 @@ fn no_quorum(exam: &Exam) -> Finding {
             .advise("Start the members that are down, or restore the network to them");
         return with_last_resort(exam, finding, &up);
     }
-    if up.len() >= needed {
+    if cluster.is_quorum(Member::is_up) {
         let urls: Vec<_> = up.iter().flat_map(|member| &member.peer_urls).map(String::as_str).collect();
         let finding = finding(format!("{} of {voters} voters are up, but no leader serves them", up.len())).advise(format!(
             "Fix the other findings first. Then check the disks, and that the members reach each other at {}. Their \
@@ -94,7 +96,8 @@ fn split_brain(exam: &Exam) -> Option<Finding> {
 
 fn failure_tolerance(exam: &Exam) -> Option<Finding> {
     let cluster = exam.cluster;
-    let (voters, needed) = (cluster.voters().count(), cluster.quorum());
+    let all = cluster.voter_set();
+    let (voters, needed) = (all.len(), all.quorum());
     let failed: Vec<_> =
         cluster.voters().filter(|it| !it.is_working() && it.presence != Presence::Unknown).collect();
     if !cluster.is_listed {

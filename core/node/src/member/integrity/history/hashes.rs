@@ -8,7 +8,7 @@ use crate::member::integrity::corruption::PeerHash;
 use crate::member::replica::Replica;
 use mvcc::{HashAnswer, KeyRange};
 use std::collections::BTreeMap;
-use types::{LogIndex, MemberId};
+use types::{LogIndex, MemberId, Voters};
 
 /// The least time between two comparisons with a peer that sends no reports.
 const INTERVAL_NS: u64 = 60_000_000_000;
@@ -39,8 +39,16 @@ pub struct HashRequest {
     /// An earlier round had no result. Each peer is first to make a linearizable read, and one that cannot hash `revision`
     /// is to hash its newest.
     pub is_thorough: bool,
-    /// A starting member needs an equal hash only from this leader, or from this many peers.
-    sufficient: Option<(Option<MemberId>, usize)>,
+    /// A starting member needs an equal hash only from some of them.
+    sufficient: Option<Box<Sufficient>>,
+}
+
+/// Whose equal hashes verify the member `own`: the leader's, or those of peers that make a quorum with it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Sufficient {
+    own: MemberId,
+    leader: Option<MemberId>,
+    voters: Voters,
 }
 
 /// The outcome of a [`HashRequest`].
@@ -79,14 +87,14 @@ impl HashRequest {
         let is_equal = |peer: &&PeerHash| {
             (peer.answer.hash, peer.answer.compact_revision) == (own.hash, own.compact_revision)
         };
-        let mut equal = peers.iter().filter(is_equal);
-        self.sufficient.is_some_and(|(leader, count)| {
-            equal.clone().count() >= count || equal.any(|peer| Some(peer.member) == leader)
+        let agrees = |id| peers.iter().filter(is_equal).any(|peer| peer.member == id);
+        self.sufficient.as_deref().is_some_and(|Sufficient { own, leader, voters }| {
+            leader.is_some_and(agrees) || voters.is_quorum(|id| id == *own || agrees(id))
         })
     }
 
-    pub(super) fn set_sufficient(&mut self, leader: Option<MemberId>, peers: usize) {
-        self.sufficient = Some((leader, peers));
+    pub(super) fn set_sufficient(&mut self, own: MemberId, leader: Option<MemberId>, voters: Voters) {
+        self.sufficient = Some(Box::new(Sufficient { own, leader, voters }));
     }
 }
 

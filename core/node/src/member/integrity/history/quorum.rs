@@ -3,7 +3,7 @@
 use super::Difference;
 use super::peer::Peer;
 use std::collections::BTreeMap;
-use types::MemberId;
+use types::{MemberId, Voters};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Verdict {
@@ -18,7 +18,8 @@ pub(super) enum Verdict {
 /// The voters, with what is known of each.
 pub(super) struct Electorate<'a> {
     pub own: MemberId,
-    pub voters: Vec<MemberId>,
+    /// One that recovers a lost Raft log abstains: its history is outdated, or a copy of its leader's.
+    pub voters: Voters,
     /// This member has a leader, and an entry of that leader's term is committed here: a quorum has this member's terms.
     pub is_led: bool,
     /// This member's revision.
@@ -28,13 +29,12 @@ pub(super) struct Electorate<'a> {
 
 impl Electorate<'_> {
     pub fn voting_peers(&self) -> impl Iterator<Item = (MemberId, &Peer)> {
-        self.voters.iter().filter_map(|id| Some((*id, self.peers.get(id)?)))
+        self.voters.iter().filter_map(|id| Some((id, self.peers.get(&id)?)))
     }
 
     /// Whether this member and the peers that satisfy `test` are a quorum.
     pub fn has_quorum_with(&self, test: impl Fn(&Peer) -> bool) -> bool {
-        let peers = self.voting_peers().filter(|(_, peer)| test(peer)).count();
-        peers + usize::from(self.voters.contains(&self.own)) > self.voters.len() / 2
+        self.voters.is_quorum(|id| id == self.own || self.peers.get(&id).is_some_and(&test))
     }
 
     /// The highest index at which a voter was found to differ. Only agreement from there on tells who is right.
@@ -63,7 +63,7 @@ impl Electorate<'_> {
         // Voters that merely all differ from this member may each be wrong. They outvote it only with one history.
         for (id, peer, difference) in self.differing() {
             let group = self.group_around(id, peer, difference);
-            if group.len() > self.voters.len() / 2 {
+            if self.voters.is_quorum(|id| group.contains(&id)) {
                 return Verdict::Outvoted(group, difference);
             }
         }
@@ -187,10 +187,27 @@ mod tests {
             ("led, other digest", 2, true, [peer(differs, 2, &[]), peer(unknown, 2, &[])], Verdict::Disputed),
         ] {
             let (voters, peers) =
-                ([1, 2, 3].map(MemberId).into(), [2, 3].map(MemberId).into_iter().zip(peers).collect());
+                ((1..=3).map(MemberId).collect(), [2, 3].map(MemberId).into_iter().zip(peers).collect());
             let electorate =
                 Electorate { own: MemberId(1), voters, is_led, revision: own_revision, peers: &peers };
             assert_eq!(electorate.verdict(), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_recovering_voter_decides_no_dispute() {
+        let differs = Relation::Differs(Difference::Digest { index: LogIndex(5) });
+        for peers in [
+            [peer(differs, 2, &[(3, 5)]), peer(differs, 2, &[(2, 5)])],
+            [peer(differs, 2, &[]), peer(Relation::Agrees(5), 2, &[])],
+        ] {
+            let peers = (2..).map(MemberId).zip(peers).collect();
+            let verdict = |voters| {
+                Electorate { own: MemberId(1), voters, is_led: false, revision: 2, peers: &peers }.verdict()
+            };
+            let voters: Voters = (1..=3).map(MemberId).collect();
+            assert_ne!(verdict(voters.clone()), Verdict::Disputed);
+            assert_eq!(verdict(voters.abstaining(|id| id.0 == 3)), Verdict::Disputed);
         }
     }
 
@@ -205,7 +222,7 @@ mod tests {
                 peer
             };
             let peers = [2, 3].map(MemberId).into_iter().zip(reports.map(peer)).collect();
-            let voters = [1, 2, 3].map(MemberId).into();
+            let voters = (1..=3).map(MemberId).collect();
             Electorate { own: MemberId(1), voters, is_led: false, revision: 2, peers: &peers }.verdict()
         };
         let alone = || Some(Report::default());
