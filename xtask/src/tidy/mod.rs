@@ -3,6 +3,7 @@
 mod layers;
 mod links;
 mod modules;
+mod quorums;
 mod sources;
 mod spawns;
 

@@ -83,6 +83,7 @@ fn check_file(path: &str, text: &str, breaches: &mut Vec<String>) {
     check_unsafe(path, text, breaches);
     super::spawns::check(path, text, breaches);
     super::modules::check(path, text, breaches);
+    super::quorums::check(path, text, breaches);
 }
 
 /// Words that mean "not finished" and paths that exist on one machine only, spelt so that this file has none.
