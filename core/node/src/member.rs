@@ -507,7 +507,6 @@ impl Member {
         // This precedes the WAL work, because Raft may request here that the entries be read back from the WAL.
         let committed = replica.raft.take_committed();
         has_news |= !committed.is_empty();
-        self.lost_log.iter_mut().for_each(|lost_log| lost_log.take_committed(&committed));
         self.persistence.note_committed(&committed);
         replica.apply.take(committed);
         has_news |= self.persistence.take_from_raft(replica, &mut self.transfers, now);

@@ -9,6 +9,7 @@ use crate::raft::Raft;
 use crate::tracker::VoteResult;
 use bytes::Bytes;
 use proto::raftpb::{Entry, Message, MessageType};
+use types::MemberId;
 
 /// The kind of campaign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +63,7 @@ impl Raft {
         };
         let last = self.log.last_id();
         let context = (why == Campaign::Transfer).then(|| Bytes::from_static(CAMPAIGN_TRANSFER));
-        for id in self.tracker.voters().to_vec() {
+        for MemberId(id) in self.voters().clone().iter() {
             if id == self.id {
                 // Like any other vote, the member's own counts only once it is durable (contract C3).
                 self.send(Message { term, ..message(response, id) });

@@ -7,7 +7,7 @@ use crate::raft::Raft;
 use proto::raftpb::{Message, MessageType};
 
 /// The election of the current term, as far as this member takes part in it.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Election {
     /// The voters that have granted this member their vote.
     granted: Vec<u64>,
@@ -25,7 +25,7 @@ impl Raft {
             granted.push(response.from);
         }
         // Each member counts its own vote once, and forgets it with its role. So it wins no term twice.
-        granted.contains(&self.id) && self.tracker.majority(|id| u64::from(granted.contains(&id))) == 1
+        granted.contains(&self.id) && self.tracker.voters().is_quorum(|id| granted.contains(&id.0))
     }
 
     /// Notes that this member has voted, for itself or a peer.

@@ -34,6 +34,7 @@ mod pipeline;
 mod progress;
 mod raft;
 mod read_index;
+mod recovery;
 mod tracker;
 
 pub use bootstrap::{Peer, bootstrap};
@@ -43,3 +44,4 @@ pub use lost_log::Participation;
 pub use pipeline::CommitUpdates;
 pub use progress::{InflightLimits, Inflights, Progress, ProgressState};
 pub use raft::Raft;
+pub use recovery::LogRecovery;

@@ -27,7 +27,7 @@ pub(crate) enum Slice {
 }
 
 /// Entries handed to apply together.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Batch {
     last: u64,
     encoded_bytes: u64,
@@ -43,7 +43,7 @@ struct Batch {
 ///   durable is evicted (contract C16);
 /// - `terms` has the first index of every run of one term after `start`, ascending in both;
 /// - `conf_changes` are the indices of configuration changes in `applied + 1..=last`, ascending.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Log {
     /// The last compacted entry, which a snapshot covers.
     start: EntryId,

@@ -20,7 +20,7 @@ pub enum CommitUpdates {
 }
 
 /// State of one term.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Pipeline {
     /// Entries were appended or acknowledged since the last flush.
     pub has_entries: bool,
@@ -141,7 +141,7 @@ impl Raft {
     /// The response carries the leader's term, and a follower drops it if its own is higher. So if it is used, neither
     /// member had left this term when the read began, and no later leader existed.
     pub(crate) fn confirms_own_read(&self, follower: u64) -> bool {
-        self.pipeline.is_some() && self.tracker.majority(|id| u64::from(id == self.id || id == follower)) == 1
+        self.pipeline.is_some() && self.voters().is_quorum(|id| id.0 == self.id || id.0 == follower)
     }
 
     /// Whether a heartbeat response should trigger an append that reveals lost ones. Reads cause many in each tick.

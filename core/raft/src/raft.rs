@@ -14,7 +14,7 @@ use prost::Message as _;
 use proto::raftpb::{ConfChange, ConfState, Entry, EntryType, HardState, Message, MessageType, Snapshot};
 use std::collections::VecDeque;
 use stdx::prng::Prng;
-use types::{LogIndex, MemberId, Term};
+use types::{LogIndex, MemberId, Term, Voters};
 
 /// The most messages that may wait for an fsync. Further ones are dropped, which Raft tolerates.
 const HELD_MESSAGES_MAX: usize = 4096;
@@ -27,7 +27,7 @@ const HELD_MESSAGES_MAX: usize = 4096;
 ///
 /// Invariants: `term` never decreases; `vote` is set at most once per term; the term of the last entry is at most `term`; a leader has its
 /// own ID in `leader`, and tracks its own progress unless it was removed.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Raft {
     pub(crate) id: u64,
     pub(crate) config: Config,
@@ -151,11 +151,14 @@ impl Raft {
         self.tracker.conf_state()
     }
 
+    /// The voters as of the last applied change.
+    pub fn voters(&self) -> &Voters {
+        self.tracker.voters()
+    }
+
     /// Whether this member is the only voter and takes part fully, so that it forms a quorum alone.
     pub fn is_sole_voter(&self) -> bool {
-        self.tracker.has_sole_voter()
-            && self.tracker.is_voter(self.id)
-            && self.participation == Participation::Full
+        self.voters().is_sole(MemberId(self.id)) && self.participation == Participation::Full
     }
 
     /// The current hard state, which may not be durable yet.
@@ -654,6 +657,14 @@ impl Raft {
     /// The randomized election timeout in ticks. It is drawn again whenever the term or role changes.
     pub fn election_timeout(&self) -> u64 {
         self.election_timeout
+    }
+
+    /// Drops the events and restarts the random numbers, so that a model checker finds equal states equal.
+    #[doc(hidden)]
+    pub fn forget_history(&mut self) {
+        self.events.clear();
+        self.reported_leader = self.leader;
+        self.prng = Prng::new(self.config.seed);
     }
 
     /// The internal state under the names of Go's Raft library, which tests compare after every step.

@@ -21,7 +21,7 @@ pub(crate) struct ReadRequest {
 /// little-endian, and comes back in the responses, which so confirm all reads up to it.
 ///
 /// Source: go.etcd.io/raft/v3 3.7; `docs/compat.md`.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ReadQueue {
     acknowledged: Vec<(u64, u64)>,
     waiting: VecDeque<(u64, ReadRequest)>,

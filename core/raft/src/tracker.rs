@@ -3,6 +3,7 @@
 use crate::Error;
 use crate::progress::{InflightLimits, Progress};
 use proto::raftpb::{ConfChange, ConfChangeType, ConfState};
+use types::{MemberId, Voters};
 
 /// The outcome of a count of votes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,9 +16,9 @@ pub(crate) enum VoteResult {
 /// The members of the group, ascending by id.
 ///
 /// Invariants: `progress` has exactly the voters and learners, each once; no member is both.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Tracker {
-    voters: Vec<u64>,
+    voters: Voters,
     learners: Vec<u64>,
     progress: Vec<Progress>,
     votes: Vec<(u64, bool)>,
@@ -35,7 +36,7 @@ impl Tracker {
             return Err(Error::Configuration("joint configurations are not supported".into()));
         }
         let mut tracker = Self {
-            voters: sorted(voters),
+            voters: voters.iter().copied().map(MemberId).collect(),
             learners: sorted(learners),
             progress: Vec::new(),
             votes: Vec::new(),
@@ -73,14 +74,14 @@ impl Tracker {
             _ if id == 0 => {}
             ConfChangeType::ConfChangeAddNode => {
                 remove(&mut learners, id);
-                insert(&mut voters, id);
+                voters = voters.with(MemberId(id));
             }
             ConfChangeType::ConfChangeAddLearnerNode => {
-                remove(&mut voters, id);
+                voters = voters.without(MemberId(id));
                 insert(&mut learners, id);
             }
             ConfChangeType::ConfChangeRemoveNode => {
-                remove(&mut voters, id);
+                voters = voters.without(MemberId(id));
                 remove(&mut learners, id);
             }
             ConfChangeType::ConfChangeUpdateNode => {}
@@ -104,20 +105,16 @@ impl Tracker {
     }
 
     pub fn conf_state(&self) -> ConfState {
-        ConfState { voters: self.voters.clone(), learners: self.learners.clone(), ..ConfState::default() }
+        let voters = self.voters.iter().map(|id| id.0).collect();
+        ConfState { voters, learners: self.learners.clone(), ..ConfState::default() }
     }
 
-    pub fn voters(&self) -> &[u64] {
+    pub fn voters(&self) -> &Voters {
         &self.voters
     }
 
     pub fn is_voter(&self, id: u64) -> bool {
-        self.voters.binary_search(&id).is_ok()
-    }
-
-    /// Whether the configuration has exactly one voter.
-    pub fn has_sole_voter(&self) -> bool {
-        self.voters.len() == 1
+        self.voters.contains(MemberId(id))
     }
 
     pub fn members(&self) -> &[Progress] {
@@ -154,20 +151,7 @@ impl Tracker {
 
     /// The greatest value that a quorum of the voters has reached; 0 if there is no voter.
     pub fn majority(&self, reached: impl Fn(u64) -> u64) -> u64 {
-        const INLINE: usize = 9;
-        let count = self.voters.len();
-        let rank = count / 2;
-        if count <= INLINE {
-            let mut values = [0; INLINE];
-            for (value, id) in values.iter_mut().zip(&self.voters) {
-                *value = reached(*id);
-            }
-            values[..count].sort_unstable_by(|a, b| b.cmp(a));
-            return values[rank];
-        }
-        let mut values: Vec<u64> = self.voters.iter().map(|id| reached(*id)).collect();
-        values.sort_unstable_by(|a, b| b.cmp(a));
-        values[rank]
+        self.voters.reached_by_quorum(|id| reached(id.0))
     }
 
     /// The last index that a quorum of the voters holds.
@@ -198,18 +182,9 @@ impl Tracker {
     }
 
     fn count(&self, vote: impl Fn(u64) -> Option<bool>) -> VoteResult {
-        let (mut granted, mut missing) = (0, 0);
-        for id in &self.voters {
-            match vote(*id) {
-                Some(true) => granted += 1,
-                Some(false) => {}
-                None => missing += 1,
-            }
-        }
-        let quorum = self.voters.len() / 2 + 1;
-        if granted >= quorum {
+        if self.voters.is_quorum(|id| vote(id.0) == Some(true)) {
             VoteResult::Won
-        } else if granted + missing >= quorum {
+        } else if self.voters.is_quorum(|id| vote(id.0) != Some(false)) {
             VoteResult::Pending
         } else {
             VoteResult::Lost

@@ -1,11 +1,6 @@
 //! A member that has lost its Raft log returns under its old ID (decision 27).
 //!
-//! It has forgotten its votes and acknowledgements, so it abstains while it receives the log again. Meanwhile it proposes an
-//! entry with a nonce. Only a quorum of the others can commit that entry, and its commit settles both kinds of promise:
-//!
-//! - All that the member has acknowledged before, and that was or will be committed, precedes the entry. It has those again.
-//! - A candidate that still holds one of its votes campaigned before the entry existed. The quorum now has a newer log than
-//!   that candidate had, and had voted in no later term, so the old vote can elect nobody.
+//! [`LogRecovery`] has the rules. This part adds the nonce, the retries, and what the operator is told.
 
 use crate::member::durability::log::LogTask;
 use crate::member::event::Event;
@@ -17,7 +12,7 @@ use crate::member::timers::Timer;
 use apply::PrivateEntry;
 use bytes::Bytes;
 use proto::raftpb::{Entry, Message, MessageType};
-use raft::Participation;
+use raft::{LogRecovery, Participation};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use types::{LogIndex, MemberId};
@@ -61,15 +56,10 @@ pub(crate) struct LostLog {
     loss: Loss,
     /// No earlier process has proposed an entry with these bytes.
     nonce: Bytes,
-    /// Where that entry is committed.
-    entry: Option<LogIndex>,
+    rules: LogRecovery,
     is_ending: bool,
     /// The commit index at the last pass.
     commit: LogIndex,
-    /// The leader takes this member to have entries that it has lost.
-    is_leader_ahead: bool,
-    /// The index of the last append that was rejected since the last heartbeat.
-    rejected: Option<u64>,
     transfers: u32,
     /// The voters whose last report was that they have lost their log too.
     lost_peers: BTreeSet<MemberId>,
@@ -80,21 +70,11 @@ impl LostLog {
     /// Call it before the member has had any input.
     pub fn begin(replica: &mut Replica, loss: Loss) -> Self {
         replica.supervisor = Supervisor::new(true);
-        replica.raft.set_participation(loss.participation());
-        let (entry, commit, rejected, lost_peers, quorum_lost_at) = Default::default();
+        let voters = loss.voters().count();
+        let rules = LogRecovery::begin(&mut replica.raft, (voters, loss.members.len() - voters));
+        let (commit, lost_peers, quorum_lost_at) = Default::default();
         let nonce = Bytes::copy_from_slice(&replica.ids.next_id().0.to_be_bytes());
-        Self {
-            loss,
-            nonce,
-            entry,
-            is_ending: false,
-            commit,
-            is_leader_ahead: false,
-            rejected,
-            transfers: 0,
-            lost_peers,
-            quorum_lost_at,
-        }
+        Self { loss, nonce, rules, is_ending: false, commit, transfers: 0, lost_peers, quorum_lost_at }
     }
 
     pub fn members(&self) -> &[membership::Member] {
@@ -106,34 +86,19 @@ impl LostLog {
         self.nonce = [&self.nonce[..], &entropy.to_be_bytes()].concat().into();
     }
 
-    /// Returns whether Raft may see `message`. A leader that is ahead would repeat each rejected append at once.
+    /// Returns whether Raft may see `message`.
     pub fn screen(&mut self, replica: &mut Replica, message: &Message) -> bool {
-        let status = replica.raft.status();
-        if message.r#type() == MessageType::MsgHeartbeat && message.term >= status.term.0 {
-            // A heartbeat's commit index is capped by what this member has acknowledged to that leader.
-            (self.is_leader_ahead, self.rejected) = (message.commit > status.last.0, None);
-            if self.is_leader_ahead {
-                replica.tell(MemberId(message.from), &PeerMessage::ResetProgress(status.last));
-            }
+        let has_nonce = |entry: &Entry| matches!(PrivateEntry::decode(entry), Some((_, PrivateEntry::Noop(nonce))) if nonce == self.nonce);
+        let is_admitted = self.rules.screen(&replica.raft, message, has_nonce);
+        if message.r#type() == MessageType::MsgHeartbeat && self.rules.is_leader_ahead() {
+            replica.tell(MemberId(message.from), &PeerMessage::ResetProgress(replica.raft.status().last));
         }
-        if message.r#type() != MessageType::MsgApp {
-            return true;
-        }
-        // Until a heartbeat shows that the leader is ahead, an append beyond the log is rejected only once.
-        let is_repeated =
-            message.index > status.last.0 && self.rejected.replace(message.index) == Some(message.index);
-        !self.is_leader_ahead && !is_repeated
+        is_admitted
     }
 
-    /// If a leader that is ahead needs this member for its quorum, silence makes it step down. That gives the new term that a
-    /// Go leader needs.
+    /// See [`LogRecovery::withhold`].
     pub fn withhold(&self, messages: &mut Vec<Message>) {
-        messages.retain(|message| !self.is_leader_ahead || message.r#type() != MessageType::MsgHeartbeatResp);
-    }
-
-    pub fn take_committed(&mut self, entries: &[Entry]) {
-        let is_own = |entry: &&Entry| matches!(PrivateEntry::decode(entry), Some((_, PrivateEntry::Noop(nonce))) if nonce == self.nonce);
-        self.entry = self.entry.or_else(|| entries.iter().find(is_own).map(|entry| LogIndex(entry.index)));
+        self.rules.withhold(messages);
     }
 
     /// Does what is due. Returns the task that ends the recovery, once.
@@ -141,13 +106,12 @@ impl LostLog {
         if !replica.supervisor.state().is_recovering() || self.is_ending {
             return None;
         }
-        if let Some(entry) = self.entry {
-            // Only an applied entry gives the voters of its time, and only a durable one survives a crash.
-            self.is_ending = replica.applied().min(replica.raft.durable_index()) >= entry;
+        self.is_ending = self.rules.is_complete(&replica.raft);
+        if self.is_ending || !self.rules.needs_entry(&replica.raft) {
             return self.is_ending.then(|| LogTask::EndRecovery(self.loss.path.clone()));
         }
         let (status, election_ns) = (replica.raft.status(), replica.settings.timing.election_ns());
-        if self.is_leader_ahead {
+        if self.rules.is_leader_ahead() {
             self.ask_for_new_term(replica, now);
         } else if status.leader.is_some()
             && replica.timers.restart_if_due(Timer::RecoveryEntry, now, RETRY_ELECTIONS * election_ns)
