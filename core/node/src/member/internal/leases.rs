@@ -100,7 +100,10 @@ impl PrimaryLessor {
     }
 }
 
-/// Whether a revocation would be applied soon, and not rejected.
+/// Whether a revocation would be applied soon, and not rejected. One that falls due during a leadership transfer stays due, and
+/// so is proposed before the next transfer can begin.
 fn can_revoke(replica: &Replica) -> bool {
-    replica.may_propose().is_ok() && !replica.apply.applier().has_corrupt_alarm()
+    replica.may_propose().is_ok()
+        && replica.raft.status().transferee.is_none()
+        && !replica.apply.applier().has_corrupt_alarm()
 }
