@@ -4,6 +4,8 @@ use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::event::Events;
 use crate::member::internal::marker_guard::MarkerGuard;
 use crate::member::io::{Failure, Settings};
+use crate::member::leadership::ack_times::AckTimes;
+use crate::member::leadership::handover::Handover;
 use crate::member::outbox::Outbox;
 use crate::member::peers::Peers;
 use crate::member::supervisor::{Bar, Evidence, Supervisor};
@@ -30,6 +32,8 @@ pub(crate) struct Replica {
     /// The connected peers, and since when.
     pub connections: Vec<(MemberId, u64)>,
     pub peers: Peers,
+    pub ack_times: AckTimes,
+    pub handover: Handover,
     pub supervisor: Supervisor,
     pub timers: Timers,
     pub marker_guard: MarkerGuard,
@@ -47,6 +51,8 @@ impl Replica {
             events: Events::default(),
             connections,
             peers: Peers::default(),
+            ack_times: AckTimes::default(),
+            handover: Handover::default(),
             supervisor: Supervisor::new(false),
             timers: Timers::default(),
             marker_guard: MarkerGuard::default(),

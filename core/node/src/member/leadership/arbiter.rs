@@ -4,6 +4,7 @@
 //! A member that the leader cannot reach serves no client. So a transfer that is optional needs a target that reaches every
 //! voter that the present leader reaches.
 
+use crate::member::leadership::handover;
 use crate::member::peers::Link;
 use crate::member::replica::Replica;
 use raft::{Progress, ProgressState, Role};
@@ -71,6 +72,19 @@ pub(crate) fn target(replica: &Replica, motive: Motive<'_>) -> Option<MemberId> 
     (to != leader && reach(replica, to) >= motive.least_reach()).then_some(to)
 }
 
+/// Ticks Raft. If that aborts a transfer whose target needs longer, the transfer resumes before any proposal is appended.
+pub(crate) fn tick(replica: &mut Replica, now: u64) {
+    handover::observe(replica, now);
+    replica.raft.tick();
+    let status = replica.raft.status();
+    if status.role == Role::Leader
+        && status.transferee.is_none()
+        && let Some(to) = handover::review_abort(replica, now)
+    {
+        replica.raft.transfer_leader(to);
+    }
+}
+
 /// `move-leader`: the operator knows best.
 pub(crate) fn obey_operator(replica: &mut Replica, to: MemberId) {
     replica.raft.transfer_leader(to);
@@ -112,14 +126,22 @@ fn best_follower(replica: &Replica, motive: Motive<'_>) -> Option<MemberId> {
     let rank = |peer: &&Progress| {
         let id = MemberId(peer.id);
         let is_caught_up = peer.state == ProgressState::Replicate && peer.matched + LAG_ENTRIES_MAX >= commit;
+        // A target may fail for a reason that the leader cannot see, so the others get their turn. A leader that leaves has one try.
+        let failures = if matches!(motive, Motive::Leaving) { 0 } else { replica.handover.failures(id) };
+        let fitness =
+            (Reverse(failures), is_caught_up, reach(replica, id), handover::keeps_pace(replica, id));
         // Among equals etcd takes the one that has been connected longest.
-        (is_caught_up, reach(replica, id), replica.peers.preference(id), Reverse(replica.connected_since(id)))
+        (fitness, replica.peers.preference(id), Reverse(replica.connected_since(id)))
     };
     let qualifies = |peer: &&Progress| match motive {
-        Motive::SlowDisk(entry) | Motive::HungDisk(entry) => peer.matched >= entry.0,
+        Motive::SlowDisk(entry) | Motive::HungDisk(entry) => {
+            peer.matched >= entry.0 && handover::is_worth_waiting_for(replica, MemberId(peer.id))
+        }
         // A transfer completes only once the target has the whole Raft log.
         Motive::Stalled { entry, is_hung, .. } => {
-            peer.matched >= entry.0 && could_commit(replica, peer, entry, is_hung, Link::Up)
+            peer.matched >= entry.0
+                && !(is_hung && needs_leaders_disk(peer))
+                && could_commit(replica, peer, entry, is_hung, Link::Up)
         }
         Motive::Outranked(ids) => ids.contains(&MemberId(peer.id)),
         _ => true,
@@ -151,12 +173,16 @@ fn could_commit(replica: &Replica, follower: &Progress, entry: LogIndex, is_hung
     let would_acknowledge = |voter: &Progress| {
         let id = MemberId(voter.id);
         let is_unreached = id != own && replica.connected_since(id).is_none();
-        let is_starved = is_hung && (voter.waits_for_disk || voter.state == ProgressState::Snapshot);
+        let is_starved = is_hung && needs_leaders_disk(voter);
         (voter.matched >= entry.0 || is_unreached || is_starved)
             && (id == from || replica.peers.link(own, from, id) >= least)
     };
     would_acknowledge(follower)
         && replica.voters().is_quorum(|id| progress_of(replica, id).is_some_and(would_acknowledge))
+}
+
+fn needs_leaders_disk(follower: &Progress) -> bool {
+    follower.waits_for_disk || follower.state == ProgressState::Snapshot
 }
 
 /// What this leader knows about the Raft log of `id`.

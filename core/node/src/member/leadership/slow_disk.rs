@@ -13,7 +13,7 @@ use types::{LogIndex, MemberId, Term};
 
 /// A sample is slow if the local WAL takes this long, and this many times as long as the commit.
 const SLOW_NS: u64 = 50_000_000;
-const SLOW_FACTOR: u64 = 4;
+pub(super) const SLOW_FACTOR: u64 = 4;
 /// A disk is slow after this many slow samples in a row, over at least this long.
 const SLOW_SAMPLES: u32 = 4;
 const SLOW_FOR_NS: u64 = 3_000_000_000;
@@ -164,7 +164,9 @@ impl SlowDisk {
         let age = now.saturating_sub(appended_at);
         let is_slow = age >= SLOW_NS.max(SLOW_FACTOR * commit_ns);
         if durable < index {
-            return (is_slow && self.is_hung).then_some((Motive::HungDisk(index), age));
+            // The others may have hung too when this entry was appended, and have recovered since.
+            let is_outpaced = || age / SLOW_FACTOR >= replica.ack_times.quorum_ns(&replica.voters());
+            return (self.is_hung && (is_slow || is_outpaced())).then_some((Motive::HungDisk(index), age));
         }
         self.sample = None;
         self.streak = self.streak.or(Some((appended_at, 0))).filter(|_| is_slow);

@@ -1,6 +1,7 @@
 //! Raft's ticks, made from the driver's clock (contract C13).
 
 use crate::member::io::Timing;
+use crate::member::leadership::arbiter;
 use crate::member::replica::Replica;
 use crate::member::timers::Timer;
 use proto::raftpb::{Message, MessageType};
@@ -45,8 +46,14 @@ impl Ticker {
         }
         let is_due = replica.timers.is_expired(Timer::Tick, now);
         replica.timers.restart_if_due(Timer::Tick, now, timing.tick_ns);
+        if !is_due {
+            return;
+        }
+        let is_reached =
+            |id| id == replica.settings.own || replica.connections.iter().any(|(peer, _)| *peer == id);
+        replica.ack_times.tick(&replica.raft, is_reached, now);
         let is_paused = if status.role == Role::Leader { is_leader_silent } else { wal.is_busy };
-        if !is_due || is_paused {
+        if is_paused {
             return;
         }
         if status.leader.is_none() && !timing.has_pre_vote {
@@ -57,7 +64,7 @@ impl Ticker {
                 return;
             }
         }
-        replica.raft.tick();
+        arbiter::tick(replica, now);
     }
 
     /// Sees each message before Raft does. A vote for a term that is over shows that this member gave up too early.

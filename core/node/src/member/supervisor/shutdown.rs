@@ -3,6 +3,7 @@
 use super::{Evidence, State};
 use crate::member::event::Event;
 use crate::member::leadership::arbiter::{self, Motive};
+use crate::member::leadership::handover;
 use crate::member::replica::Replica;
 use crate::member::timers::Timer;
 use raft::Role;
@@ -18,12 +19,13 @@ pub(crate) fn hand_over(replica: &mut Replica, now: u64) {
     if !matches!(replica.supervisor.state(), State::HandingOver | State::Quarantined(_)) {
         return;
     }
-    let (status, election_ns) = (replica.raft.status(), replica.settings.timing.election_ns());
+    let status = replica.raft.status();
     let Some(deadline) = replica.timers.get(Timer::Handover) else {
         if let Some(to) = arbiter::transfer(replica, Motive::Leaving) {
             replica.events.push(Event::TransferStarted(to));
-            // Raft gives up a transfer after that time.
-            replica.timers.set(Timer::Handover, now + election_ns);
+            let deadline = now + handover::leaving_timeout_ns(replica, to);
+            replica.timers.set(Timer::Handover, deadline);
+            replica.handover.leaving_since = now;
         } else if status.role == Role::Leader && !replica.raft.is_sole_voter() {
             finish(replica, Event::TransferFailed { has_timed_out: false });
         } else {
@@ -33,7 +35,7 @@ pub(crate) fn hand_over(replica: &mut Replica, now: u64) {
     };
     // The member stays until then, to forward the proposals that still arrive to the new leader.
     if let Some(leader) = status.leader.filter(|leader| *leader != replica.settings.own) {
-        let took = Duration::from_nanos((now + election_ns).saturating_sub(deadline));
+        let took = Duration::from_nanos(now.saturating_sub(replica.handover.leaving_since));
         finish(replica, Event::TransferFinished { leader, took });
     } else if deadline <= now {
         finish(replica, Event::TransferFailed { has_timed_out: true });
