@@ -17,10 +17,12 @@ mod job;
 pub mod mem;
 mod name;
 pub mod pacing;
+mod rewrite;
 mod workers;
 
 pub use disk::{Disk, File, LockKind, OpenMode, Page, UNREADABLE_PAGE_FILE, View};
 pub use error::{Error, ErrorKind, Result};
 pub use job::{Cx, Effect, Job, Step, drive};
 pub use name::FileName;
+pub use rewrite::rewrite;
 pub use workers::Workers;

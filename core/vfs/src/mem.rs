@@ -11,7 +11,10 @@
 //! number; a run repeated from the same start meets the same operation under the same number.
 //!
 //! Stricter than most file systems, as the contract of [`crate::Disk`] is: syncing a file does not make its name
-//! durable, and data behind a failed sync stays in doubt for ever, whatever later syncs report.
+//! durable.
+//!
+//! A failed fsync acts as on Linux. A file's unwritten data stays in the cache, also for the next process, but no later fsync covers it
+//! until it is written again. Names go through the journal, which skips no change: a later fsync of the directory that succeeds covers them.
 
 mod content;
 mod damage;
@@ -95,6 +98,7 @@ struct Inner {
     changed: bool,
     capture: Capture,
     has_cold_pages: bool,
+    has_direct_reads: bool,
 }
 
 /// A sync that is asked to tell what it would cover instead of doing it: [`MemDisk::begin`].
@@ -135,14 +139,6 @@ impl Inner {
         }
     }
 
-    fn sync(&mut self, node: NodeId, is_dir: bool, mark: u64, standing: Standing) {
-        if is_dir {
-            self.tree.sync_names(node, mark, standing);
-        } else {
-            self.tree.sync_file(node, mark, standing);
-        }
-    }
-
     /// The common part of both syncs: captured, failed or done.
     fn sync_now(&mut self, path: &Path, node: NodeId, is_dir: bool) -> Result<()> {
         if matches!(self.capture, Capture::Wanted) {
@@ -157,12 +153,18 @@ impl Inner {
         let kind = if is_dir { OpKind::SyncDir } else { OpKind::SyncData };
         if let Err(error) = self.count("sync", kind, path) {
             if !self.has_crashed() {
-                self.sync(node, is_dir, mark, Standing::Doubtful);
+                if !is_dir {
+                    self.tree.sync_file(node, mark, Standing::Doubtful);
+                }
                 self.has_failed_sync = true;
             }
             return Err(error);
         }
-        self.sync(node, is_dir, mark, Standing::Durable);
+        if is_dir {
+            self.tree.sync_names(node, mark);
+        } else {
+            self.tree.sync_file(node, mark, Standing::Durable);
+        }
         Ok(())
     }
 }
@@ -197,6 +199,7 @@ impl MemDisk {
             changed: false,
             capture: Capture::Idle,
             has_cold_pages: false,
+            has_direct_reads: false,
         };
         Self { inner: Arc::new(Mutex::new(inner)) }
     }
@@ -204,6 +207,17 @@ impl MemDisk {
     /// From now on every other page seems to be missing from the page cache, even right after it was read.
     pub fn evict_pages(&self) {
         self.inner.lock().has_cold_pages = true;
+    }
+
+    /// Evicts the data that failed fsyncs have left in the page cache, as the kernel may at any time.
+    pub fn evict_unwritten_data(&self) {
+        self.inner.lock().tree.drop_doubtful();
+    }
+
+    /// From now on [`File::read_uncached_at`] does not see that data. By default it does, as on file systems that serve direct reads
+    /// from the cache.
+    pub fn enable_direct_reads(&self) {
+        self.inner.lock().has_direct_reads = true;
     }
 
     /// Limits the space to `bytes`, counted in pages of cached content and of reservations; `None`: no limit.
@@ -219,7 +233,7 @@ impl MemDisk {
     /// Makes operation number `op` fail with `kind`.
     ///
     /// It has no effect, except that a failed write leaves about the first half of its bytes, whole sectors as every
-    /// damage, and a failed sync leaves the data in doubt: no later sync makes it durable.
+    /// damage, and a failed sync leaves a file's data in doubt until it is written again.
     pub fn fail_at(&self, op: u64, kind: ErrorKind) {
         self.inner.lock().faults.insert(op, kind);
     }
@@ -272,7 +286,7 @@ impl MemDisk {
         Self::of(tree)
     }
 
-    /// Whether an injected fault has hit an fsync. No later fsync makes up for that one.
+    /// Whether an injected fault has hit an fsync.
     pub fn has_failed_sync(&self) -> bool {
         self.inner.lock().has_failed_sync
     }

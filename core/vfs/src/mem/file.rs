@@ -72,6 +72,15 @@ impl File for MemFile {
         self.operate("read", OpKind::Read, |tree| Ok(tree.file(self.node).cached.read(offset, buf)))
     }
 
+    fn read_uncached_at(&self, offset: u64, buf: &mut [u8]) -> Result<usize> {
+        if !self.disk.inner.lock().has_direct_reads {
+            return self.read_at(offset, buf);
+        }
+        self.operate("read", OpKind::Read, |tree| {
+            Ok(tree.file(self.node).without_doubtful().read(offset, buf))
+        })
+    }
+
     fn write_at(&self, offset: u64, data: &[u8]) -> Result<()> {
         self.check_writable("write")?;
         self.check_end("write", offset, data.len())?;

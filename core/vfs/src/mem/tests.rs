@@ -118,6 +118,25 @@ fn data_behind_a_failed_sync_stays_in_doubt() {
 }
 
 #[test]
+fn the_next_process_must_rewrite_the_data_of_a_failed_fsync_but_not_the_names() {
+    let disk = disk();
+    let file = create(&disk, FILE);
+    file.write_at(0, b"data").unwrap();
+    (1..=2).for_each(|op| disk.fail_at(disk.op_count() + op, ErrorKind::Other));
+    assert!(file.sync_data().is_err() && disk.sync_dir(Path::new("/data")).is_err());
+    assert_eq!(content(&lose_all(&disk), FILE), None);
+
+    let disk = disk.kill();
+    let file = disk.open(Path::new(FILE), OpenMode::ReadWrite).unwrap();
+    file.sync_data().unwrap();
+    sync_data_dir(&disk);
+    assert_eq!(content(&lose_all(&disk), FILE).unwrap(), b"");
+    crate::rewrite(&*file, 0..100).unwrap();
+    file.sync_data().unwrap();
+    assert_eq!(content(&lose_all(&disk), FILE).unwrap(), b"data");
+}
+
+#[test]
 fn a_sync_covers_nothing_written_after_it_began() {
     let disk = disk();
     let file = create(&disk, FILE);

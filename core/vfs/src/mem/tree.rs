@@ -95,6 +95,15 @@ pub(super) struct FileNode {
 }
 
 impl FileNode {
+    /// What the device holds once the dirty pages are written.
+    pub(super) fn without_doubtful(&self) -> Content {
+        let mut content = Content::clone(&self.durable);
+        for pending in self.pending.iter().filter(|pending| pending.standing != Standing::Doubtful) {
+            apply_data(&mut content, &pending.change, |_| true);
+        }
+        content
+    }
+
     fn pages_used(&self) -> u64 {
         let reserved = self.reserved.div_ceil(PAGE_SIZE_BYTES);
         reserved + self.cached.pages_from(reserved)
@@ -378,9 +387,19 @@ impl Tree {
         }
     }
 
-    /// The same for the names in a directory.
-    pub(super) fn sync_names(&mut self, dir: NodeId, mark: u64, standing: Standing) {
-        settle(&mut self.names, mark, standing, |change| change.touches(dir));
+    /// Takes the changes that are in doubt out of every file.
+    pub(super) fn drop_doubtful(&mut self) {
+        for node in self.nodes.values_mut() {
+            if let Node::File(file) = node {
+                file.cached = Arc::new(file.without_doubtful());
+                file.pending.retain(|pending| pending.standing != Standing::Doubtful);
+            }
+        }
+    }
+
+    /// Makes the changes of names in a directory durable, up to `mark`.
+    pub(super) fn sync_names(&mut self, dir: NodeId, mark: u64) {
+        settle(&mut self.names, mark, Standing::Durable, |change| change.touches(dir));
         for change in take_durable(&mut self.names) {
             self.apply_name(&change);
         }
