@@ -14,11 +14,11 @@
 //! buffer. Past [`Options::segment_size_bytes`] the WAL goes on in a new segment, which gets its final name only
 //! when its first records are durable.
 //!
-//! **Reading.** [`Wal::open`] is one pass. A frame that a crash cut short at the end of the last segment is dropped
+//! **Reading.** A frame that a crash cut short at the end of the last segment is dropped
 //! after a copy of the file was kept (`.broken`); everything else that does not fit is [`Error::Corrupt`].
 //! A last SNAPSHOT that no commit index covers is dropped as well.
 //! Whatever follows the last frame is erased durably before the first new write, so that old bytes can never
-//! complete a new frame.
+//! complete a new frame. `settle` does that, and rewrites what a failed fsync may have left only in the page cache.
 //!
 //! Contracts: C1 (split-phase), C2 (order of state and snapshot records), C3 (what is durable when `save` returns).
 
@@ -32,6 +32,7 @@ mod repair;
 mod replay;
 mod scrub;
 mod segment;
+mod settle;
 mod tail;
 mod writer;
 

@@ -5,6 +5,7 @@ use crate::read_back::Overwrites;
 use crate::reader::{End, Next, Reader, Record};
 use crate::record::Kind;
 use crate::segment::{self, Segment};
+use crate::settle::SyncedPrefix;
 use bytes::Bytes;
 use proto::{raftpb, walpb};
 use std::path::{Path, PathBuf};
@@ -64,17 +65,21 @@ pub(crate) fn replay(
     segments: &[Segment],
     at: &walpb::Snapshot,
     keeps_data: bool,
-) -> Result<(Replay, End, Overwrites)> {
+) -> Result<(Replay, End, SyncedPrefix, Overwrites)> {
     let mut reader = Reader::new(segments)?;
     let mut state = Collected::new(at);
     let (mut last_snapshot, mut overwrites) = (None, Overwrites::default());
+    let (last, mut synced) = (&segments[segments.len() - 1], SyncedPrefix::default());
     let mut end = loop {
         let before = (reader.place(), state.last_index);
         match reader.next()? {
             Next::Record(record) => {
                 last_snapshot = (record.kind == Kind::Snapshot).then_some(before);
-                state.take(record)?;
                 let (segment, offset, _) = reader.place();
+                if segment == last.name {
+                    synced.note(record.kind, offset);
+                }
+                state.take(record)?;
                 state
                     .taken_index
                     .take()
@@ -90,7 +95,6 @@ pub(crate) fn replay(
             Next::End(end) => break end,
         }
     };
-    let last = &segments[segments.len() - 1];
     if let Some(((segment, offset, crc), last_index)) = last_snapshot
         && segment == last.name
         && state.snapshot_index > state.hard_state.commit
@@ -115,7 +119,7 @@ pub(crate) fn replay(
         last_index: LogIndex(state.last_index),
         torn,
     };
-    Ok((replay, end, overwrites))
+    Ok((replay, end, synced, overwrites))
 }
 
 /// The snapshots that the WAL in `dir` can be opened at, in the order written: all that the commit index of the last

@@ -2,12 +2,12 @@
 
 use crate::error::{Error, Result};
 use crate::read_back::{Overwrites, Place, Wanted, read_back};
-use crate::reader::End;
 use crate::record::Batch;
 use crate::repair::keep_broken_copy;
 use crate::replay::{Replay, replay};
 use crate::scrub::Synced;
 use crate::segment::{self, Segment, SegmentName};
+use crate::settle::settle;
 use bytes::Bytes;
 use prost::Message as _;
 use proto::{raftpb, walpb};
@@ -129,7 +129,7 @@ impl Wal {
     /// Locks and opens the WAL in `dir` from the snapshot `at` on, and returns it with its content.
     ///
     /// A torn last frame is dropped (see [`crate::TornTail`]). On return the whole WAL is durable, including what an earlier process wrote
-    /// without an fsync.
+    /// without an fsync, or with one that failed.
     ///
     /// # Errors
     /// [`Error::InUse`], [`Error::NoSegment`], [`Error::SnapshotMismatch`], [`Error::Corrupt`]: nothing was changed.
@@ -168,12 +168,12 @@ impl Wal {
         for name in names {
             segments.push(Segment::open_to_write(cx, &**disk, dir, name).await?);
         }
-        let (mut replay, end, overwrites) = replay(&segments, at, keeps_data)?;
+        let (mut replay, end, prefix, overwrites) = replay(&segments, at, keeps_data)?;
         let tail = &segments[segments.len() - 1];
         if let Some(torn) = &mut replay.torn {
             torn.copy = Some(keep_broken_copy(cx, &**disk, tail).await?);
         }
-        erase_tail(cx, tail, &end, options).await?;
+        settle(cx, tail, &prefix, &end, options.segment_size_bytes).await?;
         // An earlier process may have been killed between a rename and the directory's fsync, so a power loss could still undo the rename.
         cx.sync_dir(dir).await?;
         sync_parent(cx, dir).await?;
@@ -558,18 +558,6 @@ async fn sync_parent(cx: &Cx, dir: &Path) -> vfs::Result<()> {
         Err(error) if error.kind == ErrorKind::PermissionDenied => Ok(()),
         synced => synced,
     }
-}
-
-/// Erases what follows the last whole frame, and makes that and the frames durable.
-async fn erase_tail(cx: &Cx, tail: &Segment, end: &End, options: Options) -> vfs::Result<()> {
-    for (offset, byte) in &end.restored {
-        tail.file.write_at(*offset, &[*byte])?;
-    }
-    tail.file.set_len(end.offset)?;
-    if end.offset < options.segment_size_bytes {
-        tail.file.allocate(options.segment_size_bytes)?;
-    }
-    cx.sync_data(&tail.file).await
 }
 
 fn remove_if_present(disk: &dyn Disk, path: &Path) -> vfs::Result<()> {

@@ -7,7 +7,8 @@ use common::*;
 use proto::raftpb::{Entry, HardState};
 use proto::walpb;
 use stdx::prng::Prng;
-use vfs::mem::{Damage, MemDisk};
+use vfs::mem::{Damage, MemDisk, OpKind};
+use vfs::{Disk, ErrorKind, OpenMode};
 use wal::{Options, Replay};
 
 /// Small segments, so that most calls cut, and sectors and pages lie across several calls.
@@ -102,31 +103,31 @@ fn random_entries(rng: &mut Prng, first: u64, term: u64) -> Vec<Entry> {
 }
 
 /// Runs the calls, and returns for each the number of its last operation and the model behind it.
-fn play(disk: &MemDisk, calls: &[Call]) -> Vec<(u64, Model)> {
+fn play(disk: &MemDisk, calls: &[Call]) -> wal::Result<Vec<(u64, Model)>> {
     let mut model = Model::default();
     let mut log = None;
     let mut history = vec![(disk.op_count(), model.clone())];
     for call in calls {
         match call {
-            Call::Create => log = Some(Log::create(disk, OPTIONS).unwrap()),
+            Call::Create => log = Some(Log::create(disk, OPTIONS)?),
             Call::Reopen => {
                 drop(log.take());
-                log = Some(Log::open_at(disk, model.snapshot.clone(), OPTIONS).unwrap().0);
+                log = Some(Log::open_at(disk, model.snapshot.clone(), OPTIONS)?.0);
             }
-            Call::Save(state, entries) => log.as_mut().unwrap().save(*state, entries).unwrap(),
+            Call::Save(state, entries) => log.as_mut().unwrap().save(*state, entries)?,
             Call::SaveSnapshot(state, snapshot) => {
-                log.as_mut().unwrap().save_snapshot(Some(*state), snapshot.clone()).unwrap();
+                log.as_mut().unwrap().save_snapshot(Some(*state), snapshot.clone())?;
             }
             Call::Purge(keep) => {
                 let log = log.as_mut().unwrap();
                 log.wal().release_to(types::LogIndex(model.snapshot.index));
-                log.purge(*keep).unwrap();
+                log.purge(*keep)?;
             }
         }
         model.apply(call);
         history.push((disk.op_count(), model.clone()));
     }
-    history
+    Ok(history)
 }
 
 /// Opens the log as a member does at boot: at the newest valid snapshot.
@@ -168,7 +169,7 @@ fn crash_everywhere(seed: u64) {
     let calls = calls(&mut rng, 40);
     let disk = new_disk();
     disk.record_images();
-    let history = play(&disk, &calls);
+    let history = play(&disk, &calls).unwrap();
     for image in disk.take_images() {
         let call = history.iter().rposition(|(op, _)| *op <= image.op).unwrap();
         let (before, behind) = (&history[call].1, &history[(call + 1).min(calls.len())].1);
@@ -341,4 +342,104 @@ fn a_power_loss_while_a_snapshot_of_the_leader_is_recorded_leaves_a_log_that_lea
             }
         }
     }
+}
+
+/// Opens the WAL and appends to it. A power loss must then keep all that was read and written.
+fn check_builds_on_no_hole(disk: &MemDisk, what: &str) {
+    let at = wal::valid_snapshots(disk, dir()).unwrap().pop().unwrap_or_default();
+    let (mut log, replay) = Log::open_at(disk, at.clone(), OPTIONS).unwrap();
+    log.save(None, &[entry(replay.last_index.next().get(), u64::from(u32::MAX), b"next")]).unwrap();
+    let lost = disk.crash(Damage::LoseAll, &mut Prng::new(0));
+    assert!(wal::read_only(&lost, dir(), &at) == Ok(wal::read_only(disk, dir(), &at).unwrap()), "{what}");
+}
+
+/// What the next process finds after each fsync of `work` has failed.
+fn after_each_failed_fsync<T>(disk: &MemDisk, work: impl Fn(&MemDisk) -> wal::Result<T>) -> Vec<MemDisk> {
+    let traced = disk.kill();
+    traced.record_trace();
+    work(&traced).unwrap();
+    let fail = |op: vfs::mem::Op| {
+        let failing = disk.kill();
+        failing.fail_at(op.number, ErrorKind::Other);
+        assert!(work(&failing).is_err());
+        failing.kill()
+    };
+    traced
+        .trace()
+        .into_iter()
+        .filter(|op| matches!(op.kind, OpKind::SyncData | OpKind::SyncDir))
+        .map(fail)
+        .collect()
+}
+
+#[test]
+fn writes_after_any_failed_fsync_and_a_restart_survive_a_power_loss() {
+    for seed in 0..6 {
+        let calls = calls(&mut Prng::new(seed), 40);
+        let disks = after_each_failed_fsync(&new_disk(), |disk| play(disk, &calls));
+        for (number, disk) in disks.iter().enumerate().filter(|(_, disk)| wal::exists(*disk, dir()).unwrap())
+        {
+            let what = format!("seed {seed}, fsync {number}");
+            for again in after_each_failed_fsync(disk, recover) {
+                check_builds_on_no_hole(&again, &format!("{what}, and one of the restart"));
+            }
+            check_builds_on_no_hole(disk, &what);
+        }
+    }
+}
+
+/// A WAL with entry 1, after the fsync of `batch` has failed.
+fn with_failed_batch(batch: &[Entry]) -> MemDisk {
+    let disk = new_disk();
+    let mut log = Log::create(&disk, Options { segment_size_bytes: 8 << 20 }).unwrap();
+    log.save(Some(state(1, 1, 0)), &entries(1..=1, 1)).unwrap();
+    disk.fail_at(disk.op_count() + 2, ErrorKind::Other);
+    assert!(log.save(Some(state(1, 1, 1)), batch).is_err() && disk.has_failed_sync());
+    disk.kill()
+}
+
+#[test]
+fn a_failed_batch_of_megabytes_is_rewritten_on_a_full_disk() {
+    let batch: Vec<_> = (2..7).map(|index| entry(index, 1, &vec![7; 1 << 20])).collect();
+    let disk = with_failed_batch(&batch);
+    disk.set_capacity(Some(8 << 20));
+    check_builds_on_no_hole(&disk, "5 MiB");
+}
+
+#[test]
+fn a_hole_that_another_program_has_appended_to_is_filled() {
+    let disk = with_failed_batch(&entries(2..=100, 1));
+    let (path, twin) = (segment(&disk, 0), disk.kill());
+    let (mut log, _) = Log::open(&twin, Options { segment_size_bytes: 8 << 20 }).unwrap();
+    for index in 101..110 {
+        log.save(Some(state(1, 1, index - 1)), &entries(index..=index, 1)).unwrap();
+    }
+    let (old, new) = (disk.content(&path).unwrap(), twin.content(&path).unwrap());
+    let end = old.iter().zip(&new).position(|(old, new)| old != new).unwrap();
+    let file = disk.open(&path, OpenMode::ReadWrite).unwrap();
+    file.write_at(end as u64, &new[end..][..4096]).and_then(|()| file.sync_data()).unwrap();
+    disk.enable_direct_reads();
+    check_builds_on_no_hole(&disk, "appended");
+}
+
+#[test]
+fn opening_fails_if_the_disk_loses_the_rewritten_records() {
+    let disk = with_failed_batch(&entries(2..=100, 1));
+    let shared: std::sync::Arc<dyn Disk> = std::sync::Arc::new(disk.clone());
+    let mut job = vfs::Job::new(async move |cx| {
+        wal::Wal::open(&cx, &shared, dir(), &walpb::Snapshot::default(), OPTIONS).await
+    });
+    let outcome = loop {
+        match job.step(Ok(())) {
+            vfs::Step::Perform(vfs::Effect::SyncData(file)) => {
+                disk.fail_at(disk.op_count() + 1, ErrorKind::Other);
+                file.sync_data().unwrap_err();
+                disk.evict_unwritten_data();
+            }
+            vfs::Step::Done(outcome) => break outcome,
+            _ => {}
+        }
+    };
+    assert!(matches!(&outcome, Err(wal::Error::Disk(error)) if error.operation == "verify"), "{outcome:?}");
+    assert_eq!(recover(&disk).unwrap().1.entries, entries(1..=1, 1));
 }
