@@ -340,7 +340,8 @@ impl Db {
         }
     }
 
-    /// Fsyncs a file that already existed, and its directory: an earlier process may have left its last commit only in the page cache.
+    /// Makes the state of a file that already existed durable, and its name: an earlier process may have left its last commit only in
+    /// the page cache, without an fsync or after one that failed.
     /// Later calls do nothing. The first commit calls it before it reuses any pages.
     ///
     /// # Errors
@@ -352,12 +353,24 @@ impl Db {
         }
         if self.must_settle {
             self.is_broken = true;
+            self.rewrite_unconfirmed(&*file)?;
             cx.sync_data(&file).await?;
             cx.sync_dir(parent_of(file.path())).await?;
             self.must_settle = false;
             self.is_broken = false;
         }
         Ok(())
+    }
+
+    /// Rewrites the live pages whose fsync may have failed (see [`vfs::rewrite`]). A commit writes its meta page only after a successful
+    /// fsync of its other pages, the freelist included. That leaves the newest meta page, and the pages of a file without a commit.
+    fn rewrite_unconfirmed(&self, file: &dyn File) -> vfs::Result<()> {
+        let page_size = u64::from(self.root.page_size());
+        if self.root.high_water().0 <= FRESH_PAGES {
+            vfs::rewrite(file, 0..FRESH_PAGES * page_size)?;
+        }
+        // From memory, because the kernel may have evicted the page since it was read.
+        file.write_at(self.metas.newest_slot().0 * page_size, &self.metas.pages[self.metas.newest])
     }
 
     /// Why opening found that the checksum file has to be rebuilt, if it did.

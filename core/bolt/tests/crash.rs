@@ -8,8 +8,8 @@ use bolt::{Batch, Db};
 use common::{Model, PATH, Workload, commit, disk_with, open, open_visited, read_all};
 use std::path::Path;
 use stdx::prng::Prng;
-use vfs::mem::{Damage, MemDisk};
-use vfs::{Job, drive};
+use vfs::mem::{Damage, MemDisk, OpKind};
+use vfs::{ErrorKind, Job, drive};
 
 /// The state after each commit, and the operations within which it became so.
 struct History {
@@ -146,6 +146,39 @@ fn what_a_killed_process_left_cannot_be_taken_back_once_it_has_settled() {
         assert_eq!(after_power_loss(&disk), found, "after operation {}", image.op);
     }
     assert!(could_be_taken_back >= 3, "{could_be_taken_back}");
+}
+
+#[test]
+fn what_a_failed_fsync_left_in_the_page_cache_is_durable_once_it_has_settled() {
+    let work = |disk: &MemDisk| {
+        let (mut db, mut workload) = (open_visited(disk, 4096)?.0, Workload::new(5));
+        workload.large_values = false;
+        for _ in 0..3 {
+            let (next, outcome) = commit(disk, db, workload.batch());
+            db = outcome.map(|_| next)?;
+        }
+        bolt::Result::Ok(())
+    };
+    let traced = MemDisk::new();
+    traced.record_trace();
+    work(&traced).unwrap();
+    for (number, op) in traced.trace().iter().filter(|op| op.kind == OpKind::SyncData).enumerate() {
+        let failing = MemDisk::new();
+        failing.fail_at(op.number, ErrorKind::Other);
+        work(&failing).unwrap_err();
+        for is_evicted in [false, number > 0] {
+            let disk = failing.kill();
+            let mut db = open(&disk);
+            let found = read_all(&db.root()).unwrap();
+            if is_evicted {
+                disk.evict_unwritten_data();
+            }
+            drive(&disk, Job::new(|cx| async move { db.settle(&cx).await })).unwrap();
+            let left = disk.crash(Damage::LoseAll, &mut Prng::new(0));
+            let root = bolt::Root::open_read_only(&left, Path::new(PATH)).unwrap();
+            assert!(read_all(&root).unwrap() == found, "fsync {number}, evicted: {is_evicted}");
+        }
+    }
 }
 
 /// A meta that a killed process wrote but did not sync may be lost with the next power loss, together with what
