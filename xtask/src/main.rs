@@ -21,6 +21,7 @@ mod go_tests;
 mod interop;
 mod kubernetes;
 mod mixes;
+mod model;
 mod oracle;
 mod patroni;
 mod prerequisites;
@@ -197,6 +198,13 @@ enum Task {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
         arguments: Vec<String>,
     },
+    /// Searches all runs of small Raft clusters up to a number of faults; `cargo xtask model --help` has its options.
+    #[command(disable_help_flag = true)]
+    Model {
+        /// For the search.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
     /// Compares our consensus with Go's raft library, step by step; `cargo xtask oracle --help` has its options.
     #[command(disable_help_flag = true)]
     Oracle {
@@ -273,6 +281,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Fuzz { target: Some(target), replay: Some(file), .. } => fuzz::replay(&target, &file),
         Task::Fuzz { target, seconds, .. } => fuzz::run(target.as_deref(), fuzz::Mode::Guided { seconds }),
         Task::Sim { arguments } => sim::run(&arguments),
+        Task::Model { arguments } => model::run(&arguments),
         Task::Oracle { arguments } => oracle::run(&arguments),
         Task::Compare { arguments } => compare::run(&arguments),
         Task::Profile { arguments } => compare::profile(&arguments),

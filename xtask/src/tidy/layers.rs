@@ -71,8 +71,18 @@ const SHELL: &[&str] = &[
 ];
 
 /// Simulator, benchmark, tests and tasks; they stand on everything.
-const TOP: &[&str] =
-    &["sim", "bench", "fuzz", "interop", "compat", "library-user", "raft-oracle", "xtask", "codegen"];
+const TOP: &[&str] = &[
+    "sim",
+    "bench",
+    "fuzz",
+    "interop",
+    "compat",
+    "library-user",
+    "raft-model",
+    "raft-oracle",
+    "xtask",
+    "codegen",
+];
 
 /// Crates that bring clocks, threads, sockets or files with them, by the beginning of their names.
 const NOT_IN_CORE: &[&str] = &[

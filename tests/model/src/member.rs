@@ -1,0 +1,406 @@
+//! One member: the real [`Raft`] and [`LogRecovery`], driven as `core/node` drives them, on a [`Disk`].
+
+use crate::disk::Disk;
+use crate::fingerprint;
+use prost::Message as _;
+use proto::raftpb::{
+    ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType, Snapshot, SnapshotMetadata,
+};
+use raft::{CommitUpdates, Config, Error, LogRecovery, Participation, Persist, Raft, Role};
+use types::{LogIndex, MemberId};
+
+/// Members are numbered from 1.
+pub type Id = u8;
+
+/// The private message that asks a leader for [`Raft::reset_progress`] travels in this type, as in production.
+pub const RESET: MessageType = MessageType::MsgSnapStatus;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Change {
+    AddVoter(Id),
+    AddLearner(Id),
+    Promote(Id),
+    Remove(Id),
+}
+
+/// What clients, operators, timers and accidents do to one member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Action {
+    /// A leader checks its quorum and sends heartbeats, a recovering member retries, and any other campaigns.
+    Timeout,
+    /// The number tells the writes of a run apart.
+    Write(u8),
+    Read(u8),
+    Change(Change),
+    Transfer(Id),
+    StepDown,
+    Compact,
+    /// A power loss, which takes the batch in flight and the newest commit index.
+    Crash,
+    /// A kill after the batch in flight and the backend have reached the disk.
+    Restart,
+    /// The disk is lost, and the member returns with `--initial-cluster-state=existing`.
+    Wipe,
+    /// The same with the state `new`, before any of so many founders responds.
+    WipeAsFounder(u8),
+}
+
+/// What a member does by itself, sooner or later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Work {
+    Fsync,
+    /// Only membership changes wait for this step: Raft does not care when other entries are applied.
+    Apply,
+    CommitUpdate,
+}
+
+/// What a peer's member list says at this moment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct MemberList {
+    /// Sets of members, with one bit per ID.
+    pub voters: u8,
+    pub learners: u8,
+    /// The members have published their client URLs, which the first write stands for.
+    pub have_run: bool,
+}
+
+/// What a step shows to the rest of the cluster.
+#[derive(Debug, Default)]
+pub struct Effects {
+    pub messages: Vec<Message>,
+    pub work: Vec<Work>,
+    pub committed: Vec<Entry>,
+    /// The number of each confirmed read, and its read index.
+    pub reads: Vec<(u8, u64)>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Member {
+    pub id: Id,
+    /// It runs without pipelining, waits for its fsyncs, and ignores private messages.
+    pub is_go: bool,
+    pub disk: Disk,
+    pub raft: Raft,
+    recovery: Option<LogRecovery>,
+    /// Counts the starts of recoveries, so that each has its own nonce.
+    nonce: u8,
+    /// The term in which the nonce was last proposed.
+    proposed_in: u64,
+    writing: Option<Persist>,
+    unapplied: Vec<Entry>,
+    pub applied: u64,
+    owes_commit_update: bool,
+    /// The state machine: the removed members, and [`MemberList::have_run`].
+    removed: u8,
+    have_run: bool,
+}
+
+impl Member {
+    /// Boots from `disk`, and replays it.
+    pub fn boot(id: Id, is_go: bool, disk: Disk, nonce: u8) -> Result<Self, Error> {
+        let config =
+            Config { election_ticks: 1, cache_bytes_max: u64::MAX, ..Config::new(MemberId(id.into())) };
+        let mut raft = Raft::new(config, disk.restored())?;
+        if !is_go {
+            raft.enable_pipelining();
+        }
+        let state = disk.snapshot.data.as_deref().unwrap_or(&[0, 0]);
+        let mut member = Self {
+            id,
+            is_go,
+            recovery: disk.is_recovering.then(|| LogRecovery::begin(&mut raft, disk.listed)),
+            nonce: nonce + u8::from(disk.is_recovering),
+            proposed_in: 0,
+            writing: None,
+            unapplied: raft.take_committed(),
+            applied: disk.snapshot.metadata.index,
+            owes_commit_update: false,
+            removed: state[0],
+            have_run: state[1] == 1,
+            raft,
+            disk,
+        };
+        if member.applied > 0 {
+            member.raft.compact(member.disk.snapshot.clone(), LogIndex(member.applied));
+        }
+        member.apply()?;
+        Ok(member)
+    }
+
+    fn reboot(&mut self, disk: Disk) -> Result<(), Error> {
+        *self = Self::boot(self.id, self.is_go, disk, self.nonce)?;
+        Ok(())
+    }
+
+    pub fn fingerprint(&self) -> u64 {
+        let Self {
+            id,
+            is_go,
+            disk,
+            raft,
+            recovery,
+            nonce,
+            proposed_in,
+            writing,
+            unapplied,
+            applied,
+            owes_commit_update,
+            removed,
+            have_run,
+        } = self;
+        let opaque = fingerprint::of_debug(&(raft, recovery, writing));
+        fingerprint::of(&(
+            opaque,
+            id,
+            is_go,
+            disk,
+            nonce,
+            proposed_in,
+            unapplied,
+            applied,
+            owes_commit_update,
+            removed,
+            have_run,
+        ))
+    }
+
+    pub fn has_removed(&self, id: Id) -> bool {
+        self.removed & 1 << id != 0
+    }
+
+    /// A member exits when it applies its own removal.
+    pub fn has_exited(&self) -> bool {
+        self.has_removed(self.id)
+    }
+
+    pub fn leads(&self) -> bool {
+        self.raft.status().role == Role::Leader && !self.has_exited()
+    }
+
+    pub fn list(&self) -> MemberList {
+        let set = |is_learner| {
+            let members = self.raft.progress().iter().filter(|it| it.is_learner == is_learner);
+            members.fold(0, |set, member| set | 1 << member.id)
+        };
+        MemberList { voters: set(false), learners: set(true), have_run: self.have_run }
+    }
+
+    pub fn is_due(&self, work: Work) -> bool {
+        match work {
+            Work::Fsync => self.writing.is_some(),
+            Work::Apply => !self.unapplied.is_empty(),
+            Work::CommitUpdate => self.owes_commit_update,
+        }
+    }
+
+    pub fn act(&mut self, action: Action, list: MemberList) -> Result<(), Error> {
+        match action {
+            Action::Timeout => self.time_out(),
+            Action::Write(number) => drop(self.raft.propose(vec![b'w', b'0' + number].into())),
+            Action::Read(_) if self.recovery.is_some() => {}
+            Action::Read(number) => self.raft.read_index(vec![number].into()),
+            Action::Change(change) => self.propose_change(change),
+            Action::Transfer(to) => self.raft.transfer_leader(MemberId(to.into())),
+            Action::StepDown => self.raft.step_down(),
+            Action::Compact => self.compact(),
+            Action::Crash => self.reboot(self.disk.clone())?,
+            Action::Restart => {
+                let mut disk = self.disk.clone();
+                self.writing.iter().for_each(|batch| disk.write(batch));
+                let consistent = self.applied.min(self.raft.durable_index().0);
+                disk.hard_state.commit = disk.hard_state.commit.max(consistent);
+                self.reboot(disk)?;
+            }
+            Action::Wipe => self.reboot(Disk {
+                is_recovering: true,
+                listed: (list.voters.count_ones() as usize, list.learners.count_ones() as usize),
+                ..Disk::default()
+            })?,
+            Action::WipeAsFounder(founders) => self.reboot(Disk::bootstrapped(founders))?,
+        }
+        Ok(())
+    }
+
+    fn time_out(&mut self) {
+        if self.recovery.is_some() {
+            self.proposed_in = 0;
+        } else if self.leads() {
+            // The transport reports a snapshot that has not arrived by now as failed.
+            for peer in self.raft.progress().to_vec() {
+                self.raft.report_snapshot(MemberId(peer.id), false);
+            }
+            self.raft.tick();
+        } else {
+            self.raft.campaign();
+        }
+    }
+
+    /// Whether it needs a new term from a leader that ignores [`RESET`].
+    pub fn is_leader_ahead(&self) -> bool {
+        self.recovery.as_ref().is_some_and(LogRecovery::is_leader_ahead)
+    }
+
+    /// Proposes a change that apply would accept. The checks of `--strict-reconfig-check` are off.
+    fn propose_change(&mut self, change: Change) {
+        let MemberList { voters, learners, .. } = self.list();
+        let new = !(voters | learners | self.removed);
+        let (kind, id, valid) = match change {
+            Change::AddVoter(id) => (ConfChangeType::ConfChangeAddNode, id, new),
+            Change::AddLearner(id) => (ConfChangeType::ConfChangeAddLearnerNode, id, new),
+            Change::Promote(id) => (ConfChangeType::ConfChangeAddNode, id, learners),
+            Change::Remove(id) if voters == 1 << id => return,
+            Change::Remove(id) => (ConfChangeType::ConfChangeRemoveNode, id, voters | learners),
+        };
+        if valid & 1 << id != 0 && self.raft.takes_conf_change() {
+            let change = ConfChange { r#type: kind as i32, node_id: id.into(), ..ConfChange::default() };
+            drop(self.raft.propose_conf_change(&change));
+        }
+    }
+
+    fn compact(&mut self) {
+        let index = LogIndex(self.applied);
+        let is_new = self.applied > self.disk.snapshot.metadata.index;
+        if let Some(term) = self.raft.term_of(index).filter(|_| is_new && index <= self.raft.durable_index())
+        {
+            let metadata =
+                SnapshotMetadata { conf_state: self.raft.conf_state(), index: index.0, term: term.0 };
+            let snapshot = Snapshot { data: Some(vec![self.removed, self.have_run.into()].into()), metadata };
+            self.disk.compact(snapshot.clone());
+            self.raft.compact(snapshot, index);
+        }
+    }
+
+    /// Takes a message. `list` is what its sender would respond if it were asked now.
+    pub fn receive(
+        &mut self,
+        message: Message,
+        list: MemberList,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
+        let (kind, from) = (message.r#type(), message.from);
+        if kind == RESET {
+            if !self.is_go {
+                self.raft.reset_progress(MemberId(from), LogIndex(message.index));
+            }
+            return Ok(());
+        }
+        if !self.is_go && self.raft.must_ask_sender_of(&message) && list.have_run {
+            return self.act(Action::Wipe, list);
+        }
+        if matches!(kind, MessageType::MsgVote | MessageType::MsgPreVote) {
+            // Safety must not rest on clocks, so the leader's lease has always expired.
+            self.raft.forget_leader();
+        }
+        let nonce = self.nonce_entry();
+        if let Some(recovery) = &mut self.recovery {
+            let is_admitted =
+                recovery.screen(&self.raft, &message, |entry| entry.data.as_deref() == Some(&nonce));
+            if kind == MessageType::MsgHeartbeat && recovery.is_leader_ahead() {
+                let index = self.raft.status().last.0;
+                effects.messages.push(Message {
+                    r#type: RESET as i32,
+                    from: message.to,
+                    to: from,
+                    index,
+                    ..Message::default()
+                });
+            }
+            if !is_admitted {
+                return Ok(());
+            }
+        }
+        self.raft.step(message).or_else(|error| if error.is_fatal() { Err(error) } else { Ok(()) })
+    }
+
+    fn nonce_entry(&self) -> [u8; 3] {
+        [b'n', b'0' + self.id, b'a' + self.nonce]
+    }
+
+    pub fn work(&mut self, work: Work, effects: &mut Effects) -> Result<(), Error> {
+        match work {
+            Work::Fsync => {
+                let batch = self.writing.take().expect("only work that is due is done");
+                self.disk.write(&batch);
+                effects.messages.extend(self.raft.persisted(batch.completion)?);
+                if batch.snapshot.is_some() {
+                    // A snapshot is installed by booting again (decision 7).
+                    self.reboot(self.disk.clone())?;
+                }
+            }
+            Work::Apply => self.apply()?,
+            Work::CommitUpdate => drop(self.raft.flush(CommitUpdates::All)),
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self) -> Result<(), Error> {
+        for entry in std::mem::take(&mut self.unapplied) {
+            if let Some(change) = change_in(&entry) {
+                self.raft.apply_conf_change(&change)?;
+                self.removed |=
+                    u8::from(change.r#type() == ConfChangeType::ConfChangeRemoveNode) << change.node_id;
+            }
+            self.have_run |= entry.data.as_deref() == Some(b"w0");
+            self.applied = entry.index;
+        }
+        self.raft.applied(LogIndex(self.applied));
+        Ok(())
+    }
+
+    /// Takes Raft's outputs after an input, until only [`Work`] is left.
+    pub fn settle(&mut self, effects: &mut Effects) -> Result<(), Error> {
+        loop {
+            let committed = self.raft.take_committed();
+            effects.committed.extend_from_slice(&committed);
+            self.unapplied.extend(committed);
+            if self.unapplied.iter().all(|entry| change_in(entry).is_none()) {
+                self.apply()?;
+            }
+            self.advance_recovery();
+            self.owes_commit_update = self.raft.flush(CommitUpdates::Awaited);
+            let mut messages = self.raft.take_messages();
+            self.recovery.iter().for_each(|recovery| recovery.withhold(&mut messages));
+            effects.messages.extend(messages);
+            effects.reads.extend(self.raft.take_reads().iter().map(|read| (read.context[0], read.index.0)));
+            if self.writing.is_some() || !self.raft.needs_persist() {
+                break;
+            }
+            let batch = self.raft.take_persist().expect("it needs one");
+            if batch.must_sync {
+                // The fsync also covers a commit index that was written without one.
+                let hard_state = Some(batch.hard_state.unwrap_or(self.raft.hard_state_of_log()));
+                self.writing = Some(Persist { hard_state, ..batch });
+                if self.is_go {
+                    self.work(Work::Fsync, effects)?;
+                }
+            } else {
+                effects.messages.extend(self.raft.persisted(batch.completion)?);
+            }
+        }
+        let all = [Work::Fsync, Work::Apply, Work::CommitUpdate];
+        effects.work.extend(all.into_iter().filter(|work| self.is_due(*work) && !self.has_exited()));
+        self.raft.forget_history();
+        Ok(())
+    }
+
+    fn advance_recovery(&mut self) {
+        let Some(recovery) = &self.recovery else { return };
+        let status = self.raft.status();
+        if recovery.is_complete(&self.raft) {
+            (self.recovery, self.disk.is_recovering, self.proposed_in) = (None, false, 0);
+            self.raft.set_participation(Participation::Full);
+        } else if recovery.needs_entry(&self.raft)
+            && !recovery.is_leader_ahead()
+            && status.leader.is_some()
+            && self.proposed_in != status.term.0
+        {
+            self.proposed_in = status.term.0;
+            drop(self.raft.propose(self.nonce_entry().to_vec().into()));
+        }
+    }
+}
+
+pub fn change_in(entry: &Entry) -> Option<ConfChange> {
+    let data = entry.data.clone().filter(|_| entry.r#type() == EntryType::EntryConfChange)?;
+    ConfChange::decode(data).ok()
+}
