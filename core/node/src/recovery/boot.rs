@@ -7,6 +7,7 @@ pub(crate) mod force_new_cluster;
 pub(crate) mod history;
 pub(crate) mod inspect;
 pub(crate) mod membership_repair;
+mod reopen;
 pub(crate) mod standby;
 pub(crate) mod v2_keys;
 pub(crate) mod v2_recovery;
@@ -236,6 +237,8 @@ pub(crate) struct LogContent {
     /// The last applied entry that set a cluster version above the current one, as before a downgrade.
     last_above: Option<LogIndex>,
     repaired: Option<String>,
+    /// The WAL as it was found; boot may change the fields above.
+    reading: reopen::Reading,
 }
 
 impl LogContent {
@@ -374,8 +377,8 @@ async fn open(
         unreadable::check(&*disk, &paths)?;
         // The lock on the backend keeps other processes from writing to it or to the WAL.
         let old = open_to_read(&*disk, &paths, &paths.db)?;
-        let log = read_log_on(cx.workers(), &*disk, &paths)?;
-        let recovered = finish_install(cx, &*disk, &paths, &log, old).await?;
+        let mut log = read_log_on(cx.workers(), &*disk, &paths)?;
+        let recovered = finish_install(cx, &disk, config, &paths, &mut log, old).await?;
         if recovered.is_some() {
             // A received backend may bring a matching checksum file, so `restart` would not notice that the backend was replaced.
             history::forget(&*disk, &paths)?;
@@ -500,8 +503,7 @@ async fn restart(
     };
     let raft = restore_raft(config, paths, &scan, &cluster, &mut log)?;
 
-    // After a process crash the last commit may be only in the page cache. Fsync it, because a snapshot may be recorded at its index
-    // (contract C2).
+    // The last commit may be only in the page cache, and a snapshot may be recorded at its index (contract C2).
     db.settle(cx).await?;
     // Another program has written the backend, or it may be another file than the one that the checksums were kept for.
     if db.checksum_rebuild().is_some() || config.forces_new_cluster || gap.is_some() {
@@ -516,9 +518,7 @@ async fn restart(
     crate::SnapshotReceiver::discard_if_in_the_way(&*disk, &paths.snap);
     snap::remove_above(&*disk, &paths.snap, LogIndex(log.snapshot.index))?;
     snap::remove_databases_below(&*disk, &paths.snap, LogIndex(scan.consistent().0 + 1))?;
-    let options = wal::Options { segment_size_bytes: config.segment_size_bytes };
-    let at = gap.as_ref().map_or(&log.snapshot, |gap| &gap.opens_at);
-    let (mut wal, replay) = Wal::reopen(cx, &disk, &paths.wal, at, options).await?;
+    let mut wal = log.reopen_wal(cx, &disk, config, paths).await?;
     if let Some(gap) = &gap {
         gap.close(cx, &*disk, paths, &mut wal).await?;
     }
@@ -533,9 +533,7 @@ async fn restart(
     }
     // This also purges after a snapshot install. A failure leaves the WAL intact, and the next snapshot tries again.
     let _ = wal.purge(cx, config.retention.wals).await;
-    let torn =
-        replay.torn.map(|torn| format!("{} at offset {}: {}", torn.path.display(), torn.offset, torn.reason));
-    log.repaired = gap.map(|gap| gap.to_string()).or(torn);
+    log.repaired = gap.map(|gap| gap.to_string()).or(log.repaired);
     let mut booted = assemble(
         expendable,
         config,
@@ -553,9 +551,10 @@ async fn restart(
 /// the consistent index of the old backend is read, because the leader retains the following entries for a limited time.
 async fn finish_install(
     cx: &Cx,
-    disk: &dyn Disk,
+    disk: &Arc<dyn Disk>,
+    config: &BootConfig,
     paths: &Paths,
-    log: &LogContent,
+    log: &mut LogContent,
     old: bolt::Root,
 ) -> Result<Option<Event>, BootError> {
     let received = paths.snap.join(snap::database_name(LogIndex(log.snapshot.index)));
@@ -569,6 +568,8 @@ async fn finish_install(
         scan.visit(Bucket::Meta.name().as_bytes(), backend::META_CONSISTENT_INDEX, &index);
     }
     if scan.consistent().0 < log.snapshot.index {
+        // The snapshot record may be only in the page cache, and without it the backend would be ahead of the WAL.
+        drop(log.reopen_wal(cx, disk, config, paths).await?);
         cx.rename(&received, &paths.db).await?;
         cx.sync_dir(&paths.snap).await?;
         let (consistent, snapshot) = (scan.consistent(), LogIndex(log.snapshot.index));
@@ -600,7 +601,9 @@ pub(crate) fn read_log_at(
     paths: &Paths,
     snapshot: walpb::Snapshot,
 ) -> Result<LogContent, BootError> {
-    let Replay { node, mut hard_state, entries, .. } = wal::read_only(disk, &paths.wal, &snapshot)?;
+    let replay = wal::read_only(disk, &paths.wal, &snapshot)?;
+    let reading = reopen::Reading::of(&snapshot, &replay);
+    let Replay { node, mut hard_state, entries, .. } = replay;
     // A sole voter of etcd up to 3.5 writes the first entry of its term before the state with that term, and may die
     // between the two. No peer was told of a vote that is not in the WAL.
     let last_term = entries.last().map_or(0, |entry| entry.term);
@@ -615,6 +618,7 @@ pub(crate) fn read_log_at(
         last_v2: None,
         last_above: None,
         repaired: None,
+        reading,
     })
 }
 

@@ -133,8 +133,7 @@ impl Repair {
         let mut raft = Raft::new(raft::Config { election_ticks, ..raft::Config::new(log.own()) }, restored)
             .map_err(|error| paths.inconsistent(error.to_string()))?;
         loss.iter().for_each(|loss| raft.set_participation(loss.participation()));
-        let options = wal::Options { segment_size_bytes: config.segment_size_bytes };
-        let (wal, _) = Wal::reopen(cx, &disk, &paths.wal, &log.snapshot, options).await?;
+        let wal = log.reopen_wal(cx, &disk, &config, &paths).await?;
         paths.sync_dirs(cx, &make_dirs(&*disk, &paths.snap)?).await?;
         snap::remove_temporaries(&*disk, &paths.snap)?;
         SnapshotReceiver::discard_if_in_the_way(&*disk, &paths.snap);

@@ -5,6 +5,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 mod corrupt_pages;
+mod failed_fsync;
 mod fences;
 mod file_backup;
 mod files;

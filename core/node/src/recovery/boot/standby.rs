@@ -13,7 +13,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use types::{LogIndex, MemberId};
 use vfs::{Cx, Disk};
-use wal::Wal;
 
 /// How far the index of a base is ahead of both Raft logs. The standby's log grows while the base is prepared. A simple token of the
 /// primary contains a Raft index, which must not look like a login that is not applied yet.
@@ -105,14 +104,13 @@ impl Base {
         config: &BootConfig,
     ) -> Result<(), BootError> {
         let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
-        let (log, SnapshotMetadata { index, term, .. }) =
+        let (mut log, SnapshotMetadata { index, term, .. }) =
             (read_log(&**disk, &paths)?, &self.snapshot.metadata);
         if *index <= log.last_index() || *term < log.hard_state.term {
             return Err(paths
                 .inconsistent("its Raft log has overtaken a new base; start the standby again".to_owned()));
         }
-        let options = wal::Options { segment_size_bytes: config.segment_size_bytes };
-        let (mut wal, _) = Wal::reopen(cx, disk, &paths.wal, &log.snapshot, options).await?;
+        let mut wal = log.reopen_wal(cx, disk, config, &paths).await?;
         cx.rename(&self.path, &paths.snap.join(snap::database_name(LogIndex(*index)))).await?;
         cx.sync_dir(&paths.snap).await?;
         snap::save(cx, &**disk, &paths.snap, &self.snapshot).await?;

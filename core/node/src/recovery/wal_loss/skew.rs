@@ -42,8 +42,6 @@ pub(crate) struct Resolved {
 
 /// The entries that the backend has applied and the WAL lacks.
 pub(crate) struct Gap {
-    /// Where the WAL on disk can be opened.
-    pub opens_at: walpb::Snapshot,
     /// The v2 store, as far as it is known; `None` if it is unreadable.
     pub v2: Option<Store>,
     after: u64,
@@ -145,9 +143,8 @@ impl Skew<'_> {
         let vote = if term > state.term { 0 } else { state.vote };
         log.hard_state = HardState { term: term.max(state.term), vote, commit: index };
         log.entries.clear();
-        let opens_at =
-            std::mem::replace(&mut log.snapshot, crate::member::durability::log::record_of(&snapshot));
-        Ok(Gap { opens_at, v2, after, snapshot, hard_state: log.hard_state, has_other_voters })
+        log.snapshot = crate::member::durability::log::record_of(&snapshot);
+        Ok(Gap { v2, after, snapshot, hard_state: log.hard_state, has_other_voters })
     }
 
     /// The v2 store is not in the backend, but a `.snap` file may be newer than the WAL.
@@ -191,9 +188,11 @@ impl Gap {
         let record = crate::member::durability::log::record_of(&self.snapshot);
         let name = SnapshotName { term: Term(record.term), index: LogIndex(record.index) };
         let path = paths.snap.join(name.to_string());
-        // A sound file of that name may be the only copy of the v2 store, so it is not rewritten.
+        // A sound file of that name may be the only copy of the v2 store, so it is not truncated. Its fsync may have failed.
         if snap::verify(disk, &paths.snap, name).is_ok() {
-            cx.sync_data(&disk.open(&path, vfs::OpenMode::Read)?).await?;
+            let file = disk.open(&path, vfs::OpenMode::ReadWrite)?;
+            vfs::rewrite(&*file, 0..file.len()?)?;
+            cx.sync_data(&file).await?;
             cx.sync_dir(&paths.snap).await?;
         } else {
             snap::save(cx, disk, &paths.snap, &self.snapshot).await?;
