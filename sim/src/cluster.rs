@@ -681,7 +681,7 @@ impl Cluster {
     fn crash(&mut self, place: usize) {
         let starts_at = self.now + self.rng.below(4 * SECOND_NS);
         let node = &mut self.nodes[place];
-        let disk: MemDisk = if !node.has_faults && self.rng.chance(1, 3) {
+        let disk: MemDisk = if self.rng.chance(1, 3) {
             node.disk.kill()
         } else {
             node.disk.crash(faults::damage(&mut self.rng), &mut self.rng)

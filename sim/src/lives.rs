@@ -26,9 +26,9 @@ enum Fate {
     Crash(Crash),
     /// The power goes behind operation `op` of this life, wherever that is.
     PowerLossAt { op: u64, damage: Damage },
-    /// Operation `op` fails; the power goes later.
+    /// Operation `op` fails; later the process is killed, or the power goes.
     Failure { op: u64, kind: ErrorKind, damage: Damage },
-    /// There are only so many bytes; the power goes later.
+    /// There are only so many bytes; later the process is killed, or the power goes.
     FullDisk { bytes: u64, damage: Damage },
 }
 
@@ -87,7 +87,8 @@ impl Fate {
             Self::Crash(Crash::Kill) => (done, disk.kill()),
             Self::Crash(Crash::PowerLoss(damage)) => (done, disk.crash(damage, rng)),
             Self::PowerLossAt { op, damage } => (done.min(op), disk.crash(damage, rng)),
-            // Behind a failed sync only a power loss tells what is there; after a mere kill it could still vanish.
+            // The next life builds on a page cache that has more than the disk.
+            Self::Failure { .. } | Self::FullDisk { .. } if rng.chance(1, 2) => (done, disk.kill()),
             Self::Failure { damage, .. } | Self::FullDisk { damage, .. } => (done, disk.crash(damage, rng)),
         }
     }

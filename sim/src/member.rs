@@ -75,11 +75,6 @@ impl Workload for MemberWorkload {
                 Ending::Kill => drop(session),
                 Ending::Stop => drop(session.stop()?),
             }
-            // A kill waits for no fsync, and a shutdown not for that of a compaction. The next process cannot learn of the
-            // failure. The caller still checks what a restart recovers.
-            if disk.has_failed_sync() {
-                return Err(Stop::Halted("ended after a failed fsync".to_owned()));
-            }
         }
         Ok(())
     }

@@ -1,12 +1,12 @@
 //! A failure of every disk operation, once each.
 
-use super::{BOTH, Crash, Finding, Report, Stop, Trial, Watch, Workload, guarded};
+use super::{BOTH, Finding, Report, Stop, Trial, Watch, Workload, guarded};
 use crate::history::History;
 use std::fmt::{self, Display};
 use stdx::fnv;
 use stdx::prng::Prng;
 use vfs::ErrorKind;
-use vfs::mem::{Op, OpKind};
+use vfs::mem::Op;
 
 /// One failure of an enumeration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,16 +103,12 @@ fn fail<W: Workload>(workload: &W, op: &Op, point: FaultPoint, report: &mut Repo
     }
     let requests = history.at(disk.op_count());
     for crash in BOTH {
-        // What a failed sync left in the cache can vanish later, whatever a recovery syncs: no program can do better
-        // than stop, so a power loss behind it is not held against the recovery.
-        let in_doubt = matches!(op.kind, OpKind::SyncData | OpKind::SyncDir) && crash == Crash::Kill;
-        let again = if in_doubt { &BOTH[..1] } else { &BOTH };
         let rng = Prng::new(fnv::fnv1a_64(format!("{point} {crash}").as_bytes()));
         let mut trial = Trial { workload, requests: &requests, report, rng };
         trial.report.crashes += 1;
         let found = crash.strike(&disk, &mut Prng::new(0));
         trial
-            .recover(&found, again)
+            .recover(&found, &BOTH)
             .map_err(|what| format!("the run ended with {outcome:?}; after {crash}: {what}"))?;
     }
     Ok(())

@@ -17,6 +17,7 @@ enum Bug {
     RefusesTornTail,
     RecoveryKeepsTailUnsynced,
     IgnoresFailedSync,
+    RecoveryTrustsPageCache,
 }
 
 /// A log of numbered records in one file, which is replaced by a shorter one with only the newest record now and then.
@@ -122,6 +123,9 @@ impl Workload for SmallLog {
             return Err("torn record".to_owned());
         }
         text(file.set_len(valid as u64))?;
+        if self.bug != Bug::RecoveryTrustsPageCache {
+            text(vfs::rewrite(&*file, 0..valid as u64))?;
+        }
         // A record that was there by luck must stay once it has been shown.
         if self.bug != Bug::RecoveryKeepsTailUnsynced {
             text(file.sync_data())?;
@@ -196,10 +200,12 @@ fn every_planted_bug_is_found_and_the_finding_replays() {
 
 #[test]
 fn a_failed_sync_that_is_ignored_is_found() {
-    let finding = fail(&log(Bug::IgnoresFailedSync), &FaultPlan::ALL).expect_err("it is found");
-    let Finding::Fault { point, op, .. } = &finding else { panic!("{finding}") };
-    assert_eq!(op.kind, OpKind::SyncData, "{finding}");
-    let replay = FaultPlan { only: Some(*point), ..FaultPlan::ALL };
-    assert_eq!(fail(&log(Bug::IgnoresFailedSync), &replay), Err(finding.clone()));
-    assert!(crash(&log(Bug::IgnoresFailedSync), &plan()).is_ok(), "without faults it is sound");
+    for bug in [Bug::IgnoresFailedSync, Bug::RecoveryTrustsPageCache] {
+        let finding = fail(&log(bug), &FaultPlan::ALL).expect_err("it is found");
+        let Finding::Fault { point, op, .. } = &finding else { panic!("{finding}") };
+        assert_eq!(op.kind, OpKind::SyncData, "{finding}");
+        let replay = FaultPlan { only: Some(*point), ..FaultPlan::ALL };
+        assert_eq!(fail(&log(bug), &replay), Err(finding.clone()));
+        assert!(crash(&log(bug), &plan()).is_ok(), "without faults it is sound");
+    }
 }
