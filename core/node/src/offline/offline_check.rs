@@ -278,7 +278,7 @@ fn segments(
         checks.push(Check::new(
             dir,
             Verdict::Verified,
-            format!("CRCs match up to index {}", log.last_index()),
+            format!("CRCs match up to index {} of term {}", log.last_index(), log.last_id().0),
         ));
     }
     if let Some(torn) = wal::read_only(disk, dir, &log.snapshot)?.torn {

@@ -72,7 +72,7 @@ fn with_last_resort(exam: &Exam, finding: Finding, up: &[&Member]) -> Finding {
     let Some((_, newest)) = known.max_by_key(|(index, _)| *index) else { return finding };
     let text = format!(
         "Only if the others are lost for good, and are not running elsewhere: stop all members, and start {} once as below. \
-         Writes that it lacks are lost",
+         Writes that its disk lacks are lost, even if it was the leader",
         newest.name
     );
     finding.run(text, ["etcd ITS_USUAL_FLAGS --force-new-cluster".to_owned()])
