@@ -6,6 +6,8 @@
 mod reference;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod transfer_test;
 
 use super::clients::Clients;
 use super::features::Drawn;
@@ -28,6 +30,8 @@ const HUNG_NS: u64 = 1000 * SECOND_NS;
 const SETTLE_SECONDS: u64 = 45;
 /// The time that a put may take afterwards: it may wait for two fsyncs, and its member for two more.
 const PUT_SECONDS: u64 = 12;
+/// The time between the puts of the load. With the shorter one, a slow follower never has the whole Raft log.
+const LOAD_PERIODS_NS: [u64; 2] = [3 * SECOND_NS, 500 * MS];
 /// Terms that may begin after the freeze.
 const TERMS_MAX: u64 = 6;
 const NO_SNAPSHOTS: (u64, u64) = (1_000_000, 0);
@@ -52,6 +56,12 @@ struct Frozen {
 }
 
 impl Frozen {
+    /// Whether all links work, and a quorum of the disks.
+    fn has_working_quorum(&self) -> bool {
+        let working = self.disks.iter().flatten().filter(|delay_ns| **delay_ns < HUNG_NS);
+        self.cut.is_empty() && working.count() > self.disks.len() / 2
+    }
+
     /// The same faults, with the member at `place` cut off.
     fn without(&self, place: usize) -> Self {
         let mut cut = self.cut.clone();
@@ -111,15 +121,18 @@ impl Cluster {
             hung_leader.map(|place| (place, reference::run(self, &frozen.without(place))));
         frozen.bug = bug;
         let first_term = self.highest_term();
-        for second in 0..SETTLE_SECONDS {
-            // Slow disks must keep up with the load.
-            if second % 3 == 0 {
-                self.put_everywhere("load")?;
-            }
-            self.hold(&frozen, self.now + SECOND_NS)?;
+        let period_ns = LOAD_PERIODS_NS[self.rng.below(LOAD_PERIODS_NS.len() as u64) as usize];
+        for _ in 0..SETTLE_SECONDS {
+            self.hold_under_load(&frozen, period_ns, SECOND_NS)?;
             if let Some((_, outcome)) = without_leader.take_if(|(place, _)| self.needs_disk_to_send(*place)) {
                 expected = outcome;
             }
+        }
+        // Plain Raft keeps such a leader, but Go etcd does not.
+        if self.leader().is_some_and(|place| frozen.disks[place] == Some(HUNG_NS))
+            && frozen.has_working_quorum()
+        {
+            return Err(self.explain_frozen(&frozen, "a leader with a hung disk is not replaced"));
         }
         if expected.served.is_empty() {
             self.count("runs in which plain Raft serves nobody");
@@ -131,14 +144,8 @@ impl Cluster {
             "runs with an election"
         });
         for key in ["first", "second"] {
-            let hung_leader = self.leader().filter(|place| frozen.disks[*place] == Some(HUNG_NS));
-            let term = self.highest_term();
             self.put_everywhere(key)?;
-            self.hold(&frozen, self.now + PUT_SECONDS * SECOND_NS)?;
-            // A slow follower can take over from a hung leader only once it has caught up, which may be now that the load has ended.
-            if hung_leader.is_some() && self.highest_term() > term {
-                self.hold(&frozen, self.now + PUT_SECONDS * SECOND_NS)?;
-            }
+            self.hold_under_load(&frozen, period_ns, PUT_SECONDS * SECOND_NS)?;
             let served = self.served(key)?;
             // After an election it is chance who leads, and so who is served.
             let is_enough =
@@ -198,6 +205,12 @@ impl Cluster {
             slow.into_iter().for_each(|place| disks[place] = disks[place].and(Some(delay_ns)));
             self.count(what);
         }
+        if let Some(leader) = self.leader().filter(|_| self.rng.chance(1, 8)) {
+            for (place, disk) in disks.iter_mut().enumerate() {
+                *disk = disk.and(Some(if place == leader { HUNG_NS } else { 2300 * MS }));
+            }
+            self.count("a hung leader with slow followers");
+        }
         let cut: BTreeSet<_> =
             cut.into_iter().flat_map(|(one, other)| [(one, other), (other, one)]).collect();
         self.cut = cut.iter().map(|(from, to)| (self.nodes[*from].id, self.nodes[*to].id)).collect();
@@ -228,6 +241,16 @@ impl Cluster {
             self.act_without_evidence(frozen)?;
         }
         Ok(())
+    }
+
+    /// Runs under the faults for `span_ns`, and gives every member a put at each multiple of `period_ns`.
+    fn hold_under_load(&mut self, frozen: &Frozen, period_ns: u64, span_ns: u64) -> Result<(), Text> {
+        let until = self.now + span_ns;
+        for at in ((self.now + 1).next_multiple_of(period_ns)..=until).step_by(period_ns as usize) {
+            self.hold(frozen, at)?;
+            self.put_everywhere("load")?;
+        }
+        self.hold(frozen, until)
     }
 
     fn act_without_evidence(&mut self, frozen: &Frozen) -> Result<(), Text> {

@@ -14,6 +14,7 @@ fn members_serve_wherever_plain_raft_does() {
         "a member down",
         "the leader down",
         "a broken link",
+        "a hung leader with slow followers",
     ];
     let outcomes = ["runs in which plain Raft keeps its leader", "runs with an election"];
     assert_occurred(
@@ -82,9 +83,19 @@ fn idle_cluster(
     snapshots: (u64, u64),
     segment_bytes: u64,
 ) -> Result<Cluster, Text> {
+    idle_cluster_of(3, seed, features, snapshots, segment_bytes)
+}
+
+pub(super) fn idle_cluster_of(
+    members: u64,
+    seed: u64,
+    features: Drawn,
+    snapshots: (u64, u64),
+    segment_bytes: u64,
+) -> Result<Cluster, Text> {
     let mut rng = Prng::new(seed);
     let plan =
-        Plan { members: 3, clients: 1, has_false_alarms: false, features, snapshots, ..Plan::draw(&mut rng) };
+        Plan { members, clients: 1, has_false_alarms: false, features, snapshots, ..Plan::draw(&mut rng) };
     let mut cluster = Cluster::with_plan(seed, rng, plan, None);
     cluster.shape.flags.segment_size_bytes = segment_bytes;
     cluster.begin_steadily()?;
