@@ -3,9 +3,9 @@
 //! They look at the connections of the member that is asked, so they come before the change is proposed; what every
 //! member must agree on is checked when it is applied ([`Cluster::check`]).
 
-use crate::{Change, Cluster};
+use crate::{Change, Cluster, Member};
 use std::collections::BTreeSet;
-use types::MemberId;
+use types::{MemberId, Voters};
 
 /// The connections of the member that is asked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,51 +35,39 @@ impl Cluster {
     /// # Errors
     /// See [`StrictRefusal`]. A change of an unknown member passes here and is rejected when it is applied.
     pub fn check_strict(&self, change: &Change, connections: &Connections) -> Result<(), StrictRefusal> {
-        let voters = self.voters().count();
-        let stable = self
-            .voters()
-            .filter(|voter| voter.id == connections.own || connections.stable.contains(&voter.id))
-            .count();
+        let voters = self.voter_set();
+        let is_stable = |id| id == connections.own || connections.stable.contains(&id);
+        let has_started = |id| self.member(id).is_some_and(Member::is_started);
+        let (started, stable, grown) =
+            (voters.count(has_started), voters.count(is_stable), Voters::quorum_of(voters.len() + 1));
         match change {
             Change::Add(member) => {
                 // A lone member may always get a second one: that is how a lost cluster is built up again.
-                let may_grow =
-                    (voters == 1 && self.started(None) == 1) || self.started(None) >= quorum(voters + 1);
+                let is_lone = voters.iter().all(|id| voters.is_sole(id));
+                let may_grow = is_lone && voters.is_quorum(has_started) || started >= grown;
                 if !member.is_learner && !may_grow {
                     return Err(StrictRefusal::NotEnoughStarted);
                 }
-                if voters > 1 && stable < quorum(voters + 1) { Err(StrictRefusal::Unhealthy) } else { Ok(()) }
+                if !is_lone && stable < grown { Err(StrictRefusal::Unhealthy) } else { Ok(()) }
             }
-            Change::Promote(_) if self.started(None) + 1 < quorum(voters + 1) => {
-                Err(StrictRefusal::NotEnoughStarted)
-            }
-            Change::Remove(id) if self.member(*id).is_some_and(|member| !member.is_learner) => {
-                let rest = voters - 1;
-                if self.started(Some(*id)) < quorum(rest) {
+            Change::Promote(_) if started + 1 < grown => Err(StrictRefusal::NotEnoughStarted),
+            Change::Remove(id) if voters.contains(*id) => {
+                let rest = voters.without(*id);
+                if !rest.is_quorum(has_started) {
                     return Err(StrictRefusal::NotEnoughStarted);
                 }
                 // A member that is down is no part of the quorum that works.
                 let is_up = *id == connections.own || connections.connected.contains(id);
-                if is_up && stable < 1 + quorum(rest) { Err(StrictRefusal::Unhealthy) } else { Ok(()) }
+                if is_up && stable <= rest.quorum() { Err(StrictRefusal::Unhealthy) } else { Ok(()) }
             }
             Change::Promote(_) | Change::Update { .. } | Change::Remove(_) => Ok(()),
         }
     }
-
-    /// Number of voters that have started, without `except`.
-    fn started(&self, except: Option<MemberId>) -> usize {
-        self.voters().filter(|voter| voter.is_started() && Some(voter.id) != except).count()
-    }
-}
-
-fn quorum(voters: usize) -> usize {
-    voters / 2 + 1
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Member;
 
     /// Voters 1, 2, …, of which the first `started` have started.
     fn cluster(voters: u64, started: u64) -> Cluster {

@@ -4,7 +4,7 @@ use crate::config::{Error, Role};
 use crate::event::EventKind;
 use crate::log::EntryId;
 use crate::lost_log::Participation;
-use crate::message::{CAMPAIGN_TRANSFER, message};
+use crate::message::{CAMPAIGN_TRANSFER, message, response_to};
 use crate::raft::Raft;
 use crate::tracker::VoteResult;
 use bytes::Bytes;
@@ -54,25 +54,40 @@ impl Raft {
     }
 
     fn ask_for_votes(&mut self, why: Campaign) {
-        let (request, response, term) = if why == Campaign::Pre {
+        if why == Campaign::Pre {
             self.become_pre_candidate();
-            (MessageType::MsgPreVote, MessageType::MsgPreVoteResp, self.term + 1)
         } else {
             self.become_candidate();
-            (MessageType::MsgVote, MessageType::MsgVoteResp, self.term)
-        };
-        let last = self.log.last_id();
-        let context = (why == Campaign::Transfer).then(|| Bytes::from_static(CAMPAIGN_TRANSFER));
+        }
         for MemberId(id) in self.voters().clone().iter() {
             if id == self.id {
                 // Like any other vote, the member's own counts only once it is durable (contract C3).
-                self.send(Message { term, ..message(response, id) });
-                continue;
+                let (request, term) = self.ballot();
+                self.send(Message { term, ..message(response_to(request), id) });
+            } else if why == Campaign::Transfer {
+                self.request_vote(id, Some(CAMPAIGN_TRANSFER));
+            } else if self.pipeline.is_some() && self.partner() == Some(id) {
+                self.ask_partner(id);
+            } else {
+                self.request_vote(id, None);
             }
-            let (log_term, index, context) = (last.term, last.index, context.clone());
-            self.send(Message { term, log_term, index, context, ..message(request, id) });
-            self.record(EventKind::VoteRequested { kind: request, to: id });
         }
+    }
+
+    /// What this candidate asks for, and in which term.
+    fn ballot(&self) -> (MessageType, u64) {
+        match self.role {
+            Role::PreCandidate => (MessageType::MsgPreVote, self.term + 1),
+            Role::Candidate => (MessageType::MsgVote, self.term),
+            Role::Follower | Role::Leader => unreachable!("only a candidate asks for votes"),
+        }
+    }
+
+    pub(crate) fn request_vote(&mut self, to: u64, context: Option<&'static [u8]>) {
+        let ((kind, term), last) = (self.ballot(), self.log.last_id());
+        let context = context.map(Bytes::from_static);
+        self.send(Message { term, log_term: last.term, index: last.index, context, ..message(kind, to) });
+        self.record(EventKind::VoteRequested { kind, to });
     }
 
     pub(crate) fn is_from_transfer(message: &Message) -> bool {
@@ -85,13 +100,11 @@ impl Raft {
             || self.vote == 0 && self.leader == 0
             || kind == MessageType::MsgPreVote && request.term > self.term;
         let theirs = EntryId { term: request.log_term, index: request.index };
-        let is_granted = can_vote && (self.log.is_up_to_date(theirs) || self.defers_to(request.from, theirs));
+        let is_granted = can_vote && (self.log.is_up_to_date(theirs) || self.defers_to(request));
         self.record(EventKind::Voted { request: request.into(), is_granted });
-        let response =
-            if kind == MessageType::MsgVote { MessageType::MsgVoteResp } else { MessageType::MsgPreVoteResp };
         // A grant carries the term of the request, which for a pre-vote is ahead of this member's term.
         let term = if is_granted { request.term } else { self.term };
-        self.send(Message { term, reject: !is_granted, ..message(response, request.from) });
+        self.send(Message { term, reject: !is_granted, ..message(response_to(kind), request.from) });
         if is_granted && kind == MessageType::MsgVote {
             assert_eq!(request.term, self.term, "a vote is cast in the current term");
             assert!(self.vote == 0 || self.vote == request.from, "a member casts one vote per term");
@@ -131,7 +144,7 @@ impl Raft {
         self.record(EventKind::VoteReceived { response: response.into(), is_granted: !response.reject });
         self.record(EventKind::VotesCounted { kind: response.r#type(), granted, rejected });
         match result {
-            VoteResult::Pending => {}
+            VoteResult::Pending => self.take_learners_vote(response),
             VoteResult::Won if self.role == Role::PreCandidate => self.ask_for_votes(Campaign::Real),
             VoteResult::Won => self.become_leader(),
             VoteResult::Lost => self.become_follower(self.term, 0),

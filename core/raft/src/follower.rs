@@ -28,8 +28,9 @@ impl Raft {
             }
             MessageType::MsgProp if self.leader == 0 => Err(Error::NoLeader),
             MessageType::MsgProp | MessageType::MsgTransferLeader | MessageType::MsgReadIndex => {
-                // Forward it with the original sender.
-                if self.leader != 0 {
+                // Forward it with the original sender. A member that has lost its log may follow one of its own former
+                // followers, which would send it back without end.
+                if self.leader != 0 && !self.abstains() {
                     self.send(Message { to: self.leader, ..received });
                 }
                 Ok(())

@@ -65,7 +65,12 @@ impl Raft {
         }
         match kind {
             MessageType::MsgAppResp if received.reject => self.entries_rejected(&received),
-            MessageType::MsgAppResp => return self.entries_acknowledged(received.from, received.index),
+            MessageType::MsgAppResp => {
+                if self.commits_promotion_after(&received) {
+                    self.release_early_reads();
+                }
+                return self.entries_acknowledged(received.from, received.index);
+            }
             MessageType::MsgHeartbeatResp => self.heartbeat_answered(&received),
             MessageType::MsgTransferLeader => self.begin_transfer(received.from),
             _ => {}
@@ -326,8 +331,12 @@ impl Raft {
     }
 
     /// Commits what a quorum holds, if it is of this term: an older entry could still be replaced.
-    fn maybe_commit(&mut self) -> bool {
-        self.log.maybe_commit(EntryId { term: self.term, index: self.tracker.committed() })
+    pub(crate) fn maybe_commit(&mut self) -> bool {
+        let held = EntryId { term: self.term, index: self.tracker.committed() };
+        match self.commit_limit().filter(|limit| limit.index < held.index) {
+            Some(limit) => self.log.matches(held) && self.log.maybe_commit(limit),
+            None => self.log.maybe_commit(held),
+        }
     }
 
     fn heartbeat_answered(&mut self, response: &Message) {
@@ -382,7 +391,7 @@ impl Raft {
         }
     }
 
-    fn release_early_reads(&mut self) {
+    pub(crate) fn release_early_reads(&mut self) {
         if self.has_committed_in_term() {
             std::mem::take(&mut self.early_reads).into_iter().for_each(|request| self.begin_read(request));
         }

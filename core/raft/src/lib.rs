@@ -7,7 +7,8 @@
 //!
 //! The parts: [`Raft`] with the rules of terms (`raft.rs`), elections (`election.rs`), the leader's work
 //! (`leader.rs`) and the follower's (`follower.rs`); the log and what of it is in memory (`log.rs`); the members and
-//! what is known of each (`tracker.rs`, `progress.rs`); linearizable reads (`read_index.rs`).
+//! what is known of each (`tracker.rs`, `progress.rs`); linearizable reads (`read_index.rs`); the return of a member that has lost
+//! its log (`recovery.rs`, `lost_log.rs`, `pair.rs`, `founder.rs`).
 //!
 //! Order of one round: inputs change the state in memory. [`Raft::take_messages`] are messages that may leave at once.
 //! [`Raft::take_persist`] is what must become durable; its [`Completion`] carries the responses that depend on it, a
@@ -30,6 +31,7 @@ mod leader;
 mod log;
 mod lost_log;
 mod message;
+mod pair;
 mod pipeline;
 mod progress;
 mod raft;

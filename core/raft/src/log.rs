@@ -1,7 +1,8 @@
 //! The Raft log: tracks which entries are cached, durable, committed and applied.
 
 use crate::Error;
-use proto::raftpb::{Entry, EntryType, Snapshot};
+use prost::Message as _;
+use proto::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, Snapshot};
 use std::collections::VecDeque;
 
 /// Identifies an entry. Two Raft logs with an entry of the same term and index are identical up to it.
@@ -14,6 +15,22 @@ pub(crate) struct EntryId {
 impl EntryId {
     pub fn of(entry: &Entry) -> Self {
         Self { term: entry.term, index: entry.index }
+    }
+}
+
+/// A configuration change that is in the log, and not applied yet.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PendingChange {
+    pub id: EntryId,
+    /// What it does to which member; `None` if it does not decode.
+    pub change: Option<(ConfChangeType, u64)>,
+}
+
+impl PendingChange {
+    fn of(entry: &Entry) -> Self {
+        let data = entry.data.clone().filter(|_| entry.r#type() == EntryType::EntryConfChange);
+        let change = data.and_then(|data| ConfChange::decode(data).ok());
+        Self { id: EntryId::of(entry), change: change.map(|change| (change.r#type(), change.node_id)) }
     }
 }
 
@@ -42,13 +59,13 @@ struct Batch {
 /// - `entries` are the indices `cached_first..=last` without a gap, and `cached_first <= durable + 1`: only what is
 ///   durable is evicted (contract C16);
 /// - `terms` has the first index of every run of one term after `start`, ascending in both;
-/// - `conf_changes` are the indices of configuration changes in `applied + 1..=last`, ascending.
+/// - `conf_changes` are the configuration changes in `applied + 1..=last`, ascending.
 #[derive(Clone, Debug)]
 pub(crate) struct Log {
     /// The last compacted entry, which a snapshot covers.
     start: EntryId,
     terms: VecDeque<EntryId>,
-    conf_changes: VecDeque<u64>,
+    conf_changes: VecDeque<PendingChange>,
     entries: VecDeque<Entry>,
     cached_first: u64,
     cached_bytes: u64,
@@ -259,7 +276,7 @@ impl Log {
             self.terms.push_back(EntryId::of(&entry));
         }
         if is_conf_change(&entry) {
-            self.conf_changes.push_back(entry.index);
+            self.conf_changes.push_back(PendingChange::of(&entry));
         }
         self.cached_bytes += memory_bytes(&entry);
         self.entries.push_back(entry);
@@ -274,7 +291,7 @@ impl Log {
         while self.terms.back().is_some_and(|run| run.index >= from) {
             self.terms.pop_back();
         }
-        while self.conf_changes.back().is_some_and(|index| *index >= from) {
+        while self.conf_changes.back().is_some_and(|change| change.id.index >= from) {
             self.conf_changes.pop_back();
         }
         while self.last() >= from {
@@ -343,12 +360,12 @@ impl Log {
 
     /// Whether a configuration change is committed and not applied.
     pub fn has_unapplied_conf_change(&self) -> bool {
-        self.conf_changes.front().is_some_and(|index| *index <= self.committed)
+        self.conf_changes.front().is_some_and(|change| change.id.index <= self.committed)
     }
 
-    /// Whether any entry after the applied ones, committed or not, changes the configuration.
-    pub fn has_pending_conf_change(&self) -> bool {
-        !self.conf_changes.is_empty()
+    /// The configuration changes after the applied entries, committed or not.
+    pub fn pending_changes(&self) -> impl Iterator<Item = &PendingChange> {
+        self.conf_changes.iter()
     }
 
     /// Entries from `from` on, at least one, of at most `bytes_max` encoded bytes together.
@@ -527,7 +544,8 @@ impl Log {
         if self.is_full() {
             return self.committed.min(self.durable);
         }
-        let volatile_change = self.conf_changes.iter().find(|index| **index > self.durable);
+        let volatile_change =
+            self.conf_changes.iter().map(|it| it.id.index).find(|index| *index > self.durable);
         volatile_change.map_or(self.committed, |index| self.committed.min(index - 1))
     }
 
@@ -596,7 +614,7 @@ impl Log {
     }
 
     fn forget_conf_changes(&mut self) {
-        while self.conf_changes.front().is_some_and(|index| *index <= self.applied) {
+        while self.conf_changes.front().is_some_and(|change| change.id.index <= self.applied) {
             self.conf_changes.pop_front();
         }
     }

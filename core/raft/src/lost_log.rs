@@ -1,9 +1,10 @@
 //! A member that has lost its log, and with it the votes and acknowledgements that it has given (decision 27).
 
 use crate::config::Role;
-use crate::log::EntryId;
+use crate::pair::ABSTAINS;
 use crate::progress::Progress;
 use crate::raft::Raft;
+use bytes::Bytes;
 use proto::raftpb::{Message, MessageType};
 use types::{LogIndex, MemberId};
 
@@ -16,8 +17,8 @@ pub enum Participation {
     Full,
     /// It votes and acknowledges, but does not campaign.
     NeverLeads,
-    /// It only receives the log. It does not vote, confirms no read, and acknowledges only entries that are committed
-    /// already, so no quorum depends on it.
+    /// It only receives the log. It confirms no read, acknowledges only entries that are committed already, and votes only
+    /// for a candidate that is part of every quorum.
     Abstains,
 }
 
@@ -28,7 +29,7 @@ impl Raft {
         self.participation = participation;
     }
 
-    /// Tells a leader that the log of `member` ends at `last`, although it has acknowledged more. Lowering a match index is
+    /// Tells a leader that `member` is sure to have only the entries up to `last`, although it has acknowledged more. Lowering a match index is
     /// safe: it only delays commits.
     pub fn reset_progress(&mut self, member: MemberId, last: LogIndex) {
         if self.role != Role::Leader || member.0 == self.id {
@@ -45,17 +46,8 @@ impl Raft {
         self.participation == Participation::Abstains
     }
 
-    /// Whether `candidate` gets the vote although its log ends at `theirs`, before this member's.
-    ///
-    /// A leader sends entries before its own fsync, so a crash can leave it behind a follower that may not lead. Of two voters
-    /// both must have an entry for it to be committed, so the entries that the candidate lacks are not.
-    pub(crate) fn defers_to(&self, candidate: u64, theirs: EntryId) -> bool {
-        let is_pair = self.tracker.voters().len() == 2 && !self.log.has_pending_conf_change();
-        let are_both_voters = self.tracker.is_voter(self.id) && self.tracker.is_voter(candidate);
-        self.participation == Participation::NeverLeads
-            && is_pair
-            && are_both_voters
-            && theirs.index >= self.log.committed()
+    pub(crate) fn is_restricted(&self) -> bool {
+        self.participation != Participation::Full
     }
 
     /// Removes from an outgoing response what a quorum could count on.
@@ -63,11 +55,9 @@ impl Raft {
         match response.r#type() {
             MessageType::MsgAppResp if !response.reject => {
                 response.index = response.index.min(self.log.committed());
+                response.context = Some(Bytes::from_static(ABSTAINS));
             }
             MessageType::MsgHeartbeatResp => response.context = None,
-            MessageType::MsgVoteResp | MessageType::MsgPreVoteResp => {
-                assert!(response.reject, "a member that abstains grants no vote");
-            }
             _ => {}
         }
     }

@@ -53,3 +53,12 @@ pub(crate) fn has_no_term(kind: MessageType) -> bool {
 pub(crate) fn is_from_leader(kind: MessageType) -> bool {
     matches!(kind, MessageType::MsgApp | MessageType::MsgHeartbeat | MessageType::MsgSnap)
 }
+
+/// The type of the response to a vote or pre-vote request.
+pub(crate) fn response_to(request: MessageType) -> MessageType {
+    if request == MessageType::MsgVote { MessageType::MsgVoteResp } else { MessageType::MsgPreVoteResp }
+}
+
+pub(crate) fn is_vote_request(kind: MessageType) -> bool {
+    matches!(kind, MessageType::MsgVote | MessageType::MsgPreVote)
+}

@@ -4,7 +4,9 @@ use crate::config::{Completion, Config, DiskRead, Error, Persist, ReadState, Res
 use crate::event::{Event, EventKind};
 use crate::log::{EntryId, Log, Slice};
 use crate::lost_log::Participation;
-use crate::message::{has_no_term, is_from_leader, is_local, is_response, message, waits_for_disk};
+use crate::message::{
+    has_no_term, is_from_leader, is_local, is_response, is_vote_request, message, waits_for_disk,
+};
 use crate::pipeline::Pipeline;
 use crate::progress::Progress;
 use crate::read_index::{ReadQueue, ReadRequest};
@@ -227,11 +229,12 @@ impl Raft {
         if is_response(kind) && self.tracker.progress(message.from).is_none() {
             return Err(Error::UnknownMember(MemberId(message.from)));
         }
-        let is_vote = matches!(kind, MessageType::MsgVote | MessageType::MsgPreVote);
+        let is_vote = is_vote_request(kind);
         if message.term == 0 && (is_vote || is_from_leader(kind)) {
             return Err(Error::Malformed("no term"));
         }
-        if is_vote && self.abstains() || kind == MessageType::MsgPreVote && self.is_electing() {
+        let abstains = is_vote && self.abstains() && !self.defers_to(&message);
+        if abstains || kind == MessageType::MsgPreVote && self.is_electing() {
             return Ok(());
         }
         // A message without a term is local or forwarded, and skips the term checks.
@@ -256,7 +259,7 @@ impl Raft {
 
     /// Handles a message with a higher term, usually by becoming a follower. Returns false if the message must be ignored.
     fn take_up_term(&mut self, kind: MessageType, message: &Message) -> bool {
-        let is_request = matches!(kind, MessageType::MsgVote | MessageType::MsgPreVote);
+        let is_request = is_vote_request(kind);
         if is_request && self.is_lease_valid() && !Self::is_from_transfer(message) {
             let remaining_ticks = self.config.election_ticks - self.election_elapsed;
             self.record(EventKind::VoteIgnored { request: message.into(), remaining_ticks });
@@ -347,7 +350,8 @@ impl Raft {
             Role::Leader => {
                 self.lead_read(ReadRequest { from: self.id, entries: vec![entry], is_follower: false })
             }
-            Role::Follower if self.leader != 0 => {
+            // The leader would count this member towards the quorum that confirms the read.
+            Role::Follower if self.leader != 0 && !self.abstains() => {
                 let forwarded = message(MessageType::MsgReadIndex, self.leader);
                 self.send(Message { entries: vec![entry], ..forwarded });
             }
@@ -495,7 +499,13 @@ impl Raft {
 
     /// Reports that the entries up to `index` are applied. Call [`Raft::apply_conf_change`] for their configuration changes first.
     pub fn applied(&mut self, index: LogIndex) {
+        let had_change = self.log.has_unapplied_conf_change();
         let payload = self.log.applied_to(index.0);
+        // The change no longer holds back the entries after it; see `commit_limit`.
+        if had_change && self.pipeline.is_some() && self.role == Role::Leader {
+            self.maybe_commit();
+            self.release_early_reads();
+        }
         self.uncommitted_bytes = self.uncommitted_bytes.saturating_sub(payload);
         self.evict();
     }
@@ -575,8 +585,7 @@ impl Raft {
         }
         // With pipelining, vote requests are held too. Otherwise a candidate could win a term, forget it in a crash, and win it again with
         // other entries. It also keeps a member with a hung disk from disrupting elections.
-        let is_held =
-            self.pipeline.is_some() && matches!(kind, MessageType::MsgVote | MessageType::MsgPreVote);
+        let is_held = self.pipeline.is_some() && is_vote_request(kind);
         if !waits_for_disk(kind) && !is_held {
             assert_ne!(message.to, self.id, "only acknowledgements and votes go to oneself");
             self.messages.push(message);

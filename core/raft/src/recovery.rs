@@ -6,65 +6,141 @@
 //! - All that the member has acknowledged before, and that was or will be committed, precedes the entry. It has those again.
 //! - A candidate that still holds one of its votes campaigned before the entry existed. The quorum now has a newer log than
 //!   that candidate had, and had voted in no later term, so the old vote can elect nobody.
+//!
+//! Of two voters, the other one is no quorum. `pair.rs` says when its log is enough.
 
 use crate::log::EntryId;
 use crate::lost_log::Participation;
+use crate::message::{is_from_leader, is_vote_request, message, response_to};
+use crate::pair::{Bypass, IN_EVERY_QUORUM};
 use crate::raft::Raft;
+use bytes::Bytes;
 use proto::raftpb::{Entry, Message, MessageType};
+use types::{MemberId, Voters};
+
+/// How many terms the other of two voters must skip. Around a change of the voters, this member may have helped to elect
+/// leaders that the other never heard of, and none of their terms may be won again.
+const SKIPPED_TERMS: u64 = 1_000_000;
 
 /// The recovery of a lost log, during one run of a [`Raft`].
 #[derive(Clone, Debug)]
 pub struct LogRecovery {
     /// Where a leader has put the entry with the nonce.
     entry: Option<EntryId>,
-    is_leader_ahead: bool,
-    /// The index of the last append that was rejected since the last heartbeat.
-    rejected: Option<u64>,
+    leader: Leader,
+    /// The other of two voters gets a vote only for terms after this one.
+    skips_to: Option<u64>,
+}
+
+/// What the newest leader believes about this member's log.
+#[derive(Clone, Debug, Default)]
+struct Leader {
+    term: u64,
+    /// It takes this member to have entries that were lost.
+    is_ahead: bool,
+    /// The entry before its last append that did not fit.
+    missing: Option<EntryId>,
+    /// That append was rejected since the last heartbeat.
+    is_rejected: bool,
 }
 
 impl LogRecovery {
-    /// Restricts `raft`, which has had no input yet. A peer has listed so many voters and learners.
-    pub fn begin(raft: &mut Raft, listed: (usize, usize)) -> Self {
-        raft.set_participation(if listed == (2, 0) {
-            Participation::NeverLeads
-        } else {
-            Participation::Abstains
-        });
-        Self { entry: None, is_leader_ahead: false, rejected: None }
+    /// Makes `raft` abstain. It must have had no input yet.
+    pub fn begin(raft: &mut Raft) -> Self {
+        raft.set_participation(Participation::Abstains);
+        Self { entry: None, leader: Leader::default(), skips_to: None }
+    }
+
+    /// Whether the voters that abstain can recover from the others. A membership change must keep that true.
+    pub fn is_possible(voters: &Voters) -> bool {
+        let has_survivor = voters.iter().any(|id| voters.may_vote(id) && voters.partner_of(id).is_some());
+        voters.is_quorum(|_| true) || has_survivor
     }
 
     /// Whether the leader's last heartbeat took this member to have entries that it has lost. That leader needs a
-    /// [`Raft::reset_progress`], or a new term.
+    /// [`Raft::reset_progress`] to this member's commit index, or a new term.
     pub fn is_leader_ahead(&self) -> bool {
-        self.is_leader_ahead
+        self.leader.is_ahead
     }
 
     /// Returns whether Raft may see `message`. `has_nonce` recognizes an entry that no earlier process can have proposed.
-    pub fn screen(&mut self, raft: &Raft, message: &Message, has_nonce: impl Fn(&Entry) -> bool) -> bool {
-        let last = raft.log.last();
-        if message.r#type() == MessageType::MsgHeartbeat && message.term >= raft.term {
-            // A heartbeat's commit index is capped by what this member has acknowledged to that leader.
-            (self.is_leader_ahead, self.rejected) = (message.commit > last, None);
+    pub fn screen(&mut self, raft: &mut Raft, message: &Message, has_nonce: impl Fn(&Entry) -> bool) -> bool {
+        if is_vote_request(message.r#type()) && raft.defers_to(message) {
+            return self.has_skipped_terms(raft, message);
         }
-        if message.r#type() != MessageType::MsgApp {
+        if !is_from_leader(message.r#type()) || message.term < raft.term.max(self.leader.term) {
             return true;
         }
-        // The first entry of a term stays the goal, or a slow member would chase its own retries.
-        for entry in message.entries.iter().filter(|entry| has_nonce(entry)) {
-            let is_outdated = |known: EntryId| known.term < entry.term || known.index < raft.log.first();
-            if self.needs_entry(raft) && self.entry.is_none_or(is_outdated) {
-                self.entry = Some(EntryId::of(entry));
-            }
+        if message.term > self.leader.term {
+            self.leader = Leader { term: message.term, ..Leader::default() };
         }
-        // A leader that is ahead repeats each rejected append at once, so one beyond the log is rejected only once.
-        let is_repeated = message.index > last && self.rejected.replace(message.index) == Some(message.index);
-        !self.is_leader_ahead && !is_repeated
+        let lacks = |id: EntryId| id.index > raft.log.committed() && !raft.log.matches(id);
+        match message.r#type() {
+            MessageType::MsgHeartbeat => {
+                // The commit index is capped by what this member has acknowledged to that leader. The log may reach that far
+                // with the entries of a deposed leader.
+                let has_other_entries =
+                    self.leader.missing.is_some_and(|id| id.index <= message.commit && lacks(id));
+                self.leader.is_ahead = message.commit > raft.log.last() || has_other_entries;
+                self.leader.is_rejected = false;
+                true
+            }
+            MessageType::MsgApp => {
+                let before = EntryId { term: message.log_term, index: message.index };
+                if lacks(before) {
+                    // A leader that is ahead repeats each rejected append at once.
+                    let is_repeated = self.leader.is_rejected && self.leader.missing == Some(before);
+                    (self.leader.missing, self.leader.is_rejected) = (Some(before), true);
+                    return !is_repeated;
+                }
+                if let Some(entry) = message.entries.iter().find(|entry| has_nonce(entry)) {
+                    self.aim_for(raft, EntryId::of(entry));
+                }
+                true
+            }
+            _ => true,
+        }
+    }
+
+    /// The first entry of a term stays the goal, or a slow member would chase its own retries.
+    fn aim_for(&mut self, raft: &Raft, entry: EntryId) {
+        if self.needs_entry(raft) && self.entry_in(raft).is_none_or(|known| known.term < entry.term) {
+            self.entry = Some(entry);
+        }
+    }
+
+    /// Whether `message` is a vote request that does not say how many voters its sender knows, as with Go etcd. The caller must
+    /// then fetch the sender's member list, and call [`LogRecovery::with_list`]. A list from before the request is no evidence.
+    pub fn needs_list_for(message: &Message) -> bool {
+        is_vote_request(message.r#type()) && message.context.as_ref().is_none_or(Bytes::is_empty)
+    }
+
+    /// Returns `request` as one that member `own` may grant, if its sender lists just the two of them.
+    ///
+    /// The sender may have missed a change. But as leader it can reach only this member, which then sees the change in its log,
+    /// and acknowledges nothing. With a learner it could overwrite that learner's entries.
+    pub fn with_list(own: MemberId, request: Message, voters: &Voters, has_learners: bool) -> Message {
+        assert!(Self::needs_list_for(&request));
+        let is_partner = voters.partner_of(own) == Some(MemberId(request.from));
+        let context = (is_partner && !has_learners).then(|| Bytes::from_static(IN_EVERY_QUORUM));
+        Message { context, ..request }
+    }
+
+    /// Returns whether `request` is for a term that nobody can have won. If not, tells the candidate such a term.
+    fn has_skipped_terms(&mut self, raft: &mut Raft, request: &Message) -> bool {
+        let term = *self.skips_to.get_or_insert(request.term.max(raft.term).saturating_add(SKIPPED_TERMS));
+        if request.term <= term && request.from != raft.id {
+            // A candidate adopts the higher term of a rejection.
+            raft.send(Message { term, reject: true, ..message(response_to(request.r#type()), request.from) });
+        }
+        request.term > term
     }
 
     /// If a leader that is ahead needs this member for its quorum, silence makes it step down. That gives the new term that a
     /// Go leader needs.
     pub fn withhold(&self, messages: &mut Vec<Message>) {
-        messages.retain(|message| !self.is_leader_ahead || message.r#type() != MessageType::MsgHeartbeatResp);
+        messages
+            .retain(|message| !self.is_leader_ahead() || message.r#type() != MessageType::MsgHeartbeatResp);
     }
 
     /// Whether the caller must keep proposing the entry with the nonce.
@@ -75,8 +151,13 @@ impl LogRecovery {
     /// Whether the member may take part fully, once it has durably removed its record of the loss.
     pub fn is_complete(&self, raft: &Raft) -> bool {
         let Some(entry) = self.entry_in(raft) else { return false };
-        // Only a durable entry survives a crash, and only an applied one gives the voters of its time.
-        entry.index <= raft.durable_index().0 && entry.index <= raft.log.applied()
+        let survives_crash = entry.index <= raft.durable_index().0;
+        // Only an applied entry gives the voters of its time.
+        let is_from_quorum = entry.index <= raft.log.applied();
+        // The partner has appended the entry after the loss, and has sent all that precedes it.
+        let is_from_partner = entry.term == raft.term && raft.partner() == Some(raft.leader);
+        let has_missed_nothing = raft.bypass(raft.leader, raft.term) == Bypass::Impossible;
+        survives_crash && (is_from_quorum || is_from_partner && has_missed_nothing)
     }
 
     fn entry_in(&self, raft: &Raft) -> Option<EntryId> {

@@ -27,7 +27,7 @@ pub(crate) enum PeerMessage {
         is_fit: bool,
     },
     Status(PeerStatus),
-    /// To a leader: the sender has lost its Raft log, which now ends at this entry.
+    /// To a leader: the sender has lost its Raft log, and is sure to have only the entries up to this one.
     ResetProgress(LogIndex),
     /// The sender needs a snapshot at the entry `oldest` or a later one.
     RepairRequest {

@@ -15,7 +15,7 @@ use proto::raftpb::{Entry, Message, MessageType};
 use raft::{LogRecovery, Participation};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use types::{LogIndex, MemberId};
+use types::{LogIndex, MemberId, Voters};
 
 /// Election timeouts after which the entry is proposed again.
 const RETRY_ELECTIONS: u64 = 2;
@@ -31,24 +31,8 @@ const DOUBLINGS_MAX: u32 = 6;
 pub(crate) struct Loss {
     /// The file with that record.
     pub path: PathBuf,
-    /// All members, as a peer knew them.
+    /// All members, as a peer knew them. That peer may lag, so no vote depends on this list.
     pub members: Vec<membership::Member>,
-}
-
-impl Loss {
-    /// Of two voters, the other one has every committed entry and has seen every term that had a leader. Voting for it and
-    /// acknowledging its entries is safe, and it cannot lead without that.
-    pub fn participation(&self) -> Participation {
-        if self.is_pair() { Participation::NeverLeads } else { Participation::Abstains }
-    }
-
-    fn is_pair(&self) -> bool {
-        self.members.len() == 2 && self.voters().count() == 2
-    }
-
-    fn voters(&self) -> impl Iterator<Item = MemberId> {
-        self.members.iter().filter(|member| !member.is_learner).map(|member| member.id)
-    }
 }
 
 #[derive(Debug)]
@@ -70,8 +54,7 @@ impl LostLog {
     /// Call it before the member has had any input.
     pub fn begin(replica: &mut Replica, loss: Loss) -> Self {
         replica.supervisor = Supervisor::new(true);
-        let voters = loss.voters().count();
-        let rules = LogRecovery::begin(&mut replica.raft, (voters, loss.members.len() - voters));
+        let rules = LogRecovery::begin(&mut replica.raft);
         let (commit, lost_peers, quorum_lost_at) = Default::default();
         let nonce = Bytes::copy_from_slice(&replica.ids.next_id().0.to_be_bytes());
         Self { loss, nonce, rules, is_ending: false, commit, transfers: 0, lost_peers, quorum_lost_at }
@@ -89,9 +72,9 @@ impl LostLog {
     /// Returns whether Raft may see `message`.
     pub fn screen(&mut self, replica: &mut Replica, message: &Message) -> bool {
         let has_nonce = |entry: &Entry| matches!(PrivateEntry::decode(entry), Some((_, PrivateEntry::Noop(nonce))) if nonce == self.nonce);
-        let is_admitted = self.rules.screen(&replica.raft, message, has_nonce);
+        let is_admitted = self.rules.screen(&mut replica.raft, message, has_nonce);
         if message.r#type() == MessageType::MsgHeartbeat && self.rules.is_leader_ahead() {
-            replica.tell(MemberId(message.from), &PeerMessage::ResetProgress(replica.raft.status().last));
+            replica.tell(MemberId(message.from), &PeerMessage::ResetProgress(replica.raft.status().commit));
         }
         is_admitted
     }
@@ -158,12 +141,12 @@ impl LostLog {
     fn fail_if_quorum_is_lost(&mut self, replica: &mut Replica, now: u64) {
         let peers = &replica.peers;
         self.lost_peers.retain(|id| !peers.announces(*id) && !peers.is_mute(*id));
-        self.lost_peers.extend(self.loss.voters().filter(|id| peers.is_recovering(*id)));
-        let has_lost = |id: &MemberId| *id == replica.settings.own || self.lost_peers.contains(id);
-        let (voters, lost) = (self.loss.voters().count(), self.loss.voters().filter(has_lost).count());
-        let needed = if self.loss.is_pair() { 1 } else { voters / 2 + 1 };
+        let listed = voters_in(&self.loss.members);
+        self.lost_peers.extend(listed.iter().filter(|id| peers.is_recovering(*id)));
+        let listed = listed.abstaining(|id| id == replica.settings.own || self.lost_peers.contains(&id));
+        let (voters, lost) = (listed.len(), listed.len() - listed.count(|_| true));
         self.quorum_lost_at =
-            self.quorum_lost_at.or(Some(now)).filter(|_| lost > 0 && voters - lost < needed);
+            self.quorum_lost_at.or(Some(now)).filter(|_| lost > 0 && !LogRecovery::is_possible(&listed));
         let wait_ns = LOST_QUORUM_ELECTIONS * replica.settings.timing.election_ns();
         if self.quorum_lost_at.is_some_and(|since| now >= since + wait_ns) {
             replica.halt(format!(
@@ -175,9 +158,9 @@ impl LostLog {
 }
 
 /// How an operator goes on when the members with data are no quorum.
-pub const LOST_QUORUM_REMEDY: &str = "to continue from the members that still have their data, restart the one with \
-    the highest Raft index (etcdctl endpoint status) with --force-new-cluster, then add the others with etcdctl member add \
-    and start them on empty data directories; otherwise restore a snapshot";
+pub const LOST_QUORUM_REMEDY: &str = "to continue from the members that still have their data, stop them, start the one \
+    whose WAL ends with the highest term and index (etcdutl verify) with --force-new-cluster, then add the others with \
+    etcdctl member add and start them on empty data directories; otherwise restore a snapshot";
 
 /// Gives the member its rights back, now that the record of the loss is gone.
 pub(crate) fn resume(replica: &mut Replica) {
@@ -185,4 +168,8 @@ pub(crate) fn resume(replica: &mut Replica) {
         replica.raft.set_participation(Participation::Full);
         replica.timers.set(Timer::Status, None);
     }
+}
+
+fn voters_in(members: &[membership::Member]) -> Voters {
+    members.iter().filter(|member| !member.is_learner).map(|member| member.id).collect()
 }

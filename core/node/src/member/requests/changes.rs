@@ -6,7 +6,7 @@ use crate::member::replica::Replica;
 use crate::member::requests::proposals::Proposals;
 use apply::Refusal;
 use membership::{Change, Connections, StrictRefusal};
-use raft::Role;
+use raft::{LogRecovery, Role};
 use std::collections::VecDeque;
 use types::{Dialect, LogIndex, MemberId, RequestId};
 
@@ -135,11 +135,24 @@ fn check_change(replica: &Replica, now: u64, change: &Change) -> Result<(), Fail
             Connections { own, connected: of(&replica.connections), stable: of(&stable.collect::<Vec<_>>()) };
         applier.cluster().check_strict(change, &connections).map_err(Failure::Unsafe)?;
     }
-    // etcd exits when no voter is left.
-    let is_last = |id: MemberId| applier.cluster().voters().map(|voter| voter.id).eq([id]);
-    match change {
-        Change::Remove(id) if is_last(*id) => Err(Failure::Unsafe(StrictRefusal::NotEnoughStarted)),
-        _ => Ok(()),
+    let voters = replica.voters();
+    let is_recovering = voters.count(|_| true) < voters.len();
+    let after = match change {
+        // etcd exits when no voter is left.
+        Change::Remove(id) if voters.is_sole(*id) => {
+            return Err(Failure::Unsafe(StrictRefusal::NotEnoughStarted));
+        }
+        Change::Remove(id) => voters.without(*id),
+        // A new voter may never start.
+        Change::Add(added) if !added.is_learner => voters.with(added.id).abstaining(|id| id == added.id),
+        Change::Promote(id) => voters.with(*id).abstaining(|id| replica.peers.is_recovering(id)),
+        Change::Add(_) | Change::Update { .. } => return Ok(()),
+    };
+    // Without a quorum to recover from, the cluster would stop for good. So no flag turns this check off.
+    if is_recovering && !LogRecovery::is_possible(&after) {
+        Err(Failure::Unsafe(StrictRefusal::Unhealthy))
+    } else {
+        Ok(())
     }
 }
 

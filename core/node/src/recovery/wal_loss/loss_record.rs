@@ -8,7 +8,6 @@ use crate::recovery::paths::Paths;
 use crate::recovery::wal_loss::lost_wal::read_small;
 use membership::Member;
 use proto::raftpb::HardState;
-use raft::Participation;
 use std::path::PathBuf;
 use types::MemberId;
 use vfs::{Cx, Disk, OpenMode};
@@ -47,10 +46,9 @@ impl LossRecord {
             path: path(paths),
             members: lines.filter_map(|line| Member::from_json(line).ok()).collect(),
         };
-        // If a program that ignores the file has since cast a forbidden vote with this WAL, abstaining no longer protects anything.
+        // If a program that ignores the file has since campaigned with this WAL, abstaining no longer protects anything.
         let HardState { term: vote_term, vote, .. } = log.hard_state;
-        let is_forbidden = vote == own.0 || vote != 0 && loss.participation() == Participation::Abstains;
-        Ok(Some(loss).filter(|_| own == log.own() && !(is_forbidden && vote_term > term)))
+        Ok(Some(loss).filter(|_| own == log.own() && !(vote == own.0 && vote_term > term)))
     }
 
     /// Durably removes the file, if there is one.
