@@ -194,19 +194,21 @@ fn a_power_loss_after_a_kill_leaves_an_acknowledged_state() {
         for image in disk.take_images().into_iter().step_by(3) {
             let disk = image.disk.kill();
             disk.record_images();
+            disk.record_trace();
             let start = image.disk.kill();
             let db = open(&disk);
             let mut workload = Workload::new(seed + 100);
             workload.large_values = false;
             workload.model = read_all(&db.root()).unwrap();
             let (_, history) = run(&disk, db, &mut workload, 2);
+            let synced_at = disk.trace().iter().find(|op| op.kind == OpKind::SyncData).unwrap().number;
             let mut rng = Prng::new(seed);
             for later in disk.take_images() {
                 for damage in Damage::ALL {
                     let found = recover(&later.disk.crash(damage, &mut rng));
                     let mut allowed = history.allowed(later.op).iter();
                     // Before the successor has synced, what its predecessor had not is in doubt.
-                    let is_older = later.op <= history.states[1].0 && is_older_state(&start, &found);
+                    let is_older = later.op < synced_at && is_older_state(&start, &found);
                     assert!(
                         allowed.any(|(_, state)| *state == found) || is_older,
                         "{damage:?} after {}",
