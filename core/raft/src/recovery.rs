@@ -16,7 +16,7 @@ use crate::pair::{Bypass, IN_EVERY_QUORUM};
 use crate::raft::Raft;
 use bytes::Bytes;
 use proto::raftpb::{Entry, Message, MessageType};
-use types::{MemberId, Voters};
+use types::{LogIndex, MemberId, Voters};
 
 /// How many terms the other of two voters must skip. Around a change of the voters, this member may have helped to elect
 /// leaders that the other never heard of, and none of their terms may be won again.
@@ -38,7 +38,7 @@ struct Leader {
     term: u64,
     /// It takes this member to have entries that were lost.
     is_ahead: bool,
-    /// The entry before its last append that did not fit.
+    /// The entry before its last append, if that did not fit.
     missing: Option<EntryId>,
     /// That append was rejected since the last heartbeat.
     is_rejected: bool,
@@ -57,8 +57,16 @@ impl LogRecovery {
         voters.is_quorum(|_| true) || has_survivor
     }
 
-    /// Whether the leader's last heartbeat took this member to have entries that it has lost. That leader needs a
-    /// [`Raft::reset_progress`] to this member's commit index, or a new term.
+    /// The index for a [`Raft::reset_progress`] on the sender of `message`, if that leader may take this member to have entries
+    /// that it has lost. Call it after [`LogRecovery::screen`]. A needless reset does nothing.
+    pub fn reset_after(&self, raft: &Raft, message: &Message) -> Option<LogIndex> {
+        let may_be_ahead = self.leader.is_ahead || self.leader.missing.is_some();
+        (may_be_ahead && message.r#type() == MessageType::MsgHeartbeat)
+            .then(|| LogIndex(raft.log.committed()))
+    }
+
+    /// Whether the leader's last heartbeat proves that it takes this member to have entries that it has lost. A Go leader
+    /// ignores a reset, and needs a new term.
     pub fn is_leader_ahead(&self) -> bool {
         self.leader.is_ahead
     }
@@ -93,6 +101,7 @@ impl LogRecovery {
                     (self.leader.missing, self.leader.is_rejected) = (Some(before), true);
                     return !is_repeated;
                 }
+                self.leader.missing = None;
                 if let Some(entry) = message.entries.iter().find(|entry| has_nonce(entry)) {
                     self.aim_for(raft, EntryId::of(entry));
                 }

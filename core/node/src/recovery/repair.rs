@@ -60,6 +60,8 @@ pub struct Repair {
     wal: Wal,
     /// Decides terms and votes. It is in no configuration, so it cannot campaign.
     raft: Raft,
+    /// Set if the member has also lost its Raft log.
+    recovery: Option<raft::LogRecovery>,
     sources: Sources,
     /// See [`Repair::open_for`].
     unknown: Option<LogIndex>,
@@ -132,7 +134,9 @@ impl Repair {
         let election_ticks = config.timing.election_ticks;
         let mut raft = Raft::new(raft::Config { election_ticks, ..raft::Config::new(log.own()) }, restored)
             .map_err(|error| paths.inconsistent(error.to_string()))?;
-        loss.iter().for_each(|loss| raft.set_participation(loss.participation()));
+        if loss.is_some() {
+            raft.set_participation(raft::Participation::Abstains);
+        }
         let wal = log.reopen_wal(cx, &disk, &config, &paths).await?;
         paths.sync_dirs(cx, &make_dirs(&*disk, &paths.snap)?).await?;
         snap::remove_temporaries(&*disk, &paths.snap)?;
@@ -153,6 +157,7 @@ impl Repair {
             log,
             wal,
             raft,
+            recovery,
             sources,
             unknown,
             is_alone,
@@ -279,7 +284,8 @@ impl Repair {
             _ => return Ok(reaction.into_iter().collect()),
         };
         let broken = |error: raft::Error| self.paths.inconsistent(error.to_string());
-        if let Err(error) = self.raft.step(message)
+        if self.recovery.as_mut().is_none_or(|recovery| recovery.screen(&mut self.raft, &message, |_| false))
+            && let Err(error) = self.raft.step(message)
             && error.is_fatal()
         {
             if matches!(error, raft::Error::BrokenLog(_)) {

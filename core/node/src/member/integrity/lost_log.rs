@@ -11,7 +11,7 @@ use crate::member::supervisor::{Evidence, Supervisor};
 use crate::member::timers::Timer;
 use apply::PrivateEntry;
 use bytes::Bytes;
-use proto::raftpb::{Entry, Message, MessageType};
+use proto::raftpb::{Entry, Message};
 use raft::{LogRecovery, Participation};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -73,8 +73,8 @@ impl LostLog {
     pub fn screen(&mut self, replica: &mut Replica, message: &Message) -> bool {
         let has_nonce = |entry: &Entry| matches!(PrivateEntry::decode(entry), Some((_, PrivateEntry::Noop(nonce))) if nonce == self.nonce);
         let is_admitted = self.rules.screen(&mut replica.raft, message, has_nonce);
-        if message.r#type() == MessageType::MsgHeartbeat && self.rules.is_leader_ahead() {
-            replica.tell(MemberId(message.from), &PeerMessage::ResetProgress(replica.raft.status().commit));
+        if let Some(index) = self.rules.reset_after(&replica.raft, message) {
+            replica.tell(MemberId(message.from), &PeerMessage::ResetProgress(index));
         }
         is_admitted
     }
