@@ -26,7 +26,7 @@ jobs:
             build: test
             # Its kubelet needs cgroup v1, which GitHub's own runners do not have.
             runner: ${{ vars.CGROUP_V1_RUNNER }}
-          - steps: semver
+          - steps: model semver
             build: semver
           - steps: build leader-losses mixes
             build: quick

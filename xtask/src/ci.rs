@@ -4,7 +4,7 @@ use crate::artifacts::Artifacts;
 use crate::prerequisites::{CLIPPY, CXX, RUSTFMT, Tool};
 use crate::steps::{self, Stage, Step};
 use crate::{
-    chart, codegen, compare, dist, footprint, fuzz, go_lint, interop, oracle, process, runbooks, script_lint,
+    chart, codegen, compare, dist, footprint, fuzz, go_lint, interop, model, oracle, process, runbooks, script_lint,
     sim, tally, tidy, tools,
 };
 use anyhow::{Context, bail, ensure};
@@ -54,6 +54,7 @@ const CI: &[Stage<'_>] = &[
         background: &[
             Step { name: "sim", run: simulator_tests },
             Step { name: "oracle", run: oracle::ci },
+            Step { name: "model", run: model::ci },
             DOC,
         ],
     },

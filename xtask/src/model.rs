@@ -10,3 +10,11 @@ use std::process::Command;
 pub fn run(arguments: &[String]) -> anyhow::Result<()> {
     process::run(Command::new(process::build(&["--bin=raft-model"])?.join("raft-model")).args(arguments))
 }
+
+/// The short search.
+///
+/// # Errors
+/// As [`run`].
+pub fn ci() -> anyhow::Result<()> {
+    run(&[])
+}

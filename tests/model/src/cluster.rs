@@ -5,7 +5,7 @@
 
 use crate::disk::Disk;
 use crate::history::History;
-use crate::member::{Action, Id, Member};
+use crate::member::{Action, Id, Kind, Member};
 use crate::table::{Input, StateId, Step, Table};
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -39,10 +39,10 @@ pub struct Cluster {
 
 impl Cluster {
     /// Members beyond the founders run with an empty log, and wait to be added.
-    pub fn new(table: &mut Table, members: Id, founders: Id, go: &[Id]) -> Self {
+    pub fn new(table: &mut Table, members: Id, founders: Id, kind_of: impl Fn(Id) -> Kind) -> Self {
         let boot = |id| {
             let disk = if id <= founders { Disk::bootstrapped(founders) } else { Disk::default() };
-            table.add_member(&Member::boot(id, go.contains(&id), disk, 0).expect("a new disk boots"))
+            table.add_member(&Member::boot(id, kind_of(id), disk, 0).expect("a new disk boots"))
         };
         let (members, history) =
             ((1..=members).map(boot).collect(), History::new(Disk::bootstrapped(founders).entries));
@@ -53,9 +53,12 @@ impl Cluster {
         table.member(self.members[usize::from(id) - 1])
     }
 
-    /// The members that have not exited.
+    pub fn all<'a>(&'a self, table: &'a Table) -> impl Iterator<Item = &'a Member> + Clone {
+        self.members.iter().map(|state| table.member(*state))
+    }
+
     pub fn running<'a>(&'a self, table: &'a Table) -> impl Iterator<Item = &'a Member> + Clone {
-        self.members.iter().map(|state| table.member(*state)).filter(|member| !member.has_exited())
+        self.all(table).filter(|member| !member.has_exited())
     }
 
     pub fn next_step(&self) -> Option<Step> {
@@ -77,16 +80,7 @@ impl Cluster {
                     Action::Read(_) => Action::Read(History::begin_read(&mut self.history)),
                     other => other,
                 };
-                // A wiped member gets its list from the first peer that it reaches.
-                let is_near =
-                    |peer: &&Member| peer.id != id && (self.cut_off >> id ^ self.cut_off >> peer.id) & 1 == 0;
-                let list = self
-                    .running(table)
-                    .find(is_near)
-                    .or(self.running(table).find(|peer| peer.id != id))
-                    .filter(|_| action == Action::Wipe)
-                    .map(Member::list);
-                self.feed(table, id, Input::Action(action, list.unwrap_or_default()))?;
+                self.feed(table, id, Input::Action(action))?;
             }
             Move::Hold | Move::Repeat => {
                 let step = self.queue.pop_front().expect("a step is next");

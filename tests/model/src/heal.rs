@@ -74,6 +74,11 @@ fn write_everywhere(table: &mut Table, cluster: &mut Cluster, leader: Id) -> Res
 
 /// Leaders send heartbeats, and recovering members retry. Only without a leader does a member campaign, each in turn.
 fn run_round(table: &mut Table, cluster: &mut Cluster, elections: &mut usize) -> Result<(), String> {
+    let is_removed = |id: &Id| cluster.running(table).any(|peer| peer.has_removed(*id));
+    let removed = cluster.running(table).map(|member| member.id).find(is_removed);
+    if let Some(id) = removed {
+        return act(table, cluster, id, Action::Exit);
+    }
     let ids = |is_meant: fn(&Member) -> bool| {
         Vec::from_iter(cluster.running(table).filter(|it| is_meant(it)).map(|it| it.id))
     };
@@ -90,7 +95,7 @@ fn run_round(table: &mut Table, cluster: &mut Cluster, elections: &mut usize) ->
     }
     for id in recovering {
         let member = cluster.member(table, id);
-        let go_leader = leaders.iter().find(|leader| cluster.member(table, **leader).is_go);
+        let go_leader = leaders.iter().find(|leader| cluster.member(table, **leader).kind.is_go);
         if let Some(leader) = go_leader.filter(|_| member.is_leader_ahead()) {
             *elections += 1;
             let mut successors = intact.iter().filter(|id| *id != leader).cycle();

@@ -3,27 +3,32 @@
 use crate::cluster::Cluster;
 use crate::member::{Id, Member, change_in};
 use crate::table::Table;
-use proto::raftpb::ConfChangeType;
+use proto::raftpb::{ConfChange, ConfChangeType};
 
-/// Why a cluster with a lost disk may wait for its operator. It must still hold every committed entry.
+/// Why a cluster may wait for its operator. Unless a sole voter was lost, some disk must still hold every committed entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Wait {
     /// The only intact voter cannot tell whether a change of the voters took effect, and nobody is left to ask.
     UnknownChange,
     /// The only intact voter is Go etcd, which does not tell whether its learner is being promoted.
     GoWithLearner,
+    /// A removed voter has exited before the only intact one learned of the removal. Go etcd stops in the same way.
+    UnknownRemoval,
+    /// The member that has lost its disk has become the only voter.
+    SoleVoter,
 }
 
 /// Whether member `id` may lose its disk now.
 pub fn may_wipe(table: &Table, cluster: &Cluster, id: Id) -> bool {
-    // Go etcd does not survive that, and neither does an entry that a sole voter has committed.
-    let voters = committed_voters(cluster);
-    let others = cluster.running(table).filter(|it| it.id != id && voters & 1 << it.id != 0);
-    let has_copy = |entry| others.clone().any(|other| other.disk.holds(entry));
-    let lost = others.clone().filter(|other| other.disk.is_recovering).count() as u32;
-    !cluster.member(table, id).is_go
-        && (lost == 0 || 2 * (lost + 1) < voters.count_ones())
-        && cluster.history.committed.last().is_none_or(has_copy)
+    // Go etcd does not survive that. Nor does a cluster that loses half of its disks, unless it has just two.
+    let (member, voters) = (cluster.member(table, id), committed_voters(cluster));
+    let others = cluster.running(table).filter(|other| other.id != id);
+    let lost = others.filter(|other| other.disk.is_recovering).count() as u32;
+    let has_room = lost == 0 || 2 * (lost + 1) < voters.count_ones();
+    // A sole voter commits alone, up to the addition of a second one.
+    let has_copy = |entry| cluster.all(table).any(|other| other.id != id && other.disk.holds(entry));
+    let last_change = cluster.history.committed.iter().rfind(|entry| change_in(entry).is_some());
+    !member.kind.is_go && has_room && voters != 1 << id && last_change.is_none_or(has_copy)
 }
 
 fn committed_voters(cluster: &Cluster) -> u8 {
@@ -36,35 +41,53 @@ fn committed_voters(cluster: &Cluster) -> u8 {
 /// The excuse for a cluster that has not healed, if it has one.
 pub fn reason_to_wait(table: &Table, cluster: &Cluster) -> Option<Wait> {
     let members = cluster.running(table);
-    let is_kept = |entry| members.clone().any(|member| member.disk.holds(entry));
-    if !members.clone().any(|member| member.disk.is_recovering)
-        || !cluster.history.committed.iter().all(is_kept)
+    if members.clone().any(|member| member.disk.is_recovering && committed_voters(cluster) == 1 << member.id)
+    {
+        return Some(Wait::SoleVoter);
+    }
+    if !cluster
+        .history
+        .committed
+        .iter()
+        .all(|entry| cluster.all(table).any(|member| member.disk.holds(entry)))
     {
         return None;
     }
-    let intact = members.filter(|it| !it.disk.is_recovering);
-    let is_alone = |member: &&Member| {
-        intact.clone().all(|other| (other.id == member.id) == (member.list().voters & 1 << other.id != 0))
-    };
-    let survivor = intact.clone().find(is_alone)?;
-    if has_unknown_change(survivor) {
+    let intact: Vec<_> = members.clone().filter(|it| !it.disk.is_recovering && it.applied > 0).collect();
+    let survivor = intact.iter().find(|member| {
+        intact.iter().all(|other| other.id == member.id || member.list().voters & 1 << other.id == 0)
+    })?;
+    let (status, list) = (survivor.raft.status(), survivor.list());
+    if (1..8).any(|id| list.voters & 1 << id != 0 && cluster.member(table, id).has_exited()) {
+        return Some(Wait::UnknownRemoval);
+    }
+    members.clone().find(|member| member.disk.is_recovering)?;
+    // A new voter that has gone on without the survivor must get its vote. Only a Go survivor can spoil that by leading.
+    let holds_all = |member: &Member| cluster.history.committed.iter().all(|entry| member.disk.holds(entry));
+    let could_lead = |member: &&Member| member.list().voters & 1 << member.id != 0 && holds_all(member);
+    if !survivor.kind.is_go && !holds_all(survivor) && intact.iter().any(could_lead) {
+        return None;
+    }
+    // A leader knows that it has not committed an entry of its own term.
+    let unknown = status.commit.0 + 1..status.own_term_start.0;
+    let mut changes =
+        survivor.disk.entries.iter().filter(|entry| unknown.contains(&entry.index)).filter_map(change_in);
+    if changes.any(|change| !can_settle(survivor, &change, cluster.member(table, change.node_id as Id))) {
         return Some(Wait::UnknownChange);
     }
-    (survivor.is_go && survivor.list().learners != 0 && !survivor.leads()).then_some(Wait::GoWithLearner)
+    (survivor.kind.is_go && list.learners != 0 && !survivor.leads()).then_some(Wait::GoWithLearner)
 }
 
-fn has_unknown_change(member: &Member) -> bool {
-    let (status, list) = (member.raft.status(), member.list());
-    // A leader knows that it has not committed an entry of its own term.
-    let unknown = member
-        .disk
-        .entries
-        .iter()
-        .filter(|it| it.index > status.commit.0 && it.index < status.own_term_start.0);
-    unknown.filter_map(change_in).any(|change| match change.r#type() {
-        // oxetcd asks the learner.
-        ConfChangeType::ConfChangeAddNode => member.is_go || list.learners & 1 << change.node_id == 0,
-        ConfChangeType::ConfChangeRemoveNode => list.voters & 1 << change.node_id != 0,
-        _ => false,
-    })
+/// Whether `survivor` can find out that it has missed no commit because of a `change` to `subject`.
+fn can_settle(survivor: &Member, change: &ConfChange, subject: &Member) -> bool {
+    match change.r#type() {
+        _ if subject.id == survivor.id => false,
+        // oxetcd asks a learner. One with a longer log may have helped to commit it.
+        ConfChangeType::ConfChangeAddNode => {
+            let is_known = survivor.list().learners & 1 << subject.id != 0;
+            let has_all = subject.disk.entries.iter().all(|entry| survivor.disk.holds(entry));
+            !survivor.kind.is_go && is_known && !subject.disk.is_recovering && has_all
+        }
+        _ => true,
+    }
 }

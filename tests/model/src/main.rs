@@ -7,6 +7,7 @@ mod heal;
 mod history;
 mod limits;
 mod member;
+mod mutants;
 mod scenarios;
 mod search;
 mod stage;
@@ -40,24 +41,27 @@ struct Arguments {
     /// Shows every message and fsync in a trace.
     #[arg(long)]
     verbose: bool,
-    /// Stops at the first scenario with a violation.
-    #[arg(long)]
-    fail_fast: bool,
+    /// Takes one rule at a time out of a copy of `core/raft`. The search must fail for each.
+    #[arg(long, exclusive = true)]
+    mutants: bool,
 }
 
 fn main() -> ExitCode {
     let (arguments, mut exit) = (Arguments::parse(), ExitCode::SUCCESS);
+    if arguments.mutants {
+        return mutants::run().inspect_err(|error| eprintln!("{error}")).map_or(ExitCode::FAILURE, |()| exit);
+    }
     let is_chosen = |it: &&Scenario| {
         arguments.scenarios.is_empty() || arguments.scenarios.iter().any(|name| name == it.name)
     };
     for scenario in SCENARIOS.iter().filter(is_chosen) {
         let depth = arguments.depth.unwrap_or(scenario.depth[usize::from(arguments.long)]);
         let mut table = Table::default();
-        let new = Cluster::new(&mut table, scenario.members, scenario.founders, scenario.go);
+        let new = Cluster::new(&mut table, scenario.members, scenario.founders, |id| scenario.kind_of(id));
         let result = search(scenario, &mut table, new.clone(), depth);
         show_progress("");
         match result {
-            Ok(summary) => println!("{:24} {summary}", scenario.name),
+            Ok(summary) => println!("{:26} {summary}", scenario.name),
             Err(violation) => {
                 println!(
                     "{0}: FAILED; for every step, run: cargo xtask model {0} --depth {depth} --verbose",
@@ -65,9 +69,6 @@ fn main() -> ExitCode {
                 );
                 println!("{}", trace::lines(&mut table, new, &violation, arguments.verbose).join("\n"));
                 exit = ExitCode::FAILURE;
-                if arguments.fail_fast {
-                    break;
-                }
             }
         }
     }

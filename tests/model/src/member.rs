@@ -43,6 +43,8 @@ pub enum Action {
     Wipe,
     /// The same with the state `new`, before any of so many founders responds.
     WipeAsFounder(u8),
+    /// A peer has rejected its connection, because it was removed.
+    Exit,
 }
 
 /// What a member does by itself, sooner or later.
@@ -60,7 +62,7 @@ pub struct MemberList {
     /// Sets of members, with one bit per ID.
     pub voters: u8,
     pub learners: u8,
-    /// The members have published their client URLs, which the first write stands for.
+    /// The founders have published their client URLs, which the first write stands for.
     pub have_run: bool,
 }
 
@@ -74,11 +76,19 @@ pub struct Effects {
     pub reads: Vec<(u8, u64)>,
 }
 
+/// How a member is built and configured.
+#[derive(Clone, Copy, Debug, Hash)]
+pub struct Kind {
+    /// It runs without pipelining, waits for its fsyncs, and ignores private messages.
+    pub is_go: bool,
+    /// Each append carries one entry, as with large values.
+    pub has_small_appends: bool,
+}
+
 #[derive(Clone, Debug)]
 pub struct Member {
     pub id: Id,
-    /// It runs without pipelining, waits for its fsyncs, and ignores private messages.
-    pub is_go: bool,
+    pub kind: Kind,
     pub disk: Disk,
     pub raft: Raft,
     recovery: Option<LogRecovery>,
@@ -97,18 +107,23 @@ pub struct Member {
 
 impl Member {
     /// Boots from `disk`, and replays it.
-    pub fn boot(id: Id, is_go: bool, disk: Disk, nonce: u8) -> Result<Self, Error> {
-        let config =
-            Config { election_ticks: 1, cache_bytes_max: u64::MAX, ..Config::new(MemberId(id.into())) };
+    pub fn boot(id: Id, kind: Kind, disk: Disk, nonce: u8) -> Result<Self, Error> {
+        let message_bytes_max = if kind.has_small_appends { 0 } else { u64::MAX };
+        let config = Config {
+            election_ticks: 1,
+            message_bytes_max,
+            cache_bytes_max: u64::MAX,
+            ..Config::new(MemberId(id.into()))
+        };
         let mut raft = Raft::new(config, disk.restored())?;
-        if !is_go {
+        if !kind.is_go {
             raft.enable_pipelining();
         }
         let state = disk.snapshot.data.as_deref().unwrap_or(&[0, 0]);
         let mut member = Self {
             id,
-            is_go,
-            recovery: disk.is_recovering.then(|| LogRecovery::begin(&mut raft, disk.listed)),
+            kind,
+            recovery: disk.is_recovering.then(|| LogRecovery::begin(&mut raft)),
             nonce: nonce + u8::from(disk.is_recovering),
             proposed_in: 0,
             writing: None,
@@ -128,14 +143,14 @@ impl Member {
     }
 
     fn reboot(&mut self, disk: Disk) -> Result<(), Error> {
-        *self = Self::boot(self.id, self.is_go, disk, self.nonce)?;
+        *self = Self::boot(self.id, self.kind, disk, self.nonce)?;
         Ok(())
     }
 
     pub fn fingerprint(&self) -> u64 {
         let Self {
             id,
-            is_go,
+            kind,
             disk,
             raft,
             recovery,
@@ -152,7 +167,7 @@ impl Member {
         fingerprint::of(&(
             opaque,
             id,
-            is_go,
+            kind,
             disk,
             nonce,
             proposed_in,
@@ -193,14 +208,14 @@ impl Member {
         }
     }
 
-    pub fn act(&mut self, action: Action, list: MemberList) -> Result<(), Error> {
+    pub fn act(&mut self, action: Action) -> Result<(), Error> {
         match action {
             Action::Timeout => self.time_out(),
             Action::Write(number) => drop(self.raft.propose(vec![b'w', b'0' + number].into())),
-            Action::Read(_) if self.recovery.is_some() => {}
             Action::Read(number) => self.raft.read_index(vec![number].into()),
             Action::Change(change) => self.propose_change(change),
             Action::Transfer(to) => self.raft.transfer_leader(MemberId(to.into())),
+            Action::Exit => self.removed |= 1 << self.id,
             Action::StepDown => self.raft.step_down(),
             Action::Compact => self.compact(),
             Action::Crash => self.reboot(self.disk.clone())?,
@@ -211,11 +226,7 @@ impl Member {
                 disk.hard_state.commit = disk.hard_state.commit.max(consistent);
                 self.reboot(disk)?;
             }
-            Action::Wipe => self.reboot(Disk {
-                is_recovering: true,
-                listed: (list.voters.count_ones() as usize, list.learners.count_ones() as usize),
-                ..Disk::default()
-            })?,
+            Action::Wipe => self.reboot(Disk { is_recovering: true, ..Disk::default() })?,
             Action::WipeAsFounder(founders) => self.reboot(Disk::bootstrapped(founders))?,
         }
         Ok(())
@@ -224,7 +235,8 @@ impl Member {
     fn time_out(&mut self) {
         if self.recovery.is_some() {
             self.proposed_in = 0;
-        } else if self.leads() {
+        }
+        if self.leads() {
             // The transport reports a snapshot that has not arrived by now as failed.
             for peer in self.raft.progress().to_vec() {
                 self.raft.report_snapshot(MemberId(peer.id), false);
@@ -273,19 +285,20 @@ impl Member {
     /// Takes a message. `list` is what its sender would respond if it were asked now.
     pub fn receive(
         &mut self,
-        message: Message,
+        mut message: Message,
         list: MemberList,
         effects: &mut Effects,
     ) -> Result<(), Error> {
         let (kind, from) = (message.r#type(), message.from);
         if kind == RESET {
-            if !self.is_go {
+            if !self.kind.is_go {
                 self.raft.reset_progress(MemberId(from), LogIndex(message.index));
             }
             return Ok(());
         }
-        if !self.is_go && self.raft.must_ask_sender_of(&message) && list.have_run {
-            return self.act(Action::Wipe, list);
+        if !self.kind.is_go && self.raft.must_ask_sender_of(&message) && list.have_run && self.disk.is_founder
+        {
+            return self.act(Action::Wipe);
         }
         if matches!(kind, MessageType::MsgVote | MessageType::MsgPreVote) {
             // Safety must not rest on clocks, so the leader's lease has always expired.
@@ -293,10 +306,13 @@ impl Member {
         }
         let nonce = self.nonce_entry();
         if let Some(recovery) = &mut self.recovery {
+            if LogRecovery::needs_list_for(&message) {
+                let voters = (1..8).filter(|id| list.voters & 1 << id != 0).map(MemberId).collect();
+                message = LogRecovery::with_list(MemberId(message.to), message, &voters, list.learners != 0);
+            }
             let is_admitted =
-                recovery.screen(&self.raft, &message, |entry| entry.data.as_deref() == Some(&nonce));
-            if kind == MessageType::MsgHeartbeat && recovery.is_leader_ahead() {
-                let index = self.raft.status().last.0;
+                recovery.screen(&mut self.raft, &message, |entry| entry.data.as_deref() == Some(&nonce));
+            if let Some(LogIndex(index)) = recovery.reset_after(&self.raft, &message) {
                 effects.messages.push(Message {
                     r#type: RESET as i32,
                     from: message.to,
@@ -370,7 +386,7 @@ impl Member {
                 // The fsync also covers a commit index that was written without one.
                 let hard_state = Some(batch.hard_state.unwrap_or(self.raft.hard_state_of_log()));
                 self.writing = Some(Persist { hard_state, ..batch });
-                if self.is_go {
+                if self.kind.is_go {
                     self.work(Work::Fsync, effects)?;
                 }
             } else {

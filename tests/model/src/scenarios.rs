@@ -2,13 +2,15 @@
 //!
 //! Timeouts, partitions, and late, lost or repeated steps may happen in every scenario, any number of times.
 
+use crate::cluster::Move;
 use crate::member::Action::{
     self, Change, Compact, Crash, Restart, StepDown, Timeout, Transfer, Wipe, WipeAsFounder,
 };
 use crate::member::Change::{AddLearner, AddVoter, Promote, Remove};
-use crate::member::Id;
+use crate::member::{Id, Kind, Work};
 use crate::stage::Stage;
-use proto::raftpb::MessageType::{MsgAppResp, MsgVoteResp};
+use proto::raftpb::Message;
+use proto::raftpb::MessageType::{MsgApp, MsgAppResp, MsgVoteResp};
 
 /// The cluster numbers them.
 const WRITE: Action = Action::Write(0);
@@ -20,7 +22,8 @@ pub struct Scenario {
     /// The founders, and those that may be added.
     pub members: Id,
     /// The members that behave like Go etcd.
-    pub go: &'static [Id],
+    go: &'static [Id],
+    has_small_appends: bool,
     pub prepare: fn(&mut Stage<'_>),
     /// Each may happen once, to any member and in any order.
     pub actions: &'static [Action],
@@ -35,46 +38,57 @@ const fn scenario(
     actions: &'static [Action],
     depth: [u8; 2],
 ) -> Scenario {
-    Scenario { name, founders, members, go: &[], prepare, actions, depth }
+    Scenario { name, founders, members, go: &[], has_small_appends: false, prepare, actions, depth }
 }
 
 impl Scenario {
+    pub fn kind_of(&self, id: Id) -> Kind {
+        Kind { is_go: self.go.contains(&id), has_small_appends: self.has_small_appends }
+    }
+
+    const fn with_small_appends(self) -> Self {
+        Self { has_small_appends: true, ..self }
+    }
+
     const fn with_go(self, go: &'static [Id]) -> Self {
         Self { go, ..self }
     }
 }
 
 pub const SCENARIOS: &[Scenario] = &[
-    scenario("bootstrap", [3, 3], |_| {}, &[Crash, Restart, READ], [3, 4]),
+    scenario("bootstrap", [3, 3], |_| {}, &[Crash, Restart, READ], [4, 5]),
     scenario(
         "three",
         [3, 3],
         running,
         &[WRITE, READ, Crash, Restart, StepDown, Transfer(2), Compact, Wipe],
-        [3, 4],
+        [4, 5],
     ),
-    scenario("three-with-go", [3, 3], running, &[WRITE, READ, Crash, Transfer(2), Compact, Wipe], [3, 4])
+    scenario("three-with-go", [3, 3], running, &[WRITE, READ, Crash, Transfer(2), Compact, Wipe], [4, 5])
         .with_go(&[1]),
-    scenario("stale-leader", [3, 3], stale_leader, &[WRITE, READ, Crash, Wipe], [3, 4]),
-    scenario("stale-leader-of-five", [5, 5], stale_leader_of_five, &[WRITE, READ, Wipe, Wipe], [2, 3]),
-    scenario("slow-disk", [3, 3], slow_disk, &[WRITE, Crash, Restart, Transfer(2)], [3, 4]),
-    scenario("lagging-follower", [3, 3], lagging_follower, &[WRITE, Crash, Compact, Wipe], [3, 4]),
-    scenario("wiped-founder", [3, 3], stale_leader, &[WRITE, READ, Crash, WipeAsFounder(3)], [3, 4]),
-    scenario("old-vote-of-five", [5, 5], old_vote, &[WRITE, Wipe], [2, 3]),
-    scenario("old-acknowledgement", [3, 3], old_acknowledgement, &[WRITE, Crash, READ], [3, 4]),
+    scenario("stale-leader", [3, 3], stale_leader, &[WRITE, READ, Crash, Wipe], [4, 5]),
+    scenario("stale-leader-and-go", [3, 3], stale_leader, &[WRITE, READ, Crash, Wipe], [4, 5]).with_go(&[2]),
+    scenario("stale-leader-of-five", [5, 5], stale_leader_of_five, &[WRITE, READ, Wipe, Wipe], [3, 4]),
+    scenario("slow-disk", [3, 3], slow_disk, &[WRITE, WRITE, Crash, Restart, Transfer(2)], [4, 5]),
+    scenario("lagging-follower", [3, 3], lagging_follower, &[WRITE, Crash, Compact, Wipe], [4, 5]),
+    scenario("wiped-founder", [3, 3], stale_leader, &[WRITE, READ, Crash, WipeAsFounder(3)], [4, 5]),
+    scenario("old-vote-of-five", [5, 5], old_vote, &[WRITE, Wipe], [3, 4]),
+    scenario("old-acknowledgement-of-two", [2, 2], old_acknowledgement_of_two, &[WRITE, Crash], [3, 4])
+        .with_small_appends(),
+    scenario("old-acknowledgement", [3, 3], old_acknowledgement, &[WRITE, Crash, READ], [4, 5]),
     scenario(
         "shrinking",
         [3, 3],
         running,
         &[WRITE, Wipe, Crash, Change(Remove(3)), Change(Remove(1))],
-        [3, 4],
+        [4, 5],
     ),
     scenario(
         "shrinking-under-go",
         [3, 3],
         running,
         &[WRITE, Wipe, Crash, Compact, Change(Remove(3))],
-        [3, 4],
+        [4, 5],
     )
     .with_go(&[1]),
     scenario(
@@ -82,38 +96,64 @@ pub const SCENARIOS: &[Scenario] = &[
         [3, 4],
         with_learner::<4>,
         &[WRITE, Wipe, Change(Promote(4)), Change(Remove(3))],
-        [3, 4],
+        [3, 5],
     ),
     scenario(
         "one-and-learner",
         [1, 2],
         with_learner::<2>,
         &[WRITE, READ, Wipe, Crash, Change(Promote(2))],
-        [3, 4],
+        [4, 5],
     ),
-    scenario("two", [2, 2], running, &[WRITE, READ, Wipe, Wipe, Crash, Compact, Transfer(2)], [3, 4]),
-    scenario("two-with-go", [2, 2], running, &[WRITE, READ, Wipe, Wipe, Crash, Compact, Transfer(2)], [3, 4])
+    scenario("two", [2, 2], running, &[WRITE, READ, Wipe, Wipe, Crash, Compact, Transfer(2)], [4, 6]),
+    scenario("two-with-go", [2, 2], running, &[WRITE, READ, Wipe, Wipe, Crash, Compact, Transfer(2)], [4, 6])
         .with_go(&[1]),
     scenario(
         "two-and-learner",
         [2, 3],
         with_learner::<3>,
         &[WRITE, Wipe, Crash, Change(Promote(3)), Change(Remove(3))],
-        [3, 4],
+        [4, 5],
     ),
     scenario(
         "growing",
         [2, 3],
         running,
         &[WRITE, Wipe, Crash, Change(AddVoter(3)), Change(AddLearner(3))],
-        [3, 4],
+        [4, 5],
     ),
-    scenario("missed-addition", [2, 3], missed_addition, &[WRITE, Wipe, Crash, Transfer(3)], [3, 4]),
-    scenario("missed-addition-by-go", [2, 3], missed_addition, &[WRITE, Wipe, Crash, Transfer(3)], [3, 4])
+    scenario("missed-addition", [2, 3], missed_addition, &[WRITE, Wipe, Crash, Transfer(3)], [4, 6]),
+    scenario("missed-addition-by-go", [2, 3], missed_addition, &[WRITE, Wipe, Crash, Transfer(3)], [4, 6])
         .with_go(&[2]),
-    scenario("missed-promotion", [2, 3], missed_promotion, &[WRITE, Wipe, Crash, Transfer(3)], [3, 4]),
-    scenario("missed-promotion-by-go", [2, 3], missed_promotion, &[WRITE, Wipe, Crash], [3, 4]).with_go(&[2]),
-    scenario("missed-own-removal", [3, 3], missed_own_removal, &[WRITE, READ, Wipe, Crash], [3, 4]),
+    scenario("missed-promotion", [2, 3], missed_promotion, &[WRITE, Wipe, Crash, Transfer(3)], [4, 6]),
+    scenario("missed-promotion-by-go", [2, 3], missed_promotion, &[WRITE, Wipe, Crash], [4, 5]).with_go(&[2]),
+    scenario("missed-own-removal", [3, 3], missed_own_removal, &[WRITE, READ, Wipe, Crash], [4, 5]),
+    scenario("write-after-removal", [3, 3], write_after_removal, &[WRITE, Wipe, Crash], [4, 6]),
+    scenario("unannounced-removal", [3, 3], unannounced_removal, &[WRITE, READ, Wipe, Crash], [4, 6]),
+    scenario("unannounced-promotion", [2, 3], unannounced_promotion, &[WRITE, READ, Wipe, Crash], [4, 6]),
+    scenario("recovering", [3, 3], recovering, &[WRITE, READ, Crash, Wipe], [3, 5]),
+    scenario("recovering-of-two", [2, 2], recovering, &[WRITE, READ, Crash, Wipe], [4, 5])
+        .with_small_appends(),
+    scenario("missed-own-removal-of-two", [2, 2], missed_own_removal_of_two, &[WRITE, Crash], [4, 5]),
+    scenario("recovering-in-two-terms", [3, 3], recovering_in_two_terms, &[WRITE, Crash], [3, 5]),
+    scenario("repeated-votes", [3, 3], repeated_votes, &[WRITE, Crash, StepDown], [4, 5]),
+    scenario("inherited-promotion", [2, 3], inherited_promotion, &[Wipe], [4, 5]).with_small_appends(),
+    scenario(
+        "promotion-and-stale-leader",
+        [2, 3],
+        promotion_and_stale_leader,
+        &[WRITE, READ, Wipe, Crash],
+        [4, 5],
+    ),
+    scenario("conflicting-entries", [3, 3], conflicting_entries, &[WRITE, Crash, Wipe], [3, 5])
+        .with_small_appends(),
+    scenario(
+        "two-of-five-recovering",
+        [5, 5],
+        two_recovering,
+        &[WRITE, Crash, Change(Remove(3)), Change(Remove(5))],
+        [2, 3],
+    ),
 ];
 
 fn running(stage: &mut Stage<'_>) {
@@ -131,7 +171,7 @@ fn stale_leader_of_five(stage: &mut Stage<'_>) {
 
 /// Member 2 has applied an entry that its WAL lacks.
 fn slow_disk(stage: &mut Stage<'_>) {
-    stage.running().then(1, WRITE).stall(2);
+    stage.running().then(1, WRITE).stall(2, Work::Fsync);
 }
 
 fn lagging_follower(stage: &mut Stage<'_>) {
@@ -149,8 +189,17 @@ fn old_acknowledgement(stage: &mut Stage<'_>) {
     stage.running().cross(3).then(1, WRITE).delay(MsgAppResp, 2, 1).then(2, Wipe).cross(3);
 }
 
+/// That acknowledgement covers only an entry of an earlier term, so it commits nothing.
+fn old_acknowledgement_of_two(stage: &mut Stage<'_>) {
+    stage.running().cross(2).then(1, WRITE).then(1, StepDown).cross(2).then(1, Timeout);
+    stage
+        .at(Move::Hold, |message| message.r#type() == MsgAppResp && !message.reject)
+        .then(2, Wipe)
+        .then(1, Timeout);
+}
+
 fn with_learner<const ID: Id>(stage: &mut Stage<'_>) {
-    stage.running().then(1, Change(AddLearner(ID))).then(1, WRITE).then(1, Timeout);
+    stage.running().then(1, Change(AddLearner(ID))).then(1, WRITE);
 }
 
 /// Member 2 lists two voters, while 1 and 3 commit without it.
@@ -166,4 +215,82 @@ fn missed_promotion(stage: &mut Stage<'_>) {
 /// Member 3 does not know that it was removed.
 fn missed_own_removal(stage: &mut Stage<'_>) {
     stage.running().cross(3).then(1, Change(Remove(3))).then(1, WRITE).cross(3);
+}
+
+/// Member 3 has its own removal and a later write, which member 2 lacks. The leader has applied neither.
+fn write_after_removal(stage: &mut Stage<'_>) {
+    stage
+        .running()
+        .then(1, Change(Remove(3)))
+        .stall(1, Work::Apply)
+        .stall(3, Work::Apply)
+        .then(1, WRITE)
+        .delay(MsgApp, 1, 2);
+}
+
+/// Only the leader knows that two voters are left.
+fn unannounced_removal(stage: &mut Stage<'_>) {
+    stage.running().then(1, Change(Remove(3))).cut_before_commit(2).cut_before_commit(3);
+}
+
+/// Only the leader knows that there are three voters.
+fn unannounced_promotion(stage: &mut Stage<'_>) {
+    with_learner::<3>(stage);
+    stage.then(1, Change(Promote(3))).cut_before_commit(2).cut_before_commit(3);
+}
+
+/// Member 2 has lost its disk, and is receiving the log again.
+fn recovering(stage: &mut Stage<'_>) {
+    stage.running().then(2, Wipe).then(1, Timeout);
+}
+
+/// Member 1 has gone on as the sole voter, and has then lost its disk.
+fn missed_own_removal_of_two(stage: &mut Stage<'_>) {
+    stage.running().then(1, Change(Remove(2))).cut_before_commit(2).then(1, WRITE).then(1, Wipe).cross(2);
+}
+
+/// Member 3 has got its log back from a stale leader, and now hears the real one.
+fn recovering_in_two_terms(stage: &mut Stage<'_>) {
+    stale_leader(stage);
+    stage.then(3, Wipe).then(1, Timeout).cross(1).cross(3).then(2, Timeout);
+}
+
+/// Copies of the votes that elected member 1 are in flight.
+fn repeated_votes(stage: &mut Stage<'_>) {
+    let is_vote = |message: &Message| message.r#type() == MsgVoteResp;
+    stage.then(1, Timeout).at(Move::Repeat, is_vote).at(Move::Repeat, is_vote).cross(1);
+}
+
+/// Member 1 has won a term with a write and a promotion that member 2 lacks.
+fn inherited_promotion(stage: &mut Stage<'_>) {
+    with_learner::<3>(stage);
+    stage.cross(2).then(1, WRITE).then(1, Change(Promote(3))).then(1, StepDown).cross(2).then(1, Timeout);
+    stage
+        .at(Move::Hold, |message| message.r#type() == MsgAppResp && message.from == 2 && !message.reject)
+        .cross(3);
+}
+
+/// Member 2 has won a term among two voters, and then member 1 a later one among three.
+fn promotion_and_stale_leader(stage: &mut Stage<'_>) {
+    unannounced_promotion(stage);
+    stage
+        .then(1, StepDown)
+        .cross(2)
+        .cross(3)
+        .then(2, Timeout)
+        .delay(MsgApp, 2, 1)
+        .delay(MsgApp, 2, 3)
+        .cross(2);
+    stage.then(1, Timeout).then(1, WRITE).cross(1);
+}
+
+/// Members 1 and 2 have different entries that they could not replicate, as in figure 8 of the Raft paper.
+fn conflicting_entries(stage: &mut Stage<'_>) {
+    stage.running().cross(1).then(1, WRITE).then(1, StepDown);
+    stage.then(2, Timeout).at(Move::Cross(3), |message| message.r#type() == MsgApp);
+    stage.then(2, StepDown).then(1, Timeout).then(1, Timeout);
+}
+
+fn two_recovering(stage: &mut Stage<'_>) {
+    stage.running().then(4, Wipe).then(5, Wipe);
 }

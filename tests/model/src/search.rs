@@ -4,11 +4,13 @@ use crate::cluster::{Cluster, Move, STEPS_MAX};
 use crate::fingerprint;
 use crate::heal::Healer;
 use crate::limits::{self, Wait};
-use crate::member::{Action, Member};
+use crate::member::{Action, Change, Id, Member};
 use crate::scenarios::Scenario;
 use crate::table::{Step, Table};
+use raft::LogRecovery;
 use std::collections::{BTreeMap, HashSet};
 use std::rc::Rc;
+use types::MemberId;
 
 /// A move, after so many undisturbed steps since the one before.
 pub struct Path {
@@ -148,6 +150,11 @@ impl<'a> Search<'a> {
 
     fn is_possible(&self, cluster: &Cluster, member: &Member, action: Action) -> bool {
         match action {
+            Action::Change(Change::Remove(id)) => {
+                let rest = member.raft.voters().clone().without(MemberId(id.into()));
+                let rest = rest.abstaining(|id| cluster.member(self.table, id.0 as Id).disk.is_recovering);
+                member.leads() && LogRecovery::is_possible(&rest)
+            }
             // A follower would only forward these.
             Action::Write(_)
             | Action::Change(_)
@@ -156,7 +163,7 @@ impl<'a> Search<'a> {
             | Action::Compact => member.leads(),
             Action::Read(_) => member.raft.status().leader.is_some(),
             Action::Wipe | Action::WipeAsFounder(_) => limits::may_wipe(self.table, cluster, member.id),
-            Action::Timeout | Action::Crash | Action::Restart => true,
+            Action::Timeout | Action::Crash | Action::Restart | Action::Exit => true,
         }
     }
 }

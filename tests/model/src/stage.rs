@@ -87,9 +87,9 @@ impl<'a> Stage<'a> {
         self.at(Move::Hold, |message| (message.r#type(), message.from, message.to) == (kind, from, to))
     }
 
-    /// Holds back the next fsync of member `id`.
-    pub fn stall(&mut self, id: Id) -> &mut Self {
-        self.interrupt(Move::Hold, |_, step| step == Step::Work(id, Work::Fsync))
+    /// Holds back the next such work of member `id`.
+    pub fn stall(&mut self, id: Id, work: Work) -> &mut Self {
+        self.interrupt(Move::Hold, |_, step| step == Step::Work(id, work))
     }
 
     /// Member `id` has the newest entry, and is cut off before it learns of the commit.

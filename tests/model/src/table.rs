@@ -24,7 +24,7 @@ pub enum Step {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Input {
-    Action(Action, MemberList),
+    Action(Action),
     Message(MessageId, MemberList),
     Work(Work),
 }
@@ -94,7 +94,7 @@ impl Table {
 
     fn run(&self, member: &mut Member, input: Input, effects: &mut Effects) -> Result<(), raft::Error> {
         match input {
-            Input::Action(action, list) => member.act(action, list)?,
+            Input::Action(action) => member.act(action)?,
             Input::Message(id, list) => member.receive(self.message(id).clone(), list, effects)?,
             Input::Work(work) => member.work(work, effects)?,
         }

@@ -84,6 +84,7 @@ fn shown_action(member: &Member, action: Action) -> String {
         Action::Change(Change::Promote(id)) => format!("promotes {id}"),
         Action::Change(Change::Remove(id)) => format!("removes {id}"),
         Action::Transfer(to) => format!("transfers the leadership to {to}"),
+        Action::Exit => "learns of its removal".into(),
         Action::StepDown => "steps down".into(),
         Action::Compact => "takes a snapshot, and compacts its log".into(),
         Action::Crash => "loses power, and restarts".into(),
@@ -124,7 +125,7 @@ fn shown_member(member: &Member) -> String {
     format!(
         "     member {}{}: {:?}{} in term {}, voters {:?}, commit {}, WAL ends with [{}]",
         member.id,
-        if member.is_go { " (Go)" } else { "" },
+        if member.kind.is_go { " (Go)" } else { "" },
         status.role,
         if member.disk.is_recovering { ", recovering" } else { "" },
         status.term,

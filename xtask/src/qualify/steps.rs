@@ -31,6 +31,7 @@ pub const STEPS: &[Step] = &[
     step("soak", 90, &["cargo xtask soak"]),
     step("chart", 120, &["cargo xtask chart"]),
     step("sim", 170, &["cargo xtask sim-all --seed $SEED --minutes 10", "cargo xtask oracle --seed $SEED"]),
+    step("model", 75, &["cargo xtask model --mutants", "cargo xtask model --long"]),
     step("semver", 120, &["cargo xtask semver"]),
     step("build", 45, &["tests/install/build.sh ."]),
     step("leader-losses", 75, &["cargo xtask leader-losses"]),
