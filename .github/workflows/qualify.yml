@@ -16,7 +16,7 @@ jobs:
         include:
           - steps: bench patroni site-losses restores releases
             build: test
-          - steps: switchovers upgrade apps
+          - steps: switchovers upgrade apps model
             build: test
           - steps: bit-flips client-matrix robustness soak
             build: test
@@ -26,7 +26,7 @@ jobs:
             build: test
             # Its kubelet needs cgroup v1, which GitHub's own runners do not have.
             runner: ${{ vars.CGROUP_V1_RUNNER }}
-          - steps: model semver
+          - steps: semver
             build: semver
           - steps: build leader-losses mixes
             build: quick

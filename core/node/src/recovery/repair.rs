@@ -134,9 +134,7 @@ impl Repair {
         let election_ticks = config.timing.election_ticks;
         let mut raft = Raft::new(raft::Config { election_ticks, ..raft::Config::new(log.own()) }, restored)
             .map_err(|error| paths.inconsistent(error.to_string()))?;
-        if loss.is_some() {
-            raft.set_participation(raft::Participation::Abstains);
-        }
+        let recovery = loss.map(|_| raft::LogRecovery::begin(&mut raft));
         let wal = log.reopen_wal(cx, &disk, &config, &paths).await?;
         paths.sync_dirs(cx, &make_dirs(&*disk, &paths.snap)?).await?;
         snap::remove_temporaries(&*disk, &paths.snap)?;
