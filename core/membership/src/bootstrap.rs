@@ -5,6 +5,7 @@
 
 use crate::Member;
 use crate::replace::{awaits_first_start, shares_url};
+use types::Voters;
 
 /// Why a member that cannot vote is waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,7 +87,7 @@ pub fn bootstrap_blockers<'a>(own_urls: &[String], peers: &'a [Peer]) -> Vec<&'a
         _ => false,
     };
     // If the member had run before, one in every quorum would know.
-    if peers.iter().filter(awaits).count() >= quorum(peers.len() + 1) {
+    if peers.iter().filter(awaits).count() >= Voters::quorum_of(peers.len() + 1) {
         return Vec::new();
     }
     peers
@@ -109,18 +110,14 @@ pub fn is_quorum_lost(voters: &[Vec<String>], peers: &[Peer]) -> bool {
         let is_waiting = |urls: &[String]| {
             peers.iter().any(|peer| matches!(peer.status, Status::Waiting(_)) && shares_url(&peer.urls, urls))
         };
-        voters.iter().filter(|urls| !is_waiting(urls)).count() < quorum(voters.len())
+        voters.iter().filter(|urls| !is_waiting(urls)).count() < Voters::quorum_of(voters.len())
     };
     let may_have_data = 1 + peers.iter().filter(|peer| !matches!(peer.status, Status::Waiting(_))).count();
-    may_have_data < quorum(peers.len() + 1)
+    may_have_data < Voters::quorum_of(peers.len() + 1)
         && is_lost(voters.iter().map(Vec::as_slice).collect())
         && member_lists(peers).iter().all(|list| {
             is_lost(list.iter().filter(|it| !it.is_learner).map(|it| &it.peer_urls[..]).collect())
         })
-}
-
-fn quorum(voters: usize) -> usize {
-    voters / 2 + 1
 }
 
 #[cfg(test)]

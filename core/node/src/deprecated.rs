@@ -1,6 +1,8 @@
 //! Items of released versions that newer ones replace.
 
-use crate::{CarryOver, EarlyReads, Features, Member};
+use crate::recovery::paths::BAD_BACKEND;
+use crate::start::{Directory, Unbootable};
+use crate::{BootError, CarryOver, EarlyReads, Features, Member};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,5 +53,27 @@ impl Member {
     #[deprecated(since = "0.3.0", note = "use `into_carry_over`")]
     pub fn into_heritage(self) -> CarryOver {
         self.into_carry_over()
+    }
+}
+
+/// For callers of [`crate::boot()`] and [`crate::Runtime::open`], whose error has only text for some findings.
+/// [`crate::Runtime::start`] returns them as a type.
+impl BootError {
+    /// Whether the backend is corrupt or missing, so that a [`crate::Repair`] may help.
+    pub fn is_backend_corrupt(&self) -> bool {
+        match self {
+            Self::Inconsistent { reason, .. } => reason.starts_with(BAD_BACKEND),
+            _ => Unbootable::from(self.clone()).directory == Directory::BackendLost,
+        }
+    }
+
+    /// Whether the WAL is lost, corrupt or rolled back, so that the member must not vote with this directory.
+    pub fn is_lost_wal(&self) -> bool {
+        match self {
+            Self::Refused { reason, .. } | Self::Inconsistent { reason, .. } => {
+                reason.ends_with(crate::lost_wal::REMEDY)
+            }
+            _ => Unbootable::from(self.clone()).directory == Directory::WalLost,
+        }
     }
 }

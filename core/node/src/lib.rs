@@ -60,8 +60,10 @@ pub use recovery::database::checksums::checksums_path;
 pub use recovery::database::verify_database::{
     VerifiedDatabase, verify_database, verify_received, verify_received_indexing,
 };
+pub use recovery::recorded;
 pub use recovery::repair::{Repair, RepairEvent, RepairStep};
-pub use recovery::start::recorded;
+pub use recovery::start;
+#[allow(deprecated, reason = "released items")]
 pub use recovery::start::rejoin::{Founding, RejoinStep, Rejoining};
 pub use recovery::wal_loss::lost_wal;
 pub use runtime::{Action, Completion, End, Recovery, RepairSource, Runtime, RuntimeEvent, Standing};

@@ -6,6 +6,7 @@ pub mod boot;
 pub(crate) mod database;
 pub(crate) mod fence;
 pub(crate) mod paths;
+pub mod recorded;
 pub(crate) mod repair;
-pub(crate) mod start;
+pub mod start;
 pub(crate) mod wal_loss;

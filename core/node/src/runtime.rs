@@ -3,7 +3,10 @@
 //! While a member runs, its supervisor decides. The runtime acts on the supervisor's ending, and owns the time between two
 //! boots: the review of a fence, the install of a snapshot or a base, and the repair of a backend.
 
+mod founder;
+mod inquiry;
 mod io;
+mod open;
 mod recover;
 
 pub use io::{Action, Completion, End, Recovery, RepairSource, RuntimeEvent, Standing};
@@ -19,10 +22,11 @@ use crate::recovery::fence::fence_review::{FenceReview, Outcome};
 use crate::recovery::repair::Repair;
 use crate::recovery::wal_loss::lost_wal::Fence;
 use crate::standby::Base;
-use std::collections::VecDeque;
+use founder::Founder;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use types::{LogIndex, MemberId, RequestIds};
-use vfs::{Cx, Disk};
+use types::{LogIndex, MemberId};
+use vfs::Disk;
 
 enum State {
     Running(Box<Member>),
@@ -41,8 +45,6 @@ enum Next {
     /// See [`Defect::UnknownOutcome`].
     PeersState(LogIndex),
     Fence(Bar, End),
-    /// An empty founder starts over as a member that has lost its Raft log.
-    ResetFounder,
 }
 
 struct Repairing {
@@ -67,8 +69,9 @@ pub struct Runtime {
     events: VecDeque<RuntimeEvent>,
     standing: Standing,
     condition: Condition,
-    /// The first boot found nothing but the entries of a bootstrap.
-    began_empty: bool,
+    /// Set if the first boot found nothing but a bootstrap, so that the member may have run before on another disk.
+    founder: Option<Founder>,
+    inquiries: BTreeMap<MemberId, inquiry::Inquiry>,
     /// The last `Input::Connections`. Like `is_stopping`, it is passed to the member again after each boot.
     connections: Vec<(MemberId, u64)>,
     is_stopping: bool,
@@ -81,48 +84,6 @@ pub struct Runtime {
 }
 
 impl Runtime {
-    /// Opens a data directory, or creates it.
-    ///
-    /// # Errors
-    /// Those of [`boot`](crate::boot()), except for a corrupt backend that may be repaired and a fence that may be lifted.
-    pub async fn open(
-        cx: &Cx,
-        disk: Arc<dyn Disk>,
-        config: BootConfig,
-        features: Features,
-    ) -> Result<Self, BootError> {
-        if features.index_file.is_none() {
-            crate::recovery::database::index_file::forget(&*disk, &recover::paths(&config));
-            crate::member::durability::received_index::discard(&*disk, &recover::paths(&config).snap);
-        }
-        let cause = match recover::first_boot(cx, &disk, &config, &features).await {
-            Ok((booted, aside)) => {
-                let mut runtime = Self::new(disk, config, features, booted.info.clone());
-                runtime.events.extend(aside.map(RuntimeEvent::FilesSetAside));
-                runtime.begin(booted, true)?;
-                return Ok(runtime);
-            }
-            Err(cause) => cause,
-        };
-        if let Some(review) = cause.is_lost_wal().then(|| FenceReview::begin(&*disk, &config)).flatten() {
-            let carry_over =
-                CarryOver::first(RequestIds::new(review.info.member, config.now_ms), &config.policy);
-            let mut runtime = Self::new(disk, config, features, review.info.clone());
-            runtime.state = State::Fenced(Box::new(review), carry_over, cause);
-            runtime.events.push_back(RuntimeEvent::ReviewsFence);
-            runtime.show(Condition::Fenced);
-            return Ok(runtime);
-        }
-        if !cause.is_backend_corrupt() || !wal::exists(&*disk, &recover::paths(&config).wal)? {
-            return Err(cause);
-        }
-        let repair = Repair::open(cx, disk.clone(), config.clone(), &cause).await?;
-        let mut runtime = Self::new(disk, config, features, repair.info());
-        runtime.withdraw(&cause);
-        runtime.begin_repair(repair.first_carry_over(), repair, cause, true)?;
-        Ok(runtime)
-    }
-
     fn new(disk: Arc<dyn Disk>, config: BootConfig, features: Features, info: BootInfo) -> Self {
         Self {
             disk,
@@ -134,7 +95,8 @@ impl Runtime {
             events: VecDeque::new(),
             standing: Standing::Starting,
             condition: Condition::Starting,
-            began_empty: false,
+            founder: None,
+            inquiries: BTreeMap::new(),
             connections: Vec::new(),
             is_stopping: false,
             was_ready: false,
@@ -199,6 +161,7 @@ impl Runtime {
             Input::Stop => self.is_stopping = true,
             _ => {}
         }
+        let Some(input) = self.screen(input) else { return };
         match (&mut self.state, input) {
             (State::Running(member), input) => member.handle(input),
             (State::Closing(..) | State::Ended, _) | (_, Input::Wake) => {}
@@ -229,6 +192,7 @@ impl Runtime {
         let State::Running(member) = &mut self.state else { return };
         match completion {
             Completion::Wal(result) => member.handle(Input::LogPerformed(result)),
+            Completion::MemberLists { sender, lists } => self.take_member_lists(sender, &lists),
             Completion::Withdrawn(id) => member.withdraw(id),
             Completion::Hashes(results) => member.take_hash_results(results),
             // Corruption fails the writer too, but leads to a repair instead of an exit.
@@ -267,7 +231,7 @@ impl Runtime {
                 State::Closing(_, Next::Repair(_) | Next::PeersState(_)) => {
                     return Some(Action::Recover(Recovery::Repair));
                 }
-                State::Closing(_, Next::Fence(..) | Next::ResetFounder) => {
+                State::Closing(_, Next::Fence(..)) => {
                     return Some(Action::Recover(Recovery::Fence));
                 }
                 State::Repairing(repairing) if now >= repairing.step_at || !repairing.inputs.is_empty() => {
@@ -344,8 +308,6 @@ impl Runtime {
             (Ending::Repair, None, _) => unreachable!("a repair has a defect"),
             (Ending::InstallSnapshot, None, _) => Next::Install,
             (Ending::InstallBase, None, _) => Next::Base(base.expect("the member was told of it")),
-            // It holds only what its peers have sent, so it has no history to keep.
-            (Ending::Fenced, ..) if self.began_empty && !self.was_ready => Next::ResetFounder,
             (Ending::Fenced, ..) => {
                 Next::Fence(supervisor.bar().expect("it is the evidence").clone(), End::Fenced(failure))
             }
@@ -388,7 +350,11 @@ impl Runtime {
         }
         self.events.extend(booted.drops_v2_keys().then_some(RuntimeEvent::V2StoreEmptied));
         let Booted { mut member, writer, info } = booted;
-        self.began_empty |= is_first && member.is_empty_founder();
+        if is_first && self.features.standby.is_none() {
+            self.founder = Founder::of(&member);
+        }
+        // Results that arrive between two boots are dropped.
+        self.inquiries.clear();
         member.enable(&self.features);
         member.compare_histories(is_first);
         if !self.connections.is_empty() {

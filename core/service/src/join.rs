@@ -5,6 +5,7 @@ use crate::wait::{all, timeout};
 use membership::Member;
 use node::Joining;
 use node::lost_wal::REMEDY;
+use node::start::MemberList;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use types::{ClusterId, MemberId, Version};
@@ -86,6 +87,7 @@ pub enum Rejection {
 ///
 /// # Errors
 /// [`Rejection::Bootstrapped`].
+#[deprecated(since = "0.5.0", note = "give the result of `ask_for_lists` to `node::start::Start`")]
 pub async fn check_new(peers: &impl Peers, flags: &Flags<'_>) -> Result<(), Rejection> {
     let Some((_, urls)) = flags.initial_cluster.iter().find(|(name, _)| *name == flags.name) else {
         return Ok(());
@@ -96,8 +98,14 @@ pub async fn check_new(peers: &impl Peers, flags: &Flags<'_>) -> Result<(), Reje
 
 /// The member lists of those peers at `urls` that respond promptly.
 pub async fn member_lists(peers: &impl Peers, urls: Vec<&str>) -> Vec<Vec<Member>> {
-    let requests = urls.into_iter().map(|url| timeout(peers, BOOTSTRAP_TIMEOUT, peers.members(url)));
-    all(requests).await.into_iter().flatten().flatten().map(|(_, members)| members).collect()
+    ask_for_lists(peers, urls, BOOTSTRAP_TIMEOUT).await.into_iter().map(|list| list.members).collect()
+}
+
+/// The responses of those peers at `urls` that respond within `limit`.
+pub async fn ask_for_lists(peers: &impl Peers, urls: Vec<&str>, limit: Duration) -> Vec<MemberList> {
+    let responses = all(urls.iter().map(|url| timeout(peers, limit, peers.members(url)))).await;
+    let responses = urls.iter().zip(responses).filter_map(|(url, response)| Some((url, response??)));
+    responses.map(|(url, (cluster, members))| MemberList::new(url, cluster, members)).collect()
 }
 
 /// A member publishes its client URLs when it first starts.

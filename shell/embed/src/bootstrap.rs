@@ -1,7 +1,7 @@
-//! How a member without a usable WAL finds its cluster, before it boots.
+//! What precedes boot: the I/O for [`node::start`], which decides how a member starts.
 
 pub(crate) mod directory;
 pub(crate) mod founders;
 pub(crate) mod peers;
-pub(crate) mod rejoin;
 pub(crate) mod replace;
+pub(crate) mod starter;

@@ -37,8 +37,6 @@ type Extension = Arc<dyn Fn(&mut Services) + Send + Sync>;
 pub struct Extensions {
     services: Vec<Extension>,
     pub(crate) settings: Settings,
-    /// The identity that `--auto-rejoin` has obtained.
-    pub(crate) introduction: Option<crate::bootstrap::peers::joining::JoinInfo>,
 }
 
 impl Extensions {

@@ -2,7 +2,7 @@
 
 use crate::bootstrap::directory::locked::start_when_unlocked;
 use crate::bootstrap::directory::removal;
-use crate::bootstrap::rejoin::is_of_removed_member;
+use crate::bootstrap::starter::NotStarted;
 use crate::configure::data_dir;
 use crate::configure::from_config::options;
 use crate::fail_points;
@@ -218,18 +218,18 @@ fn begin(
     options.extensions.settings.waits_for_peers = true;
     let running = match start_when_unlocked(&options) {
         Ok(running) => Arc::new(running),
-        Err(error) if v2_proxy::is_fallback(config, &error) => {
+        Err(NotStarted { error, .. }) if v2_proxy::is_fallback(config, &error) => {
             tracing::warn!("discovery cluster is full, falling back to proxy");
             return Err(v2_proxy::run(config));
         }
-        Err(StartError::Boot(error))
-            if is_of_removed_member(&error) && !config.settings.bool("force-new-cluster") =>
+        Err(NotStarted { error, reason: Some(node::start::Reason::Removed) })
+            if !config.settings.bool("force-new-cluster") =>
         {
             tracing::warn!(%error, "cannot start a removed member");
             notify_ready();
             return Ok(None);
         }
-        Err(error) => return Err(error.to_string()),
+        Err(NotStarted { error, .. }) => return Err(error.to_string()),
     };
     let info = running.info();
     tracing::info!(

@@ -20,6 +20,7 @@ use grpc::{
     Draining, Listener, Mailbox, NetPool, Protocols, Security, Server, Services, SocketOptions, mailbox,
 };
 use node::BootInfo;
+use node::start::Unbootable;
 use os::RealDisk;
 use parking_lot::Mutex;
 use shared::stats::LogStats;
@@ -131,10 +132,9 @@ struct Pending {
 ///
 /// # Errors
 /// [`StartError`]; the data directory is unchanged if an address is taken or the directory is rejected.
+#[allow(clippy::needless_pass_by_value, reason = "a released signature")]
 pub fn start(options: Options) -> Result<Running, StartError> {
-    Scope::default()
-        .catch(|| crate::bootstrap::rejoin::start(options, assemble))
-        .map_err(StartError::Failed)?
+    crate::bootstrap::starter::start(&options).map_err(|failure| failure.error)
 }
 
 /// Makes a panic in the current scope halt the member. The network threads stop by themselves.
@@ -147,14 +147,12 @@ fn halt_on_panic(member: &Arc<Member>) {
     });
 }
 
-fn assemble(mut options: Options) -> Result<Running, StartError> {
+/// Binds the listeners, boots the member and starts its threads. The inner error is a rejection of the data directory.
+pub(crate) fn assemble(
+    mut options: Options,
+    introduction: joining::JoinInfo,
+) -> Result<Result<Running, Unbootable>, StartError> {
     let (backup, standby) = open_archives(&mut options).map_err(StartError::Flags)?;
-    if let Some(discovery) = options.discovery.take().filter(|_| joining::is_new(&options.boot)) {
-        options.boot.initial_cluster = discovery.find(&options.boot.name, &options.advertise_peer_urls)?;
-    }
-    crate::bootstrap::founders::url_discovery::complete(&mut options)?;
-    // Query the peers before binding. A bound port does not respond yet, so members that start together would wait for each other.
-    let introduction = joining::introduce(&options)?;
     let tls = options.security.clients.as_ref();
     let budget = descriptors::Budget::new(os::process::fd_limit());
     let clients = listen(&options.client_addresses, tls, &budget.clients, &options)?;
@@ -175,7 +173,11 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     let overload = options.extensions.settings.client_limits.start(&options.boot.limits);
     let runtime = crate::drive::heap_thread::while_purging(|| {
         lifecycle::open(&options, &introduction, disk.clone(), &overload)
-    })?;
+    });
+    let runtime = match runtime {
+        Ok(runtime) => runtime,
+        Err(rejection) => return Ok(Err(rejection)),
+    };
     let info = runtime.info().clone();
     let unlisted = runtime.unlisted_members().map(|all| all.iter().filter(|member| member.id != info.member));
     let acquaintances = unlisted
@@ -215,12 +217,16 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
         let _ = thread.join();
         net.stop();
         socket_files.iter().for_each(grpc::SocketFile::remove);
-        return Err(error);
+        return if let StartError::Boot(error) = error {
+            Ok(Err(Unbootable::upheld(error)))
+        } else {
+            Err(error)
+        };
     }
     let (data_dir, enables_v2) = (options.boot.data_dir, options.extensions.settings.v2 == V2Api::V2Store);
     peers.pool.run_on(0, move || crate::tasks::v2_tasks::spawn(local(), &data_dir, enables_v2));
     let set = options.extensions.settings.stateful_set.clone();
-    Ok(Running {
+    Ok(Ok(Running {
         pod: Mutex::new(set.map(|set| stateful_set::Task::start(set, &member, &net))),
         member,
         info,
@@ -249,11 +255,13 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
         })),
         backup: Arc::default(),
         spans: Mutex::new(spans),
-    })
+    }))
 }
 
 /// Opens the targets of `--backup-url` and `--standby-url`.
-fn open_archives(options: &mut Options) -> Result<(Option<OpenedBackup>, Option<OpenedStandby>), String> {
+pub(crate) fn open_archives(
+    options: &mut Options,
+) -> Result<(Option<OpenedBackup>, Option<OpenedStandby>), String> {
     let (settings, boot) = (&mut options.extensions.settings, &options.boot);
     let backup = settings.backup.as_ref().map(|flags| flags.open(boot)).transpose()?;
     let standby = settings.standby.as_ref().map(|flags| flags.open(boot)).transpose()?;

@@ -4,6 +4,7 @@ pub(crate) mod backup;
 pub(crate) mod corruption;
 pub(crate) mod defragment;
 pub(crate) mod history;
+pub(crate) mod member_lists;
 pub(crate) mod root_user;
 pub(crate) mod standby;
 pub(crate) mod v2_tasks;

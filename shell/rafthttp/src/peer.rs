@@ -16,7 +16,7 @@ use crate::pipeline::Pipeline;
 #[derive(Debug)]
 pub(crate) struct Peer {
     pub id: MemberId,
-    urls: RefCell<Vec<String>>,
+    pub urls: RefCell<Vec<String>>,
     /// Which of the URLs is used.
     turn: Cell<usize>,
     pub app: Rc<Outbox>,

@@ -217,6 +217,15 @@ impl Transport {
         &self.client
     }
 
+    /// Each URL of each peer, including those that only their own requests have made known.
+    pub fn peer_urls(&self) -> Vec<(MemberId, String)> {
+        let peers = self.peers.borrow();
+        peers
+            .values()
+            .flat_map(|peer| peer.urls.borrow().clone().into_iter().map(|url| (peer.id, url)))
+            .collect()
+    }
+
     pub(crate) fn timeouts(&self) -> PeerTimeouts {
         self.settings.timeouts
     }

@@ -39,13 +39,17 @@ pub struct Features {
     pub leader_priority: i64,
     /// With `--standby-url`: an empty data directory becomes that of a standby.
     pub standby: Option<Arc<crate::standby::Standby>>,
-    /// The member has run before under the ID that it joins with, and its WAL is gone. These are all members, as a peer knows
+    /// The member has run before under the ID that it joins with, and its WAL is unusable. These are all members, as a peer knows
     /// them. It does not vote until it has recovered its Raft log from a quorum of the others.
     pub returns_to: Option<Vec<membership::Member>>,
     /// Random, and different in each process. It tells this process's recovery from an earlier one.
     pub entropy: u64,
     /// Report each applied entry as an [`crate::Event::Applied`] (log level `debug`).
     pub reports_applied: bool,
+    /// The driver performs [`crate::Action::AskPeers`]. Without that, a founder that has lost its disk votes at once.
+    pub asks_peers: bool,
+    /// The driver archives the member's entries once it is ready (`--backup-url`).
+    pub is_archived: bool,
 }
 
 impl Default for Features {
@@ -68,6 +72,8 @@ impl Default for Features {
             returns_to: None,
             entropy: 0,
             reports_applied: false,
+            asks_peers: false,
+            is_archived: false,
         }
     }
 }

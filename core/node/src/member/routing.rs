@@ -10,6 +10,11 @@ use proto::raftpb::{Message, MessageType};
 use types::MemberId;
 
 impl Member {
+    /// Passes a finding of the runtime to the supervisor.
+    pub(crate) fn report(&mut self, evidence: Evidence) {
+        self.replica.supervisor.report(evidence);
+    }
+
     pub(super) fn route(&mut self, input: Input) {
         let replica = &mut self.replica;
         let is_cut_off = matches!(replica.supervisor.state(), State::Isolated(_) | State::Ended(_));

@@ -195,7 +195,7 @@ fn belong_together(
     let resolved = Skew { disk, paths, scan, is_forced: false, now: 0 }.resolve(log);
     let (consistent, index) = (scan.consistent(), log.snapshot.index);
     match resolved.map(|resolved| resolved.gap) {
-        Err(error) => Some(Check::corrupt(&paths.wal, reason_of(error), REPLACE)),
+        Err(error) => Some(Check::corrupt(&paths.wal, reason_of(error.into()), REPLACE)),
         Ok(Some(gap)) => {
             // Boot writes a new file.
             log.snapshot.index = 0;

@@ -90,8 +90,9 @@ pub fn survey_directory(
     // Without a checksum file, this is a directory of Go etcd.
     let is_sealed = disk.exists(&checksums::path(&paths))?;
     let skew = Skew { disk, paths: &paths, scan: &scan, is_forced: false, now: 0 };
-    let resolved =
-        foreign_wal::check(disk, &paths, &scan, is_sealed, &log).and_then(|()| skew.resolve(&mut log));
+    let resolved = foreign_wal::check(disk, &paths, &scan, is_sealed, &log)
+        .map_err(Into::into)
+        .and_then(|()| skew.resolve(&mut log));
     let cluster = match &resolved {
         Ok(resolved) => resolved.cluster.clone(),
         Err(_) => load_cluster(&paths, &scan)?,

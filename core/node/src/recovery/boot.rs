@@ -32,6 +32,7 @@ use crate::recovery::database::open_backend::{open_backend, open_indexed};
 use crate::recovery::database::restore::Scan;
 use crate::recovery::database::unreadable;
 use crate::recovery::paths::{Paths, make_dirs};
+use crate::recovery::start::{Directory, Unbootable};
 use crate::recovery::wal_loss::foreign_wal;
 use crate::recovery::wal_loss::loss_record::LossRecord;
 use crate::recovery::wal_loss::lost_wal::{self, REMEDY};
@@ -178,19 +179,6 @@ pub enum BootError {
     Config(String),
 }
 
-impl BootError {
-    /// Whether the backend is corrupt or missing, so that a [`crate::Repair`] may help.
-    pub fn is_backend_corrupt(&self) -> bool {
-        match self {
-            Self::Backend(error) => {
-                matches!(error, bolt::Error::Corrupt { .. } | bolt::Error::NotBolt { .. })
-            }
-            Self::Inconsistent { reason, .. } => reason.starts_with(crate::recovery::paths::BAD_BACKEND),
-            _ => false,
-        }
-    }
-}
-
 /// What boot found in the data directory.
 #[derive(Clone, Debug)]
 pub struct BootInfo {
@@ -305,7 +293,7 @@ struct Opened {
 /// [`BootError`]; with [`BootError::Refused`] and [`BootError::InUse`] nothing was changed.
 pub async fn boot(cx: &Cx, disk: Arc<dyn Disk>, config: BootConfig) -> Result<Booted, BootError> {
     let demands = BootLimits::of(&config);
-    open(cx, disk, &config, &demands, Newcomer::Plain).await
+    Ok(open(cx, disk, &config, &demands, Newcomer::Plain).await?)
 }
 
 /// The kind of member to create if the data directory is empty.
@@ -324,7 +312,7 @@ pub(crate) async fn boot_as(
     disk: Arc<dyn Disk>,
     config: &BootConfig,
     newcomer: Newcomer<'_>,
-) -> Result<Booted, BootError> {
+) -> Result<Booted, Unbootable> {
     open(cx, disk, config, &BootLimits::of(config), newcomer).await
 }
 
@@ -366,7 +354,7 @@ async fn open(
     config: &BootConfig,
     demands: &BootLimits,
     newcomer: Newcomer<'_>,
-) -> Result<Booted, BootError> {
+) -> Result<Booted, Unbootable> {
     let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
     if wal::exists(&*disk, &paths.wal)? {
         let (expendable, disk) = reclaiming(disk, config, &paths);
@@ -421,19 +409,25 @@ async fn create(
     demands: &BootLimits,
     paths: &Paths,
     newcomer: Newcomer<'_>,
-) -> Result<Booted, BootError> {
-    let identity = Identity::of_new_member(config)?;
+) -> Result<Booted, Unbootable> {
+    // Wrong flags must leave no directory behind. But they do not matter to a member that has data, and may have gone stale.
+    if !disk.exists(&paths.db)? {
+        Identity::of_new_member(config)?;
+    }
     let (expendable, disk) = reclaiming(disk, config, paths);
     let mut made = make_dirs(&*disk, &paths.snap)?;
     let (mut db, mut scan) = open_backend(cx, &disk, config, paths).await?;
     // A crash before the WAL was created leaves a backend without data. A backend with data has lost its WAL.
     if scan.consistent() > LogIndex(0) || scan.last_revision > 0 {
         foreign_wal::check_without_wal(&*disk, paths, &scan)?;
-        return Err(paths.refused(format!(
-            "it has data but no WAL in {}; check --wal-dir, or {REMEDY}",
-            paths.wal.display()
-        )));
+        return Err(paths
+            .refused(format!(
+                "it has data but no WAL in {}; check --wal-dir, or {REMEDY}",
+                paths.wal.display()
+            ))
+            .showing(paths.without_wal()));
     }
+    let identity = Identity::of_new_member(config)?;
     create_buckets(cx, &mut db, &mut scan).await?;
     LossRecord::remove(cx, &*disk, paths).await?;
     match newcomer {
@@ -459,7 +453,7 @@ async fn create(
 }
 
 /// Fails if the backend file is missing or empty. Opening it for writing would silently create a new one.
-pub(crate) fn check_backend_file(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
+pub(crate) fn check_backend_file(disk: &dyn Disk, paths: &Paths) -> Result<(), Unbootable> {
     let shown = paths.db.display();
     if !disk.exists(&paths.db)? {
         return Err(paths.bad_backend(format!("database file ({shown}) of the backend is missing")));
@@ -477,7 +471,7 @@ async fn restart(
     demands: &BootLimits,
     paths: &Paths,
     opened: (bolt::Db, Scan, LogContent),
-) -> Result<Booted, BootError> {
+) -> Result<Booted, Unbootable> {
     let disk: Arc<dyn Disk> = Arc::new(ReclaimingDisk(expendable.clone()));
     // Nothing is written until all checks have passed.
     let (mut db, mut scan, mut log) = opened;
@@ -687,7 +681,7 @@ impl Identity {
     }
 }
 
-pub(crate) fn load_cluster(paths: &Paths, scan: &Scan) -> Result<Cluster, BootError> {
+pub(crate) fn load_cluster(paths: &Paths, scan: &Scan) -> Result<Cluster, Unbootable> {
     scan.load_cluster().map_err(|error| paths.bad_backend(error))
 }
 
@@ -698,7 +692,7 @@ fn restore_raft(
     scan: &Scan,
     cluster: &Cluster,
     log: &mut LogContent,
-) -> Result<raft::Raft, BootError> {
+) -> Result<raft::Raft, Unbootable> {
     let own = log.own();
     let applied = scan.consistent();
     find_unreadable(log, applied, cluster.version());
@@ -721,8 +715,10 @@ fn restore_raft(
         ..raft::Config::new(own)
     };
     raft::Raft::new(raft_config, restored).map_err(|error| match error {
-        raft::Error::BrokenLog(_) => paths.inconsistent(format!("{error}; {REMEDY}")),
-        _ => paths.inconsistent(error.to_string()),
+        raft::Error::BrokenLog(_) => {
+            paths.inconsistent(format!("{error}; {REMEDY}")).showing(Directory::WalLost)
+        }
+        _ => paths.inconsistent(error.to_string()).into(),
     })
 }
 
@@ -748,14 +744,16 @@ fn assemble(
     config: &BootConfig,
     paths: &Paths,
     opened: Opened,
-) -> Result<Booted, BootError> {
+) -> Result<Booted, Unbootable> {
     let Opened { db, scan, auth, cluster, log, raft, wal, v2, corrected_members } = opened;
     let own = log.own();
     let index = scan.consistent();
     let Some(term) = log.term(index) else {
-        return Err(paths.inconsistent(format!(
-            "backend consistent index {index} is not in the WAL; check --wal-dir, or {REMEDY}"
-        )));
+        return Err(paths
+            .inconsistent(format!(
+                "backend consistent index {index} is not in the WAL; check --wal-dir, or {REMEDY}"
+            ))
+            .showing(Directory::WalLost));
     };
     let (cluster_version, interrupted) = (cluster.version(), scan.interrupted_compaction());
     let state = scan.into_state(auth, cluster, term, &db);

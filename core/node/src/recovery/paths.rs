@@ -1,6 +1,7 @@
 //! The layout of a data directory, and the creation of its directories.
 
 use crate::recovery::boot::BootError;
+use crate::recovery::start::{Directory, Unbootable};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use vfs::{Cx, Disk};
@@ -32,9 +33,13 @@ impl Paths {
         BootError::Inconsistent { path: self.data.clone(), reason: reason.into() }
     }
 
-    /// See [`BootError::is_backend_corrupt`].
-    pub fn bad_backend(&self, reason: impl std::fmt::Display) -> BootError {
-        self.inconsistent(format!("{BAD_BACKEND}{reason}"))
+    pub fn bad_backend(&self, reason: impl std::fmt::Display) -> Unbootable {
+        self.inconsistent(format!("{BAD_BACKEND}{reason}")).showing(Directory::BackendLost)
+    }
+
+    /// What a directory with data and without a WAL shows.
+    pub fn without_wal(&self) -> Directory {
+        if self.wal == self.default_wal() { Directory::WalLost } else { Directory::WalDirEmpty }
     }
 
     /// Where the WAL is without `--wal-dir`.
@@ -101,5 +106,5 @@ fn parent(path: &Path) -> &Path {
 }
 
 const DIR_MODE: u32 = 0o700;
-/// The prefix of a reason that means a corrupt backend. A new variant of [`BootError`] would break the public API.
+/// Begins the text of an error about a corrupt backend.
 pub(crate) const BAD_BACKEND: &str = "unusable backend: ";

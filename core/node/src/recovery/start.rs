@@ -1,4 +1,278 @@
-//! How a member starts.
+//! How a member starts: one table decides from the data directory, the flags and the peers (decision 31).
+//!
+//! A driver creates a [`Start`], and carries out its [`Verdict`]s until the member runs or is refused. It reports what it
+//! learns on the way with the `take_` methods.
 
-pub mod recorded;
+mod evidence;
 pub(crate) mod rejoin;
+mod table;
+pub(crate) mod testimony;
+#[cfg(test)]
+mod tests;
+mod unbootable;
+
+pub(crate) use evidence::Peers;
+pub use evidence::{Directory, Flag};
+pub(crate) use table::decide;
+pub use table::{Awaited, Question, Reason, Verdict};
+pub use testimony::MemberList;
+pub use unbootable::Unbootable;
+
+use crate::recovery::boot::{BootConfig, BootError, Identity, Joining};
+use crate::recovery::paths::Paths;
+use crate::recovery::recorded;
+use crate::recovery::wal_loss::lost_wal::{self, Fence};
+use membership::bootstrap::{self, Peer, Waiting};
+use membership::{Member, copy};
+use std::collections::BTreeSet;
+use types::MemberId;
+use vfs::Disk;
+
+/// The evidence that one process has gathered for its start.
+#[derive(Debug)]
+pub struct Start {
+    directory: Directory,
+    flags: Vec<Flag>,
+    peers: Peers,
+    /// The driver has found a mismatch of peer URLs, which is not explained yet.
+    is_moved: bool,
+    fence: Option<Fence>,
+    rejection: Option<BootError>,
+    /// The ID that the peers are asked about, and where.
+    own: Option<MemberId>,
+    urls_to_ask: BTreeSet<String>,
+    witness: Option<MemberList>,
+    blockers: Vec<String>,
+    /// The last verdicts included [`Verdict::Replace`]. So the cluster exists, even if its members stop responding.
+    is_replacing: bool,
+    /// No peer was seen whose name comes before this member's.
+    is_first: bool,
+}
+
+impl Start {
+    /// The start of a member with an empty directory, until [`Start::look`] finds more.
+    pub fn new(flags: &[Flag]) -> Self {
+        // `--force-new-cluster` overrides every automatic way to a cluster.
+        let is_forced = flags.contains(&Flag::Force);
+        let counts = |flag: &Flag| !is_forced || matches!(flag, Flag::Force | Flag::Existing);
+        Self {
+            directory: Directory::Empty,
+            flags: flags.iter().copied().filter(counts).collect(),
+            peers: Peers::NotAsked,
+            is_moved: false,
+            fence: None,
+            rejection: None,
+            own: None,
+            urls_to_ask: BTreeSet::new(),
+            witness: None,
+            blockers: Vec::new(),
+            is_replacing: false,
+            is_first: true,
+        }
+    }
+
+    /// What to do on the evidence so far.
+    pub fn verdict(&self) -> Verdict {
+        decide(if self.is_moved { Directory::Moved } else { self.directory }, &self.flags, self.peers)
+    }
+
+    /// Reads what the directory shows without a boot. Boot reports what cannot be read.
+    pub fn look(&mut self, disk: &dyn Disk, config: &BootConfig) {
+        let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
+        self.fence = Fence::read(disk, &paths.data).ok().flatten();
+        let has_wal = wal::exists(disk, &paths.wal).unwrap_or(true);
+        self.directory = if has_wal && self.fence.as_ref().is_some_and(Fence::is_of_sole_voter) {
+            Directory::FencedAlone
+        } else if has_wal && disk.exists(&recorded::removal_note(&paths.data)).unwrap_or(false) {
+            Directory::Dismissed
+        } else if has_wal || recorded::has_applied_entries(disk, &paths) {
+            Directory::Data
+        } else if lost_wal::has_set_aside(disk, &paths) {
+            Directory::Cleared
+        } else {
+            Directory::Empty
+        };
+        if !has_wal {
+            // A member cannot continue alone without its WAL.
+            self.flags.retain(|flag| *flag != Flag::Survivor);
+        }
+        self.ask_again();
+    }
+
+    /// Forgets the peers' responses, after a wait or a failed replacement.
+    pub fn ask_again(&mut self) {
+        self.peers = Peers::NotAsked;
+    }
+
+    /// Takes the finding that the directory [is suspect](copy::is_suspect).
+    pub fn take_mismatch_of_urls(&mut self) {
+        self.is_moved = true;
+    }
+
+    /// Takes boot's rejection of the directory.
+    pub fn take_rejection(&mut self, disk: &dyn Disk, config: &BootConfig, rejection: Unbootable) {
+        self.fence = Fence::read(disk, &config.data_dir).ok().flatten();
+        let is_restored = |fence| lost_wal::is_restored(disk, &config.data_dir, fence);
+        self.directory = match rejection.directory {
+            // A disk that spoils the new files too must not make the member start over forever.
+            _ if matches!(self.verdict(), Verdict::Recover | Verdict::Replace) => Directory::Rejected,
+            // The runtime has already tried what the table has for these.
+            Directory::BackendLost | Directory::Disputed => Directory::Rejected,
+            Directory::Fenced | Directory::Upheld if self.fence.as_ref().is_some_and(is_restored) => {
+                Directory::Restored
+            }
+            directory => directory,
+        };
+        (self.rejection, self.own, self.is_replacing, self.is_moved) =
+            (Some(rejection.error), None, false, false);
+        self.ask_again();
+    }
+
+    /// Takes the response to [`Question::Address`].
+    pub fn take_address(&mut self, finding: copy::Verdict) {
+        (self.is_moved, self.peers) = match finding {
+            copy::Verdict::Start | copy::Verdict::Rejoin => (false, Peers::NotAsked),
+            copy::Verdict::Copy => (true, Peers::Original),
+            copy::Verdict::Unreachable => (true, Peers::OtherPort),
+            _ => (true, Peers::Silent),
+        };
+        if finding == copy::Verdict::Rejoin {
+            self.directory = Directory::Dismissed;
+        }
+    }
+
+    /// Where to ask [`Question::Lists`], for a member with these `advertised` peer URLs. `config` must have `--initial-cluster`
+    /// even if there is a WAL.
+    pub fn urls_to_ask(
+        &mut self,
+        disk: &dyn Disk,
+        config: &BootConfig,
+        advertised: &[String],
+    ) -> Vec<String> {
+        if self.own.is_none() {
+            let others = config.initial_cluster.iter().filter(|(name, _)| *name != config.name);
+            self.urls_to_ask = others.flat_map(|(_, urls)| urls.clone()).collect();
+            if self.is_blank() {
+                let founder = Identity::of_founder(&config.name, &config.initial_cluster, &config.token);
+                self.own = founder.ok().map(|founder| founder.member);
+            } else {
+                let members = recorded::members(disk, &config.data_dir);
+                let voters = testimony::voters_among(&members);
+                // Nobody else has all that a sole voter has committed.
+                self.own =
+                    recorded::own_id(disk, config, advertised, &members).filter(|id| !voters.is_sole(*id));
+                self.learn_urls(&members);
+            }
+        }
+        self.urls_to_ask.iter().filter(|_| self.own.is_some()).cloned().collect()
+    }
+
+    /// Takes the responses to [`Question::Lists`].
+    pub fn take_lists(&mut self, lists: &[MemberList]) {
+        let own = self.own.filter(|_| !self.urls_to_ask.is_empty());
+        let (peers, witness) = own.map_or((Peers::Absent, None), |own| testimony::of_lists(own, lists));
+        (self.peers, self.witness) = (peers, witness.cloned());
+        // The cluster may have changed since the directory and the flags were written.
+        witness.into_iter().for_each(|list| self.learn_urls(&list.members));
+    }
+
+    /// Takes the response to [`Question::Place`].
+    pub fn take_place(&mut self, has_run: bool) {
+        self.peers = if has_run { Peers::Emptied } else { Peers::Added };
+    }
+
+    /// Takes the responses to [`Question::Statuses`], for the member `name` at the peer URLs `urls`.
+    pub fn take_statuses(&mut self, name: &str, urls: &[String], peers: &[Peer]) {
+        self.is_first = peers.iter().all(|peer| *peer.name > *name);
+        self.peers = if self.is_blank() {
+            let (evidence, blockers) = testimony::of_statuses(name, urls, self.intent(), peers);
+            self.blockers = blockers.into_iter().map(|peer| peer.name.clone()).collect();
+            match evidence {
+                Peers::Silent | Peers::AllEmpty if self.is_replacing => Peers::HasRun,
+                // The peers have since been bootstrapped or restored, or have added this member.
+                Peers::Unconfirmed if self.is_replacing => Peers::NeverRan,
+                evidence => evidence,
+            }
+        } else if self.is_replacing && !self.fence.as_ref().is_some_and(|fence| is_outgrown(fence, peers)) {
+            Peers::Stalled
+        } else {
+            Peers::HasRun
+        };
+        self.is_replacing |= self.verdict() == Verdict::Replace;
+    }
+
+    /// Takes the finding that there is no peer to ask [`Question::Statuses`].
+    pub fn take_solitude(&mut self) {
+        if self.is_blank() {
+            self.take_statuses("", &[], &[]);
+        } else {
+            self.peers = Peers::Absent;
+        }
+    }
+
+    /// Takes the response to [`Question::QuorumLoss`], which is asked only once.
+    pub fn take_quorum_loss(&mut self, is_lost: bool) {
+        if is_lost {
+            self.peers = Peers::QuorumLost;
+        } else {
+            self.flags.retain(|flag| *flag != Flag::Survivor);
+        }
+    }
+
+    /// What the member tells its peers while it asks for their statuses.
+    pub fn waiting(&self) -> Waiting {
+        match self.intent() {
+            Waiting::ToFound if !self.is_first => Waiting::ToBootstrap,
+            intent => intent,
+        }
+    }
+
+    /// The names of the peers behind [`Awaited::Founders`].
+    pub fn blockers(&self) -> &[String] {
+        &self.blockers
+    }
+
+    /// The member's identity and all members, if a response to [`Question::Lists`] has shown that it has run.
+    pub fn earlier_place(&self) -> Option<(Joining, &[Member])> {
+        let list = self.witness.as_ref()?;
+        Some((Joining { cluster: list.cluster, member: self.own? }, &list.members))
+    }
+
+    /// The directory's fence, when it was last read.
+    pub fn fence(&self) -> Option<&Fence> {
+        self.fence.as_ref()
+    }
+
+    /// Why boot has last rejected the directory.
+    pub fn rejection(&self) -> Option<&BootError> {
+        self.rejection.as_ref()
+    }
+
+    /// Whether the directory has neither a WAL nor data.
+    pub fn is_blank(&self) -> bool {
+        matches!(self.directory, Directory::Empty | Directory::Cleared)
+    }
+
+    /// What the member would do if all its peers were empty.
+    fn intent(&self) -> Waiting {
+        match decide(self.directory, &self.flags, Peers::AllEmpty) {
+            _ if self.is_replacing => Waiting::ToRejoin,
+            Verdict::Bootstrap => Waiting::ToBootstrap,
+            Verdict::FoundAlone => Waiting::ToFound,
+            Verdict::Restore => Waiting::ToRestore,
+            _ => Waiting::ToRejoin,
+        }
+    }
+
+    fn learn_urls(&mut self, members: &[Member]) {
+        let others = members.iter().filter(|member| Some(member.id) != self.own);
+        self.urls_to_ask.extend(others.flat_map(|member| member.peer_urls.clone()));
+    }
+}
+
+/// Whether the peers of a fenced sole voter list other voters. Once they have removed the member they send it nothing, so a review would
+/// lift the fence, and the member would serve its stale data as a second cluster.
+fn is_outgrown(fence: &Fence, peers: &[Peer]) -> bool {
+    let is_new_voter = |member: &Member| !member.is_learner && Some(member.id) != fence.own;
+    fence.is_of_sole_voter() && bootstrap::member_lists(peers).concat().iter().any(is_new_voter)
+}

@@ -25,6 +25,9 @@ pub enum Action {
     Recover(Recovery),
     /// The runtime has ended; this is the last action.
     End(End),
+    /// Fetch the member lists of all peers, above all that of this sender, and report [`Completion::MemberLists`]. Only with
+    /// [`crate::Features::asks_peers`].
+    AskPeers(MemberId),
 }
 
 /// What [`Action::Recover`] is for.
@@ -99,6 +102,13 @@ pub enum Completion {
     /// The client of a proposal or membership change has left. If the request has reached no leader yet, it never will:
     /// it could overwrite what that client writes next. This may arrive before the request itself.
     Withdrawn(types::RequestId),
+    /// The result of [`Action::AskPeers`].
+    MemberLists {
+        /// The peer that the action named.
+        sender: MemberId,
+        /// The peers of this cluster that have responded, with their members.
+        lists: Vec<(MemberId, Vec<membership::Member>)>,
+    },
 }
 
 /// What a runtime reports for the server log.
@@ -123,7 +133,7 @@ pub enum RuntimeEvent {
     /// The member was bootstrapped on an empty directory, but its cluster exists already. These files were set aside, and it
     /// recovers from its peers.
     FounderReset(Option<std::path::PathBuf>),
-    /// The member has lost its WAL but not its backend, which was set aside here.
+    /// The member's WAL is missing, short or corrupt, and its files were set aside here.
     FilesSetAside(std::path::PathBuf),
     /// The Raft log does not tell how this entry was applied, so the member takes the state of a peer that has applied it.
     TakesPeersState(types::LogIndex),

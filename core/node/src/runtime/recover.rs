@@ -1,50 +1,21 @@
 //! The blocking steps between two boots.
 
 use super::{End, Next, RepairSource, Repairing, Runtime, RuntimeEvent, State};
-use crate::member::Member;
 use crate::member::carry_over::CarryOver;
-use crate::member::features::Features;
 use crate::member::io::{Input, Output};
 use crate::recovery::boot::history;
-use crate::recovery::boot::{BootConfig, BootError, Booted, Joining, Newcomer, boot_as, renew_as};
+use crate::recovery::boot::{BootConfig, BootError, Newcomer, renew_as};
 use crate::recovery::database::index_file;
 use crate::recovery::fence::fence_review::Outcome;
 use crate::recovery::paths::Paths;
 use crate::recovery::repair::{Repair, RepairEvent, RepairStep};
 use crate::recovery::wal_loss::loss_record::LossRecord;
 use crate::recovery::wal_loss::lost_wal::{self, Fence, Finding};
-use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
-use vfs::{Cx, Disk};
+use vfs::Cx;
 
 pub(super) fn paths(config: &BootConfig) -> Paths {
     Paths::new(&config.data_dir, config.wal_dir.as_deref())
-}
-
-/// The boot at the start of the process. Also returns where the files of a member without a WAL were set aside.
-pub(super) async fn first_boot(
-    cx: &Cx,
-    disk: &Arc<dyn Disk>,
-    config: &BootConfig,
-    features: &Features,
-) -> Result<(Booted, Option<PathBuf>), BootError> {
-    let newcomer = match (&features.standby, &features.returns_to) {
-        (Some(standby), _) => Newcomer::Standby(standby),
-        (None, Some(members)) => Newcomer::Returning(members),
-        (None, None) => Newcomer::Plain,
-    };
-    // A separate WAL directory that is empty is more likely a volume that was not mounted.
-    let may_drop_backend = matches!(newcomer, Newcomer::Returning(_)) && config.wal_dir.is_none();
-    match boot_as(cx, disk.clone(), config, newcomer).await {
-        Err(error)
-            if may_drop_backend && error.is_lost_wal() && !wal::exists(&**disk, &paths(config).wal)? =>
-        {
-            let aside = lost_wal::set_aside(cx, &**disk, &config.data_dir, None).await?;
-            Ok((boot_as(cx, disk.clone(), config, newcomer).await?, aside))
-        }
-        booted => Ok((booted?, None)),
-    }
 }
 
 impl Runtime {
@@ -83,7 +54,9 @@ impl Runtime {
                 let repair = Repair::open_for(cx, self.disk.clone(), config, &cause, Some(index)).await?;
                 self.begin_repair(carry_over, repair, cause, false)?;
             }
-            State::Closing(member, Next::ResetFounder) => self.reset_founder(cx, *member).await?,
+            State::Closing(member, Next::Fence(_, End::Fenced(_))) if self.starts_over(&member) => {
+                self.start_over(cx, *member).await?;
+            }
             State::Closing(member, Next::Fence(bar, end)) => {
                 let (fence, dir) = (Fence::of(&member), &self.config.data_dir);
                 let written =
@@ -116,23 +89,6 @@ impl Runtime {
         let booted =
             renew_as(cx, self.disk.clone(), self.config.clone(), carry_over, Newcomer::Plain).await?;
         self.begin(booted, is_first)
-    }
-
-    /// Sets the member's files aside, and boots it as one that has lost its Raft log. Its bootstrap entries match the cluster's, so the
-    /// leader would not send it the cluster's initial state. With an empty Raft log it gets that state as a snapshot.
-    async fn reset_founder(&mut self, cx: &Cx, member: Member) -> Result<(), BootError> {
-        let members = Fence::of(&member).members;
-        let carry_over = member.into_carry_over();
-        let aside =
-            lost_wal::set_aside(cx, &*self.disk, &self.config.data_dir, self.config.wal_dir.as_deref())
-                .await?;
-        self.events.push_back(RuntimeEvent::FounderReset(aside));
-        self.began_empty = false;
-        let joining = Some(Joining { cluster: self.info.cluster, member: self.info.member });
-        let config = BootConfig { joining, ..self.config.clone() };
-        let booted =
-            renew_as(cx, self.disk.clone(), config, carry_over, Newcomer::Returning(&members)).await?;
-        self.begin(booted, false)
     }
 
     pub(super) fn begin_repair(

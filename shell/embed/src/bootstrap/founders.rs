@@ -3,3 +3,33 @@
 pub(crate) mod discovery;
 pub(crate) mod srv_discovery;
 pub(crate) mod url_discovery;
+
+use crate::running::open_archives;
+use crate::{Options, StartError};
+
+pub(crate) fn uses_discovery(options: &Options) -> bool {
+    options.discovery.is_some() || options.extensions.settings.url_discovery.is_some()
+}
+
+/// Replaces the initial cluster with the result of discovery, if that is configured and has not run yet.
+pub(crate) fn discover(options: &mut Options) -> Result<(), StartError> {
+    if uses_discovery(options) {
+        // A member can register only once, so a wrong flag must fail the start before that.
+        open_archives(&mut options.clone()).map_err(StartError::Flags)?;
+    }
+    if let Some(discovery) = options.discovery.take() {
+        options.boot.initial_cluster = discovery.find(&options.boot.name, &options.advertise_peer_urls)?;
+    }
+    Ok(url_discovery::complete(options)?)
+}
+
+/// Replaces the initial cluster with this member alone.
+pub(crate) fn found_alone(options: &mut Options) -> Result<(), StartError> {
+    tracing::info!("no pod has data; founding a cluster, which the others will join");
+    // A random token gives a new cluster ID, so that returning volumes of an earlier cluster cannot join this one.
+    let mut nonce = [0; 8];
+    os::entropy::fill(&mut nonce)?;
+    options.boot.token += &format!("-{:016x}", u64::from_be_bytes(nonce));
+    options.boot.initial_cluster = vec![(options.boot.name.clone(), options.advertise_peer_urls.clone())];
+    Ok(())
+}

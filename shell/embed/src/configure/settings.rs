@@ -1,7 +1,7 @@
 //! The flags that Go etcd 3.7 does not have, as one value.
 
 use crate::bootstrap::directory::restore::Restore;
-use crate::bootstrap::rejoin::Rejoin;
+use crate::bootstrap::replace::Rejoin;
 use crate::configure::overload::ClientLimits;
 use crate::stateful_set::StatefulSet;
 use crate::tasks::backup::BackupFlags;

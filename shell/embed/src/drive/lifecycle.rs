@@ -8,6 +8,7 @@ use crate::drive::timed_thread::TimedThread;
 use crate::drive::{index_thread, scrub_thread};
 use crate::report::backend_log::BackendLog;
 use backend::Writer;
+use node::start::Unbootable;
 use node::{BootConfig, BootError, Runtime};
 use service::overload::Overload;
 use shared::Memory;
@@ -23,13 +24,15 @@ pub(crate) fn open(
     introduction: &JoinInfo,
     disk: Arc<dyn Disk>,
     overload: &Overload,
-) -> Result<Runtime, BootError> {
+) -> Result<Runtime, Unbootable> {
     let config =
         BootConfig { joining: introduction.joining, now_ms: os::clock::wall_ms(), ..options.boot.clone() };
     let mut features = options.extensions.settings.features.clone();
     features.offload = Some(overload.offload());
     features.reports_applied = tracing::enabled!(tracing::Level::DEBUG);
     features.returns_to.clone_from(&introduction.returns_to);
+    features.asks_peers = true;
+    features.is_archived = options.extensions.settings.backup.is_some();
     let mut entropy = [0; 8];
     os::entropy::fill(&mut entropy)
         .map_err(|error| BootError::Config(format!("cannot get random bytes: {error}")))?;
@@ -38,7 +41,7 @@ pub(crate) fn open(
     features.has_corruption_checks = checks.of_data.is_some() || checks.of_compactions.is_some();
     let shared = disk.clone();
     let open = async move |cx: vfs::Cx| {
-        Runtime::open(&cx.with_workers(os::workers()), shared, config, features).await
+        Runtime::start(&cx.with_workers(os::workers()), shared, config, features).await
     };
     let _task = os::progress::Task::of_this_thread();
     vfs::drive(&*disk, Job::new(open))

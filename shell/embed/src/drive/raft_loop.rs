@@ -142,6 +142,9 @@ impl RaftLoop {
                     Action::Standing(standing) => self.set_standing(standing),
                     // The receiving thread is gone only if the member is stopping.
                     Action::CompareHashes(request) => drop(self.driver.hashes.push(request)),
+                    Action::AskPeers(sender) => {
+                        crate::tasks::member_lists::spawn(self.driver.member.clone(), sender)
+                    }
                     Action::Recover(_) => return Ok(Pause::Recover),
                     Action::End(end) => return Ok(Pause::Ended(ended(end))),
                     _ => unreachable!("a member boots on the WAL thread"),

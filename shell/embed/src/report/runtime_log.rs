@@ -31,7 +31,8 @@ pub(crate) fn write(event: &RuntimeEvent, member: &Member) {
         ),
         RuntimeEvent::FilesSetAside(path) => warn!(
             path = %path.display(),
-            "the data directory has a backend but no WAL; set its files aside, delete them when they are no longer needed"
+            "recovering the unusable WAL from the other members; set this member's files aside, delete them when they are no \
+             longer needed"
         ),
         RuntimeEvent::TakesPeersState(index) => warn!(
             index = index.0,

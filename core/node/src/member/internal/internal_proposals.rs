@@ -108,6 +108,7 @@ impl InternalProposals {
         if !self.is_published
             && is_due
             && has_caught_up
+            && has_left_bootstrap(replica)
             && self.knows_dialect(replica)
             && self.propose_attributes(replica).is_ok()
         {
@@ -315,6 +316,12 @@ fn has_primarys_version(replica: &Replica) -> bool {
 
 fn is_alone(replica: &Replica) -> bool {
     replica.raft.is_sole_voter() && replica.cluster().members().len() <= 1
+}
+
+/// Published attributes tell a founder with nothing but bootstrap entries that it has lost its disk. So they must not precede its
+/// first durable entry from a leader.
+fn has_left_bootstrap(replica: &Replica) -> bool {
+    replica.raft.term_of(replica.raft.durable_index()) != Some(types::Term(alarms::FIRST_TERM))
 }
 
 /// The version that the cluster has settled on.

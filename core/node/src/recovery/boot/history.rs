@@ -7,8 +7,9 @@ use crate::member::integrity::history::digest::{Digest, Lineage, Point, mix};
 use crate::member::integrity::history::file::HistoryFile;
 use crate::member::integrity::history::report::Report;
 use crate::member::internal::alarms::FIRST_TERM;
-use crate::recovery::boot::{BootError, LogContent};
+use crate::recovery::boot::LogContent;
 use crate::recovery::paths::Paths;
+use crate::recovery::start::Unbootable;
 use prost::Message;
 use std::sync::Arc;
 use stdx::fnv::fnv1a_64;
@@ -23,7 +24,7 @@ pub(crate) fn restore(
     log: &LogContent,
     stage: &mut ApplyStage,
     now_ms: u64,
-) -> Result<History, BootError> {
+) -> Result<History, Unbootable> {
     let file =
         HistoryFile::new(disk.clone(), &paths.member, types::ClusterId(log.metadata.cluster_id), log.own());
     let head = stage.digest.head();

@@ -3,6 +3,7 @@
 use crate::recovery::boot::{BootConfig, BootError, LogContent, load_cluster};
 use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;
+use crate::recovery::start::{Directory, Unbootable};
 use apply::Inspection;
 use backend::Bucket;
 use membership::Cluster;
@@ -28,17 +29,19 @@ pub(crate) fn check(
     scan: &Scan,
     cluster: &Cluster,
     log: &LogContent,
-) -> Result<(), BootError> {
+) -> Result<(), Unbootable> {
     if let Some(missing) =
         Bucket::ALL.into_iter().find(|bucket| root.bucket(bucket.name().as_bytes()).is_none())
     {
         return Err(paths.bad_backend(format!("the backend has no bucket {}", missing.name())));
     }
     if let Some(Err(reason)) = scan.version(&scan.meta, backend::META_STORAGE_VERSION) {
-        return Err(paths.inconsistent(format!("storage version: {reason}")));
+        return Err(paths.inconsistent(format!("storage version: {reason}")).into());
     }
     if let Some(reason) = unsupported_version(scan, cluster.version()) {
-        return Err(paths.refused(format!("{reason}; downgrade it with the etcd release that wrote it")));
+        return Err(paths
+            .refused(format!("{reason}; downgrade it with the etcd release that wrote it"))
+            .into());
     }
     if let (Some(hold), Some(version)) = (demands.hold, cluster.version())
         && version > hold
@@ -46,16 +49,16 @@ pub(crate) fn check(
         let reason = format!(
             "its cluster version is {version} already and cannot be held at {hold}; raise or remove --hold-cluster-version"
         );
-        return Err(paths.refused(reason));
+        return Err(paths.refused(reason).into());
     }
     if cluster.is_removed(log.own()) {
         return Err(paths.refused(format!(
             "member {} was permanently removed from its cluster; add it again with an empty data directory",
             log.own()
-        )));
+        )).showing(Directory::Removed));
     }
     check_log(paths, scan, log)?;
-    check_entries(demands, paths, scan, cluster, log)
+    Ok(check_entries(demands, paths, scan, cluster, log)?)
 }
 
 /// Why this release cannot serve the storage version in `scan`, or the `cluster` version.
@@ -71,7 +74,7 @@ pub(crate) fn unsupported_version(scan: &Scan, cluster: Option<Version>) -> Opti
     })
 }
 
-fn check_log(paths: &Paths, scan: &Scan, log: &LogContent) -> Result<(), BootError> {
+fn check_log(paths: &Paths, scan: &Scan, log: &LogContent) -> Result<(), Unbootable> {
     let consistent = scan.consistent().0;
     let snapshot = log.snapshot.index;
     if consistent < snapshot {
@@ -84,7 +87,7 @@ fn check_log(paths: &Paths, scan: &Scan, log: &LogContent) -> Result<(), BootErr
         // intact older copy instead, as in etcd: its operator may have meant to roll back to it.
         let cluster = load_cluster(paths, scan)?;
         let repairs = consistent == 0 || cluster.member(log.own()).is_some() && cluster.members().len() > 1;
-        return Err(if repairs { paths.bad_backend(reason) } else { paths.inconsistent(reason) });
+        return Err(if repairs { paths.bad_backend(reason) } else { paths.inconsistent(reason).into() });
     }
     Ok(())
 }

@@ -6,6 +6,7 @@ use crate::recovery::database::checksums;
 use crate::recovery::database::index_file;
 use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;
+use crate::recovery::start::Unbootable;
 use std::sync::Arc;
 use vfs::{Cx, Disk};
 
@@ -15,7 +16,7 @@ pub(crate) async fn open_indexed(
     disk: &Arc<dyn Disk>,
     config: &BootConfig,
     paths: &Paths,
-) -> Result<(bolt::Db, Scan, Option<Event>), BootError> {
+) -> Result<(bolt::Db, Scan, Option<Event>), Unbootable> {
     let index = index_file::path(paths);
     let has_index = disk.exists(&index).unwrap_or(false);
     if has_index {
@@ -36,7 +37,7 @@ pub(crate) async fn open_backend(
     disk: &Arc<dyn Disk>,
     config: &BootConfig,
     paths: &Paths,
-) -> Result<(bolt::Db, Scan), BootError> {
+) -> Result<(bolt::Db, Scan), Unbootable> {
     let mut scan = new_scan(cx, config);
     let (checksums, options) = (checksums::path(paths), bolt::Options::default());
     let opened = bolt::Db::open_checksummed(cx, disk, &paths.db, &checksums, options, &mut scan).await;

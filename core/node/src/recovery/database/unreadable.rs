@@ -3,8 +3,8 @@
 //! A mapped read then raises SIGBUS, whose handler records the offset ([`vfs::UNREADABLE_PAGE_FILE`]) and exits.
 //! The next boot reads that place with a system call, and if the error is still there the backend is repaired.
 
-use crate::recovery::boot::BootError;
 use crate::recovery::paths::Paths;
+use crate::recovery::start::Unbootable;
 use crate::recovery::wal_loss::lost_wal::read_small;
 use vfs::{Disk, File, OpenMode};
 
@@ -12,7 +12,7 @@ use vfs::{Disk, File, OpenMode};
 const BLOCK_BYTES: u64 = 4096;
 
 /// Rejects the backend as corrupt if its meta pages or the noted page cannot be read.
-pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
+pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), Unbootable> {
     let (file, note) = (disk.open(&paths.db, OpenMode::Read)?, paths.snap.join(vfs::UNREADABLE_PAGE_FILE));
     let noted = read_small(disk, &note)?;
     let suspects = match noted.as_deref().map(|text| str::from_utf8(text).ok()?.trim().parse::<u64>().ok()) {

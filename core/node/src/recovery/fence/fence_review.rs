@@ -13,11 +13,12 @@ use crate::member::supervisor::Bar;
 use crate::recovery::boot::history::digest_of_log;
 use crate::recovery::boot::{BootConfig, BootInfo, read_log};
 use crate::recovery::paths::Paths;
+use crate::recovery::start::testimony::voters_among;
 use crate::recovery::wal_loss::lost_wal::{Fence, Finding};
 use proto::raftpb::{Message, MessageType};
 use rollback::Rollback;
 use std::collections::BTreeMap;
-use types::MemberId;
+use types::{MemberId, Voters};
 use vfs::Disk;
 
 /// Election timeouts after which an inconclusive review upholds the fence.
@@ -138,7 +139,7 @@ impl FenceReview {
 
     /// Returns the outcome, or `None` while the review is in progress.
     pub fn outcome(&mut self, now: u64) -> Option<Outcome> {
-        let voters: Vec<_> = self.fence.members.iter().filter(|it| !it.is_learner).map(|it| it.id).collect();
+        let voters = voters_among(&self.fence.members);
         let leaning = match &self.question {
             _ if self.is_removed => return Some(Outcome::Uphold),
             Question::Rollback(rollback) if rollback.proof().is_some() => return rollback.proof(),
@@ -163,13 +164,12 @@ fn compare(
     digest: &Digest,
     peers: &BTreeMap<MemberId, Peer>,
     own: MemberId,
-    voters: &[MemberId],
+    voters: &Voters,
 ) -> Option<Outcome> {
     if peers.values().any(|peer| peer.difference().is_some()) {
         return Some(Outcome::Uphold);
     }
     let agrees =
         |peer: &Peer| peer.head().is_some_and(|head| peer.agrees_at(head.index.min(digest.head().index)));
-    let agreeing = voters.iter().filter(|id| **id == own || peers.get(id).is_some_and(agrees));
-    (agreeing.count() > voters.len() / 2).then_some(Outcome::Lift)
+    voters.is_quorum(|id| id == own || peers.get(&id).is_some_and(agrees)).then_some(Outcome::Lift)
 }

@@ -146,7 +146,7 @@ fn has_run_elsewhere(disk: &dyn Disk, paths: &Paths, is_sealed: bool, log: &LogC
     Ok(paths.wal != paths.default_wal() && log.entries.iter().any(is_client_write))
 }
 
-fn is_client_write(entry: &Entry) -> bool {
+pub(crate) fn is_client_write(entry: &Entry) -> bool {
     entry.term > FIRST_TERM
         && match apply::decode_payload(entry) {
             Ok(Payload::Request(request)) => {

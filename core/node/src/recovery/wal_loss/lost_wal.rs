@@ -8,6 +8,8 @@ use crate::member::supervisor::{Bar, LostEntry};
 use crate::recovery::boot::{BootError, read_log};
 use crate::recovery::fence::fence_validity::is_void;
 use crate::recovery::paths::{Paths, make_dirs};
+use crate::recovery::start::testimony::voters_among;
+use crate::recovery::start::{Directory, Unbootable};
 use membership::Member;
 use std::path::{Path, PathBuf};
 use types::MemberId;
@@ -22,6 +24,7 @@ pub const REMEDY: &str = "start the member on an empty data directory with --ini
 const FENCE: &str = "fenced";
 /// The new name of a fence for a diverged history, once it was lifted because the peers had been restored too.
 const LIFTED: &str = "fenced.lifted";
+const MOVING: &str = "moving: files";
 const FENCE_BYTES_MAX: usize = 1 << 16;
 const ASIDE_PREFIX: &str = "replaced-";
 
@@ -41,7 +44,7 @@ impl Fence {
     }
 
     pub(crate) fn is_of_sole_voter(&self) -> bool {
-        self.own.is_some() && self.members.iter().filter(|it| !it.is_learner).map(|it| it.id).eq(self.own)
+        self.own.is_some_and(|own| voters_among(&self.members).is_sole(own))
     }
 
     /// The member's own record, if the directory was bootstrapped or restored and has never served.
@@ -93,13 +96,15 @@ pub(crate) struct Finding {
     pub bar: Option<Bar>,
     /// The term and index of the last entry in the Raft log; oxetcd 0.3.0 wrote none.
     pub wal_end: Option<(u64, u64)>,
+    /// The files are being set aside.
+    pub is_moving: bool,
 }
 
 impl Finding {
     /// Combines `bar` with the current end of the Raft log.
     pub fn new(bar: Bar, raft: &raft::Raft) -> Self {
         let last = raft.status().last;
-        Self { bar: Some(bar), wal_end: raft.term_of(last).map(|term| (term.0, last.0)) }
+        Self { bar: Some(bar), wal_end: raft.term_of(last).map(|term| (term.0, last.0)), is_moving: false }
     }
 
     pub fn read(disk: &dyn Disk, paths: &Paths) -> Self {
@@ -117,7 +122,11 @@ impl Finding {
                 (membership::parse_member_id(leader.as_bytes()).ok()?, numbers(rest)?);
             Some(Bar::LostEntries(Some(LostEntry { leader, term, index })))
         });
-        Self { bar: diverged.or(lost), wal_end: field("wal ends: ").and_then(numbers) }
+        Self {
+            bar: diverged.or(lost),
+            wal_end: field("wal ends: ").and_then(numbers),
+            is_moving: field(MOVING).is_some(),
+        }
     }
 
     fn lines(&self) -> Vec<String> {
@@ -132,6 +141,7 @@ impl Finding {
             Some(Bar::LostEntries(None)) | None => Vec::new(),
         };
         lines.extend(self.wal_end.map(|(term, index)| format!("wal ends: {term} {index}")));
+        lines.extend(self.is_moving.then(|| MOVING.to_owned()));
         lines
     }
 }
@@ -140,33 +150,23 @@ fn is_diverged(disk: &dyn Disk, paths: &Paths) -> bool {
     matches!(Finding::read(disk, paths).bar, Some(Bar::Diverged { .. }))
 }
 
-impl BootError {
-    /// Whether the WAL is lost, corrupt or rolled back, so that the member must not vote with this directory.
-    pub fn is_lost_wal(&self) -> bool {
-        use wal::Error::{Corrupt, NoSegment, SnapshotMismatch};
-        match self {
-            Self::Log(Corrupt { .. } | NoSegment { .. } | SnapshotMismatch { .. }) => true,
-            Self::Refused { reason, .. } | Self::Inconsistent { reason, .. } => reason.ends_with(REMEDY),
-            _ => false,
-        }
-    }
-}
-
 /// Rejects a directory whose fence is not [void](is_void). Everything that votes with an existing WAL calls this first.
-pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
+pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), Unbootable> {
     let path = paths.member.join(FENCE);
     if let Some(fence) = Fence::read(disk, &paths.data)? {
         let finding = Finding::read(disk, paths);
         if read_log(disk, paths).is_ok_and(|log| is_void(&fence, &finding, &log)) {
             return Ok(());
         }
+        let directory = if finding.is_moving { Directory::WalLost } else { Directory::Fenced };
         let finding = match finding.bar {
             Some(Bar::Diverged { finding, .. }) => {
                 format!("{finding}; to keep this history instead use --force-new-cluster")
             }
             _ if fence.is_of_sole_voter() => {
                 "another cluster with the same ID counts this sole voter as its member; to keep this directory, stop the \
-                 members of that cluster and start this one again"
+                 members of that cluster and start this one again; to rejoin that cluster without this directory's \
+                 writes, move the directory away and start with the same flags"
                     .to_owned()
             }
             _ if content(disk, paths)?.is_some_and(|bytes| bytes.is_empty()) => {
@@ -174,9 +174,16 @@ pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
                  the run before"
                     .to_owned()
             }
+            Some(Bar::LostEntries(Some(_))) => {
+                "its WAL was lost or rolled back; unless you are rolling back all members, run etcdctl move-leader, and \
+                 the next start recovers"
+                    .to_owned()
+            }
             _ => "its WAL was lost or rolled back".to_owned(),
         };
-        return Err(paths.refused(format!("{} records that {finding}; {REMEDY}", path.display())));
+        return Err(paths
+            .refused(format!("{} records that {finding}; {REMEDY}", path.display()))
+            .showing(directory));
     }
     Ok(())
 }
@@ -258,7 +265,7 @@ pub fn check_replaceable(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path
     match crate::recovery::boot::open_to_read(disk, &paths, &paths.db) {
         Err(error @ BootError::InUse(_)) => Err(error),
         Ok(root) if !wal::exists(disk, &paths.wal)? => {
-            let scan = crate::recovery::start::recorded::scan_buckets(
+            let scan = crate::recovery::recorded::scan_buckets(
                 &root,
                 &[backend::Bucket::Meta, backend::Bucket::Cluster],
             );
@@ -298,9 +305,15 @@ pub async fn set_aside(
     }
     make_dirs(disk, &member)?;
     cx.sync_dir(data_dir).await?;
-    fence(cx, disk, data_dir, &Fence::default()).await?;
+    fence_for(cx, disk, data_dir, &Fence::default(), &Finding { is_moving: true, ..Finding::default() })
+        .await?;
     move_entries(cx, disk, &wal, is_segment).await?;
     move_entries(cx, disk, &member, is_current).await
+}
+
+/// Whether [`set_aside`] has left files in the directory.
+pub(crate) fn has_set_aside(disk: &dyn Disk, paths: &Paths) -> bool {
+    list(disk, &paths.member).is_ok_and(|names| names.iter().any(|name| name.starts_with(ASIDE_PREFIX)))
 }
 
 fn list(disk: &dyn Disk, dir: &Path) -> vfs::Result<Vec<String>> {
@@ -353,7 +366,7 @@ mod tests {
         let (disk, paths) = (MemDisk::new(), Paths::new(Path::new("/d"), None));
         make_dirs(&disk, &paths.member).unwrap();
         disk.open(&paths.member.join(FENCE), OpenMode::Create { mode: 0o600 }).unwrap();
-        let error = check(&disk, &paths).unwrap_err();
+        let error = check(&disk, &paths).unwrap_err().error;
         assert!(error.is_lost_wal() && error.to_string().contains("without the reason"), "{error}");
     }
 

@@ -10,6 +10,7 @@ use crate::recovery::boot::v2_recovery::Recovery;
 use crate::recovery::boot::{BootError, LogContent, load_cluster, read_log_at};
 use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;
+use crate::recovery::start::{Directory, Unbootable};
 use crate::recovery::wal_loss::lost_wal::{self, Fence, REMEDY};
 use membership::Cluster;
 use proto::raftpb::{HardState, Snapshot, SnapshotMetadata};
@@ -52,7 +53,7 @@ pub(crate) struct Gap {
 
 impl Skew<'_> {
     /// Changes `log`, in memory, so that it covers the consistent index where that is safe.
-    pub fn resolve(&self, log: &mut LogContent) -> Result<Resolved, BootError> {
+    pub fn resolve(&self, log: &mut LogContent) -> Result<Resolved, Unbootable> {
         if let Some(older) = self.read_from_older_snapshot(log)? {
             *log = older;
         }
@@ -74,7 +75,7 @@ impl Skew<'_> {
             return Err(self.paths.inconsistent(format!(
                 "backend consistent index {} is ahead of the last WAL index {after}; check --wal-dir, {hint}or {REMEDY}",
                 self.scan.consistent()
-            )));
+            )).showing(Directory::WalLost));
         }
         let gap = self.skip_to_backend(log, &cluster, after, has_other_voters)?;
         Ok(Resolved { cluster, corrections, gap: Some(gap) })

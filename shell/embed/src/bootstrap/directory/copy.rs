@@ -14,78 +14,99 @@ use os::RealDisk;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 use tokio::runtime::{Builder, LocalOptions};
 use types::{ClusterId, MemberId};
 
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const LOOKS_LIKE_COPY: &str = "the data directory looks like a copy, because its peer URLs do not lead here, and \
     --initial-cluster names none of its members";
 const REMEDY: &str = "to make a cluster of its own from a copy, use etcdutl snapshot restore --skip-hash-check on its \
     member/snap/db; if this is the member itself, correct --initial-advertise-peer-urls or run etcdctl member update";
 
-/// Returns once the member may contact the peers that its directory names.
-///
-/// # Errors
-/// The directory is a copy of a running member's, or the peers cannot reach this pod at its recorded peer URL.
-pub(crate) fn check(options: &Options) -> Result<(), StartError> {
-    let (disk, boot, advertised) = (RealDisk::new(), &options.boot, &options.advertise_peer_urls);
-    if joining::is_new(boot) {
-        return Ok(());
+/// A directory whose member has other peer URLs than this process.
+pub(crate) struct Suspect {
+    cluster: ClusterId,
+    id: MemberId,
+    members: Vec<Member>,
+    /// The member's peer URLs in the directory.
+    recorded: String,
+    is_of_other_pod: bool,
+    /// Present from the first examination until one clears the directory.
+    servers: Option<(Probe, WaitingServer)>,
+}
+
+impl Suspect {
+    pub fn of(options: &Options) -> Option<Self> {
+        let (disk, boot) = (RealDisk::new(), &options.boot);
+        let members = node::recorded::members(&disk, &boot.data_dir);
+        let is_of_other_pod = is_of_other_pod(options, &members);
+        if !is_of_other_pod && !copy::is_suspect(&options.advertise_peer_urls, &members) {
+            return None;
+        }
+        // Boot reports an unreadable WAL or a removed member.
+        let (cluster, id) = node::recorded::identity(&disk, &boot.data_dir, boot.wal_dir.as_deref())?;
+        let recorded = members.iter().find(|member| member.id == id)?.peer_urls.join(",");
+        Some(Self { cluster, id, members, recorded, is_of_other_pod, servers: None })
     }
-    let members = node::recorded::members(&disk, &boot.data_dir);
-    let is_of_other_pod = is_of_other_pod(options, &members);
-    if !is_of_other_pod && !copy::is_suspect(advertised, &members) {
-        return Ok(());
+
+    /// Finds out who responds at the recorded peer URLs.
+    pub fn examine(&mut self, options: &Options) -> Result<Verdict, StartError> {
+        let servers = match self.servers.take() {
+            Some(servers) => servers,
+            None => (Probe::start(options)?, WaitingServer::for_probes(options)?),
+        };
+        let finding = observe(options, &servers.0, (self.cluster, self.id), &self.members)?;
+        match finding {
+            Verdict::Start => {}
+            Verdict::Rejoin => removal::record(&options.boot.data_dir),
+            _ => self.servers = Some(servers),
+        }
+        Ok(finding)
     }
-    let identity = node::recorded::identity(&disk, &boot.data_dir, boot.wal_dir.as_deref());
-    // Boot reports an unreadable WAL or a removed member.
-    let Some((cluster, id)) = identity else { return Ok(()) };
-    let Some(own) = members.iter().find(|member| member.id == id) else { return Ok(()) };
-    let (probe, recorded) = (Probe::start(options)?, own.peer_urls.join(","));
-    let mut probes = WaitingServer::for_probes(options)?;
-    loop {
-        match observe(options, &probe, (cluster, id), &members)? {
-            Verdict::Start => break,
-            Verdict::Rejoin => {
-                removal::record(&boot.data_dir);
-                break;
+
+    /// Whether the last examination has shown that the directory is this member's.
+    pub fn is_cleared(&self) -> bool {
+        self.servers.is_none()
+    }
+
+    /// Tells the operator and the probes why the member waits.
+    pub fn report_wait(&mut self) {
+        let Self { id, recorded, is_of_other_pod, servers: Some((_, probes)), .. } = self else { return };
+        if *is_of_other_pod {
+            let reason = format!(
+                "this volume is that of the member at {recorded}, or a copy of it; give each pod its own volume, or an empty one"
+            );
+            if probes.set_reason(&reason) {
+                tracing::warn!("local-member-id" = %id, "waiting: {reason}");
             }
-            Verdict::Copy => {
-                return Err(StartError::Failed(format!(
-                    "data directory {} is a copy: its member {id} is running at {recorded}, and this process advertises {}. \
-                     Starting would disturb that cluster; {REMEDY}",
-                    boot.data_dir.display(),
-                    advertised.join(",")
-                )));
-            }
-            Verdict::Unreachable => {
-                return Err(StartError::Flags(format!(
-                    "the other members dial this one at the peer URL {recorded}, but it now advertises {}. Scheme and port \
-                     cannot change in a rollout; undo the change, or make it while the StatefulSet has one replica. \
-                     If this pod is no longer a member, delete its volume",
-                    advertised.join(",")
-                )));
-            }
-            _ if is_of_other_pod => {
-                let reason = format!(
-                    "this volume is that of the member at {recorded}, or a copy of it; give each pod its own volume, or an empty one"
-                );
-                if probes.set_reason(&reason) {
-                    tracing::warn!("local-member-id" = %id, "waiting: {reason}");
-                }
-            }
-            _ if probes.set_reason(LOOKS_LIKE_COPY) => tracing::warn!(
+        } else if probes.set_reason(LOOKS_LIKE_COPY) {
+            tracing::warn!(
                 "local-member-id" = %id,
-                "recorded-peer-urls" = recorded,
+                "recorded-peer-urls" = recorded.as_str(),
                 remedy = REMEDY,
                 "waiting: {LOOKS_LIKE_COPY}"
-            ),
-            _ => {}
+            );
         }
-        std::thread::sleep(RETRY_INTERVAL);
     }
-    Ok(())
+
+    pub fn error_of_copy(&self, options: &Options) -> StartError {
+        let Self { id, recorded, .. } = self;
+        StartError::Failed(format!(
+            "data directory {} is a copy: its member {id} is running at {recorded}, and this process advertises {}. \
+             Starting would disturb that cluster; {REMEDY}",
+            options.boot.data_dir.display(),
+            options.advertise_peer_urls.join(",")
+        ))
+    }
+
+    pub fn error_of_port(&self, options: &Options) -> StartError {
+        StartError::Flags(format!(
+            "the other members dial this one at the peer URL {}, but it now advertises {}. Scheme and port \
+             cannot change in a rollout; undo the change, or make it while the StatefulSet has one replica. \
+             If this pod is no longer a member, delete its volume",
+            self.recorded,
+            options.advertise_peer_urls.join(",")
+        ))
+    }
 }
 
 /// Whether the volume belongs to another pod of the StatefulSet. The members would mistake this pod for that one, and a

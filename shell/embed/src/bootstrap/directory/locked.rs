@@ -1,6 +1,7 @@
 //! Waiting for another process to release the data directory, as when a supervisor starts a member before the old one has exited.
 
-use crate::running::{Running, start};
+use crate::bootstrap::starter::{NotStarted, start};
+use crate::running::Running;
 use crate::{Options, StartError};
 use node::BootError;
 use std::fs::{File, TryLockError};
@@ -8,15 +9,15 @@ use std::path::Path;
 use std::time::Duration;
 
 /// As [`start`], but waits while the backend is locked. As in Go etcd, an address that is in use still fails at once.
-pub(crate) fn start_when_unlocked(options: &Options) -> Result<Running, StartError> {
+pub(crate) fn start_when_unlocked(options: &Options) -> Result<Running, NotStarted> {
     let backend = options.boot.data_dir.join("member/snap/db");
     let mut wal_retries = 0..WAL_RETRIES_MAX;
     loop {
-        match start(options.clone()) {
-            Err(StartError::Boot(BootError::InUse(_))) => {
+        match start(options) {
+            Err(NotStarted { error: StartError::Boot(BootError::InUse(_)), .. }) => {
                 tracing::info!(path = %backend.display(), "db file is flocked by another process, or taking too long");
             }
-            Err(StartError::Boot(BootError::Log(wal::Error::InUse { .. })))
+            Err(NotStarted { error: StartError::Boot(BootError::Log(wal::Error::InUse { .. })), .. })
                 if wal_retries.next().is_some() => {}
             outcome => return outcome,
         }

@@ -6,34 +6,31 @@
 use crate::bootstrap::peers::waiting::WaitingServer;
 use crate::stateful_set::StatefulSet;
 use crate::{Options, StartError};
+use node::recorded::removal_note;
 use std::fs::{self, File};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// Time for the operator who has removed the member of a pod to scale the StatefulSet too.
 const RETURN_AFTER: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-fn path(data_dir: &Path) -> PathBuf {
-    data_dir.join("member").join("removed")
-}
-
 /// Creates the marker file. It needs no fsync: without the file, the next start learns of the removal again.
 pub(crate) fn record(data_dir: &Path) {
-    if let Err(error) = File::create(path(data_dir)) {
+    if let Err(error) = File::create(removal_note(data_dir)) {
         tracing::warn!(%error, "failed to record this member's removal");
     }
 }
 
 pub(crate) fn is_recorded(data_dir: &Path) -> bool {
-    path(data_dir).exists()
+    removal_note(data_dir).exists()
 }
 
 /// Durably deletes the marker file, for a member that forces a new cluster.
 pub(crate) fn forget(data_dir: &Path) -> io::Result<()> {
     if is_recorded(data_dir) {
-        fs::remove_file(path(data_dir))?;
+        fs::remove_file(removal_note(data_dir))?;
         File::open(data_dir.join("member"))?.sync_all()?;
     }
     Ok(())

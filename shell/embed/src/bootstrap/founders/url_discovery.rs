@@ -1,13 +1,10 @@
 //! Finds the founders of a new cluster through `--discovery`.
 
-use crate::bootstrap::peers::joining;
 use crate::{JoinError, Options, dry_run};
 
 /// Replaces the initial cluster of a new member that has a discovery URL.
 pub(crate) fn complete(options: &mut Options) -> Result<(), JoinError> {
-    let Some(discovery) =
-        options.extensions.settings.url_discovery.take().filter(|_| joining::is_new(&options.boot))
-    else {
+    let Some(discovery) = options.extensions.settings.url_discovery.take() else {
         return Ok(());
     };
     // A member can register only once, so a port in use must fail the start before that.

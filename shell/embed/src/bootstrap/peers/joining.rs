@@ -3,8 +3,8 @@
 use crate::configure::options::Options;
 use membership::Member;
 use membership::bootstrap::{Status, Waiting};
-use node::{BootConfig, Joining};
-use os::RealDisk;
+use node::Joining;
+use node::start::MemberList;
 use rafthttp::Client;
 use service::Clock;
 use service::join::{self, Peers, Rejection};
@@ -39,43 +39,29 @@ pub(crate) struct JoinInfo {
     pub returns_to: Option<Vec<Member>>,
 }
 
-/// Whether the member has no WAL yet. An unreadable directory counts as not new, so that boot reports the error.
-pub(crate) fn is_new(boot: &BootConfig) -> bool {
-    let log_dir = boot.wal_dir.clone().unwrap_or_else(|| boot.data_dir.join("member").join("wal"));
-    !wal::exists(&RealDisk::new(), &log_dir).unwrap_or(true)
+impl JoinInfo {
+    /// For a member that was added to `members`, and has never run.
+    fn added(joining: Joining, members: &[Member]) -> Self {
+        let others = members.iter().filter(|member| member.id != joining.member);
+        let members = others.map(|member| (member.id, member.peer_urls.clone())).collect();
+        Self { joining: Some(joining), members, returns_to: None }
+    }
+
+    /// For one of `members` that has lost its Raft log.
+    pub fn returning(joining: Joining, members: &[Member]) -> Self {
+        Self { returns_to: Some(members.to_vec()), ..Self::added(joining, members) }
+    }
 }
 
-/// Queries the peers in `--initial-cluster` if this member is new: for its ID if it joins, and otherwise to check that it has
-/// not been bootstrapped already.
-///
-/// # Errors
-/// [`JoinError`].
-pub(crate) fn introduce(options: &Options) -> Result<JoinInfo, JoinError> {
-    if let Some(introduction) = &options.extensions.introduction {
-        return Ok(introduction.clone());
-    }
-    let boot = &options.boot;
-    if !is_new(boot) || (boot.initial_cluster.len() <= 1 && !options.joins_existing) {
-        return Ok(JoinInfo::default());
-    }
+/// See [`join::find_place`].
+pub(crate) fn find_place(options: &Options) -> Result<JoinInfo, JoinError> {
+    let (boot, client) = (&options.boot, Client::new(options.limits.dialing.clone()));
+    let flags = join::Flags { name: &boot.name, initial_cluster: &boot.initial_cluster, token: &boot.token };
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
-    runtime.block_on(async {
-        let peers = HttpPeers {
-            client: Client::new(options.limits.dialing.clone()),
-            logs_failures: options.joins_existing,
-        };
-        let flags =
-            join::Flags { name: &boot.name, initial_cluster: &boot.initial_cluster, token: &boot.token };
-        if !options.joins_existing {
-            join::check_new(&peers, &flags).await.map_err(rejected)?;
-            return Ok(JoinInfo::default());
-        }
-        let join::Place { joining, members, has_run, .. } =
-            join::find_place(&peers, &flags).await.map_err(rejected)?;
-        let others = members.iter().filter(|member| member.id != joining.member);
-        let others = others.map(|member| (member.id, member.peer_urls.clone())).collect();
-        Ok(JoinInfo { joining: Some(joining), members: others, returns_to: has_run.then_some(members) })
-    })
+    let join::Place { joining, members, has_run, .. } = runtime
+        .block_on(join::find_place(&HttpPeers { client, logs_failures: true }, &flags))
+        .map_err(rejected)?;
+    Ok(if has_run { JoinInfo::returning(joining, &members) } else { JoinInfo::added(joining, &members) })
 }
 
 /// See [`service::stateful_set::find_learner`].
@@ -88,17 +74,22 @@ pub(crate) async fn as_learner(
     let peers = HttpPeers::new(options.limits.dialing.clone());
     let (joining, members) = service::stateful_set::find_learner(&peers, urls, fenced, known).await?;
     tracing::info!("local-member-id" = %joining.member, "rejoining as a learner");
-    let others = members.into_iter().filter(|other| other.id != joining.member);
-    let members = others.map(|other| (other.id, other.peer_urls)).collect();
-    Some(JoinInfo { joining: Some(joining), members, returns_to: None })
+    Some(JoinInfo::added(joining, &members))
 }
 
 /// The member lists of the peers that respond at `urls`.
-pub(crate) fn member_lists(options: &Options, urls: &[String]) -> Result<Vec<Vec<Member>>, JoinError> {
+pub(crate) fn member_lists(
+    options: &Options,
+    urls: &[String],
+    timeout: Duration,
+) -> Result<Vec<MemberList>, JoinError> {
+    if urls.is_empty() {
+        return Ok(Vec::new());
+    }
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
     Ok(runtime.block_on(async {
         let peers = HttpPeers::new(options.limits.dialing.clone());
-        join::member_lists(&peers, urls.iter().map(String::as_str).collect()).await
+        join::ask_for_lists(&peers, urls.iter().map(String::as_str).collect(), timeout).await
     }))
 }
 

@@ -28,10 +28,9 @@ impl<'a> Others<'a> {
         all.filter(|(name, _)| *name != options.boot.name).cloned().collect()
     }
 
-    /// Whether the member is alone.
-    pub fn is_empty(&mut self) -> Result<bool, StartError> {
-        self.find_siblings()?;
-        Ok(self.members.is_empty())
+    /// Whether the last poll had nobody to ask.
+    pub fn is_empty(&self) -> bool {
+        self.members.is_empty()
     }
 
     /// Polls the status of each peer. Also returns the errors of those that did not respond.

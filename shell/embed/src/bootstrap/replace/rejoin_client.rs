@@ -1,7 +1,7 @@
 //! `--auto-rejoin` as a client of the other members: it drives [`membership::replace`] for this one.
 
 use crate::bootstrap::peers::joining::JoinInfo;
-use crate::bootstrap::rejoin::Rejoin;
+use crate::bootstrap::replace::Rejoin;
 use client::{Client, Credentials, PasswordFile};
 use gostd::arg::to_path;
 use membership::Member;
@@ -31,6 +31,30 @@ pub(crate) enum RejoinError {
     Rpc(#[from] client::Error),
     #[error(transparent)]
     Obstacle(#[from] membership::replace::Obstacle),
+}
+
+/// Why the cluster has rejected an RPC.
+enum Cause {
+    Denied,
+    Unhealthy,
+    NoQuorum,
+    Other,
+}
+
+impl Cause {
+    /// Go etcd gives these the same gRPC code, so only its messages tell them apart.
+    fn of(error: &client::Error) -> Self {
+        match error {
+            _ if error.is_access_denied() => Self::Denied,
+            client::Error::DeadlineExceeded => Self::NoQuorum,
+            client::Error::Status { message, .. } => match message.as_str() {
+                "etcdserver: unhealthy cluster" => Self::Unhealthy,
+                "etcdserver: no leader" | "context deadline exceeded" => Self::NoQuorum,
+                _ => Self::Other,
+            },
+            _ => Self::Other,
+        }
+    }
 }
 
 impl Rejoin {
@@ -158,20 +182,21 @@ impl Rejoin {
 
     /// The text of `setback`, with the remedy if the credentials were rejected.
     pub(crate) fn explain(&self, setback: &RejoinError) -> String {
-        match setback {
-            RejoinError::Rpc(error) if error.is_access_denied() => {
+        let RejoinError::Rpc(error) = setback else { return setback.to_string() };
+        match Cause::of(error) {
+            Cause::Denied => {
                 self.password().ok().flatten().and_then(|file| file.explain(error)).unwrap_or_else(|| {
                     format!("{error}; --auto-rejoin-user or --auto-rejoin-cert-file must name a user with the root role")
                 })
             }
-            RejoinError::Rpc(error) if error.to_string().contains("unhealthy cluster") => {
+            Cause::Unhealthy => {
                 format!("{error}: etcd adds a member only while all others are up; start or remove the one that is down")
             }
-            RejoinError::Rpc(error) if ["deadline exceeded", "no leader"].iter().any(|it| error.to_string().contains(it)) => format!(
+            Cause::NoQuorum => format!(
                 "{error}: the other members have no quorum, or their client URLs are unreachable; start those that are \
                  down, or if their data is lost, name a survivor with --auto-rejoin-survivor (recovery.survivor in the Helm chart)"
             ),
-            _ => setback.to_string(),
+            Cause::Other => setback.to_string(),
         }
     }
 }

@@ -12,8 +12,8 @@ const POLL_FOR: Duration = Duration::from_secs(30);
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Whether to force a new cluster.
-pub(crate) fn must_continue_alone(options: &Options) -> Result<bool, StartError> {
+/// Whether a quorum of this member's cluster reports the loss of its data.
+pub(crate) fn has_lost_quorum(options: &Options) -> Result<bool, StartError> {
     if has_applied_removal(options) {
         tracing::warn!(
             "ignoring --auto-rejoin-survivor: this member was removed, so its data ends there. To use that data, run \

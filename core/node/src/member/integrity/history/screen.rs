@@ -193,7 +193,8 @@ impl History {
 /// another member leads under its cluster ID, there are two clusters, and only the operator knows which one is wanted.
 fn admits_stranger(replica: &mut Replica, message: &Message) -> bool {
     let is_request = matches!(message.r#type(), MessageType::MsgProp | MessageType::MsgReadIndex);
-    if is_request || !replica.raft.is_sole_voter() {
+    // A founder that recovers its Raft log replays the time when it was alone.
+    if is_request || !replica.raft.is_sole_voter() || replica.supervisor.state().is_recovering() {
         return true;
     }
     let (sender, status) = (MemberId(message.from), replica.raft.status());
@@ -203,8 +204,9 @@ fn admits_stranger(replica: &mut Replica, message: &Message) -> bool {
     {
         let line = format!(
             "this member is the only voter that its data directory knows, but member {sender} leads a cluster with the same \
-             ID and counts it as a member: the directory was restored from a snapshot or an older copy. To keep it, stop \
-             the other members and start this one again; otherwise replace it (etcdctl member replace)"
+             ID and counts it as a member: the directory was emptied and has taken writes since, or was restored from a \
+             snapshot or an older copy. To keep it, stop the other members and start this one again. To rejoin them without \
+             its writes, move it away and start with the same flags, or replace the member (etcdctl member replace)"
         );
         replica.supervisor.report(Evidence::Barred(Bar::lost_entries(message), line));
     }

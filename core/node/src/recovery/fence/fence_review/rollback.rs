@@ -9,7 +9,7 @@ use crate::member::peer_message::PeerMessage;
 use crate::member::supervisor::LostEntry;
 use proto::raftpb::{Message, MessageType};
 use std::collections::BTreeSet;
-use types::MemberId;
+use types::{MemberId, Voters};
 
 pub(super) struct Rollback {
     own: MemberId,
@@ -86,13 +86,16 @@ impl Rollback {
 
     /// The tentative outcome, which another peer may still contradict. To lift the fence, a quorum must lack the entry. So must the leader
     /// that detected the loss, if this directory lists it as a voter.
-    pub fn leaning(&self, voters: &[MemberId]) -> Option<Outcome> {
+    pub fn leaning(&self, voters: &Voters) -> Option<Outcome> {
         if !self.holding.is_empty() {
             // A leader of two voters has stepped down without this member, and no other can be elected without it.
-            return Some(if voters.len() == 2 { Outcome::Recover } else { Outcome::Uphold });
+            return Some(if voters.partner_of(self.own).is_some() {
+                Outcome::Recover
+            } else {
+                Outcome::Uphold
+            });
         }
-        let is_leader_back = self.lacking.contains(&self.lost.leader) || !voters.contains(&self.lost.leader);
-        let lacking = voters.iter().filter(|voter| self.lacking.contains(voter)).count();
-        (is_leader_back && lacking > voters.len() / 2).then_some(Outcome::Lift)
+        let is_leader_back = self.lacking.contains(&self.lost.leader) || !voters.contains(self.lost.leader);
+        (is_leader_back && voters.is_quorum(|id| self.lacking.contains(&id))).then_some(Outcome::Lift)
     }
 }

@@ -1,13 +1,13 @@
 //! Reads the IDs and the member list of a data directory without booting it.
 
-use crate::recovery::boot::{open_to_read, read_log};
+use crate::recovery::boot::{BootConfig, open_to_read, read_log};
 use crate::recovery::database::restore::Scan;
 use crate::recovery::database::unreadable;
 use crate::recovery::paths::Paths;
 use crate::recovery::wal_loss::lost_wal::Fence;
 use backend::Bucket;
 use membership::Member;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use types::{ClusterId, MemberId};
 use vfs::Disk;
 
@@ -31,6 +31,38 @@ pub fn identity(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path>) -> Opt
 /// The member ID at the head of the newest WAL segment.
 pub fn member_id(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path>) -> Option<MemberId> {
     wal::newest_metadata(disk, &Paths::new(data_dir, wal_dir).wal).map(|metadata| MemberId(metadata.node_id))
+}
+
+/// The file by which a driver notes that a peer has reported the member's removal.
+pub fn removal_note(data_dir: &Path) -> PathBuf {
+    Paths::new(data_dir, None).member.join("removed")
+}
+
+/// The ID of the member that this process is, among the recorded `members`. `None` if the backend or the WAL may be another
+/// member's, or a copy.
+pub(crate) fn own_id(
+    disk: &dyn Disk,
+    config: &BootConfig,
+    advertised: &[String],
+    members: &[Member],
+) -> Option<MemberId> {
+    let (data_dir, wal_dir) = (&config.data_dir, config.wal_dir.as_deref());
+    let listed =
+        config.initial_cluster.iter().filter(|(name, _)| *name == config.name).flat_map(|(_, urls)| urls);
+    let urls: Vec<_> = listed.chain(advertised).collect();
+    if let Some(own) = members.iter().find(|member| member.peer_urls.iter().any(|url| urls.contains(&url))) {
+        return member_id(disk, data_dir, wal_dir).is_none_or(|id| id == own.id).then_some(own.id);
+    }
+    // The flags may be stale. Only a directory with a readable WAL has passed the check for a copy.
+    let (_, id) = identity(disk, data_dir, wal_dir)?;
+    members.iter().any(|member| member.id == id && member.name == config.name).then_some(id)
+}
+
+/// Whether the backend can be read, and has applied an entry.
+pub(crate) fn has_applied_entries(disk: &dyn Disk, paths: &Paths) -> bool {
+    unreadable::check(disk, paths).is_ok()
+        && open_to_read(disk, paths, &paths.db)
+            .is_ok_and(|root| scan_buckets(&root, &[Bucket::Meta]).consistent().0 > 0)
 }
 
 /// Scans these small `buckets`, each up to its first read error.

@@ -1,0 +1,153 @@
+//! A member that has bootstrapped without hearing from its peers may have lost its disk. This gathers the evidence that comes
+//! only once it runs (decision 31).
+
+use super::recover::paths;
+use super::{End, Runtime, RuntimeEvent, State};
+use crate::member::Member;
+use crate::member::supervisor::{Bar, Evidence};
+use crate::recovery::boot::{BootConfig, BootError, Joining, Newcomer, read_log, renew_as};
+use crate::recovery::start::testimony::has_run;
+use crate::recovery::start::{Directory, Peers, Verdict, decide};
+use crate::recovery::wal_loss::foreign_wal::is_client_write;
+use crate::recovery::wal_loss::lost_wal::{self, Fence};
+use proto::raftpb::{Message, MessageType};
+use std::collections::BTreeSet;
+use types::MemberId;
+use vfs::Cx;
+
+#[derive(Default)]
+pub(super) struct Founder {
+    /// It has founded a cluster of one, so it serves at once and has nobody to ask.
+    is_alone: bool,
+    /// The senders that have responded that this member has never run.
+    confirmed: BTreeSet<MemberId>,
+    /// The list of a peer that knows that it has.
+    members: Option<Vec<membership::Member>>,
+}
+
+impl Founder {
+    /// It rests on the directory alone, so a restart changes nothing.
+    pub fn of(member: &Member) -> Option<Self> {
+        let is_alone = !member.is_empty_founder();
+        let may_be_unused = !is_alone || member.status().last.0 > 0 && has_no_keys(member);
+        (may_be_unused && member.recovers_among().is_none()).then(|| Self { is_alone, ..Self::default() })
+    }
+}
+
+impl Runtime {
+    /// Whether `message` must wait until its sender has said whether this member has run before.
+    pub(super) fn must_ask_as_founder(&self, message: &Message) -> bool {
+        let (Some(founder), State::Running(member)) = (&self.founder, &self.state) else { return false };
+        !founder.is_alone
+            && member.raft().must_ask_sender_of(message)
+            && !founder.confirmed.contains(&MemberId(message.from))
+    }
+
+    /// Acts on the peers' member `lists`. Returns whether Raft may now see the messages of `sender`.
+    pub(super) fn admits_as_founder(
+        &mut self,
+        sender: MemberId,
+        lists: &[(MemberId, Vec<membership::Member>)],
+    ) -> bool {
+        let (Some(founder), State::Running(member)) = (&mut self.founder, &self.state) else { return false };
+        let says = |members: &[membership::Member]| has_run(member.id(), members);
+        let witness = lists.iter().find(|(_, members)| says(members) == Some(true));
+        let peers = if !member.is_empty_founder() {
+            // It has followed another leader meanwhile, and the lists may show this very run.
+            Peers::NeverRan
+        } else if witness.is_some() {
+            Peers::HasRun
+        } else if lists.iter().any(|(peer, members)| *peer == sender && says(members) == Some(false)) {
+            Peers::NeverRan
+        } else {
+            Peers::Silent
+        };
+        let verdict = decide(Directory::Unused, &[], peers);
+        if verdict == Verdict::Serve {
+            founder.confirmed.insert(sender);
+        } else if let (Verdict::Recover, Some((peer, members))) = (verdict, witness) {
+            founder.members = Some(members.clone());
+            self.end_as_founder(*peer);
+        }
+        verdict == Verdict::Serve
+    }
+
+    /// A cluster of two has no leader without this member, so a lone founder hears only a candidate. One with data ignores
+    /// it: the candidate may be a leftover of the cluster that a restore has replaced.
+    pub(super) fn notice_unknown_candidate(&mut self, message: &Message) {
+        let (Some(Founder { is_alone: true, .. }), State::Running(member)) = (&self.founder, &self.state)
+        else {
+            return;
+        };
+        if !is_from_unknown_candidate(member, message) {
+            return;
+        }
+        if self.starts_over(member) {
+            self.end_as_founder(MemberId(message.from));
+        } else {
+            self.founder = None;
+        }
+    }
+
+    fn end_as_founder(&mut self, witness: MemberId) {
+        let line = format!(
+            "this member was bootstrapped on an empty directory, but member {witness} knows an earlier run of it; to rejoin \
+             that cluster without the writes since, move the data directory away and start with the same flags"
+        );
+        let member = self.member_mut().expect("only a running member has messages");
+        member.report(Evidence::Barred(Bar::LostEntries(None), line));
+    }
+
+    /// Whether `member`, which belongs to a cluster that its directory does not know, recovers instead of being fenced.
+    pub(super) fn starts_over(&self, member: &Member) -> bool {
+        let is_unused = match &self.founder {
+            None => false,
+            // Whatever it has acknowledged is in its WAL.
+            Some(Founder { is_alone: true, .. }) => {
+                has_no_keys(member)
+                    && read_log(&*self.disk, &paths(&self.config))
+                        .is_ok_and(|log| log.snapshot.index == 0 && !log.entries.iter().any(is_client_write))
+            }
+            // It holds only what its peers have sent.
+            Some(_) => !self.was_ready,
+        };
+        decide(if is_unused { Directory::Unused } else { Directory::Fenced }, &[], Peers::HasRun)
+            == Verdict::Recover
+    }
+
+    /// Sets the member's files aside, and boots it as one that has lost its Raft log. Its bootstrap entries match the cluster's, so the
+    /// leader would not send it the cluster's initial state. With an empty Raft log it gets that state as a snapshot.
+    pub(super) async fn start_over(&mut self, cx: &Cx, member: Member) -> Result<(), BootError> {
+        let members = match self.founder.take() {
+            Some(Founder { members: Some(members), .. }) => members,
+            // The transport learns of the peers when they dial this member.
+            Some(Founder { is_alone: true, .. }) => Vec::new(),
+            _ => Fence::of(&member).members,
+        };
+        let carry_over = member.into_carry_over();
+        let aside =
+            lost_wal::set_aside(cx, &*self.disk, &self.config.data_dir, self.config.wal_dir.as_deref())
+                .await?;
+        self.events.push_back(RuntimeEvent::FounderReset(aside));
+        let joining = Some(Joining { cluster: self.info.cluster, member: self.info.member });
+        let config = BootConfig { joining, ..self.config.clone() };
+        let booted =
+            renew_as(cx, self.disk.clone(), config, carry_over, Newcomer::Returning(&members)).await?;
+        if std::mem::take(&mut self.was_ready) && self.features.is_archived {
+            let reason = "the backup has begun with the history that was set aside; restart the member, and it recovers";
+            self.end(End::Failed(reason.to_owned()));
+            return Ok(());
+        }
+        self.begin(booted, false)
+    }
+}
+
+fn has_no_keys(member: &Member) -> bool {
+    member.applier().revision() <= 1
+}
+
+fn is_from_unknown_candidate(member: &Member, message: &Message) -> bool {
+    matches!(message.r#type(), MessageType::MsgVote | MessageType::MsgPreVote)
+        && member.raft().is_sole_voter()
+        && member.applier().cluster().member(MemberId(message.from)).is_none()
+}

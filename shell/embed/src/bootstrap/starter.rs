@@ -1,0 +1,294 @@
+//! Gathers the evidence that [`node::start`] asks for, and carries out its verdicts.
+
+use crate::bootstrap::directory::copy::Suspect;
+use crate::bootstrap::directory::{fence, removal};
+use crate::bootstrap::founders;
+use crate::bootstrap::peers::joining::{self, JoinInfo};
+use crate::bootstrap::peers::others::Others;
+use crate::bootstrap::peers::waiting::WaitingServer;
+use crate::bootstrap::replace::{Attempt, Rejoin, survivor};
+use crate::running::assemble;
+use crate::{JoinError, Options, Running, StartError};
+use membership::bootstrap::{Peer, member_lists};
+use node::BootConfig;
+use node::start::{Awaited, Flag, Question, Reason, Start, Verdict};
+use os::RealDisk;
+use service::join::Rejection;
+use std::time::Duration;
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The timeouts of the first poll, as in etcd, and of later ones, which must reach even the most distant peer.
+const POLL_TIMEOUTS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(5)];
+
+/// Why the member has not started.
+pub(crate) struct NotStarted {
+    pub error: StartError,
+    /// Set if the table has refused the start.
+    pub reason: Option<Reason>,
+}
+
+impl From<StartError> for NotStarted {
+    fn from(error: StartError) -> Self {
+        Self { error, reason: None }
+    }
+}
+
+/// Returns once the member runs or is refused.
+pub(crate) fn start(options: &Options) -> Result<Running, NotStarted> {
+    let run = || {
+        let mut starter = Starter::new(options)?;
+        loop {
+            let verdict = starter.start.verdict();
+            if let Verdict::Refuse(reason) = verdict {
+                return Err(NotStarted { error: starter.explain(reason), reason: Some(reason) });
+            }
+            if let Some(running) = starter.carry_out(verdict)? {
+                return Ok(running);
+            }
+        }
+    };
+    unwind::Scope::default().catch(run).map_err(StartError::Failed)?
+}
+
+struct Starter<'a> {
+    options: Options,
+    start: Start,
+    others: Others<'a>,
+    /// These two hold ports, which the member needs when it boots.
+    suspect: Option<Suspect>,
+    server: Option<WaitingServer>,
+    timeout: Duration,
+    /// The last responses to [`Question::Statuses`], and the errors of the other peers.
+    statuses: Vec<Peer>,
+    failures: Vec<String>,
+    /// The member's place in the cluster, once a peer has shown it.
+    place: Option<JoinInfo>,
+}
+
+impl<'a> Starter<'a> {
+    fn new(options: &'a Options) -> Result<Self, StartError> {
+        let mut starter = Self {
+            options: options.clone(),
+            start: Start::new(&flags(options)?),
+            others: Others::of(options),
+            suspect: Suspect::of(options),
+            server: None,
+            timeout: POLL_TIMEOUTS[0],
+            statuses: Vec::new(),
+            failures: Vec::new(),
+            place: None,
+        };
+        starter.start.look(&RealDisk::new(), &options.boot);
+        if starter.suspect.is_some() {
+            starter.start.take_mismatch_of_urls();
+        } else {
+            starter.lift_obsolete_fence()?;
+        }
+        Ok(starter)
+    }
+
+    /// Returns the member if it runs now. Otherwise the evidence has changed.
+    fn carry_out(&mut self, verdict: Verdict) -> Result<Option<Running>, StartError> {
+        let place = match verdict {
+            Verdict::Ask(question) => return self.ask(question).map(|()| None),
+            Verdict::Wait(awaited) => return self.wait(awaited).map(|()| None),
+            Verdict::Replace => return self.replace(),
+            Verdict::Serve => None,
+            Verdict::Join | Verdict::Recover => Some(self.place.take().expect("a peer has shown it")),
+            Verdict::Bootstrap => founders::discover(&mut self.options).map(|()| None)?,
+            Verdict::FoundAlone => founders::found_alone(&mut self.options).map(|()| None)?,
+            Verdict::Restore => {
+                self.announce()?.set_reason("restoring a backup");
+                self.options
+                    .extensions
+                    .settings
+                    .restore
+                    .as_ref()
+                    .expect("the flag is set")
+                    .run(&self.options)?;
+                None
+            }
+            Verdict::ContinueAlone => {
+                (self.options.boot.forces_new_cluster, self.start) = (true, Start::new(&[Flag::Force]));
+                None
+            }
+            _ => unreachable!("the runtime performs {verdict:?}"),
+        };
+        self.boot(place.unwrap_or_default())
+    }
+
+    fn boot(&mut self, place: JoinInfo) -> Result<Option<Running>, StartError> {
+        (self.suspect, self.server) = (None, None);
+        let config = &self.options.boot;
+        if config.forces_new_cluster {
+            let failed = |error| StartError::Failed(format!("cannot remove member/removed: {error}"));
+            removal::forget(&config.data_dir).map_err(failed)?;
+        }
+        let rejection = match assemble(self.options.clone(), place)? {
+            Ok(running) => return Ok(Some(running)),
+            Err(rejection) => rejection,
+        };
+        let error = rejection.to_string();
+        self.start.take_rejection(&RealDisk::new(), config, rejection);
+        if matches!(self.start.verdict(), Verdict::Ask(_)) {
+            tracing::warn!(error, "cannot run on this data directory; looking for the other members");
+        }
+        Ok(None)
+    }
+
+    fn ask(&mut self, question: Question) -> Result<(), StartError> {
+        match question {
+            Question::Address => {
+                let suspect = self.suspect.as_mut().expect("it has raised the question");
+                self.start.take_address(suspect.examine(&self.options)?);
+                if suspect.is_cleared() {
+                    self.suspect = None;
+                    self.lift_obsolete_fence()?;
+                }
+            }
+            Question::Lists => self.ask_for_lists()?,
+            Question::Place => {
+                founders::discover(&mut self.options)?;
+                let place = self.place.insert(joining::find_place(&self.options)?);
+                self.start.take_place(place.returns_to.is_some());
+            }
+            Question::Statuses => self.ask_for_statuses()?,
+            Question::QuorumLoss => self.start.take_quorum_loss(survivor::has_lost_quorum(&self.options)?),
+            _ => unreachable!("{question:?} is not in the table"),
+        }
+        Ok(())
+    }
+
+    fn ask_for_lists(&mut self) -> Result<(), StartError> {
+        let initial_cluster = if self.start.is_blank() {
+            founders::discover(&mut self.options)?;
+            self.options.boot.initial_cluster.clone()
+        } else {
+            self.options.extensions.settings.listed.clone()
+        };
+        let config = BootConfig { initial_cluster, ..self.options.boot.clone() };
+        let urls = self.start.urls_to_ask(&RealDisk::new(), &config, &self.options.advertise_peer_urls);
+        let timeout = std::mem::replace(&mut self.timeout, POLL_TIMEOUTS[1]);
+        self.start.take_lists(&joining::member_lists(&self.options, &urls, timeout)?);
+        self.place =
+            self.start.earlier_place().map(|(joining, members)| JoinInfo::returning(joining, members));
+        Ok(())
+    }
+
+    fn ask_for_statuses(&mut self) -> Result<(), StartError> {
+        self.announce()?;
+        self.lift_obsolete_fence()?;
+        (self.statuses, self.failures) =
+            self.others.poll(std::mem::replace(&mut self.timeout, POLL_TIMEOUTS[1]))?;
+        if self.others.is_empty() {
+            self.start.take_solitude();
+        } else {
+            let urls = self.rejoin().own_urls(&self.options, &member_lists(&self.statuses).concat());
+            self.start.take_statuses(&self.options.boot.name, &urls, &self.statuses);
+        }
+        self.announce().map(drop)
+    }
+
+    fn lift_obsolete_fence(&mut self) -> Result<(), StartError> {
+        if self.start.fence().is_some() && fence::review(&self.options, POLL_TIMEOUTS[0])?.is_none() {
+            self.start.look(&RealDisk::new(), &self.options.boot);
+        }
+        Ok(())
+    }
+
+    fn wait(&mut self, awaited: Awaited) -> Result<(), StartError> {
+        match awaited {
+            Awaited::Original => self.suspect.as_mut().expect("it was examined").report_wait(),
+            Awaited::Founders => {
+                let members = self.start.blockers().join(", ");
+                let reason = self.others.explain_wait(&members, &self.statuses);
+                if self.announce()?.set_reason(&reason) {
+                    tracing::warn!(
+                        members,
+                        reason,
+                        unreachable = self.failures.join("; "),
+                        "waiting for members that may have the cluster's data; a new cluster starts once all are up and empty"
+                    );
+                }
+            }
+            Awaited::Quorum => {
+                const REASON: &str =
+                    "waiting for a quorum of the other members, to recover the unusable WAL from them";
+                let server =
+                    self.server.take().map_or_else(|| WaitingServer::for_probes(&self.options), Ok)?;
+                if self.server.insert(server).set_reason(REASON) {
+                    tracing::warn!("if-they-are-gone" = node::lost_wal::LOST_QUORUM_REMEDY, "{REASON}");
+                }
+            }
+            _ => unreachable!("{awaited:?} is not in the table"),
+        }
+        std::thread::sleep(if awaited == Awaited::Founders { POLL_INTERVAL } else { RETRY_INTERVAL });
+        self.start.ask_again();
+        Ok(())
+    }
+
+    fn replace(&mut self) -> Result<Option<Running>, StartError> {
+        let (fenced, known) =
+            (self.start.fence().and_then(|fence| fence.own), member_lists(&self.statuses).concat());
+        let error = match self.rejoin().replace(&self.options, fenced, &known)? {
+            Attempt::Added(place) => return self.boot(place),
+            Attempt::Failed(error) => error,
+        };
+        if self.announce()?.set_reason(&format!("waiting to rejoin: {error}")) {
+            tracing::warn!(error, "waiting to rejoin");
+        }
+        std::thread::sleep(RETRY_INTERVAL);
+        self.start.ask_again();
+        Ok(None)
+    }
+
+    /// Tells peers and probes what this member waits to do.
+    fn announce(&mut self) -> Result<&mut WaitingServer, StartError> {
+        let waiting = self.start.waiting();
+        let server = self.server.take().map_or_else(|| WaitingServer::start(&self.options, waiting), Ok)?;
+        server.set_waiting(waiting);
+        Ok(self.server.insert(server))
+    }
+
+    fn rejoin(&self) -> &Rejoin {
+        self.options.extensions.settings.rejoin.as_ref().expect("the verdict needs the flag")
+    }
+
+    fn explain(&self, reason: Reason) -> StartError {
+        let suspect = || self.suspect.as_ref().expect("it was examined");
+        match reason {
+            Reason::Copy => suspect().error_of_copy(&self.options),
+            Reason::Unreachable => suspect().error_of_port(&self.options),
+            Reason::Bootstrapped => {
+                let (joining, _) = self.start.earlier_place().expect("a peer has shown it");
+                JoinError::Rejected(Rejection::Bootstrapped(joining.member)).into()
+            }
+            Reason::Restored => StartError::Failed(
+                "rejoining would discard a restored snapshot; restore the other members too, or empty the data directory".into(),
+            ),
+            Reason::StandbyJoins => StartError::Flags(
+                "a standby is a new cluster of one member; to join a cluster, remove --standby-url".into(),
+            ),
+            Reason::SeveralRestore => StartError::Flags(
+                "for several members, --initial-restore-url needs --initial-cluster and --auto-rejoin".into(),
+            ),
+            _ => self.start.rejection().expect("only boot finds the other reasons").clone().into(),
+        }
+    }
+}
+
+fn flags(options: &Options) -> Result<Vec<Flag>, StartError> {
+    let (settings, boot) = (&options.extensions.settings, &options.boot);
+    let flags = [
+        boot.forces_new_cluster.then_some(Flag::Force),
+        options.joins_existing.then_some(Flag::Existing),
+        (boot.initial_cluster.len() <= 1 && !founders::uses_discovery(options)).then_some(Flag::Sole),
+        settings.standby.is_some().then_some(Flag::Standby),
+        settings.restore.is_some().then_some(Flag::Backup),
+        (!settings.waits_for_peers).then_some(Flag::Embedded),
+    ];
+    let rejoin = settings.rejoin.as_ref().filter(|_| !boot.forces_new_cluster);
+    let of_rejoin = rejoin.map(|rejoin| rejoin.flags(options)).transpose()?;
+    Ok(flags.into_iter().flatten().chain(of_rejoin.unwrap_or_default()).collect())
+}

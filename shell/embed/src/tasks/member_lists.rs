@@ -1,0 +1,58 @@
+//! Fetches the member lists that tell a founder whether it has run before.
+
+use crate::drive::peers::transport;
+use futures_util::future::join_all;
+use node::Completion;
+use shared::Member;
+use std::sync::Arc;
+use std::time::Duration;
+use types::MemberId;
+
+/// How long the peers other than the sender may take. One that is down must not block a late founder.
+const OTHERS_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause before a sender that has not responded is asked again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+type List = (MemberId, Vec<membership::Member>);
+
+/// Performs [`node::Action::AskPeers`]. Call it on the Raft thread.
+pub(crate) fn spawn(member: Arc<Member>, sender: MemberId) {
+    unwind::spawn_local(async move {
+        let lists = fetch(&member, sender).await;
+        if !has_list_of(sender, &lists) {
+            tracing::warn!(
+                "remote-peer-id" = %sender,
+                "cannot ask a peer whether this member has run before, and ignores it until then; check that GET /members \
+                 reaches its peer URL"
+            );
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+        member.proposer.complete(Completion::MemberLists { sender, lists });
+    });
+}
+
+async fn fetch(member: &Member, sender: MemberId) -> Vec<List> {
+    let transport = transport();
+    let ask = async |(peer, url): (MemberId, String)| {
+        let request = transport.client().members(&url);
+        let response = if peer == sender {
+            request.await
+        } else {
+            tokio::time::timeout(OTHERS_TIMEOUT, request).await.ok()?
+        };
+        response.ok().filter(|(cluster, _)| *cluster == member.cluster).map(|(_, members)| (peer, members))
+    };
+    let mut lists: Vec<List> =
+        join_all(transport.peer_urls().into_iter().map(&ask)).await.into_iter().flatten().collect();
+    if !has_list_of(sender, &lists) {
+        // The sender may have moved since `--initial-cluster` was written.
+        let records = lists.iter().flat_map(|(_, members)| members).filter(|record| record.id == sender);
+        let urls: Vec<_> = records.flat_map(|record| record.peer_urls.clone()).collect();
+        lists.extend(join_all(urls.into_iter().map(|url| ask((sender, url)))).await.into_iter().flatten());
+    }
+    lists
+}
+
+fn has_list_of(sender: MemberId, lists: &[List]) -> bool {
+    lists.iter().any(|(peer, _)| *peer == sender)
+}
