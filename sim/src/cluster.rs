@@ -18,6 +18,7 @@ mod features;
 pub mod history;
 mod leases;
 pub mod liveness;
+mod lost_wal;
 mod maintenance;
 mod network;
 mod recovery;
@@ -574,6 +575,9 @@ impl Cluster {
     }
 
     fn start(&mut self, place: usize) -> Result<(), Text> {
+        if self.nodes[place].has_lost_wal && !self.decide_start(place)? {
+            return Ok(());
+        }
         let node = &mut self.nodes[place];
         self.summary.recoveries += u64::from(node.disk.op_count() > 0 || !node.disk.files().is_empty());
         node.must_reach = Some(if node.forces_new_cluster { 0 } else { self.checker.last_committed() });
@@ -582,14 +586,7 @@ impl Cluster {
         self.limit_clients(place);
         let driving = self.driving();
         let node = &mut self.nodes[place];
-        if let Err(reason) = node.start(self.now, &self.shape, driving) {
-            // Nobody who was removed starts again: its own directory says so.
-            if reason.contains("removed from its cluster") {
-                (node.is_gone, node.starts_at) = (true, None);
-                return Ok(());
-            }
-            return Err(reason.into());
-        }
+        node.start(self.now, &self.shape, driving)?;
         if let Some(machine) = &node.machine {
             let applied = machine.member().applier().applied().0;
             if applied < node.stopped_at {

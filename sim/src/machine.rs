@@ -140,9 +140,13 @@ impl End {
 }
 
 /// Starts a process on `disk`.
-pub(crate) fn open(disk: &MemDisk, config: BootConfig, features: Features) -> Result<Runtime, BootError> {
+pub(crate) fn open(
+    disk: &MemDisk,
+    config: BootConfig,
+    features: Features,
+) -> Result<Runtime, node::start::Unbootable> {
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    drive(disk, Job::new(async move |cx| Runtime::open(&cx, shared, config, features).await))
+    drive(disk, Job::new(async move |cx| Runtime::start(&cx, shared, config, features).await))
 }
 
 /// A sync under way, or why it could not begin.
@@ -169,6 +173,8 @@ enum Due {
 pub(crate) struct Observed {
     pub standing: Option<Standing>,
     pub hash_requests: Vec<HashRequest>,
+    /// The senders of [`Action::AskPeers`].
+    pub inquiries: Vec<types::MemberId>,
     pub history: Vec<HistoryEvent>,
     /// The names of rare things that have happened.
     pub counts: Vec<&'static str>,
@@ -501,6 +507,7 @@ impl Machine {
             Action::Output(output) => return self.take(output),
             Action::Standing(standing) => self.observed.standing = Some(standing),
             Action::CompareHashes(request) => self.observed.hash_requests.push(request),
+            Action::AskPeers(sender) => self.observed.inquiries.push(sender),
             Action::Recover(_) => self.end = Some(End::Restarts),
             Action::End(end) => self.end = Some(End::of(end)),
             _ => panic!("a member boots only in a recovery"),

@@ -19,7 +19,6 @@ impl Cluster {
             let driving = Driving { pace: Pace::steady(), planted: None, rng: Prng::new(rng.next_u64()) };
             match alone.start(self.now, &self.shape, driving) {
                 // Its own directory says so.
-                Err(reason) if reason.contains("removed from its cluster") => continue,
                 Err(reason) if reason.contains("not yet replicated its own addition") => continue,
                 started => started?,
             }

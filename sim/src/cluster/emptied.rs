@@ -23,7 +23,7 @@ pub fn run(seed: u64) -> Result<Counts, String> {
     let members = [3, 3, 5, 2][(seed % 4) as usize];
     let plan = Plan { members, features: Drawn::draw(seed), ..Plan::draw(&mut rng) };
     let mut cluster = Cluster::with_plan(seed, rng, plan, None);
-    let outcome = guarded(|| cluster.run_wipes());
+    let outcome = guarded(|| cluster.run_wipes(seed % 3 == 2));
     outcome
         .map_err(|Text(what)| format!("emptied seed {seed}, at {} ms: {what}", cluster.now / 1_000_000))?;
     Ok(cluster.counts)
@@ -57,9 +57,11 @@ impl Cluster {
         self.run_until(until)
     }
 
-    fn run_wipes(&mut self) -> Result<(), Text> {
+    /// With `keeps_flags` members may lose only their WAL, and no operator tells them that the cluster exists.
+    fn run_wipes(&mut self, keeps_flags: bool) -> Result<(), Text> {
         let members = self.begin_calmly()?;
         let (count, until) = (self.nodes.len(), self.now + self.plan.lasts_ns);
+        let earlier: Vec<_> = self.nodes.iter().map(|node| node.disk.kill()).collect();
         while self.now < until {
             let any = self.rng.below(count as u64) as usize;
             let place = self.leader().filter(|_| self.rng.chance(1, 3)).unwrap_or(any);
@@ -73,8 +75,11 @@ impl Cluster {
                 });
                 // Often so soon that its last messages are still in flight.
                 let pause = if self.rng.chance(1, 2) { 0 } else { self.rng.below(2 * SECOND_NS) };
-                let cluster = self.cluster_id();
+                let (cluster, disk) = (self.cluster_id(), self.nodes[place].disk.kill());
                 self.nodes[place].wipe(cluster, members.clone(), self.now + pause);
+                if keeps_flags {
+                    self.keep_flags(place, disk, earlier[place].kill());
+                }
                 self.clients.node_ended(place, self.now);
             }
             let pause = self.rng.below(4 * SECOND_NS);

@@ -177,6 +177,7 @@ impl Drawn {
         // The default is left unset, so that the wait follows the rounds.
         features.batch_interval = Some(self.batch_interval).filter(|it| *it != Duration::from_millis(3));
         features.raft_cache_bytes_max = self.raft_cache_bytes_max;
+        features.asks_peers = true;
         features.scrub = self.scrub;
         features.auto_rejoin = self.auto_rejoin;
         features.has_corruption_checks = self.has_corruption_checks;

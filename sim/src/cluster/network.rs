@@ -31,6 +31,8 @@ pub enum Parcel {
     Word(Process, Input),
     /// The HashKV requests of a member arrive.
     Hashes(Process, HashRequest),
+    /// Its requests for member lists arrive, which a message of this sender has caused.
+    MemberLists(Process, MemberId),
 }
 
 impl Cluster {
@@ -53,7 +55,10 @@ impl Cluster {
             Parcel::Hashes(of, request) if self.nodes[of.place].life == of.life => {
                 self.fetch_hashes(of.place, request)
             }
-            Parcel::Hashes(..) => Ok(()),
+            Parcel::MemberLists(of, sender) if self.nodes[of.place].life == of.life => {
+                self.fetch_member_lists(of.place, sender)
+            }
+            Parcel::Hashes(..) | Parcel::MemberLists(..) => Ok(()),
             Parcel::Word(to, input) => {
                 let node = &self.nodes[to.place];
                 if node.life != to.life {

@@ -75,6 +75,7 @@ impl Cluster {
                         _ => "repairs of padding",
                     }
                 }
+                RuntimeEvent::FounderReset(_) => "founders that start over",
                 RuntimeEvent::FenceLifted => {
                     node.is_fenced = false;
                     "fences lifted"

@@ -11,7 +11,8 @@ use membership::bootstrap::{Peer, Status};
 use membership::replace::{Observation, Replacement, Step, awaits_first_start};
 use membership::{Change, Member};
 use node::lost_wal::{self, Fence};
-use node::{Founding, Input, Joining, RejoinStep, Rejoining};
+use node::start::{Flag, Question, Start, Unbootable, Verdict};
+use node::{Input, Joining};
 use proto::etcdserverpb as pb;
 use std::path::Path;
 use stdx::prng::Prng;
@@ -19,7 +20,7 @@ use vfs::mem::{Damage, MemDisk};
 use vfs::{Disk, Job, OpenMode};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Loss {
+pub(super) enum Loss {
     Wiped,
     WalMissing,
     WalCorrupt,
@@ -31,7 +32,7 @@ const LOSSES: [Loss; 5] =
     [Loss::Wiped, Loss::WalMissing, Loss::WalCorrupt, Loss::WalRolledBack, Loss::AllRolledBack];
 
 impl Loss {
-    fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Self::Wiped => "wiped directories",
             Self::WalMissing => "missing WALs",
@@ -67,7 +68,7 @@ fn text(error: impl ToString) -> Text {
 }
 
 /// What `loss` leaves of `disk`, of which `earlier` is an old copy.
-fn inflict(loss: Loss, disk: MemDisk, earlier: MemDisk) -> vfs::Result<MemDisk> {
+pub(super) fn inflict(loss: Loss, disk: MemDisk, earlier: MemDisk) -> vfs::Result<MemDisk> {
     let wal = Path::new(DATA_DIR).join("member/wal");
     let segments =
         |disk: &MemDisk| disk.files().into_iter().map(|(path, _)| path).filter(|path| path.starts_with(&wal));
@@ -93,7 +94,7 @@ fn inflict(loss: Loss, disk: MemDisk, earlier: MemDisk) -> vfs::Result<MemDisk> 
 }
 
 impl Cluster {
-    fn peer_urls_of(&self, place: usize) -> Vec<String> {
+    pub(super) fn peer_urls_of(&self, place: usize) -> Vec<String> {
         vec![format!("http://{}:2380", self.nodes[place].name)]
     }
 
@@ -162,20 +163,24 @@ impl Cluster {
         let replacement = if has_wal {
             Replacement { old: None, peer_urls: peer_urls.clone(), is_forced: false }
         } else {
-            let fence = Fence::read(&node.disk, Path::new(DATA_DIR)).map_err(text)?;
             let peers = [Peer::new("", &[], Status::Running(self.known_members(leader)))];
             // A wiped member with `--initial-cluster-state new` is the likeliest to bootstrap by mistake.
-            let step = Rejoining::of_empty(Founding::Confirmed).next(
-                &node.disk,
-                &self.shape.config(1),
-                fence.as_ref(),
-                &peer_urls,
-                &peers,
-            );
-            if step.map_err(text)? != RejoinStep::Replace {
+            let (mut start, config) = (Start::new(&[Flag::Rejoin]), node.config(&self.shape));
+            start.look(&node.disk, &config);
+            if start.verdict() == Verdict::Serve {
+                // The leader that has fenced it would uphold the fence.
+                let upheld = |runtime: node::Runtime| Some(Unbootable::upheld(runtime.obstacle()?.0.clone()));
+                let rejection =
+                    crate::machine::open(&node.disk.kill(), config.clone(), node.features.clone())
+                        .map_or_else(Some, upheld);
+                start.take_rejection(&node.disk, &config, rejection.ok_or(text("it boots"))?);
+            }
+            assert_eq!(start.verdict(), Verdict::Ask(Question::Statuses), "{start:?}");
+            start.take_statuses(&node.name, &peer_urls, &peers);
+            if start.verdict() != Verdict::Replace {
                 return Err(text("a member that has lost its WAL does not replace itself"));
             }
-            Replacement::of_self(&peer_urls, fence.and_then(|fence| fence.own), members)
+            Replacement::of_self(&peer_urls, start.fence().and_then(|fence| fence.own), members)
         };
         let change = match replacement.next_of_self(Observation { members, healthy }) {
             Ok(Step::Remove(id)) => Change::Remove(id),

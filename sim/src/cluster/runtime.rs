@@ -46,6 +46,9 @@ impl Cluster {
                 }
             }
         }
+        for sender in observed.inquiries {
+            self.mail(self.now + self.plan.delay.max_ns, Parcel::MemberLists(self.process(place), sender));
+        }
         for request in observed.hash_requests {
             let at = self.now + 2 * self.plan.delay.draw(&mut self.rng) + self.plan.features.hash_ns;
             self.mail(at, Parcel::Hashes(self.process(place), request));
@@ -57,6 +60,7 @@ impl Cluster {
     pub(super) fn check_ready(&mut self, place: usize) -> Result<(), Text> {
         let node = &mut self.nodes[place];
         let applied = node.view.as_ref().map_or(0, |view| view.state.applied.0);
+        node.has_lost_wal = false;
         match node.must_reach.take() {
             Some(commit) if applied < commit => Err(format!(
                 "{} is ready at entry {applied}; {commit} was committed before its start",

@@ -4,6 +4,7 @@ use crate::cluster::faults::Plan;
 use crate::cluster::watchers::Watcher;
 use crate::machine::{self, Driving, Machine};
 use crate::shape::{DATA_DIR, Shape};
+use node::start::Directory;
 use node::{Action, BootConfig, Features, Joining, Runtime, Standing, Timing, View};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -72,7 +73,9 @@ pub struct SimNode {
     pub life: u64,
     pub timing: Timing,
     founders: Vec<(String, Vec<String>)>,
-    joining: Option<Joining>,
+    pub joining: Option<Joining>,
+    /// Until it is ready again: its WAL is lost, and no operator has changed its flags.
+    pub has_lost_wal: bool,
     catch_up_entries: u64,
     policy: node::Policy,
 }
@@ -119,6 +122,7 @@ impl SimNode {
             timing: Timing::default(),
             founders: founders.to_vec(),
             joining,
+            has_lost_wal: false,
             catch_up_entries: 0,
             policy: node::Policy::default(),
         }
@@ -160,7 +164,7 @@ impl SimNode {
         Some(due?.max(self.paused_until))
     }
 
-    fn config(&self, shape: &Shape) -> BootConfig {
+    pub fn config(&self, shape: &Shape) -> BootConfig {
         BootConfig {
             name: self.name.clone(),
             initial_cluster: self.founders.clone(),
@@ -189,7 +193,7 @@ impl SimNode {
         self.end(MemDisk::new(), Some(starts_at));
         (self.joining, self.features.returns_to) =
             (Some(Joining { cluster, member: self.id }), Some(members));
-        self.stopped_at = LogIndex(0);
+        (self.stopped_at, self.has_lost_wal) = (LogIndex(0), false);
     }
 
     /// Starts the member at time `now`.
@@ -199,8 +203,20 @@ impl SimNode {
     pub fn start(&mut self, now: u64, shape: &Shape, driving: Driving) -> Result<(), String> {
         self.life += 1;
         self.features.entropy = self.life;
-        let runtime = machine::open(&self.disk, self.config(shape), self.features.clone());
-        if self.is_fenced && runtime.as_ref().is_err_and(node::BootError::is_lost_wal) {
+        // A recovery must not hide a WAL that the member itself has spoilt.
+        let needs_wal = || {
+            self.has_lost_wal
+                || !wal::exists(&self.disk.kill(), &Path::new(DATA_DIR).join("member/wal")).unwrap_or(true)
+        };
+        let mut features = self.features.clone();
+        features.returns_to.take_if(|_| self.joining.is_none() || !needs_wal());
+        let runtime = machine::open(&self.disk, self.config(shape), features);
+        let rejected = runtime.as_ref().err().map(|rejection| rejection.directory);
+        if rejected == Some(Directory::Removed) {
+            (self.is_gone, self.starts_at) = (true, None);
+            return Ok(());
+        }
+        if self.is_fenced && matches!(rejected, Some(Directory::Fenced | Directory::WalLost)) {
             self.starts_at = None;
             return Ok(());
         }

@@ -20,6 +20,10 @@ fn with_emptied(followers: usize) -> (Cluster, usize) {
 fn emptied_members_return_and_no_write_is_lost() {
     let total = sweep("--emptied", 1..=44, run);
     assert_occurred(&total, ["leaders emptied", "followers emptied", "new terms for a lost log"]);
+    assert_occurred(
+        &total,
+        ["founders that start over", "missing WALs", "corrupt WALs", "old copies of WALs"],
+    );
 }
 
 #[test]

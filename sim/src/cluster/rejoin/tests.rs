@@ -5,10 +5,10 @@ use membership::bootstrap;
 
 impl Cluster {
     /// The others as `place` sees them; `waiting` has those without data.
-    fn peers_of(&self, place: usize, waiting: &[(usize, Rejoining)]) -> Vec<Peer> {
+    fn peers_of(&self, place: usize, waiting: &[(usize, Start)]) -> Vec<Peer> {
         let peer = |other: usize| {
             let status = match waiting.iter().find(|(place, _)| *place == other) {
-                Some((_, rejoining)) => Status::Waiting(rejoining.waiting()),
+                Some((_, start)) => Status::Waiting(start.waiting()),
                 None if self.nodes[other].machine.is_some() => Status::Running(self.known_members(other)),
                 None => Status::Silent,
             };
@@ -19,7 +19,7 @@ impl Cluster {
 
     /// All members stop, `wiped` of them lose their data, and processes start and crash in any order. Returns whether one of
     /// them founded a second cluster.
-    fn founds_again(&mut self, wiped: usize, founding: Founding) -> Result<bool, Text> {
+    fn founds_again(&mut self, wiped: usize, flags: &[Flag]) -> Result<bool, Text> {
         let count = self.nodes.len();
         self.heal();
         self.run_until(3 * SECOND_NS)?;
@@ -27,7 +27,7 @@ impl Cluster {
         let first = usize::try_from(self.rng.below(count as u64)).map_err(text)?;
         let is_wiped = |place: usize| (first + place) % count < wiped;
         (0..count).for_each(|place| self.crash(place));
-        let mut waiting: Vec<(usize, Rejoining)> = Vec::new();
+        let mut waiting: Vec<(usize, Start)> = Vec::new();
         for _ in 0..300 {
             let place = usize::try_from(self.rng.below(count as u64)).map_err(text)?;
             let peers = self.peers_of(place, &waiting);
@@ -44,15 +44,12 @@ impl Cluster {
                 continue;
             }
             let known = waiting.iter().position(|(other, _)| *other == place).map(|it| waiting.remove(it).1);
-            let mut rejoining = known.unwrap_or_else(|| Rejoining::of_empty(founding));
-            let mut config = self.shape.config(1);
-            config.name.clone_from(&self.nodes[place].name);
-            let step =
-                rejoining.next(&MemDisk::new(), &config, None, &voters[place], &peers).map_err(text)?;
-            if matches!(step, RejoinStep::Open | RejoinStep::Restore) {
+            let mut start = known.unwrap_or_else(|| Start::new(flags));
+            start.take_statuses(&self.nodes[place].name, &voters[place], &peers);
+            if !matches!(start.verdict(), Verdict::Wait(_) | Verdict::Replace) {
                 return Ok(true);
             }
-            waiting.extend(self.rng.chance(3, 4).then_some((place, rejoining)));
+            waiting.extend(self.rng.chance(3, 4).then_some((place, start)));
         }
         Ok(false)
     }
@@ -73,18 +70,18 @@ fn wiped_members_found_a_cluster_only_if_no_member_has_data() {
     let mut unconfirmed = 0;
     for seed in 0..6 {
         let members = 3 + seed % 2 * 2;
-        let run = |kept: u64, founding| {
+        let run = |kept: u64, flags| {
             let mut rng = Prng::new(seed);
             let plan = Plan { members, clients: 1, has_false_alarms: false, ..Plan::draw(&mut rng) };
             let wiped = usize::try_from(members - kept).unwrap();
-            let outcome = Cluster::with_plan(seed, rng, plan, None).founds_again(wiped, founding);
+            let outcome = Cluster::with_plan(seed, rng, plan, None).founds_again(wiped, flags);
             outcome.unwrap_or_else(|Text(what)| panic!("seed {seed}: {what}"))
         };
-        for founding in [Founding::Confirmed, Founding::Restore] {
-            assert!(!run(1, founding), "seed {seed}: {founding:?} despite a member with data");
-            assert!(run(0, founding), "seed {seed}: no {founding:?} although all are empty");
+        for flags in [&[Flag::Rejoin][..], &[Flag::Rejoin, Flag::Backup]] {
+            assert!(!run(1, flags), "seed {seed}: a new cluster with {flags:?} despite a member with data");
+            assert!(run(0, flags), "seed {seed}: no cluster with {flags:?} although all are empty");
         }
-        unconfirmed += u32::from(run(1, Founding::Unconfirmed));
+        unconfirmed += u32::from(run(1, &[Flag::Rejoin, Flag::Embedded]));
     }
     assert!(unconfirmed > 0, "the schedules never reach the dangerous order");
 }

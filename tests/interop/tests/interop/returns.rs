@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 const PROGRAMS: [&str; 4] = ["etcd", "etcdctl", "etcd-3.7", "etcdctl-3.7"];
 const FLAGS: [&str; 3] =
     ["--heartbeat-interval=50", "--election-timeout=500", "--strict-reconfig-check=false"];
+const NEW: &str = "--initial-cluster-state=new";
+const RECOVERING: &str = "\"state\":\"recovering\"";
 
 /// For what takes several election timeouts, or a retry that backs off.
 fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
@@ -202,4 +204,82 @@ fn one_of_two_members_returns_from_an_old_copy_under_a_restart_loop() {
         cluster.server(0).log().contains("ready to serve client requests")
     });
     assert_eq!(ask(&programs, &cluster.endpoint(0), &["get", "k", "--print-value-only"]), "later\n");
+}
+
+#[test]
+fn an_emptied_founder_that_starts_first_asks_go_peers_before_it_votes() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let (go, etcd) = (programs.path("etcd-3.7"), ours("etcd"));
+    let mut cluster = Cluster::start("emptied-first", &[&*etcd, &go, &go], &FLAGS);
+    cluster.stop(2);
+    put_at_last(&programs, &cluster.endpoint(0), "acknowledged");
+    (0..2).for_each(|index| cluster.kill(index));
+    fs::remove_dir_all(cluster.data(0)).unwrap();
+    cluster.spawn_with_flags(0, &etcd, &[NEW]);
+    cluster.server(0).wait_for("starting local member");
+    cluster.spawn_with_flags(2, &go, &[]);
+    cluster.server(0).wait_for(RECOVERING);
+    cluster.run(1, &go, &[]);
+    assert_serves(&programs, &mut cluster, "acknowledged\n");
+}
+
+#[test]
+fn a_short_wal_stays_in_place_until_a_quorum_is_up_and_is_then_recovered() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let (go, etcd) = (programs.path("etcd-3.7"), ours("etcd"));
+    let mut cluster = Cluster::start("short-wal", &[&*etcd, &go, &go], &FLAGS);
+    let [wal, old, aside] =
+        ["member/wal", "old", "member/replaced-1/snap/db"].map(|it| cluster.data(0).join(it));
+    copy(&programs, &wal, &old);
+    put_at_last(&programs, &cluster.endpoint(0), "later");
+    cluster.stop(0);
+    fs::remove_dir_all(&wal).unwrap();
+    let unmounted = format!("--wal-dir={}", cluster.data(0).join("unmounted").display());
+    assert_rejected(&mut cluster, 0, &[&unmounted], &["check --wal-dir"]);
+    fs::rename(old, wal).unwrap();
+    cluster.kill(2);
+    cluster.spawn_with_flags(0, &etcd, &[NEW]);
+    cluster.server(0).wait_for("waiting for a quorum of the other members");
+    assert!(!aside.exists());
+    cluster.run(2, &go, &[]);
+    assert_serves(&programs, &mut cluster, "later\n");
+    assert!(aside.exists() && cluster.server(0).log().contains(RECOVERING));
+}
+
+#[test]
+fn a_wiped_founder_of_a_grown_cluster_returns_unless_it_has_taken_writes() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let (go, etcd) = (programs.path("etcd-3.7"), ours("etcd"));
+    let mut cluster = Cluster::start("wiped-founder", &[&*etcd], &FLAGS);
+    let alone = format!("--initial-cluster={}", cluster.initial_cluster());
+    for name in ["m2", "m3"] {
+        let index = cluster.add_place(name);
+        ask(
+            &programs,
+            &cluster.endpoint(0),
+            &["member", "add", name, "--peer-urls", &cluster.peer_url(index)],
+        );
+        cluster.run(index, &go, &[]);
+    }
+    put_at_last(&programs, &cluster.endpoint(0), "kept");
+    (0..3).for_each(|index| cluster.kill(index));
+    fs::remove_dir_all(cluster.data(0)).unwrap();
+    cluster.run(0, &etcd, &[NEW, &alone]);
+    put_at_last(&programs, &cluster.endpoint(0), "meanwhile");
+    (1..3).for_each(|index| cluster.spawn_with_flags(index, &go, &[]));
+    assert_eq!(cluster.server(0).wait().code(), Some(1));
+    assert!(cluster.server(0).log().contains("move it away and start with the same flags"));
+
+    fs::remove_dir_all(cluster.data(0)).unwrap();
+    cluster.spawn_with_flags(0, &etcd, &[NEW, &alone]);
+    wait_until("it has recovered", || {
+        let log = cluster.server(0).log();
+        log.split_once(RECOVERING).is_some_and(|(_, later)| later.contains("\"state\":\"serving\""))
+    });
+    assert_serves(&programs, &mut cluster, "kept\n");
+}
+
+fn assert_serves(programs: &Programs, cluster: &mut Cluster, value: &str) {
+    cluster.server(0).wait_for("ready to serve client requests");
+    assert_eq!(ask(programs, &cluster.endpoint(0), &["get", "k", "--print-value-only"]), value);
 }

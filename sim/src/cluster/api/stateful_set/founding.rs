@@ -1,17 +1,15 @@
 //! Pods that start empty, in any order and each with its own view of the replicas, `--initial-cluster` and DNS.
 //!
-//! They decide with [`Pods::siblings`](membership::stateful_set::Pods::siblings) and [`Rejoining`]. There is no Raft: a volume
+//! They decide with [`Pods::siblings`](membership::stateful_set::Pods::siblings) and [`Start`]. There is no Raft: a volume
 //! only records the cluster that it belongs to.
 
 use super::{Bug, REPLICAS_MAX, name_of, pods_of, urls_of};
 use crate::cluster::rot::Counts;
-use crate::shape::Shape;
 use membership::Member;
 use membership::bootstrap::{Peer, Status};
 use membership::stateful_set::{Sibling, Spec};
-use node::{Founding, RejoinStep, Rejoining};
+use node::start::{Flag, Start, Verdict};
 use stdx::prng::Prng;
-use vfs::mem::MemDisk;
 
 const INSTALLS: usize = 10;
 const STEPS: usize = 200;
@@ -29,7 +27,7 @@ struct Slot {
 }
 
 struct EmptyPod {
-    rejoining: Rejoining,
+    start: Start,
     /// The replicas from which its `--initial-cluster` was rendered.
     listed: u32,
     /// Its last search for siblings, which it uses for a while.
@@ -128,7 +126,7 @@ impl Install<'_> {
         if ordinal < self.replicas && !std::mem::replace(&mut slot.is_running, true) && slot.cluster.is_none()
         {
             slot.empty =
-                Some(EmptyPod { rejoining: Rejoining::of_empty(Founding::Alone), listed, search: None });
+                Some(EmptyPod { start: Start::new(&[Flag::Rejoin, Flag::Pod]), listed, search: None });
         }
     }
 
@@ -166,7 +164,7 @@ impl Install<'_> {
             return Status::Silent;
         };
         if let Some(pod) = &slot.empty {
-            return Status::Waiting(pod.rejoining.waiting());
+            return Status::Waiting(pod.start.waiting());
         }
         let ordinals = (0..REPLICAS_MAX).filter(|other| self.slots[*other as usize].cluster == slot.cluster);
         let member =
@@ -174,7 +172,7 @@ impl Install<'_> {
         Status::Running(ordinals.map(member).collect())
     }
 
-    /// One round of `Rejoin::prepare` in `shell/embed`.
+    /// One round of `Starter` in `shell/embed`.
     fn poll(&mut self, own: u32) -> Result<(), String> {
         let Some(search) = self.slots[own as usize].empty.as_ref().and_then(|pod| pod.search.clone()) else {
             return Ok(());
@@ -190,14 +188,12 @@ impl Install<'_> {
                 peers.push(Peer::new(&name_of(ordinal), &urls_of(ordinal), status));
             }
         }
-        let mut config = Shape::small().config(1);
-        config.name = name_of(own);
         let pod = self.slots[own as usize].empty.as_mut().expect("it was there above");
-        let step = pod.rejoining.next(&MemDisk::new(), &config, None, &urls_of(own), &peers);
-        let cluster = match step.map_err(|error| error.to_string())? {
-            RejoinStep::WaitFor(_) => None,
-            RejoinStep::Replace => found.inspect(|_| self.count("empty pods that join")),
-            RejoinStep::FoundAlone => Some(self.found(own, &search)?),
+        pod.start.take_statuses(&name_of(own), &urls_of(own), &peers);
+        let cluster = match pod.start.verdict() {
+            Verdict::Wait(_) => None,
+            Verdict::Replace => found.inspect(|_| self.count("empty pods that join")),
+            Verdict::FoundAlone => Some(self.found(own, &search)?),
             step => return Err(format!("the empty pod {own} decides on {step:?}")),
         };
         if cluster.is_some() {

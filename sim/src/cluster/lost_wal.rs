@@ -1,0 +1,103 @@
+//! Members lose their WAL, and restart with the flags of their bootstrap. [`Start`] decides what they do, as in the server.
+
+use super::network::Parcel;
+use super::rejoin::{Loss, inflict};
+use super::{Cluster, SECOND_NS, Text};
+use crate::machine;
+use membership::Member;
+use node::start::{MemberList, Question, Reason, Start, Unbootable, Verdict};
+use node::{Completion, Features};
+use types::MemberId;
+use vfs::mem::MemDisk;
+
+const LOSSES: [Loss; 4] = [Loss::Wiped, Loss::WalMissing, Loss::WalCorrupt, Loss::WalRolledBack];
+
+impl Cluster {
+    /// Gives the member at `place`, which was just wiped, what a random loss leaves of its `disk`. `earlier` is an old copy of that.
+    pub(super) fn keep_flags(&mut self, place: usize, disk: MemDisk, earlier: MemDisk) {
+        let loss = LOSSES[self.rng.below(LOSSES.len() as u64) as usize];
+        // A WAL that still reaches the backend is a rollback, which the member cannot see by itself.
+        let is_evident = |disk: &MemDisk| self.rejection_of(place, disk).is_some();
+        let (loss, disk) = match inflict(loss, disk, earlier).ok().filter(is_evident) {
+            Some(disk) => (loss, disk),
+            None => (Loss::Wiped, MemDisk::new()),
+        };
+        self.count(loss.name());
+        (self.nodes[place].disk, self.nodes[place].has_lost_wal) = (disk, true);
+    }
+
+    /// Gathers evidence until the member is to boot, or to try again later. Returns whether it boots.
+    pub(super) fn decide_start(&mut self, place: usize) -> Result<bool, Text> {
+        self.nodes[place].joining = None;
+        let (disk, config) = (self.nodes[place].disk.kill(), self.nodes[place].config(&self.shape));
+        let mut start = Start::new(&[]);
+        start.look(&disk, &config);
+        loop {
+            match start.verdict() {
+                Verdict::Bootstrap => return Ok(true),
+                Verdict::Serve => match self.rejection_of(place, &disk) {
+                    Some(rejection) => start.take_rejection(&disk, &config, rejection),
+                    None => return Ok(true),
+                },
+                Verdict::Ask(Question::Lists) => {
+                    let urls = start.urls_to_ask(&disk, &config, &[]);
+                    // As if it started before its peers.
+                    let is_heard = self.rng.chance(1, 2);
+                    let list = |(peer, members)| {
+                        MemberList::new(&self.peer_urls_of(peer)[0], self.cluster_id(), members)
+                    };
+                    let lists = self
+                        .member_lists(place)
+                        .map(list)
+                        .filter(|list| is_heard && urls.contains(&list.url));
+                    start.take_lists(&lists.collect::<Vec<_>>());
+                }
+                Verdict::Recover => {
+                    let ((joining, members), node) =
+                        (start.earlier_place().expect("it is the evidence"), &mut self.nodes[place]);
+                    (node.joining, node.features.returns_to) = (Some(joining), Some(members.to_vec()));
+                    return Ok(true);
+                }
+                // A service manager restarts a member that exits.
+                Verdict::Wait(_) | Verdict::Refuse(Reason::Bootstrapped) => {
+                    self.nodes[place].starts_at = Some(self.now + SECOND_NS / 4);
+                    return Ok(false);
+                }
+                verdict => return Err(format!("{} decides on {verdict:?}: {start:?}", config.name).into()),
+            }
+        }
+    }
+
+    /// Performs [`node::Action::AskPeers`].
+    pub(super) fn fetch_member_lists(&mut self, place: usize, sender: MemberId) -> Result<(), Text> {
+        let paused_until = self.nodes[place].paused_until;
+        if paused_until > self.now {
+            self.mail(paused_until, Parcel::MemberLists(self.process(place), sender));
+            return Ok(());
+        }
+        let lists = self.member_lists(place).map(|(peer, members)| (self.nodes[peer].id, members)).collect();
+        let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
+        machine.pass_to(self.now);
+        machine.complete(Completion::MemberLists { sender, lists });
+        self.poll(place)
+    }
+
+    /// The places that respond to the member at `place`, with the members of their views.
+    fn member_lists(&self, place: usize) -> impl Iterator<Item = (usize, Vec<Member>)> {
+        let own = self.nodes[place].id;
+        self.nodes.iter().enumerate().filter_map(move |(peer, node)| {
+            let is_cut = self.cut.contains(&(own, node.id)) || self.cut.contains(&(node.id, own));
+            let view =
+                node.view.as_ref().filter(|_| peer != place && !is_cut && node.paused_until <= self.now)?;
+            Some((peer, view.state.cluster.members().cloned().collect()))
+        })
+    }
+
+    /// Boots a copy of `disk`.
+    fn rejection_of(&self, place: usize, disk: &MemDisk) -> Option<Unbootable> {
+        machine::open(&disk.kill(), self.nodes[place].config(&self.shape), Features::default()).err()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,51 @@
+use super::*;
+use crate::cluster::Plan;
+use crate::cluster::features::Drawn;
+use crate::cluster::slow_disk_test::{calm_with, run};
+use crate::crash::guarded;
+use stdx::prng::Prng;
+
+fn stop(cluster: &mut Cluster, place: usize, for_seconds: u64) {
+    let node = &mut cluster.nodes[place];
+    node.end(node.disk.kill(), Some(cluster.now + for_seconds * SECOND_NS));
+    cluster.clients.node_ended(place, cluster.now);
+}
+
+/// Two members commit writes. One of them is emptied, starts first, restarts, and then meets only the third, which lacks them.
+fn emptied_founder_meets_lagging_peer(asks_peers: bool) -> Result<(), Text> {
+    let (mut cluster, leader) = calm_with(Drawn::default());
+    let [emptied, lagging] = [1, 2].map(|step| (leader + step) % 3);
+    stop(&mut cluster, lagging, 4);
+    run(&mut cluster, 2);
+    stop(&mut cluster, leader, 12);
+    stop(&mut cluster, emptied, 0);
+    (cluster.nodes[emptied].disk, cluster.nodes[emptied].features.asks_peers) = (MemDisk::new(), asks_peers);
+    run(&mut cluster, 1);
+    stop(&mut cluster, emptied, 0);
+    guarded(|| cluster.run_until(cluster.now + 10 * SECOND_NS))?;
+    assert_eq!(cluster.leader(), None);
+    cluster.run_until_done(cluster.now + 30 * SECOND_NS, |cluster| {
+        cluster.nodes.iter().all(|node| node.serves())
+    })
+}
+
+#[test]
+fn an_emptied_founder_elects_no_leader_that_lacks_its_writes() {
+    emptied_founder_meets_lagging_peer(true).unwrap_or_else(|Text(what)| panic!("{what}"));
+    let Text(what) = emptied_founder_meets_lagging_peer(false).expect_err("without asking, it loses writes");
+    assert!(what.contains("commit"), "{what}");
+}
+
+#[test]
+fn a_founder_that_starts_late_completes_a_quorum_while_another_is_down() {
+    let mut rng = Prng::new(1);
+    let plan = Plan { members: 3, clients: 1, has_false_alarms: false, ..Plan::draw(&mut rng) };
+    let mut cluster = Cluster::with_plan(1, rng, plan, None);
+    cluster.heal();
+    cluster.nodes[2].starts_at = Some(9 * SECOND_NS);
+    run(&mut cluster, 6);
+    assert!(cluster.leader().is_some());
+    stop(&mut cluster, 0, 1000);
+    run(&mut cluster, 12);
+    assert!(cluster.leader().is_some() && !cluster.counts.contains_key("founders that start over"));
+}
