@@ -507,7 +507,7 @@ impl Machine {
             Action::Output(output) => return self.take(output),
             Action::Standing(standing) => self.observed.standing = Some(standing),
             Action::CompareHashes(request) => self.observed.hash_requests.push(request),
-            Action::AskPeers(sender) => self.observed.inquiries.push(sender),
+            Action::AskPeers(sender) | Action::AskSender(sender) => self.observed.inquiries.push(sender),
             Action::Recover(_) => self.end = Some(End::Restarts),
             Action::End(end) => self.end = Some(End::of(end)),
             _ => panic!("a member boots only in a recovery"),

@@ -186,13 +186,16 @@ impl Runtime {
 
     /// Takes the result of work on another thread. Results for an earlier boot are dropped.
     pub fn complete(&mut self, completion: Completion) {
+        if let Completion::MemberLists { sender, lists } = &completion {
+            self.take_member_lists(*sender, lists);
+        }
         if let Completion::Resized { buffer, raft_cache_bytes_max } = completion {
             (self.config.limits, self.features.raft_cache_bytes_max) = (buffer, Some(raft_cache_bytes_max));
         }
         let State::Running(member) = &mut self.state else { return };
         match completion {
             Completion::Wal(result) => member.handle(Input::LogPerformed(result)),
-            Completion::MemberLists { sender, lists } => self.take_member_lists(sender, &lists),
+            Completion::MemberLists { .. } => {}
             Completion::Withdrawn(id) => member.withdraw(id),
             Completion::Hashes(results) => member.take_hash_results(results),
             // Corruption fails the writer too, but leads to a repair instead of an exit.
@@ -353,8 +356,6 @@ impl Runtime {
         if is_first && self.features.standby.is_none() {
             self.founder = Founder::of(&member);
         }
-        // Results that arrive between two boots are dropped.
-        self.inquiries.clear();
         member.enable(&self.features);
         member.compare_histories(is_first);
         if !self.connections.is_empty() {

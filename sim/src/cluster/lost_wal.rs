@@ -76,9 +76,14 @@ impl Cluster {
             return Ok(());
         }
         let lists = self.member_lists(place).map(|(peer, members)| (self.nodes[peer].id, members)).collect();
-        let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
+        let (node, completion) = (&mut self.nodes[place], Completion::MemberLists { sender, lists });
+        if let Some(runtime) = &mut node.recovering {
+            runtime.complete(completion);
+            return Ok(());
+        }
+        let Some(machine) = &mut node.machine else { return Ok(()) };
         machine.pass_to(self.now);
-        machine.complete(Completion::MemberLists { sender, lists });
+        machine.complete(completion);
         self.poll(place)
     }
 

@@ -46,7 +46,8 @@ pub struct Features {
     pub entropy: u64,
     /// Report each applied entry as an [`crate::Event::Applied`] (log level `debug`).
     pub reports_applied: bool,
-    /// The driver performs [`crate::Action::AskPeers`]. Without that, a founder that has lost its disk votes at once.
+    /// The driver performs [`crate::Action::AskPeers`] and [`crate::Action::AskSender`]. Without that, a founder that has lost
+    /// its disk votes at once, and one of two voters cannot recover from a Go member.
     pub asks_peers: bool,
     /// The driver archives the member's entries once it is ready (`--backup-url`).
     pub is_archived: bool,

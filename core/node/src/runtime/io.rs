@@ -28,6 +28,8 @@ pub enum Action {
     /// Fetch the member lists of all peers, above all that of this sender, and report [`Completion::MemberLists`]. Only with
     /// [`crate::Features::asks_peers`].
     AskPeers(MemberId),
+    /// The same, but only this peer's list matters.
+    AskSender(MemberId),
 }
 
 /// What [`Action::Recover`] is for.
@@ -102,7 +104,7 @@ pub enum Completion {
     /// The client of a proposal or membership change has left. If the request has reached no leader yet, it never will:
     /// it could overwrite what that client writes next. This may arrive before the request itself.
     Withdrawn(types::RequestId),
-    /// The result of [`Action::AskPeers`].
+    /// The result of [`Action::AskPeers`] or [`Action::AskSender`].
     MemberLists {
         /// The peer that the action named.
         sender: MemberId,

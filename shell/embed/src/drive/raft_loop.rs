@@ -13,6 +13,7 @@ use crate::report::leader_changes::LeaderChanges;
 use crate::report::node_log;
 use crate::report::runtime_log;
 use crate::running::Ended;
+use crate::tasks::member_lists::{self, Whom};
 use apply::Answer;
 use grpc::{Mailbox, Ticket};
 use membership::Cluster;
@@ -142,8 +143,9 @@ impl RaftLoop {
                     Action::Standing(standing) => self.set_standing(standing),
                     // The receiving thread is gone only if the member is stopping.
                     Action::CompareHashes(request) => drop(self.driver.hashes.push(request)),
-                    Action::AskPeers(sender) => {
-                        crate::tasks::member_lists::spawn(self.driver.member.clone(), sender)
+                    Action::AskPeers(sender) => member_lists::spawn(&self.driver.member, sender, Whom::All),
+                    Action::AskSender(sender) => {
+                        member_lists::spawn(&self.driver.member, sender, Whom::Sender)
                     }
                     Action::Recover(_) => return Ok(Pause::Recover),
                     Action::End(end) => return Ok(Pause::Ended(ended(end))),

@@ -1,4 +1,4 @@
-//! Fetches the member lists that tell a founder whether it has run before.
+//! Fetches the member lists that a member needs before it votes, if it has or may have lost its Raft log.
 
 use crate::drive::peers::transport;
 use futures_util::future::join_all;
@@ -15,14 +15,22 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 type List = (MemberId, Vec<membership::Member>);
 
-/// Performs [`node::Action::AskPeers`]. Call it on the Raft thread.
-pub(crate) fn spawn(member: Arc<Member>, sender: MemberId) {
+/// The peers to ask.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Whom {
+    All,
+    Sender,
+}
+
+/// Performs [`node::Action::AskPeers`] or [`node::Action::AskSender`]. Call it on the Raft thread.
+pub(crate) fn spawn(member: &Arc<Member>, sender: MemberId, whom: Whom) {
+    let member = member.clone();
     unwind::spawn_local(async move {
-        let lists = fetch(&member, sender).await;
+        let lists = fetch(&member, sender, whom).await;
         if !has_list_of(sender, &lists) {
             tracing::warn!(
                 "remote-peer-id" = %sender,
-                "cannot ask a peer whether this member has run before, and ignores it until then; check that GET /members \
+                "cannot get a peer's member list, and does not vote for it or follow it until then; check that GET /members \
                  reaches its peer URL"
             );
             tokio::time::sleep(RETRY_INTERVAL).await;
@@ -31,7 +39,7 @@ pub(crate) fn spawn(member: Arc<Member>, sender: MemberId) {
     });
 }
 
-async fn fetch(member: &Member, sender: MemberId) -> Vec<List> {
+async fn fetch(member: &Member, sender: MemberId, whom: Whom) -> Vec<List> {
     let transport = transport();
     let ask = async |(peer, url): (MemberId, String)| {
         let request = transport.client().members(&url);
@@ -42,8 +50,8 @@ async fn fetch(member: &Member, sender: MemberId) -> Vec<List> {
         };
         response.ok().filter(|(cluster, _)| *cluster == member.cluster).map(|(_, members)| (peer, members))
     };
-    let mut lists: Vec<List> =
-        join_all(transport.peer_urls().into_iter().map(&ask)).await.into_iter().flatten().collect();
+    let asked = transport.peer_urls().into_iter().filter(|(peer, _)| whom == Whom::All || *peer == sender);
+    let mut lists: Vec<List> = join_all(asked.map(&ask)).await.into_iter().flatten().collect();
     if !has_list_of(sender, &lists) {
         // The sender may have moved since `--initial-cluster` was written.
         let records = lists.iter().flat_map(|(_, members)| members).filter(|record| record.id == sender);
