@@ -6,7 +6,7 @@ use crate::raft::Raft;
 use proto::raftpb::{Message, MessageType};
 
 /// The term of the entries of a [bootstrap](crate::bootstrap()), which has no leader.
-const FIRST_TERM: u64 = 1;
+pub(crate) const FIRST_TERM: u64 = 1;
 
 impl Raft {
     /// Whether `message` must be withheld from [`Raft::step`] until its sender has confirmed that this member has never

@@ -5,6 +5,7 @@
 //! without the survivor, so its log has every change that could have.
 
 use crate::config::Role;
+use crate::founder::FIRST_TERM;
 use crate::log::{EntryId, PendingChange};
 use crate::raft::Raft;
 use proto::raftpb::{ConfChangeType, Message, MessageType};
@@ -100,6 +101,8 @@ impl Raft {
     pub(crate) fn defers_to(&self, request: &Message) -> bool {
         self.is_restricted()
             && request.context.as_deref() == Some(IN_EVERY_QUORUM)
+            // A candidate with nothing but its bootstrap may have lost its log too.
+            && request.log_term > FIRST_TERM
             && request.index >= self.log.committed()
     }
 

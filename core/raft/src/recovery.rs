@@ -57,12 +57,10 @@ impl LogRecovery {
         voters.is_quorum(|_| true) || has_survivor
     }
 
-    /// The index for a [`Raft::reset_progress`] on the sender of `message`, if that leader may take this member to have entries
-    /// that it has lost. Call it after [`LogRecovery::screen`]. A needless reset does nothing.
+    /// The index for a [`Raft::reset_progress`] on the sender of `message`. Every heartbeat gets one, because an acknowledgement
+    /// from before the loss can still arrive, and need not show in any message. A needless reset does nothing.
     pub fn reset_after(&self, raft: &Raft, message: &Message) -> Option<LogIndex> {
-        let may_be_ahead = self.leader.is_ahead || self.leader.missing.is_some();
-        (may_be_ahead && message.r#type() == MessageType::MsgHeartbeat)
-            .then(|| LogIndex(raft.log.committed()))
+        (message.r#type() == MessageType::MsgHeartbeat).then(|| LogIndex(raft.log.committed()))
     }
 
     /// Whether the leader's last heartbeat proves that it takes this member to have entries that it has lost. A Go leader

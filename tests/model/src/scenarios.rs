@@ -72,6 +72,7 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("slow-disk", [3, 3], slow_disk, &[WRITE, WRITE, Crash, Restart, Transfer(2)], [4, 5]),
     scenario("lagging-follower", [3, 3], lagging_follower, &[WRITE, Crash, Compact, Wipe], [4, 5]),
     scenario("wiped-founder", [3, 3], stale_leader, &[WRITE, READ, Crash, WipeAsFounder(3)], [4, 5]),
+    scenario("both-founders-of-five", [2, 5], both_founders_wiped, &[WRITE, Crash], [2, 3]),
     scenario("old-vote-of-five", [5, 5], old_vote, &[WRITE, Wipe], [3, 4]),
     scenario("old-acknowledgement-of-two", [2, 2], old_acknowledgement_of_two, &[WRITE, Crash], [3, 4])
         .with_small_appends(),
@@ -176,6 +177,12 @@ fn slow_disk(stage: &mut Stage<'_>) {
 
 fn lagging_follower(stage: &mut Stage<'_>) {
     stage.running().cross(3).then(1, WRITE).cross(2);
+}
+
+/// Member 1 is back at the two voters of its bootstrap, and the other of them is recovering.
+fn both_founders_wiped(stage: &mut Stage<'_>) {
+    stage.running().then(1, Change(AddVoter(3))).then(1, Change(AddVoter(4))).then(1, Change(AddVoter(5)));
+    stage.then(2, Wipe).then(1, WipeAsFounder(2));
 }
 
 /// Votes for member 5 are in flight, and one of the voters has lost its disk since.

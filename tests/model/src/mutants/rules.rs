@@ -227,10 +227,10 @@ pub const RULES: &[Rule] = &[
         scenario: "two-of-five-recovering",
     },
     Rule {
-        name: "a rejected append leads to a reset",
+        name: "every heartbeat gets a reset",
         file: "recovery.rs",
-        expression: "self.leader.missing.is_some()",
-        without: "false",
+        expression: "message.r#type() == MessageType::MsgHeartbeat",
+        without: "self.leader.is_ahead && matches!(message.r#type(), MessageType::MsgHeartbeat)",
         scenario: "old-acknowledgement-of-two",
     },
     // Decision 27: two voters.
@@ -345,5 +345,12 @@ pub const RULES: &[Rule] = &[
         expression: "limit.index < held.index",
         without: "false",
         scenario: "write-after-removal",
+    },
+    Rule {
+        name: "a founder with only its bootstrap is no survivor",
+        file: "pair.rs",
+        expression: "request.log_term > FIRST_TERM",
+        without: "true",
+        scenario: "both-founders-of-five",
     },
 ];
