@@ -99,4 +99,6 @@ impl Cluster {
 }
 
 #[cfg(test)]
+mod changes_test;
+#[cfg(test)]
 mod tests;

@@ -206,6 +206,11 @@ impl Cluster {
         if self.is_unheard(place, &message) {
             return;
         }
+        let is_vote_request = matches!(message.r#type(), MessageType::MsgVote | MessageType::MsgPreVote);
+        if is_vote_request && self.nodes[place].is_silent {
+            // Go etcd does not tell whether it is one of two voters.
+            message.context.take_if(|context| context.starts_with(b"oxetcd"));
+        }
         self.spoil_sent(&mut message);
         let (kind, from) = (message.r#type(), self.process(place));
         if self.rng.chance(self.plan.lost, 1000) {

@@ -1,0 +1,117 @@
+//! A lost disk meets a membership change, in whole members. `tests/model` searches the same situations in Raft alone.
+
+use crate::cluster::features::Drawn;
+use crate::cluster::slow_disk_test::run;
+use crate::cluster::{Cluster, Plan, SECOND_NS};
+use membership::{Change, Member};
+use node::Input;
+use stdx::prng::Prng;
+use types::MemberId;
+
+/// A calm cluster whose first member leads. It plays Go etcd if `is_go`.
+fn calm(members: u64, is_go: bool) -> Cluster {
+    let mut rng = Prng::new(1);
+    let features = Drawn { has_silent_member: is_go, ..Drawn::default() };
+    let plan = Plan {
+        members,
+        clients: 1,
+        features,
+        has_false_alarms: false,
+        checks_reconfiguration: false,
+        ..Plan::draw(&mut rng)
+    };
+    let mut cluster = Cluster::with_plan(1, rng, plan, None);
+    cluster.begin_calmly().map_err(|text| text.0).unwrap();
+    cluster.heal();
+    let first = cluster.nodes[0].id;
+    cluster.tell(cluster.leader().unwrap(), Input::TransferLeader(first)).map_err(|text| text.0).unwrap();
+    run(&mut cluster, 1);
+    assert_eq!(cluster.leader(), Some(0));
+    cluster
+}
+
+fn listed(cluster: &Cluster, place: usize) -> Vec<Member> {
+    cluster.nodes[place].view.as_ref().unwrap().state.cluster.members().cloned().collect()
+}
+
+fn change(cluster: &mut Cluster, change: Change) {
+    let id = cluster.nodes[0].machine.as_mut().unwrap().request_id();
+    cluster.tell(0, Input::ProposeChange { id, change: Box::new(change) }).map_err(|text| text.0).unwrap();
+    cluster.run_until(cluster.now + SECOND_NS / 4).map_err(|text| text.0).unwrap();
+    cluster.follow_membership();
+}
+
+fn add_learner(cluster: &mut Cluster) {
+    let peer_urls = vec!["http://learner:2380".to_owned()];
+    change(
+        cluster,
+        Change::Add(Member { id: MemberId(77), peer_urls, is_learner: true, ..Member::default() }),
+    );
+    run(cluster, 2);
+}
+
+/// The member at `place` returns after `pause_ns`, with the member list of now.
+fn wipe(cluster: &mut Cluster, place: usize, pause_ns: u64) {
+    let (id, members) = (cluster.cluster_id(), listed(cluster, place));
+    cluster.nodes[place].wipe(id, members, cluster.now + pause_ns);
+    cluster.clients.node_ended(place, cluster.now);
+}
+
+fn assert_recovers(mut cluster: Cluster, members: usize) {
+    cluster.clients.have_stopped = true;
+    cluster
+        .run_until_done(cluster.now + 60 * SECOND_NS, Cluster::is_converged)
+        .map_err(|text| text.0)
+        .unwrap();
+    assert_eq!(cluster.members().count(), members);
+    cluster.clients.verify(cluster.nodes[0].view.as_ref().unwrap()).unwrap();
+}
+
+#[test]
+fn two_voters_and_a_learner_survive_the_loss_of_either_voters_disk() {
+    for place in 0..2 {
+        let mut cluster = calm(2, false);
+        add_learner(&mut cluster);
+        wipe(&mut cluster, place, 0);
+        assert_recovers(cluster, 3);
+    }
+}
+
+#[test]
+fn a_recovery_that_began_among_three_voters_ends_among_two() {
+    // After the longer pause the survivor needs a vote.
+    for (is_go, pause_ns) in [(false, SECOND_NS / 2), (false, 4 * SECOND_NS), (true, 4 * SECOND_NS)] {
+        let mut cluster = calm(3, is_go);
+        wipe(&mut cluster, 1, pause_ns);
+        let third = cluster.nodes[2].id;
+        change(&mut cluster, Change::Remove(third));
+        assert_recovers(cluster, 2);
+    }
+}
+
+#[test]
+fn a_learner_that_is_promoted_without_its_disk_recovers() {
+    let mut cluster = calm(1, false);
+    add_learner(&mut cluster);
+    wipe(&mut cluster, 1, SECOND_NS / 2);
+    change(&mut cluster, Change::Promote(MemberId(77)));
+    assert!(listed(&cluster, 0).iter().all(|member| !member.is_learner));
+    assert_recovers(cluster, 2);
+}
+
+#[test]
+fn a_removal_that_leaves_no_quorum_to_recover_from_is_rejected() {
+    let mut cluster = calm(5, false);
+    for place in [3, 4] {
+        wipe(&mut cluster, place, 0);
+    }
+    let have_started = |cluster: &Cluster| cluster.nodes.iter().all(|node| node.machine.is_some());
+    cluster.run_until_done(cluster.now + SECOND_NS, have_started).map_err(|text| text.0).unwrap();
+    for place in [3, 4] {
+        cluster.nodes[place].machine.as_mut().unwrap().slow_wal(3 * SECOND_NS, cluster.now + 3 * SECOND_NS);
+    }
+    run(&mut cluster, 2);
+    let intact = cluster.nodes[2].id;
+    change(&mut cluster, Change::Remove(intact));
+    assert_recovers(cluster, 5);
+}
