@@ -11,6 +11,10 @@ use std::time::Duration;
 use tracing::{error, info, warn};
 use types::MemberId;
 
+/// The term does not help here: a survivor that has missed the change may have been elected since.
+const INTERRUPTED_CHANGE_REMEDY: &str = "start all members, including the new one; if this one still waits, stop them, and \
+    start the one with the highest revision (etcdutl snapshot status DATA_DIR/member/snap/db) with --force-new-cluster";
+
 static FAILED_REQUESTS: Sampler = Sampler::new();
 
 /// Logs or counts `event`. `took` is the duration of the pass that produced it.
@@ -193,12 +197,16 @@ fn write_cluster_event(own: MemberId, event: Event) {
         ),
         Event::RecoveryWaits { has_leader: true } => warn!(
             "local-member-id" = %own,
+            "if-a-voter-was-being-changed" = INTERRUPTED_CHANGE_REMEDY,
             "the recovery of the lost Raft log takes long, although there is a leader; a snapshot may be on its way. \
-             Otherwise check this log for a full disk, and the links to all other members"
+             Otherwise check this log for a full disk, start the members that are down, check the links to them, and \
+             restart the leader"
         ),
         Event::RecoveryWaits { has_leader: false } => warn!(
             "local-member-id" = %own,
             "if-they-are-gone" = node::lost_wal::LOST_QUORUM_REMEDY,
+            "if-the-only-other-voter-runs-go-etcd" = "restart it with this release of oxetcd",
+            "if-a-voter-was-being-changed" = INTERRUPTED_CHANGE_REMEDY,
             "waiting to recover the lost Raft log, which needs a quorum of the other members; start those that are down"
         ),
         Event::RecoveryTransfer { to } => info!(
