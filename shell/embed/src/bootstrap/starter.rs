@@ -64,6 +64,8 @@ struct Starter<'a> {
     failures: Vec<String>,
     /// The member's place in the cluster, once a peer has shown it.
     place: Option<JoinInfo>,
+    /// Boot's last error, until it is logged.
+    unreported: Option<String>,
 }
 
 impl<'a> Starter<'a> {
@@ -78,6 +80,7 @@ impl<'a> Starter<'a> {
             statuses: Vec::new(),
             failures: Vec::new(),
             place: None,
+            unreported: None,
         };
         starter.start.look(&RealDisk::new(), &options.boot);
         if starter.suspect.is_some() {
@@ -90,6 +93,9 @@ impl<'a> Starter<'a> {
 
     /// Returns the member if it runs now. Otherwise the evidence has changed.
     fn carry_out(&mut self, verdict: Verdict) -> Result<Option<Running>, StartError> {
+        if let Some(error) = self.unreported.take_if(|_| !matches!(verdict, Verdict::Ask(_))) {
+            tracing::warn!(error, "cannot run on this data directory; turning to the other members");
+        }
         let place = match verdict {
             Verdict::Ask(question) => return self.ask(question).map(|()| None),
             Verdict::Wait(awaited) => return self.wait(awaited).map(|()| None),
@@ -129,11 +135,8 @@ impl<'a> Starter<'a> {
             Ok(running) => return Ok(Some(running)),
             Err(rejection) => rejection,
         };
-        let error = rejection.to_string();
+        self.unreported = Some(rejection.to_string());
         self.start.take_rejection(&RealDisk::new(), config, rejection);
-        if matches!(self.start.verdict(), Verdict::Ask(_)) {
-            tracing::warn!(error, "cannot run on this data directory; looking for the other members");
-        }
         Ok(None)
     }
 
