@@ -279,6 +279,10 @@ impl Machine {
         self.runtime.complete(completion);
     }
 
+    pub(crate) fn is_recovering(&self) -> bool {
+        self.runtime.unlisted_members().is_some()
+    }
+
     /// The disk it runs on.
     pub fn disk(&self) -> &MemDisk {
         &self.disk

@@ -92,6 +92,8 @@ impl Cluster {
         let own = self.nodes[place].id;
         self.nodes.iter().enumerate().filter_map(move |(peer, node)| {
             let is_cut = self.cut.contains(&(own, node.id)) || self.cut.contains(&(node.id, own));
+            // A member that recovers its Raft log lists nobody.
+            node.machine.as_ref().filter(|machine| !machine.is_recovering())?;
             let view =
                 node.view.as_ref().filter(|_| peer != place && !is_cut && node.paused_until <= self.now)?;
             Some((peer, view.state.cluster.members().cloned().collect()))

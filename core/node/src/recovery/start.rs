@@ -18,6 +18,7 @@ pub use table::{Awaited, Question, Reason, Verdict};
 pub use testimony::MemberList;
 pub use unbootable::Unbootable;
 
+use crate::member::integrity::lost_log::voters_in;
 use crate::recovery::boot::{BootConfig, BootError, Identity, Joining};
 use crate::recovery::paths::Paths;
 use crate::recovery::recorded;
@@ -43,8 +44,8 @@ pub struct Start {
     urls_to_ask: BTreeSet<String>,
     witness: Option<MemberList>,
     blockers: Vec<String>,
-    /// The last verdicts included [`Verdict::Replace`]. So the cluster exists, even if its members stop responding.
-    is_replacing: bool,
+    /// The member has begun to rejoin. So the cluster exists, even if its members stop responding.
+    is_rejoining: bool,
     /// No peer was seen whose name comes before this member's.
     is_first: bool,
 }
@@ -66,7 +67,7 @@ impl Start {
             urls_to_ask: BTreeSet::new(),
             witness: None,
             blockers: Vec::new(),
-            is_replacing: false,
+            is_rejoining: false,
             is_first: true,
         }
     }
@@ -123,7 +124,7 @@ impl Start {
             }
             directory => directory,
         };
-        (self.rejection, self.own, self.is_replacing, self.is_moved) =
+        (self.rejection, self.own, self.is_rejoining, self.is_moved) =
             (Some(rejection.error), None, false, false);
         self.ask_again();
     }
@@ -157,7 +158,7 @@ impl Start {
                 self.own = founder.ok().map(|founder| founder.member);
             } else {
                 let members = recorded::members(disk, &config.data_dir);
-                let voters = testimony::voters_among(&members);
+                let voters = voters_in(&members);
                 // Nobody else has all that a sole voter has committed.
                 self.own =
                     recorded::own_id(disk, config, advertised, &members).filter(|id| !voters.is_sole(*id));
@@ -171,6 +172,7 @@ impl Start {
     pub fn take_lists(&mut self, lists: &[MemberList]) {
         let own = self.own.filter(|_| !self.urls_to_ask.is_empty());
         let (peers, witness) = own.map_or((Peers::Absent, None), |own| testimony::of_lists(own, lists));
+        let peers = if self.is_rejoining && peers != Peers::Quorum { Peers::HasRun } else { peers };
         (self.peers, self.witness) = (peers, witness.cloned());
         // The cluster may have changed since the directory and the flags were written.
         witness.into_iter().for_each(|list| self.learn_urls(&list.members));
@@ -184,21 +186,27 @@ impl Start {
     /// Takes the responses to [`Question::Statuses`], for the member `name` at the peer URLs `urls`.
     pub fn take_statuses(&mut self, name: &str, urls: &[String], peers: &[Peer]) {
         self.is_first = peers.iter().all(|peer| *peer.name > *name);
-        self.peers = if self.is_blank() {
+        // A fenced member keeps its WAL, and its review finds the partner.
+        let pair = testimony::pair_of(urls, peers)
+            .filter(|_| self.is_blank() || self.directory == Directory::WalLost);
+        self.peers = if let Some((own, partner)) = pair {
+            (self.own, self.urls_to_ask) = (Some(own), partner.peer_urls.iter().cloned().collect());
+            Peers::Partner
+        } else if self.is_blank() {
             let (evidence, blockers) = testimony::of_statuses(name, urls, self.intent(), peers);
             self.blockers = blockers.into_iter().map(|peer| peer.name.clone()).collect();
             match evidence {
-                Peers::Silent | Peers::AllEmpty if self.is_replacing => Peers::HasRun,
+                Peers::Silent | Peers::AllEmpty if self.is_rejoining => Peers::HasRun,
                 // The peers have since been bootstrapped or restored, or have added this member.
-                Peers::Unconfirmed if self.is_replacing => Peers::NeverRan,
+                Peers::Unconfirmed if self.is_rejoining => Peers::NeverRan,
                 evidence => evidence,
             }
-        } else if self.is_replacing && !self.fence.as_ref().is_some_and(|fence| is_outgrown(fence, peers)) {
+        } else if self.is_rejoining && !self.fence.as_ref().is_some_and(|fence| is_outgrown(fence, peers)) {
             Peers::Stalled
         } else {
             Peers::HasRun
         };
-        self.is_replacing |= self.verdict() == Verdict::Replace;
+        self.is_rejoining |= pair.is_some() || self.verdict() == Verdict::Replace;
     }
 
     /// Takes the finding that there is no peer to ask [`Question::Statuses`].
@@ -256,7 +264,7 @@ impl Start {
     /// What the member would do if all its peers were empty.
     fn intent(&self) -> Waiting {
         match decide(self.directory, &self.flags, Peers::AllEmpty) {
-            _ if self.is_replacing => Waiting::ToRejoin,
+            _ if self.is_rejoining => Waiting::ToRejoin,
             Verdict::Bootstrap => Waiting::ToBootstrap,
             Verdict::FoundAlone => Waiting::ToFound,
             Verdict::Restore => Waiting::ToRestore,

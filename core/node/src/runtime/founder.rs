@@ -29,7 +29,7 @@ impl Founder {
     /// It rests on the directory alone, so a restart changes nothing.
     pub fn of(member: &Member) -> Option<Self> {
         let is_alone = !member.is_empty_founder();
-        let may_be_unused = !is_alone || member.status().last.0 > 0 && has_no_keys(member);
+        let may_be_unused = !is_alone || member.status().last.0 > 0 && is_alone_without_keys(member);
         (may_be_unused && member.recovers_among().is_none()).then(|| Self { is_alone, ..Self::default() })
     }
 }
@@ -104,7 +104,7 @@ impl Runtime {
             None => false,
             // Whatever it has acknowledged is in its WAL.
             Some(Founder { is_alone: true, .. }) => {
-                has_no_keys(member)
+                is_alone_without_keys(member)
                     && read_log(&*self.disk, &paths(&self.config))
                         .is_ok_and(|log| log.snapshot.index == 0 && !log.entries.iter().any(is_client_write))
             }
@@ -142,8 +142,8 @@ impl Runtime {
     }
 }
 
-fn has_no_keys(member: &Member) -> bool {
-    member.applier().revision() <= 1
+fn is_alone_without_keys(member: &Member) -> bool {
+    member.applier().revision() <= 1 && member.applier().cluster().members().len() <= 1
 }
 
 fn is_from_unknown_candidate(member: &Member, message: &Message) -> bool {

@@ -1,8 +1,8 @@
 //! Messages that Raft must not see until their sender has shown its member list.
 
 use super::{Action, Runtime, State};
+use crate::member::integrity::lost_log::voters_in;
 use crate::member::io::Input;
-use crate::recovery::start::testimony::voters_among;
 use membership::Member;
 use proto::raftpb::Message;
 use raft::LogRecovery;
@@ -47,7 +47,7 @@ impl Runtime {
                 if let (Some((_, members)), State::Running(member)) = (list, &mut self.state) {
                     let has_learners = members.iter().any(|member| member.is_learner);
                     let request =
-                        LogRecovery::with_list(member.id(), *request, &voters_among(members), has_learners);
+                        LogRecovery::with_list(member.id(), *request, &voters_in(members), has_learners);
                     member.handle(Input::Message(Box::new(request)));
                 }
             }

@@ -94,7 +94,8 @@ fn a_salvage_survives_a_crash_or_a_failure_at_every_step_and_keeps_the_original(
         let stopped = stopped(change);
         let original = stopped.content(Path::new(DB)).unwrap();
         for ops in 1.. {
-            let (crashing, failing) = (clone(&stopped), clone(&stopped));
+            // All of `stopped` is durable. These copies share its pages.
+            let (crashing, failing) = (stopped.kill(), stopped.kill());
             crashing.crash_after(crashing.op_count() + ops);
             let is_complete = salvage(&crashing).is_ok();
             failing.fail_at(failing.op_count() + ops, ErrorKind::NoSpace);

@@ -279,6 +279,18 @@ fn a_wiped_founder_of_a_grown_cluster_returns_unless_it_has_taken_writes() {
     assert_serves(&programs, &mut cluster, "kept\n");
 }
 
+#[test]
+fn one_of_two_voters_with_auto_rejoin_recovers_as_nobody_could_replace_it() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let etcd = ours("etcd");
+    let mut cluster = Cluster::start("rejoin-pair", &[&*etcd; 2], &FLAGS);
+    put_at_last(&programs, &cluster.endpoint(0), "kept");
+    cluster.kill(0);
+    fs::remove_dir_all(cluster.data(0)).unwrap();
+    cluster.spawn_with_flags(0, &etcd, &[NEW, "--auto-rejoin"]);
+    assert_serves(&programs, &mut cluster, "kept\n");
+}
+
 fn assert_serves(programs: &Programs, cluster: &mut Cluster, value: &str) {
     cluster.server(0).wait_for("ready to serve client requests");
     assert_eq!(ask(programs, &cluster.endpoint(0), &["get", "k", "--print-value-only"]), value);

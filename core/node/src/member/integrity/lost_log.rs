@@ -170,6 +170,6 @@ pub(crate) fn resume(replica: &mut Replica) {
     }
 }
 
-fn voters_in(members: &[membership::Member]) -> Voters {
+pub(crate) fn voters_in(members: &[membership::Member]) -> Voters {
     members.iter().filter(|member| !member.is_learner).map(|member| member.id).collect()
 }

@@ -7,13 +7,13 @@ mod rollback;
 use crate::member::integrity::history::digest::Digest;
 use crate::member::integrity::history::peer::Peer;
 use crate::member::integrity::history::report::Report;
+use crate::member::integrity::lost_log::voters_in;
 use crate::member::io::{Input, Timing};
 use crate::member::peer_message::PeerMessage;
 use crate::member::supervisor::Bar;
 use crate::recovery::boot::history::digest_of_log;
 use crate::recovery::boot::{BootConfig, BootInfo, read_log};
 use crate::recovery::paths::Paths;
-use crate::recovery::start::testimony::voters_among;
 use crate::recovery::wal_loss::lost_wal::{Fence, Finding};
 use proto::raftpb::{Message, MessageType};
 use rollback::Rollback;
@@ -139,7 +139,7 @@ impl FenceReview {
 
     /// Returns the outcome, or `None` while the review is in progress.
     pub fn outcome(&mut self, now: u64) -> Option<Outcome> {
-        let voters = voters_among(&self.fence.members);
+        let voters = voters_in(&self.fence.members);
         let leaning = match &self.question {
             _ if self.is_removed => return Some(Outcome::Uphold),
             Question::Rollback(rollback) if rollback.proof().is_some() => return rollback.proof(),

@@ -83,6 +83,8 @@ pub(crate) enum Peers {
     HasRun,
     /// The member has run, and enough voters are up to recover its Raft log from.
     Quorum,
+    /// The member has run as one of two voters, and the other one is up.
+    Partner,
     /// Their members match `--initial-cluster`, and this one has never run.
     Added,
     /// Their members match `--initial-cluster`, and this one has run.

@@ -1,7 +1,7 @@
 //! The released interface to the decisions of `--auto-rejoin`, as a shim over [`Start`].
 #![allow(deprecated, reason = "it implements the deprecated items")]
 
-use super::{Directory, Flag, Reason, Start, Verdict};
+use super::{Directory, Flag, Question, Reason, Start, Verdict};
 use crate::recovery::boot::{BootConfig, BootError};
 use crate::recovery::fence::fence_review::FenceReview;
 use crate::recovery::wal_loss::lost_wal::{self, Fence};
@@ -98,7 +98,7 @@ impl Rejoining {
         start.fence = fence.cloned();
         start.take_statuses(&config.name, peer_urls, peers);
         Ok(match start.verdict() {
-            Verdict::Replace => {
+            Verdict::Replace | Verdict::Ask(Question::Lists) => {
                 lost_wal::check_replaceable(disk, &config.data_dir, config.wal_dir.as_deref())?;
                 RejoinStep::Replace
             }

@@ -8,7 +8,7 @@ use super::evidence::Flag::{
     self, Backup, Embedded, Existing, Force, Pod, Rejoin, RejoinRemoved, Sole, Standby, Survivor,
 };
 use super::evidence::Peers::{
-    self, Absent, Added, AllEmpty, Emptied, HasRun, NeverRan, NotAsked, Original, OtherPort, Quorum,
+    self, Absent, Added, AllEmpty, Emptied, HasRun, NeverRan, NotAsked, Original, OtherPort, Partner, Quorum,
     QuorumLost, Silent, Stalled, Unconfirmed,
 };
 use Question::{Address, Lists, Place, QuorumLoss, Statuses};
@@ -121,7 +121,10 @@ pub(super) const TABLE: &[Row] = &[
     (BLANK, &[], &[Added], Join),
     (BLANK, &[], &[Emptied], Recover),
     (BLANK, &[Rejoin], &[NotAsked], Ask(Statuses)),
-    (BLANK, &[Rejoin], &[HasRun, Quorum], Replace),
+    // The other of two voters is no quorum that could replace this one.
+    (&[Empty, Cleared, WalLost], &[], &[Partner], Ask(Lists)),
+    (BLANK, &[Rejoin], &[Quorum], Recover),
+    (BLANK, &[Rejoin], &[HasRun], Replace),
     // Pods may count their siblings differently, and must not found a cluster each.
     (BLANK, &[Pod, Backup], &[AllEmpty], Restore),
     (BLANK, &[Pod], &[AllEmpty], FoundAlone),

@@ -1,10 +1,11 @@
 //! Sums up the peers' responses as [`Peers`].
 
 use super::Peers;
+use crate::member::integrity::lost_log::voters_in;
 use membership::Member;
-use membership::bootstrap::{self, Peer, Waiting};
+use membership::bootstrap::{self, Peer, Status, Waiting};
 use membership::replace::awaits_first_start;
-use types::{ClusterId, MemberId, Voters};
+use types::{ClusterId, MemberId};
 
 /// A peer's response to `GET /members`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,12 +52,19 @@ pub(super) fn of_lists(own: MemberId, lists: &[MemberList]) -> (Peers, Option<&M
 fn can_recover(own: MemberId, members: &[Member], witnesses: &[&MemberList]) -> bool {
     let responds = |member: &Member| witnesses.iter().any(|list| member.peer_urls.contains(&list.url));
     let is_up = |id| members.iter().any(|member| member.id == id && responds(member));
-    let voters = voters_among(members).abstaining(|id| id == own);
+    let voters = voters_in(members).abstaining(|id| id == own);
     voters.is_quorum(is_up) || voters.partner_of(own).is_some_and(is_up)
 }
 
-pub(crate) fn voters_among(members: &[Member]) -> Voters {
-    members.iter().filter(|member| !member.is_learner).map(|member| member.id).collect()
+/// The ID at the peer URLs `urls` and the other voter, if that one runs, and lists the two as the only voters.
+pub(super) fn pair_of<'a>(urls: &[String], peers: &'a [Peer]) -> Option<(MemberId, &'a Member)> {
+    let is_at = |member: &Member, urls: &[String]| member.peer_urls.iter().any(|url| urls.contains(url));
+    peers.iter().find_map(|peer| {
+        let Status::Running(members) = &peer.status else { return None };
+        let own = members.iter().find(|member| is_at(member, urls) && !member.client_urls.is_empty())?;
+        let partner = voters_in(members).partner_of(own.id)?;
+        Some((own.id, members.iter().find(|member| member.id == partner && is_at(member, &peer.urls))?))
+    })
 }
 
 /// What `peers` say to the empty member `name` at `urls`, and those that keep it from doing what it is `waiting` to.

@@ -34,7 +34,7 @@ const FLAGS: [F; 10] = [
     F::Pod,
     F::Embedded,
 ];
-const PEERS: [P; 14] = [
+const PEERS: [P; 15] = [
     P::NotAsked,
     P::Absent,
     P::Silent,
@@ -43,6 +43,7 @@ const PEERS: [P; 14] = [
     P::NeverRan,
     P::HasRun,
     P::Quorum,
+    P::Partner,
     P::Added,
     P::Emptied,
     P::Stalled,
@@ -69,7 +70,7 @@ fn each_verdict_has_the_evidence_that_makes_it_safe() {
     for_all(|directory, flags, peers| {
         let (has, verdict) = (|flag| flags.contains(&flag), decide(directory, flags, peers));
         let is_blank = matches!(directory, D::Empty | D::Cleared);
-        let has_run = matches!(peers, P::HasRun | P::Quorum | P::Emptied);
+        let has_run = matches!(peers, P::HasRun | P::Quorum | P::Partner | P::Emptied);
         let is_safe = match (verdict, directory) {
             (V::Ask(_) | V::Wait(_) | V::Refuse(_), _)
             | (V::Repair, D::BackendLost)
@@ -114,6 +115,7 @@ fn each_verdict_has_the_evidence_that_makes_it_safe() {
 fn no_question_is_asked_twice_without_a_wait() {
     for_all(|directory, flags, peers| match decide(directory, flags, peers) {
         V::Ask(Question::Place) => assert!(!matches!(peers, P::Added | P::Emptied)),
+        V::Ask(Question::Lists) if peers == P::Partner => {}
         V::Ask(question) => assert_eq!(peers, P::NotAsked, "{directory:?}, {flags:?}: {question:?}"),
         _ => {}
     });

@@ -4,11 +4,11 @@
 //! A directory that is rolled back, or holds another history, is consistent in itself: only its peers can tell. The file
 //! `member/fenced` keeps their finding. Go etcd ignores the file.
 
+use crate::member::integrity::lost_log::voters_in;
 use crate::member::supervisor::{Bar, LostEntry};
 use crate::recovery::boot::{BootError, read_log};
 use crate::recovery::fence::fence_validity::is_void;
 use crate::recovery::paths::{Paths, make_dirs};
-use crate::recovery::start::testimony::voters_among;
 use crate::recovery::start::{Directory, Unbootable};
 use membership::Member;
 use std::path::{Path, PathBuf};
@@ -44,7 +44,7 @@ impl Fence {
     }
 
     pub(crate) fn is_of_sole_voter(&self) -> bool {
-        self.own.is_some_and(|own| voters_among(&self.members).is_sole(own))
+        self.own.is_some_and(|own| voters_in(&self.members).is_sole(own))
     }
 
     /// The member's own record, if the directory was bootstrapped or restored and has never served.
