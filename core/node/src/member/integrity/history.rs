@@ -138,8 +138,13 @@ impl History {
     /// quorum lacks entries that are committed here. Returns whether reads may use it.
     pub fn accepts_read_index(&mut self, replica: &mut Replica, state: &ReadState, floor: LogIndex) -> bool {
         if state.index < floor {
-            let leader = replica.raft.status().leader.into_iter().collect::<Vec<_>>();
-            self.outvoted(replica, &leader, Difference::Log { index: state.index });
+            let (leader, difference) = (replica.raft.status().leader, Difference::Log { index: state.index });
+            let revision = replica.apply.applier().revision();
+            match leader.and_then(|id| self.peers.get_mut(&id)) {
+                // A quorum that was wiped must not fence the member with the data.
+                Some(peer) if revision > 1 && peer.faces_empty_store(revision) => peer.differ(difference),
+                _ => self.outvoted(replica, leader.as_slice(), difference),
+            }
         }
         state.index >= floor
     }
