@@ -165,7 +165,7 @@ fn a_crash_during_the_first_boot_loses_nothing_and_lets_no_old_vote_count() {
                 |machine| if has_voter { add(machine, false) } else { machine },
             );
         for ops in 1.. {
-            let disk = clone(&original);
+            let disk = original.kill();
             disk.crash_after(disk.op_count() + ops);
             let is_complete = boot(&disk, flags(snapshot_count, has_voter)).is_ok();
             for disk in [disk.kill(), disk.crash(Damage::LoseAll, &mut Prng::new(ops))] {

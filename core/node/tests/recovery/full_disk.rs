@@ -1,7 +1,7 @@
 //! Repairs and snapshot transfers that cannot succeed yet.
 
 use crate::common::{Machine, config};
-use crate::files::{SNAP, clone, corrupt, count, has_temporary, open_repair, put, step, write};
+use crate::files::{SNAP, corrupt, count, has_temporary, open_repair, put, step, write};
 use membership::{Change, Member};
 use node::{BootConfig, Input, RepairEvent, RepairStep};
 use proto::raftpb::{Message, MessageType};
@@ -48,7 +48,7 @@ fn a_rebuild_on_a_full_disk_leaves_no_file_backs_off_and_succeeds_once_there_is_
 fn no_failure_of_a_rebuild_leaves_a_file() {
     let rotten = rotten();
     for ops in 1.. {
-        let disk = clone(&rotten);
+        let disk = rotten.kill();
         let repair = open_repair(&disk, flags()).unwrap();
         let at = disk.op_count() + ops;
         disk.fail_at(at, ErrorKind::Other);
