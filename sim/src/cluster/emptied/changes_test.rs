@@ -11,7 +11,8 @@ use types::MemberId;
 /// A calm cluster whose first member leads. It plays Go etcd if `is_go`.
 fn calm(members: u64, is_go: bool) -> Cluster {
     let mut rng = Prng::new(1);
-    let features = Drawn { has_silent_member: is_go, ..Drawn::default() };
+    let mut features = Drawn::default();
+    features.has_silent_member = is_go;
     let plan = Plan {
         members,
         clients: 1,
