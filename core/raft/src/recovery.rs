@@ -18,7 +18,7 @@ use bytes::Bytes;
 use proto::raftpb::{Entry, Message, MessageType};
 use types::{LogIndex, MemberId, Voters};
 
-/// How many terms the other of two voters must skip. Around a change of the voters, this member may have helped to elect
+/// How many terms two voters must skip. Around a change of the voters, this member may have helped to elect
 /// leaders that the other never heard of, and none of their terms may be won again.
 const SKIPPED_TERMS: u64 = 1_000_000;
 
@@ -28,8 +28,10 @@ pub struct LogRecovery {
     /// Where a leader has put the entry with the nonce.
     entry: Option<EntryId>,
     leader: Leader,
-    /// The other of two voters gets a vote only for terms after this one.
+    /// Of two voters, neither may lead again up to this term.
     skips_to: Option<u64>,
+    /// The other of two voters has sent its whole log.
+    has_partners_log: bool,
 }
 
 /// What the newest leader believes about this member's log.
@@ -48,7 +50,7 @@ impl LogRecovery {
     /// Makes `raft` abstain. It must have had no input yet.
     pub fn begin(raft: &mut Raft) -> Self {
         raft.set_participation(Participation::Abstains);
-        Self { entry: None, leader: Leader::default(), skips_to: None }
+        Self { entry: None, leader: Leader::default(), skips_to: None, has_partners_log: false }
     }
 
     /// Whether the voters that abstain can recover from the others. A membership change must keep that true.
@@ -155,16 +157,29 @@ impl LogRecovery {
         self.entry_in(raft).is_none_or(|entry| entry.index > raft.log.committed())
     }
 
-    /// Whether the member may take part fully, once it has durably removed its record of the loss.
-    pub fn is_complete(&self, raft: &Raft) -> bool {
-        let Some(entry) = self.entry_in(raft) else { return false };
-        let survives_crash = entry.index <= raft.durable_index().0;
-        // Only an applied entry gives the voters of its time.
-        let is_from_quorum = entry.index <= raft.log.applied();
-        // The partner has appended the entry after the loss, and has sent all that precedes it.
-        let is_from_partner = entry.term == raft.term && raft.partner() == Some(raft.leader);
-        let has_missed_nothing = raft.bypass(raft.leader, raft.term) == Bypass::Impossible;
-        survives_crash && (is_from_quorum || is_from_partner && has_missed_nothing)
+    /// Returns whether the recovery is complete. The caller then makes the batches that it has taken durable, removes its record
+    /// of the loss, and lets the member take part fully.
+    pub fn conclude(&mut self, raft: &mut Raft) -> bool {
+        if let Some(entry) = self.entry_in(raft).filter(|entry| entry.index <= raft.durable_index().0) {
+            // A quorum of the others has committed it. Only an applied entry gives the voters of its time.
+            if entry.index <= raft.log.applied() {
+                return true;
+            }
+            // The partner has appended the entry after the loss, and has sent all that precedes it.
+            let is_from_partner = entry.term == raft.term && raft.partner() == Some(raft.leader);
+            let has_missed_nothing = raft.bypass(raft.leader, raft.term) == Bypass::Impossible;
+            self.has_partners_log |= is_from_partner && has_missed_nothing;
+        }
+        self.has_partners_log && self.leaves_old_terms(raft)
+    }
+
+    /// Deposes a partner that has led since before the loss. Returns whether the new term is on its way to the disk.
+    fn leaves_old_terms(&mut self, raft: &mut Raft) -> bool {
+        let term = *self.skips_to.get_or_insert(raft.term.saturating_add(SKIPPED_TERMS));
+        if raft.term < term {
+            raft.become_follower(term, 0);
+        }
+        raft.hard_state_of_log().term >= term
     }
 
     fn entry_in(&self, raft: &Raft) -> Option<EntryId> {

@@ -12,7 +12,7 @@ pub enum Wait {
     UnknownChange,
     /// The only intact voter is Go etcd, which does not tell whether its learner is being promoted.
     GoWithLearner,
-    /// A removed voter has exited before the only intact one learned of the removal. Go etcd stops in the same way.
+    /// A removed voter has exited before the others learned of the removal, and they are no quorum without it.
     UnknownRemoval,
     /// The member that has lost its disk has become the only voter.
     SoleVoter,
@@ -54,13 +54,23 @@ pub fn reason_to_wait(table: &Table, cluster: &Cluster) -> Option<Wait> {
         return None;
     }
     let intact: Vec<_> = members.clone().filter(|it| !it.disk.is_recovering && it.applied > 0).collect();
+    let end_of =
+        |member: &&&Member| (member.raft.term_of(member.raft.status().last), member.raft.status().last);
+    let voters = intact
+        .iter()
+        .filter(|member| member.list().learners & 1 << member.id == 0)
+        .max_by_key(end_of)
+        .map(|member| member.raft.voters());
+    if let Some(voters) = voters
+        && voters.iter().any(|id| cluster.member(table, id.0 as Id).has_exited())
+        && !voters.is_quorum(|id| intact.iter().any(|member| u64::from(member.id) == id.0))
+    {
+        return Some(Wait::UnknownRemoval);
+    }
     let survivor = intact.iter().find(|member| {
         intact.iter().all(|other| other.id == member.id || member.list().voters & 1 << other.id == 0)
     })?;
     let (status, list) = (survivor.raft.status(), survivor.list());
-    if (1..8).any(|id| list.voters & 1 << id != 0 && cluster.member(table, id).has_exited()) {
-        return Some(Wait::UnknownRemoval);
-    }
     members.clone().find(|member| member.disk.is_recovering)?;
     // A new voter that has gone on without the survivor must get its vote. Only a Go survivor can spoil that by leading.
     let holds_all = |member: &Member| cluster.history.committed.iter().all(|entry| member.disk.holds(entry));

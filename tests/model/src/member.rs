@@ -400,9 +400,10 @@ impl Member {
     }
 
     fn advance_recovery(&mut self) {
-        let Some(recovery) = &self.recovery else { return };
-        let status = self.raft.status();
-        if recovery.is_complete(&self.raft) {
+        let Some(recovery) = &mut self.recovery else { return };
+        let (is_complete, status) = (recovery.conclude(&mut self.raft), self.raft.status());
+        // The WAL works in order, so the record goes only after a term that was handed to it.
+        if is_complete && self.disk.hard_state.term == self.raft.hard_state_of_log().term {
             (self.recovery, self.disk.is_recovering, self.proposed_in) = (None, false, 0);
             self.raft.set_participation(Participation::Full);
         } else if recovery.needs_entry(&self.raft)

@@ -129,6 +129,7 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("missed-promotion", [2, 3], missed_promotion, &[WRITE, Wipe, Crash, Transfer(3)], [4, 6]),
     scenario("missed-promotion-by-go", [2, 3], missed_promotion, &[WRITE, Wipe, Crash], [4, 5]).with_go(&[2]),
     scenario("missed-own-removal", [3, 3], missed_own_removal, &[WRITE, READ, Wipe, Crash], [4, 5]),
+    scenario("elected-by-the-removed", [3, 3], elected_by_the_removed, &[WRITE, Wipe, Crash], [3, 5]),
     scenario("write-after-removal", [3, 3], write_after_removal, &[WRITE, Wipe, Crash], [4, 6]),
     scenario("unannounced-removal", [3, 3], unannounced_removal, &[WRITE, READ, Wipe, Crash], [4, 6]),
     scenario("unannounced-promotion", [2, 3], unannounced_promotion, &[WRITE, READ, Wipe, Crash], [4, 6]),
@@ -238,6 +239,12 @@ fn write_after_removal(stage: &mut Stage<'_>) {
 /// Only the leader knows that two voters are left.
 fn unannounced_removal(stage: &mut Stage<'_>) {
     stage.running().then(1, Change(Remove(3))).cut_before_commit(2).cut_before_commit(3);
+}
+
+/// Member 2 has won a term with the vote of member 3, and member 1 has not heard of that yet.
+fn elected_by_the_removed(stage: &mut Stage<'_>) {
+    unannounced_removal(stage);
+    stage.then(2, Timeout).cross(2);
 }
 
 /// Only the leader knows that there are three voters.

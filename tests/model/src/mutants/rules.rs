@@ -353,4 +353,11 @@ pub const RULES: &[Rule] = &[
         without: "true",
         scenario: "both-founders-of-five",
     },
+    Rule {
+        name: "a survivor that still leads skips terms too",
+        file: "recovery.rs",
+        expression: "self.leaves_old_terms(raft)",
+        without: "true",
+        scenario: "elected-by-the-removed",
+    },
 ];

@@ -89,7 +89,7 @@ impl LostLog {
         if !replica.supervisor.state().is_recovering() || self.is_ending {
             return None;
         }
-        self.is_ending = self.rules.is_complete(&replica.raft);
+        self.is_ending = self.rules.conclude(&mut replica.raft);
         if self.is_ending || !self.rules.needs_entry(&replica.raft) {
             return self.is_ending.then(|| LogTask::EndRecovery(self.loss.path.clone()));
         }
