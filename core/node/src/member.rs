@@ -153,8 +153,14 @@ impl Member {
     /// Whether its Raft log holds only the bootstrap entries of a cluster with several members.
     pub(crate) fn is_empty_founder(&self) -> bool {
         let (raft, last) = (&self.replica.raft, self.status().last);
-        let has_snapshot = self.replica.apply.last_snapshot() > LogIndex(0);
-        last.0 > 1 && raft.term_of(last) == Some(types::Term(internal::alarms::FIRST_TERM)) && !has_snapshot
+        last.0 > 1
+            && raft.term_of(last) == Some(types::Term(internal::alarms::FIRST_TERM))
+            && !self.has_snapshot()
+    }
+
+    /// Whether its WAL records a snapshot, as that of a restored member does from the beginning.
+    pub(crate) fn has_snapshot(&self) -> bool {
+        self.replica.apply.last_snapshot() > LogIndex(0)
     }
 
     /// Applies the settings that differ from the default.

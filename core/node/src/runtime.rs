@@ -69,7 +69,7 @@ pub struct Runtime {
     events: VecDeque<RuntimeEvent>,
     standing: Standing,
     condition: Condition,
-    /// Set if the first boot found nothing but a bootstrap, so that the member may have run before on another disk.
+    /// Set if the first boot found a bootstrap that no peer has confirmed, so that the member may have run before on another disk.
     founder: Option<Founder>,
     inquiries: BTreeMap<MemberId, inquiry::Inquiry>,
     /// The last `Input::Connections`. Like `is_stopping`, it is passed to the member again after each boot.

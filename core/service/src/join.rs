@@ -150,10 +150,14 @@ pub async fn find_place(peers: &impl Peers, flags: &Flags<'_>) -> Result<Place, 
                 found = Some((Joining { cluster, member }, members));
                 break;
             }
-            Err(reason) if rejection == Rejection::Unreachable => {
-                rejection = Rejection::Mismatch { found: shown(cluster, &members), reason };
+            Err(reason) => {
+                if rejection == Rejection::Unreachable {
+                    rejection = Rejection::Mismatch { found: shown(cluster, &members), reason };
+                }
+                found = found
+                    .or(find_earlier_run(flags, &members)
+                        .map(|member| (Joining { cluster, member }, members)));
             }
-            Err(_) => {}
         }
     }
     let (joining, members) = found.ok_or(rejection)?;
@@ -276,6 +280,15 @@ async fn find_own(peers: &impl Peers, flags: &Flags<'_>, members: &[Member]) -> 
     own.ok_or_else(|| {
         format!("couldn't find local name {:?} in the initial cluster configuration", flags.name)
     })
+}
+
+/// The member that has run under this one's name and peer URLs. Its flags are from its first start, and need not list today's members.
+fn find_earlier_run(flags: &Flags<'_>, members: &[Member]) -> Option<MemberId> {
+    let (_, urls) = flags.initial_cluster.iter().find(|(name, _)| *name == flags.name)?;
+    let is_own = |member: &&Member| {
+        member.name == flags.name && sorted(member.peer_urls.clone()) == sorted(urls.clone())
+    };
+    members.iter().find(is_own).filter(|member| !member.client_urls.is_empty()).map(|member| member.id)
 }
 
 /// The cluster as Go prints it.

@@ -38,19 +38,16 @@ pub fn removal_note(data_dir: &Path) -> PathBuf {
     Paths::new(data_dir, None).member.join("removed")
 }
 
-/// The ID of the member that this process is, among the recorded `members`. `None` if the backend or the WAL may be another
+/// The ID of the member at the peer URLs `urls`, among the recorded `members`. `None` if the backend or the WAL may be another
 /// member's, or a copy.
 pub(crate) fn own_id(
     disk: &dyn Disk,
     config: &BootConfig,
-    advertised: &[String],
+    urls: &[String],
     members: &[Member],
 ) -> Option<MemberId> {
     let (data_dir, wal_dir) = (&config.data_dir, config.wal_dir.as_deref());
-    let listed =
-        config.initial_cluster.iter().filter(|(name, _)| *name == config.name).flat_map(|(_, urls)| urls);
-    let urls: Vec<_> = listed.chain(advertised).collect();
-    if let Some(own) = members.iter().find(|member| member.peer_urls.iter().any(|url| urls.contains(&url))) {
+    if let Some(own) = members.iter().find(|member| member.peer_urls.iter().any(|url| urls.contains(url))) {
         return member_id(disk, data_dir, wal_dir).is_none_or(|id| id == own.id).then_some(own.id);
     }
     // The flags may be stale. Only a directory with a readable WAL has passed the check for a copy.

@@ -22,6 +22,7 @@ use crate::member::integrity::lost_log::voters_in;
 use crate::recovery::boot::{BootConfig, BootError, Identity, Joining};
 use crate::recovery::paths::Paths;
 use crate::recovery::recorded;
+use crate::recovery::wal_loss::loss_record;
 use crate::recovery::wal_loss::lost_wal::{self, Fence};
 use membership::bootstrap::{self, Peer, Waiting};
 use membership::{Member, copy};
@@ -42,6 +43,8 @@ pub struct Start {
     /// The ID that the peers are asked about, and where.
     own: Option<MemberId>,
     urls_to_ask: BTreeSet<String>,
+    /// If the backend does not tell that ID: the member's peer URLs, and the ID in its WAL.
+    sought: Option<(Vec<String>, Option<MemberId>)>,
     witness: Option<MemberList>,
     blockers: Vec<String>,
     /// The member has begun to rejoin. So the cluster exists, even if its members stop responding.
@@ -65,6 +68,7 @@ impl Start {
             rejection: None,
             own: None,
             urls_to_ask: BTreeSet::new(),
+            sought: None,
             witness: None,
             blockers: Vec::new(),
             is_rejoining: false,
@@ -157,21 +161,29 @@ impl Start {
                 let founder = Identity::of_founder(&config.name, &config.initial_cluster, &config.token);
                 self.own = founder.ok().map(|founder| founder.member);
             } else {
-                let members = recorded::members(disk, &config.data_dir);
-                let voters = voters_in(&members);
-                // Nobody else has all that a sole voter has committed.
-                self.own =
-                    recorded::own_id(disk, config, advertised, &members).filter(|id| !voters.is_sole(*id));
-                self.learn_urls(&members);
+                self.identify(disk, config, advertised);
             }
         }
-        self.urls_to_ask.iter().filter(|_| self.own.is_some()).cloned().collect()
+        self.urls_to_ask.iter().filter(|_| self.own.is_some() || self.sought.is_some()).cloned().collect()
     }
 
     /// Takes the responses to [`Question::Lists`].
     pub fn take_lists(&mut self, lists: &[MemberList]) {
-        let own = self.own.filter(|_| !self.urls_to_ask.is_empty());
-        let (peers, witness) = own.map_or((Peers::Absent, None), |own| testimony::of_lists(own, lists));
+        if let Some((urls, of_wal)) = &self.sought {
+            let is_own = |member: &&Member| {
+                member.peer_urls.iter().any(|url| urls.contains(url))
+                    && of_wal.is_none_or(|id| id == member.id)
+            };
+            self.own = lists.iter().flat_map(|list| &list.members).find(is_own).map(|member| member.id);
+        }
+        let (peers, witness) = match self.own {
+            _ if self.urls_to_ask.is_empty() => (Peers::Absent, None),
+            Some(own) => testimony::of_lists(own, lists),
+            None if self.sought.is_some() && lists.iter().all(|list| list.members.is_empty()) => {
+                (Peers::Silent, None)
+            }
+            None => (Peers::Absent, None),
+        };
         let peers = if self.is_rejoining && peers != Peers::Quorum { Peers::HasRun } else { peers };
         (self.peers, self.witness) = (peers, witness.cloned());
         // The cluster may have changed since the directory and the flags were written.
@@ -269,6 +281,24 @@ impl Start {
             Verdict::FoundAlone => Waiting::ToFound,
             Verdict::Restore => Waiting::ToRestore,
             _ => Waiting::ToRejoin,
+        }
+    }
+
+    /// Finds out whose directory this is, although it does not boot.
+    fn identify(&mut self, disk: &dyn Disk, config: &BootConfig, advertised: &[String]) {
+        let (data_dir, wal_dir) = (&config.data_dir, config.wal_dir.as_deref());
+        let listed = config.initial_cluster.iter().filter(|(name, _)| *name == config.name);
+        let urls: Vec<_> = listed.flat_map(|(_, urls)| urls).chain(advertised).cloned().collect();
+        let members = recorded::members(disk, data_dir);
+        // Such a backend is unreadable, or has only the beginning of the cluster's history.
+        let was_recovering = disk.exists(&loss_record::path(&Paths::new(data_dir, wal_dir))).unwrap_or(false);
+        if was_recovering || members.iter().all(|member| member.client_urls.is_empty()) {
+            self.sought = Some((urls, recorded::member_id(disk, data_dir, wal_dir)));
+        } else {
+            // Nobody else has all that a sole voter has committed.
+            self.own = recorded::own_id(disk, config, &urls, &members)
+                .filter(|id| !voters_in(&members).is_sole(*id));
+            self.learn_urls(&members);
         }
     }
 

@@ -9,8 +9,9 @@ use crate::recovery::boot::{BootConfig, BootError, Joining, Newcomer, read_log, 
 use crate::recovery::start::testimony::has_run;
 use crate::recovery::start::{Directory, Peers, Verdict, decide};
 use crate::recovery::wal_loss::foreign_wal::is_client_write;
-use crate::recovery::wal_loss::lost_wal::{self, Fence};
-use proto::raftpb::{Message, MessageType};
+use crate::recovery::wal_loss::lost_wal::{self, Fence, SOLE_VOTER_REMEDY};
+use proto::raftpb::Message;
+use raft::Role;
 use std::collections::BTreeSet;
 use types::MemberId;
 use vfs::Cx;
@@ -29,8 +30,9 @@ impl Founder {
     /// It rests on the directory alone, so a restart changes nothing.
     pub fn of(member: &Member) -> Option<Self> {
         let is_alone = !member.is_empty_founder();
-        let may_be_unused = !is_alone || member.status().last.0 > 0 && is_alone_without_keys(member);
-        (may_be_unused && member.recovers_among().is_none()).then(|| Self { is_alone, ..Self::default() })
+        let is_founder =
+            !is_alone || member.status().last.0 > 0 && !member.has_snapshot() && was_always_alone(member);
+        (is_founder && member.recovers_among().is_none()).then(|| Self { is_alone, ..Self::default() })
     }
 }
 
@@ -72,27 +74,25 @@ impl Runtime {
         verdict == Verdict::Serve
     }
 
-    /// A cluster of two has no leader without this member, so a lone founder hears only a candidate. One with data ignores
-    /// it: the candidate may be a leftover of the cluster that a restore has replaced.
-    pub(super) fn notice_unknown_candidate(&mut self, message: &Message) {
+    /// Ends a lone founder that a stranger takes for its peer. The old cluster may have no leader without this member, so any
+    /// of its members is evidence.
+    pub(super) fn notice_stranger(&mut self, message: &Message) {
         let (Some(Founder { is_alone: true, .. }), State::Running(member)) = (&self.founder, &self.state)
         else {
             return;
         };
-        if !is_from_unknown_candidate(member, message) {
-            return;
-        }
-        if self.starts_over(member) {
+        // Until then it may not have replayed the sender's addition.
+        let has_replayed =
+            || member.status().role == Role::Leader && member.applier().applied().1 == member.status().term;
+        if was_always_alone(member) && message.from != member.id().0 && has_replayed() {
             self.end_as_founder(MemberId(message.from));
-        } else {
-            self.founder = None;
         }
     }
 
     fn end_as_founder(&mut self, witness: MemberId) {
         let line = format!(
-            "this member was bootstrapped on an empty directory, but member {witness} knows an earlier run of it; to rejoin \
-             that cluster without the writes since, move the data directory away and start with the same flags"
+            "this member was bootstrapped on an empty directory and has taken writes, but member {witness} belongs to an earlier \
+             cluster with the same ID; {SOLE_VOTER_REMEDY}"
         );
         let member = self.member_mut().expect("only a running member has messages");
         member.report(Evidence::Barred(Bar::LostEntries(None), line));
@@ -104,7 +104,8 @@ impl Runtime {
             None => false,
             // Whatever it has acknowledged is in its WAL.
             Some(Founder { is_alone: true, .. }) => {
-                is_alone_without_keys(member)
+                was_always_alone(member)
+                    && member.applier().revision() <= 1
                     && read_log(&*self.disk, &paths(&self.config))
                         .is_ok_and(|log| log.snapshot.index == 0 && !log.entries.iter().any(is_client_write))
             }
@@ -142,12 +143,7 @@ impl Runtime {
     }
 }
 
-fn is_alone_without_keys(member: &Member) -> bool {
-    member.applier().revision() <= 1 && member.applier().cluster().members().len() <= 1
-}
-
-fn is_from_unknown_candidate(member: &Member, message: &Message) -> bool {
-    matches!(message.r#type(), MessageType::MsgVote | MessageType::MsgPreVote)
-        && member.raft().is_sole_voter()
-        && member.applier().cluster().member(MemberId(message.from)).is_none()
+fn was_always_alone(member: &Member) -> bool {
+    let cluster = member.applier().cluster();
+    cluster.members().len() <= 1 && cluster.removed().next().is_none()
 }

@@ -21,7 +21,7 @@ impl Runtime {
     /// Returns `input`, unless it is withheld.
     pub(super) fn screen(&mut self, input: Input) -> Option<Input> {
         let Some(message) = message_of(&input) else { return Some(input) };
-        self.notice_unknown_candidate(message);
+        self.notice_stranger(message);
         let Some(question) = self.question_for(message) else { return Some(input) };
         let (sender, kind) = (MemberId(message.from), message.r#type());
         match self.inquiries.entry(sender) {

@@ -57,7 +57,9 @@ fn an_emptied_member_returns_under_its_id_to_the_leader_that_knew_its_log() {
         let before = ask(&programs, &cluster.endpoint(1), &["member", "list"]);
         cluster.kill(0);
         fs::remove_dir_all(cluster.data(0).join(emptied)).unwrap();
-        cluster.run(0, &etcd, &[]);
+        // As if the third member had been added later.
+        let stale = format!("--initial-cluster=m1={},m2={}", cluster.peer_url(0), cluster.peer_url(1));
+        cluster.run(0, &etcd, &[&stale]);
         assert!(cluster.server(0).log().contains("\"state\":\"recovering\""));
         assert_eq!(ask(&programs, &cluster.endpoint(0), &["get", "k", "--print-value-only"]), "before\n");
         assert_eq!(ask(&programs, &cluster.endpoint(0), &["member", "list"]), before);
@@ -266,10 +268,12 @@ fn a_wiped_founder_of_a_grown_cluster_returns_unless_it_has_taken_writes() {
     fs::remove_dir_all(cluster.data(0)).unwrap();
     cluster.run(0, &etcd, &[NEW, &alone]);
     put_at_last(&programs, &cluster.endpoint(0), "meanwhile");
-    (1..3).for_each(|index| cluster.spawn_with_flags(index, &go, &[]));
+    // One member is no quorum, so it can only campaign.
+    cluster.spawn_with_flags(1, &go, &[]);
     assert_eq!(cluster.server(0).wait().code(), Some(1));
     assert!(cluster.server(0).log().contains("move it away and start with the same flags"));
 
+    cluster.run(2, &go, &[]);
     fs::remove_dir_all(cluster.data(0)).unwrap();
     cluster.spawn_with_flags(0, &etcd, &[NEW, &alone]);
     wait_until("it has recovered", || {

@@ -42,7 +42,11 @@ enum Question {
     Divergence { digest: Digest, peers: BTreeMap<MemberId, Peer> },
     /// The member is a sole voter, and a leader outside its member list contacted it. Is that leader gone? There is no other voter that the
     /// fence could protect, so it is lifted if no leader sends anything.
-    Stranger { is_heard: bool },
+    Stranger {
+        is_heard: bool,
+        /// The directory was not restored, so followers and candidates count too. After a restore they are mere leftovers.
+        is_founder: bool,
+    },
 }
 
 pub(crate) struct FenceReview {
@@ -67,7 +71,9 @@ impl FenceReview {
         let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
         let (fence, log) = (Fence::read(disk, &paths.data).ok()??, read_log(disk, &paths).ok()?);
         let question = match Finding::read(disk, &paths).bar {
-            _ if fence.is_of_sole_voter() => Question::Stranger { is_heard: false },
+            _ if fence.is_of_sole_voter() => {
+                Question::Stranger { is_heard: false, is_founder: log.snapshot.index == 0 }
+            }
             // For a directory that has never served, the peers' member lists decide; see `Fence::is_obsolete`.
             _ if fence.members.is_empty() || fence.unpublished().is_some() => return None,
             Some(Bar::LostEntries(Some(lost))) => {
@@ -118,7 +124,9 @@ impl FenceReview {
                     peers.entry(from).or_default().take_report(digest, report, None, 0);
                 }
             }
-            Question::Stranger { is_heard } => *is_heard |= is_from_leader,
+            Question::Stranger { is_heard, is_founder } => {
+                *is_heard |= is_from_leader || *is_founder && !is_listed
+            }
         }
         None
     }
@@ -145,8 +153,8 @@ impl FenceReview {
             Question::Rollback(rollback) if rollback.proof().is_some() => return rollback.proof(),
             Question::Rollback(rollback) => rollback.leaning(&voters),
             Question::Divergence { digest, peers } => compare(digest, peers, self.info.member, &voters),
-            Question::Stranger { is_heard: true } => return Some(Outcome::Uphold),
-            Question::Stranger { is_heard: false } => Some(Outcome::Lift),
+            Question::Stranger { is_heard: true, .. } => return Some(Outcome::Uphold),
+            Question::Stranger { is_heard: false, .. } => Some(Outcome::Lift),
         };
         if self.leaning.map(|(outcome, _)| outcome) != leaning {
             self.leaning = leaning.map(|outcome| (outcome, now));

@@ -20,7 +20,7 @@ pub(crate) struct LossRecord {
     pub members: Vec<Member>,
 }
 
-fn path(paths: &Paths) -> PathBuf {
+pub(crate) fn path(paths: &Paths) -> PathBuf {
     paths.member.join("recovering")
 }
 

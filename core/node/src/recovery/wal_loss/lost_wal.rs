@@ -21,6 +21,10 @@ pub use crate::member::integrity::lost_log::LOST_QUORUM_REMEDY;
 pub const REMEDY: &str = "start the member on an empty data directory with --initial-cluster-state=existing, or \
      replace the member (etcdctl member replace, or --auto-rejoin), or restore a snapshot if quorum is lost";
 
+/// The same for a sole voter that another cluster counts as its member.
+pub(crate) const SOLE_VOTER_REMEDY: &str = "to keep this directory, stop the members of that cluster and start this one \
+     again; to rejoin them without its writes, move it away and start with the same flags";
+
 const FENCE: &str = "fenced";
 /// The new name of a fence for a diverged history, once it was lifted because the peers had been restored too.
 const LIFTED: &str = "fenced.lifted";
@@ -141,7 +145,6 @@ impl Finding {
             Some(Bar::LostEntries(None)) | None => Vec::new(),
         };
         lines.extend(self.wal_end.map(|(term, index)| format!("wal ends: {term} {index}")));
-        lines.extend(self.is_moving.then(|| MOVING.to_owned()));
         lines
     }
 }
@@ -159,15 +162,13 @@ pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), Unbootable> {
             return Ok(());
         }
         let directory = if finding.is_moving { Directory::WalLost } else { Directory::Fenced };
+        let remedy = if fence.is_of_sole_voter() { SOLE_VOTER_REMEDY } else { REMEDY };
         let finding = match finding.bar {
             Some(Bar::Diverged { finding, .. }) => {
                 format!("{finding}; to keep this history instead use --force-new-cluster")
             }
             _ if fence.is_of_sole_voter() => {
-                "another cluster with the same ID counts this sole voter as its member; to keep this directory, stop the \
-                 members of that cluster and start this one again; to rejoin that cluster without this directory's \
-                 writes, move the directory away and start with the same flags"
-                    .to_owned()
+                "another cluster with the same ID counts this sole voter as its member".to_owned()
             }
             _ if content(disk, paths)?.is_some_and(|bytes| bytes.is_empty()) => {
                 "it must not vote, but a full disk or a crash left the file without the reason; see the server log of \
@@ -182,7 +183,7 @@ pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), Unbootable> {
             _ => "its WAL was lost or rolled back".to_owned(),
         };
         return Err(paths
-            .refused(format!("{} records that {finding}; {REMEDY}", path.display()))
+            .refused(format!("{} records that {finding}; {remedy}", path.display()))
             .showing(directory));
     }
     Ok(())
@@ -305,8 +306,15 @@ pub async fn set_aside(
     }
     make_dirs(disk, &member)?;
     cx.sync_dir(data_dir).await?;
-    fence_for(cx, disk, data_dir, &Fence::default(), &Finding { is_moving: true, ..Finding::default() })
-        .await?;
+    if !disk.exists(&member.join(FENCE))? {
+        // A full disk or a crash must not leave it without its reason, which lets the next start continue.
+        let temporary = member.join(FENCE).with_extension("tmp");
+        let file = disk.open(&temporary, OpenMode::Truncate { mode: 0o600 })?;
+        file.write_at(0, format!("\n{MOVING}").as_bytes())?;
+        cx.sync_data(&file).await?;
+        cx.rename(&temporary, &member.join(FENCE)).await?;
+    }
+    cx.sync_dir(&member).await?;
     move_entries(cx, disk, &wal, is_segment).await?;
     move_entries(cx, disk, &member, is_current).await
 }
@@ -396,6 +404,8 @@ mod tests {
                 let is_complete = run(&disk).is_ok();
                 for disk in [disk.kill(), disk.crash(Damage::LoseAll, &mut Prng::new(ops))] {
                     assert!(is_fenced(&disk) || [0, 3].contains(&left(&disk)), "{ops}");
+                    let found = check(&disk, &Paths::new(Path::new("/d"), Some(wal_dir))).err();
+                    assert!(found.is_none_or(|found| found.directory == Directory::WalLost), "{ops}");
                     run(&disk).unwrap();
                     assert!(!is_fenced(&disk) && left(&disk) == 0, "{ops}");
                     let is_kept = |file: &PathBuf| {
