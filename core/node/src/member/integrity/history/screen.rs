@@ -127,6 +127,8 @@ impl History {
     fn admits(&mut self, replica: &Replica, id: MemberId) -> bool {
         let (peer, timing) = (self.peers.entry(id).or_default(), replica.settings.timing);
         peer.admission = match peer.admission {
+            // Before its first pass the member has not read the clock, and the wait would be over at once.
+            Admission::NoContact if self.screens_peers && self.now == 0 => Admission::NoContact,
             Admission::NoContact if self.screens_peers => {
                 let ticks =
                     if self.reporters.contains(&id.0) { timing.election_ticks } else { UNKNOWN_PEER_TICKS };
