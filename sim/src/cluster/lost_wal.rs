@@ -16,6 +16,10 @@ impl Cluster {
     /// Gives the member at `place`, which was just wiped, what a random loss leaves of its `disk`. `earlier` is an old copy of that.
     pub(super) fn keep_flags(&mut self, place: usize, disk: MemDisk, earlier: MemDisk) {
         let loss = LOSSES[self.rng.below(LOSSES.len() as u64) as usize];
+        if loss == Loss::WalCorrupt && self.rng.chance(1, 3) {
+            // An earlier loss may have taken it already.
+            let _ = vfs::Disk::remove_file(&disk, &super::sim_node::snap_dir().join("db"));
+        }
         // A WAL that still reaches the backend is a rollback, which the member cannot see by itself.
         let is_evident = |disk: &MemDisk| self.rejection_of(place, disk).is_some();
         let (loss, disk) = match inflict(loss, disk, earlier).ok().filter(is_evident) {

@@ -92,7 +92,9 @@ impl Start {
             Directory::Dismissed
         } else if has_wal || recorded::has_applied_entries(disk, &paths) {
             Directory::Data
-        } else if lost_wal::has_set_aside(disk, &paths) {
+        } else if lost_wal::has_set_aside(disk, &paths)
+            || disk.exists(&loss_record::path(&paths)).unwrap_or(false)
+        {
             Directory::Cleared
         } else {
             Directory::Empty

@@ -6,7 +6,7 @@ use crate::member::carry_over::CarryOver;
 use crate::member::durability::received_index;
 use crate::member::features::Features;
 use crate::member::supervisor::Condition;
-use crate::recovery::boot::{BootConfig, BootError, Booted, Newcomer, boot_as};
+use crate::recovery::boot::{BootConfig, BootError, Booted, Newcomer, boot_as, read_log};
 use crate::recovery::database::index_file;
 use crate::recovery::fence::fence_review::FenceReview;
 use crate::recovery::repair::Repair;
@@ -46,7 +46,7 @@ impl Runtime {
             index_file::forget(&*disk, &paths);
             received_index::discard(&*disk, &paths.snap);
         }
-        let Unbootable { directory, error } =
+        let Unbootable { directory, mut error } =
             match boot_as(cx, disk.clone(), &config, newcomer(&features)).await {
                 Ok(booted) => return Self::running(disk, config, features, booted),
                 Err(rejection) => rejection,
@@ -55,6 +55,14 @@ impl Runtime {
         let directory = match directory {
             Directory::Fenced if review.is_some() => Directory::Disputed,
             Directory::BackendLost if !wal::exists(&*disk, &paths.wal)? => paths.without_wal(),
+            // A repair needs the WAL.
+            Directory::BackendLost => match read_log(&*disk, &paths) {
+                Ok(_) => directory,
+                Err(unreadable) => {
+                    error = unreadable;
+                    Unbootable::from(error.clone()).directory
+                }
+            },
             directory => directory,
         };
         let flags = config

@@ -267,6 +267,11 @@ impl<'a> Starter<'a> {
                 let (joining, _) = self.start.earlier_place().expect("a peer has shown it");
                 JoinError::Rejected(Rejection::Bootstrapped(joining.member)).into()
             }
+            Reason::PeersUnknown => StartError::Flags(
+                "this member has no data, but its directory shows that it has had peers; to rejoin them, add them to \
+                 --initial-cluster and set --initial-cluster-state=existing. To found a new cluster, move the directory away"
+                    .into(),
+            ),
             Reason::Restored => StartError::Failed(
                 "rejoining would discard a restored snapshot; restore the other members too, or empty the data directory".into(),
             ),

@@ -6,7 +6,7 @@
 pub enum Directory {
     /// No WAL and no data.
     Empty,
-    /// The same, but the member has set its files aside here.
+    /// The same, but the member has set its files aside or has begun a recovery here.
     Cleared,
     /// A bootstrap, and no write of a client.
     Unused,

@@ -87,6 +87,8 @@ pub enum Reason {
     Removed,
     /// It has run before, but its flags say that it is new.
     Bootstrapped,
+    /// It has had peers, but neither its directory nor its flags name any.
+    PeersUnknown,
     /// Its directory is a copy of a running member's.
     Copy,
     /// Its peers cannot dial it.
@@ -140,6 +142,8 @@ pub(super) const TABLE: &[Row] = &[
     // As in Go etcd. The real directory may only be unmounted, and would return as an old copy.
     (&[Empty], &[], &[HasRun, Quorum], Refuse(Reason::Bootstrapped)),
     (&[Cleared], &[], &[HasRun, Quorum], Recover),
+    // It has belonged to a larger cluster, and would serve an empty store next to it.
+    (&[Cleared], &[Sole], ANY, Refuse(Reason::PeersUnknown)),
     (BLANK, &[Backup, Sole], ANY, Restore),
     (BLANK, &[Backup], ANY, Refuse(Reason::SeveralRestore)),
     (BLANK, &[], &[NotAsked], Ask(Lists)),
