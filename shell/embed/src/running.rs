@@ -163,13 +163,8 @@ pub(crate) fn assemble(
         listen(&options.peer_addresses, options.security.peers.as_ref(), &budget.peers, &options)?;
     let listeners = [&clients, &http_clients, &monitoring, &peer_listeners].into_iter().flatten();
     let socket_files: Vec<_> = listeners.filter_map(Listener::socket_file).collect();
-    let disk = if options.never_sync { RealDisk::without_syncs() } else { RealDisk::new() };
-    let disk = if options.locks_pages { disk.with_locked_pages() } else { disk };
     let log_stats = Arc::new(LogStats::default());
-    let disk = Arc::new(MeasuredDisk::new(
-        Arc::new(disk.with_path_checks().with_unreadable_page_notes()),
-        log_stats.clone(),
-    ));
+    let disk = Arc::new(MeasuredDisk::new(Arc::new(real_disk(&options)), log_stats.clone()));
     let overload = options.extensions.settings.client_limits.start(&options.boot.limits);
     let runtime = crate::drive::heap_thread::while_purging(|| {
         lifecycle::open(&options, &introduction, disk.clone(), &overload)
@@ -256,6 +251,12 @@ pub(crate) fn assemble(
         backup: Arc::default(),
         spans: Mutex::new(spans),
     }))
+}
+
+fn real_disk(options: &Options) -> RealDisk {
+    let disk = if options.never_sync { RealDisk::without_syncs() } else { RealDisk::new() };
+    let disk = if options.locks_pages { disk.with_locked_pages() } else { disk };
+    disk.with_path_checks().with_unreadable_page_notes()
 }
 
 /// Opens the targets of `--backup-url` and `--standby-url`.
