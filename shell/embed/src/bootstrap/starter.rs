@@ -20,6 +20,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The timeouts of the first poll, as in etcd, and of later ones, which must reach even the most distant peer.
 const POLL_TIMEOUTS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(5)];
+/// How long a lone founder listens to peers before it serves clients, as Go etcd does before its first election. An earlier
+/// cluster dials it several times meanwhile, and it can return to that by itself only before its first write.
+const LONE_FOUNDER_PAUSE: Duration = Duration::from_millis(500);
 
 /// Why the member has not started.
 pub(crate) struct NotStarted {
@@ -44,6 +47,9 @@ pub(crate) fn start(options: &Options) -> Result<Running, NotStarted> {
                 return Err(NotStarted { error: starter.explain(reason), reason: Some(reason) });
             }
             if let Some(running) = starter.carry_out(verdict)? {
+                if verdict == Verdict::Bootstrap && may_have_grown(&starter.options) {
+                    std::thread::sleep(LONE_FOUNDER_PAUSE);
+                }
                 return Ok(running);
             }
         }
@@ -284,6 +290,13 @@ impl<'a> Starter<'a> {
             _ => self.start.rejection().expect("only boot finds the other reasons").clone().into(),
         }
     }
+}
+
+/// Whether the member founds a cluster alone, at a peer URL that members on other hosts may still be dialling.
+fn may_have_grown(options: &Options) -> bool {
+    let is_local =
+        |url: &String| ["://localhost:", "://127.0.0.1:", "://[::1]:"].iter().any(|host| url.contains(host));
+    options.boot.initial_cluster.len() == 1 && !options.advertise_peer_urls.iter().all(is_local)
 }
 
 fn flags(options: &Options) -> Result<Vec<Flag>, StartError> {
