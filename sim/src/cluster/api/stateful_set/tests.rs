@@ -4,7 +4,7 @@ use crate::machine::{Delay, Pace};
 use crate::sweep::{assert_occurred, sweep};
 use membership::Change;
 
-const SEEDS: u64 = 32;
+const SEEDS: u64 = 33;
 const SITUATIONS: [&str; 26] = [
     "APIs that deny",
     "Pending pods",
