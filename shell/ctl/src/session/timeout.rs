@@ -90,8 +90,12 @@ fn cause(census: &Census, endpoints: &[String]) -> Option<String> {
             }
         });
     }
-    let replies = || census.members.iter().flat_map(|member| census.replies_of(member));
-    let has_leader = replies().filter_map(|reply| reply.has_leader).max()?;
+    let opinion_of = |is_learner: bool| {
+        let members = census.members.iter().filter(|member| member.is_learner == is_learner);
+        members.flat_map(|member| census.replies_of(member)).filter_map(|reply| reply.has_leader).max()
+    };
+    // A learner never campaigns, so it keeps naming a leader that is gone.
+    let has_leader = opinion_of(false).or(opinion_of(true))?;
     Some(cause_among_members(census, has_leader, leaderless.copied()))
 }
 
@@ -142,6 +146,9 @@ mod tests {
         let mut cut_off = Census::sketch("uuu", true);
         cut_off.replies[0].has_leader = Some(false);
         check(&cut_off, "no leader at e1, but other members have one");
+        let mut with_learner = Census::sketch("uddL", true);
+        with_learner.replies[0].has_leader = Some(false);
+        check(&with_learner, "no leader: 1 of 3");
     }
 
     #[test]
