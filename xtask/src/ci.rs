@@ -4,8 +4,8 @@ use crate::artifacts::Artifacts;
 use crate::prerequisites::{CLIPPY, CXX, RUSTFMT, Tool};
 use crate::steps::{self, Stage, Step};
 use crate::{
-    chart, codegen, compare, dist, footprint, fuzz, go_lint, interop, model, oracle, process, runbooks, script_lint,
-    sim, tally, tidy, tools,
+    chart, codegen, compare, dist, footprint, fuzz, go_lint, interop, model, oracle, process, runbooks,
+    script_lint, sim, tally, tidy, tools,
 };
 use anyhow::{Context, bail, ensure};
 use std::collections::BTreeSet;
