@@ -16,6 +16,8 @@ pub enum Wait {
     UnknownRemoval,
     /// The member that has lost its disk has become the only voter.
     SoleVoter,
+    /// The longest log is on a member that does not know of its promotion, and no quorum is left without it (decision 6).
+    UnawareVoter,
 }
 
 /// Whether member `id` may lose its disk now.
@@ -54,24 +56,44 @@ pub fn reason_to_wait(table: &Table, cluster: &Cluster) -> Option<Wait> {
         return None;
     }
     let intact: Vec<_> = members.clone().filter(|it| !it.disk.is_recovering && it.applied > 0).collect();
-    let end_of =
-        |member: &&&Member| (member.raft.term_of(member.raft.status().last), member.raft.status().last);
-    let voters = intact
-        .iter()
-        .filter(|member| member.list().learners & 1 << member.id == 0)
-        .max_by_key(end_of)
-        .map(|member| member.raft.voters());
-    if let Some(voters) = voters
-        && voters.iter().any(|id| cluster.member(table, id.0 as Id).has_exited())
-        && !voters.is_quorum(|id| intact.iter().any(|member| u64::from(member.id) == id.0))
-    {
+    if misses_removed_voter(table, cluster, &intact) {
         return Some(Wait::UnknownRemoval);
     }
+    members.clone().find(|member| member.disk.is_recovering)?;
+    if has_unaware_voter(&intact) {
+        return Some(Wait::UnawareVoter);
+    }
+    doubt_of_survivor(table, cluster, &intact)
+}
+
+fn end_of(member: &Member) -> impl Ord + use<> {
+    (member.raft.term_of(member.raft.status().last), member.raft.status().last)
+}
+
+fn is_learner(member: &Member) -> bool {
+    member.list().learners & 1 << member.id != 0
+}
+
+fn misses_removed_voter(table: &Table, cluster: &Cluster, intact: &[&Member]) -> bool {
+    let candidate = intact.iter().filter(|member| !is_learner(member)).max_by_key(|member| end_of(member));
+    let Some(voters) = candidate.map(|member| member.raft.voters()) else { return false };
+    voters.iter().any(|id| cluster.member(table, id.0 as Id).has_exited())
+        && !voters.is_quorum(|id| intact.iter().any(|member| u64::from(member.id) == id.0))
+}
+
+fn has_unaware_voter(intact: &[&Member]) -> bool {
+    let Some(unaware) = intact.iter().find(|member| is_learner(member)) else { return false };
+    let mut others = intact.iter().filter(|member| member.id != unaware.id);
+    others.clone().all(|other| end_of(other) < end_of(unaware))
+        && others.any(|other| other.list().voters & 1 << unaware.id != 0)
+}
+
+/// Why the only intact voter cannot show that it has every committed entry.
+fn doubt_of_survivor(table: &Table, cluster: &Cluster, intact: &[&Member]) -> Option<Wait> {
     let survivor = intact.iter().find(|member| {
         intact.iter().all(|other| other.id == member.id || member.list().voters & 1 << other.id == 0)
     })?;
     let (status, list) = (survivor.raft.status(), survivor.list());
-    members.clone().find(|member| member.disk.is_recovering)?;
     // A new voter that has gone on without the survivor must get its vote. Only a Go survivor can spoil that by leading.
     let holds_all = |member: &Member| cluster.history.committed.iter().all(|entry| member.disk.holds(entry));
     let could_lead = |member: &&Member| member.list().voters & 1 << member.id != 0 && holds_all(member);
