@@ -67,7 +67,8 @@ fn a_member_waits_for_its_first_base_snapshot_and_for_no_later_one() {
     let s3 = S3Server::start();
     let (archive, place) = (Archive::on_s3(&programs, &s3), Place::new("last-base"));
     let server = place.start(&ours("etcd"), &[]);
-    put_large(&programs, &place.endpoint());
+    // The last log upload shares the link with the base, which meanwhile gets up to 1 MB through.
+    (0..2).for_each(|_| put_large(&programs, &place.endpoint()));
     server.stop();
 
     s3.relay().set_link(Some(LINK));
@@ -79,7 +80,8 @@ fn a_member_waits_for_its_first_base_snapshot_and_for_no_later_one() {
     s3.relay().set_link(Some(Link { bits_per_second: 400_000, ..LINK }));
     let server = archive.start(&place, &["--backup-base-interval=1s"]);
     let (log, last) = stop_during_upload(&programs, &s3, server, &place);
-    assert!(s3.relay().link_bytes() < 1_000_000 && log.contains(COMPLETE), "{log}");
+    assert!(s3.relay().link_bytes() < 2_000_000 && log.contains(COMPLETE), "{log}");
+    assert!(!log.contains("archived a base snapshot"), "{log}");
     s3.relay().set_link(None);
     assert_eq!(archive.ranges(), [(2, last)]);
 }
