@@ -325,7 +325,7 @@ fn a_member_that_reaches_others_hardly_waits_for_its_first_election() {
 #[test]
 fn a_member_that_could_not_tell_its_attributes_keeps_standing_for_election() {
     let mut one = One::boot();
-    one.member.handle(Input::Message(Box::new(heartbeat())));
+    one.member.handle(Input::Message(Box::new(first_append())));
     one.run();
     assert_eq!(one.count(MessageType::MsgProp), 0, "in which form depends on the releases of the others");
     let lowest = types::ETCD_VERSION.level();
@@ -336,6 +336,23 @@ fn a_member_that_could_not_tell_its_attributes_keeps_standing_for_election() {
     one.pass_to(60 * SECOND);
     let count = one.count(MessageType::MsgPreVote);
     assert!((2 * 30..=2 * 60).contains(&count), "{count} requests for a pre-vote in a minute");
+}
+
+#[test]
+fn a_founder_publishes_its_attributes_only_after_an_entry_of_a_leader() {
+    let mut one = One::boot();
+    one.member.handle(Input::Releases { lowest: types::ETCD_VERSION.level(), is_complete: false });
+    for (message, proposals) in [(heartbeat(), 0), (first_append(), 1)] {
+        one.member.handle(Input::Message(Box::new(message)));
+        one.run();
+        assert_eq!(one.count(MessageType::MsgProp), proposals);
+    }
+}
+
+/// The empty entry of the leader of term 2.
+fn first_append() -> Message {
+    let entries = vec![Entry { term: 2, index: 4, ..Entry::default() }];
+    Message { r#type: MessageType::MsgApp as i32, index: 3, log_term: 1, entries, ..heartbeat() }
 }
 
 /// From the leader of term 2, when all have the first entries.
