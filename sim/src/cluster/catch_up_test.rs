@@ -43,6 +43,8 @@ fn take_away(cluster: &mut Cluster, place: usize, seconds: u64) -> LogIndex {
     let last = cluster.nodes[place].machine.as_ref().unwrap().last_index();
     cluster.crash(place);
     cluster.nodes[place].starts_at = None;
+    // A follower keeps the log only once the connection has closed, and these tails last for mere milliseconds.
+    cluster.look_at_connections().map_err(|text| text.0).unwrap();
     run(cluster, seconds);
     last
 }
