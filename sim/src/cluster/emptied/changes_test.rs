@@ -1,4 +1,4 @@
-//! A lost disk meets a membership change, in whole members. `tests/model` searches the same situations in Raft alone.
+//! A lost disk meets a membership change or a Go leader, in whole members. `tests/model` searches the same situations in Raft alone.
 
 use crate::cluster::features::Drawn;
 use crate::cluster::slow_disk_test::run;
@@ -115,4 +115,13 @@ fn a_removal_that_leaves_no_quorum_to_recover_from_is_rejected() {
     let intact = cluster.nodes[2].id;
     change(&mut cluster, Change::Remove(intact));
     assert_recovers(cluster, 5);
+}
+
+#[test]
+fn a_go_leader_is_asked_for_a_new_term() {
+    let mut cluster = calm(3, true);
+    wipe(&mut cluster, 1, 0);
+    run(&mut cluster, 6);
+    assert!(cluster.counts.contains_key("new terms for a lost log"));
+    assert_recovers(cluster, 3);
 }

@@ -18,7 +18,7 @@ fn with_emptied(followers: usize) -> (Cluster, usize) {
 
 #[test]
 fn emptied_members_return_and_no_write_is_lost() {
-    let total = sweep("--emptied", 1..=44, run);
+    let total = sweep("--emptied", (1..=44).chain([53]), run);
     assert_occurred(&total, ["leaders emptied", "followers emptied", "new terms for a lost log"]);
     assert_occurred(
         &total,
