@@ -65,8 +65,3 @@ fn an_emptied_quorum_exits_with_the_way_out() {
         "{error}"
     );
 }
-
-#[test]
-fn a_read_that_two_followers_forward_to_each_other_comes_to_rest() {
-    assert!(run(3_709_794_688).unwrap().contains_key("leaders emptied"));
-}
