@@ -129,11 +129,12 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("missed-promotion", [2, 3], missed_promotion, &[WRITE, Wipe, Crash, Transfer(3)], [4, 6]),
     scenario("missed-promotion-by-go", [2, 3], missed_promotion, &[WRITE, Wipe, Crash], [4, 5]).with_go(&[2]),
     scenario("missed-own-removal", [3, 3], missed_own_removal, &[WRITE, READ, Wipe, Crash], [4, 5]),
-    scenario("elected-by-the-removed", [3, 3], elected_by_the_removed, &[WRITE, Wipe, Crash], [3, 5]),
+    scenario("elected-by-the-removed", [3, 3], elected_by_the_removed, &[WRITE, Wipe, Crash], [4, 6]),
     scenario("write-after-removal", [3, 3], write_after_removal, &[WRITE, Wipe, Crash], [4, 6]),
     scenario("unannounced-removal", [3, 3], unannounced_removal, &[WRITE, READ, Wipe, Crash], [4, 6]),
     scenario("unannounced-promotion", [2, 3], unannounced_promotion, &[WRITE, READ, Wipe, Crash], [4, 6]),
     scenario("recovering", [3, 3], recovering, &[WRITE, READ, Crash, Wipe], [3, 5]),
+    scenario("survivor-elected", [2, 2], survivor_elected, &[Crash, Wipe], [3, 4]).with_small_appends(),
     scenario("recovering-of-two", [2, 2], recovering, &[WRITE, READ, Crash, Wipe], [4, 5])
         .with_small_appends(),
     scenario("missed-own-removal-of-two", [2, 2], missed_own_removal_of_two, &[WRITE, Crash], [4, 5]),
@@ -256,6 +257,11 @@ fn unannounced_promotion(stage: &mut Stage<'_>) {
 /// Member 2 has lost its disk, and is receiving the log again.
 fn recovering(stage: &mut Stage<'_>) {
     stage.running().then(2, Wipe).then(1, Timeout);
+}
+
+/// The leader of two has lost its disk, and votes for the other.
+fn survivor_elected(stage: &mut Stage<'_>) {
+    stage.running().then(1, Wipe).then(2, Timeout).then(2, Timeout);
 }
 
 /// Member 1 has gone on as the sole voter, and has then lost its disk.

@@ -189,7 +189,7 @@ pub const RULES: &[Rule] = &[
         file: "recovery.rs",
         expression: "entry.index <= raft.durable_index().0",
         without: "true",
-        scenario: "recovering-of-two",
+        scenario: "survivor-elected",
     },
     Rule {
         name: "a leader resets its match index",
