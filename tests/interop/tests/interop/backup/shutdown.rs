@@ -74,7 +74,7 @@ fn a_member_waits_for_its_first_base_snapshot_and_for_no_later_one() {
     s3.relay().set_link(Some(LINK));
     let (log, last) = stop_during_upload(&programs, &s3, archive.start(&place, &[]), &place);
     s3.relay().set_link(None);
-    assert_eq!(archive.ranges(), [(2, last)]);
+    assert_eq!(archive.ranges(), [(3, last)]);
     assert!(log.contains("archived a base snapshot") && log.contains(COMPLETE), "{log}");
 
     s3.relay().set_link(Some(Link { bits_per_second: 400_000, ..LINK }));
@@ -83,5 +83,5 @@ fn a_member_waits_for_its_first_base_snapshot_and_for_no_later_one() {
     assert!(s3.relay().link_bytes() < 2_000_000 && log.contains(COMPLETE), "{log}");
     assert!(!log.contains("archived a base snapshot"), "{log}");
     s3.relay().set_link(None);
-    assert_eq!(archive.ranges(), [(2, last)]);
+    assert_eq!(archive.ranges(), [(3, last)]);
 }
