@@ -32,7 +32,7 @@ struct Arguments {
     /// The scenarios to search; all by default.
     #[arg(value_parser = PossibleValuesParser::new(SCENARIOS.iter().map(|scenario| scenario.name)))]
     scenarios: Vec<String>,
-    /// Searches as deep as a release needs, for about 20 minutes.
+    /// Searches as deep as a release needs, which takes up to 20 minutes and about 4 GB of memory.
     #[arg(long)]
     long: bool,
     /// The number of moves, in place of each scenario's own. Each further one takes about ten times the time and memory.
