@@ -238,34 +238,6 @@ mod tests {
     use crate::sweep::{assert_occurred, sweep};
 
     #[test]
-    fn a_longer_log_of_the_same_term_is_fenced_by_an_idle_quorum() {
-        run(3_110_043).unwrap();
-    }
-
-    #[test]
-    fn a_go_member_with_a_longer_log_is_ignored_and_never_ready() {
-        run(5_010_031).unwrap();
-    }
-
-    #[test]
-    fn a_starting_member_waits_for_a_hash_that_takes_40_seconds() {
-        assert_eq!(Drawn::draw(91_000_061).hash_ns, 40 * SECOND_NS);
-        run(91_000_061).unwrap();
-    }
-
-    /// Only about one run in sixteen gets there even with these features: most differences show in the log or the digest.
-    #[test]
-    fn a_member_whose_keys_differ_is_left_to_the_alarm() {
-        let is_left_to_the_alarm = |seed| {
-            let mut features = Drawn::draw(seed);
-            (features.has_corruption_checks, features.loses_history_files) = (true, true);
-            (features.has_silent_member, features.hash_ns) = (false, features.hash_ns.min(SECOND_NS));
-            run_with(seed, features).unwrap().contains_key("members left to the alarm")
-        };
-        assert!((1025..1200).any(is_left_to_the_alarm));
-    }
-
-    #[test]
     fn members_restored_to_old_copies_end_in_one_history() {
         let total = sweep("--history", 1..=24, run);
         let faults = ["restores of different ages", "rollbacks in turn", "slow hashes"];

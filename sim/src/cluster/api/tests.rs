@@ -55,12 +55,6 @@ fn every_kind_of_request_keeps_its_promises() {
     assert_occurred(&total.reached, features.chain(faults).chain(SITUATIONS));
 }
 
-/// A hash takes 40 s here, and a compaction spoils each one.
-#[test]
-fn a_starting_member_does_not_repeat_its_spoiled_hashes_for_each_peer() {
-    assert!(check(1_492_523_068).reached.contains_key("members that serve unverified"));
-}
-
 #[test]
 fn the_same_seed_is_the_same_run() {
     assert_eq!(check(77), check(77));

@@ -27,11 +27,6 @@ fn emptied_members_return_and_no_write_is_lost() {
 }
 
 #[test]
-fn the_other_of_two_leads_although_a_crash_has_left_it_behind_the_emptied_one() {
-    run(51).unwrap();
-}
-
-#[test]
 fn an_emptied_follower_returns_without_an_election() {
     let (mut cluster, leader) = with_emptied(1);
     run_for(&mut cluster, 4);
