@@ -8,6 +8,8 @@ mod site;
 pub mod site_loss;
 mod standby;
 pub(crate) mod target;
+pub(crate) mod volume;
+pub(crate) mod writer;
 
 use crate::cluster::rot::Counts;
 use site::{Error, Site};
@@ -20,9 +22,11 @@ const STEP_NS: u64 = SECOND_NS / 5;
 const MAX_LAG_NS: u64 = 2 * SECOND_NS;
 /// Long enough for every member to check the archive and send a heartbeat.
 const SETTLE_SECONDS: u64 = 30;
+/// Failed bases are retried after a growing pause.
+const RETRY_SECONDS: u64 = 60;
 const INCIDENTS: u64 = 6;
 /// The true time at the start, in Unix microseconds.
-const EPOCH_US: u64 = 1_700_000_000_000_000;
+pub(crate) const EPOCH_US: u64 = 1_700_000_000_000_000;
 const DAY_S: i64 = 86_400;
 
 /// Whether the archive can tell which cluster has the newest state.
@@ -30,7 +34,7 @@ const DAY_S: i64 = 86_400;
 enum Newest {
     Clear,
     Ambiguous,
-    /// It depends on what the members had recorded when their volumes were copied.
+    /// The clone of an idle cluster is a rival only if it ran long enough to notice the original.
     Either,
 }
 
@@ -143,18 +147,24 @@ impl World {
         for _ in 0..(least + self.rng.below(most - least + 1)) * SECOND_NS / STEP_NS {
             self.step()?;
         }
-        Ok(())
+        self.check_listing()
     }
 
     fn step(&mut self) -> Result<(), String> {
         self.now += STEP_NS / 2;
         for site in self.sites.iter_mut().filter(|site| site.is_running()) {
+            if self.store.fault() != Fault::None {
+                site.undisturbed_at = self.now + RETRY_SECONDS * SECOND_NS;
+            } else if (site.writers, site.paused) == (1, Some(0)) {
+                site.undisturbed_at = site.undisturbed_at.max(self.now);
+            }
             if self.rng.chance(self.load, 100) {
                 site.request(self.now, &mut self.rng)?;
             }
         }
         self.now += STEP_NS / 2;
-        self.sites.iter_mut().try_for_each(|site| site.step(self.now))
+        let is_alone = self.sites.len() == 1;
+        self.sites.iter_mut().try_for_each(|site| site.step(self.now, is_alone))
     }
 
     fn halt(&mut self, site: usize) {
@@ -178,15 +188,13 @@ impl World {
                 self.reboot(Error::NONE).map(|()| "restarts")
             }
             9 => {
-                let writer = self.rng.below(3) as usize;
-                self.site().pause(Some(writer));
+                self.site().paused = Some(self.rng.below(3) as usize);
                 self.pass(3, 30)?;
-                self.site().pause(None);
+                self.site().paused = None;
                 Ok("paused writers")
             }
             _ => {
-                let fault = [Fault::Down, Fault::Full, Fault::LosesResponses, Fault::RejectsBases]
-                    [self.rng.below(4) as usize];
+                let fault = Fault::ALL[self.rng.below(4) as usize];
                 // A long one outlasts the WAL.
                 self.load = [10, 100][self.rng.below(2) as usize];
                 self.store.set(fault);
@@ -194,8 +202,7 @@ impl World {
                 self.pass(1, 60)?;
                 self.store.set(Fault::None);
                 self.load = 10;
-                // Failed bases are retried after a growing pause.
-                self.pass(60, 60).map(|()| "target faults")
+                self.pass(RETRY_SECONDS, RETRY_SECONDS).map(|()| "target faults")
             }
         }
     }
@@ -246,14 +253,16 @@ impl World {
         self.pass(3, 2 * SETTLE_SECONDS)?;
         let ended = self.now;
         self.halt(copy);
-        if self.sites[self.production].has_changed_timeline_since(&self.sites[copy]) {
+        let must_have_noticed = ended - began >= SETTLE_SECONDS * SECOND_NS;
+        if must_have_noticed || self.sites[self.production].has_changed_timeline_since(&self.sites[copy]) {
             // Production has noticed the clone, but its next heartbeat may still be to come.
             self.check_is_production_or_refused(ended - SECOND_NS)?;
         }
         self.pass(2 * SETTLE_SECONDS, 2 * SETTLE_SECONDS)?;
         (self.newest, self.has_had_rivals) = (Newest::Either, true);
         self.check_restores()?;
-        self.check_no_other_cluster_is_restored(began..ended)
+        let times = [(); 3].map(|()| began + self.rng.below(ended - began) / 1000 * 1000);
+        times.into_iter().try_for_each(|at| self.check_is_production_or_refused(at))
     }
 
     /// During an outage that outlasts the WAL, new members take over. Only the cluster's keys link them to its timeline,
@@ -311,9 +320,6 @@ impl World {
                 self.halt(old);
                 self.pass(1, 10)?;
                 self.production = self.found(copy, Error::NONE)?;
-                if self.sites[old].has_changed_timeline_since(&self.sites[self.production]) {
-                    self.newest = Newest::Either;
-                }
                 Ok("volumes rolled back")
             }
         }

@@ -1,10 +1,8 @@
 //! A cluster of members with disks, a network and clients, everything drawn from a seed.
 //!
-//! The network loses, delays, reorders and duplicates messages and is cut, in one direction or both; members pause,
-//! crash at any step and lose what was not synced; disks are slow, stall and fail; leaders are told to hand over;
-//! members are added as learners, promoted and removed. `checker.rs` looks at every member after each of its steps;
-//! `clients.rs` judges every answer, `leases.rs` the lives of leases. Then the faults end: a leader must come, every
-//! request be answered, all leases end, and all members agree. At last all are lost but one, which goes on alone.
+//! `plan.rs` draws the size, settings, workload and faults of a run, and `story.rs` plays it. This file has the event loop.
+//! `promises.rs` checks every message and `checker.rs` every member after each step; `clients.rs` judges every response, and
+//! `leases.rs` the lives of leases.
 
 pub mod api;
 mod backup;
@@ -12,6 +10,7 @@ mod bugs;
 mod checker;
 mod clients;
 mod disaster;
+mod durable;
 pub mod emptied;
 mod faults;
 mod features;
@@ -20,172 +19,68 @@ mod leases;
 pub mod liveness;
 mod lost_wal;
 mod maintenance;
+mod members;
 mod network;
+mod plan;
+mod promises;
 mod recovery;
 pub mod rejoin;
 pub mod rot;
 mod runtime;
 mod sim_node;
 mod space;
+mod story;
+mod summary;
 mod users;
 mod watchers;
 
-use crate::crash::{Panicked, guarded, is_one_line};
+use crate::crash::{Panicked, is_one_line};
 use crate::machine::{Driving, End, Pace, Seen};
 use crate::shape::Shape;
 pub use bugs::Bug;
-use bytes::Bytes;
 use checker::Checker;
 use clients::Clients;
-use faults::Plan;
+use faults::Moment;
 use leases::Holders;
 use network::Parcel;
-use node::{Failure, Reply};
+use node::{Failure, Input, Reply, View};
+use plan::{Plan, Preset};
 use raft::Role;
 use sim_node::SimNode;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use stdx::prng::Prng;
-use types::MemberId;
-use vfs::mem::MemDisk;
+pub use summary::{Failed, Summary};
+use types::{LogIndex, MemberId, RequestId};
 
 const SECOND_NS: u64 = 1_000_000_000;
 /// An election timeout of the members.
 const ELECTION_NS: u64 = SECOND_NS;
 
-/// What happened in a cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Summary {
-    /// Requests answered.
-    pub answers: u64,
-    /// Requests whose outcome nobody knows.
-    pub given_up: u64,
-    /// Terms that had a leader.
-    pub leaders: u64,
-    /// Entries committed.
-    pub entries: u64,
-    /// Messages delivered.
-    pub delivered: u64,
-    /// Messages lost or cut.
-    pub lost: u64,
-    /// Messages that came twice.
-    pub duplicated: u64,
-    /// Proposals that came back because they had not reached the leader.
-    pub returned: u64,
-    /// Members that were stopped in order.
-    pub stops: u64,
-    /// Processes killed, and power losses.
-    pub crashes: u64,
-    /// Members that halted because of their disk.
-    pub halts: u64,
-    /// Starts on what a member before had left.
-    pub recoveries: u64,
-    /// Partitions, pauses, and hand-overs of the leadership.
-    pub disturbances: u64,
-    /// Leases renewed.
-    pub renewals: u64,
-    /// Leases that ended because they were not renewed.
-    pub expiries: u64,
-    /// Changes of the membership that were carried out.
-    pub changes: u64,
-    /// Snapshots sent.
-    pub snapshots: u64,
-    /// Snapshots put in place.
-    pub installs: u64,
-    /// Clusters that can elect nobody, by a limit of the protocol.
-    pub deadlocks: u64,
-    /// Virtual time.
-    pub time_ns: u64,
-    /// A hash over everything that happened: equal for equal seeds.
-    pub digest: crate::session::Digest,
-}
-
-impl Summary {
-    /// Adds what happened in another one.
-    pub fn add(&mut self, other: &Self) {
-        self.answers += other.answers;
-        self.given_up += other.given_up;
-        self.leaders += other.leaders;
-        self.entries += other.entries;
-        self.delivered += other.delivered;
-        self.lost += other.lost;
-        self.duplicated += other.duplicated;
-        self.returned += other.returned;
-        self.stops += other.stops;
-        self.time_ns += other.time_ns;
-        self.crashes += other.crashes;
-        self.halts += other.halts;
-        self.recoveries += other.recoveries;
-        self.disturbances += other.disturbances;
-        self.renewals += other.renewals;
-        self.expiries += other.expiries;
-        self.changes += other.changes;
-        self.snapshots += other.snapshots;
-        self.installs += other.installs;
-        self.deadlocks += other.deadlocks;
-        self.digest.add(&format!("{:?}", other.digest));
-    }
-}
-
-impl std::fmt::Display for Summary {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} requests answered, {} of unknown outcome, ", self.answers, self.given_up)?;
-        write!(f, "{} entries committed, {} terms with a leader, ", self.entries, self.leaders)?;
-        write!(
-            f,
-            "{} messages delivered, {} lost, {} doubled, {} proposals returned, ",
-            self.delivered, self.lost, self.duplicated, self.returned
-        )?;
-        write!(
-            f,
-            "{} disturbances, {} stops, {} crashes, {} halts by the disk, ",
-            self.disturbances, self.stops, self.crashes, self.halts
-        )?;
-        write!(f, "{} recoveries, {} changes of the membership, ", self.recoveries, self.changes)?;
-        write!(f, "{} leases renewed, {} expired, ", self.renewals, self.expiries)?;
-        write!(f, "{} snapshots sent, {} installed, ", self.snapshots, self.installs)?;
-        write!(f, "{} deadlocked by a promotion, ", self.deadlocks)?;
-        write!(f, "{:.2} virtual hours, ", self.time_ns as f64 / 3.6e12)?;
-        write!(f, "digest {:016x}", self.digest.0)
-    }
-}
-
-/// A cluster that was not as it must be.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("cluster seed {seed}, at {at_ms} ms: {what}")]
-pub struct Failed {
-    /// The seed.
-    pub seed: u64,
-    /// The bug that was planted.
-    pub bug: Option<Bug>,
-    /// Virtual time.
-    pub at_ms: u64,
-    /// What was wrong.
-    pub what: String,
-}
-
-impl Failed {
-    /// The command that does it again.
-    pub fn replay(&self) -> String {
-        let plant = self.bug.map_or_else(String::new, |bug| format!(" --plant {}", bug.name()));
-        format!("cargo xtask sim --cluster --seed {}{plant}", self.seed)
-    }
-}
-
-/// Runs the cluster of `seed`, whose members have a bug if one is given.
+/// Runs the cluster of `seed`.
 ///
 /// # Errors
-/// The first thing that is wrong.
+/// The first thing that is wrong, or that a mutant has replaced `bug`.
 pub fn run(seed: u64, bug: Option<Bug>) -> Result<Summary, Failed> {
-    run_counting(seed, bug).map(|(summary, _)| summary)
+    if let Some(planted) = bug {
+        return Err(Failed {
+            seed,
+            bug,
+            at_ms: 0,
+            what: format!("a mutant has replaced {}", planted.name()),
+        });
+    }
+    Ok(Cluster::play(Preset::Any, seed, None)?.summary())
 }
 
-/// As [`run`], with the features and faults that occurred.
-fn run_counting(seed: u64, bug: Option<Bug>) -> Result<(Summary, rot::Counts), Failed> {
-    let mut cluster = Cluster::new(seed, bug);
-    let outcome = guarded(|| cluster.run());
-    outcome.map_err(|Text(what)| Failed { seed, bug, at_ms: cluster.now / 1_000_000, what })?;
-    Ok((cluster.summary(), cluster.counts))
+pub(crate) fn run_any(seed: u64) -> Result<rot::Counts, String> {
+    run_preset(Preset::Any, seed)
+}
+
+fn run_preset(preset: Preset, seed: u64) -> Result<rot::Counts, String> {
+    let mut cluster = Cluster::play(preset, seed, None).map_err(|failed| failed.to_string())?;
+    cluster.counts.extend(cluster.summary().counts());
+    Ok(cluster.counts)
 }
 
 /// What was wrong, in words.
@@ -218,9 +113,6 @@ enum Event {
 /// The loop.
 struct Cluster {
     rng: Prng,
-    bug: Option<Bug>,
-    /// The first image that was sent, for a bug.
-    old_image: Option<Vec<u8>>,
     plan: Plan,
     shape: Shape,
     pace: Pace,
@@ -231,7 +123,11 @@ struct Cluster {
     wire_count: u64,
     /// Who does not reach whom.
     cut: Vec<(MemberId, MemberId)>,
+    /// After this time, the next fault ends the partitions.
+    cut_until: u64,
     fault_at: Option<u64>,
+    /// A bit for each [`Moment`] that a fault waits for.
+    awaited: u8,
     /// When members are told again who is connected.
     connections_at: u64,
     clients: Clients,
@@ -239,8 +135,16 @@ struct Cluster {
     checker: Checker,
     /// What watchers were told of each revision.
     told: watchers::Told,
-    /// The change of the membership under way: who was asked, what, and until when to wait.
-    change: Option<faults::ChangeUnderWay>,
+    /// The members at the highest entry that any member has applied.
+    newest: Option<(LogIndex, std::sync::Arc<membership::Cluster>)>,
+    /// The requested membership changes whose outcome is unknown, by place and request.
+    changes: BTreeMap<(usize, RequestId), membership::Change>,
+    /// The places of the members that are replacing themselves, and whether they have a WAL again.
+    rejoining: Vec<(usize, bool)>,
+    /// Whether [`Cluster::tend`] runs.
+    is_tended: bool,
+    /// Set together with a failure that it excuses.
+    excuse: Option<crate::excuses::Excuse>,
     /// The clients and network threads of [`api`], in its runs.
     world: Option<Rc<api::World>>,
     /// The other site and the checks of [`api::switchover`], in its runs.
@@ -251,41 +155,27 @@ struct Cluster {
     rolled_back: Option<history::Oracle>,
     counts: rot::Counts,
     /// The backup target, in the runs that have one.
-    archive: Option<std::sync::Arc<backup::Objects>>,
-    /// The size of each member's disk, in the runs that limit it.
-    disk_bytes: Option<u64>,
+    archive: Option<backup::Archive>,
     summary: Summary,
 }
 
 impl Cluster {
-    fn new(seed: u64, bug: Option<Bug>) -> Self {
-        let mut rng = Prng::new(seed);
-        let plan = Plan { features: features::Drawn::draw_all(seed), ..Plan::draw(&mut rng) };
-        let archive = plan.features.archives.then(Default::default);
-        // A small disk keeps no interrupted snapshot transfer, so the other seeds have a large one.
-        let disk_bytes = seed.is_multiple_of(2).then_some(space::DISK_BYTES);
-        let mut cluster = Self { archive, disk_bytes, ..Self::with_plan(seed, rng, plan, bug) };
-        cluster.shape.flags.quota_bytes = maintenance::QUOTA_BYTES as i64;
-        cluster
-    }
-
-    fn with_plan(seed: u64, rng: Prng, plan: Plan, bug: Option<Bug>) -> Self {
-        let mut shape = Shape::small();
+    fn with_plan(seed: u64, rng: Prng, plan: Plan) -> Self {
+        let mut shape = Shape { flags: plan.flags, ..Shape::small() };
         shape.flags.snapshot_count = plan.snapshots.0;
         let names: Vec<String> = (1..=plan.members).map(|number| format!("m{number}")).collect();
         let founders: Vec<(String, Vec<String>)> =
             names.iter().map(|name| (name.clone(), vec![format!("http://{name}:2380")])).collect();
         let mut nodes: Vec<_> =
             names.iter().map(|name| SimNode::new(name, &founders, None).with_plan(&plan)).collect();
-        nodes[0].is_silent = plan.features.has_silent_member;
+        nodes[0].is_silent |= plan.features.has_silent_member;
         Self {
-            clients: Clients::new(plan.clients),
+            clients: Clients::new(plan.clients).with(plan.load),
             holders: Holders::new(plan.clients, seed),
             fault_at: Some(2 * SECOND_NS),
             connections_at: 0,
             rng,
-            bug,
-            old_image: None,
+            archive: plan.features.archives.then(Default::default),
             shape,
             pace: plan.pace,
             counts: plan.features.names().map(|name| (name, 1)).collect(),
@@ -297,13 +187,17 @@ impl Cluster {
             cut: Vec::new(),
             checker: Checker::default(),
             told: watchers::Told::new(),
-            change: None,
+            cut_until: 0,
+            awaited: 0,
+            newest: None,
+            changes: BTreeMap::new(),
+            rejoining: Vec::new(),
+            is_tended: false,
+            excuse: None,
             world: None,
             switchover: None,
             stateful_set: None,
             rolled_back: None,
-            archive: None,
-            disk_bytes: None,
             summary: Summary::default(),
         }
     }
@@ -319,85 +213,6 @@ impl Cluster {
             time_ns: self.now,
             ..self.summary
         }
-    }
-
-    fn run(&mut self) -> Result<(), Text> {
-        self.run_until(self.plan.lasts_ns)?;
-        self.try_each_alone()?;
-        self.heal();
-        let healed_at = self.now;
-        let elected = self.run_until_done(healed_at + 10 * ELECTION_NS, |cluster| cluster.leader().is_some());
-        if elected.is_err() && self.waits_for_unaware_voter() {
-            self.summary.deadlocks += 1;
-            return Ok(());
-        }
-        elected.map_err(|text| self.explain(text, "no leader ten election timeouts after the last fault"))?;
-        self.follow_membership();
-        // Whatever was asked before has its answer or its time is over; from here on everything is answered.
-        // A sync that stalled before may go on for a while.
-        self.run_until(self.now + 11 * SECOND_NS)?;
-        // A leadership transfer is no fault. A request that it loses times out in the span that is judged below.
-        self.transfer_leadership()?;
-        self.run_until(self.now + SECOND_NS)?;
-        let (answered, given_up) = (self.clients.answered, self.clients.given_up);
-        self.run_until(self.now + 3 * SECOND_NS)?;
-        if self.clients.given_up > given_up || self.clients.answered == answered {
-            let what = format!(
-                "without faults {} requests were answered and {} were not, the last one {:?}",
-                self.clients.answered - answered,
-                self.clients.given_up - given_up,
-                self.clients.last_given_up
-            );
-            return Err(self.explain(String::new().into(), &what));
-        }
-        if let Some(node) = self.nodes.iter().find(|node| node.is_stopping) {
-            let what = format!("{} was asked to stop and does not", node.name);
-            return Err(self.explain(String::new().into(), &what));
-        }
-        self.stop_leader()?;
-        self.clients.have_stopped = true;
-        self.holders.stop();
-        self.run_until_done(self.now + leases::ALL_GONE_NS, |cluster| !cluster.has_leases())
-            .map_err(|text| self.explain(text, "leases that nobody renews do not end"))?;
-        self.run_until_done(
-            self.now + 10 * SECOND_NS + self.plan.features.hash_rounds_ns(),
-            Self::is_converged,
-        )
-        .map_err(|text| self.explain(text, "the members do not converge"))?;
-        self.verify()?;
-        self.verify_archive()?;
-        // Not always: its compaction leaves the last check less history to compare.
-        if self.plan.features.auto_maintenance && self.rng.chance(1, 4) {
-            self.reclaim_space()?;
-        } else if self.rng.chance(1, 4) {
-            self.miss_compactions()?;
-        }
-        self.lose_all_but_one()
-    }
-
-    /// Stops the leader in order: another one must lead before anybody would stand for election.
-    fn stop_leader(&mut self) -> Result<(), Text> {
-        // Who is just standing for election, because the leader seems to be gone, does not hear that it is to lead. That ends with
-        // the next heartbeat.
-        self.plan.has_false_alarms = false;
-        // Without faults all are connected soon.
-        self.connections_at = self.now;
-        self.run_until(self.now + SECOND_NS / 5)?;
-        let Some(place) = self.leader() else { return Ok(()) };
-        let voters = self.nodes[place]
-            .machine
-            .as_ref()
-            .map(|machine| machine.member().raft().conf_state().voters.len());
-        // The last two need each other.
-        if voters.is_none_or(|voters| voters < 3) {
-            return Ok(());
-        }
-        let until = self.now + ELECTION_NS / 2;
-        self.stop(place)?;
-        self.run_until_done(until, |cluster| cluster.leader().is_some_and(|leader| leader != place))
-            .map_err(|text| self.explain(text, "a leader that stops does not hand over"))?;
-        self.run_until_done(until + ELECTION_NS, |cluster| !cluster.nodes[place].is_stopping)
-            .map_err(|text| self.explain(text, "a leader that has handed over does not stop"))
     }
 
     fn explain(&self, Text(text): Text, what: &str) -> Text {
@@ -465,7 +280,6 @@ impl Cluster {
             Event::Deliver => self.deliver(),
             Event::Node(place) if self.nodes[place].recovering.is_some() => self.recover(place),
             Event::Node(place) => {
-                self.note_late_leader(place);
                 if let Some(machine) = &mut self.nodes[place].machine {
                     machine.pass_to(self.now);
                     machine.step();
@@ -476,7 +290,11 @@ impl Cluster {
             Event::Client(client) => self.let_client_act(client),
             Event::Holder(holder) => self.let_holder_act(holder),
             Event::Fault => self.disturb(),
-            Event::Connections => self.look_at_connections().and_then(|()| self.step_archivers()),
+            Event::Connections => {
+                self.look_at_connections()?;
+                self.step_archivers()?;
+                if self.is_tended { self.tend() } else { Ok(()) }
+            }
             Event::Task => self.run_task(),
         }?;
         self.serve_hosts()
@@ -490,15 +308,15 @@ impl Cluster {
             self.observe(place)?;
             let Some(seen) = seen else { break };
             let taken = self.take(place, seen);
-            taken.or_else(|failure| self.excuse_detected_rot(place, failure))?;
+            taken.or_else(|failure| self.take_failed_read(place, failure))?;
         }
         if self.rolled_back.is_none() {
+            let led = self.nodes[place].seen.led;
             self.checker.look(&mut self.nodes[place])?;
-            if self.world.is_none() {
-                self.look_at_leases(place)?;
+            if self.nodes[place].seen.led != led {
+                self.reach(Moment::Election, place);
             }
         }
-        self.revoke_late(place);
         let end = self.nodes[place].machine.as_ref().and_then(|machine| machine.end().cloned());
         end.map_or(Ok(()), |end| self.ended(place, &end))
     }
@@ -511,29 +329,43 @@ impl Cluster {
             {
                 self.judge_after_rollback(place, seen)?;
             }
-            Seen::View(view) => {
-                self.checker.compare(self.nodes[place].id, &view)?;
-                self.feed_archiver(place);
-                self.nodes[place].view = Some(view);
-                self.watch(place)?;
-            }
+            Seen::View(view) => self.take_view(place, view)?,
             Seen::Replies(replies) => {
                 for reply in replies {
                     self.take_reply(place, reply)?;
                 }
             }
             Seen::ReadsReady(ids) => {
-                for id in self.reads_let_go(place, ids) {
+                for id in ids {
                     let view = self.nodes[place].view.as_deref();
                     self.clients.read(place, id, view, self.now)?;
                 }
             }
             Seen::SentSnapshot(snapshot) => self.send_snapshot(place, &snapshot)?,
-            Seen::Sent(messages) => messages.into_iter().for_each(|message| self.send(place, message)),
+            Seen::Sent(messages) => self.send_all(place, messages)?,
             Seen::Ready => self.check_ready(place)?,
             Seen::OwnEntries { .. } => {}
         }
         Ok(())
+    }
+
+    fn take_view(&mut self, place: usize, view: Box<View>) -> Result<(), Text> {
+        if self.newest.as_ref().is_none_or(|(applied, _)| *applied < view.state.applied) {
+            let before = self.newest.replace((view.state.applied, view.state.cluster.clone()));
+            if before
+                .is_some_and(|(_, before)| before.voters().count() != view.state.cluster.voters().count())
+            {
+                self.reach(Moment::Change, place);
+            }
+        }
+        if self.world.is_none() {
+            self.clients.publish(view.state.store.revision());
+        }
+        self.feed_archiver(place);
+        let node = &mut self.nodes[place];
+        self.checker.compare(node.id, node.view.insert(view))?;
+        self.look_at_leases(place)?;
+        self.watch(place)
     }
 
     fn take_reply(&mut self, place: usize, reply: Reply) -> Result<(), Text> {
@@ -550,6 +382,7 @@ impl Cluster {
     }
 
     fn ended(&mut self, place: usize, end: &End) -> Result<(), Text> {
+        self.trace(|| format!("{} ends: {end:?}", self.nodes[place].name));
         let was_removed = self.is_removed(self.nodes[place].id);
         let node = &mut self.nodes[place];
         match end {
@@ -581,13 +414,20 @@ impl Cluster {
         let node = &mut self.nodes[place];
         self.summary.recoveries += u64::from(node.disk.op_count() > 0 || !node.disk.files().is_empty());
         node.must_reach = Some(if node.forces_new_cluster { 0 } else { self.checker.last_committed() });
-        self.disk_bytes.inspect(|bytes| node.disk.set_capacity(Some(*bytes)));
+        self.plan.disk_bytes.inspect(|bytes| node.disk.set_capacity(Some(*bytes)));
         self.lose_history_file(place)?;
         self.limit_clients(place);
         let driving = self.driving();
+        self.trace(|| format!("{} {} starts", self.nodes[place].name, self.nodes[place].id));
+        self.reach(Moment::Boot, place);
         let node = &mut self.nodes[place];
         node.start(self.now, &self.shape, driving)?;
         if let Some(machine) = &node.machine {
+            if !node.is_rolled_back && !node.forces_new_cluster {
+                node.promised
+                    .check_boot(machine.member().raft())
+                    .map_err(|what| format!("{} {what}", node.name))?;
+            }
             let applied = machine.member().applier().applied().0;
             if applied < node.stopped_at {
                 let stopped_at = node.stopped_at;
@@ -600,56 +440,39 @@ impl Cluster {
     }
 
     fn driving(&mut self) -> Driving {
-        Driving {
-            pace: self.pace,
-            planted: self.bug.and_then(Bug::of_member),
-            rng: Prng::new(self.rng.next_u64()),
-        }
+        Driving { pace: self.pace, planted: None, rng: Prng::new(self.rng.next_u64()) }
     }
 
     fn count(&mut self, what: &'static str) {
+        self.trace(|| what.into());
         *self.counts.entry(what).or_default() += 1;
     }
 
-    fn let_client_act(&mut self, client: usize) -> Result<(), Text> {
-        if self.resend(client)? {
-            return Ok(());
+    fn trace(&self, line: impl FnOnce() -> String) {
+        if crate::modes::TRACE.load(std::sync::atomic::Ordering::Relaxed) {
+            println!("{:10.3} {}", self.now as f64 / 1e6, line());
         }
-        self.clients.give_up(client);
-        let what = self.clients.draw(&mut self.rng);
-        self.ask(client, what)
     }
 
-    /// Asks some member for something.
-    fn ask(&mut self, client: usize, what: (Bytes, Option<Bytes>)) -> Result<(), Text> {
-        let running = |node: &SimNode| node.view.is_some() && node.paused_until <= self.now && !node.is_gone;
-        let places: Vec<usize> = (0..self.nodes.len()).filter(|place| running(&self.nodes[*place])).collect();
-        if places.is_empty() {
-            self.clients.next_at[client] = self.now + SECOND_NS / 10;
+    fn tell(&mut self, place: usize, input: Input) -> Result<(), Text> {
+        let node = &mut self.nodes[place];
+        if let Some(runtime) = &mut node.recovering {
+            runtime.handle(input);
+            return self.recover(place);
+        }
+        let Some(machine) = node.machine.as_mut().filter(|_| node.paused_until <= self.now) else {
             return Ok(());
-        }
-        let place = places[usize::try_from(self.rng.below(places.len() as u64)).expect("few nodes")];
-        let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
-        machine.pass_to(self.now);
-        let is_local_read = what.1.is_none() && self.bug == Some(Bug::LocalReads);
-        let id = match &what {
-            (key, Some(value)) => machine.propose(&Clients::put(key, value)).0,
-            (_, None) if is_local_read => machine.request_id(),
-            (_, None) => machine.read_index(),
         };
-        self.clients.begin(place, id, what, (self.now, client));
-        if is_local_read {
-            let view = self.nodes[place].view.as_deref();
-            self.clients.read(place, id, view, self.now)?;
-        }
+        machine.pass_to(self.now);
+        machine.tell(input);
         self.poll(place)
     }
 
-    /// Whether anybody knows that a member was removed.
-    fn is_removed(&self, id: MemberId) -> bool {
-        let mut machines = self.nodes.iter().filter_map(|node| node.machine.as_ref());
-        machines.any(|machine| machine.member().applier().cluster().is_removed(id))
-            || self.stateful_set.as_ref().is_some_and(|set| set.is_removed(id))
+    /// Sends a request whose response nobody waits for.
+    fn request(&mut self, place: usize, input: impl FnOnce(RequestId) -> Input) -> Result<(), Text> {
+        let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
+        let id = machine.request_id();
+        self.tell(place, input(id))
     }
 
     /// A member has stopped as it was asked to: everything that it has applied is durable.
@@ -659,7 +482,7 @@ impl Cluster {
         let applier = machine.member().applier();
         let durable = applier.durable_index();
         // A member commits nothing to a backend that it has found unreadable. Its next start replays the WAL.
-        let is_quarantined = node.has_faults && machine.member().corruption().is_some();
+        let is_quarantined = (node.has_faults || node.is_damaged) && machine.member().corruption().is_some();
         let applied = if is_quarantined { durable } else { applier.applied().0 };
         // A received snapshot that has replaced the Raft log covers the rest, as the next start must show.
         if applied != durable && machine.member().raft().term_of(applied).is_some() {
@@ -667,66 +490,11 @@ impl Cluster {
             return Err(what.into());
         }
         let disk = node.disk.crash(vfs::mem::Damage::LoseAll, &mut self.rng);
-        let starts_at = (!node.is_gone).then(|| self.now + self.rng.below(2 * SECOND_NS));
+        let starts_at = (!node.is_gone).then(|| self.now + self.rng.below(self.plan.downtime_ns / 2));
         node.end(disk, starts_at);
         node.stopped_at = applied;
         self.clients.node_ended(place, self.now);
         Ok(())
-    }
-
-    /// Lets the process in a node end, with or without the machine under it; it starts again later.
-    fn crash(&mut self, place: usize) {
-        let starts_at = self.now + self.rng.below(4 * SECOND_NS);
-        let node = &mut self.nodes[place];
-        let disk: MemDisk = if self.rng.chance(1, 3) {
-            node.disk.kill()
-        } else {
-            node.disk.crash(faults::damage(&mut self.rng), &mut self.rng)
-        };
-        node.end(disk, Some(starts_at));
-        self.summary.crashes += 1;
-        self.clients.node_ended(place, self.now);
-        if self.change.as_ref().is_some_and(|change| change.place == place) {
-            self.change = None;
-        }
-    }
-
-    /// Ends all faults.
-    fn heal(&mut self) {
-        self.fault_at = None;
-        self.cut.clear();
-        self.plan.lost = 0;
-        self.plan.duplicated = 0;
-        self.plan.delay = Plan::good_network();
-        self.pace = Pace::steady();
-        for place in 0..self.nodes.len() {
-            self.nodes[place].paused_until = 0;
-            if self.nodes[place].has_faults {
-                self.crash(place);
-            }
-            let node = &mut self.nodes[place];
-            if let Some(machine) = &mut node.machine {
-                machine.set_pace(self.pace);
-                machine.slow_wal(0, 0);
-            }
-            if node.starts_at.is_some() {
-                node.starts_at = Some(self.now);
-            }
-        }
-    }
-
-    /// Whether the member with the longest log is a voter as others know, and does not know it itself: a limit of the
-    /// protocol (decision 6).
-    fn waits_for_unaware_voter(&self) -> bool {
-        let running =
-            self.nodes.iter().filter_map(|node| Some((node.id.0, node.machine.as_ref()?.member().raft())));
-        let end = |raft: &raft::Raft| {
-            let last = raft.status().last;
-            (raft.term_of(last), last)
-        };
-        let Some((longest, own)) = running.clone().max_by_key(|(_, raft)| end(raft)) else { return false };
-        let is_voter = |raft: &raft::Raft| raft.conf_state().voters.contains(&longest);
-        !is_voter(own) && running.clone().any(|(_, raft)| is_voter(raft))
     }
 
     /// The place of the leader with the highest term.
@@ -739,58 +507,12 @@ impl Cluster {
         leaders.max().map(|(_, place)| place)
     }
 
-    /// Whether every member serves, and has applied everything that is committed.
-    fn is_converged(&self) -> bool {
-        let Some(leader) = self.leader().and_then(|place| self.nodes[place].machine.as_ref()) else {
-            return false;
-        };
-        let goal = leader.member().status();
-        self.members().all(|node| {
-            node.machine.as_ref().is_some_and(|machine| {
-                let status = machine.member().status();
-                status.last == goal.last
-                    && status.commit == goal.last
-                    && machine.member().applier().applied().0 == goal.last
-                    && node.view.as_ref().is_some_and(|view| view.state.applied == goal.last)
-                    && node.serves()
-            })
-        })
-    }
-
     /// The nodes whose members belong to the cluster, as the leader knows it.
     fn members(&self) -> impl Iterator<Item = &SimNode> {
         let leader = self.leader().and_then(|place| self.nodes[place].machine.as_ref());
         self.nodes.iter().filter(move |node| {
             leader.is_some_and(|machine| machine.member().applier().cluster().member(node.id).is_some())
         })
-    }
-
-    /// The state that all members must agree on.
-    fn agreed_state(&self) -> Result<crate::state::State, Text> {
-        let mut first: Option<crate::state::State> = None;
-        for node in self.members() {
-            node.compare_voters()?;
-            let Some(view) = &node.view else { return Err(format!("{} shows nothing", node.name).into()) };
-            let state = crate::state::State::read(view, false)?;
-            match &first {
-                Some(first) if *first != state => {
-                    return Err(format!("{} differs: {state:?} and {first:?}", node.name).into());
-                }
-                Some(_) => {}
-                None => first = Some(state),
-            }
-        }
-        Ok(first.ok_or_else(|| "no member is left".to_owned())?)
-    }
-
-    /// Whether all members and all clients agree about what has happened.
-    fn verify(&mut self) -> Result<(), Text> {
-        let first = self.agreed_state()?;
-        self.clients.verify(&first.view)?;
-        self.holders.verify(&first.view)?;
-        let digest = format!("{:?} {} {}", first, self.now, self.wire_count);
-        self.summary.digest.add(&digest);
-        Ok(())
     }
 }
 

@@ -140,6 +140,12 @@ pub fn live(seed: u64, planted: Option<Planted>) -> Result<Summary, Failed> {
     live_counting(seed, planted).map(|(summary, _)| summary)
 }
 
+pub(crate) fn run(seed: u64) -> Result<Counts, String> {
+    let (summary, mut counts) = live_counting(seed, None).map_err(|failed| failed.to_string())?;
+    counts.extend([("lives", summary.lives), ("responses", summary.answers)]);
+    Ok(counts)
+}
+
 /// As [`live`], with the faults that occurred.
 fn live_counting(seed: u64, planted: Option<Planted>) -> Result<(Summary, Counts), Failed> {
     let mut lives = Lives::new(seed, planted);

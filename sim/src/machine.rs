@@ -346,6 +346,14 @@ impl Machine {
         self.slow_wal = (extra_ns, until);
     }
 
+    /// Lets the I/O in flight end at `now`, in its order.
+    pub(crate) fn hasten(&mut self, now: u64) {
+        self.news_at = self.news_at.min(now);
+        for ((at, _), due) in std::mem::take(&mut self.due) {
+            self.push(if matches!(due, Due::Wake | Due::Scrub) { at } else { at.min(now) }, due);
+        }
+    }
+
     /// What [`Machine::slow_wal`] adds to an fsync that begins now.
     pub(crate) fn wal_delay_ns(&self) -> u64 {
         if self.now < self.slow_wal.1 { self.slow_wal.0 } else { 0 }

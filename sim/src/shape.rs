@@ -212,7 +212,7 @@ fn draw_pace(rng: &mut Prng) -> Pace {
     }
 }
 
-fn pick<T: Copy>(rng: &mut Prng, choices: &[T]) -> T {
+pub(crate) fn pick<T: Copy>(rng: &mut Prng, choices: &[T]) -> T {
     choices[rng.below(choices.len() as u64) as usize]
 }
 

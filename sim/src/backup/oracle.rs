@@ -2,14 +2,14 @@
 
 use super::site::Site;
 use super::target::{Fault, Mask, Objects};
-use super::{EPOCH_US, Newest, SECOND_NS, SETTLE_SECONDS, World};
+use super::{EPOCH_US, MAX_LAG_NS, Newest, SECOND_NS, SETTLE_SECONDS, STEP_NS, World};
 use crate::shape::{DATA_DIR, Shape};
-use archive::{Cause, Error, Recovery, Restoration, Retrying, Store, StoreError, Target, Timeline};
+use archive::{Cause, Error, Recovery, Restoration, Retrying, StoreError, Target, Timeline};
 use node::{Member, View};
 use prost::Message;
 use proto::mvccpb::KeyValue;
 use std::collections::BTreeMap;
-use std::ops::{Range, RangeInclusive};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,6 +18,8 @@ use vfs::{Disk, Job, drive};
 
 /// Restores after each incident, besides those of the newest state.
 const SAMPLES: u64 = 18;
+/// Longer timelines cost too much CPU time to verify.
+const VERIFIED_BASES_MAX: usize = 3;
 /// Each incident may add a clone's branch to a timeline, and so may the clone after the last.
 const BRANCHES_MAX: usize = 2 + super::INCIDENTS as usize;
 
@@ -25,26 +27,27 @@ const BRANCHES_MAX: usize = 2 + super::INCIDENTS as usize;
 pub(crate) struct State {
     pub revision: i64,
     pub pairs: Vec<KeyValue>,
-    leases: Vec<i64>,
-    roles: Vec<String>,
+    /// With their TTLs.
+    pub leases: BTreeMap<i64, i64>,
+    pub has_auth: bool,
+    /// The names of the users, then of the roles.
+    pub names: Vec<String>,
 }
 
 impl State {
     pub fn of_member(member: &Member, view: &View) -> Result<Self, String> {
-        let applier = member.applier();
-        let mut leases: Vec<_> = applier.leases().iter().map(|lease| lease.id).collect();
-        leases.sort_unstable();
-        let pairs = crate::state::range(view, &crate::state::everything())?.kvs;
+        let auth = &view.state.auth;
         Ok(Self {
-            revision: applier.revision(),
-            pairs,
-            leases,
-            roles: applier.auth().roles().map(str::to_owned).collect(),
+            revision: view.state.store.revision(),
+            pairs: crate::state::range(view, &crate::state::everything())?.kvs,
+            leases: member.applier().leases().iter().map(|lease| (lease.id, lease.ttl)).collect(),
+            has_auth: auth.is_enabled(),
+            names: auth.users().chain(auth.roles()).map(str::to_owned).collect(),
         })
     }
 
     /// Reads the records of a database, without the key index.
-    pub fn of_file(disk: &MemDisk, path: &Path) -> bolt::Result<Self> {
+    fn of_file(disk: &MemDisk, path: &Path) -> bolt::Result<Self> {
         let (root, mut pairs) = (bolt::Root::open_read_only(disk, path)?, BTreeMap::new());
         let records = |name: &str| {
             let (mut cursor, mut all) =
@@ -61,23 +64,21 @@ impl State {
                 _ => pairs.insert(pair.key.clone(), pair),
             };
         }
-        let lease_id =
-            |(key, _): (Vec<u8>, _)| i64::from_be_bytes(key.try_into().expect("a lease ID has 8 bytes"));
+        let lease = |(_, record): (_, Vec<u8>)| proto::leasepb::Lease::decode(&record[..]).expect("a lease");
+        let names = [records("authUsers")?, records("authRoles")?].concat();
         Ok(Self {
             revision: node::position_of(&root)?.1,
             pairs: pairs.into_values().collect(),
-            leases: records("lease")?.into_iter().map(lease_id).collect(),
-            roles: records("authRoles")?
-                .into_iter()
-                .map(|(name, _)| String::from_utf8_lossy(&name).into())
-                .collect(),
+            leases: records("lease")?.into_iter().map(lease).map(|it| (it.id, it.ttl)).collect(),
+            has_auth: records("auth")?.contains(&(b"authEnabled".into(), vec![1])),
+            names: names.iter().map(|(name, _)| String::from_utf8_lossy(name).into()).collect(),
         })
     }
 }
 
 /// Discards what a restore reports, and waits in virtual time.
 #[derive(Default)]
-pub(crate) struct Quiet(AtomicU64);
+struct Quiet(AtomicU64);
 
 impl archive::Report for Quiet {
     fn progress(&mut self, _: &'static str, _: u64, _: u64) {}
@@ -113,11 +114,8 @@ fn restore_on(
     target: Target,
 ) -> Restored {
     disk.create_dir_all(Path::new(DATA_DIR), 0o700).expect("the disk has no faults");
-    let (retrying, path, mut quiet) = (
-        Retrying::new(store.clone(), Arc::new(Quiet::default()), 300 * SECOND_NS),
-        scratch(),
-        Quiet::default(),
-    );
+    let retrying = Retrying::new(store.clone(), Arc::new(Quiet::default()), 300 * SECOND_NS);
+    let (path, mut quiet) = (scratch(), Quiet::default());
     let mut recovery = Recovery::new(&retrying, Arc::new(disk.clone()), &path, &mut quiet);
     recovery.decrypt_with(&Mask);
     if branch > 0 {
@@ -130,8 +128,16 @@ fn restore_on(
         .map(|restoration| (State::of_file(disk, &path).expect("a restored database is sound"), restoration))
 }
 
-fn restore(store: &Arc<Objects>, timelines: &[Timeline], target: Target) -> Restored {
+pub(crate) fn restore(store: &Arc<Objects>, timelines: &[Timeline], target: Target) -> Restored {
     restore_on(&MemDisk::new(), store, (timelines, 0), target)
+}
+
+/// What `etcdutl backup verify` finds.
+pub(crate) fn verify(store: &Objects, timeline: &Timeline) -> Result<Vec<Error>, String> {
+    let mut quiet = Quiet::default();
+    let mut recovery = Recovery::new(store, Arc::new(MemDisk::new()), Path::new("/scratch"), &mut quiet);
+    recovery.decrypt_with(&Mask);
+    recovery.check_timeline(timeline).map_err(|error| format!("a verification fails: {error}"))
 }
 
 fn wall_us(now: u64) -> u64 {
@@ -147,7 +153,7 @@ fn states_of(site: &Site, revision: i64) -> impl DoubleEndedIterator<Item = &Sta
 }
 
 /// A range ends at its highest index. In a forked timeline, a branch with fewer entries may reach a higher revision.
-fn holds(timeline: &Timeline, revision: i64) -> bool {
+pub(crate) fn holds(timeline: &Timeline, revision: i64) -> bool {
     timeline.ranges().iter().any(|range| {
         let indexes = range.first.link.index + 1..=range.last.link.index;
         let ends = timeline.segments.iter().map(|it| it.to).filter(|end| indexes.contains(&end.link.index));
@@ -168,17 +174,13 @@ fn doubtful_starts(site: &Site, timelines: &[Timeline]) -> Vec<RangeInclusive<u6
 }
 
 impl World {
-    fn timelines(&self) -> Result<Vec<Timeline>, String> {
-        archive::timelines(&*self.store).map_err(|error| error.to_string())
-    }
-
     fn writers_of(&self, timeline: &Timeline) -> impl Iterator<Item = &Site> {
         self.sites.iter().filter(|site| site.timelines.contains(&timeline.name))
     }
 
     /// A cluster restored from a random revision of production's newest timeline.
     pub(super) fn restored(&mut self, number: usize) -> Result<Site, String> {
-        let (all, disk) = (self.timelines()?, MemDisk::new());
+        let (all, disk) = (self.store.timelines(), MemDisk::new());
         let own = all
             .iter()
             .rposition(|it| self.sites[self.production].timelines.contains(&it.name) && !it.bases.is_empty());
@@ -209,10 +211,30 @@ impl World {
         Ok(Site::with_disk(number, disk))
     }
 
+    /// The other checks take from the listing which points must restore. So that must have what the members report as archived,
+    /// what `--backup-max-lag` promises, and what `--backup-retention` keeps.
+    pub(super) fn check_listing(&mut self) -> Result<(), String> {
+        let (all, now, retention_ns) = (self.store.timelines(), self.now, self.settings.retention_ns);
+        let due_at = now.saturating_sub(MAX_LAG_NS + STEP_NS);
+        for site in &mut self.sites {
+            let due = state_at(site, due_at).filter(|_| site.is_running() && site.undisturbed_at < due_at);
+            site.archived.extend(due.map(|state| (due_at, state.revision)));
+            site.archived.retain(|(at, _)| retention_ns == 0 || now - at < retention_ns);
+            let reported = site.statuses(now).map(|it| (now, it.revision)).max().filter(|it| it.1 > 0);
+            for (at, revision) in site.archived.iter().chain(&reported) {
+                if !all.iter().any(|it| site.timelines.contains(&it.name) && holds(it, *revision)) {
+                    let [now, at] = [now, *at].map(|ns| ns / 1_000_000);
+                    return Err(format!("at {now} ms the archive lacks revision {revision}, of {at} ms"));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Production is idle, and has had time to archive everything.
     pub(super) fn check_restores(&mut self) -> Result<(), String> {
-        let (all, production) = (self.timelines()?, &self.sites[self.production]);
-        if production.lag_ns(self.now) > 0 {
+        let (all, production) = (self.store.timelines(), &self.sites[self.production]);
+        if production.statuses(self.now).any(|status| status.lag_ns > 0) {
             return Err("production reports lag although its target is healthy".into());
         }
         let current = state_at(production, self.now).expect("it runs");
@@ -232,10 +254,6 @@ impl World {
                 }) {
                     return Err(format!("no choice restores production's state: {error}"));
                 }
-            }
-            // The rival has expired, or the original noticed nothing of a clone that never wrote.
-            (Ok((state, _)), Newest::Ambiguous) if state == *current && self.settings.retention_ns > 0 => {
-                self.count("exact restores")
             }
             (other, newest) => {
                 return Err(format!(
@@ -262,22 +280,15 @@ impl World {
         self.check_damage(&all)
     }
 
-    /// Production ran during `times`, so a restore without `--timeline` gives its state or fails.
-    pub(super) fn check_no_other_cluster_is_restored(&mut self, times: Range<u64>) -> Result<(), String> {
-        for _ in 0..3 {
-            let at = times.start + self.rng.below(times.end - times.start) / 1000 * 1000;
-            self.check_is_production_or_refused(at)?;
-        }
-        Ok(())
-    }
-
+    /// Production ran `at` that time, so a restore without `--timeline` gives its state or names the ambiguity.
     pub(super) fn check_is_production_or_refused(&self, at: u64) -> Result<(), String> {
-        if let Ok((state, restoration)) = restore(&self.store, &self.timelines()?, Target::Time(wall_us(at)))
-            && state_at(&self.sites[self.production], at) != Some(&state)
-        {
-            return Err(format!("time {} ms: {restoration:?} is not production's state", at / 1_000_000));
+        let all = self.store.timelines();
+        match restore(&self.store, &all, Target::Time(wall_us(at))) {
+            Ok((state, _)) if state_at(&self.sites[self.production], at) == Some(&state) => Ok(()),
+            Err(error) if error.cause() == Cause::SeveralHistories => Ok(()),
+            Err(_) => self.check_time(&all, at).map(drop),
+            Ok((_, other)) => Err(format!("time {} ms: {other:?} is not production's state", at / 1_000_000)),
         }
-        Ok(())
     }
 
     fn check_revision(&self, timelines: &[Timeline], revision: i64) -> Result<&'static str, String> {
@@ -287,12 +298,13 @@ impl World {
             Ok((state, restoration)) => {
                 let used =
                     timelines.iter().find(|it| it.name == restoration.timeline).expect("it is one of them");
-                // At the end of a log, later changes without a revision may be missing.
+                // Where a cluster has left a timeline or its branch, later changes without a revision may be missing.
                 let is_end = used.segments.last().is_some_and(|last| last.to.revision == revision)
-                    || restoration.label.contains('+');
+                    || self.writers_of(used).count() > 1;
                 let is_true = |site: &Site| {
+                    let has_left = !site.is_running() || site.timelines.last() != Some(&used.name);
                     states_of(site, revision).next_back() == Some(&state)
-                        || is_end && states_of(site, revision).any(|it| *it == state)
+                        || is_end && has_left && states_of(site, revision).any(|it| *it == state)
                 };
                 if !self.writers_of(used).any(is_true) {
                     return Err(format!("{restoration:?} is not the true state"));
@@ -352,7 +364,7 @@ impl World {
             .any(|start| start.contains(&wall_us(at)));
         let precedes_clone =
             self.has_had_rivals && sites.iter().any(|site| site.is_copied_before_next_change(at));
-        let has_left_out = timelines.len() < self.timelines()?.len();
+        let has_left_out = timelines.len() < self.store.timelines().len();
         // By revisions alone: some timeline has the state before the time and a later one, or is still being written.
         let is_held = timelines.iter().any(|timeline| {
             self.writers_of(timeline).any(|site| {
@@ -411,24 +423,37 @@ impl World {
     /// With one object corrupt or missing, a restore gives the same state as before or names the damage.
     fn check_damage(&mut self, all: &[Timeline]) -> Result<(), String> {
         let timelines = &all[self.rng.below(all.len() as u64) as usize..][..1];
-        let Ok((expected, _)) = restore(&self.store, timelines, Target::Latest) else { return Ok(()) };
-        let Timeline { name, bases, segments } = &timelines[0];
+        let timeline @ Timeline { name, bases, segments } = &timelines[0];
+        let expected = match restore(&self.store, timelines, Target::Latest).map_err(|it| (it.cause(), it)) {
+            Ok((state, _)) => state,
+            Err((Cause::SeveralHistories, _)) if self.writers_of(timeline).count() > 1 => return Ok(()),
+            Err((Cause::Corrupt, _)) if bases.is_empty() => return Ok(()),
+            Err((_, error)) => return Err(format!("timeline {name} does not restore: {error}")),
+        };
         let paths: Vec<_> =
             bases.iter().map(|it| it.path(*name)).chain(segments.iter().map(|it| it.path(*name))).collect();
-        let path = &paths[self.rng.below(paths.len() as u64) as usize];
+        // A third of the draws take the newest segment, whose loss only a heartbeat shows.
+        let drawn = self.rng.below(paths.len() as u64) as usize;
+        let path = &paths[if drawn % 3 == 2 { paths.len() - 1 } else { drawn }];
         let sound = self.store.objects.lock().remove(path).expect("it was listed");
-        if self.rng.chance(1, 2) {
+        let (is_flipped, mut listed) = (self.rng.chance(1, 2), timelines.to_vec());
+        if is_flipped {
             let mut flipped = sound.to_vec();
             flipped[self.rng.below(sound.len() as u64) as usize] ^= 1;
-            self.store
-                .create(path, sound.len() as u64, &mut std::iter::once(Ok(flipped.into())))
-                .expect("it is up");
+            self.store.objects.lock().insert(path.clone(), flipped.into());
+            if bases.len() <= VERIFIED_BASES_MAX && verify(&self.store, timeline)?.is_empty() {
+                return Err(format!("a verification misses that {path} is corrupt"));
+            }
+        } else if self.site().timelines.last() == Some(name) {
+            listed[0].segments.retain(|segment| segment.path(*name) != *path);
         }
-        let restored = restore(&self.store, timelines, Target::Latest);
+        let restored = restore(&self.store, &listed, Target::Latest);
         self.store.objects.lock().insert(path.clone(), sound);
         match restored {
             Ok((state, _)) if state == expected => self.count("exact restores"),
-            Err(error) if error.cause() == Cause::Corrupt || error.cause() == Cause::Expired => {
+            Err(error)
+                if error.cause() == Cause::Corrupt || error.cause() == Cause::Expired && !is_flipped =>
+            {
                 self.count("refusals for damage")
             }
             other => return Err(format!("with {path} damaged: {:?}", other.map(|it| it.1))),

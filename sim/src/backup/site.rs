@@ -2,17 +2,17 @@
 
 use super::oracle::State;
 use super::target::Objects;
+use super::writer::{Host, Writer};
 use super::{EPOCH_US, SECOND_NS};
 use crate::machine::{Driving, Machine, Pace, Seen};
 use crate::shape::{DATA_DIR, Shape};
-use archive::{Archiver, Chore, Event, Feed, Progress, TimelineName};
+use archive::{Event, Status, TimelineName};
 use node::{Input, View};
 use prost::Message;
 use proto::etcdserverpb::{
     AuthRoleAddRequest, CompactionRequest, DeleteRangeRequest, InternalRaftRequest, LeaseGrantRequest,
     LeaseRevokeRequest, PutRequest, RequestHeader,
 };
-use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ use types::MemberId;
 use vfs::mem::MemDisk;
 
 /// How the clock of a cluster's host is wrong.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Error {
     pub seconds: i64,
     /// Peers with the right time respond to probes.
@@ -35,12 +35,12 @@ impl Error {
     fn wall_us(self, now: u64) -> u64 {
         (EPOCH_US + now / 1000).saturating_add_signed(self.seconds * 1_000_000)
     }
-}
 
-struct Writer {
-    archiver: Archiver,
-    feed: Arc<Feed>,
-    chore: Option<Chore>,
+    /// A member with this clock. It commits within each request's step, so it needs no flush.
+    fn host(self, now: u64, view: &Arc<View>) -> Host {
+        let peer_clocks = vec![EPOCH_US.cast_signed(); if self.has_peers { 2 } else { 0 }];
+        Host { now, wall_us: self.wall_us(now), view: Some(view.clone()), peer_clocks, ..Host::default() }
+    }
 }
 
 struct Process {
@@ -49,13 +49,18 @@ struct Process {
     writers: Vec<Writer>,
 }
 
+#[derive(Default)]
 pub(super) struct Site {
     number: usize,
     disk: MemDisk,
     process: Option<Process>,
     boots: u64,
     pub writers: usize,
-    paused: Option<usize>,
+    pub paused: Option<usize>,
+    /// Revisions that were archived, with a true time at which each was current.
+    pub archived: Vec<(u64, i64)>,
+    /// From then on, nothing that was injected delays its backup.
+    pub undisturbed_at: u64,
     pub clock: Error,
     /// Each state that it has had, with the true time from which on; first those that it was copied with.
     pub states: Vec<(u64, Arc<State>)>,
@@ -75,50 +80,6 @@ pub(super) struct Site {
     pub has_uncorrected_times: bool,
     /// Since when a crash has left changes unarchived.
     undated_since: Option<u64>,
-}
-
-/// A member as an archiver sees it during one step.
-struct Host<'a> {
-    now: u64,
-    clock: Error,
-    view: Arc<View>,
-    peers: Vec<Progress>,
-    events: &'a RefCell<Vec<Event>>,
-}
-
-impl archive::Host for Host<'_> {
-    fn now(&self) -> u64 {
-        self.now
-    }
-
-    fn wall_us(&self) -> u64 {
-        self.clock.wall_us(self.now)
-    }
-
-    fn view(&self) -> Option<Arc<View>> {
-        Some(self.view.clone())
-    }
-
-    fn catch_up(&self) -> bool {
-        true
-    }
-
-    /// The member commits within each request's step.
-    fn flush(&self) -> bool {
-        true
-    }
-
-    fn record(&self, event: Event) {
-        self.events.borrow_mut().push(event);
-    }
-
-    fn peer_progress(&self) -> Vec<Progress> {
-        self.peers.clone()
-    }
-
-    fn peer_clocks(&self) -> Vec<i64> {
-        vec![EPOCH_US.cast_signed(); if self.clock.has_peers { 2 } else { 0 }]
-    }
 }
 
 /// Lets the member do all that is due soon, and returns its last new view.
@@ -147,25 +108,7 @@ impl Site {
     }
 
     pub fn with_disk(number: usize, disk: MemDisk) -> Self {
-        let (states, timelines, doubts) = Default::default();
-        Self {
-            number,
-            disk,
-            process: None,
-            boots: 0,
-            writers: 1,
-            paused: None,
-            clock: Error::NONE,
-            states,
-            born: 0,
-            timelines,
-            copied_on: None,
-            doubts,
-            shown_twice: Vec::new(),
-            repeated_us: Vec::new(),
-            has_uncorrected_times: false,
-            undated_since: None,
-        }
+        Self { number, disk, ..Self::default() }
     }
 
     /// A cluster on a snapshot of this one's volume.
@@ -209,10 +152,6 @@ impl Site {
         self.process.is_some()
     }
 
-    pub fn pause(&mut self, writer: Option<usize>) {
-        self.paused = writer;
-    }
-
     pub fn boot(
         &mut self,
         now: u64,
@@ -233,21 +172,19 @@ impl Site {
         let (mut machine, info) =
             Machine::boot(&self.disk, config, driving).map_err(|error| error.to_string())?;
         let view = drive(&mut machine).ok_or("a member publishes no view")?;
-        let events = RefCell::default();
-        let host = Host { now, clock, view: view.clone(), peers: Vec::new(), events: &events };
         let writer = |rank: usize| {
-            let (feed, mut settings) = (Arc::<Feed>::default(), settings.clone());
+            let (mut writer, mut settings) = (Writer::default(), settings.clone());
             (settings.member, settings.cluster) = (MemberId(info.member.0 + rank as u64), info.cluster);
             settings.snap_dir = member_dir(rank).join("snap");
             vfs::Disk::create_dir_all(&self.disk, &settings.snap_dir, 0o700).expect("the disk has no faults");
-            feed.booted(machine.member());
-            feed.record(machine.member(), now, clock.wall_us(now) * 1000);
-            let archiver =
-                Archiver::new(settings, store.clone(), Arc::new(self.disk.clone()), feed.clone(), &host);
-            Writer { archiver, feed, chore: None }
+            writer.feed.booted(machine.member());
+            writer.feed.record(machine.member(), now, clock.wall_us(now) * 1000);
+            writer.start(settings, store, &self.disk, &clock.host(now, &view));
+            writer
         };
         let writers = (0..self.writers).map(writer).collect();
         self.process = Some(Process { machine, view, writers });
+        self.undisturbed_at = self.undisturbed_at.max(now);
         if self.boots == 1 {
             self.born = now;
         }
@@ -261,23 +198,18 @@ impl Site {
 
     /// The time of the last change that is known to be archived, if a later one is not.
     fn oldest_unarchived(&self) -> Option<u64> {
-        let statuses = self.process.as_ref()?.writers.iter().map(|writer| writer.feed.status(u64::MAX));
-        let status = statuses.max_by_key(|status| status.revision).filter(|status| status.lag_ns > 0)?;
+        let status = self
+            .statuses(u64::MAX)
+            .max_by_key(|status| status.revision)
+            .filter(|status| status.lag_ns > 0)?;
         let archived = self.states.iter().rfind(|(_, state)| state.revision < status.revision);
         Some(archived.map_or(0, |(at, _)| *at))
     }
 
     pub fn halt(&mut self, now: u64, is_graceful: bool) {
         if let Some(process) = self.process.as_mut().filter(|_| is_graceful) {
-            let events = RefCell::default();
-            let host = Host {
-                now,
-                clock: self.clock,
-                view: process.view.clone(),
-                peers: Vec::new(),
-                events: &events,
-            };
-            process.writers.iter_mut().for_each(|writer| writer.archiver.finish(&host));
+            let host = self.clock.host(now, &process.view);
+            process.writers.iter_mut().flat_map(|it| &mut it.archiver).for_each(|it| it.finish(&host));
         }
         self.undated_since = self.undated_since.or(self.oldest_unarchived());
         self.disk = self.disk.kill();
@@ -363,27 +295,23 @@ impl Site {
         self.note_state(now)
     }
 
-    pub fn step(&mut self, now: u64) -> Result<(), String> {
-        let (Some(Process { view, writers, .. }), events) = (&mut self.process, RefCell::default()) else {
-            return Ok(());
-        };
+    /// `is_alone` if no other cluster has used the target.
+    pub fn step(&mut self, now: u64, is_alone: bool) -> Result<(), String> {
+        let Some(Process { view, writers, .. }) = &mut self.process else { return Ok(()) };
+        let mut host = self.clock.host(now, view);
         for rank in (0..writers.len()).filter(|rank| self.paused != Some(*rank)) {
             let others = writers.iter().enumerate().filter(|(other, _)| *other != rank);
-            let peers = others.filter_map(|(_, writer)| writer.feed.progress()).collect();
-            let host = Host { now, clock: self.clock, view: view.clone(), peers, events: &events };
-            let Writer { archiver, chore, .. } = &mut writers[rank];
-            if let Some(chore) = chore.take() {
-                archiver.chore_done(chore.run(), &host);
-            }
-            *chore = archiver.step(&host);
+            host.peers = others.filter_map(|(_, writer)| writer.feed.progress()).collect();
+            writers[rank].step(&host);
         }
-        for event in events.into_inner() {
+        for event in host.events.take() {
             match event {
                 Event::TimelineStarted(name, _) | Event::TimelineFound(name, _) => {
                     _ = self.timelines.insert(name)
                 }
-                Event::HistoryLost(what) => {
-                    return Err(format!("a false alarm at {} s: {what}", now / SECOND_NS));
+                Event::OtherHistory(_) | Event::TimelineTaken(..) if !is_alone => {}
+                Event::HistoryLost(_) | Event::OtherHistory(_) | Event::TimelineTaken(..) => {
+                    return Err(format!("a false alarm at {} s: {event:?}", now / SECOND_NS));
                 }
                 _ => {}
             }
@@ -391,13 +319,8 @@ impl Site {
         Ok(())
     }
 
-    /// The greatest lag that its members report.
-    pub fn lag_ns(&self, now: u64) -> u64 {
-        self.process
-            .iter()
-            .flat_map(|it| &it.writers)
-            .map(|writer| writer.feed.status(now).lag_ns)
-            .max()
-            .unwrap_or(0)
+    /// What its members report.
+    pub fn statuses(&self, now: u64) -> impl Iterator<Item = Status> {
+        self.process.iter().flat_map(|it| &it.writers).map(move |writer| writer.feed.status(now))
     }
 }

@@ -6,8 +6,9 @@ use super::standby::Second;
 use super::target::Fault;
 use super::{MAX_LAG_NS, SECOND_NS, World};
 use crate::cluster::rot::Counts;
-use node::Input;
+use apply::Refusal;
 use node::standby::{Primary, State};
+use node::{Failure, Input};
 use prost::Message;
 use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest, PutRequest, RequestHeader};
 use service::standby::{REVISIONS_ADDED, Wish};
@@ -44,11 +45,11 @@ pub fn run(seed: u64) -> Result<Counts, String> {
     };
     run().map_err(|error: String| format!("seed {seed}, after {}: {error}", incidents.join(", ")))?;
     let Sites { mut world, second } = sites;
-    world.counts.extend([("bases installed", second.bases), ("power losses", second.crashes)]);
+    world.counts.extend([("bases installed", second.bases), ("power losses", second.volume.power_losses)]);
     Ok(world.counts)
 }
 
-fn forced() -> Wish {
+pub(crate) fn forced() -> Wish {
     let mut wish = Wish::default();
     wish.is_forced = true;
     wish
@@ -65,7 +66,8 @@ impl Sites {
 
     fn promote(&mut self, wish: Wish) -> Result<Result<(), String>, String> {
         loop {
-            if let Some(outcome) = self.second.promote(self.world.now, wish, &self.world.sites[0])? {
+            let outcome = self.second.promote(self.world.now, wish, &self.world.sites[0]);
+            if let Some(outcome) = self.second.unless_crashed(outcome)? {
                 return Ok(outcome);
             }
         }
@@ -83,7 +85,7 @@ impl Sites {
         self.expect_refusal(forced(), "first base")?;
         self.world.load = 30;
         self.world.pass(0, 25)?;
-        self.second.doom(150);
+        self.second.volume.doom(150);
         self.catch_up()
     }
 
@@ -97,7 +99,9 @@ impl Sites {
             let status = self.second.status(now).filter(|status| status.state == State::Following);
             // No lag at all means that the primary seems idle, as it may until its next heartbeat is overdue.
             let is_close = |lag_ns| (1..2 * MAX_LAG_NS).contains(&lag_ns);
-            if status.and_then(|it| it.lag_ns).is_some_and(is_close) && !self.second.is_doomed() {
+            if status.and_then(|it| it.lag_ns).is_some_and(is_close)
+                && self.second.volume.fails_after.is_none()
+            {
                 let (state, _) = self.second.state()?;
                 if !states[due.unwrap_or(0)..].iter().any(|(_, known)| **known == state) {
                     return Err(format!(
@@ -115,13 +119,13 @@ impl Sites {
         let seconds = 1 + self.world.rng.below(40);
         match self.world.rng.below(7) {
             0 => {
-                self.second.doom(400);
+                self.second.volume.doom(400);
                 self.pass(seconds).map(|()| "crashes of the standby")
             }
             1 => {
                 self.second.crash();
                 self.world.pass(1, 120)?;
-                self.second.doom(200);
+                self.second.volume.doom(200);
                 Ok("absences of the standby")
             }
             2 => {
@@ -161,19 +165,21 @@ impl Sites {
             }
             _ => {
                 let put = Some(PutRequest { key: "k".into(), ..PutRequest::default() });
-                match self.write(InternalRaftRequest { put, ..InternalRaftRequest::default() }) {
-                    Err(failure) if failure.contains("Denied") => Ok("rejected writes"),
-                    other => Err(format!("a write to the standby gave {other:?}")),
-                }
+                let request = InternalRaftRequest { put, ..InternalRaftRequest::default() };
+                self.expect_rejection(request, auth::Refusal::Denied.into()).map(|()| "rejected writes")
             }
         }
     }
 
-    fn write(&mut self, request: InternalRaftRequest) -> Result<(), String> {
-        self.second.ask(self.world.now, &self.world.sites[0], |id| {
+    fn expect_rejection(&mut self, request: InternalRaftRequest, refusal: Refusal) -> Result<(), String> {
+        let outcome = self.second.ask(self.world.now, &self.world.sites[0], |id| {
             let header = Some(RequestHeader { id: id.0, ..RequestHeader::default() });
             Input::Propose { id, data: InternalRaftRequest { header, ..request }.encode_to_vec().into() }
-        })
+        });
+        match self.second.unless_crashed(outcome)? {
+            Some(Err(Failure::Refused(found))) if found == refusal => Ok(()),
+            other => Err(format!("a write must fail with {refusal:?}, and gave {other:?}")),
+        }
     }
 
     fn end(&mut self) -> Result<&'static str, String> {
@@ -200,9 +206,9 @@ impl Sites {
                 ("site losses", forced())
             }
             3 => {
-                // A corrupt segment may keep the point from being restored.
-                let restored = self.world.rng.chance(1, 2).then(|| self.world.restored(1).ok()).flatten();
-                let other = restored.unwrap_or_else(|| Site::empty(1));
+                let restores =
+                    self.world.rng.chance(1, 2) && !self.world.counts.contains_key("corrupt segments");
+                let other = if restores { self.world.restored(1)? } else { Site::empty(1) };
                 self.world.found(other, Error::NONE)?;
                 self.pass(15)?;
                 self.expect_refusal(Wish::default(), "forked")?;
@@ -214,12 +220,13 @@ impl Sites {
             4 => self.stay_stopped()?,
             _ => ("site losses", forced()),
         };
-        self.second.doom(12);
+        self.second.volume.doom(12);
         // A restart makes a lost primary count as archiving again.
         let mut again = if name == "site losses" { forced() } else { wish };
         // And a process that starts during the outage cannot know what the archive has.
         again.skips_unapplied = kind == 2;
-        self.promote(wish).and_then(|outcome| outcome.or_else(|_| self.promote(again)?))?;
+        let first = self.second.promote(self.world.now, wish, &self.world.sites[0]);
+        self.second.unless_crashed(first)?.unwrap_or_else(|| self.promote(again)?)?;
         self.second.crash();
         self.check_promoted(least, name == "switchovers").map(|()| name)
     }
@@ -281,10 +288,7 @@ impl Sites {
         }
         // Its tiny quota holds from now on.
         let lease_grant = Some(LeaseGrantRequest { id: 77, ttl: 100 });
-        match self.write(InternalRaftRequest { lease_grant, ..InternalRaftRequest::default() }) {
-            Err(failure) if failure.contains("NoSpace") => Ok(()),
-            other => Err(format!("a write after the promotion gave {other:?}")),
-        }
+        self.expect_rejection(InternalRaftRequest { lease_grant, ..Default::default() }, Refusal::NoSpace)
     }
 }
 

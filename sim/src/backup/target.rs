@@ -20,6 +20,9 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
+    pub const ALL: [Self; 5] =
+        [Self::Down, Self::Full, Self::LosesResponses, Self::RejectsBases, Self::Flaky];
+
     /// The name under which it is counted.
     pub fn name(self) -> &'static str {
         match self {
@@ -43,6 +46,18 @@ pub(crate) struct Objects {
 impl Objects {
     pub fn set(&self, fault: Fault) {
         self.fault.lock().0 = fault;
+    }
+
+    pub fn fault(&self) -> Fault {
+        self.fault.lock().0
+    }
+
+    /// Also during a fault, whose course this does not change.
+    pub fn timelines(&self) -> Vec<archive::Timeline> {
+        let fault = std::mem::take(&mut *self.fault.lock());
+        let timelines = archive::timelines(self).expect("there is no fault");
+        *self.fault.lock() = fault;
+        timelines
     }
 
     /// Fails in an outage, and with the `other` fault.

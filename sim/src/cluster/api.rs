@@ -33,16 +33,12 @@ mod watch_stream;
 mod watches;
 mod world;
 
-use crate::cluster::faults::Plan;
 use crate::cluster::sim_node::SimNode;
-use crate::cluster::{Cluster, ELECTION_NS, SECOND_NS, Text};
-use crate::crash::guarded;
+use crate::cluster::{Cluster, ELECTION_NS, Preset, SECOND_NS, Text};
 pub use bugs::Bug;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use stdx::prng::Prng;
-use world::Phase;
-pub(super) use world::World;
+pub(super) use world::{Phase, World};
 
 /// Faults in the phase in which they come one at a time.
 const SINGLE_FAULTS: usize = 3;
@@ -86,22 +82,14 @@ impl std::fmt::Display for Summary {
 /// # Errors
 /// The first broken invariant.
 pub fn run(seed: u64, bug: Option<Bug>) -> Result<Summary, String> {
-    let mut rng = Prng::new(seed);
-    // The clients that talk to `node` directly have no users.
-    let plan = Plan {
-        clients: 0,
-        features: super::features::Drawn::draw(seed).with_failover(),
-        ..Plan::draw(&mut rng)
-    };
-    let mut cluster = Cluster::with_plan(seed, rng, plan.clone(), None);
-    let world = Rc::new(World::new(seed, bug));
-    cluster.world = Some(world.clone());
-    let outcome = guarded(|| cluster.run_api(&world, plan));
-    world.shut_down();
-    outcome.map_err(|Text(what)| format!("API seed {seed}, at {} ms: {what}", cluster.now / 1_000_000))?;
-    let mut summary = world.summary.take();
+    let cluster = Cluster::play(Preset::Api, seed, bug).map_err(|failed| failed.to_string())?;
+    let mut summary = cluster.world.map(|world| world.summary.take()).unwrap_or_default();
     summary.reached.extend(cluster.counts);
     Ok(summary)
+}
+
+pub(crate) fn run_counting(seed: u64) -> Result<super::rot::Counts, String> {
+    run(seed, None).map(|summary| summary.reached)
 }
 
 impl Cluster {
@@ -136,7 +124,9 @@ impl Cluster {
             .map_err(|text| self.explain(text, "requests do not end"))
     }
 
-    fn run_api(&mut self, world: &Rc<World>, faulty: Plan) -> Result<(), Text> {
+    /// Enables auth, starts the clients, and lets members fail one at a time.
+    pub(super) fn start_api_clients(&mut self, world: &Rc<World>) -> Result<(), Text> {
+        world.changes_members.set(!self.plan.damages_disks());
         self.heal();
         self.plan.has_false_alarms = false;
         world.executor.spawn(rbac::set_up(world.clone()));
@@ -156,31 +146,19 @@ impl Cluster {
         world.executor.spawn(bulk::run(world.clone()));
         world.executor.spawn(overload::flood(world.clone()));
         self.run_until(self.now + 2 * SECOND_NS)?;
-        if faulty.members >= 3 {
+        if self.plan.members >= 3 {
             (0..SINGLE_FAULTS)
                 .try_for_each(|_| self.await_slow_hashes().and_then(|()| self.single_fault(world)))?;
         }
 
         world.enter(Phase::Chaos);
         self.change_memory_limits(world);
-        (self.pace, self.fault_at) = (faulty.pace, Some(self.now));
-        self.nodes
-            .iter_mut()
-            .flat_map(|node| &mut node.machine)
-            .for_each(|machine| machine.set_pace(faulty.pace));
-        self.plan = faulty;
-        self.run_until(self.now + self.plan.lasts_ns)?;
+        Ok(())
+    }
 
-        world.enter(Phase::Recovery);
-        self.heal();
-        // Members with a failing disk were crashed: their hosts end before they restart.
-        self.serve_hosts()?;
-        self.plan.has_false_alarms = false;
-        // Stalled fsyncs and requests in flight end.
-        self.run_until(self.now + 15 * ELECTION_NS)?;
-        if self.leader().is_none() && self.waits_for_unaware_voter() {
-            return Ok(());
-        }
+    /// The members have recovered: every request must get a response.
+    pub(super) fn end_api_clients(&mut self, world: &Rc<World>) -> Result<(), Text> {
+        self.run_until(self.now + 2 * ELECTION_NS)?;
         self.await_slow_hashes()?;
         world.enter(Phase::Calm);
         let calm_since = self.now;
@@ -212,6 +190,8 @@ impl Cluster {
             .chain(&*world.ended_hosts.borrow())
             .try_for_each(|host| host.audit_idle())?;
         world.invariants.borrow().verify_retryable(&self.checker)?;
-        Ok(world.history.borrow().verify(&self.agreed_state()?.view)?)
+        (self.clients, self.world) = (world.history.take(), None);
+        self.clients.have_stopped = true;
+        Ok(())
     }
 }

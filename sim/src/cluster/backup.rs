@@ -1,75 +1,41 @@
-//! Continuous backup: every member archives to one store, which has outages while other faults last. At the end the
-//! archive must restore the state of the cluster.
+//! Continuous backup: every member archives to one target, which has outages while other faults last.
+//!
+//! What a member reports as restorable must be in the archive at that moment. In the end the archive must pass its verification,
+//! be of one history, and restore the newest state and earlier ones exactly.
 
+use super::sim_node::snap_dir;
 use super::{Cluster, SECOND_NS, Text};
-use crate::backup::oracle::{Quiet, State};
-use crate::backup::target::Fault;
-pub(super) use crate::backup::target::Objects;
-use crate::shape::DATA_DIR;
-use archive::{Archiver, Chore, Feed, Progress, Recovery, Target};
-use node::{Input, View};
-use std::cell::Cell;
-use std::path::Path;
+use crate::backup::EPOCH_US;
+use crate::backup::oracle::{State, holds, restore, verify};
+use crate::backup::target::{Fault, Objects};
+use crate::backup::writer::Host;
+pub(super) use crate::backup::writer::Writer as Backup;
+use archive::{Event, Target};
+use node::Input;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use vfs::mem::MemDisk;
 
-const MAX_LAG_NS: u64 = 3 * SECOND_NS;
+/// The archive reaches any state within this time, also if failed bases have made the members back off.
+const TIMEOUT_NS: u64 = 60 * SECOND_NS;
+/// Earlier states that are restored.
+const SAMPLES: usize = 2;
 
-/// The backup of one process.
 #[derive(Default)]
-pub(super) struct Backup {
-    feed: Arc<Feed>,
-    /// From when the member is ready.
-    archiver: Option<Archiver>,
-    chore: Option<Chore>,
-}
-
-/// A member as its archiver sees it during one step.
-struct Host {
-    now: u64,
-    place: usize,
-    view: Option<Arc<View>>,
-    is_current: bool,
-    wants_flush: Cell<bool>,
-    peers: Vec<Progress>,
-}
-
-impl archive::Host for Host {
-    fn now(&self) -> u64 {
-        self.now
-    }
-
-    fn wall_us(&self) -> u64 {
-        wall_ns(self.now, self.place) / 1000
-    }
-
-    fn view(&self) -> Option<Arc<View>> {
-        self.view.clone()
-    }
-
-    fn catch_up(&self) -> bool {
-        self.is_current
-    }
-
-    /// A step cannot wait here, so the base is of the last commit, as when more entries follow a flush.
-    fn flush(&self) -> bool {
-        self.wants_flush.set(true);
-        true
-    }
-
-    fn record(&self, event: archive::Event) {
-        let is_alarm = matches!(event, archive::Event::HistoryLost(_) | archive::Event::ClockStepped(_));
-        assert!(!is_alarm, "a false alarm: {event:?}");
-    }
-
-    fn peer_progress(&self) -> Vec<Progress> {
-        self.peers.clone()
-    }
+pub(super) struct Archive {
+    store: Arc<Objects>,
+    /// Drawn when the first archiver starts, with the longest outage.
+    drawn: Option<(archive::Settings, u64)>,
+    /// When the target next fails or recovers.
+    changes_at: u64,
+    /// Some of the cluster's states, by Raft index.
+    states: BTreeMap<u64, State>,
+    /// The highest revision that a member has reported as restorable.
+    reported: i64,
 }
 
 /// The members' clocks differ by a few microseconds.
-fn wall_ns(now: u64, place: usize) -> u64 {
-    1_700_000_000 * SECOND_NS + now + 1000 * place as u64
+fn wall_us(now: u64, place: usize) -> u64 {
+    EPOCH_US + now / 1000 + place as u64
 }
 
 impl Cluster {
@@ -78,68 +44,160 @@ impl Cluster {
         let node = &mut self.nodes[place];
         let (Some(machine), Some(_)) = (&node.machine, &self.archive) else { return };
         let feed = &node.backup.get_or_insert_default().feed;
-        if node.view.is_none() {
-            feed.booted(machine.member());
-        }
-        feed.record(machine.member(), self.now, wall_ns(self.now, place));
+        feed.booted(machine.member());
+        feed.record(machine.member(), self.now, 1000 * wall_us(self.now, place));
     }
 
     pub(super) fn step_archivers(&mut self) -> Result<(), Text> {
-        let Some(store) = self.archive.clone() else { return Ok(()) };
-        let is_down = self.fault_at.is_some() && self.now / SECOND_NS % 7 == 5;
-        let fault =
-            if (self.now / SECOND_NS).is_multiple_of(2) { Fault::Down } else { Fault::LosesResponses };
-        store.set(if is_down { fault } else { Fault::None });
-        for place in 0..self.nodes.len() {
-            let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != place);
-            let peers = others.filter_map(|(_, node)| node.backup.as_ref()?.feed.progress()).collect();
-            let (cluster, node) = (self.cluster_id(), &mut self.nodes[place]);
-            if !node.serves() || node.paused_until > self.now {
-                continue;
+        let (Some(archive), rng) = (&mut self.archive, &mut self.rng) else { return Ok(()) };
+        let (_, outage_ns_max) = *archive.drawn.get_or_insert_with(|| {
+            let mut seconds = |choices: [u64; 3]| choices[rng.below(3) as usize] * SECOND_NS;
+            let mut settings = archive::Settings::default();
+            (settings.max_lag_ns, settings.base_interval_ns) = (seconds([1, 2, 5]), seconds([4, 15, 3600]));
+            (settings.compresses, settings.snap_dir) = (true, snap_dir());
+            (settings, seconds([0, 1, 8]))
+        });
+        if self.fault_at.is_none() || outage_ns_max == 0 {
+            archive.store.set(Fault::None);
+        } else if archive.changes_at <= self.now {
+            let fault = Fault::ALL.get(rng.below(2 * Fault::ALL.len() as u64) as usize);
+            archive.store.set(fault.copied().unwrap_or_default());
+            archive.changes_at = self.now + rng.below(outage_ns_max);
+            fault.inspect(|_| self.count("faults of the backup target"));
+        }
+        (0..self.nodes.len()).try_for_each(|place| self.step_archiver(place))
+    }
+
+    fn step_archiver(&mut self, place: usize) -> Result<(), Text> {
+        let (node, now) = (&self.nodes[place], self.now);
+        let Some(view) = node.view.as_deref().filter(|_| node.serves() && node.paused_until <= now) else {
+            return Ok(());
+        };
+        let (index, view) = (view.state.applied.0, Arc::new(view.clone()));
+        let peers = self.nodes.iter().filter(|it| it.id != node.id && !self.cut.contains(&(it.id, node.id)));
+        let host = Host {
+            now,
+            wall_us: wall_us(now, place),
+            view: Some(view.clone()),
+            is_behind: index < self.checker.last_committed(),
+            peers: peers.filter_map(|peer| peer.backup.as_ref()?.feed.progress()).collect(),
+            ..Host::default()
+        };
+        let (cluster, node) = (self.cluster_id(), &mut self.nodes[place]);
+        let archive = self.archive.as_mut().expect("the run has a backup");
+        let mut writer = node.backup.take().expect("its member has published a view");
+        if let (None, Some((settings, _))) = (&writer.archiver, &archive.drawn) {
+            let mut settings = settings.clone();
+            (settings.member, settings.cluster) = (node.id, cluster);
+            settings.min_lease_ttl = node.config(&self.shape).min_lease_ttl;
+            writer.start(settings, &archive.store, &node.disk, &host);
+        }
+        writer.step(&host);
+        if std::env::var_os("ARC").is_some() {
+            for e in host.events.borrow().iter() {
+                eprintln!(
+                    "{} {} at {index} led {}: {e:?}",
+                    now / 1_000_000,
+                    node.name,
+                    view.leader == Some(node.id)
+                );
             }
-            let view = node.view.as_deref().cloned().map(Arc::new);
-            let is_current =
-                view.as_ref().is_some_and(|it| it.state.applied.0 >= self.checker.last_committed());
-            let host = Host { now: self.now, place, view, is_current, wants_flush: Cell::new(false), peers };
-            let Some(Backup { feed, archiver, chore }) = &mut node.backup else { continue };
-            let archiver = archiver.get_or_insert_with(|| {
-                let mut settings = archive::Settings::default();
-                (settings.member, settings.cluster, settings.min_lease_ttl) = (node.id, cluster, 1);
-                (settings.max_lag_ns, settings.base_interval_ns) = (MAX_LAG_NS, 15 * SECOND_NS);
-                settings.compresses = true;
-                settings.snap_dir = Path::new(DATA_DIR).join("member/snap");
-                Archiver::new(settings, store.clone(), Arc::new(node.disk.clone()), feed.clone(), &host)
-            });
-            if let Some(chore) = chore.take() {
-                archiver.chore_done(chore.run(), &host);
+        } // TRACE
+        let reported = node.backup.insert(writer).feed.status(now).revision;
+        archive
+            .check_report(reported, &host.events.take())
+            .map_err(|what| format!("{} {what}", node.name))?;
+        let machine = node.machine.as_mut().expect("it serves");
+        let applier = machine.member().applier();
+        if applier.applied().0.0 == index
+            && !applier.is_amid_entry()
+            && archive.states.keys().next_back() < Some(&index)
+        {
+            // A corrupt backend has no state to show.
+            archive.states.extend(State::of_member(machine.member(), &view).map(|state| (index, state)));
+        }
+        let flush = host.wants_flush.get().then(|| Input::Flush(machine.request_id()));
+        flush.map_or(Ok(()), |flush| self.tell(place, flush))
+    }
+
+    /// The faults have ended. This ends the backup.
+    pub(super) fn verify_archive(&mut self) -> Result<(), Text> {
+        self.step_archivers()?;
+        let Some(archive) = &self.archive else { return Ok(()) };
+        let (store, began) = (archive.store.clone(), self.now);
+        let newest = *archive.states.keys().next_back().expect("a member has served");
+        let listed = loop {
+            let ranges = store.timelines().iter().flat_map(archive::Timeline::ranges).collect::<Vec<_>>();
+            let statuses: Vec<_> =
+                self.members().flat_map(|node| &node.backup).map(|it| it.feed.status(self.now)).collect();
+            let is_reported = statuses.iter().all(|it| it.lag_ns <= self.now - began);
+            if is_reported && ranges.iter().any(|range| range.last.link.index >= newest) {
+                break ranges;
             }
-            *chore = archiver.step(&host);
-            if let Some(id) =
-                node.machine.as_mut().filter(|_| host.wants_flush.get()).map(|it| it.request_id())
-            {
-                self.tell(place, Input::Flush(id))?;
+            if self.now >= began + TIMEOUT_NS {
+                return Err(
+                    format!("the backup does not reach entry {newest}: {statuses:?}, {ranges:?}").into()
+                );
             }
+            self.run_until(self.now + SECOND_NS / 2)?;
+        };
+        let (timelines, mut states) = (store.timelines(), self.archive.take().expect("as above").states);
+        for timeline in &timelines {
+            if let Some(problem) = verify(&store, timeline)?.first() {
+                return Err(format!("the archive fails its verification: {problem}").into());
+            }
+        }
+        states.retain(|index, _| {
+            listed.iter().any(|it| (it.first.link.index..=it.last.link.index).contains(index))
+        });
+        let mut targets = vec![(Target::Latest, newest)];
+        for _ in 0..SAMPLES.min(states.len()) {
+            let (&index, state) =
+                states.iter().nth(self.rng.below(states.len() as u64) as usize).expect("in range");
+            targets.push((
+                if self.rng.chance(1, 2) { Target::Index(index) } else { Target::Revision(state.revision) },
+                0,
+            ));
+        }
+        for (target, least) in targets {
+            let (state, restoration) = restore(&store, &timelines, target)
+                .map_err(|error| format!("the archive does not restore {target:?}: {error}"))?;
+            let index = restoration.point.link.index;
+            let differs = |(at, known): (&u64, &State)| {
+                (*at == index || target == Target::Index(*at)) && *known != state
+                    || (known.revision == state.revision || target == Target::Revision(known.revision))
+                        && known.pairs != state.pairs
+            };
+            if index < least || states.iter().any(differs) {
+                return Err(format!("the archive restores {target:?} wrongly: {restoration:?}").into());
+            }
+            self.count("exact restores");
         }
         Ok(())
     }
+}
 
-    /// The cluster is idle and has converged.
-    pub(super) fn verify_archive(&mut self) -> Result<(), Text> {
-        let Some(store) = self.archive.clone() else { return Ok(()) };
-        self.run_until(self.now + 3 * MAX_LAG_NS)?;
-        self.archive = None;
-        let view = self.agreed_state()?.view;
-        let (disk, path) = (Arc::new(MemDisk::new()), Path::new("/restored"));
-        let timelines = archive::timelines(&*store).map_err(|error| error.to_string())?;
-        let target = Target::Revision(view.state.store.revision());
-        let restored = Recovery::new(&*store, disk.clone(), path, &mut Quiet::default())
-            .restore_to(&timelines, target)
-            .map(drop);
-        restored.map_err(|error| format!("the archive does not restore the final state: {error}"))?;
-        let live = crate::state::range(&view, &crate::state::everything())?.kvs;
-        if State::of_file(&disk, path).map_err(|error| error.to_string())?.pairs != live {
-            return Err("the archive restores other keys than the cluster has".to_owned().into());
+impl Drop for Objects {
+    fn drop(&mut self) {
+        if std::env::var_os("ARC").is_some() {
+            self.objects.lock().keys().for_each(|it| eprintln!("{it}"));
         }
+    }
+} // TRACE
+impl Archive {
+    /// A member has logged `events`, and reports `revision` as restorable.
+    fn check_report(&mut self, revision: i64, events: &[Event]) -> Result<(), String> {
+        use Event::{ClockStepped, HistoryLost, OtherHistory, TimelineTaken};
+        if events
+            .iter()
+            .any(|it| matches!(it, HistoryLost(_) | OtherHistory(_) | TimelineTaken(..) | ClockStepped(_)))
+        {
+            return Err(format!("raises a false alarm about the archive: {events:?}"));
+        }
+        if revision > self.reported && !self.store.timelines().iter().any(|it| holds(it, revision)) {
+            return Err(format!("reports revision {revision} as archived, which it is not"));
+        }
+        self.reported = self.reported.max(revision);
         Ok(())
     }
 }
@@ -153,15 +211,13 @@ mod tests {
 
     /// Gives the member at `place` a store of its own, as if its peers were Go etcd.
     fn archive_alone(cluster: &mut Cluster, place: usize) -> Arc<Objects> {
-        cluster.archive = Some(Arc::default());
-        for node in &mut cluster.nodes {
-            node.backup.get_or_insert_default().feed.booted(node.machine.as_ref().unwrap().member());
-        }
+        cluster.archive = Some(Archive::default());
+        (0..3).for_each(|place| cluster.feed_archiver(place));
         // An archiver keeps the store of its first step.
         cluster.nodes[place].paused_until = u64::MAX;
         assert!(cluster.step_archivers().is_ok());
         cluster.nodes[place].paused_until = 0;
-        cluster.archive.insert(Arc::default()).clone()
+        cluster.archive.insert(Archive { reported: i64::MAX, ..Archive::default() }).store.clone()
     }
 
     #[test]
@@ -178,16 +234,10 @@ mod tests {
         cluster.cut.clear();
         run(&mut cluster, 4);
         let after = cluster.now;
-        run(&mut cluster, 4);
+        run(&mut cluster, 6);
 
-        let restore = |now: u64| {
-            let timelines = archive::timelines(&*store).unwrap();
-            Recovery::new(&*store, Arc::new(MemDisk::new()), Path::new("/restored"), &mut Quiet::default())
-                .restore_to(&timelines, Target::Time(wall_ns(now, follower) / 1000))
-                .map(|restoration| restoration.point.revision)
-                .map_err(|error| error.cause())
-        };
-        assert_eq!(restore(during), Err(Cause::UncertainTime));
+        let restore = |now| restore(&store, &store.timelines(), Target::Time(wall_us(now, follower)));
+        assert_eq!(restore(during).unwrap_err().cause(), Cause::UncertainTime);
         restore(after).unwrap();
     }
 }

@@ -1,7 +1,7 @@
 //! The Raft log that is kept for a member that is away (contract C32), and the transfers that replace it.
 
 use super::features::Drawn;
-use super::{Cluster, Plan, SECOND_NS, rot};
+use super::{Cluster, Plan, SECOND_NS};
 use crate::machine::{Delay, Pace};
 use node::Standing;
 use stdx::prng::Prng;
@@ -24,7 +24,7 @@ fn grown_with_tail(catch_up_bytes_max: Option<u64>, tail: u64) -> (Cluster, [usi
         snapshots: (10, tail),
         ..Plan::draw(&mut rng)
     };
-    let mut cluster = Cluster::with_plan(1, rng, plan, None);
+    let mut cluster = Cluster::with_plan(1, rng, plan);
     cluster.heal();
     cluster.plan.delay = Delay { min_ns: 250_000, max_ns: 250_000 };
     cluster.pace = Pace { stall_one_in: u64::MAX, ..Pace::steady() };
@@ -192,7 +192,7 @@ fn a_member_that_replays_compactions_stays_as_small_as_its_peers() {
         let mut rng = Prng::new(seed);
         let plan =
             Plan { members: 3, snapshots: (1_000_000, 0), has_false_alarms: false, ..Plan::draw(&mut rng) };
-        let mut cluster = Cluster::with_plan(seed, rng, plan, None);
+        let mut cluster = Cluster::with_plan(seed, rng, plan);
         cluster.heal();
         cluster.clients.have_stopped = true;
         cluster.holders.stop();
@@ -200,21 +200,6 @@ fn a_member_that_replays_compactions_stays_as_small_as_its_peers() {
         cluster.miss_compactions().map_err(|text| text.0).unwrap();
         assert_eq!((cluster.summary.snapshots, cluster.counts[super::space::RETURNS]), (0, 1));
     }
-}
-
-#[test]
-fn random_runs_reach_the_index_file_the_kept_log_and_resumed_transfers() {
-    let (wanted, mut counts) = (
-        ["boots from the index file", "snapshots installed unread", "logs kept", "transfers resumed"],
-        rot::Counts::new(),
-    );
-    let is_complete = (1..=60).any(|seed| {
-        let mut cluster = Cluster::new(seed, None);
-        cluster.run().map_err(|text| text.0).unwrap();
-        counts.extend(cluster.counts);
-        wanted.iter().all(|what| counts.contains_key(what))
-    });
-    assert!(is_complete, "{counts:?}");
 }
 
 #[test]

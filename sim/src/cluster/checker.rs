@@ -27,6 +27,9 @@ struct Committed {
 /// What was seen of the cluster so far.
 #[derive(Default)]
 pub struct Checker {
+    pub ledger: super::promises::Ledger,
+    /// Whether any leader had just two voters.
+    pub has_had_pair: bool,
     leaders: BTreeMap<Term, MemberId>,
     /// Every entry that was committed anywhere.
     committed: BTreeMap<u64, Committed>,
@@ -50,6 +53,11 @@ impl Checker {
         self.committed.get(&index.0).is_some_and(|committed| committed.term == term)
     }
 
+    /// Whether the entry at `index` was committed in `term` or before.
+    pub fn was_committed_by(&self, index: u64, term: Term) -> bool {
+        self.committed.get(&index).is_some_and(|committed| committed.seen_in <= term)
+    }
+
     /// Looks at a member after it has done something.
     ///
     /// # Errors
@@ -67,9 +75,39 @@ impl Checker {
         if applied > status.commit || applied < node.seen.applied {
             return Err(format!("{id} has applied {applied}, with commit {}", status.commit));
         }
+        let has_new_voters = !raft.voters().iter().eq(node.seen.voters.iter().copied());
+        let earlier =
+            has_new_voters.then(|| std::mem::replace(&mut node.seen.voters, raft.voters().iter().collect()));
+        // The step may have applied a change.
+        let is_quorum = |agrees: &dyn Fn(MemberId) -> bool| {
+            let mut sets = earlier.iter().chain([&node.seen.voters]);
+            sets.any(|voters| 2 * voters.iter().filter(|id| agrees(**id)).count() > voters.len())
+        };
+        self.has_had_pair |= status.role == Role::Leader && node.seen.voters.len() == 2;
         if status.role == Role::Leader && node.seen.led != Some(status.term) {
             self.elected(id, status.term, raft)?;
-            node.seen.led = Some(status.term);
+            if !is_quorum(&|voter| voter == id || self.ledger.votes.contains(&(status.term.0, id.0, voter.0)))
+            {
+                return Err(format!("{id} leads term {} without the votes of a quorum", status.term));
+            }
+            (node.seen.led, node.seen.term_start) = (Some(status.term), status.own_term_start);
+        }
+        // Founders and a forced new cluster write committed entries.
+        let is_new = status.commit > node.seen.commit && status.commit.0 > self.last_committed();
+        if is_new && raft.term_of(status.commit) != Some(Term(1)) && !node.forces_new_cluster {
+            // Only an entry of the leader's own term keeps a rival with a newer log from being elected.
+            let (term, index) =
+                (node.seen.led.unwrap_or_default().0, status.commit.max(node.seen.term_start).0);
+            let has_it = |voter: MemberId| self.ledger.acknowledged.get(&(term, voter.0)) >= Some(&index);
+            let is_stored = is_quorum(&has_it)
+                || is_quorum(&|voter| voter == id || has_it(voter))
+                    && node.durable.shows(&node.disk, |wal| wal.holds(index, Some(term)));
+            if !is_stored {
+                return Err(format!(
+                    "{id} commits {} before a quorum has entry {index} of term {term}",
+                    status.commit
+                ));
+            }
         }
         for index in node.seen.commit.0 + 1..=status.commit.0 {
             let Some(term) = raft.term_of(LogIndex(index)) else { continue };

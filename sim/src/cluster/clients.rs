@@ -5,7 +5,9 @@
 //! is what the one history says at its revision, then the order of revisions is a linearization: there is nothing to
 //! search for.
 
+use super::{Cluster, SECOND_NS, Text};
 use crate::request::Request;
+use crate::shape::pick;
 use crate::state::{range, records};
 use bytes::Bytes;
 use node::View;
@@ -17,17 +19,14 @@ use stdx::prng::Prng;
 use types::RequestId;
 
 /// What a client waits for.
-#[derive(Clone, Debug)]
-#[expect(dead_code, reason = "shown where a request is not answered")]
-pub struct Pending {
-    node: usize,
+struct Pending {
     /// A put of this pair, or a read of this key.
     pub key: Bytes,
     pub value: Option<Bytes>,
     /// The highest revision that anybody knew of when it began.
     floor: i64,
-    deadline: u64,
-    pub client: usize,
+    /// [`NOBODY`] once its client has given up. A late response is judged all the same.
+    client: usize,
 }
 
 /// A read, to be looked up in the history.
@@ -56,19 +55,72 @@ pub struct Clients {
     pub given_up: u64,
     /// Requests whose member ended.
     pub cut_short: u64,
-    /// The last request that was not answered in time.
-    pub last_given_up: Option<Pending>,
+    load: Load,
 }
 
-/// How long a client waits for an answer, in nanoseconds.
-const PATIENCE_NS: u64 = 3_000_000_000;
+const NOBODY: usize = usize::MAX;
 
-/// How long a client thinks between an answer and its next request.
-const THINK_NS: u64 = 25_000_000;
+/// How clients behave.
+#[derive(Clone, Copy, Debug)]
+pub struct Load {
+    keys: u64,
+    /// Of four requests.
+    puts: u64,
+    /// Between a response and the next request.
+    think_ns: u64,
+    timeout_ns: u64,
+}
+
+impl Default for Load {
+    fn default() -> Self {
+        Self { keys: 8, puts: 3, think_ns: SECOND_NS / 40, timeout_ns: 3 * SECOND_NS }
+    }
+}
+
+impl Load {
+    /// Mostly light: a second put in a term costs as much as the first, and finds less.
+    pub fn draw(rng: &mut Prng) -> Self {
+        let (think_ns, timeout_ns) =
+            (SECOND_NS / pick(rng, &[2, 4, 4, 8, 8, 30]), SECOND_NS / pick(rng, &[1, 5]));
+        Self { keys: pick(rng, &[1, 2, 8]), puts: 1 + rng.below(3), think_ns, timeout_ns }
+    }
+}
 
 impl Clients {
     pub fn new(count: usize) -> Self {
         Self { next_at: vec![0; count], ..Self::default() }
+    }
+
+    pub fn with(self, load: Load) -> Self {
+        Self { load, ..self }
+    }
+
+    /// All clients go on, with a light load.
+    pub fn slow_down(&mut self, now: u64) {
+        self.hurry(now);
+        self.load.think_ns = SECOND_NS / 2;
+    }
+
+    /// All clients leave their requests, and send new ones at the default pace.
+    pub fn hurry(&mut self, now: u64) {
+        (0..self.next_at.len()).for_each(|client| self.give_up(client));
+        self.next_at.fill(now);
+        (self.load, self.have_stopped) = (Load { keys: self.load.keys, ..Load::default() }, false);
+    }
+
+    pub fn is_waiting(&self, client: usize) -> bool {
+        self.pending.values().any(|pending| pending.client == client)
+    }
+
+    /// A member shows `revision`, so a watcher may know of it.
+    pub fn publish(&mut self, revision: i64) {
+        self.floor = self.floor.max(revision);
+    }
+
+    fn finish(&mut self, node: usize, id: RequestId, now: u64) -> Option<Pending> {
+        let pending = self.pending.remove(&(node, id))?;
+        self.next_at.get_mut(pending.client).into_iter().for_each(|at| *at = now + self.load.think_ns);
+        Some(pending)
     }
 
     /// When the next client acts or gives up.
@@ -81,8 +133,8 @@ impl Clients {
 
     /// What a client asks for next: a put, or a read of a key.
     pub fn draw(&mut self, rng: &mut Prng) -> (Bytes, Option<Bytes>) {
-        let key = Bytes::from(format!("k{}", rng.below(8)));
-        let value = rng.chance(3, 4).then(|| {
+        let key = Bytes::from(format!("k{}", rng.below(self.load.keys)));
+        let value = rng.chance(self.load.puts, 4).then(|| {
             self.values += 1;
             Bytes::from(format!("v{}", self.values))
         });
@@ -96,9 +148,8 @@ impl Clients {
 
     pub fn begin(&mut self, node: usize, id: RequestId, what: (Bytes, Option<Bytes>), at: (u64, usize)) {
         let ((key, value), (now, client)) = (what, at);
-        let deadline = now + PATIENCE_NS;
-        self.next_at[client] = deadline;
-        let pending = Pending { node, key, value, floor: self.floor, deadline, client };
+        self.next_at.get_mut(client).into_iter().for_each(|at| *at = now + self.load.timeout_ns);
+        let pending = Pending { key, value, floor: self.floor, client };
         self.pending.insert((node, id), pending);
     }
 
@@ -112,40 +163,21 @@ impl Clients {
         self.puts.range(revision.saturating_add(1)..).map(|(revision, (key, _))| (*revision, key))
     }
 
-    /// What `client` waits for.
-    pub fn unanswered(&self, client: usize) -> Option<(Bytes, Option<Bytes>)> {
-        let pending = self.pending.values().find(|pending| pending.client == client)?;
-        Some((pending.key.clone(), pending.value.clone()))
-    }
-
-    /// The reads that wait at the member in `node`.
-    pub fn reads_at(&self, node: usize) -> Vec<RequestId> {
-        let waiting = self.pending.iter().filter(|((at, _), pending)| *at == node && pending.value.is_none());
-        waiting.map(|((_, id), _)| *id).collect()
-    }
-
-    /// Forgets what `client` still waits for: whether it happens is not known.
-    pub fn give_up(&mut self, client: usize) {
-        for (_, pending) in self.pending.extract_if(.., |_, pending| pending.client == client) {
-            self.given_up += 1;
-            self.last_given_up = Some(pending);
+    fn give_up(&mut self, client: usize) {
+        for pending in self.pending.values_mut().filter(|pending| pending.client == client) {
+            (pending.client, self.given_up) = (NOBODY, self.given_up + 1);
         }
     }
 
-    /// The member in `node` has ended: nobody there answers any more.
+    /// The member in `node` has ended: it responds no more.
     pub fn node_ended(&mut self, node: usize, now: u64) {
-        for ((_, _), pending) in self.pending.extract_if(.., |(at, _), _| *at == node) {
-            self.next_at[pending.client] = now + THINK_NS;
-            self.cut_short += 1;
-        }
+        let waiting: Vec<_> = self.pending.keys().copied().filter(|(at, _)| *at == node).collect();
+        waiting.into_iter().for_each(|(_, id)| self.lost(node, id, now));
     }
 
-    /// A put may be carried out or not; nobody knows.
+    /// The outcome of a put is unknown.
     pub fn lost(&mut self, node: usize, id: RequestId, now: u64) {
-        if let Some(pending) = self.pending.remove(&(node, id)) {
-            self.next_at[pending.client] = now + THINK_NS;
-            self.cut_short += 1;
-        }
+        self.cut_short += u64::from(self.finish(node, id, now).is_some());
     }
 
     /// Takes the answer to a put; `revision` is none if it was refused.
@@ -159,8 +191,7 @@ impl Clients {
         revision: Option<i64>,
         now: u64,
     ) -> Result<(), String> {
-        let Some(pending) = self.pending.remove(&(node, id)) else { return Ok(()) };
-        self.next_at[pending.client] = now + THINK_NS;
+        let Some(pending) = self.finish(node, id, now) else { return Ok(()) };
         let Some(value) = pending.value else { return Ok(()) };
         let Some(revision) = revision else {
             self.refused.insert(value);
@@ -196,8 +227,7 @@ impl Clients {
         view: Option<(&View, i64)>,
         now: u64,
     ) -> Result<(), String> {
-        let Some(pending) = self.pending.remove(&(node, id)) else { return Ok(()) };
-        self.next_at[pending.client] = now + THINK_NS;
+        let Some(pending) = self.finish(node, id, now) else { return Ok(()) };
         let (view, revision) = view.ok_or("a read is ready before there is anything to read")?;
         if revision < pending.floor {
             return Err(format!(
@@ -248,6 +278,54 @@ impl Clients {
             }
         }
         Ok(())
+    }
+}
+
+impl Cluster {
+    pub(super) fn let_client_act(&mut self, client: usize) -> Result<(), Text> {
+        self.clients.give_up(client);
+        let what = self.clients.draw(&mut self.rng);
+        let places: Vec<usize> = (0..self.nodes.len()).filter(|place| self.takes_requests(*place)).collect();
+        if places.is_empty() {
+            self.clients.next_at[client] = self.now + SECOND_NS / 10;
+            return Ok(());
+        }
+        let place = pick(&mut self.rng, &places);
+        self.ask(client, place, what)
+    }
+
+    /// Sends a read and some other requests at once.
+    pub(super) fn burst(&mut self, place: usize) -> Result<(), Text> {
+        for number in 0..pick(&mut self.rng, &[1, 3, 10]) {
+            let (key, value) = self.clients.draw(&mut self.rng);
+            if self.takes_requests(place) && self.plan.clients > 0 {
+                self.ask(NOBODY, place, (key, value.filter(|_| number > 0)))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Clients stay with a removed member while the faults last.
+    fn takes_requests(&self, place: usize) -> bool {
+        let node = &self.nodes[place];
+        node.view.is_some() && node.paused_until <= self.now && (!node.is_gone || self.fault_at.is_some())
+    }
+
+    pub(super) fn ask(
+        &mut self,
+        client: usize,
+        place: usize,
+        what: (Bytes, Option<Bytes>),
+    ) -> Result<(), Text> {
+        let machine = self.nodes[place].machine.as_mut().expect("it has a view");
+        machine.pass_to(self.now);
+        let id = match &what {
+            (key, Some(value)) => machine.propose(&Clients::put(key, value)).0,
+            (_, None) => machine.read_index(),
+        };
+        self.trace(|| format!("{} gets {what:?}", self.nodes[place].name));
+        self.clients.begin(place, id, what, (self.now, client));
+        self.poll(place)
     }
 }
 

@@ -12,7 +12,9 @@ impl Cluster {
     /// the others know, it must lead with all that it had applied durably. The cluster goes on without noticing.
     pub(super) fn try_each_alone(&mut self) -> Result<(), Text> {
         let mut rng = Prng::new(self.now ^ self.wire_count);
-        for node in self.nodes.iter().filter(|node| node.machine.is_some() && !node.has_faults) {
+        for node in
+            self.nodes.iter().filter(|node| node.machine.is_some() && !node.has_faults && !node.is_impaired())
+        {
             let disk = node.disk.crash(faults::damage(&mut rng), &mut rng);
             let kept = consistent_index_on(&disk)?;
             let mut alone = node.left_alone(disk);

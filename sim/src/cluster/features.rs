@@ -5,11 +5,7 @@ use node::{Features, ScrubPace};
 use std::time::Duration;
 use stdx::prng::Prng;
 
-/// Names of the settings that only some modes draw.
-pub const BACKUP: &str = "runs with continuous backup";
-pub const PRIORITIES: &str = "runs with priorities";
-pub const NO_FAST_FAILOVER: &str = "runs without fast failover";
-pub const NO_SLOW_DISK_TRANSFER: &str = "runs without slow-disk transfer";
+const SCRUB: ScrubPace = ScrubPace { interval_ns: 2 * SECOND_NS, bytes_per_second: 4 << 20 };
 
 /// The default is that of the server, without the scrub.
 #[derive(Clone, Debug)]
@@ -31,6 +27,11 @@ pub struct Drawn {
     pub archives: bool,
     /// One member takes no part in history reports, as if it were Go etcd.
     pub has_silent_member: bool,
+    /// All members do.
+    pub all_are_silent: bool,
+    pub auto_compaction: bool,
+    /// These are the defaults of the Helm chart.
+    pub is_chart: bool,
     /// Members often start without their history file, as after a spell under Go etcd.
     pub loses_history_files: bool,
     /// How long HashKV takes.
@@ -54,6 +55,9 @@ impl Default for Drawn {
             catch_up_bytes_max: None,
             archives: false,
             has_silent_member: false,
+            all_are_silent: false,
+            auto_compaction: false,
+            is_chart: false,
             loses_history_files: false,
             hash_ns: 0,
             priorities: [0; 3],
@@ -62,14 +66,25 @@ impl Default for Drawn {
 }
 
 impl Drawn {
-    /// Without continuous backup and priorities, which only `--cluster` runs.
-    pub fn draw(seed: u64) -> Self {
-        Self { archives: false, priorities: [0; 3], ..Self::draw_all(seed) }
+    /// The chart's defaults, with sizes and periods scaled down.
+    pub fn chart() -> Self {
+        Self {
+            is_chart: true,
+            auto_maintenance: true,
+            auto_compaction: true,
+            auto_rejoin: true,
+            scrub: Some(SCRUB),
+            has_index_file: true,
+            catch_up_bytes_max: Some(64 << 10),
+            ..Self::default()
+        }
     }
 
-    /// Its draws are independent of all others of the seed.
-    pub fn draw_all(seed: u64) -> Self {
+    pub fn draw(seed: u64) -> Self {
         let mut rng = Prng::new(!seed);
+        if rng.chance(1, 8) {
+            return Self { archives: rng.chance(1, 3), ..Self::chart() };
+        }
         Self {
             fast_failover: rng.chance(4, 5),
             slow_disk_transfer: rng.chance(4, 5),
@@ -78,18 +93,19 @@ impl Drawn {
             batch_interval: Duration::from_millis([0, 3, 3, 25, 25][rng.below(5) as usize]),
             // So small that entries are read back from the WAL.
             raft_cache_bytes_max: rng.chance(1, 3).then(|| 1 << rng.below(12)),
-            scrub: rng
-                .chance(1, 2)
-                .then_some(ScrubPace { interval_ns: 2_000_000_000, bytes_per_second: 4 << 20 }),
+            scrub: rng.chance(1, 2).then_some(SCRUB),
+            is_chart: false,
+            all_are_silent: rng.chance(1, 12),
+            auto_compaction: rng.chance(1, 6),
             has_silent_member: rng.chance(1, 4),
             loses_history_files: rng.chance(1, 3),
-            archives: rng.chance(1, 3),
+            archives: rng.chance(1, 4),
             has_index_file: rng.chance(2, 3),
             catch_up_bytes_max: rng.chance(1, 2).then(|| 2048 << rng.below(6)),
             auto_rejoin: rng.chance(1, 2),
             has_corruption_checks: rng.chance(1, 3),
             // On both sides of the times after which a member counts a failed round as slow, and stops waiting for one.
-            hash_ns: [0, 0, 0, 0, 0, 1, 6, 40][rng.below(8) as usize] * SECOND_NS,
+            hash_ns: [1, 1, 1, 6, 6, 40].get(rng.below(24) as usize).unwrap_or(&0) * SECOND_NS,
             priorities: if rng.chance(1, 4) {
                 [(); 3].map(|()| rng.below(5).cast_signed() - 2)
             } else {
@@ -114,7 +130,7 @@ impl Drawn {
     }
 
     /// Each setting that differs between runs, and whether this run has it.
-    fn settings(&self) -> [(&'static str, bool); 16] {
+    fn settings(&self) -> [(&'static str, bool); 19] {
         // Without `..`, so that a new field does not compile until it is listed.
         let Self {
             fast_failover,
@@ -129,13 +145,16 @@ impl Drawn {
             catch_up_bytes_max,
             archives,
             has_silent_member,
+            all_are_silent,
+            auto_compaction,
+            is_chart,
             loses_history_files,
             hash_ns,
             priorities,
         } = *self;
         [
-            (NO_FAST_FAILOVER, !fast_failover),
-            (NO_SLOW_DISK_TRANSFER, !slow_disk_transfer),
+            ("runs without fast failover", !fast_failover),
+            ("runs without slow-disk transfer", !slow_disk_transfer),
             ("runs with auto-maintenance", auto_maintenance),
             ("runs without batching", batch_interval.is_zero()),
             ("runs with long batches", batch_interval > Self::default().batch_interval),
@@ -145,11 +164,14 @@ impl Drawn {
             ("runs with auto-rejoin", auto_rejoin),
             ("runs with corruption checks", has_corruption_checks),
             ("runs with a catch-up log", catch_up_bytes_max.is_some()),
-            (BACKUP, archives),
+            ("runs with continuous backup", archives),
             ("runs with a Go member", has_silent_member),
+            ("runs with Go peers only", all_are_silent),
+            ("runs with auto-compaction", auto_compaction),
+            ("runs with the chart's settings", is_chart),
             ("runs that lose history files", loses_history_files),
             ("runs with a slow hash", hash_ns > 0),
-            (PRIORITIES, priorities != [0; 3]),
+            ("runs with priorities", priorities != [0; 3]),
         ]
     }
 
@@ -158,10 +180,9 @@ impl Drawn {
         self.settings().into_iter().filter_map(|(name, is_set)| is_set.then_some(name))
     }
 
-    /// The names of all settings but those that a mode never draws.
     #[cfg(test)]
-    pub fn all_names_but(fixed: &[&str]) -> impl Iterator<Item = &'static str> {
-        Self::default().settings().into_iter().map(|(name, _)| name).filter(|name| !fixed.contains(name))
+    pub fn all_names() -> impl Iterator<Item = &'static str> {
+        Self::default().settings().into_iter().map(|(name, _)| name)
     }
 
     /// The time that slow hashes may add to a start: one round that is in flight, and four that a compaction spoils.
@@ -178,6 +199,7 @@ impl Drawn {
         features.batch_interval = Some(self.batch_interval).filter(|it| *it != Duration::from_millis(3));
         features.raft_cache_bytes_max = self.raft_cache_bytes_max;
         features.asks_peers = true;
+        features.is_archived = self.archives;
         features.scrub = self.scrub;
         features.auto_rejoin = self.auto_rejoin;
         features.has_corruption_checks = self.has_corruption_checks;

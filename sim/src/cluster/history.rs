@@ -6,18 +6,15 @@
 
 use super::checker::Checker;
 use super::clients::Clients;
-use super::features::Drawn;
 use super::rot::Counts;
 use super::sim_node::SimNode;
-use super::{Cluster, Plan, SECOND_NS, Text};
-use crate::crash::guarded;
+use super::{Cluster, Preset, SECOND_NS, Text};
 use crate::machine::Seen;
 use crate::state::range;
 use bytes::Bytes;
-use node::{Input, Standing};
+use node::Standing;
 use proto::etcdserverpb::RangeRequest;
 use std::collections::{BTreeMap, BTreeSet};
-use stdx::prng::Prng;
 use types::{MemberId, RequestId};
 use vfs::mem::MemDisk;
 
@@ -46,28 +43,25 @@ pub(super) struct Oracle {
 /// # Errors
 /// The first broken invariant.
 pub fn run(seed: u64) -> Result<Counts, String> {
-    run_with(seed, Drawn::draw(seed))
-}
-
-fn run_with(seed: u64, features: Drawn) -> Result<Counts, String> {
-    let mut rng = Prng::new(seed);
-    let members = if rng.chance(1, 4) { 5 } else { 3 };
-    let plan = Plan { members, clients: 2, has_false_alarms: false, features, ..Plan::draw(&mut rng) };
-    let mut cluster = Cluster::with_plan(seed, rng, plan, None);
-    cluster.heal();
-    let outcome = guarded(|| {
-        cluster.run_until(4 * SECOND_NS)?;
-        if seed.is_multiple_of(4) { cluster.roll_back_in_turn() } else { cluster.restore_different_ages() }?;
-        cluster.settle_history()
-    });
-    outcome
-        .map_err(|Text(what)| format!("history seed {seed}, at {} ms: {what}", cluster.now / 1_000_000))?;
-    Ok(cluster.counts)
+    super::run_preset(Preset::History, seed)
 }
 
 impl Cluster {
+    pub(super) fn restore_old_copies(&mut self) -> Result<(), Text> {
+        // Learners are switched off.
+        let voters = self.voters();
+        for node in self.nodes.iter_mut().filter(|node| !voters.contains(&node.id)) {
+            node.is_gone = true;
+            node.end(MemDisk::new(), None);
+        }
+        self.clients.hurry(self.now);
+        self.run_until(self.now + SECOND_NS / 4)?;
+        if self.rng.chance(1, 4) { self.roll_back_in_turn() } else { self.restore_different_ages() }?;
+        self.settle_history()
+    }
+
     fn shuffled_places(&mut self) -> Vec<usize> {
-        let mut places: Vec<_> = (0..self.nodes.len()).collect();
+        let mut places: Vec<_> = (0..self.nodes.len()).filter(|place| !self.nodes[*place].is_gone).collect();
         places.sort_by_cached_key(|_| self.rng.next_u64());
         places
     }
@@ -93,9 +87,8 @@ impl Cluster {
             for _ in 0..self.rng.below(3) {
                 let pause = self.rng.below(SECOND_NS);
                 self.run_until(self.now + pause)?;
-                let to = self.nodes[self.rng.below(places.len() as u64) as usize].id;
-                if let Some(leader) = self.leader().filter(|_| self.rng.chance(1, 2)) {
-                    self.tell(leader, Input::TransferLeader(to))?;
+                if self.rng.chance(1, 2) {
+                    self.transfer_leadership()?;
                 }
             }
         }
@@ -103,7 +96,7 @@ impl Cluster {
         self.wire.clear();
         for (age, (place, copy)) in places.into_iter().zip(copies).enumerate() {
             // Most often the newest copies boot last.
-            let is_late = age > self.nodes.len() / 2 && self.rng.chance(3, 4);
+            let is_late = age > self.voters().len() / 2 && self.rng.chance(3, 4);
             let delay = if is_late {
                 3 * SECOND_NS + self.rng.below(6 * SECOND_NS)
             } else {
@@ -135,10 +128,11 @@ impl Cluster {
     fn settle_history(&mut self) -> Result<(), Text> {
         self.oracle().is_judging = true;
         // A slow client leaves the new history shorter than the one that was lost.
-        let pause = if self.rng.chance(1, 2) { SECOND_NS / 50 } else { SECOND_NS / 2 };
+        let pause = if self.rng.chance(1, 2) { SECOND_NS / 30 } else { SECOND_NS / 2 };
         let until = self.now + 20 * SECOND_NS + self.plan.features.hash_rounds_ns();
+        let busy_until = self.now + 10 * SECOND_NS;
         while self.now < until {
-            self.run_until(self.now + pause)?;
+            self.run_until(self.now + if self.now < busy_until { pause } else { SECOND_NS })?;
             for place in self.shuffled_places() {
                 let node = &mut self.nodes[place];
                 if node.machine.is_none() && node.recovering.is_none() {
@@ -162,11 +156,10 @@ impl Cluster {
                     && cluster.rolled_back.as_ref().is_some_and(|it| it.awaiting_alarm.contains(&node.id))
             };
             applied.all(|other| Some(other) == first)
-                && serving.count() > cluster.nodes.len() / 2
-                && cluster
-                    .nodes
-                    .iter()
-                    .all(|node| node.serves() || node.is_fenced || is_ignored(node) || awaits_alarm(node))
+                && serving.count() > cluster.voters().len() / 2
+                && cluster.nodes.iter().all(|node| {
+                    node.serves() || node.is_gone || node.is_fenced || is_ignored(node) || awaits_alarm(node)
+                })
         };
         self.run_until_done(self.now + 5 * SECOND_NS, is_settled)
             .map_err(|text| self.explain(text, "the members are neither in one history nor fenced"))?;
@@ -233,16 +226,21 @@ impl Cluster {
 
 #[cfg(test)]
 mod tests {
-    use super::super::features::{BACKUP, PRIORITIES};
-    use super::*;
-    use crate::sweep::{assert_occurred, sweep};
+    use crate::cluster::features::Drawn;
+    use crate::sweep::{assert_occurred, ci_sweep};
 
     #[test]
     fn members_restored_to_old_copies_end_in_one_history() {
-        let total = sweep("--history", 1..=24, run);
+        let total = ci_sweep("--history");
         let faults = ["restores of different ages", "rollbacks in turn", "slow hashes"];
-        let effects =
-            ["differences found", "members fenced", "fences lifted", "fences upheld", "digests adopted"];
-        assert_occurred(&total, Drawn::all_names_but(&[BACKUP, PRIORITIES]).chain(faults).chain(effects));
+        let effects = [
+            "differences found",
+            "members fenced",
+            "fences lifted",
+            "fences upheld",
+            "digests adopted",
+            "members left to the alarm",
+        ];
+        assert_occurred(&total, Drawn::all_names().chain(faults).chain(effects));
     }
 }

@@ -5,7 +5,6 @@
 //! never ends before its time from the last successful renewal on, unless it is revoked; it ends some time after; it
 //! takes all its keys along in one revision; and no renewal succeeds when it is gone.
 
-use crate::cluster::bugs::Bug;
 use crate::cluster::sim_node::SimNode;
 use crate::cluster::users;
 use crate::cluster::{Cluster, ELECTION_NS, SECOND_NS, Text};
@@ -122,6 +121,9 @@ impl Holders {
     /// Looks at the leases of a member after it has done something.
     fn look(&mut self, place: usize, node: &SimNode, now: u64) -> Result<(), String> {
         let (Some(machine), Some(view)) = (&node.machine, &node.view) else { return Ok(()) };
+        if self.holders.is_empty() {
+            return Ok(());
+        }
         let leases: BTreeSet<i64> =
             machine.member().applier().leases().iter().map(|lease| lease.id).collect();
         let seen = self.seen.entry(place).or_default();
@@ -158,7 +160,11 @@ impl Holders {
         for (key, record) in records(view)? {
             let pair = proto::mvccpb::KeyValue::decode(record).map_err(|error| error.to_string())?;
             let Some((revision, true)) = Revision::from_key(&key) else { continue };
-            let Some(end) = pair.key.iter().position(|byte| *byte == b'/') else { continue };
+            let Some(end) =
+                pair.key.iter().position(|byte| *byte == b'/').filter(|_| !self.holders.is_empty())
+            else {
+                continue;
+            };
             let known = *ends.entry(pair.key[..end].to_vec()).or_insert(revision.main);
             if known != revision.main {
                 return Err(format!("a lease ended at revisions {known} and {}", revision.main));
@@ -175,8 +181,7 @@ fn prefix(lease: i64, end: char) -> Bytes {
 
 impl Cluster {
     pub(super) fn let_holder_act(&mut self, number: usize) -> Result<(), Text> {
-        // Not with a bug: its seed would show something else.
-        if self.bug.is_none() && self.holders.asides.chance(1, 10) {
+        if self.holders.asides.chance(1, 10) {
             let request = users::draw(&mut self.holders.asides);
             return self.ask_for_holder(number, request, Asked::Other);
         }
@@ -252,10 +257,8 @@ impl Cluster {
         let is_held_up = self.nodes[place].paused_until > self.now;
         let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
         let renewal = machine.member().lessor().renew(LeaseId(lease), self.now, false);
-        let is_taken_for_alive = renewal == Renewal::Ended && self.bug == Some(Bug::DeadRenewal);
         match renewal {
             Renewal::Renewed { .. } => self.holders.renewed(lease, self.now)?,
-            _ if is_taken_for_alive => self.holders.renewed(lease, self.now)?,
             Renewal::NotPrimary => {
                 // A round of reads shows whether it leads; then it is asked again.
                 self.holders.holders[number].next_at = self.now + PAUSE_NS / 10;

@@ -10,17 +10,15 @@ mod tests;
 mod transfer_test;
 
 use super::clients::Clients;
-use super::features::Drawn;
+use super::faults::Family;
 use super::rot::Counts;
-use super::{Cluster, Plan, SECOND_NS, Text};
-use crate::crash::guarded;
+use super::{Cluster, Plan, Preset, SECOND_NS, Text};
 use crate::machine::Pace;
 use crate::state::range;
 use bytes::Bytes;
 use node::Input;
 use proto::etcdserverpb::RangeRequest;
 use std::collections::BTreeSet;
-use stdx::prng::Prng;
 
 const MS: u64 = 1_000_000;
 /// What an fsync may take: a busy volume, a rebuild of shared storage, and a disk that hangs.
@@ -34,12 +32,13 @@ const PUT_SECONDS: u64 = 12;
 const LOAD_PERIODS_NS: [u64; 2] = [3 * SECOND_NS, 500 * MS];
 /// Terms that may begin after the freeze.
 const TERMS_MAX: u64 = 6;
+#[cfg(test)]
 const NO_SNAPSHOTS: (u64, u64) = (1_000_000, 0);
 
 /// A safeguard that acts without evidence, which this mode must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(not(test), allow(dead_code, reason = "only the tests plant them"))]
-enum Bug {
+pub(super) enum Bug {
     /// A leader whose fsync takes two election timeouts hands over, although no other member can commit without it.
     SlowLeaderGivesUp,
     /// The member with the highest priority takes the leadership, whichever voters it reaches.
@@ -75,40 +74,22 @@ impl Frozen {
 /// # Errors
 /// The first broken invariant.
 pub fn run(seed: u64) -> Result<Counts, String> {
-    run_with(seed, None)
-}
-
-fn run_with(seed: u64, bug: Option<Bug>) -> Result<Counts, String> {
-    let (mut rng, mut features) = (Prng::new(seed), Drawn::draw(seed));
-    features.hash_ns = 0;
-    if rng.chance(1, 2) {
-        features.priorities = [(); 3].map(|()| rng.below(5).cast_signed() - 2);
-    }
-    let members = if rng.chance(1, 3) { 5 } else { 3 };
-    // A snapshot or a new WAL segment takes several fsyncs, which plain Raft does not have.
-    let snapshots = NO_SNAPSHOTS;
-    let plan =
-        Plan { members, clients: 1, has_false_alarms: false, features, snapshots, ..Plan::draw(&mut rng) };
-    let mut cluster = Cluster::with_plan(seed, rng, plan, None);
-    cluster.shape.flags.segment_size_bytes = 4 << 20;
-    let outcome = guarded(|| cluster.run_frozen(bug));
-    outcome.map_err(|Text(what)| format!("liveness seed {seed}, at {} ms: {what}", cluster.now / MS))?;
-    Ok(cluster.counts)
+    super::run_preset(Preset::Liveness, seed)
 }
 
 impl Cluster {
     fn begin_steadily(&mut self) -> Result<(), Text> {
         self.begin_calmly()?;
-        (self.plan.lost, self.plan.duplicated, self.plan.delay) = (0, 0, Plan::good_network());
         self.pace = Pace { stall_one_in: u64::MAX, ..Pace::steady() };
         Ok(())
     }
 
-    fn run_frozen(&mut self, bug: Option<Bug>) -> Result<(), Text> {
+    pub(super) fn run_frozen(&mut self, bug: Option<Bug>) -> Result<(), Text> {
         self.begin_steadily()?;
         if self.rng.chance(1, 2) {
             let until = self.now + self.rng.below(6 * SECOND_NS);
-            self.disturb_until(until)?;
+            (self.plan.weights, self.fault_at) = (Plan::weights_of(&[Family::Transient]), Some(self.now));
+            self.run_until(until)?;
         }
         let mut frozen = self.freeze();
         // A transfer that was in flight comes to its end. No safeguard acts so soon.

@@ -1,7 +1,7 @@
 //! Members lose their WAL, and restart with the flags of their bootstrap. [`Start`] decides what they do, as in the server.
 
 use super::network::Parcel;
-use super::rejoin::{Loss, inflict};
+use super::rejoin::{LOSSES, Loss, inflict};
 use super::{Cluster, SECOND_NS, Text};
 use crate::machine;
 use membership::Member;
@@ -10,11 +10,9 @@ use node::{Completion, Features};
 use types::MemberId;
 use vfs::mem::MemDisk;
 
-const LOSSES: [Loss; 4] = [Loss::Wiped, Loss::WalMissing, Loss::WalCorrupt, Loss::WalRolledBack];
-
 impl Cluster {
-    /// Gives the member at `place`, which was just wiped, what a random loss leaves of its `disk`. `earlier` is an old copy of that.
-    pub(super) fn keep_flags(&mut self, place: usize, disk: MemDisk, earlier: MemDisk) {
+    /// Returns what a random loss leaves of the `disk` of the member at `place`. `earlier` is an old copy of that.
+    pub(super) fn lose_wal(&mut self, place: usize, disk: MemDisk, earlier: MemDisk) -> MemDisk {
         let loss = LOSSES[self.rng.below(LOSSES.len() as u64) as usize];
         if loss == Loss::WalCorrupt && self.rng.chance(1, 3) {
             // An earlier loss may have taken it already.
@@ -27,7 +25,7 @@ impl Cluster {
             None => (Loss::Wiped, MemDisk::new()),
         };
         self.count(loss.name());
-        (self.nodes[place].disk, self.nodes[place].has_lost_wal) = (disk, true);
+        disk
     }
 
     /// Gathers evidence until the member is to boot, or to try again later. Returns whether it boots.

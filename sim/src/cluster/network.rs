@@ -1,7 +1,7 @@
 //! The network between the members, and what its transport tells them, as the one of real members does: who is
 //! connected, which proposals have certainly not arrived, how snapshots ended, who was removed.
 
-use crate::cluster::bugs::Bug;
+use crate::cluster::faults::Moment;
 use crate::cluster::{Cluster, SECOND_NS, Text};
 use node::{HashRequest, Input, OutgoingSnapshot};
 use proto::raftpb::{Message, MessageType};
@@ -33,6 +33,22 @@ pub enum Parcel {
     Hashes(Process, HashRequest),
     /// Its requests for member lists arrive, which a message of this sender has caused.
     MemberLists(Process, MemberId),
+    /// An aimed fault strikes the member at this place.
+    Fault(usize),
+    /// Requests reach the member at this place.
+    Requests(usize),
+}
+
+/// A message in one line.
+pub fn describe(message: &Message) -> String {
+    let Message { from, to, term, index, log_term, commit, .. } = message;
+    let (kind, entries, rejects) =
+        (message.r#type(), message.entries.len(), if message.reject { " rejects" } else { "" });
+    format!(
+        "{:04x}>{:04x} {kind:?} term {term} at {index}/{log_term}+{entries} commit {commit}{rejects}",
+        from >> 48,
+        to >> 48
+    )
 }
 
 impl Cluster {
@@ -58,7 +74,9 @@ impl Cluster {
             Parcel::MemberLists(of, sender) if self.nodes[of.place].life == of.life => {
                 self.fetch_member_lists(of.place, sender)
             }
-            Parcel::Hashes(..) | Parcel::MemberLists(..) => Ok(()),
+            Parcel::Requests(place) => self.burst(place),
+            Parcel::Fault(place) if self.fault_at.is_some() => self.strike(place),
+            Parcel::Hashes(..) | Parcel::MemberLists(..) | Parcel::Fault(_) => Ok(()),
             Parcel::Word(to, input) => {
                 let node = &self.nodes[to.place];
                 if node.life != to.life {
@@ -73,7 +91,7 @@ impl Cluster {
         }
     }
 
-    fn deliver_message(&mut self, mut message: Message, from: Process) -> Result<(), Text> {
+    fn deliver_message(&mut self, message: Message, from: Process) -> Result<(), Text> {
         let sender = self.nodes[from.place].id;
         let Some(place) = self.place_of(sender, MemberId(message.to)) else {
             self.lose(message, from);
@@ -91,22 +109,15 @@ impl Cluster {
             self.mail(self.now, Parcel::Word(from, Input::Removed));
             return Ok(());
         }
-        let is_proposal = message.r#type() == MessageType::MsgProp;
-        if is_proposal && self.bug == Some(Bug::ReturnedAndDelivered) && self.rng.chance(1, 20) {
-            self.mail(self.now, Parcel::Word(from, Input::Undelivered(Box::new(message.clone()))));
-        }
+        node.machine.iter().for_each(|machine| node.promised.receive(machine.member().raft(), &message));
         self.summary.delivered += 1;
-        self.note_late_leader(place);
-        self.spoil_received(place, &mut message);
+        self.trace(|| describe(&message));
         self.tell(place, Input::Message(Box::new(message)))
     }
 
     /// Where a member runs, if `from` reaches it.
     pub(super) fn place_of(&self, from: MemberId, to: MemberId) -> Option<usize> {
-        let place = self
-            .nodes
-            .iter()
-            .position(|node| node.id == to && (node.machine.is_some() || node.recovering.is_some()));
+        let place = self.nodes.iter().position(|node| node.id == to && node.is_up());
         place.filter(|_| !self.cut.contains(&(from, to)))
     }
 
@@ -133,25 +144,21 @@ impl Cluster {
     /// A snapshot is on its way for longer than a message, and lost more often.
     pub(super) fn send_snapshot(&mut self, place: usize, outgoing: &OutgoingSnapshot) -> Result<(), Text> {
         self.summary.snapshots += 1;
+        self.reach(Moment::Snapshot, place);
         let receiver = self.nodes.iter().position(|node| node.id.0 == outgoing.message.to && !node.is_silent);
-        if let Some(receiver) = receiver.filter(|_| !self.nodes[place].is_silent && self.bug.is_none()) {
+        if let Some(receiver) = receiver.filter(|_| !self.nodes[place].is_silent) {
             self.send_pages(place, receiver, outgoing);
             return Ok(());
         }
-        let image = outgoing.file.root.image();
-        let mut bytes = vec![0; usize::try_from(image.size_bytes()).map_err(|error| error.to_string())?];
-        let read = image.read_at(0, &mut bytes).map_err(|error| error.to_string())?;
-        if read != bytes.len() {
-            return Err(format!("an image of {} bytes ends at {read}", bytes.len()).into());
-        }
-        let image = self.spoil_image(bytes);
+        // A corrupt page ends the transfer.
+        let pieces: Result<Vec<_>, _> = outgoing.file.root.image().pieces(64 << 10).collect();
         let at = self.now + 5 * self.plan.delay.draw(&mut self.rng) + self.rng.below(SECOND_NS);
         let (message, from) = (outgoing.message.clone(), self.process(place));
-        let parcel = if self.rng.chance(3 * self.plan.lost, 1000) {
+        let parcel = if self.rng.chance(3 * self.plan.lost, 1000) || pieces.is_err() {
             let to = MemberId(message.to);
             Parcel::Word(from, Input::SnapshotSent { to, is_delivered: false })
         } else {
-            Parcel::Snapshot { message, image, from }
+            Parcel::Snapshot { message, image: pieces.unwrap_or_default().concat(), from }
         };
         self.mail(at, parcel);
         Ok(())
@@ -161,7 +168,7 @@ impl Cluster {
         let held = node::SnapshotReceiver::held(&self.nodes[receiver].disk, &super::sim_node::snap_dir());
         // A first attempt is often cut, also on a healed network. That is a fault, so none comes while the run times the
         // election after the last one. On a small disk each attempt is a first one, and cuts would never end.
-        let may_cut = self.fault_at.is_some() || self.leader().is_some() && self.disk_bytes.is_none();
+        let may_cut = self.fault_at.is_some() || self.leader().is_some() && self.plan.disk_bytes.is_none();
         let lost = if may_cut && held == node::HeldChunks::default() { 500 } else { 3 * self.plan.lost };
         let mut sender = node::SnapshotSender::new(&outgoing.file.root, 4 << 10, held);
         // A corrupt page ends the stream.
@@ -199,10 +206,38 @@ impl Cluster {
         let at = self.now + self.plan.delay.draw(&mut self.rng);
         let is_delivered = place.is_some();
         self.mail(at, Parcel::Word(from, Input::SnapshotSent { to, is_delivered }));
+        self.trace(|| format!("{}, index {index}, delivered: {is_delivered}", describe(&message)));
+        place.inspect(|place| self.reach(Moment::Snapshot, *place));
         place.map_or(Ok(()), |place| self.tell(place, Input::Snapshot(Box::new(message))))
     }
 
-    pub(super) fn send(&mut self, place: usize, mut message: Message) {
+    pub(super) fn send_all(&mut self, place: usize, messages: Vec<Message>) -> Result<(), Text> {
+        for mut message in messages {
+            if self.rolled_back.is_none() {
+                self.checker.check_sent(&mut self.nodes[place], &message, self.now)?;
+            }
+            Moment::of(&message).inspect(|moment| self.reach(*moment, place));
+            // As if each entry filled a message.
+            let splits = self.plan.has_tiny_messages && message.r#type() == MessageType::MsgApp;
+            for _ in 1..message.entries.len().min(if splits { 4 } else { 0 }) {
+                let entries = message.entries.split_off(1);
+                let (index, log_term) = (message.entries[0].index, message.entries[0].term);
+                self.send(place, message.clone());
+                message = Message { entries, index, log_term, ..message };
+            }
+            self.send(place, message);
+        }
+        Ok(())
+    }
+
+    /// Lets the messages in flight arrive now, in their order.
+    pub(super) fn hasten_network(&mut self) {
+        for ((at, _), parcel) in std::mem::take(&mut self.wire) {
+            self.mail(if matches!(parcel, Parcel::Hashes(..)) { at } else { self.now }, parcel);
+        }
+    }
+
+    fn send(&mut self, place: usize, mut message: Message) {
         if self.is_unheard(place, &message) {
             return;
         }
@@ -211,28 +246,20 @@ impl Cluster {
             // Go etcd does not tell whether it is one of two voters.
             message.context.take_if(|context| context.starts_with(b"oxetcd"));
         }
-        self.spoil_sent(&mut message);
         let (kind, from) = (message.r#type(), self.process(place));
         if self.rng.chance(self.plan.lost, 1000) {
             return self.lose(message, from);
         }
         // A proposal that came twice would be carried out twice; no connection delivers a message twice.
-        let is_doubled = kind != MessageType::MsgProp
-            && self.rng.chance(self.plan.duplicated, 1000)
-            && !self.is_circulating(&message);
-        assert!(self.wire.len() < 1_000_000, "messages multiply without bound, such as {message:?}");
-        for _ in 0..1 + u64::from(is_doubled) {
-            let at = self.now + self.plan.delay.draw(&mut self.rng);
-            self.mail(at, Parcel::Message(message.clone(), from));
+        let is_doubled = kind != MessageType::MsgProp && self.rng.chance(self.plan.duplicated, 1000);
+        assert!(self.wire.len() < 100_000, "messages multiply without bound, such as {message:?}");
+        for message in std::iter::repeat_n(message, 1 + usize::from(is_doubled)) {
+            let straggles = self.plan.stragglers > 0 && self.rng.chance(self.plan.stragglers, 1000);
+            let delay_ns =
+                if straggles { self.rng.below(3 * SECOND_NS) } else { self.plan.delay.draw(&mut self.rng) };
+            self.mail(self.now + delay_ns, Parcel::Message(message, from));
         }
         self.summary.duplicated += u64::from(is_doubled);
-    }
-
-    /// Two followers that take each other for the leader forward a ReadIndex request back and forth until one learns better.
-    /// Duplicates at every hop would multiply it exponentially, which no real connection does.
-    fn is_circulating(&self, message: &Message) -> bool {
-        let is_copy = |parcel: &&Parcel| matches!(parcel, Parcel::Message(other, _) if other == message);
-        message.r#type() == MessageType::MsgReadIndex && self.wire.values().filter(is_copy).count() >= 8
     }
 
     /// Tells every member who is connected to it, if that has changed, and what releases the others have.
@@ -250,7 +277,7 @@ impl Cluster {
             let (own, cluster) = (node.id, machine.member().applier().cluster());
             let mut others: Vec<MemberId> = cluster.members().map(|member| member.id).collect();
             // The transport of an emptied member has the list that a peer gave it.
-            if let Some(members) = &node.features.returns_to {
+            if let Some(members) = node.features.returns_to.as_ref().filter(|_| machine.is_recovering()) {
                 others = members.iter().map(|member| member.id).collect();
             }
             others.retain(|id| *id != own);

@@ -11,9 +11,7 @@ impl Cluster {
         let node = &mut self.nodes[place];
         node.recovering = node.machine.take().map(|machine| Box::new(machine.into_runtime()));
         (node.view, node.seen) = Default::default();
-        node.late.clear();
         // Clients stay connected.
-        self.repeat_events(place);
         if let Some(host) = self.host(place) {
             host.begin_install();
         }
@@ -47,9 +45,7 @@ impl Cluster {
                     return self.poll(place);
                 }
                 Action::Standing(standing) => self.nodes[place].standing = standing,
-                Action::Output(Output::Send(messages)) => {
-                    messages.into_iter().for_each(|it| self.send(place, it))
-                }
+                Action::Output(Output::Send(messages)) => self.send_all(place, messages)?,
                 Action::Output(Output::WakeAt(at)) => self.nodes[place].recovers_at = Some(at),
                 Action::Output(Output::Replies(_)) => {}
                 Action::End(end) => return self.end_recovery(place, end),
@@ -75,7 +71,12 @@ impl Cluster {
                         _ => "repairs of padding",
                     }
                 }
-                RuntimeEvent::FounderReset(_) => "founders that start over",
+                RuntimeEvent::FounderReset(_) => {
+                    let lost_at = node.promised.lost_at;
+                    (node.promised, node.durable) = Default::default();
+                    node.promised.lost_at = lost_at;
+                    "founders that start over"
+                }
                 RuntimeEvent::FenceLifted => {
                     node.is_fenced = false;
                     "fences lifted"
@@ -109,6 +110,10 @@ impl Cluster {
                 self.nodes[place].starts_at = Some(self.now);
                 self.count("crashes during repair");
                 Ok(())
+            }
+            node::End::Failed(reason) if node.has_lost_only_copy => {
+                self.excuse = Some(crate::excuses::SOLE_COPY);
+                Err(reason.into())
             }
             end => self.ended(place, &End::of(end)),
         }

@@ -1,18 +1,17 @@
 //! Members lose their WAL under load and replace themselves as `--auto-rejoin` does, with crashes at every step.
 
-use super::features::Drawn;
+use super::faults::Family;
 use super::rot::Counts;
 use super::sim_node::SimNode;
-use super::{Cluster, Plan, SECOND_NS, Text, faults};
-use crate::crash::guarded;
+use super::{Cluster, Preset, SECOND_NS, Text, faults};
 use crate::machine::{Driving, Machine, Pace};
 use crate::shape::DATA_DIR;
 use membership::bootstrap::{Peer, Status};
 use membership::replace::{Observation, Replacement, Step, awaits_first_start};
 use membership::{Change, Member};
+use node::Joining;
 use node::lost_wal::{self, Fence};
 use node::start::{Flag, Question, Start, Unbootable, Verdict};
-use node::{Input, Joining};
 use proto::etcdserverpb as pb;
 use std::path::Path;
 use stdx::prng::Prng;
@@ -25,11 +24,10 @@ pub(super) enum Loss {
     WalMissing,
     WalCorrupt,
     WalRolledBack,
-    AllRolledBack,
 }
 
-const LOSSES: [Loss; 5] =
-    [Loss::Wiped, Loss::WalMissing, Loss::WalCorrupt, Loss::WalRolledBack, Loss::AllRolledBack];
+/// The losses that a member can see by itself.
+pub(super) const LOSSES: [Loss; 4] = [Loss::Wiped, Loss::WalMissing, Loss::WalCorrupt, Loss::WalRolledBack];
 
 impl Loss {
     pub(super) fn name(self) -> &'static str {
@@ -38,7 +36,6 @@ impl Loss {
             Self::WalMissing => "missing WALs",
             Self::WalCorrupt => "corrupt WALs",
             Self::WalRolledBack => "old copies of WALs",
-            Self::AllRolledBack => "old copies of directories",
         }
     }
 }
@@ -48,19 +45,7 @@ impl Loss {
 /// # Errors
 /// The first broken invariant.
 pub fn run(seed: u64) -> Result<Counts, String> {
-    let (mut rng, mut features) = (Prng::new(seed), Drawn::draw(seed));
-    features.auto_rejoin = true;
-    let plan = Plan {
-        members: 3 + seed % 2 * 2,
-        clients: 1,
-        has_false_alarms: false,
-        features,
-        ..Plan::draw(&mut rng)
-    };
-    let mut cluster = Cluster::with_plan(seed, rng, plan, None);
-    let outcome = guarded(|| cluster.run_rejoins((seed % LOSSES.len() as u64) as usize));
-    outcome.map_err(|Text(what)| format!("rejoin seed {seed}, at {} ms: {what}", cluster.now / 1_000_000))?;
-    Ok(cluster.counts)
+    super::run_preset(Preset::With(Family::Rejoin), seed)
 }
 
 fn text(error: impl ToString) -> Text {
@@ -74,7 +59,6 @@ pub(super) fn inflict(loss: Loss, disk: MemDisk, earlier: MemDisk) -> vfs::Resul
         |disk: &MemDisk| disk.files().into_iter().map(|(path, _)| path).filter(|path| path.starts_with(&wal));
     match loss {
         Loss::Wiped => return Ok(MemDisk::new()),
-        Loss::AllRolledBack => return Ok(earlier),
         Loss::WalMissing => disk.remove_dir_all(&wal)?,
         Loss::WalCorrupt => {
             for path in segments(&disk) {
@@ -108,29 +92,55 @@ impl Cluster {
     }
 
     /// Takes a member's WAL, and checks that it cannot run under its ID any more.
-    fn lose_wal(&mut self, place: usize, loss: Loss, earlier: MemDisk) -> Result<(), Text> {
-        self.count(loss.name());
-        self.crash(place);
-        let node = &mut self.nodes[place];
-        node.end(inflict(loss, node.disk.kill(), earlier).map_err(text)?, None);
-        if loss == Loss::AllRolledBack {
-            node.is_rolled_back = true;
-            self.start(place)?;
-            self.run_until(self.now + 2 * SECOND_NS)?;
-            let node = &mut self.nodes[place];
-            if !node.is_fenced {
-                return Err(text("the rollback is not found"));
-            }
-            node.end(node.disk.crash(Damage::LoseAll, &mut self.rng), None);
-            self.clients.node_ended(place, self.now);
+    pub(super) fn begin_rejoin(&mut self, place: usize) -> Result<(), Text> {
+        if self.nodes.len() > 9 || self.nodes[place].is_impaired() || !self.may_impair(place, false) {
+            return Ok(());
         }
+        let Some(earlier) = self.nodes[place].old_copy.take() else { return Ok(()) };
+        let disk = self.lose_wal(place, self.nodes[place].disk.kill(), earlier);
+        self.retire(place, disk)
+    }
+
+    /// Reverts a follower's volume. Only a leader that stays can find that, so no other fault comes meanwhile.
+    pub(super) fn roll_back_follower(&mut self) -> Result<(), Text> {
+        let copies: Vec<_> = self.nodes.iter().map(|node| node.disk.kill()).collect();
+        self.clients.hurry(self.now);
+        self.run_until(self.now + SECOND_NS / 2)?;
+        self.clients.slow_down(self.now);
+        let place = (self.leader().ok_or(text("no leader"))? + 1) % self.nodes.len();
+        self.count("old copies of directories");
+        let node = &mut self.nodes[place];
+        node.end(copies[place].kill(), Some(self.now));
+        node.is_rolled_back = true;
+        self.run_until_done(self.now + 2 * SECOND_NS, |cluster| cluster.nodes[place].is_fenced)
+            .map_err(|text| self.explain(text, "the rollback is not found"))?;
+        let disk = self.nodes[place].disk.crash(Damage::LoseAll, &mut self.rng);
+        self.retire(place, disk)
+    }
+
+    fn retire(&mut self, place: usize, disk: MemDisk) -> Result<(), Text> {
+        self.nodes[place].end(disk, None);
+        self.nodes[place].has_lost_log = true;
+        self.clients.node_ended(place, self.now);
+        self.rejoining.push((place, false));
         self.check_barred(place)
+    }
+
+    /// Lets each member that replaces itself take a step, unless the operator has removed its successor.
+    pub(super) fn tend_rejoins(&mut self) -> Result<(), Text> {
+        for number in (0..self.rejoining.len()).rev() {
+            let (place, has_wal) = self.rejoining[number];
+            let next =
+                if has_wal && self.nodes[place].is_gone { None } else { self.rejoin_step(place, has_wal)? };
+            self.rejoining.splice(number..=number, next);
+        }
+        Ok(())
     }
 
     /// Either its directory or its peers must keep the member from starting.
     fn check_barred(&self, place: usize) -> Result<(), Text> {
         let driving = Driving { pace: Pace::steady(), planted: None, rng: Prng::new(1) };
-        let lists: Vec<_> = (0..self.nodes.len()).map(|peer| self.known_members(peer)).collect();
+        let lists = [self.listed().cloned().collect()];
         match Machine::boot(&self.nodes[place].disk.kill(), self.shape.config(1), driving) {
             Err(error) if error.is_lost_wal() => Ok(()),
             Err(error) => Err(text(error)),
@@ -192,11 +202,14 @@ impl Cluster {
                 return self.start_learner(place, Joining { cluster: self.cluster_id(), member }).map(Some);
             }
             Ok(Step::Promote(id)) => Change::Promote(id),
-            Ok(Step::Done(_)) => return Ok(None),
+            Ok(Step::Done(id)) if has_wal && id == self.nodes[place].id => {
+                self.count("completed rejoins");
+                return Ok(None);
+            }
+            Ok(Step::Done(id)) => return Err(text(format!("a rejoin ends with member {id}"))),
             Ok(Step::Start(_) | Step::CatchUp(_)) | Err(_) => return unchanged,
         };
-        let id = self.nodes[leader].machine.as_mut().expect("a leader runs").request_id();
-        self.tell(leader, Input::ProposeChange { id, change: Box::new(change) })?;
+        self.request_change(leader, change)?;
         unchanged
     }
 
@@ -222,63 +235,18 @@ impl Cluster {
         Ok((self.nodes.len() - 1, true))
     }
 
-    /// The largest minority loses its WALs at once.
-    fn run_rejoins(&mut self, first_loss: usize) -> Result<(), Text> {
-        let voters = self.nodes.len();
-        self.heal();
-        self.run_until(3 * SECOND_NS)?;
-        let earlier: Vec<_> = self.nodes.iter().map(|node| node.disk.kill()).collect();
-        self.run_until(4 * SECOND_NS)?;
-        let leader = self.leader().ok_or(text("no leader"))?;
-        let mut pending = Vec::new();
-        for number in (0..voters / 2).rev() {
-            let loss = LOSSES[(first_loss + number) % LOSSES.len()];
-            // Only a leader that stays can find a rollback.
-            let hits_leader = number == 0 && loss != Loss::AllRolledBack && self.rng.chance(1, 2);
-            let place = if hits_leader { leader } else { (leader + 1 + number) % voters };
-            self.lose_wal(place, loss, earlier[place].kill())?;
-            pending.push((place, false));
-        }
-        let retired: Vec<_> = pending.iter().map(|(place, _)| self.nodes[*place].id).collect();
-        let founder = pending[0].0;
-        self.plan.lost = 20;
-        for round in 0..600 {
-            let Some((place, has_wal)) = pending.pop() else { break };
-            pending.splice(..0, self.rejoin_step(place, has_wal)?);
-            // Often while the change is in flight.
-            let soon = self.now + self.rng.below(SECOND_NS / 200);
-            self.run_until(soon)?;
-            let any = usize::try_from(self.rng.below(self.nodes.len() as u64)).map_err(text)?;
-            if round < 60 && self.nodes[any].machine.is_some() && self.rng.chance(1, 6) {
-                self.crash(any);
-            }
-            self.run_until(self.now + SECOND_NS / 5)?;
-        }
-        self.heal();
-        self.clients.have_stopped = true;
-        self.holders.stop();
-        self.run_until(self.now + 8 * SECOND_NS)?;
-        let is_quiet = |cluster: &Self| !cluster.has_leases() && cluster.is_converged();
-        self.run_until_done(
-            self.now + super::leases::ALL_GONE_NS + self.plan.features.hash_rounds_ns(),
-            is_quiet,
-        )
-        .map_err(|text| self.explain(text, "no convergence"))?;
-        let members = self.known_members(self.leader().ok_or(text("no leader"))?);
-        if members.len() != voters
-            || members.iter().any(|member| member.is_learner || retired.contains(&member.id))
-        {
-            return Err(text(format!("the rejoin ends with {members:?}")));
-        }
-        self.verify()?;
-        self.bootstrap_stale_founder(founder)
-    }
-
     /// A replaced member is wiped again while no peer responds, and bootstraps under its first ID, which was removed. It must
     /// leave a fence, so that its next start rejoins.
-    fn bootstrap_stale_founder(&mut self, place: usize) -> Result<(), Text> {
+    pub(super) fn bootstrap_stale_founder(&mut self) -> Result<(), Text> {
+        let founders = &self.nodes[..self.plan.members as usize];
+        let is_stale = |node: &SimNode| {
+            node.is_gone && !node.is_up() && node.joining.is_none() && node.features.auto_rejoin
+        };
+        let place = founders.iter().position(is_stale).filter(|_| founders.iter().any(|node| !node.is_gone));
+        let Some(place) = place else { return Ok(()) };
         let node = &mut self.nodes[place];
-        (node.disk, node.is_gone, node.is_fenced) = (MemDisk::new(), false, false);
+        (node.disk, node.is_gone, node.is_fenced, node.has_lost_wal) = Default::default();
+        (node.promised, node.durable, node.stopped_at) = Default::default();
         self.start(place)?;
         self.run_until_done(self.now + 10 * SECOND_NS, |cluster| cluster.nodes[place].is_gone)
             .map_err(|text| self.explain(text, "a stale founder keeps running"))?;

@@ -54,7 +54,7 @@ fn tell_releases(cluster: &mut Cluster) {
 fn run(seed: u64) -> Result<(i64, i64), Text> {
     let mut rng = Prng::new(seed);
     let plan = Plan { members: 3, clients: 0, ..Plan::draw(&mut rng) };
-    let mut cluster = Cluster::with_plan(seed, rng, plan, None);
+    let mut cluster = Cluster::with_plan(seed, rng, plan);
     let mut sent = 0;
     while cluster.now < cluster.plan.lasts_ns {
         tell_releases(&mut cluster);

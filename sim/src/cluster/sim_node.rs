@@ -1,6 +1,8 @@
 //! A place in the cluster: a disk, and the member that runs on it, if one does.
 
-use crate::cluster::faults::Plan;
+use crate::cluster::Plan;
+use crate::cluster::durable::Durable;
+use crate::cluster::promises::Promised;
 use crate::cluster::watchers::Watcher;
 use crate::machine::{self, Driving, Machine};
 use crate::shape::{DATA_DIR, Shape};
@@ -8,18 +10,21 @@ use node::start::Directory;
 use node::{Action, BootConfig, Features, Joining, Runtime, Standing, Timing, View};
 use std::collections::BTreeSet;
 use std::path::Path;
-use types::{LeaseId, LogIndex, MemberId, Term};
+use types::{LogIndex, MemberId, Term};
 use vfs::mem::MemDisk;
 use vfs::{Disk, Effect, OpenMode};
 
 /// What was last seen of a member; it never goes back while it runs.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Progress {
     pub term: Term,
     pub commit: LogIndex,
     pub applied: LogIndex,
     /// The last term that it was seen to lead.
     pub led: Option<Term>,
+    /// The first entry of that term.
+    pub term_start: LogIndex,
+    pub voters: Vec<MemberId>,
 }
 
 /// A place in the cluster.
@@ -65,8 +70,14 @@ pub struct SimNode {
     pub stopped_at: LogIndex,
     /// Who is connected and since when, as it was last told.
     pub connected: Vec<(MemberId, u64)>,
-    /// For a bug: the leases that ran out while it led and was held up.
-    pub late: Vec<LeaseId>,
+    pub promised: Promised,
+    pub durable: Durable,
+    /// Its disk at some earlier time.
+    pub old_copy: Option<MemDisk>,
+    /// It has lost its Raft log, and has not durably recovered.
+    pub has_lost_log: bool,
+    /// It is a sole member, and the newest meta page of its backend was overwritten with an older one.
+    pub has_lost_only_copy: bool,
     /// It goes on alone when it starts.
     pub forces_new_cluster: bool,
     /// Counts the starts.
@@ -116,7 +127,11 @@ impl SimNode {
             is_stopping: false,
             stopped_at: LogIndex::default(),
             connected: Vec::new(),
-            late: Vec::new(),
+            promised: Promised::default(),
+            durable: Durable::default(),
+            old_copy: None,
+            has_lost_log: false,
+            has_lost_only_copy: false,
             forces_new_cluster: false,
             life: 0,
             timing: Timing::default(),
@@ -153,6 +168,27 @@ impl SimNode {
         self.machine.is_some() && self.view.is_some() && self.standing == Standing::Serving
     }
 
+    pub fn is_up(&self) -> bool {
+        self.machine.is_some() || self.recovering.is_some()
+    }
+
+    /// Whether a fault has taken data from it.
+    pub fn is_impaired(&self) -> bool {
+        self.is_damaged || self.has_lost_log
+    }
+
+    pub fn note_recovery(&mut self) {
+        if self.has_lost_log && self.must_reach.is_none() && self.machine.is_some() {
+            let disk = self.disk.crash(vfs::mem::Damage::LoseAll, &mut stdx::prng::Prng::new(0));
+            self.has_lost_log = disk.exists(&Path::new(DATA_DIR).join("member/recovering")) != Ok(false);
+        }
+    }
+
+    /// Whether `claim` is true of the WAL that a power loss would leave.
+    pub fn wal_shows(&mut self, claim: impl Fn(&Durable) -> bool) -> bool {
+        self.durable.shows(&self.disk, claim)
+    }
+
     /// The wall clock at `now`, in milliseconds.
     pub fn wall_ms(&self, shape: &Shape, now: u64) -> u64 {
         shape.config(self.life).now_ms + now / 1_000_000
@@ -186,14 +222,6 @@ impl SimNode {
         let mut alone = Self::new(&self.name, &self.founders, self.joining);
         (alone.disk, alone.life, alone.forces_new_cluster) = (disk, self.life, true);
         alone
-    }
-
-    /// Ends the process and empties its disk. It starts again at `starts_at` as a member of `cluster` that has run before.
-    pub fn wipe(&mut self, cluster: types::ClusterId, members: Vec<membership::Member>, starts_at: u64) {
-        self.end(MemDisk::new(), Some(starts_at));
-        (self.joining, self.features.returns_to) =
-            (Some(Joining { cluster, member: self.id }), Some(members));
-        (self.stopped_at, self.has_lost_wal) = (LogIndex(0), false);
     }
 
     /// Starts the member at time `now`.
@@ -246,6 +274,9 @@ impl SimNode {
         let place = self.founders.iter().position(|(name, _)| *name == self.name);
         self.features.leader_priority =
             place.and_then(|it| plan.features.priorities.get(it).copied()).unwrap_or(0);
+        (self.timing, self.is_silent) = (plan.timing, plan.features.all_are_silent);
+        let period = node::HistoryKept::Period(std::time::Duration::from_secs(5));
+        self.policy.auto_compaction = plan.features.auto_compaction.then_some(period);
         self.policy.checks_reconfiguration = plan.checks_reconfiguration;
         self
     }
@@ -296,7 +327,7 @@ impl SimNode {
         self.has_faults = false;
         self.is_stopping = false;
         self.connected.clear();
-        self.late.clear();
+        self.durable = Durable::default();
         self.disk = disk;
         self.starts_at = starts_at;
     }

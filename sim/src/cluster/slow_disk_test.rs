@@ -27,7 +27,7 @@ fn calm_as(features: Drawn, has_pre_vote: bool) -> (Cluster, usize) {
         snapshots: (1_000_000, 0),
         ..Plan::draw(&mut rng)
     };
-    let mut cluster = Cluster::with_plan(1, rng, plan, None);
+    let mut cluster = Cluster::with_plan(1, rng, plan);
     cluster.nodes.iter_mut().for_each(|node| node.timing.has_pre_vote = has_pre_vote);
     cluster.heal();
     // In order, as over TCP.
@@ -95,9 +95,10 @@ fn with_all_disks_slow_the_leader_stays_and_reads_do_not_wait() {
     for _ in 0..15 {
         cluster.clients.next_at[3] = u64::MAX;
         run(&mut cluster, 1);
-        assert!(cluster.ask(3, ("k1".into(), None)).is_ok());
+        let place = cluster.any_place();
+        assert!(cluster.ask(3, place, ("k1".into(), None)).is_ok());
         assert!(cluster.run_until(cluster.now + 3 * MS).is_ok());
-        assert_eq!(cluster.clients.unanswered(3), None);
+        assert!(!cluster.clients.is_waiting(3));
     }
     assert_eq!(cluster.checker.leaders(), terms);
 }

@@ -1,7 +1,7 @@
 use super::faults::FAULTS;
 use super::features::Drawn;
-use super::{Summary, run, run_counting};
-use crate::sweep::{assert_occurred, sweep};
+use super::{Summary, run};
+use crate::sweep::{assert_occurred, ci_sweep};
 
 fn check(seed: u64) -> Summary {
     run(seed, None).unwrap_or_else(|failed| panic!("{failed}\nagain: {}", failed.replay()))
@@ -9,12 +9,7 @@ fn check(seed: u64) -> Summary {
 
 #[test]
 fn clusters_of_many_seeds_keep_their_promises() {
-    let mut total = Summary::default();
-    let counts = sweep("--cluster", 1..=SEEDS, |seed| {
-        let (summary, counts) = run_counting(seed, None).map_err(|failed| failed.to_string())?;
-        total.add(&summary);
-        Ok(counts)
-    });
+    let counts = ci_sweep("--cluster");
     let effects = [
         "ConfChangeAddLearnerNode",
         "ConfChangeAddNode",
@@ -29,15 +24,21 @@ fn clusters_of_many_seeds_keep_their_promises() {
         super::space::RETURNS,
         "scrub passes",
         "slow hashes",
+        "snapshots installed unread",
         "slow-disk transfers",
         "transfers resumed",
     ];
-    assert_occurred(&counts, Drawn::all_names_but(&[]).chain(FAULTS.map(|fault| fault.name)).chain(effects));
-    assert!(total.halts > 0 && total.returned > 0 && total.expiries > 0, "{total}");
-    assert!(total.answers > 500 * SEEDS, "{total}");
-    assert!(total.crashes > SEEDS && total.recoveries > total.crashes / 2, "{total}");
-    assert!(total.leaders > SEEDS && total.changes > SEEDS / 2, "{total}");
-    assert!(total.installs > SEEDS / 5 && total.lost > 0 && total.duplicated > 0, "{total}");
+    assert_occurred(&counts, Drawn::all_names().chain(FAULTS.map(|fault| fault.name)).chain(effects));
+    assert_occurred(&counts, Summary::default().counts().into_iter().map(|(name, _)| name));
+    let least = [
+        ("responses", 30_000),
+        ("terms with a leader", 3000),
+        ("aimed faults", 1000),
+        ("restarts", 1000),
+        ("membership changes", 300),
+        ("snapshots installed", 100),
+    ];
+    assert!(least.iter().all(|(what, least)| counts[what] > *least), "{counts:?}");
 }
 
 #[test]
@@ -46,8 +47,6 @@ fn the_same_seed_is_the_same_run() {
         assert_eq!(check(seed), check(seed), "seed {seed}");
     }
 }
-
-const SEEDS: u64 = 60;
 
 #[test]
 fn rot_that_a_boot_from_the_index_file_skips_is_found_later() {

@@ -3,7 +3,6 @@
 //! Whatever member tells of a revision, each tells the same, once, and in order: a message must go on exactly where the
 //! one before has ended, unless that is compacted.
 
-use crate::cluster::bugs::Bug;
 use crate::cluster::{Cluster, Text};
 use mvcc::{KeyRange, View};
 use prost::Message as _;
@@ -11,9 +10,6 @@ use proto::etcdserverpb::WatchResponse;
 use std::collections::BTreeMap;
 use stdx::fnv::fnv1a_64;
 use watch::{Content, Hub, Message, Room, Spec, StreamId, Wants};
-
-/// Revisions that a bug tells again.
-const REPEATED: i64 = 3;
 
 /// The watcher of one member.
 pub struct Watcher {
@@ -106,14 +102,5 @@ impl Cluster {
         let store = &view.state.store;
         let watcher = node.watcher.get_or_insert_with(|| Watcher::new(store));
         watcher.show(store, &mut self.told).map_err(|what| Text(format!("at {}: {what}", node.name)))
-    }
-
-    /// A bug: the watchers of a member that has received a snapshot begin a little earlier again.
-    pub(super) fn repeat_events(&mut self, place: usize) {
-        if self.bug == Some(Bug::SnapshotReplaysEvents)
-            && let Some(watcher) = &mut self.nodes[place].watcher
-        {
-            watcher.watch_from((watcher.told + 1 - REPEATED).max(1));
-        }
     }
 }

@@ -91,11 +91,12 @@ async fn membership(root: &mut Client) -> Result<()> {
     let world = root.world.clone();
     let list = pb::MemberListRequest { linearizable: world.below(4) == 0 };
     let members = send!(root, "MemberList", cluster::member_list, list)?.members;
-    let learner = members.iter().find(|member| member.is_learner).filter(|_| world.phase() == Phase::Chaos);
+    let may_change = world.phase() == Phase::Chaos && world.changes_members.get();
+    let learner = members.iter().find(|member| member.is_learner).filter(|_| may_change);
     let Some(voter) = world.pick(members.iter().filter(|member| !member.is_learner)) else { return Ok(()) };
     let peer_ur_ls = vec![format!("http://host{}:2380", world.serial())];
     // In the other phases the membership stays: promoting a voter is rejected, but by the leader.
-    match (if world.phase() == Phase::Chaos { world.below(10) } else { 9 }, learner) {
+    match (if may_change { world.below(10) } else { 9 }, learner) {
         (0 | 1, None) if members.len() < MEMBERS_MAX => {
             let added = send!(
                 root,

@@ -14,7 +14,7 @@ mod story;
 mod tests;
 
 use super::World;
-use crate::cluster::faults::Plan;
+use crate::cluster::Plan;
 use crate::cluster::features::Drawn;
 use crate::cluster::rot::Counts;
 use crate::cluster::sim_node::SimNode;
@@ -199,7 +199,7 @@ fn new_cluster(seed: u64, mut rng: Prng, founders: &[u32], slowness: u64) -> Clu
         features,
         ..Plan::draw(&mut rng)
     };
-    let mut cluster = Cluster::with_plan(seed, rng, plan, None);
+    let mut cluster = Cluster::with_plan(seed, rng, plan);
     cluster.heal();
     let slow = |delay: Delay| Delay { min_ns: delay.min_ns * slowness, max_ns: delay.max_ns * slowness };
     let Pace { log_sync, backend_sync, news, wake, .. } = cluster.pace;

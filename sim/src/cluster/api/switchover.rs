@@ -19,7 +19,7 @@ mod threads;
 
 use super::World;
 use super::host::SimHost;
-use crate::cluster::faults::Plan;
+use crate::cluster::Plan;
 use crate::cluster::features::Drawn;
 use crate::cluster::rot::Counts;
 use crate::cluster::sim_node::SimNode;
@@ -47,7 +47,7 @@ const FULL_LOAD_NS: u64 = SECOND_NS / 2;
 /// What happened in some runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    counts: Counts,
+    pub(crate) counts: Counts,
     /// The longest pause of writes in a switchover without faults, with the nearby and the slow target.
     pauses_ns: [u64; 2],
 }
@@ -230,7 +230,7 @@ impl TwoSites {
             features: Drawn::default(),
             ..Plan::draw(&mut rng)
         };
-        let mut cluster = Cluster::with_plan(seed, rng, plan, None);
+        let mut cluster = Cluster::with_plan(seed, rng, plan);
         cluster.heal();
         // In order, as over TCP.
         (cluster.plan.delay, cluster.plan.has_false_alarms) =

@@ -1,7 +1,7 @@
 use super::single_faults;
 use super::{Bug, Summary, run};
 use crate::cluster::faults::FAULTS;
-use crate::cluster::features::{BACKUP, Drawn, NO_FAST_FAILOVER, NO_SLOW_DISK_TRANSFER, PRIORITIES};
+use crate::cluster::features::Drawn;
 use crate::sweep::assert_occurred;
 use api::error;
 
@@ -50,7 +50,8 @@ fn every_kind_of_request_keeps_its_promises() {
     for error in [error::TIMEOUT, error::TIMEOUT_LEADER_FAILED, error::NO_LEADER, error::PERMISSION_DENIED] {
         assert!(total.failed.contains_key(error.text), "{} never occurs: {total:#?}", error.text);
     }
-    let features = Drawn::all_names_but(&[BACKUP, PRIORITIES, NO_FAST_FAILOVER, NO_SLOW_DISK_TRANSFER]);
+    let fixed = ["priorities", "fast failover", "slow-disk transfer", "auto-compaction", "Go peers only"];
+    let features = Drawn::all_names().filter(|name| !fixed.iter().any(|end| name.ends_with(end)));
     let faults = FAULTS.map(|fault| fault.name).into_iter().chain(single_faults::NAMES);
     assert_occurred(&total.reached, features.chain(faults).chain(SITUATIONS));
 }

@@ -5,8 +5,8 @@ use super::host::SimHost;
 use super::invariants::Invariants;
 use super::overload::Limits;
 use super::{Bug, Summary, kv};
+use crate::cluster::Plan;
 use crate::cluster::clients::Clients;
-use crate::cluster::faults::Plan;
 use crate::machine::Delay;
 use service::{Clock, TokenKind};
 use std::cell::{Cell, RefCell};
@@ -64,6 +64,8 @@ pub struct World {
     pub summary: RefCell<Summary>,
     /// The peer URLs at which a process without a member waits to be added, and until when it is known to.
     pub waiting: RefCell<BTreeMap<String, u64>>,
+    /// Whether the operator may change the members. It does not know which of them lack their data.
+    pub changes_members: Cell<bool>,
     /// Clients begin nothing new.
     pub has_stopped: Cell<bool>,
     phase: Cell<Phase>,
@@ -91,6 +93,7 @@ impl World {
             summary: RefCell::default(),
             waiting: RefCell::default(),
             has_stopped: Cell::new(false),
+            changes_members: Cell::new(true),
             phase: Cell::new(Phase::Setup),
             serial: Cell::new(1),
             violation: RefCell::default(),

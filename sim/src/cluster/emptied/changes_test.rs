@@ -21,7 +21,7 @@ fn calm(members: u64, is_go: bool) -> Cluster {
         checks_reconfiguration: false,
         ..Plan::draw(&mut rng)
     };
-    let mut cluster = Cluster::with_plan(1, rng, plan, None);
+    let mut cluster = Cluster::with_plan(1, rng, plan);
     cluster.begin_calmly().map_err(|text| text.0).unwrap();
     cluster.heal();
     let first = cluster.nodes[0].id;
@@ -29,10 +29,6 @@ fn calm(members: u64, is_go: bool) -> Cluster {
     run(&mut cluster, 1);
     assert_eq!(cluster.leader(), Some(0));
     cluster
-}
-
-fn listed(cluster: &Cluster, place: usize) -> Vec<Member> {
-    cluster.nodes[place].view.as_ref().unwrap().state.cluster.members().cloned().collect()
 }
 
 fn change(cluster: &mut Cluster, change: Change) {
@@ -51,13 +47,6 @@ fn add_learner(cluster: &mut Cluster) {
     run(cluster, 2);
 }
 
-/// The member at `place` returns after `pause_ns`, with the member list of now.
-fn wipe(cluster: &mut Cluster, place: usize, pause_ns: u64) {
-    let (id, members) = (cluster.cluster_id(), listed(cluster, place));
-    cluster.nodes[place].wipe(id, members, cluster.now + pause_ns);
-    cluster.clients.node_ended(place, cluster.now);
-}
-
 fn assert_recovers(mut cluster: Cluster, members: usize) {
     cluster.clients.have_stopped = true;
     cluster
@@ -73,7 +62,7 @@ fn two_voters_and_a_learner_survive_the_loss_of_either_voters_disk() {
     for place in 0..2 {
         let mut cluster = calm(2, false);
         add_learner(&mut cluster);
-        wipe(&mut cluster, place, 0);
+        cluster.empty(place, 0);
         assert_recovers(cluster, 3);
     }
 }
@@ -83,7 +72,7 @@ fn a_recovery_that_began_among_three_voters_ends_among_two() {
     // After the longer pause the survivor needs a vote.
     for (is_go, pause_ns) in [(false, SECOND_NS / 2), (false, 4 * SECOND_NS), (true, 4 * SECOND_NS)] {
         let mut cluster = calm(3, is_go);
-        wipe(&mut cluster, 1, pause_ns);
+        cluster.empty(1, pause_ns);
         let third = cluster.nodes[2].id;
         change(&mut cluster, Change::Remove(third));
         assert_recovers(cluster, 2);
@@ -94,9 +83,9 @@ fn a_recovery_that_began_among_three_voters_ends_among_two() {
 fn a_learner_that_is_promoted_without_its_disk_recovers() {
     let mut cluster = calm(1, false);
     add_learner(&mut cluster);
-    wipe(&mut cluster, 1, SECOND_NS / 2);
+    cluster.empty(1, SECOND_NS / 2);
     change(&mut cluster, Change::Promote(MemberId(77)));
-    assert!(listed(&cluster, 0).iter().all(|member| !member.is_learner));
+    assert!(cluster.listed().all(|member| !member.is_learner));
     assert_recovers(cluster, 2);
 }
 
@@ -104,7 +93,7 @@ fn a_learner_that_is_promoted_without_its_disk_recovers() {
 fn a_removal_that_leaves_no_quorum_to_recover_from_is_rejected() {
     let mut cluster = calm(5, false);
     for place in [3, 4] {
-        wipe(&mut cluster, place, 0);
+        cluster.empty(place, 0);
     }
     let have_started = |cluster: &Cluster| cluster.nodes.iter().all(|node| node.machine.is_some());
     cluster.run_until_done(cluster.now + SECOND_NS, have_started).map_err(|text| text.0).unwrap();
@@ -120,7 +109,7 @@ fn a_removal_that_leaves_no_quorum_to_recover_from_is_rejected() {
 #[test]
 fn a_go_leader_is_asked_for_a_new_term() {
     let mut cluster = calm(3, true);
-    wipe(&mut cluster, 1, 0);
+    cluster.empty(1, 0);
     run(&mut cluster, 6);
     assert!(cluster.counts.contains_key("new terms for a lost log"));
     assert_recovers(cluster, 3);

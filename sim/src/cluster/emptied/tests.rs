@@ -1,24 +1,19 @@
 use super::*;
 use crate::cluster::slow_disk_test::{calm_with, run as run_for};
-use crate::sweep::{assert_occurred, sweep};
+use crate::cluster::{SECOND_NS, features::Drawn};
+use crate::sweep::{assert_occurred, ci_sweep};
 use node::Standing;
 
 /// A calm cluster of three whose followers have been emptied, and its leader.
 fn with_emptied(followers: usize) -> (Cluster, usize) {
     let (mut cluster, leader) = calm_with(Drawn::default());
-    let members: Vec<_> =
-        cluster.nodes[leader].view.as_ref().unwrap().state.cluster.members().cloned().collect();
-    for place in (1..=followers).map(|step| (leader + step) % 3) {
-        let id = cluster.cluster_id();
-        cluster.nodes[place].wipe(id, members.clone(), cluster.now);
-        cluster.clients.node_ended(place, cluster.now);
-    }
+    (1..=followers).for_each(|step| cluster.empty((leader + step) % 3, 0));
     (cluster, leader)
 }
 
 #[test]
 fn emptied_members_return_and_no_write_is_lost() {
-    let total = sweep("--emptied", (1..=44).chain([53]), run);
+    let total = ci_sweep("--emptied");
     assert_occurred(&total, ["leaders emptied", "followers emptied", "new terms for a lost log"]);
     assert_occurred(
         &total,
@@ -30,7 +25,8 @@ fn emptied_members_return_and_no_write_is_lost() {
 fn an_emptied_follower_returns_without_an_election() {
     let (mut cluster, leader) = with_emptied(1);
     run_for(&mut cluster, 4);
-    assert!(cluster.nodes.iter().all(|node| node.serves()) && !cluster.has_lost_log((leader + 1) % 3));
+    cluster.nodes[(leader + 1) % 3].note_recovery();
+    assert!(cluster.nodes.iter().all(|node| node.serves() && !node.has_lost_log));
     assert_eq!(cluster.checker.leaders(), 1);
 }
 

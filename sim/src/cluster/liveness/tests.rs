@@ -1,4 +1,7 @@
 use super::*;
+use crate::cluster::features::Drawn;
+use stdx::prng::Prng;
+
 use crate::machine::Delay;
 use crate::sweep::{assert_occurred, sweep};
 
@@ -49,6 +52,12 @@ fn equally_slow_disks_keep_their_leader() {
     assert_eq!(moved.collect::<Vec<_>>(), [0; 0], "the leadership has moved with these seeds");
 }
 
+fn run_with(seed: u64, bug: Option<Bug>) -> Result<(), String> {
+    let mut rng = Prng::new(seed);
+    let plan = Plan { has_false_alarms: false, ..Plan::of(Preset::Liveness, &mut rng) };
+    Cluster::with_plan(seed, rng, plan).run_frozen(bug).map_err(|text| text.0)
+}
+
 #[test]
 fn safeguards_that_act_without_evidence_are_found() {
     // Each by the fault that it makes worse. These seeds are clean without the bug, as the first test shows.
@@ -96,7 +105,7 @@ pub(super) fn idle_cluster_of(
     let mut rng = Prng::new(seed);
     let plan =
         Plan { members, clients: 1, has_false_alarms: false, features, snapshots, ..Plan::draw(&mut rng) };
-    let mut cluster = Cluster::with_plan(seed, rng, plan, None);
+    let mut cluster = Cluster::with_plan(seed, rng, plan);
     cluster.shape.flags.segment_size_bytes = segment_bytes;
     cluster.begin_steadily()?;
     (cluster.fault_at, cluster.clients.have_stopped) = (None, true);

@@ -2,6 +2,7 @@
 
 use super::tests::idle_cluster_of;
 use super::*;
+use crate::cluster::features::Drawn;
 use crate::cluster::slow_disk_test::swap_to_go;
 use crate::machine::Delay;
 use prost::Message;
@@ -201,15 +202,14 @@ fn a_leader_does_not_give_way_to_a_quorum_that_needs_a_recovering_voter() {
     // The emptied member waits for entries from the hung WAL.
     (features.raft_cache_bytes_max, features.catch_up_bytes_max) = (Some(1), Some(0));
     let mut scene = Scene::with(3, 0, features);
-    let (emptied, id) = (scene.place(1), scene.cluster.cluster_id());
+    let emptied = scene.place(1);
     let cluster = &mut scene.cluster;
-    let members = cluster.nodes[emptied].view.as_ref().unwrap().state.cluster.members().cloned().collect();
     let hung = Delay { min_ns: HUNG_NS, max_ns: HUNG_NS };
     cluster.nodes[scene.first].machine.as_mut().unwrap().set_pace(Pace { log_sync: hung, ..cluster.pace });
-    cluster.nodes[emptied].wipe(id, members, cluster.now);
-    cluster.clients.node_ended(emptied, cluster.now);
+    cluster.empty(emptied, 0);
     must(cluster.put_everywhere("stalled"));
     must(cluster.run_until(cluster.now + 12 * SECOND_NS));
-    assert!(cluster.has_lost_log(emptied));
+    cluster.nodes[emptied].note_recovery();
+    assert!(cluster.nodes[emptied].has_lost_log);
     assert_eq!((cluster.leader(), cluster.highest_term()), (Some(scene.first), scene.term));
 }

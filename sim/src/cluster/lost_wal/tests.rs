@@ -20,6 +20,7 @@ fn emptied_founder_meets_lagging_peer(asks_peers: bool) -> Result<(), Text> {
     stop(&mut cluster, leader, 12);
     stop(&mut cluster, emptied, 0);
     (cluster.nodes[emptied].disk, cluster.nodes[emptied].features.asks_peers) = (MemDisk::new(), asks_peers);
+    cluster.nodes[emptied].promised = Default::default();
     run(&mut cluster, 1);
     stop(&mut cluster, emptied, 0);
     guarded(|| cluster.run_until(cluster.now + 10 * SECOND_NS))?;
@@ -40,7 +41,7 @@ fn an_emptied_founder_elects_no_leader_that_lacks_its_writes() {
 fn a_founder_that_starts_late_completes_a_quorum_while_another_is_down() {
     let mut rng = Prng::new(1);
     let plan = Plan { members: 3, clients: 1, has_false_alarms: false, ..Plan::draw(&mut rng) };
-    let mut cluster = Cluster::with_plan(1, rng, plan, None);
+    let mut cluster = Cluster::with_plan(1, rng, plan);
     cluster.heal();
     cluster.nodes[2].starts_at = Some(9 * SECOND_NS);
     run(&mut cluster, 6);

@@ -1,6 +1,7 @@
 use super::*;
-use crate::cluster::features::{BACKUP, PRIORITIES};
-use crate::sweep::{assert_occurred, sweep};
+use crate::cluster::Plan;
+use crate::cluster::features::Drawn;
+use crate::sweep::{assert_occurred, ci_sweep};
 use membership::bootstrap;
 
 impl Cluster {
@@ -57,12 +58,14 @@ impl Cluster {
 
 #[test]
 fn members_that_lose_their_wal_return_under_new_ids_and_no_write_is_lost() {
-    let total = sweep("--rejoin", 0..16, run);
-    let faults = LOSSES
-        .map(Loss::name)
-        .into_iter()
-        .chain(["power losses while files are set aside", "stale founders fenced"]);
-    assert_occurred(&total, Drawn::all_names_but(&[BACKUP, PRIORITIES]).chain(faults));
+    let total = ci_sweep("--rejoin");
+    let faults = LOSSES.map(Loss::name).into_iter().chain([
+        "power losses while files are set aside",
+        "stale founders fenced",
+        "old copies of directories",
+        "completed rejoins",
+    ]);
+    assert_occurred(&total, Drawn::all_names().chain(faults));
 }
 
 #[test]
@@ -74,7 +77,7 @@ fn wiped_members_found_a_cluster_only_if_no_member_has_data() {
             let mut rng = Prng::new(seed);
             let plan = Plan { members, clients: 1, has_false_alarms: false, ..Plan::draw(&mut rng) };
             let wiped = usize::try_from(members - kept).unwrap();
-            let outcome = Cluster::with_plan(seed, rng, plan, None).founds_again(wiped, flags);
+            let outcome = Cluster::with_plan(seed, rng, plan).founds_again(wiped, flags);
             outcome.unwrap_or_else(|Text(what)| panic!("seed {seed}: {what}"))
         };
         for flags in [&[Flag::Rejoin][..], &[Flag::Rejoin, Flag::Backup]] {

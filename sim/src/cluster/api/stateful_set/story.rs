@@ -61,7 +61,6 @@ enum Rest {
     Settled,
     /// They are too few for a quorum, which needs these replicas.
     Short(u32),
-    /// See [`Cluster::waits_for_unaware_voter`](crate::cluster::Cluster::waits_for_unaware_voter).
     Deadlocked,
 }
 
@@ -210,7 +209,7 @@ impl Release {
             }
             2 | 3 => {
                 self.note("partitions", ordinal);
-                self.cluster.cut_off(place);
+                let _ = self.cluster.partition(place, [6, 6]);
             }
             4 => {
                 self.note("lossy networks", 50);
@@ -315,12 +314,6 @@ impl Release {
             {
                 return Ok(Rest::Short(needed));
             }
-        }
-        if self.episode.cause.is_some()
-            && self.cluster.leader().is_none()
-            && self.cluster.waits_for_unaware_voter()
-        {
-            return Ok(Rest::Deadlocked);
         }
         Err(self.explain("the voters do not come to equal the pods"))
     }

@@ -1,16 +1,17 @@
 //! What clients were told and what members show, held against the promises of a switchover.
 
 use super::Place;
+use crate::backup::oracle::State;
 use crate::cluster::SECOND_NS;
 use crate::cluster::api::host::SimHost;
-use crate::state::{everything, range, records};
+use crate::state::records;
 use apply::seal;
 use bytes::Bytes;
 use node::{Member, View};
 use prost::Message;
 use proto::mvccpb::KeyValue;
 use service::{Clock, Host};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 /// The TTL of leases that outlast the run.
@@ -30,36 +31,8 @@ pub enum Write {
 }
 
 /// The state that a seal preserves. A change of the auth store may follow a seal, but is not acknowledged then.
-#[derive(Debug, PartialEq)]
-struct State {
-    revision: i64,
-    pairs: Vec<KeyValue>,
-    leases: BTreeSet<i64>,
-    has_auth: bool,
-}
-
-impl State {
-    fn of(member: &Member, view: &View) -> Result<Self, String> {
-        Ok(Self {
-            revision: view.state.store.revision(),
-            pairs: range(view, &everything())?.kvs,
-            leases: member.applier().leases().iter().map(|lease| lease.id).collect(),
-            has_auth: view.state.auth.is_enabled(),
-        })
-    }
-
-    fn difference(&self, other: &Self) -> Option<String> {
-        match () {
-            () if self.revision != other.revision => {
-                Some(format!("revision {}, not {}", self.revision, other.revision))
-            }
-            () if self.leases != other.leases => {
-                Some(format!("the leases {:?}, not {:?}", self.leases, other.leases))
-            }
-            () if self.has_auth != other.has_auth => Some("another auth setting".into()),
-            () => (self.pairs != other.pairs).then(|| "other keys".into()),
-        }
-    }
+fn sealed_state(member: &Member, view: &View) -> Result<State, String> {
+    Ok(State { names: Vec::new(), ..State::of_member(member, view)? })
 }
 
 /// The effects of all writes that a member has applied since its last compaction.
@@ -170,14 +143,16 @@ impl Checks {
             return Err(format!("a member has lost seal {id:x} at entry {index}"));
         }
         for id in &active {
-            let state = State::of(member, view)?;
+            let state = sealed_state(member, view)?;
             let Some((seen, sealed)) = self.seals.get_mut(id) else {
                 self.seals.insert(*id, (index..=index, state));
                 continue;
             };
             *seen = index.min(*seen.start())..=index.max(*seen.end());
-            if let Some(difference) = state.difference(sealed) {
-                return Err(format!("the primary has changed while it was sealed: it has {difference}"));
+            if state != *sealed {
+                return Err(format!(
+                    "the primary has changed while it was sealed: {state:?}, not {sealed:?}"
+                ));
             }
         }
         if index <= self.applied[0] {
@@ -256,15 +231,19 @@ impl Checks {
         }
         let (_, sealed) =
             self.active_seals.first().and_then(|id| self.seals.get(id)).ok_or("a handover has no seal")?;
-        let difference = State::of(member, view)?.difference(sealed);
-        difference.map_or(Ok(()), |difference| Err(format!("the promoted standby has {difference}")))
+        let state = sealed_state(member, view)?;
+        if state == *sealed {
+            Ok(())
+        } else {
+            Err(format!("the promoted standby has {state:?}, not {sealed:?}"))
+        }
     }
 
     /// After a site loss, the standby has every put up to the point that it names, and reuses no revision.
     fn check_prefix(&self, member: &Member, view: &View) -> Result<(), String> {
         let position = member.applier().standby().and_then(|record| record.position.as_ref());
         let reached = position.ok_or("a standby was promoted without data")?.revision;
-        let state = State::of(member, view)?;
+        let state = sealed_state(member, view)?;
         if state.revision <= self.revision {
             return Err(format!("revision {} is used again after a site loss", state.revision));
         }

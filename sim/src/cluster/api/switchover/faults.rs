@@ -82,7 +82,7 @@ impl TwoSites {
                 "crashes of all members"
             }
             3 | 4 => {
-                self.cluster.cut_off(place);
+                let _ = self.cluster.partition(place, [6, 6]);
                 shared.schedule(Duration::from_nanos(duration_ns), Incident::Reconnect);
                 "partitions"
             }
@@ -91,7 +91,7 @@ impl TwoSites {
                 "pauses"
             }
             6..=8 => {
-                self.standbys[standby].doom([4, 16, 100][any]);
+                self.standbys[standby].volume.doom([4, 16, 100][any]);
                 return;
             }
             9..=11 => {
@@ -122,7 +122,7 @@ impl TwoSites {
         self.shared.target.objects.set(Fault::None);
         self.shared.target.hangs_until.store(0, Relaxed);
         self.cluster.heal();
-        for standby in self.standbys.iter_mut().filter(|standby| standby.is_doomed()) {
+        for standby in self.standbys.iter_mut().filter(|standby| standby.volume.fails_after.is_some()) {
             standby.lose_power(self.cluster.now);
         }
     }

@@ -3,6 +3,7 @@
 use super::Shared;
 use super::bucket::Bucket;
 use super::threads::{self, block_on};
+use crate::backup::EPOCH_US;
 use crate::cluster::SECOND_NS;
 use crate::cluster::api::host::SimHost;
 use crate::cluster::sim_node::snap_dir;
@@ -20,9 +21,6 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 use vfs::mem::MemDisk;
 
-/// The true time at the start, in Unix nanoseconds.
-const EPOCH_NS: u64 = 1_700_000_000 * SECOND_NS;
-
 /// What the threads of one process share.
 #[derive(Default)]
 pub struct Process {
@@ -37,7 +35,7 @@ pub struct Process {
 
 impl Process {
     pub fn wall_ns(&self, now: u64) -> u64 {
-        (EPOCH_NS + now).saturating_add_signed(self.clock_error_ns.load(Relaxed))
+        (1000 * EPOCH_US + now).saturating_add_signed(self.clock_error_ns.load(Relaxed))
     }
 }
 
@@ -47,8 +45,7 @@ pub fn start_archiver(shared: &Shared, host: &Rc<SimHost>, disk: MemDisk) {
     (settings.max_lag_ns, settings.base_interval_ns) = (shared.scenario.max_lag_ns, 3600 * SECOND_NS);
     (settings.snap_dir, settings.min_lease_ttl) = (snap_dir(), 1);
     let max_lag = Duration::from_nanos(settings.max_lag_ns);
-    let member =
-        ArchiverHost { process: host.process.clone(), max_lag, has_short_wal: shared.scenario.has_short_wal };
+    let member = ArchiverHost { process: host.process.clone(), max_lag };
     let store = Arc::new(Bucket::new(&shared.target, Arc::default()));
     threads::spawn(host, move || {
         let mut archiver =
@@ -68,7 +65,6 @@ pub fn start_archiver(shared: &Shared, host: &Rc<SimHost>, disk: MemDisk) {
 struct ArchiverHost {
     process: Arc<Process>,
     max_lag: Duration,
-    has_short_wal: bool,
 }
 
 impl archive::Host for ArchiverHost {
@@ -94,14 +90,10 @@ impl archive::Host for ArchiverHost {
 
     fn record(&self, event: archive::Event) {
         use archive::Event::{HistoryLost, OtherHistory, TimelineTaken};
-        match event {
-            // After a gap, members may start timelines concurrently, and compare them only while the WAL reaches their ends.
-            OtherHistory(_) if self.has_short_wal => {
-                block_on(async |host| host.world.reach("timelines taken for another history"));
-            }
-            HistoryLost(_) | OtherHistory(_) | TimelineTaken(..) => panic!("a false alarm: {event:?}"),
-            _ => {}
-        }
+        assert!(
+            !matches!(event, HistoryLost(_) | OtherHistory(_) | TimelineTaken(..)),
+            "a false alarm: {event:?}"
+        );
     }
 
     fn peer_progress(&self) -> Vec<Progress> {

@@ -2,54 +2,30 @@
 
 use super::Shared;
 use super::process::{self, Process};
+use crate::backup::volume::{Stop, Volume};
+use crate::cluster::SECOND_NS;
 use crate::cluster::api::host::SimHost;
-use crate::cluster::{SECOND_NS, faults};
-use crate::machine::{self, Driving, End, Machine, Pace, Seen};
+use crate::machine::{self, End, Machine, Pace, Seen};
 use crate::shape::Shape;
-use node::{Action, BootInfo, Features, Runtime};
+use node::Features;
 use service::overload::Overload;
 use std::rc::Rc;
 use std::sync::Arc;
-use stdx::prng::Prng;
-use vfs::mem::MemDisk;
-use vfs::{Job, drive};
-
-/// Why a standby does not go on.
-enum Stop {
-    /// A power loss explains it.
-    Failed(String),
-    /// Nothing does.
-    Wrong(String),
-}
 
 pub struct StandbyNode {
     number: usize,
     shared: Rc<Shared>,
     shape: Shape,
-    rng: Prng,
-    disk: MemDisk,
+    pub volume: Volume,
     running: Option<(Machine, Rc<SimHost>)>,
     has_follower: bool,
     pub starts_at: u64,
-    boots: u64,
-    /// The disk operation after which the power fails.
-    fails_after: Option<u64>,
 }
 
 impl StandbyNode {
     pub fn new(number: usize, shared: &Rc<Shared>, shape: Shape) -> Self {
-        Self {
-            number,
-            shared: shared.clone(),
-            shape,
-            rng: Prng::new(shared.world.below(u64::MAX)),
-            disk: MemDisk::new(),
-            running: None,
-            has_follower: false,
-            starts_at: 0,
-            boots: 0,
-            fails_after: None,
-        }
+        let (volume, shared) = (Volume::new(shared.world.below(u64::MAX)), shared.clone());
+        Self { number, shared, shape, volume, running: None, has_follower: false, starts_at: 0 }
     }
 
     pub fn machine(&self) -> Option<&Machine> {
@@ -60,22 +36,12 @@ impl StandbyNode {
         self.machine().map_or(Some(self.starts_at), Machine::next_due)
     }
 
-    /// The power fails within the next `operations` of the disk.
-    pub fn doom(&mut self, operations: u64) {
-        let op = *self.fails_after.get_or_insert(self.disk.op_count() + self.rng.below(operations));
-        self.disk.crash_after(op);
-    }
-
-    pub fn is_doomed(&self) -> bool {
-        self.fails_after.is_some()
-    }
-
     pub fn lose_power(&mut self, now: u64) {
-        self.disk = self.disk.crash(faults::damage(&mut self.rng), &mut self.rng);
+        self.volume.lose_power();
         self.running.take().into_iter().for_each(|(_, host)| host.kill());
         self.shared.standbys[self.number].host.take();
-        (self.has_follower, self.fails_after) = (false, None);
-        self.starts_at = now + self.rng.below(2 * SECOND_NS);
+        self.has_follower = false;
+        self.starts_at = now + self.volume.rng.below(2 * SECOND_NS);
     }
 
     /// Does what is due at `now`.
@@ -108,30 +74,23 @@ impl StandbyNode {
     }
 
     fn conclude(&mut self, outcome: Result<(), Stop>, now: u64) -> Result<(), String> {
-        let has_lost_power = self.fails_after.is_some_and(|op| self.disk.op_count() > op);
-        match outcome {
-            Err(Stop::Wrong(what)) => return Err(what),
-            _ if has_lost_power => {
-                self.shared.world.reach("power losses of a standby");
-                self.lose_power(now);
-            }
-            Err(Stop::Failed(what)) => return Err(format!("the standby fails: {what}")),
-            Ok(()) => {}
+        if self.volume.judge(outcome)?.is_none() {
+            self.shared.world.reach("power losses of a standby");
+            self.lose_power(now);
         }
         Ok(())
     }
 
     fn start(&mut self, now: u64) -> Result<(), Stop> {
-        self.boots += 1;
         let world = self.shared.world.clone();
-        let standby = Arc::new(node::standby::Standby::new(1, self.rng.next_u64(), 0));
+        let standby = Arc::new(node::standby::Standby::new(1, self.volume.rng.next_u64(), 0));
         let overload = Overload::new(world.limits.clients(), &self.shape.flags.limits);
         let mut features = Features::default();
         (features.standby, features.offload) = (Some(standby.clone()), Some(overload.offload()));
-        let config = node::BootConfig { min_lease_ttl: 1, ..self.shape.config(10_000 + self.boots) };
-        let runtime =
-            machine::open(&self.disk, config, features).map_err(|error| Stop::Failed(error.to_string()))?;
-        let (machine, info) = self.boot(runtime, now)?;
+        let config =
+            node::BootConfig { min_lease_ttl: 1, ..self.shape.config(10_001 + self.volume.power_losses) };
+        let runtime = machine::open(&self.volume.disk, config, features)?;
+        let (machine, info) = self.volume.boot(runtime, Pace::steady(), now)?;
         standby.published(machine.member());
         let mut host = SimHost::new(&world, info.member, info.cluster, machine.member(), overload);
         host.process = Arc::new(Process { standby: Some(standby), ..Process::default() });
@@ -139,30 +98,6 @@ impl StandbyNode {
         self.shared.standbys[self.number].host.replace(Some(host.clone()));
         self.running = Some((machine, host));
         Ok(())
-    }
-
-    /// Also after the member has ended to install a base.
-    fn boot(&mut self, mut runtime: Runtime, now: u64) -> Result<(Machine, BootInfo), Stop> {
-        loop {
-            match runtime.poll(now) {
-                Some(Action::Recover(_)) => {
-                    let job = Job::new(async move |cx| {
-                        runtime.recover(&cx, now, now / 1_000_000).await;
-                        runtime
-                    });
-                    runtime = drive(&self.disk, job);
-                }
-                Some(Action::Booted(writer, info)) => {
-                    let driving =
-                        Driving { pace: Pace::steady(), planted: None, rng: Prng::new(self.rng.next_u64()) };
-                    let machine = Machine::drive(&self.disk, runtime, (*writer, &info), driving, now);
-                    return Ok((machine, BootInfo::clone(&info)));
-                }
-                Some(Action::End(end)) => return Err(Stop::Failed(format!("{end:?}"))),
-                Some(_) => {}
-                None => return Err(Stop::Failed("it does not boot".into())),
-            }
-        }
     }
 
     fn poll(&mut self, now: u64) -> Result<(), Stop> {
@@ -180,7 +115,7 @@ impl StandbyNode {
                     }
                     Seen::Ready if !std::mem::replace(&mut self.has_follower, true) => {
                         let listed = self.shared.standbys[self.number].listed.clone();
-                        process::start_follower(&self.shared, host, self.disk.clone(), listed);
+                        process::start_follower(&self.shared, host, self.volume.disk.clone(), listed);
                     }
                     _ => {}
                 }
@@ -200,7 +135,8 @@ impl StandbyNode {
             self.shared.world.reach("bases that bridged a gap");
         }
         host.begin_install();
-        let (machine, _) = self.boot(machine.into_runtime(), now).inspect_err(|_| host.kill())?;
+        let (machine, _) =
+            self.volume.boot(machine.into_runtime(), Pace::steady(), now).inspect_err(|_| host.kill())?;
         self.running = Some((machine, host));
         Ok(())
     }

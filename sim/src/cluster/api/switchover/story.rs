@@ -5,6 +5,7 @@ use super::clients::{self, call_at};
 use super::faults::Incident;
 use super::operator::{self, Action, Operator};
 use super::{Bug, FULL_LOAD_NS, Place, Scenario, Shared, TwoSites};
+use crate::backup::site_loss::forced;
 use crate::backup::target::Fault;
 use crate::cluster::sim_node::SimNode;
 use crate::cluster::{SECOND_NS, Text};
@@ -79,7 +80,8 @@ impl TwoSites {
             let standby = host.standby().expect("it is a standby");
             let status = standby.status(self.cluster.now, host.unix_time_us());
             standby.is_promoted()
-                || matches!(status.seal, Seal::HandedToThis | Seal::HandedToOther)
+                || self.shared.checks.borrow().handed_to.is_some()
+                    && matches!(status.seal, Seal::HandedToThis | Seal::HandedToOther)
                 || status.state == State::Following
                     && status.record.position.is_some_and(|at| at.index >= index)
         })
@@ -259,57 +261,54 @@ impl TwoSites {
         }
         self.cluster.serve_hosts()?;
         self.standbys[0].starts_at = self.cluster.now;
-        if shared.scenario.has_faults {
-            self.promote_under_faults()?;
+        let has_started = |_: &Self| shared.connect(Place::Standby(0)).is_some();
+        self.await_state("the standby does not start", has_started)?;
+        match shared.scenario.has_faults.then(|| world.below(3)) {
+            Some(0) => shared.schedule(shared.draw_delay(), Incident::TargetFails(Fault::Down)),
+            Some(1) => shared.target.hangs_until.store(self.cluster.now + 10 * SECOND_NS, Relaxed),
+            Some(_) => self.standbys[0].volume.doom(40),
+            None => {}
         }
-        self.await_state("the standby does not start", |_| shared.connect(Place::Standby(0)).is_some())?;
-        self.promote()?.map_err(|error| format!("without faults a forced promotion fails: {error}"))?;
+        while !self.promote()? {
+            world.reach("forced promotions that failed");
+            self.heal();
+            self.await_state("the standby does not start", has_started)?;
+        }
         world.reach("site losses");
         self.standbys[0].lose_power(self.cluster.now);
         self.await_state("the standby does not restart", |sites| sites.standbys_follow(0))?;
+        let operator = Operator::new(&shared, 0);
+        self.complete("a second promotion does not end", async move { operator.promote(forced()).await })?;
         self.expect_service(0)
     }
 
-    fn promote_under_faults(&mut self) -> Result<(), Text> {
-        let shared = self.shared.clone();
-        self.await_state("the standby does not start", |_| shared.connect(Place::Standby(0)).is_some())?;
-        match shared.world.below(3) {
-            0 => shared.schedule(shared.draw_delay(), Incident::TargetFails(Fault::Down)),
-            1 => shared.target.hangs_until.store(self.cluster.now + 10 * SECOND_NS, Relaxed),
-            _ => self.standbys[0].doom(40),
-        }
-        if self.promote()?.is_err() {
-            shared.world.reach("forced promotions that failed");
-        }
-        self.heal();
-        Ok(())
-    }
-
-    /// `promote --force`. It leaves out nothing that the standby has seen listed, and nothing at all unless it says that it
-    /// could not read the archive. Returns the refusal, if there is one.
-    fn promote(&mut self) -> Result<Result<(), String>, Text> {
+    /// `promote --force`. It leaves out nothing that the standby has seen listed, and nothing at all unless the target is down
+    /// and it says so. Returns false if that outage or a power loss has made it fail.
+    fn promote(&mut self) -> Result<bool, Text> {
         let shared = self.shared.clone();
         let (listed, end) = (shared.standbys[0].listed.load(Relaxed), shared.target.end());
-        let was_promoted = shared.checks.borrow().promoted.is_some();
+        let power_losses = self.standbys[0].volume.power_losses;
         let (operator, mut wish) = (Operator::new(&shared, 0), Wish::default());
         (wish.is_forced, wish.skips_unapplied) = (true, shared.bug == Some(Bug::ForceSkipsListed));
         let result =
             self.complete("a promotion does not end", async move { Ok(operator.promote(wish).await) })?;
+        let is_down = shared.target.objects.fault() == Fault::Down;
         let record = match result {
             Ok(status) => status.record,
-            Err(refusal) => return Ok(Err(refusal)),
+            Err(_) if is_down || self.standbys[0].volume.power_losses > power_losses => return Ok(false),
+            Err(refusal) => return Err(format!("a forced promotion fails: {refusal}").into()),
         };
         let (at, promotion) = record.position.zip(record.promotion).expect("it is promoted");
-        let is_excused = promotion.is_archive_unread && shared.scenario.has_faults;
-        if at.index < listed || at.index < end && !is_excused {
+        let is_unread = is_down && promotion.is_archive_unread;
+        if at.index < listed || at.index < end && !is_unread {
             let what =
                 format!("a promotion at entry {} leaves out listed ones, up to {listed} or {end}", at.index);
             return Err(what.into());
         }
-        if promotion.is_archive_unread && !was_promoted {
+        if is_unread {
             shared.world.reach("promotions without the archive");
         }
-        Ok(Ok(()))
+        Ok(true)
     }
 }
 

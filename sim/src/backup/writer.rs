@@ -1,0 +1,81 @@
+//! The archiver of one process, driven in steps during which no time passes.
+
+use super::target::Objects;
+use archive::{Archiver, Chore, Event, Feed, Progress, Settings};
+use node::View;
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+use vfs::mem::MemDisk;
+
+#[derive(Default)]
+pub(crate) struct Writer {
+    pub feed: Arc<Feed>,
+    /// From when the member is ready.
+    pub archiver: Option<Archiver>,
+    chore: Option<Chore>,
+}
+
+impl Writer {
+    pub fn start(&mut self, settings: Settings, store: &Arc<Objects>, disk: &MemDisk, host: &Host) {
+        let disk = Arc::new(disk.clone());
+        self.archiver = Some(Archiver::new(settings, store.clone(), disk, self.feed.clone(), host));
+    }
+
+    pub fn step(&mut self, host: &Host) {
+        let archiver = self.archiver.as_mut().expect("it was started");
+        if let Some(chore) = self.chore.take() {
+            archiver.chore_done(chore.run(), host);
+        }
+        self.chore = archiver.step(host);
+    }
+}
+
+/// A member as its archiver sees it during one step.
+#[derive(Default)]
+pub(crate) struct Host {
+    pub now: u64,
+    pub wall_us: u64,
+    pub view: Option<Arc<View>>,
+    /// It lacks committed entries.
+    pub is_behind: bool,
+    pub peers: Vec<Progress>,
+    pub peer_clocks: Vec<i64>,
+    pub wants_flush: Cell<bool>,
+    pub events: RefCell<Vec<Event>>,
+}
+
+impl archive::Host for Host {
+    fn now(&self) -> u64 {
+        self.now
+    }
+
+    fn wall_us(&self) -> u64 {
+        self.wall_us
+    }
+
+    fn view(&self) -> Option<Arc<View>> {
+        self.view.clone()
+    }
+
+    fn catch_up(&self) -> bool {
+        !self.is_behind
+    }
+
+    /// A step cannot wait here, so the base is of the last commit, as when more entries follow a flush.
+    fn flush(&self) -> bool {
+        self.wants_flush.set(true);
+        true
+    }
+
+    fn record(&self, event: Event) {
+        self.events.borrow_mut().push(event);
+    }
+
+    fn peer_progress(&self) -> Vec<Progress> {
+        self.peers.clone()
+    }
+
+    fn peer_clocks(&self) -> Vec<i64> {
+        self.peer_clocks.clone()
+    }
+}

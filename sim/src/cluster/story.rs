@@ -1,0 +1,201 @@
+//! The course of every run: faults, recovery under load, a comparison of all members and clients, and a finale.
+
+use super::faults::Family;
+use super::plan::{Finale, Plan, Preset};
+use super::sim_node::SimNode;
+use super::{Cluster, ELECTION_NS, Failed, SECOND_NS, Text, api, leases};
+use crate::crash::guarded;
+use crate::state::State;
+use std::rc::Rc;
+use stdx::prng::Prng;
+
+impl Cluster {
+    /// Runs the cluster of `seed` to its end.
+    pub(super) fn play(preset: Preset, seed: u64, bug: Option<api::Bug>) -> Result<Self, Failed> {
+        // The presets share no run.
+        let mut rng = Prng::new(seed ^ stdx::fnv::fnv1a_64(format!("{preset:?}").as_bytes()));
+        let plan = Plan::of(preset, &mut rng);
+        let world = plan.uses_api.then(|| Rc::new(api::World::new(seed, bug)));
+        let mut cluster = Self { world: world.clone(), is_tended: true, ..Self::with_plan(seed, rng, plan) };
+        cluster.trace(|| format!("{:?}", cluster.plan));
+        let outcome = guarded(|| cluster.run());
+        cluster.world = world.inspect(|world| world.shut_down());
+        match (outcome, cluster.excuse) {
+            (Ok(()), _) => {}
+            (Err(_), Some(excuse)) => excuse.grant(&mut cluster.counts),
+            (Err(Text(what)), None) => {
+                return Err(Failed { seed, bug: None, at_ms: cluster.now / 1_000_000, what });
+            }
+        }
+        Ok(cluster)
+    }
+
+    fn run(&mut self) -> Result<(), Text> {
+        let (faulty, world) = (self.plan.clone(), self.world.clone());
+        if let Some(world) = &world {
+            self.start_api_clients(world)?;
+        } else if faulty.damages_disks() || self.rng.chance(2, 3) {
+            self.begin_calmly()?;
+        }
+        if faulty.has(Family::Rejoin) && world.is_none() && self.rng.chance(1, 4) {
+            self.roll_back_follower()?;
+        }
+        (self.pace, self.fault_at, self.plan) = (faulty.pace, Some(self.now), faulty);
+        self.nodes.iter_mut().flat_map(|node| &mut node.machine).for_each(|it| it.set_pace(self.pace));
+        self.run_until(self.now + self.plan.lasts_ns)?;
+        self.try_each_alone()?;
+        self.recover_under_load()?;
+        if self.plan.freezes && self.nodes.len() == self.voters().len() {
+            self.run_frozen(None)?;
+            for node in self.nodes.iter_mut().filter(|node| !node.is_gone && !node.is_up()) {
+                node.starts_at = Some(self.now);
+            }
+            self.recover_under_load()?;
+        }
+        match &world {
+            Some(world) => self.end_api_clients(world)?,
+            None => self.end_clients()?,
+        }
+        self.wait_for(10 * SECOND_NS, "the members do not converge", Self::is_converged)?;
+        self.verify()?;
+        self.verify_archive()?;
+        self.is_tended = false;
+        self.bootstrap_stale_founder()?;
+        match self.plan.finale {
+            Finale::RestoreOldCopies if self.voters().len() >= 3 => return self.restore_old_copies(),
+            Finale::ReclaimSpace => self.reclaim_space()?,
+            Finale::MissCompactions => self.miss_compactions()?,
+            _ => {}
+        }
+        self.lose_all_but_one()
+    }
+
+    /// Runs until `is_done`, or fails with `what`. Slow hashes extend the time.
+    pub(super) fn wait_for(
+        &mut self,
+        span_ns: u64,
+        what: &str,
+        is_done: fn(&Self) -> bool,
+    ) -> Result<(), Text> {
+        let until = self.now + span_ns + self.plan.features.hash_rounds_ns();
+        self.run_until_done(until, is_done).map_err(|text| self.explain(text, what))
+    }
+
+    /// Lets all members start without faults, so that they know each other.
+    pub(super) fn begin_calmly(&mut self) -> Result<(), Text> {
+        self.heal();
+        self.wait_for(20 * SECOND_NS, "a calm cluster does not start", |it| {
+            it.nodes.iter().all(SimNode::serves)
+        })
+    }
+
+    /// What operators and service managers do all the time.
+    pub(super) fn tend(&mut self) -> Result<(), Text> {
+        self.follow_membership();
+        let place = self.any_place();
+        let node = &mut self.nodes[place];
+        if self.plan.damages_disks() && node.serves() && (node.old_copy.is_none() || self.rng.chance(1, 4)) {
+            node.old_copy = Some(node.disk.kill());
+        }
+        self.nodes.iter_mut().for_each(SimNode::note_recovery);
+        self.tend_rot()?;
+        self.tend_rejoins()
+    }
+
+    /// Ends the faults. While clients go on, a leader must be elected, and every member must get its data back and serve.
+    fn recover_under_load(&mut self) -> Result<(), Text> {
+        self.world.iter().for_each(|world| world.enter(api::Phase::Recovery));
+        self.heal();
+        self.serve_hosts()?;
+        self.clients.slow_down(self.now);
+        self.hasten_network();
+        self.nodes.iter_mut().flat_map(|node| &mut node.machine).for_each(|it| it.hasten(self.now));
+        let elections = if self.nodes.iter().any(SimNode::is_impaired) { 40 } else { 15 };
+        self.run_until_done(self.now + elections * ELECTION_NS, |cluster| cluster.leader().is_some())
+            .map_err(|text| self.explain(text, "no leader after the last fault"))?;
+        self.plan.has_false_alarms = false;
+        // Twice, because a request that was waiting for a leader can still change the members.
+        for _ in 0..2 {
+            self.run_until(self.now + ELECTION_NS / 2)?;
+            self.wait_for(60 * SECOND_NS, "a member does not recover", |cluster| {
+                cluster.rejoining.is_empty()
+                    && cluster.is_converged()
+                    && cluster.members().all(|node| !node.is_impaired() && !node.is_stopping)
+            })?;
+        }
+        Ok(())
+    }
+
+    fn end_clients(&mut self) -> Result<(), Text> {
+        // A leadership transfer is no fault, so it must lose no request.
+        self.clients.hurry(self.now);
+        let (answered, given_up) = (self.clients.answered, self.clients.given_up);
+        self.transfer_leadership()?;
+        let enough = answered + 4 * self.clients.next_at.len() as u64;
+        let served =
+            self.run_until_done(self.now + 4 * SECOND_NS, |cluster| cluster.clients.answered >= enough);
+        served.map_err(|text| self.explain(text, "no service without faults"))?;
+        self.clients.have_stopped = true;
+        self.run_until_done(self.now + 3 * SECOND_NS, |it| {
+            !(0..it.plan.clients).any(|client| it.clients.is_waiting(client))
+                && it.clients.given_up == given_up
+        })
+        .map_err(|text| self.explain(text, "a request gets no response without faults"))?;
+        self.holders.stop();
+        self.stop_leader()?;
+        self.run_until_done(self.now + leases::ALL_GONE_NS, |it| it.leader().is_some() && !it.has_leases())
+            .map_err(|text| self.explain(text, "leases that nobody renews do not expire"))
+    }
+
+    /// Shuts the leader down: another member must lead before any election timeout ends.
+    fn stop_leader(&mut self) -> Result<(), Text> {
+        self.connections_at = self.now;
+        self.run_until(self.now + SECOND_NS / 4)?;
+        // The last two need each other.
+        let Some(place) = self.leader().filter(|_| self.voters().len() >= 3) else { return Ok(()) };
+        let until = self.now + ELECTION_NS / 2;
+        self.stop(place)?;
+        self.run_until_done(until, |cluster| cluster.leader().is_some_and(|leader| leader != place))
+            .map_err(|text| self.explain(text, "a leader that stops does not transfer its leadership"))?;
+        self.run_until_done(until + ELECTION_NS, |cluster| !cluster.nodes[place].is_stopping)
+            .map_err(|text| self.explain(text, "a former leader does not stop"))
+    }
+
+    /// Whether every member serves, and has applied everything that is committed.
+    pub(super) fn is_converged(&self) -> bool {
+        let Some(leader) = self.leader().and_then(|place| self.nodes[place].machine.as_ref()) else {
+            return false;
+        };
+        let goal = leader.last_index();
+        let has_all = |node: &&SimNode| {
+            node.serves()
+                && node.view.as_ref().is_some_and(|view| view.state.applied == goal)
+                && node.machine.as_ref().is_some_and(|machine| machine.last_index() == goal)
+        };
+        self.members().take_while(has_all).count() == leader.member().applier().cluster().members().len()
+    }
+
+    /// The state that all members must agree on.
+    pub(super) fn agreed_state(&self) -> Result<State, Text> {
+        let mut first: Option<State> = None;
+        for node in self.members() {
+            node.compare_voters()?;
+            let Some(view) = &node.view else { return Err(format!("{} shows nothing", node.name).into()) };
+            let state = State::read(view, false)?;
+            if let Some(first) = first.as_ref().filter(|first| **first != state) {
+                return Err(format!("{} differs: {state:?} and {first:?}", node.name).into());
+            }
+            first.get_or_insert(state);
+        }
+        Ok(first.ok_or_else(|| "no member is left".to_owned())?)
+    }
+
+    /// Whether all members and all clients agree about what has happened.
+    pub(super) fn verify(&mut self) -> Result<(), Text> {
+        let first = self.agreed_state()?;
+        self.clients.verify(&first.view)?;
+        self.holders.verify(&first.view)?;
+        self.summary.digest.add(&format!("{first:?} {} {}", self.now, self.wire_count));
+        Ok(())
+    }
+}

@@ -1,0 +1,33 @@
+//! Every case in which an oracle lets a broken promise pass.
+//!
+//! An excuse rests on the faults that the simulator has injected, never on what a member says about itself. It is granted only after
+//! the check has failed, so that its count is the number of failures that it hides.
+
+use crate::cluster::rot::Counts;
+
+/// A sweep fails if more of its seeds are excused.
+pub(crate) const PERCENT_MAX: u64 = 2;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Excuse {
+    pub name: &'static str,
+    pub reason: &'static str,
+}
+
+impl Excuse {
+    pub fn grant(self, counts: &mut Counts) {
+        counts.insert(self.name, 1);
+    }
+}
+
+macro_rules! excuses {
+    ($($id:ident: $name:literal, $reason:literal;)*) => {
+        $(pub(crate) const $id: Excuse = Excuse { name: concat!("excused: ", $name), reason: $reason };)*
+        pub(crate) const ALL: &[Excuse] = &[$($id),*];
+    };
+}
+
+excuses! {
+    SOLE_COPY: "the only copy is corrupt",
+        "a sole member has lost a write to its backend, so it stops";
+}

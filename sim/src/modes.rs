@@ -1,0 +1,97 @@
+//! The modes that run seed after seed, and what a sweep over their seeds adds up to.
+
+use crate::cluster::api::{self, stateful_set, switchover};
+use crate::cluster::rot::Counts;
+use crate::cluster::{self, emptied, history, liveness, rejoin, rot};
+use crate::{backup, excuses, lives};
+use std::sync::atomic::AtomicBool;
+
+/// Makes clusters print their plan, faults and messages.
+pub static TRACE: AtomicBool = AtomicBool::new(false);
+
+/// A mode of `cargo xtask sim`.
+#[non_exhaustive]
+pub struct Mode {
+    /// Its flag, without the dashes; empty for a single member.
+    pub flag: &'static str,
+    /// What it runs.
+    pub help: &'static str,
+    /// CI runs the seeds from 1 to this one.
+    pub ci_seeds: u64,
+    /// Runs a seed, and returns what occurred or the first broken invariant.
+    pub run: Run,
+}
+
+type Run = fn(u64) -> Result<Counts, String>;
+
+const fn mode(flag: &'static str, ci_seeds: u64, run: Run, help: &'static str) -> Mode {
+    Mode { flag, help, ci_seeds, run }
+}
+
+/// All of them.
+pub const MODES: &[Mode] = &[
+    mode("", 250, lives::run, ""),
+    mode("cluster", 600, cluster::run_any, "Clusters with any settings, workload and faults"),
+    mode("api", 30, api::run_counting, "Clusters whose clients use every RPC, with auth enabled"),
+    mode("rot", 100, rot::run, "Clusters whose backends rot and are repaired"),
+    mode("history", 40, history::run, "Clusters whose members are all restored to old copies"),
+    mode("rejoin", 50, rejoin::run, "Clusters whose members lose their WAL and replace themselves"),
+    mode("emptied", 150, emptied::run, "Clusters whose members are wiped and return under their IDs"),
+    mode("liveness", 120, liveness::run, "Clusters whose faults stay, compared with plain Raft"),
+    mode("backup", 40, backup::run, "Restores after wrong clocks, clones and faults of the target"),
+    mode("standby", 190, backup::site_loss::run, "Standbys through faults and the loss of their primary"),
+    mode("switchover", 40, switch_over, "Switchovers under load and faults, with a distant target"),
+    mode("stateful-set", 33, |seed| stateful_set::run(seed, None), "Members that follow a StatefulSet"),
+];
+
+fn switch_over(seed: u64) -> Result<Counts, String> {
+    switchover::run(seed, None).map(|summary| summary.counts)
+}
+
+/// The sum of many runs.
+#[derive(Default)]
+pub struct Sweep {
+    pub(crate) counts: Counts,
+    seeds: u64,
+    excused: Vec<u64>,
+}
+
+impl Sweep {
+    /// Adds the run of `seed`.
+    pub fn add(&mut self, seed: u64, counts: Counts) {
+        self.seeds += 1;
+        self.excused.extend(excuses::ALL.iter().any(|it| counts.contains_key(it.name)).then_some(seed));
+        counts.into_iter().for_each(|(what, count)| *self.counts.entry(what).or_default() += count);
+    }
+
+    /// Judges the share of excused seeds. The replay of a single seed is no sweep.
+    ///
+    /// # Errors
+    /// If it is too large.
+    pub fn check(&self) -> Result<(), String> {
+        if self.seeds > 1 && 100 * self.excused.len() as u64 > excuses::PERCENT_MAX * self.seeds {
+            return Err(format!(
+                "over {}% of the seeds are excused: {:?}",
+                excuses::PERCENT_MAX,
+                self.excused
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl std::fmt::Display for Sweep {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let mut counts = self.counts.clone();
+        for excuse in excuses::ALL {
+            if let Some(count) = counts.remove(excuse.name) {
+                writeln!(f, "{count} {}: {}", excuse.name, excuse.reason)?;
+            }
+        }
+        write!(f, "{} seeds, {} excused", self.seeds, self.excused.len())?;
+        if let Some(seed) = self.excused.first() {
+            write!(f, " (first {seed})")?;
+        }
+        counts.iter().try_for_each(|(what, count)| write!(f, ", {count} {what}"))
+    }
+}
