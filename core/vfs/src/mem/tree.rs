@@ -61,10 +61,10 @@ pub(super) enum NameChange {
 }
 
 impl NameChange {
-    fn touches(&self, changed: NodeId) -> bool {
+    fn directories(&self) -> [NodeId; 2] {
         match self {
-            Self::Link { dir, .. } | Self::Unlink { dir, .. } => *dir == changed,
-            Self::Rename { from, to, .. } => *from == changed || *to == changed,
+            Self::Link { dir, .. } | Self::Unlink { dir, .. } => [*dir; 2],
+            Self::Rename { from, to, .. } => [*from, *to],
         }
     }
 }
@@ -399,9 +399,17 @@ impl Tree {
 
     /// Makes the changes of names in a directory durable, up to `mark`.
     pub(super) fn sync_names(&mut self, dir: NodeId, mark: u64) {
-        settle(&mut self.names, mark, Standing::Durable, |change| change.touches(dir));
-        for change in take_durable(&mut self.names) {
-            self.apply_name(&change);
+        settle(&mut self.names, mark, Standing::Durable, |change| change.directories().contains(&dir));
+        // A change waits only for earlier ones of its directories, so that one directory without an fsync does not pile up the rest.
+        let mut blocked = std::collections::BTreeSet::new();
+        for pending in std::mem::take(&mut self.names) {
+            let dirs = pending.change.directories();
+            if pending.standing == Standing::Durable && !dirs.iter().any(|dir| blocked.contains(dir)) {
+                self.apply_name(&pending.change);
+            } else {
+                blocked.extend(dirs);
+                self.names.push(pending);
+            }
         }
         self.collect();
     }
