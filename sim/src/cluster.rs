@@ -351,6 +351,12 @@ impl Cluster {
 
     fn take_view(&mut self, place: usize, view: Box<View>) -> Result<(), Text> {
         if self.newest.as_ref().is_none_or(|(applied, _)| *applied < view.state.applied) {
+            let (applied, cluster) = (view.state.applied.0, &view.state.cluster);
+            for node in self.nodes.iter_mut().filter(|node| node.published_at.is_none()) {
+                node.published_at =
+                    cluster.member(node.id).filter(|it| !it.client_urls.is_empty()).map(|_| applied);
+            }
+            self.checker.has_had_pair |= applied >= self.plan.members && cluster.voters().count() == 2;
             let before = self.newest.replace((view.state.applied, view.state.cluster.clone()));
             if before
                 .is_some_and(|(_, before)| before.voters().count() != view.state.cluster.voters().count())

@@ -28,6 +28,12 @@ macro_rules! excuses {
 }
 
 excuses! {
+    UNKNOWN_FOUNDER: "a founder was wiped before its peers knew of its start",
+        "to a peer that has not applied its client URLs it looks like a founder that starts late, which must be able to vote";
+    UNKNOWN_CHANGE: "a disk was lost during a change of the voters",
+        "the survivors cannot tell whether the change took effect, so they wait for an operator; one of them has every committed entry";
+    GO_SURVIVOR: "the survivor of two voters is Go etcd, and has a learner",
+        "it does not tell whether the learner is being promoted, so the cluster waits for an operator; it has every committed entry";
     SOLE_COPY: "the only copy is corrupt",
         "a sole member has lost a write to its backend, so it stops";
 }

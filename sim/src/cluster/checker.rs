@@ -28,7 +28,7 @@ struct Committed {
 #[derive(Default)]
 pub struct Checker {
     pub ledger: super::promises::Ledger,
-    /// Whether any leader had just two voters.
+    /// Whether the cluster ever had just two voters.
     pub has_had_pair: bool,
     leaders: BTreeMap<Term, MemberId>,
     /// Every entry that was committed anywhere.
@@ -83,7 +83,6 @@ impl Checker {
             let mut sets = earlier.iter().chain([&node.seen.voters]);
             sets.any(|voters| 2 * voters.iter().filter(|id| agrees(**id)).count() > voters.len())
         };
-        self.has_had_pair |= status.role == Role::Leader && node.seen.voters.len() == 2;
         if status.role == Role::Leader && node.seen.led != Some(status.term) {
             self.elected(id, status.term, raft)?;
             if !is_quorum(&|voter| voter == id || self.ledger.votes.contains(&(status.term.0, id.0, voter.0)))

@@ -31,6 +31,11 @@ impl Cluster {
         self.empty(place, pause_ns);
         let is_founder = place < self.plan.members as usize && self.plan.members > 1;
         if let Some(earlier) = earlier.filter(|_| is_founder && self.rng.chance(1, 2)) {
+            let (id, published_at) = (self.nodes[place].id, self.nodes[place].published_at);
+            let mut peers =
+                self.nodes.iter_mut().filter(|peer| peer.id != id && !peer.is_gone && !peer.has_lost_log);
+            self.nodes[place].promised.was_unknown =
+                peers.any(|peer| !peer.wal_shows(|wal| Some(wal.state.commit) >= published_at));
             // No operator tells it that the cluster exists.
             (self.nodes[place].disk, self.nodes[place].has_lost_wal) =
                 (self.lose_wal(place, disk, earlier), true);

@@ -60,6 +60,7 @@ impl Cluster {
                     (node.joining, node.features.returns_to) = (Some(joining), Some(members.to_vec()));
                     return Ok(true);
                 }
+                Verdict::Wait(_) if self.rng.chance(1, 2) => start.ask_again(),
                 // A service manager restarts a member that exits.
                 Verdict::Wait(_) | Verdict::Refuse(Reason::Bootstrapped) => {
                     self.nodes[place].starts_at = Some(self.now + SECOND_NS / 4);

@@ -2,6 +2,7 @@
 
 use super::sim_node::SimNode;
 use super::{Cluster, SECOND_NS, Text};
+use crate::excuses::{self, Excuse};
 use crate::shape::pick;
 use membership::{Change, Member};
 use node::{Failure, Input, Joining, Reply};
@@ -43,7 +44,7 @@ impl Cluster {
             (_, Some(id)) => Change::Promote(id),
             (_, None) if self.nodes.len() < NODES_MAX && voters.len() < 5 => {
                 let id = membership::member_id(&peer_urls, "", Some(self.now));
-                Change::Add(Member { id, peer_urls, is_learner: self.rng.chance(3, 4), ..Member::default() })
+                Change::Add(Member { id, peer_urls, is_learner: self.rng.chance(7, 8), ..Member::default() })
             }
             _ => return Ok(()),
         };
@@ -93,13 +94,34 @@ impl Cluster {
     pub(super) fn may_impair(&mut self, place: usize, counts_pair: bool) -> bool {
         let (id, commit) = (self.nodes[place].id, self.checker.last_committed());
         // Its peers must know that it has run.
-        self.listed().any(|member| member.id == id && !member.name.is_empty())
+        self.nodes[place].published_at.is_some() && !self.is_removed(id)
             && self.can_recover(Some(id), counts_pair && self.rejoining.is_empty())
             && self.rejoining.iter().all(|(other, _)| *other != place)
             // A sole voter commits alone, up to the addition of a second one.
             && self.nodes.iter_mut().any(|node| {
                 node.id != id && !node.is_gone && !node.is_impaired() && node.wal_shows(|wal| wal.holds(commit, None))
             })
+    }
+
+    /// Why a cluster that has lost a disk may wait for its operator, as `docs/clustering.md` tells users.
+    pub(super) fn excuse_for_waiting(&mut self) -> Option<Excuse> {
+        let (voters, commit) = (self.voters(), self.checker.last_committed());
+        let has_loss = self.nodes.iter().any(|node| node.has_lost_log && voters.contains(&node.id));
+        let has_learner = self.listed().count() > voters.len();
+        let (mut has_all, mut is_unaware, mut is_go) = (false, false, false);
+        for node in self.nodes.iter_mut().filter(|node| !node.has_lost_log && voters.contains(&node.id)) {
+            has_all |= node.wal_shows(|wal| wal.holds(commit, None));
+            is_go |= node.is_silent;
+            for &(index, term) in self.checker.ledger.changes.range((node.seen.applied.0 + 1, 0)..) {
+                is_unaware |= index <= commit || node.wal_shows(|wal| wal.holds(index, Some(term)));
+            }
+        }
+        match voters.len() {
+            _ if !has_loss || !has_all => None,
+            2 if is_go && has_learner => Some(excuses::GO_SURVIVOR),
+            ..=4 if is_unaware => Some(excuses::UNKNOWN_CHANGE),
+            _ => None,
+        }
     }
 
     /// Starts the members that were added, and notes which were removed.

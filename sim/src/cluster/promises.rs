@@ -20,6 +20,8 @@ pub struct Promised {
     is_eligible: BTreeMap<(u64, u64), bool>,
     /// When it lost the promises before these, until it has made up for them.
     pub lost_at: Option<u64>,
+    /// Some peer could not know then that it had run.
+    pub was_unknown: bool,
 }
 
 /// What all members have sent.
@@ -34,7 +36,7 @@ pub struct Ledger {
     /// The hash of an entry and when it was first sent, by index and term.
     entries: BTreeMap<(u64, u64), (u64, u64)>,
     /// Index and term of the configuration changes.
-    changes: BTreeSet<(u64, u64)>,
+    pub changes: BTreeSet<(u64, u64)>,
     /// The commit index when a ReadIndex request was first sent, by requester and context.
     reads: BTreeMap<(u64, bytes::Bytes), u64>,
 }

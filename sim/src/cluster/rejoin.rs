@@ -120,7 +120,7 @@ impl Cluster {
 
     fn retire(&mut self, place: usize, disk: MemDisk) -> Result<(), Text> {
         self.nodes[place].end(disk, None);
-        self.nodes[place].has_lost_log = true;
+        (self.nodes[place].has_lost_log, self.nodes[place].features.returns_to) = (true, None);
         self.clients.node_ended(place, self.now);
         self.rejoining.push((place, false));
         self.check_barred(place)
@@ -192,8 +192,13 @@ impl Cluster {
             }
             Replacement::of_self(&peer_urls, start.fence().and_then(|fence| fence.own), members)
         };
+        let learners: Vec<_> = self.listed().filter(|it| it.is_learner).map(|it| it.id).collect();
         let change = match replacement.next_of_self(Observation { members, healthy }) {
             Ok(Step::Remove(id)) => Change::Remove(id),
+            // The operator makes room.
+            Ok(Step::AddLearner) if learners.len() > 1 => {
+                Change::Promote(crate::shape::pick(&mut self.rng, &learners))
+            }
             Ok(Step::AddLearner) => {
                 let id = membership::member_id(&peer_urls, "", Some(self.now / SECOND_NS));
                 Change::Add(Member { id, peer_urls, is_learner: true, ..Member::default() })

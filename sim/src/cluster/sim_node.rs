@@ -72,6 +72,8 @@ pub struct SimNode {
     pub connected: Vec<(MemberId, u64)>,
     pub promised: Promised,
     pub durable: Durable,
+    /// The first entry at which it was listed as started.
+    pub published_at: Option<u64>,
     /// Its disk at some earlier time.
     pub old_copy: Option<MemDisk>,
     /// It has lost its Raft log, and has not durably recovered.
@@ -130,6 +132,7 @@ impl SimNode {
             promised: Promised::default(),
             durable: Durable::default(),
             old_copy: None,
+            published_at: None,
             has_lost_log: false,
             has_lost_only_copy: false,
             forces_new_cluster: false,

@@ -111,19 +111,34 @@ impl Cluster {
         self.hasten_network();
         self.nodes.iter_mut().flat_map(|node| &mut node.machine).for_each(|it| it.hasten(self.now));
         let elections = if self.nodes.iter().any(SimNode::is_impaired) { 40 } else { 15 };
-        self.run_until_done(self.now + elections * ELECTION_NS, |cluster| cluster.leader().is_some())
-            .map_err(|text| self.explain(text, "no leader after the last fault"))?;
+        self.await_recovery(elections * ELECTION_NS, "no leader after the last fault", |it| {
+            it.leader().is_some()
+        })?;
         self.plan.has_false_alarms = false;
         // Twice, because a request that was waiting for a leader can still change the members.
         for _ in 0..2 {
             self.run_until(self.now + ELECTION_NS / 2)?;
-            self.wait_for(60 * SECOND_NS, "a member does not recover", |cluster| {
-                cluster.rejoining.is_empty()
-                    && cluster.is_converged()
-                    && cluster.members().all(|node| !node.is_impaired() && !node.is_stopping)
-            })?;
+            self.await_recovery(
+                60 * SECOND_NS + self.plan.features.hash_rounds_ns(),
+                "a member does not recover",
+                |cluster| {
+                    cluster.rejoining.is_empty()
+                        && cluster.is_converged()
+                        && cluster.members().all(|node| !node.is_impaired() && !node.is_stopping)
+                },
+            )?;
         }
         Ok(())
+    }
+
+    fn await_recovery(&mut self, span_ns: u64, what: &str, is_done: fn(&Self) -> bool) -> Result<(), Text> {
+        let until = self.now + span_ns;
+        self.run_until_done(u64::MAX, |cluster| cluster.now > until || is_done(cluster))?;
+        if is_done(self) {
+            return Ok(());
+        }
+        self.excuse = self.excuse_for_waiting();
+        Err(self.explain(String::new().into(), what))
     }
 
     fn end_clients(&mut self) -> Result<(), Text> {
