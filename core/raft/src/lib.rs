@@ -31,6 +31,7 @@ mod leader;
 mod log;
 mod lost_log;
 mod message;
+mod missed_change;
 mod pair;
 mod pipeline;
 mod progress;

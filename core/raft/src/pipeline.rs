@@ -42,6 +42,7 @@ impl Raft {
     /// - [`Raft::take_committed`] does not wait for the local fsync, except for configuration changes. The caller must not
     ///   persist applied state beyond [`Raft::durable_index`].
     /// - Vote requests wait for the fsync, as responses do. Votes that arrive during a pre-vote round still count.
+    /// - A member that has missed the commit of a membership change learns of it from any voter, not only from a leader.
     pub fn enable_pipelining(&mut self) {
         self.pipeline = Some(Pipeline::default());
         self.log.apply_ahead(self.config.cache_bytes_max.saturating_mul(2));

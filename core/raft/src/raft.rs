@@ -233,6 +233,7 @@ impl Raft {
         if message.term == 0 && (is_vote || is_from_leader(kind)) {
             return Err(Error::Malformed("no term"));
         }
+        self.learn_missed_change(&message);
         let abstains = is_vote && self.abstains() && !self.defers_to(&message);
         if abstains || kind == MessageType::MsgPreVote && self.is_electing() {
             return Ok(());
@@ -277,7 +278,7 @@ impl Raft {
     }
 
     /// Whether the leader lease holds: a leader was heard from within the election timeout, so vote requests are ignored.
-    fn is_lease_valid(&self) -> bool {
+    pub(crate) fn is_lease_valid(&self) -> bool {
         self.config.checks_quorum && self.leader != 0 && self.election_elapsed < self.config.election_ticks
     }
 
@@ -583,6 +584,7 @@ impl Raft {
         if self.abstains() {
             self.withhold_promises(&mut message);
         }
+        self.attach_commit(&mut message);
         // With pipelining, vote requests are held too. Otherwise a candidate could win a term, forget it in a crash, and win it again with
         // other entries. It also keeps a member with a hung disk from disrupting elections.
         let is_held = self.pipeline.is_some() && is_vote_request(kind);

@@ -1,7 +1,9 @@
 //! The messages of pipelined mode.
 #![allow(clippy::unwrap_used)]
 
-use proto::raftpb::{ConfChange, ConfState, HardState, Message, MessageType as Kind};
+use proto::raftpb::{
+    ConfChange, ConfChangeType, ConfState, Entry, EntryType, HardState, Message, MessageType as Kind,
+};
 use raft::{CommitUpdates, Config, Participation, Raft, Restored, Role};
 use types::{LogIndex, MemberId, Term};
 
@@ -264,4 +266,56 @@ fn the_cache_fills_only_with_entries_that_a_follower_or_apply_still_needs() {
     assert_eq!(cached(None, true), [1, 1]);
     assert_eq!(cached(Some(2), true), [8, 1]);
     assert_eq!(cached(None, false), [8, 9]);
+}
+
+/// Member 2 of voters 1 and 2, in term 2. It does not know whether entry 2, which removes member 1, is committed.
+fn unaware_of_removal() -> Raft {
+    let removal = ConfChange {
+        r#type: ConfChangeType::ConfChangeRemoveNode as i32,
+        node_id: 1,
+        ..ConfChange::default()
+    };
+    let data = Some(prost::Message::encode_to_vec(&removal).into());
+    let restored = Restored {
+        hard_state: HardState { term: 2, vote: 0, commit: 1 },
+        conf_state: ConfState { voters: vec![1, 2], ..ConfState::default() },
+        snapshot: (Term(2), LogIndex(1)),
+        entries: vec![Entry { r#type: EntryType::EntryConfChange as i32, term: 2, index: 2, data }],
+        applied: LogIndex(1),
+    };
+    let mut raft = Raft::new(Config::new(MemberId(2)), restored).unwrap();
+    raft.enable_pipelining();
+    raft
+}
+
+#[test]
+fn a_rejection_tells_a_candidate_of_a_committed_change() {
+    let mut knowing = unaware_of_removal();
+    knowing.learn_commit(LogIndex(2), Term(2));
+    knowing
+        .step(Message { r#type: Kind::MsgPreVote as i32, from: 1, term: 3, ..Message::default() })
+        .unwrap();
+    let completion = knowing.take_persist().unwrap().completion;
+    let rejection = knowing.persisted(completion).unwrap().remove(0);
+    let mut candidate = unaware_of_removal();
+    candidate.campaign();
+    candidate.step(Message { from: 1, to: 2, ..rejection }).unwrap();
+    assert_eq!(candidate.status().commit, LogIndex(2));
+}
+
+#[test]
+fn a_missed_change_ends_a_campaign_and_brings_the_term_of_its_sender() {
+    for (commit, commit_term, expected) in [
+        (2, 2, (Role::Follower, 5, 2)),
+        (9, 2, (Role::Follower, 5, 2)),
+        (1, 2, (Role::PreCandidate, 2, 1)),
+        (2, 3, (Role::PreCandidate, 2, 1)),
+    ] {
+        let mut raft = unaware_of_removal();
+        raft.campaign();
+        let request = Message { r#type: Kind::MsgPreVote as i32, from: 1, term: 6, ..Message::default() };
+        raft.step(Message { commit, reject_hint: commit_term, ..request }).unwrap();
+        let status = raft.status();
+        assert_eq!((status.role, status.term.0, status.commit.0), expected);
+    }
 }

@@ -12,12 +12,10 @@ pub enum Wait {
     UnknownChange,
     /// The only intact voter is Go etcd, which does not tell whether its learner is being promoted.
     GoWithLearner,
-    /// A removed voter has exited before the others learned of the removal, and they are no quorum without it.
+    /// A removed voter has exited, and the others are no quorum without it. No intact voter knows of the removal, or one is Go etcd.
     UnknownRemoval,
     /// The member that has lost its disk has become the only voter.
     SoleVoter,
-    /// The longest log is on a member that does not know of its promotion, and no quorum is left without it (decision 6).
-    UnawareVoter,
 }
 
 /// Whether member `id` may lose its disk now.
@@ -60,9 +58,6 @@ pub fn reason_to_wait(table: &Table, cluster: &Cluster) -> Option<Wait> {
         return Some(Wait::UnknownRemoval);
     }
     members.clone().find(|member| member.disk.is_recovering)?;
-    if has_unaware_voter(&intact) {
-        return Some(Wait::UnawareVoter);
-    }
     doubt_of_survivor(table, cluster, &intact)
 }
 
@@ -77,15 +72,10 @@ fn is_learner(member: &Member) -> bool {
 fn misses_removed_voter(table: &Table, cluster: &Cluster, intact: &[&Member]) -> bool {
     let candidate = intact.iter().filter(|member| !is_learner(member)).max_by_key(|member| end_of(member));
     let Some(voters) = candidate.map(|member| member.raft.voters()) else { return false };
-    voters.iter().any(|id| cluster.member(table, id.0 as Id).has_exited())
+    let has_go = intact.iter().any(|member| member.kind.is_go);
+    let is_told = |id| !has_go && intact.iter().any(|member| member.has_removed(id) && !is_learner(member));
+    voters.iter().any(|id| cluster.member(table, id.0 as Id).has_exited() && !is_told(id.0 as Id))
         && !voters.is_quorum(|id| intact.iter().any(|member| u64::from(member.id) == id.0))
-}
-
-fn has_unaware_voter(intact: &[&Member]) -> bool {
-    let Some(unaware) = intact.iter().find(|member| is_learner(member)) else { return false };
-    let mut others = intact.iter().filter(|member| member.id != unaware.id);
-    others.clone().all(|other| end_of(other) < end_of(unaware))
-        && others.any(|other| other.list().voters & 1 << unaware.id != 0)
 }
 
 /// Why the only intact voter cannot show that it has every committed entry.

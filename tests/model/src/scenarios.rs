@@ -133,6 +133,12 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("write-after-removal", [3, 3], write_after_removal, &[WRITE, Wipe, Crash], [4, 6]),
     scenario("unannounced-removal", [3, 3], unannounced_removal, &[WRITE, READ, Wipe, Crash], [4, 6]),
     scenario("unannounced-promotion", [2, 3], unannounced_promotion, &[WRITE, READ, Wipe, Crash], [4, 6]),
+    scenario("unaware-voter", [1, 2], unaware_voter, &[WRITE, READ, Crash, Crash], [4, 6]),
+    scenario("unaware-voter-and-go", [2, 3], unaware_third_voter, &[WRITE, Crash, Wipe], [3, 5])
+        .with_go(&[2]),
+    scenario("unaware-of-removal", [4, 4], unaware_of_removal, &[WRITE, Crash, Wipe], [3, 4]),
+    scenario("overwritten-promotion", [3, 4], overwritten_promotion, &[WRITE, Change(Promote(4))], [3, 4])
+        .with_go(&[3]),
     scenario("recovering", [3, 3], recovering, &[WRITE, READ, Crash, Wipe], [3, 5]),
     scenario("survivor-elected", [2, 2], survivor_elected, &[Crash, Wipe], [3, 4]).with_small_appends(),
     scenario("recovering-of-two", [2, 2], recovering, &[WRITE, READ, Crash, Wipe], [4, 5])
@@ -252,6 +258,44 @@ fn elected_by_the_removed(stage: &mut Stage<'_>) {
 fn unannounced_promotion(stage: &mut Stage<'_>) {
     with_learner::<3>(stage);
     stage.then(1, Change(Promote(3))).cut_before_commit(2).cut_before_commit(3);
+}
+
+/// Member 1 commits the change whose fsync is stalled, tells nobody, and loses power. Only member 2 has its next entry.
+fn lose_entry_after_change(stage: &mut Stage<'_>) {
+    stage.then(1, WRITE).cross(2).resume(1, Work::Fsync);
+    stage.stall(1, Work::Fsync).then(1, Compact).then(1, Crash).cross(1);
+}
+
+/// Member 2 has the longest log, and takes itself for a learner.
+fn unaware_voter(stage: &mut Stage<'_>) {
+    with_learner::<2>(stage);
+    lose_entry_after_change(stage.then(1, Change(Promote(2))).stall(1, Work::Fsync));
+}
+
+/// Member 1 has committed a write with member 3, and only member 1 knows that there are three voters.
+fn write_after_promotion(stage: &mut Stage<'_>) {
+    with_learner::<3>(stage);
+    stage.then(1, Change(Promote(3))).stall(1, Work::Fsync).cross(2).then(1, WRITE);
+    stage.cross(3).resume(1, Work::Fsync).cross(2);
+}
+
+/// Member 2 has learned of that promotion, but still lacks the write.
+fn unaware_third_voter(stage: &mut Stage<'_>) {
+    write_after_promotion(stage);
+    stage.then(1, Timeout);
+    stage.at(Move::Cross(2), |message| message.r#type() == MsgApp);
+}
+
+/// Member 2 has the longest log, and still counts four voters.
+fn unaware_of_removal(stage: &mut Stage<'_>) {
+    stage.running().cross(4).then(1, Change(Remove(4))).stall(1, Work::Fsync).cross(3);
+    lose_entry_after_change(stage);
+}
+
+/// Members 1 and 4 have a promotion in whose place the others have committed another entry.
+fn overwritten_promotion(stage: &mut Stage<'_>) {
+    with_learner::<4>(stage);
+    stage.cross(1).cross(4).then(1, Change(Promote(4))).then(1, StepDown).then(2, Timeout);
 }
 
 /// Member 2 has lost its disk, and is receiving the log again.

@@ -92,6 +92,12 @@ impl<'a> Stage<'a> {
         self.interrupt(Move::Hold, |_, step| step == Step::Work(id, work))
     }
 
+    /// Once the cluster is idle, the stalled work of member `id` is done.
+    pub fn resume(&mut self, id: Id, work: Work) -> &mut Self {
+        self.run_until(|_, _| false);
+        self.make(Move::Release(Step::Work(id, work)))
+    }
+
     /// Member `id` has the newest entry, and is cut off before it learns of the commit.
     pub fn cut_before_commit(&mut self, id: Id) -> &mut Self {
         self.at(Move::Cross(id), |it| {

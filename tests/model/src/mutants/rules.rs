@@ -1,4 +1,4 @@
-//! The rules of decisions 15 and 27, as expressions of `core/raft/src`.
+//! The rules of decisions 6, 15 and 27, as expressions of `core/raft/src`.
 
 pub struct Rule {
     pub name: &'static str,
@@ -26,6 +26,42 @@ pub const RULES: &[Rule] = &[
         expression: "self.log.maybe_commit(held)",
         without: "self.log.maybe_commit(EntryId { term: self.log.term(held.index).unwrap_or(0), ..held })",
         scenario: "conflicting-entries",
+    },
+    // Decision 6.
+    Rule {
+        name: "an election spreads the commit of a change",
+        file: "missed_change.rs",
+        expression: "self.log.maybe_commit(change)",
+        without: "false",
+        scenario: "unaware-voter",
+    },
+    Rule {
+        name: "a vote request carries the commit index",
+        file: "missed_change.rs",
+        expression: "self.log.term(message.commit).unwrap_or_default().max(1)",
+        without: "0",
+        scenario: "unaware-of-removal",
+    },
+    Rule {
+        name: "a vote request of Go etcd implies a promotion",
+        file: "missed_change.rs",
+        expression: "self.promotion_implied_by(message)",
+        without: "None::<EntryId>",
+        scenario: "unaware-voter-and-go",
+    },
+    Rule {
+        name: "a peer's commit index covers only its own entries",
+        file: "missed_change.rs",
+        expression: "self.log.matches(later)",
+        without: "true",
+        scenario: "overwritten-promotion",
+    },
+    Rule {
+        name: "a follower tells its leader of a committed change",
+        file: "missed_change.rs",
+        expression: "kind == MessageType::MsgHeartbeatResp",
+        without: "false",
+        scenario: "unaware-of-removal",
     },
     // Decision 15.
     Rule {
@@ -274,7 +310,7 @@ pub const RULES: &[Rule] = &[
         file: "pair.rs",
         expression: "!response.reject",
         without: "true",
-        scenario: "missed-promotion",
+        scenario: "promotion-and-stale-leader",
     },
     Rule {
         name: "that learner is asked",
