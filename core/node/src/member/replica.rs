@@ -37,12 +37,15 @@ pub(crate) struct Replica {
     pub supervisor: Supervisor,
     pub timers: Timers,
     pub marker_guard: MarkerGuard,
+    /// The backend had this member's removal at boot.
+    pub has_booted_removed: bool,
 }
 
 impl Replica {
     pub fn new(settings: Settings, ids: RequestIds, raft: Raft, apply: ApplyStage) -> Self {
         let (outbox, connections) = (Outbox::default(), Vec::new());
         Self {
+            has_booted_removed: apply.applier().cluster().is_removed(settings.own),
             settings,
             ids,
             raft,

@@ -113,7 +113,14 @@ pub fn survey_directory(
     };
     // The checks of a start that keeps the way back open.
     let check = |max_learners| {
-        check(&BootLimits { hold: facts.held(), max_learners }, &paths, &root, &scan, &cluster, &log)
+        check(
+            &BootLimits { hold: facts.held(), max_learners, rejects_removed: true },
+            &paths,
+            &root,
+            &scan,
+            &cluster,
+            &log,
+        )
     };
     // The directory does not record `--max-learners`, by which the WAL's additions of learners are accepted.
     let gap = resolved.and_then(|resolved| check(1).or_else(|_| check(usize::MAX)).map(|()| resolved.gap));

@@ -312,8 +312,12 @@ pub(crate) async fn boot_as(
     disk: Arc<dyn Disk>,
     config: &BootConfig,
     newcomer: Newcomer<'_>,
+    auto_rejoin: bool,
 ) -> Result<Booted, Unbootable> {
-    open(cx, disk, config, &BootLimits::of(config), newcomer).await
+    let mut demands = BootLimits::of(config);
+    // The start table decides whether a removed member joins again.
+    demands.rejects_removed |= auto_rejoin;
+    open(cx, disk, config, &demands, newcomer).await
 }
 
 /// Boots the member again within the same process, after a snapshot install or a repair. It inherits `carry_over`.

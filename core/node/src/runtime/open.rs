@@ -47,7 +47,7 @@ impl Runtime {
             received_index::discard(&*disk, &paths.snap);
         }
         let Unbootable { directory, mut error } =
-            match boot_as(cx, disk.clone(), &config, newcomer(&features)).await {
+            match boot_as(cx, disk.clone(), &config, newcomer(&features), features.auto_rejoin).await {
                 Ok(booted) => return Self::running(disk, config, features, booted),
                 Err(rejection) => rejection,
             };
@@ -91,7 +91,8 @@ impl Runtime {
                 let (data_dir, wal_dir) = (&config.data_dir, config.wal_dir.as_deref());
                 lost_wal::check_replaceable(&*disk, data_dir, wal_dir)?;
                 let aside = lost_wal::set_aside(cx, &*disk, data_dir, wal_dir).await?;
-                let booted = boot_as(cx, disk.clone(), &config, newcomer(&features)).await?;
+                let booted =
+                    boot_as(cx, disk.clone(), &config, newcomer(&features), features.auto_rejoin).await?;
                 let mut runtime = Self::running(disk, config, features, booted)?;
                 runtime.events.extend(aside.map(RuntimeEvent::FilesSetAside));
                 Ok(runtime)

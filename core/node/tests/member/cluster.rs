@@ -1,11 +1,12 @@
 //! A member of three, whose messages the test carries.
 
 use crate::common::config;
+use backend::WriterStep;
 use membership::{Change, Member};
 use node::{BootConfig, Booted, Input, Output, Timing, boot};
 use prost::Message as _;
 use proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
-use proto::raftpb::{ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata};
+use proto::raftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot, SnapshotMetadata};
 use proto::walpb;
 use std::path::Path;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use vfs::{Disk, Job, drive};
 struct One {
     disk: MemDisk,
     member: node::Member,
+    writer: backend::Writer,
     now: u64,
     wake_at: Option<u64>,
     sent: Vec<Message>,
@@ -37,13 +39,17 @@ impl One {
     fn boot_by(config: BootConfig, founders: &[&str]) -> Self {
         let cluster = founders.iter().map(|name| ((*name).into(), vec![format!("http://{name}:2380")]));
         let config = BootConfig { initial_cluster: cluster.collect(), ..config };
-        let disk = MemDisk::new();
+        Self::boot_on(MemDisk::new(), config).unwrap()
+    }
+
+    fn boot_on(disk: MemDisk, config: BootConfig) -> Result<Self, node::BootError> {
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-        let Booted { member, .. } =
-            drive(&disk, Job::new(move |cx| async move { boot(&cx, shared, config).await })).unwrap();
+        let Booted { member, writer, .. } =
+            drive(&disk, Job::new(move |cx| async move { boot(&cx, shared, config).await }))?;
         let mut one = Self {
             disk,
             member,
+            writer,
             now: 0,
             wake_at: None,
             sent: Vec::new(),
@@ -51,7 +57,27 @@ impl One {
             is_removed: false,
         };
         one.run();
-        one
+        Ok(one)
+    }
+
+    fn receive(&mut self, message: Message) {
+        self.member.handle(Input::Message(Box::new(message)));
+        self.run();
+    }
+
+    /// The backend takes nothing until this is called.
+    fn write_backend(&mut self) {
+        let mut resume = Ok(());
+        loop {
+            match self.writer.step(std::mem::replace(&mut resume, Ok(()))) {
+                WriterStep::Perform(effect) => resume = effect.perform(&self.disk),
+                WriterStep::Event(event) => self.member.handle(Input::Backend(node::BackendEvent(event))),
+                WriterStep::Pause => {}
+                WriterStep::Idle => return,
+                WriterStep::Failed(error) => panic!("{error}"),
+            }
+            self.run();
+        }
     }
 
     fn run(&mut self) {
@@ -61,6 +87,7 @@ impl One {
                     let result = effect.perform(&self.disk);
                     self.member.handle(Input::LogPerformed(result));
                 }
+                Output::Backend(task) => self.writer.submit(task),
                 Output::Send(messages) => self.sent.extend(messages),
                 Output::WakeAt(at) => self.wake_at = Some(at),
                 Output::Halt(reason) => panic!("{reason}"),
@@ -586,4 +613,71 @@ fn a_member_that_was_removed_ends() {
     one.member.handle(Input::Removed);
     one.run();
     assert!(one.is_removed);
+}
+
+/// The disk of a member that has applied its own removal, and has exited.
+fn removed_from(founders: &[&str]) -> MemDisk {
+    let mut one = One::boot_with(founders);
+    let change =
+        one.member.applier().encode_change(&Change::Remove(member_id("default")), types::RequestId(0));
+    let (index, data) = (founders.len() as u64, Some(change.encode_to_vec().into()));
+    let entries = vec![Entry { r#type: EntryType::EntryConfChange as i32, term: 2, index: index + 1, data }];
+    let append = Message { r#type: MessageType::MsgApp as i32, log_term: 1, index, entries, ..heartbeat() };
+    one.receive(Message { commit: index + 1, ..append });
+    one.pass_to(SECOND / 2);
+    one.write_backend();
+    one.pass_to(2 * SECOND);
+    assert!(one.is_removed);
+    one.disk.kill()
+}
+
+#[test]
+fn a_removed_member_restarts_only_to_vote_for_the_last_voter() {
+    let disk = removed_from(&["default", "m2"]);
+    let mut one = One::boot_on(disk.kill(), config()).unwrap();
+    one.pass_to(60 * SECOND);
+    assert_eq!(one.count(MessageType::MsgPreVote), 0);
+    one.receive(Message {
+        r#type: MessageType::MsgVote as i32,
+        term: 3,
+        log_term: 2,
+        index: 3,
+        commit: 0,
+        ..heartbeat()
+    });
+    assert!(one.sent.iter().any(|it| it.r#type() == MessageType::MsgVoteResp && !it.reject));
+    one.member.handle(Input::Removed);
+    one.run();
+    assert!(one.is_removed);
+
+    for (disk, forces_new_cluster) in [(disk, true), (removed_from(&["default", "m2", "m3"]), false)] {
+        let error = One::boot_on(disk, BootConfig { forces_new_cluster, ..config() }).err().unwrap();
+        assert!(error.to_string().contains("permanently removed"), "{error}");
+    }
+}
+
+/// The history report of a peer at the last bootstrap entry, with a digest of 0 that began at entry `lineage`.
+fn history_report(from: &str, lineage: u8) -> Message {
+    let context =
+        [b"oxetcd-history-1\x12\x02\x08".as_slice(), &[lineage], b"\x1a\x04\x08\x03\x10\x01"].concat();
+    let (r#type, from) = (MessageType::MsgSnapStatus as i32, member_id(from).0);
+    Message { r#type, from, context: Some(context.into()), ..Message::default() }
+}
+
+#[test]
+fn a_suspended_member_takes_no_snapshot_from_a_peer_whose_digest_it_cannot_compare() {
+    let installs_after = |reports: &[&Message]| {
+        let mut one = One::boot();
+        reports.iter().for_each(|report| one.receive((*report).clone()));
+        one.pass_to(3 * SECOND);
+        let metadata = SnapshotMetadata { conf_state: one.member.raft().conf_state(), index: 100, term: 2 };
+        let snapshot = Some(Snapshot { data: None, metadata });
+        let message = Message { r#type: MessageType::MsgSnap as i32, snapshot, ..heartbeat() };
+        one.member.handle(Input::Snapshot(Box::new(message)));
+        one.member.status().commit == LogIndex(100)
+    };
+    let (repaired_leader, other_history) = (history_report("m2", 3), history_report("m3", 0));
+    assert!(!installs_after(&[&repaired_leader, &other_history]));
+    assert!(installs_after(&[&repaired_leader]), "the member is not suspended");
+    assert!(installs_after(&[&other_history]), "a Go leader never has a digest");
 }

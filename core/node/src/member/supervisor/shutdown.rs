@@ -48,9 +48,11 @@ fn finish(replica: &mut Replica, event: Event) {
     replica.supervisor.report(Evidence::HandedOver);
 }
 
-/// Ends a member a while after it has applied its own removal.
+/// Ends a member a while after it has applied its own removal. If it is started again, it votes and acknowledges until a peer rejects
+/// it, as in etcd: only that shows that the peer knows of the removal.
 pub(crate) fn leave_if_removed(replica: &mut Replica, now: u64) {
-    if replica.timers.get(Timer::Leave).is_none() && replica.cluster().is_removed(replica.settings.own) {
+    let is_newly_removed = replica.cluster().is_removed(replica.settings.own) && !replica.has_booted_removed;
+    if is_newly_removed && replica.timers.get(Timer::Leave).is_none() {
         replica.timers.set(Timer::Leave, now + LEAVE_NS);
         // A last voter leads as soon as it learns that the removal is committed. A transfer could overtake that news: in its new
         // term the voter would ignore this member's heartbeats, and need this member's vote forever.

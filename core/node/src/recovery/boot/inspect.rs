@@ -13,11 +13,17 @@ use types::Version;
 pub(crate) struct BootLimits {
     pub hold: Option<Version>,
     pub max_learners: usize,
+    /// A removed member is rejected even if the last voter may need its vote.
+    pub rejects_removed: bool,
 }
 
 impl BootLimits {
     pub fn of(config: &BootConfig) -> Self {
-        Self { hold: config.hold, max_learners: config.max_learners }
+        Self {
+            hold: config.hold,
+            max_learners: config.max_learners,
+            rejects_removed: config.forces_new_cluster,
+        }
     }
 }
 
@@ -51,7 +57,9 @@ pub(crate) fn check(
         );
         return Err(paths.refused(reason).into());
     }
-    if cluster.is_removed(log.own()) {
+    // The last voter may not know that the removal is committed, and is then no quorum without this member.
+    let may_be_needed = cluster.voters().count() == 1 && !demands.rejects_removed;
+    if cluster.is_removed(log.own()) && !may_be_needed {
         return Err(paths.refused(format!(
             "member {} was permanently removed from its cluster; add it again with an empty data directory",
             log.own()
