@@ -26,6 +26,8 @@ jobs:
             build: test
             # Its kubelet needs cgroup v1, which GitHub's own runners do not have.
             runner: ${{ vars.CGROUP_V1_RUNNER }}
+          - steps: mutants
+            build: mutants
           - steps: semver
             build: semver
           - steps: build leader-losses mixes

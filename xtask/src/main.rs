@@ -22,6 +22,7 @@ mod interop;
 mod kubernetes;
 mod mixes;
 mod model;
+mod mutants;
 mod oracle;
 mod patroni;
 mod prerequisites;
@@ -205,6 +206,8 @@ enum Task {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<String>,
     },
+    /// Takes one rule at a time out of a copy of the production code. The simulator must find each of these bugs.
+    Mutants(mutants::Options),
     /// Compares our consensus with Go's raft library, step by step; `cargo xtask oracle --help` has its options.
     #[command(disable_help_flag = true)]
     Oracle {
@@ -282,6 +285,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Fuzz { target, seconds, .. } => fuzz::run(target.as_deref(), fuzz::Mode::Guided { seconds }),
         Task::Sim { arguments } => sim::run(&arguments),
         Task::Model { arguments } => model::run(&arguments),
+        Task::Mutants(options) => mutants::run(&options),
         Task::Oracle { arguments } => oracle::run(&arguments),
         Task::Compare { arguments } => compare::run(&arguments),
         Task::Profile { arguments } => compare::profile(&arguments),

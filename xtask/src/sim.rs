@@ -83,6 +83,7 @@ mod tests {
     #[test]
     fn every_mode_of_the_simulator_is_listed() {
         let flags = include_str!("../../sim/src/main.rs").matches(r#"group = "mode""#).count();
-        assert_eq!(super::MODES.len(), 1 + flags);
+        let sweeps = include_str!("../../sim/src/modes.rs").matches("    mode(").count();
+        assert_eq!(super::MODES.len(), sweeps + flags);
     }
 }
