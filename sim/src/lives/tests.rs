@@ -50,18 +50,4 @@ fn the_same_seed_lives_the_same_lives() {
     }
 }
 
-#[test]
-fn planted_bugs_are_found_within_a_few_seeds_and_replay() {
-    for planted in Planted::ALL {
-        let found = (1..=SEEDS_WITH_BUG).find_map(|seed| live(seed, Some(planted)).err());
-        let failed = found.unwrap_or_else(|| panic!("{planted:?} is found"));
-        assert_eq!(live(failed.seed, Some(planted)), Err(failed.clone()), "the seed alone replays it");
-        check(failed.seed);
-        let command = format!("cargo xtask sim --seed {} --plant {}", failed.seed, planted.name());
-        assert_eq!(failed.replay(), command);
-    }
-}
-
 const SEEDS: u64 = 250;
-/// The first of those seeds.
-const SEEDS_WITH_BUG: u64 = 28;

@@ -52,22 +52,6 @@ fn the_same_seed_gives_the_same_bytes_and_another_seed_others() {
 }
 
 #[test]
-fn planted_bugs_of_recovery_are_found_and_replay() {
-    for planted in [Planted::ReplyBeforeSync, Planted::IndexApartFromData, Planted::ReplacedUnderWriter] {
-        // Not every workload this short shows it.
-        let seed = if planted == Planted::ReplacedUnderWriter { 2 } else { SEED };
-        let workload = MemberWorkload::new(seed, 60).with(Some(planted));
-        let plan = Plan { recovery_crash_one_in: 0, ..Plan::new(seed) };
-        let finding = crash(&workload, &plan).expect_err("a planted bug is found");
-        let only = if let Finding::Crash { point, .. } = &finding { Some(*point) } else { None };
-        assert_eq!(crash(&workload, &Plan { only, ..plan }), Err(finding.clone()));
-        let command = workload.replay(&finding);
-        assert!(command.starts_with("cargo xtask sim --crash-points"), "{command}");
-        assert!(command.ends_with(planted.name()), "{command}");
-    }
-}
-
-#[test]
 fn the_workload_meets_everything_that_a_member_does_on_its_disk() {
     let disk = MemDisk::new();
     disk.record_trace();

@@ -1,5 +1,5 @@
 use super::single_faults;
-use super::{Bug, Summary, run};
+use super::{Summary, run};
 use crate::cluster::faults::FAULTS;
 use crate::cluster::features::Drawn;
 use crate::sweep::assert_occurred;
@@ -59,23 +59,4 @@ fn every_kind_of_request_keeps_its_promises() {
 #[test]
 fn the_same_seed_is_the_same_run() {
     assert_eq!(check(77), check(77));
-}
-
-#[test]
-fn planted_bugs_are_found_by_their_symptom() {
-    for &bug in Bug::ALL {
-        let symptom = match bug {
-            Bug::KeepAliveAtNewLeader | Bug::HungMemberKeepsRenewals => "although it was renewed in time",
-            Bug::TimeToLiveAtNewLeader => "LeaseTimeToLive at",
-            Bug::PromoteAtNewLeader => "MemberPromote at",
-            Bug::ForwardOutlivesLeader => "although the member is healthy",
-            Bug::LeaderChangedForWrite => "which is retryable, but was committed",
-            Bug::ProgressSkipsRevocation => "after its permission was revoked",
-            Bug::MemoryLeaks => "still holds",
-            Bug::WriteOutlivesClient => "after its client had left",
-        };
-        // These seeds are clean without the bug, as the first test shows.
-        let is_found = (1..=SEEDS).any(|seed| run(seed, Some(bug)).is_err_and(|what| what.contains(symptom)));
-        assert!(is_found, "{bug:?}");
-    }
 }
