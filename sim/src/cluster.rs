@@ -6,7 +6,6 @@
 
 pub mod api;
 mod backup;
-mod bugs;
 mod checker;
 mod clients;
 mod disaster;
@@ -36,8 +35,8 @@ mod watchers;
 
 use crate::crash::{Panicked, is_one_line};
 use crate::machine::{Driving, End, Pace, Seen};
+pub use crate::retired::ClusterBug as Bug;
 use crate::shape::Shape;
-pub use bugs::Bug;
 use checker::Checker;
 use clients::Clients;
 use faults::Moment;
@@ -62,15 +61,8 @@ const ELECTION_NS: u64 = SECOND_NS;
 /// # Errors
 /// The first thing that is wrong, or that a mutant has replaced `bug`.
 pub fn run(seed: u64, bug: Option<Bug>) -> Result<Summary, Failed> {
-    if let Some(planted) = bug {
-        return Err(Failed {
-            seed,
-            bug,
-            at_ms: 0,
-            what: format!("a mutant has replaced {}", planted.name()),
-        });
-    }
-    Ok(Cluster::play(Preset::Any, seed, None)?.summary())
+    crate::retired::reject(bug.map(Bug::name)).map_err(|what| Failed { seed, bug, at_ms: 0, what })?;
+    Ok(Cluster::play(Preset::Any, seed)?.summary())
 }
 
 pub(crate) fn run_any(seed: u64) -> Result<rot::Counts, String> {
@@ -78,7 +70,7 @@ pub(crate) fn run_any(seed: u64) -> Result<rot::Counts, String> {
 }
 
 fn run_preset(preset: Preset, seed: u64) -> Result<rot::Counts, String> {
-    let mut cluster = Cluster::play(preset, seed, None).map_err(|failed| failed.to_string())?;
+    let mut cluster = Cluster::play(preset, seed).map_err(|failed| failed.to_string())?;
     cluster.counts.extend(cluster.summary().counts());
     Ok(cluster.counts)
 }

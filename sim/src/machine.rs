@@ -6,25 +6,24 @@
 
 mod bounds;
 mod index_file;
-mod planted;
 mod scrub;
 
 pub(crate) use index_file::index_policy;
 
-pub use planted::Planted;
+pub use crate::retired::Planted;
 
-use backend::{Event, FileState, Task, Writer, WriterStep};
+use backend::{Event, Writer, WriterStep};
 use node::{
     Action, BackendEvent, BootConfig, BootError, BootInfo, Completion, Event as MemberEvent, Features,
     HashRequest, HistoryEvent, Input, Member, OutgoingSnapshot, Output, Reply, Runtime, RuntimeEvent,
     Scrubber, Standing, View,
 };
 use proto::raftpb::Message;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 use stdx::prng::Prng;
-use types::{LogIndex, RequestId, Revision};
+use types::{LogIndex, RequestId};
 use vfs::mem::{MemDisk, Pending};
 use vfs::{Disk, Effect, Job, drive};
 
@@ -83,7 +82,7 @@ impl Pace {
 pub struct Driving {
     /// How long things take.
     pub pace: Pace,
-    /// A bug, if one is wanted.
+    /// Must be `None`.
     pub planted: Option<Planted>,
     /// Where every draw comes from.
     pub rng: Prng,
@@ -154,14 +153,9 @@ type Begun = vfs::Result<Pending>;
 
 enum Due {
     LogSynced(Begun),
-    /// Planted: the log hears of the end before it.
-    LogToldEarly,
-    LogSyncedUnheard(Begun),
     WriterSynced(Begun),
     WriterRested,
     News(Event),
-    /// Planted: a copy of the backend file takes its place, and the member hears that it was defragmented.
-    FileReplaced,
     WriterFailed(String),
     Wake,
     Continue,
@@ -194,16 +188,7 @@ pub struct Machine {
     is_stopping: bool,
     /// See [`Machine::slow_wal`].
     slow_wal: (u64, u64),
-    /// The commits that the writer was given and whose news are to come; true for those that the member does not know of.
-    /// Kept only for bugs that make two of one.
-    commits: VecDeque<bool>,
-    /// The backend file is being made anew; kept only for [`Planted::IndexApartInUpkeep`].
-    defragments: bool,
     news_at: u64,
-    /// The newest state of the backend file that the writer told of; kept only for [`Planted::ReplacedUnderWriter`].
-    file: Option<FileState>,
-    /// The deletions that the writer was given; kept only for [`Planted::DeletionCompacted`].
-    deletions: BTreeSet<Revision>,
     driving: Driving,
     now: u64,
     due: BTreeMap<(u64, u64), Due>,
@@ -240,6 +225,7 @@ impl Machine {
         driving: Driving,
         now: u64,
     ) -> Self {
+        assert_eq!(crate::retired::reject(driving.planted.map(Planted::name)), Ok(()));
         let (writer, corrected) = (booted.0, &booted.1.corrected_members);
         assert!(corrected.is_empty(), "the database has wrong records of members {corrected:?}");
         let mut machine = Self {
@@ -253,11 +239,7 @@ impl Machine {
             writer_syncs: false,
             is_stopping: false,
             slow_wal: (0, 0),
-            commits: VecDeque::new(),
-            defragments: false,
             news_at: 0,
-            file: None,
-            deletions: BTreeSet::new(),
             driving,
             now,
             due: BTreeMap::new(),
@@ -453,8 +435,6 @@ impl Machine {
         self.now = self.now.max(at);
         match due {
             Due::LogSynced(pending) => self.log_synced(pending),
-            Due::LogToldEarly => self.complete(Completion::Wal(Ok(()))),
-            Due::LogSyncedUnheard(pending) => drop(pending.and_then(Pending::finish)),
             Due::WriterSynced(pending) => {
                 self.writer_syncs = false;
                 let result = pending.and_then(Pending::finish);
@@ -465,10 +445,9 @@ impl Machine {
                 self.rouse_writer();
             }
             Due::News(event) => {
-                self.hear(event);
+                self.runtime.handle(Input::Backend(BackendEvent(event)));
                 self.write_index();
             }
-            Due::FileReplaced => self.replace_file(),
             Due::WriterFailed(reason) => self.complete(Completion::WriterFailed(reason)),
             Due::Wake | Due::Continue => self.runtime.handle(Input::Wake),
             Due::Scrub => self.scrub(),
@@ -531,7 +510,7 @@ impl Machine {
         match output {
             Output::PerformLog(target) => self.sync_log(&target),
             Output::Backend(task) => {
-                self.submit(task);
+                self.writer.submit(task);
                 self.rouse_writer();
             }
             Output::Publish(view) => return Some(Seen::View(view)),
@@ -560,18 +539,7 @@ impl Machine {
         let pending = self.disk.begin(target);
         let extra = if self.now < self.slow_wal.1 { self.slow_wal.0 } else { 0 };
         let at = self.now + extra + self.draw_sync(|pace| pace.log_sync);
-        if self.driving.planted == Some(Planted::ReplyBeforeSync) {
-            self.push(self.now, Due::LogToldEarly);
-            self.push(at, Due::LogSyncedUnheard(pending));
-        } else {
-            self.push(at, Due::LogSynced(pending));
-        }
-    }
-
-    fn submit(&mut self, task: Task) {
-        if let Some(task) = self.spoil_task(task) {
-            self.writer.submit(task);
-        }
+        self.push(at, Due::LogSynced(pending));
     }
 
     fn rouse_writer(&mut self) {
@@ -597,7 +565,6 @@ impl Machine {
                     return self.push(at, Due::WriterSynced(pending));
                 }
                 WriterStep::Event(event) => {
-                    self.note_file(&event);
                     // News travel one way: none overtakes another.
                     self.news_at = self.news_at.max(self.now + self.draw(|pace| pace.news));
                     self.push(self.news_at, Due::News(event));
@@ -617,12 +584,6 @@ impl Machine {
                     return self.push(at, Due::WriterFailed(error.to_string()));
                 }
             }
-        }
-    }
-
-    fn hear(&mut self, event: Event) {
-        if !self.is_kept_back(&event) {
-            self.runtime.handle(Input::Backend(BackendEvent(event)));
         }
     }
 

@@ -83,7 +83,7 @@ fn main() -> ExitCode {
     TRACE.store(arguments.trace, std::sync::atomic::Ordering::Relaxed);
     let mut progress = Progress::new();
     let outcome = if let Some(name) = &arguments.plant {
-        Err(Found { what: format!("a mutant has replaced {name}"), replay: "cargo xtask mutants".into() })
+        Err(Found { what: "mutants have replaced --plant".into(), replay: sim::retired::replacement(name) })
     } else if arguments.crash_points || arguments.faults {
         enumerations(&arguments, &mut progress)
     } else {

@@ -45,7 +45,7 @@ impl MemberWorkload {
         )
     }
 
-    /// The same with a bug in it.
+    /// With a bug it fails, and names the mutant to run instead.
     #[must_use]
     pub fn with(self, planted: Option<Planted>) -> Self {
         Self { planted, ..self }

@@ -54,7 +54,7 @@ pub struct Start<'a> {
     pub shape: &'a Shape,
     /// Number of the start, from 0.
     pub life: u64,
-    /// A bug, if one is wanted.
+    /// Must be `None`.
     pub planted: Option<Planted>,
     /// Where every draw comes from.
     pub seed: u64,
@@ -71,6 +71,7 @@ impl Start<'_> {
     /// # Errors
     /// [`Stop::Halted`] if it does not come so far, [`Stop::Wrong`] if it stands still.
     pub fn boot(&self, disk: &MemDisk) -> Result<Started> {
+        crate::retired::reject(self.planted.map(Planted::name)).map_err(Stop::Wrong)?;
         let driving = Driving { pace: self.shape.pace, planted: self.planted, rng: self.rng("pace") };
         let booted = Machine::boot(disk, self.shape.config(self.life), driving);
         let (mut machine, info) = booted.map_err(|error| Stop::Halted(error.to_string()))?;

@@ -25,16 +25,12 @@ pub struct Watching {
     rng: Prng,
     streams: Vec<StreamId>,
     clients: Clients,
-    planted: Option<Planted>,
 }
 
 struct Clients {
     /// Messages that the client of a stream still takes.
     room: BTreeMap<StreamId, u64>,
     watchers: BTreeMap<(StreamId, i64), Watcher>,
-    /// The last message that each stream had; kept only for [`Planted::EventsRepeated`].
-    last: BTreeMap<StreamId, Message>,
-    planted: Option<Planted>,
     /// The first thing that was wrong.
     wrong: Option<String>,
 }
@@ -54,9 +50,9 @@ impl Watching {
         let mut hub = Hub::new(view.clone());
         let streams: Vec<StreamId> = (0..STREAMS).map(|_| hub.open()).collect();
         let room = streams.iter().map(|stream| (*stream, 1)).collect();
-        let clients =
-            Clients { room, watchers: BTreeMap::new(), last: BTreeMap::new(), planted, wrong: None };
-        Self { hub, rng, streams, clients, planted }
+        let wrong = crate::retired::reject(planted.map(Planted::name)).err();
+        let clients = Clients { room, watchers: BTreeMap::new(), wrong };
+        Self { hub, rng, streams, clients }
     }
 
     /// Shows the next view, of which `model` knows all history; watchers come, stall and go.
@@ -75,19 +71,11 @@ impl Watching {
                     self.clients.watchers.remove(&(stream, watch_id));
                 }
             }
-            3 if self.planted == Some(Planted::ProgressOvertakes) => {
-                let revision = self.hub.revision();
-                let message = Message { watch_id: -1, revision, content: Content::Progress };
-                self.clients.take(stream, &message, model);
-            }
             3 => self.hub.ask_progress(stream),
             4 => self.hub.tick(stream),
             5..8 => {
                 let room = 1 + self.rng.below(8);
                 self.clients.room.insert(stream, room);
-                if let Some(message) = self.clients.last.remove(&stream) {
-                    self.clients.take(stream, &message, model);
-                }
                 self.hub.resume(stream);
             }
             _ => {}
@@ -142,17 +130,10 @@ impl Watching {
             no_deletes: self.rng.chance(1, 5),
             previous: self.rng.chance(1, 2),
         };
-        let from = match self.planted {
-            Some(Planted::FutureIgnored) => start_revision.min(newest + 1),
-            Some(Planted::CompactedSkipped) if start_revision > 0 => {
-                start_revision.max(model.compact_revision() + 1)
-            }
-            _ => start_revision,
-        };
         let spec = Spec {
             watch_id: 0,
             range: range.clone(),
-            start_revision: from,
+            start_revision,
             wants,
             takes_fragments: false,
             wants_progress: self.rng.chance(1, 2),
@@ -174,11 +155,6 @@ impl Watching {
 
 impl Clients {
     fn take(&mut self, stream: StreamId, message: &Message, model: &Model) -> Room {
-        match self.planted {
-            Some(Planted::EventsDropped) if self.room.get(&stream) == Some(&0) => return Room::Left,
-            Some(Planted::EventsRepeated) => drop(self.last.insert(stream, message.clone())),
-            _ => {}
-        }
         let is_about =
             |(of, id): &(StreamId, i64)| *of == stream && (message.watch_id == *id || message.watch_id == -1);
         for (id, watcher) in self.watchers.iter_mut().filter(|(id, _)| is_about(id)) {
@@ -188,8 +164,7 @@ impl Clients {
         }
         let room = self.room.entry(stream).or_default();
         *room = room.saturating_sub(1);
-        let drops = self.planted == Some(Planted::EventsDropped);
-        if *room == 0 && !drops { Room::Full } else { Room::Left }
+        if *room == 0 { Room::Full } else { Room::Left }
     }
 }
 

@@ -8,7 +8,6 @@
 //! Watchers get each event once, and none after a revocation. Limits are drawn from the seed, and all memory is returned.
 //! Small requests starve no large one, and callers that give up on a lock leave no key.
 
-mod bugs;
 mod bulk;
 mod client;
 mod driver;
@@ -35,7 +34,7 @@ mod world;
 
 use crate::cluster::sim_node::SimNode;
 use crate::cluster::{Cluster, ELECTION_NS, Preset, SECOND_NS, Text};
-pub use bugs::Bug;
+pub use crate::retired::ApiBug as Bug;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 pub(super) use world::{Phase, World};
@@ -77,12 +76,13 @@ impl std::fmt::Display for Summary {
     }
 }
 
-/// Runs the cluster of `seed`, with a planted bug if one is given.
+/// Runs the cluster of `seed`.
 ///
 /// # Errors
-/// The first broken invariant.
+/// The first broken invariant, or that a mutant has replaced `bug`.
 pub fn run(seed: u64, bug: Option<Bug>) -> Result<Summary, String> {
-    let cluster = Cluster::play(Preset::Api, seed, bug).map_err(|failed| failed.to_string())?;
+    crate::retired::reject(bug.map(Bug::name))?;
+    let cluster = Cluster::play(Preset::Api, seed).map_err(|failed| failed.to_string())?;
     let mut summary = cluster.world.map(|world| world.summary.take()).unwrap_or_default();
     summary.reached.extend(cluster.counts);
     Ok(summary)

@@ -11,11 +11,11 @@ use stdx::prng::Prng;
 
 impl Cluster {
     /// Runs the cluster of `seed` to its end.
-    pub(super) fn play(preset: Preset, seed: u64, bug: Option<api::Bug>) -> Result<Self, Failed> {
+    pub(super) fn play(preset: Preset, seed: u64) -> Result<Self, Failed> {
         // The presets share no run.
         let mut rng = Prng::new(seed ^ stdx::fnv::fnv1a_64(format!("{preset:?}").as_bytes()));
         let plan = Plan::of(preset, &mut rng);
-        let world = plan.uses_api.then(|| Rc::new(api::World::new(seed, bug)));
+        let world = plan.uses_api.then(|| Rc::new(api::World::new(seed)));
         let mut cluster = Self { world: world.clone(), is_tended: true, ..Self::with_plan(seed, rng, plan) };
         cluster.trace(|| format!("{:?}", cluster.plan));
         let outcome = guarded(|| cluster.run());

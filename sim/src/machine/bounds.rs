@@ -28,13 +28,8 @@ impl Machine {
         // Each waiting request has a client, and clients are limited by the memory budget. A member that stops takes no proposals.
         assert!(commits <= COMMITS_MAX + waiting_requests || self.is_stopping, "{queues:?}");
         assert!(wal_tasks <= WAL_TASKS_MAX && queues.parked_bytes <= PARKED_BYTES_MAX, "{queues:?}");
-        // A compaction and a defragmentation. Planted bugs submit more.
+        // A compaction and a defragmentation.
         let (writer_commits, chores) = self.writer.queued();
-        if self.driving.planted.is_none() {
-            assert!(
-                writer_commits <= commits && queues.maintenance_tasks + chores <= 2,
-                "{chores}, {queues:?}"
-            );
-        }
+        assert!(writer_commits <= commits && queues.maintenance_tasks + chores <= 2, "{chores}, {queues:?}");
     }
 }

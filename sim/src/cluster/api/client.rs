@@ -120,8 +120,7 @@ impl Client {
     ) -> Result<()> {
         let (world, host, id) = (&self.world, caller.host(), caller.settings().id);
         let (task, began, phase) = (world.executor.current(), world.now(), world.phase());
-        let at_follower = (host.leader() != Some(id)).then_some(id);
-        world.rpcs.borrow_mut().insert(task, Rpc { method, at_follower, proposed: Vec::new() });
+        world.rpcs.borrow_mut().insert(task, Rpc { method, proposed: Vec::new() });
         let requires_leader = phase != Phase::SingleFaults && world.below(4) == 0;
         let served = host.run(Box::pin(async {
             overload::admit(host, &caller.account, path_of(method), 0)?;
@@ -142,7 +141,7 @@ impl Client {
                 *world.summary.borrow_mut().succeeded.entry(method).or_default() += 1;
                 return Ok(());
             }
-            Some(Err(error)) => world.spoil_error(error),
+            Some(Err(error)) => error,
             None => Error::new(Code::DeadlineExceeded, "no response"),
         };
         *world.summary.borrow_mut().failed.entry(error.to_string()).or_default() += 1;

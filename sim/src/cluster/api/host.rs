@@ -1,9 +1,9 @@
 //! The network threads of one simulated process.
 
+use super::World;
 use super::executor::{Boxed, TaskId};
 use super::overload::Admitted;
 use super::watch_host::Watching;
-use super::{Bug, World};
 use crate::machine::Seen;
 use api::Identity;
 use apply::Answer;
@@ -235,12 +235,11 @@ impl Host for SimHost {
     }
 
     fn published(&self) -> Option<Arc<View>> {
-        self.view.borrow().clone().map(|view| self.spoil_view(view))
+        self.view.borrow().clone()
     }
 
     fn leader(&self) -> Option<MemberId> {
-        let leader = self.published()?.leader?;
-        (leader != self.settings.id || !self.world.hides_election_of(leader)).then_some(leader)
+        self.published()?.leader
     }
 
     fn since_leader_change(&self) -> Duration {
@@ -248,8 +247,7 @@ impl Host for SimHost {
     }
 
     async fn leader_change(&self, known: Option<MemberId>) {
-        let is_noticed = self.world.bug != Some(Bug::ForwardOutlivesLeader) || known.is_none();
-        self.until(|| (is_noticed && self.leader() != known).then_some(())).await;
+        self.until(|| (self.leader() != known).then_some(())).await;
     }
 
     async fn deletion(self: &Rc<Self>, key: Bytes, revision: i64) -> Result<()> {
@@ -286,9 +284,7 @@ impl Host for SimHost {
     }
 
     fn withdraw(&self, id: RequestId) {
-        if self.world.bug != Some(Bug::WriteOutlivesClient) {
-            self.withdrawn.borrow_mut().push(id);
-        }
+        self.withdrawn.borrow_mut().push(id);
     }
 
     fn transfer_leader(&self, to: MemberId) {
@@ -300,7 +296,6 @@ impl Host for SimHost {
     }
 
     async fn post(&self, url: &str, request: &PeerRequest) -> std::result::Result<PeerResponse, PeerError> {
-        self.world.spoil_route(request.route)?;
         self.ask_peer(url, async |peer| service::peer::serve(peer, request.clone()).await).await
     }
 

@@ -148,7 +148,6 @@ pub async fn flood(world: Rc<World>) {
         let held: Vec<_> = hosts.iter().map(|host| fill(host)).collect();
         world.think(4000).await;
         drop(held);
-        hosts.iter().for_each(|host| world.leak(host));
         if let Some(host) = world.pick(hosts.iter()).filter(|_| world.below(4) == 0) {
             let budget = host.overload().clients.budget();
             host.admitted.full_since.set(budget.check_stored(1 << 30, 1 << 30).then(|| host.now()));

@@ -1,7 +1,6 @@
 //! A simulated process as the host of watch streams. Views reach them through a queue that is sometimes late, as when a
 //! network thread is preempted.
 
-use super::executor::TaskId;
 use super::host::SimHost;
 use super::watch_stream::SimResponses;
 use node::View;
@@ -27,10 +26,6 @@ pub struct Watching {
     pub watchers: Cell<usize>,
     /// Watchers that an I/O error has removed from the hub. Each is charged until its stream's task has ended.
     pub failed: Cell<usize>,
-    /// For a planted bug: the auth store of the last view from the queue.
-    pub shown_auth: RefCell<Option<Arc<auth::Auth>>>,
-    /// For the same: the task that is handling a progress request.
-    pub progress_task: Cell<Option<TaskId>>,
 }
 
 impl SimHost {
@@ -51,7 +46,6 @@ impl SimHost {
         }
         for view in self.watching.views.take() {
             self.watching.sessions.show(&*self, &view);
-            self.watching.shown_auth.replace(Some(view.state.auth.clone()));
         }
     }
 }
@@ -66,13 +60,11 @@ impl WatchHost for SimHost {
     /// The hub has the newest view already, since nothing runs in between.
     fn subscribe(&self, is_subscribed: bool) {
         self.watching.is_subscribed.set(is_subscribed);
-        self.watching.shown_auth.replace(self.published().map(|view| view.state.auth.clone()));
     }
 
     fn observe(&self, activity: Activity<'_>) {
         match activity {
             Activity::Counts(counts) => self.watching.watchers.set(counts.watchers),
-            Activity::Request(_) => self.watching.progress_task.set(None),
             // The scrub has met an I/O error, so the member ends its streams and repairs itself.
             Activity::Unreadable(error) if is_injected(error) => {
                 self.watching.failed.update(|failed| failed + self.watching.watchers.get());

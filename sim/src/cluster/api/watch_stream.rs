@@ -127,7 +127,6 @@ impl Drop for WatchStream {
 async fn run(caller: Caller<SimHost>, pipe: Rc<Pipe>) {
     let next_request = async || {
         let request = pipe.until(|| pipe.requests.borrow_mut().pop_front()).await;
-        caller.note_watch_request(&request);
         Ok(Some(WatchRequest { request_union: Some(request) }))
     };
     let stream = async {

@@ -4,7 +4,7 @@ use super::executor::{Executor, TaskId};
 use super::host::SimHost;
 use super::invariants::Invariants;
 use super::overload::Limits;
-use super::{Bug, Summary, kv};
+use super::{Summary, kv};
 use crate::cluster::Plan;
 use crate::cluster::clients::Clients;
 use crate::machine::Delay;
@@ -31,8 +31,6 @@ pub enum Phase {
 /// The RPC that a client's task is in.
 pub struct Rpc {
     pub method: &'static str,
-    /// The member that received it, if that did not lead then.
-    pub at_follower: Option<MemberId>,
     pub proposed: Vec<RequestId>,
 }
 
@@ -46,7 +44,6 @@ pub struct Links {
 
 pub struct World {
     pub executor: Executor,
-    pub bug: Option<Bug>,
     pub tokens: TokenKind,
     pub limits: Limits,
     pub rng: RefCell<Prng>,
@@ -74,11 +71,10 @@ pub struct World {
 }
 
 impl World {
-    pub fn new(seed: u64, bug: Option<Bug>) -> Self {
+    pub fn new(seed: u64) -> Self {
         let mut rng = Prng::new(!seed);
         Self {
             executor: Executor::default(),
-            bug,
             tokens: if rng.chance(1, 3) { TokenKind::Jwt } else { TokenKind::Simple },
             limits: Limits::draw(&mut rng),
             rng: RefCell::new(rng),
