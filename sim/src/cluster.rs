@@ -9,7 +9,7 @@ mod backup;
 mod checker;
 mod clients;
 mod disaster;
-mod durable;
+pub(crate) mod durable;
 pub mod emptied;
 mod faults;
 mod features;

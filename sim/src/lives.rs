@@ -38,12 +38,12 @@ impl Fate {
         // A recovery takes a hundred operations or more, a request a few.
         let most = [20, 150, 600, 3000][rng.below(4) as usize];
         let op = 1 + rng.below(most);
-        match rng.below(10) {
+        match rng.below(13) {
             0 | 1 => Self::Stop,
             2 => Self::Crash(Crash::Kill),
             3 | 4 => Self::Crash(Crash::PowerLoss(damage)),
             5..8 => Self::PowerLossAt { op, damage },
-            8 => {
+            8..12 => {
                 let kind = if rng.chance(1, 2) { ErrorKind::Other } else { ErrorKind::NoSpace };
                 Self::Failure { op, kind, damage }
             }
@@ -63,9 +63,13 @@ impl Fate {
         }
     }
 
-    /// Whether the member may halt.
-    fn excuses_halt(self) -> bool {
-        !matches!(self, Self::Stop | Self::Crash(_))
+    /// Whether the disk has failed by now, so that the member may halt with this `reason`.
+    fn has_struck(self, disk: &MemDisk, reason: &str) -> bool {
+        match self {
+            Self::Stop | Self::Crash(_) => false,
+            Self::PowerLossAt { op, .. } | Self::Failure { op, .. } => disk.op_count() >= op,
+            Self::FullDisk { .. } => reason.contains("no space left on device"),
+        }
     }
 
     fn prepare(self, disk: &MemDisk) {
@@ -222,11 +226,12 @@ impl Lives {
         };
         self.summary.digest.add(&format!("{fate:?} {outcome:?}"));
         // A disk fault counts only if the member has met it.
-        *self.counts.entry(fate.name()).or_default() += u64::from(!fate.excuses_halt() || outcome.is_err());
+        *self.counts.entry(fate.name()).or_default() +=
+            u64::from(matches!(fate, Fate::Stop | Fate::Crash(_)) || outcome.is_err());
         *self.counts.entry("lives with a quota").or_default() += u64::from(self.shape.has_quota());
         match outcome {
             Ok(()) => {}
-            Err(Stop::Halted(reason)) if fate.excuses_halt() && is_one_line(&reason) => {
+            Err(Stop::Halted(reason)) if fate.has_struck(&self.disk, &reason) && is_one_line(&reason) => {
                 self.summary.halts += 1
             }
             Err(stop) => return Err(format!("with {fate:?} the member {stop}").into()),

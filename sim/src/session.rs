@@ -7,6 +7,8 @@
 mod client;
 mod upkeep;
 
+use crate::audit::consistent_index_on;
+use crate::cluster::durable::Durable;
 use crate::crash::Stop;
 use crate::history::{History, RequestNumber};
 use crate::machine::{Driving, End, Machine, Planted, Seen};
@@ -26,7 +28,7 @@ use stdx::prng::Prng;
 use types::{LogIndex, RequestId};
 use upkeep::AskedChore;
 pub use upkeep::Chore;
-use vfs::mem::MemDisk;
+use vfs::mem::{Damage, MemDisk};
 
 type Result<T> = std::result::Result<T, Stop>;
 
@@ -75,6 +77,16 @@ impl Start<'_> {
         let driving = Driving { pace: self.shape.pace, planted: self.planted, rng: self.rng("pace") };
         let booted = Machine::boot(disk, self.shape.config(self.life), driving);
         let (mut machine, info) = booted.map_err(|error| Stop::Halted(error.to_string()))?;
+        // Contract C3: what a boot builds on survives a power loss.
+        let (left, last) =
+            (disk.crash(Damage::LoseAll, &mut Prng::new(0)), machine.member().raft().durable_index());
+        let is_durable = Durable::default().shows(&left, |wal| wal.holds(last.0, None));
+        if !is_durable || consistent_index_on(&left).map_err(Stop::Wrong)? < info.consistent_index.0 {
+            return wrong(format!(
+                "boots on entries {} and {last}, which a power loss would take",
+                info.consistent_index
+            ));
+        }
         let (mut newest, mut first_linearizable) = (None, None);
         let mut is_ready = false;
         loop {
@@ -161,6 +173,7 @@ pub struct Session<'a> {
     model: Model,
     view: Box<View>,
     watching: Watching,
+    durable: Durable,
     placed: VecDeque<Placed>,
     asked: BTreeMap<RequestId, Asked>,
     chores: BTreeMap<RequestId, AskedChore>,
@@ -212,6 +225,7 @@ impl<'a> Session<'a> {
             model: resolved.model,
             watching: Watching::new(&view.state.store, start.rng("watchers"), start.planted),
             view,
+            durable: Durable::default(),
             placed: VecDeque::new(),
             asked: BTreeMap::new(),
             chores: BTreeMap::new(),
@@ -354,6 +368,9 @@ impl<'a> Session<'a> {
         if applied < self.view.state.applied {
             return wrong(format!("the view goes back from entry {} to {applied}", self.view.state.applied));
         }
+        if !self.durable.shows(self.machine.disk(), |wal| wal.holds(applied.0, None)) {
+            return wrong(format!("a view shows entry {applied}, which a power loss would take"));
+        }
         if !view.serves_linearizable {
             return wrong(format!("the view of entry {applied} serves no linearizable reads any more"));
         }
@@ -405,9 +422,11 @@ impl<'a> Session<'a> {
         self.answers += 1;
         let Some((index, number)) = asked.place else {
             return match reply.result {
-                Err(
-                    Failure::NoLeader | Failure::LeaderChanged | Failure::TooManyRequests | Failure::Stopped,
-                ) => Ok(()),
+                Err(Failure::NoLeader | Failure::Stopped)
+                    if self.is_stopping || self.machine.end().is_some() =>
+                {
+                    Ok(())
+                }
                 Err(Failure::Refused(Refusal::NoSpace)) if asked.may_be_capped => Ok(()),
                 other => Err(what(format!("was not taken and is answered with {other:?}"))),
             };

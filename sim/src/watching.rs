@@ -113,8 +113,9 @@ impl Watching {
             return;
         }
         let newest = self.hub.revision();
-        let start_revision = match self.rng.below(3) {
+        let start_revision = match self.rng.below(4) {
             0 => 0,
+            3 => (model.compact_revision() - 1 + self.rng.below(3).cast_signed()).max(1),
             // Also what is compacted by now.
             1 => 1 + self.rng.below(newest as u64).cast_signed(),
             _ => newest + self.rng.below(5).cast_signed(),
@@ -189,8 +190,9 @@ impl Watcher {
         };
         let expected: Vec<Event> = self.events(model, message.revision).collect();
         let is_same = |told: &Event, expected: &Event| {
-            // A previous pair may be gone, and is never a wrong one.
-            let previous = if told.prev_kv.is_none() { &None } else { &expected.prev_kv };
+            // A compaction may have removed the previous KV.
+            let is_compacted = told.kv.as_ref().is_some_and(|kv| kv.mod_revision <= model.compact_revision());
+            let previous = if told.prev_kv.is_none() && is_compacted { &None } else { &expected.prev_kv };
             (told.r#type, &told.kv, &told.prev_kv) == (expected.r#type, &expected.kv, previous)
         };
         if told.len() != expected.len() || !told.iter().zip(&expected).all(|(a, b)| is_same(a, b)) {

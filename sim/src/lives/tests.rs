@@ -50,4 +50,4 @@ fn the_same_seed_lives_the_same_lives() {
     }
 }
 
-const SEEDS: u64 = 250;
+const SEEDS: u64 = crate::modes::MODES[0].ci_seeds;
