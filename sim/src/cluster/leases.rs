@@ -14,12 +14,12 @@ use lease::Renewal;
 use node::{Input, Reply, View};
 use prost::Message;
 use proto::etcdserverpb::{
-    InternalRaftRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest, RequestHeader,
+    DeleteRangeRequest, InternalRaftRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RequestHeader,
 };
 use raft::Role;
 use std::collections::{BTreeMap, BTreeSet};
 use stdx::prng::Prng;
-use types::{LeaseId, RequestId, Revision};
+use types::{LeaseId, LogIndex, RequestId, Revision, Term};
 
 /// Between two things that a holder does, at most.
 const PAUSE_NS: u64 = 500_000_000;
@@ -38,7 +38,8 @@ struct Promise {
     /// Nobody but a client ends it before.
     lives_until: u64,
     is_revoked: bool,
-    gone_at: Option<u64>,
+    /// When a member first showed it gone, and at which entry.
+    gone_at: Option<(u64, LogIndex)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -64,6 +65,8 @@ pub struct Holders {
     promises: BTreeMap<i64, Promise>,
     /// The leases that each member had when it was last looked at, by the number of its life.
     seen: BTreeMap<usize, (u64, BTreeSet<i64>)>,
+    /// The highest term whose leader has committed an entry.
+    term: Term,
     /// Successful renewals.
     pub renewals: u64,
     /// Leases that ended because nobody renewed them.
@@ -78,6 +81,7 @@ impl Holders {
             holders: (0..count).map(|_| Holder::default()).collect(),
             promises: BTreeMap::new(),
             seen: BTreeMap::new(),
+            term: Term(0),
             renewals: 0,
             expiries: 0,
         }
@@ -111,7 +115,7 @@ impl Holders {
         self.renewals += 1;
         let promise = self.promises.entry(lease).or_default();
         // A leader that was replaced may not know it yet, but not for longer than an election takes.
-        if promise.gone_at.is_some_and(|at| at + ELECTION_NS < now) {
+        if promise.gone_at.is_some_and(|(at, _)| at + ELECTION_NS < now) {
             return Err(format!("lease {lease} was renewed when it was gone"));
         }
         promise.lives_until = now + promise.ttl.cast_unsigned() * SECOND_NS;
@@ -121,13 +125,20 @@ impl Holders {
     /// Looks at the leases of a member after it has done something.
     fn look(&mut self, place: usize, node: &SimNode, now: u64) -> Result<(), String> {
         let (Some(machine), Some(view)) = (&node.machine, &node.view) else { return Ok(()) };
-        if self.holders.is_empty() {
+        let (applier, applied) = (machine.member().applier(), view.state.applied);
+        if self.holders.is_empty() || applier.is_amid_entry() || applier.applied().0 != applied {
             return Ok(());
         }
-        let leases: BTreeSet<i64> =
-            machine.member().applier().leases().iter().map(|lease| lease.id).collect();
-        let seen = self.seen.entry(place).or_default();
-        let before = std::mem::replace(seen, (node.life, leases.clone()));
+        let leases: BTreeSet<i64> = applier.leases().iter().map(|lease| lease.id).collect();
+        let has_ended =
+            |id: &&i64| self.promises.get(id).and_then(|it| it.gone_at).is_some_and(|(_, at)| at <= applied);
+        if let Some(id) = leases.iter().find(has_ended) {
+            return Err(format!("lease {id} has ended, and {} has it at entry {applied}", node.id));
+        }
+        let before = self.seen.insert(place, (node.life, leases.clone())).unwrap_or_default();
+        if before.0 != node.life || before.1 != leases {
+            check_attachments(view, applier.leases())?;
+        }
         if before.0 != node.life {
             return Ok(());
         }
@@ -138,15 +149,7 @@ impl Holders {
                 return Err(format!("lease {id} ended {early_ms} ms early on {}", node.id));
             }
             self.expiries += u64::from(promise.gone_at.is_none() && !promise.is_revoked);
-            promise.gone_at.get_or_insert(now);
-            let keys = RangeRequest {
-                key: prefix(*id, '/'),
-                range_end: prefix(*id, '0'),
-                ..RangeRequest::default()
-            };
-            if range(view, &keys)?.count > 0 {
-                return Err(format!("lease {id} is gone and has left keys on {}", node.id));
-            }
+            promise.gone_at.get_or_insert((now, applied));
         }
         Ok(())
     }
@@ -174,9 +177,17 @@ impl Holders {
     }
 }
 
-/// Beginning of the keys that are attached to a lease; no other key has a slash.
-fn prefix(lease: i64, end: char) -> Bytes {
-    Bytes::from(format!("lease{lease}{end}"))
+/// Each lease would delete exactly the keys that name it, and no key names a lease that is gone.
+fn check_attachments(view: &View, leases: &apply::Leases) -> Result<(), String> {
+    let kvs = range(view, &crate::state::everything())?.kvs;
+    let named: BTreeSet<_> = kvs.iter().filter(|kv| kv.lease != 0).map(|kv| (kv.lease, &kv.key)).collect();
+    let keys = |id| leases.keys(id).into_iter().flatten().map(move |key| (id, key));
+    let attached: BTreeSet<_> = leases.iter().flat_map(|lease| keys(lease.id)).collect();
+    if named == attached {
+        Ok(())
+    } else {
+        Err(format!("the keys have the leases {named:?}, and the leases {attached:?}"))
+    }
 }
 
 impl Cluster {
@@ -213,10 +224,18 @@ impl Cluster {
                 holder.lease = None;
                 Ok(())
             }
-            2..6 => {
-                let key = [prefix(lease, '/').as_ref(), draw.to_string().as_bytes()].concat().into();
-                let put = Some(PutRequest { key, lease, ..PutRequest::default() });
-                let request = InternalRaftRequest { put, ..InternalRaftRequest::default() };
+            2..7 => {
+                // Only the keys with a slash stay with one lease.
+                let key: Bytes =
+                    if draw < 4 { format!("lease{lease}/{draw}") } else { "shared".into() }.into();
+                let mut request = InternalRaftRequest::default();
+                match holders.rng.below(4) {
+                    0 if draw >= 4 => {
+                        request.delete_range = Some(DeleteRangeRequest { key, ..Default::default() })
+                    }
+                    1 if draw >= 4 => request.put = Some(PutRequest { key, ..Default::default() }),
+                    _ => request.put = Some(PutRequest { key, lease, ..Default::default() }),
+                }
                 self.ask_for_holder(number, request, Asked::Other)
             }
             _ => self.renew(number, lease),
@@ -258,7 +277,9 @@ impl Cluster {
         let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
         let renewal = machine.member().lessor().renew(LeaseId(lease), self.now, false);
         match renewal {
-            Renewal::Renewed { .. } => self.holders.renewed(lease, self.now)?,
+            Renewal::Renewed { .. } => {
+                self.holders.renewed(lease, self.now).and_then(|()| self.check_deadlines())?
+            }
             Renewal::NotPrimary => {
                 // A round of reads shows whether it leads; then it is asked again.
                 self.holders.holders[number].next_at = self.now + PAUSE_NS / 10;
@@ -279,7 +300,31 @@ impl Cluster {
     }
 
     pub(super) fn look_at_leases(&mut self, place: usize) -> Result<(), Text> {
+        self.check_deadlines()?;
         Ok(self.holders.look(place, &self.nodes[place], self.now)?)
+    }
+
+    /// If all renewals stopped now, the newest leader would revoke every lease, and none before the time that was promised.
+    fn check_deadlines(&mut self) -> Result<(), String> {
+        let Some(leader) = self.leader().and_then(|place| self.nodes[place].machine.as_ref()) else {
+            return Ok(());
+        };
+        let (status, lessor) = (leader.member().status(), leader.member().lessor());
+        self.holders.term = self.holders.term.max(status.term);
+        let is_idle = leader.member().applier().applied().0 == status.last;
+        for (deadline, LeaseId(id)) in lessor.list(None, usize::MAX) {
+            let promised = match &self.world {
+                Some(world) => world.invariants.borrow().leases.get(&id).map_or(0, |it| it.lives_until),
+                None => self.holders.promises.get(&id).map_or(0, |it| it.lives_until),
+            };
+            if status.term == self.holders.term && deadline < promised {
+                return Err(format!("the leader would revoke lease {id} {} ns early", promised - deadline));
+            }
+            if is_idle && lessor.due_at().unwrap_or(u64::MAX) > deadline {
+                return Err(format!("the leader has no timer for the expiry of lease {id}"));
+            }
+        }
+        Ok(())
     }
 
     /// Whether any member that belongs to the cluster still has a lease, though nobody renews one.
