@@ -32,7 +32,7 @@ const fn mode(flag: &'static str, ci_seeds: u64, run: Run, help: &'static str) -
 pub const MODES: &[Mode] = &[
     mode("", 250, lives::run, ""),
     mode("cluster", 600, cluster::run_any, "Clusters with any settings, workload and faults"),
-    mode("api", 30, api::run_counting, "Clusters whose clients use every RPC, with auth enabled"),
+    mode("api", 120, api::run_counting, "Clusters whose clients use every RPC, with auth enabled"),
     mode("rot", 100, rot::run, "Clusters whose backends rot and are repaired"),
     mode("history", 40, history::run, "Clusters whose members are all restored to old copies"),
     mode("rejoin", 50, rejoin::run, "Clusters whose members lose their WAL and replace themselves"),

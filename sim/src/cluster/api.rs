@@ -1,6 +1,7 @@
 //! A cluster whose clients use the whole API through any member, with auth enabled: the request path of the server
 //! ([`service`]) runs here in virtual time.
 //!
+//! A seed draws how many clients of each kind there are, often none.
 //! After the setup, members fail one at a time, mostly the leader. A quorum always exists then, so no renewed lease may
 //! expire and no read at a healthy member may time out. Then come all faults of [`crate::cluster`] at once, and at last
 //! none. Throughout: reads are linearizable, a revoked permission holds at once, locks exclude, no lease expires before
@@ -20,6 +21,7 @@ mod locks;
 mod operator;
 mod overload;
 mod peers;
+mod permissions;
 mod rbac;
 mod single_faults;
 pub mod stateful_set;
@@ -38,11 +40,6 @@ pub use crate::retired::ApiBug as Bug;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 pub(super) use world::{Phase, World};
-
-/// Faults in the phase in which they come one at a time.
-const SINGLE_FAULTS: usize = 3;
-/// Runs that end with a revision too large for a watcher's buffer.
-const LARGE_REVISION_ONE_IN: u64 = 2;
 
 /// What happened in a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -92,6 +89,15 @@ pub(crate) fn run_counting(seed: u64) -> Result<super::rot::Counts, String> {
     run(seed, None).map(|summary| summary.reached)
 }
 
+/// Starts as many of `client` as one of the `counts` says.
+fn spawn_some<F: Future<Output = ()> + 'static>(
+    world: &Rc<World>,
+    counts: &[u64],
+    client: fn(Rc<World>) -> F,
+) {
+    (0..*world.pick(counts).unwrap_or(&0)).for_each(|_| world.executor.spawn(client(world.clone())));
+}
+
 impl Cluster {
     /// A member that is still comparing its history serves no client, so it has not recovered from the last fault.
     fn await_slow_hashes(&mut self) -> Result<(), Text> {
@@ -132,25 +138,25 @@ impl Cluster {
         world.executor.spawn(rbac::set_up(world.clone()));
         self.run_until_done(60 * SECOND_NS, |_| world.phase() == Phase::SingleFaults)
             .map_err(|text| self.explain(text, "auth cannot be enabled"))?;
-        for number in 0..kv::CLIENTS {
-            world.executor.spawn(kv::run(world.clone(), number));
-            world.executor.spawn(leases::hold(world.clone()));
-            world.executor.spawn(leases::inspect(world.clone()));
-            world.executor.spawn(locks::run(world.clone()));
-            world.executor.spawn(operator::run(world.clone()));
-            world.executor.spawn(watches::idle(world.clone()));
+        self.await_slow_hashes()?;
+        spawn_some(world, &[1, 1, 3], kv::run);
+        spawn_some(world, &[0, 0, 1, 3], leases::hold);
+        spawn_some(world, &[0, 1, 3], leases::inspect);
+        spawn_some(world, &[0, 0, 0, 3], locks::run);
+        spawn_some(world, &[0, 0, 1, 4], operator::run);
+        spawn_some(world, &[0, 0, 1, 2], rbac::run);
+        spawn_some(world, &[0, 0, 1], v2::run);
+        spawn_some(world, &[0, 2], watches::idle);
+        spawn_some(world, &[0, 1], watches::follow);
+        spawn_some(world, &[0, 0, 1], bulk::run);
+        spawn_some(world, &[0, 1], overload::flood);
+        self.run_until(self.now + SECOND_NS)?;
+        // The next fault would have to wait for the slow hashes after the last.
+        let most = if self.plan.features.hash_ns > SECOND_NS { 1 } else { 2 };
+        for _ in 0..if self.plan.members >= 3 { world.below(most + 1) } else { 0 } {
+            self.await_slow_hashes()?;
+            self.single_fault(world)?;
         }
-        world.executor.spawn(rbac::run(world.clone()));
-        world.executor.spawn(v2::run(world.clone()));
-        world.executor.spawn(watches::follow(world.clone()));
-        world.executor.spawn(bulk::run(world.clone()));
-        world.executor.spawn(overload::flood(world.clone()));
-        self.run_until(self.now + 2 * SECOND_NS)?;
-        if self.plan.members >= 3 {
-            (0..SINGLE_FAULTS)
-                .try_for_each(|_| self.await_slow_hashes().and_then(|()| self.single_fault(world)))?;
-        }
-
         world.enter(Phase::Chaos);
         self.change_memory_limits(world);
         Ok(())
@@ -164,16 +170,15 @@ impl Cluster {
         let calm_since = self.now;
         self.run_until(self.now + 3 * SECOND_NS)?;
         world.has_stopped.set(true);
-        self.run_until_done(self.now + 120 * SECOND_NS, |_| world.executor.is_idle())
-            .map_err(|text| self.explain(text, "requests do not end"))?;
-        self.run_alone(world, overload::turnover(world.clone()))?;
-        self.run_alone(world, locks::herd(world.clone()))?;
-        self.run_alone(world, locks::check_herd(world.clone()))?;
-        // Last, because its megabytes slow the checks down.
-        if world.below(LARGE_REVISION_ONE_IN) == 0 {
-            world.executor.spawn(watches::large_revision(world.clone()));
-            self.run_until_done(self.now + 60 * SECOND_NS, |_| world.executor.is_idle())
-                .map_err(|text| self.explain(text, "a large revision does not arrive"))?;
+        self.run_alone(world, async {})?;
+        match world.below(10) {
+            0..3 => self.run_alone(world, overload::turnover(world.clone()))?,
+            3..6 => {
+                self.run_alone(world, locks::herd(world.clone()))?;
+                self.run_alone(world, locks::check_herd(world.clone()))?;
+            }
+            6 => self.run_alone(world, watches::large_revision(world.clone()))?,
+            _ => {}
         }
         world.executor.spawn(rbac::tear_down(world.clone()));
         self.run_until_done(self.now + 30 * SECOND_NS + self.plan.features.hash_rounds_ns(), |cluster| {

@@ -24,7 +24,7 @@ type Pairs = Vec<(Bytes, Bytes)>;
 
 pub async fn run(world: Rc<World>) {
     let mut root = Client::with_certificate(&world, "root");
-    while world.think(12_000).await {
+    while world.next_turn(12_000).await {
         // A fresh prefix each time, since a request that timed out may be applied later.
         let prefix = prefix_of(format!("bulk{}", world.serial()).as_bytes());
         let _ = write_and_read(&mut root, &prefix).await;
@@ -75,7 +75,7 @@ async fn write_and_read(root: &mut Client, prefix: &Bytes) -> Result<()> {
         let request = pb::CompactionRequest { revision: world.history.borrow().floor(), physical: true };
         let _ = send!(root, "Compact", kv::compact, &request);
     }
-    let Some(range) = caller.run(Box::pin(read_slowly::<pb::RangeResponse>(&world, pieces))).await else {
+    let Some(range) = caller.run(Box::pin(read_slowly::<pb::RangeResponse>(&caller, pieces))).await else {
         return Ok(());
     };
     check(&world, "a range", &range?.kvs, &pairs);
@@ -92,14 +92,15 @@ async fn read_write<M: Message + Default>(caller: &Caller<SimHost>, response: kv
         return Err(Error::internal("apply has built a response that it could defer"));
     };
     caller.world.reach("deferred response");
-    let response = read_slowly(&caller.world, Pieces::new(caller, *streamed)).await;
-    response.inspect_err(|error| {
-        caller.world.violate(format!("the response to an applied write is lost: {error}"))
-    })
+    let response = read_slowly(caller, Pieces::new(caller, *streamed)).await;
+    if let Some(error) = response.as_ref().err().filter(|error| !caller.is_injected(error)) {
+        caller.world.violate(format!("the response to an applied write is lost: {error}"));
+    }
+    response
 }
 
-async fn read_slowly<M: Message + Default>(world: &World, pieces: Pieces<SimHost>) -> Result<M> {
-    let mut body = BytesMut::new();
+async fn read_slowly<M: Message + Default>(host: &SimHost, pieces: Pieces<SimHost>) -> Result<M> {
+    let (world, mut body) = (&host.world, BytesMut::new());
     loop {
         world.think(400).await;
         if let Some(fetch) = pieces.prepare() {
@@ -112,6 +113,7 @@ async fn read_slowly<M: Message + Default>(world: &World, pieces: Pieces<SimHost
             Err(mvcc::Error::Outlived) => {
                 return Err(Error::new(api::Code::Unknown, "the response was cut short"));
             }
+            Err(error) if host.is_injected(&error) => return Err(error.into()),
             Err(error) => {
                 world.violate(format!("a streamed response fails: {error}"));
                 return Err(error.into());

@@ -96,7 +96,7 @@ impl Client {
         Ok(response.expect("a successful handler has a response"))
     }
 
-    async fn log_in(&mut self) -> Result<Credentials> {
+    pub async fn log_in(&mut self) -> Result<Credentials> {
         if let Some(credentials) = &self.credentials {
             return Ok(credentials.clone());
         }
@@ -147,14 +147,14 @@ impl Client {
         *world.summary.borrow_mut().failed.entry(error.to_string()).or_default() += 1;
         let what = format!("{method} at {id} failed with \"{error}\"");
         let is_blocking = BLOCKING.contains(&method);
-        // Removing the member that serves the request stops it; a login may be repeated in any case.
-        let is_exempt =
-            is_blocking || method == "Authenticate" || (method == "MemberRemove" && error == error::STOPPED);
+        // Contract C26 lets a member that removes itself respond so.
+        let is_exempt = method == "MemberRemove" && error == error::STOPPED;
         if RETRYABLE.iter().any(|retryable| error == *retryable) && !is_exempt {
             world.invariants.borrow_mut().retryable.extend(rpc.proposed.iter().map(|id| (*id, what.clone())));
         }
         let must_respond = match phase {
             Phase::SingleFaults => SURVIVE_FAILOVER.contains(&method),
+            // Contract C4 lets a read time out that has outlived two views.
             Phase::Calm if method.starts_with("large") => !world.limits.has_tight_views(),
             Phase::Calm => !is_blocking,
             Phase::Setup | Phase::Chaos | Phase::Recovery => false,

@@ -80,6 +80,7 @@ impl Cluster {
         for place in 0..self.nodes.len() {
             let Some(host) = self.host(place) else { continue };
             let node = &mut self.nodes[place];
+            host.has_rot.update(|had| had || node.is_damaged);
             // As the server, which closes its client listeners first; removed members leave the clients' endpoints.
             if node.is_stopping || node.is_gone {
                 host.serves_clients.set(false);

@@ -63,6 +63,8 @@ pub struct SimHost {
     pub faulty_until: Cell<u64>,
     /// Proposals are rejected, as while too many are unapplied.
     pub backlogged_until: Cell<u64>,
+    /// Its backend was corrupted on purpose, so reads may fail (contract C18).
+    pub has_rot: Cell<bool>,
     is_dead: Cell<bool>,
 }
 
@@ -110,6 +112,7 @@ impl SimHost {
             silent_until: Cell::default(),
             faulty_until: Cell::default(),
             backlogged_until: Cell::default(),
+            has_rot: Cell::default(),
             is_dead: Cell::default(),
         }
     }

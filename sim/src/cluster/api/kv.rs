@@ -16,37 +16,37 @@ use service::{Caller, Error, kv};
 use std::rc::Rc;
 use types::RequestId;
 
-/// Clients of each kind.
-pub const CLIENTS: usize = 3;
-const LONG_ONE_IN: u64 = 100;
-const EARLY_READERS: u64 = 12;
+/// Requests that compete with a long entry.
+const CONCURRENT_REQUESTS: u64 = 12;
 
-pub async fn run(world: Rc<World>, number: usize) {
+pub async fn run(world: Rc<World>) {
+    let long_one_in = 25 << world.below(5);
     let mut client = Client::with_password(&world, "app");
-    while world.think(200).await {
+    while world.next_turn(200).await {
         let (key, value) = world.history.borrow_mut().draw(&mut world.rng.borrow_mut());
         if world.below(4) == 0 {
             other(&mut client, key).await;
             continue;
         }
         // A long entry, which reads of other keys pass (contract C30).
-        let is_long = value.is_some() && world.below(LONG_ONE_IN) == 0;
-        for reader in 0..if is_long { EARLY_READERS } else { 0 } {
-            let (mut client, key) =
-                (client.clone(), world.history.borrow_mut().draw(&mut world.rng.borrow_mut()).0);
+        let is_long = value.is_some() && world.below(long_one_in) == 0;
+        let other = format!("k{}", world.below(8));
+        for number in 0..if is_long { CONCURRENT_REQUESTS } else { 0 } {
+            let (mut client, key) = (client.clone(), other.clone().into());
+            let value = (world.below(3) == 0).then(|| format!("w{}", world.serial()).into());
             world.executor.spawn(async move {
-                client.world.think(1 + 10 * reader).await;
-                request(&mut client, number, (key, None), false).await;
+                client.world.think(1 + number * number).await;
+                request(&mut client, (key, value), false).await;
             });
         }
-        request(&mut client, number, (key, value), is_long).await;
+        request(&mut client, (key, value), is_long).await;
     }
 }
 
 /// A put or a get that goes into the history.
-async fn request(client: &mut Client, number: usize, (key, value): (Bytes, Option<Bytes>), is_long: bool) {
+async fn request(client: &mut Client, (key, value): (Bytes, Option<Bytes>), is_long: bool) {
     let (world, id) = (client.world.clone(), RequestId(client.world.serial()));
-    world.history.borrow_mut().begin(0, id, (key.clone(), value.clone()), (world.now(), number));
+    world.history.borrow_mut().begin(0, id, (key.clone(), value.clone()), (world.now(), 0));
     let judged = match value {
         Some(value) => put(client, id, PutRequest { key, value, ..PutRequest::default() }, is_long).await,
         None => match client

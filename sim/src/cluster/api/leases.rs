@@ -1,7 +1,7 @@
 //! Clients that keep leases alive as clientv3 does, and clients that ask about them.
 
 use super::World;
-use super::client::Client;
+use super::client::{Client, send};
 use super::invariants::HeldLease;
 use super::world::Phase;
 use crate::cluster::SECOND_NS;
@@ -24,7 +24,7 @@ const RECONNECT: Duration = Duration::from_millis(500);
 
 pub async fn hold(world: Rc<World>) {
     let mut client = Client::with_certificate(&world, if world.below(2) == 0 { "app" } else { "root" });
-    while world.think(100).await {
+    while world.next_turn(100).await {
         let mut ids = Vec::new();
         let grants = async {
             while ids.len() < LEASES && world.think(5).await {
@@ -39,9 +39,7 @@ pub async fn hold(world: Rc<World>) {
         world.invariants.borrow_mut().leases.retain(|id, _| !ids.contains(id));
         // The others expire.
         if let Some(&id) = ids.first() {
-            let _ = client
-                .call("LeaseRevoke", async |caller| lease::revoke(caller, LeaseRevokeRequest { id }).await)
-                .await;
+            let _ = send!(client, "LeaseRevoke", lease::revoke, LeaseRevokeRequest { id });
         }
     }
 }
@@ -54,7 +52,7 @@ async fn grant(client: &mut Client) -> Option<(i64, HeldLease)> {
     });
     let known_from = granted.await.ok()?;
     let put = PutRequest { key: format!("lease{id}").into(), lease: id, ..PutRequest::default() };
-    client.call("Put", async |caller| kv::put(caller, &put).await).await.ok()?;
+    send!(client, "Put", kv::put, &put).ok()?;
     Some((id, HeldLease { known_from, lives_until }))
 }
 
@@ -97,23 +95,47 @@ fn reported_gone(world: &World, id: i64) {
     }
 }
 
+/// A lease exists for every member as soon as its grant is acknowledged, and its revocation holds as soon.
+async fn use_at_once(client: &mut Client) -> service::Result<()> {
+    let (id, lives_until) = (client.world.serial().cast_signed(), client.world.now() + TTL_NS);
+    let request = LeaseTimeToLiveRequest { id, keys: false };
+    send!(client, "LeaseGrant", lease::grant, LeaseGrantRequest { id, ttl: TTL })?;
+    let ttl = match client.world.below(3) {
+        0 => send!(client, "LeaseTimeToLive", lease::time_to_live, request)?.granted_ttl,
+        _ => {
+            client
+                .call("LeaseKeepAlive", async |it| KeepAlive::default().renew(it, LeaseId(id)).await)
+                .await?
+                .ttl
+        }
+    };
+    if ttl != TTL && client.world.now() < lives_until {
+        client.world.violate(format!("lease {id} has a TTL of {ttl} after its grant"));
+    }
+    send!(client, "LeaseRevoke", lease::revoke, LeaseRevokeRequest { id })?;
+    if send!(client, "LeaseTimeToLive", lease::time_to_live, request)?.ttl >= 0 {
+        client.world.violate(format!("lease {id} is alive after its revocation"));
+    }
+    Ok(())
+}
+
 pub async fn inspect(world: Rc<World>) {
     let mut client = Client::with_password(&world, "app");
-    while world.think(1000).await {
+    while world.next_turn(1000).await {
+        if world.below(2) == 0 {
+            let _ = use_at_once(&mut client).await;
+        }
         let Some(id) = world.pick(world.invariants.borrow().leases.keys().copied()) else { continue };
         let request = LeaseTimeToLiveRequest { id, keys: world.below(2) == 0 };
-        match client.call("LeaseTimeToLive", async |caller| lease::time_to_live(caller, request).await).await
-        {
+        match send!(client, "LeaseTimeToLive", lease::time_to_live, request) {
             Ok(found) if found.ttl < 0 => reported_gone(&world, id),
             Ok(found) if found.granted_ttl != TTL || found.keys.len() > usize::from(request.keys) => {
                 world.violate(format!("lease {id} is described as {found:?}"));
             }
             _ => {}
         }
-        if world.below(20) == 0 {
-            let _ = client
-                .call("LeaseLeases", async |caller| lease::leases(caller, LeaseLeasesRequest {}).await)
-                .await;
+        if world.below(10) == 0 {
+            let _ = send!(client, "LeaseLeases", lease::leases, LeaseLeasesRequest {});
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Clients of Lock and Election: at most one of them holds a name, and one that gives up leaves no key.
 
 use super::World;
-use super::client::Client;
+use super::client::{Client, send};
 use crate::cluster::SECOND_NS;
 use proto::etcdserverpb::{LeaseGrantRequest, RangeRequest};
 use proto::v3electionpb::{CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest};
@@ -19,7 +19,7 @@ const HERD_TTL: i64 = 3600;
 
 pub async fn run(world: Rc<World>) {
     let mut client = Client::with_password(&world, "app");
-    while world.think(2000).await {
+    while world.next_turn(2000).await {
         // A name is blocked for a minute when its release fails.
         let name = format!("lock{}", world.now() / (4 * SECOND_NS));
         let _ = if world.below(2) == 0 {
@@ -32,29 +32,25 @@ pub async fn run(world: Rc<World>) {
 
 async fn locked(client: &mut Client, name: String) -> Result<()> {
     let request = LockRequest { name: name.clone().into(), lease: 0 };
-    let key = client.call("Lock", async |caller| lock::lock(caller, request).await).await?.key;
+    let key = send!(client, "Lock", lock::lock, request)?.key;
     critical_section(&client.world, &name).await;
-    client.call("Unlock", async |caller| lock::unlock(caller, UnlockRequest { key }).await).await.map(drop)
+    send!(client, "Unlock", lock::unlock, UnlockRequest { key }).map(drop)
 }
 
 async fn elected(client: &mut Client, name: String) -> Result<()> {
     let request = CampaignRequest { name: name.clone().into(), ..CampaignRequest::default() };
-    let leader =
-        client.call("Campaign", async |caller| election::campaign(caller, request).await).await?.leader;
+    let leader = send!(client, "Campaign", election::campaign, request)?.leader;
     critical_section(&client.world, &name).await;
     let request =
         ProclaimRequest { leader: leader.clone(), value: format!("p{}", client.world.serial()).into() };
     let proclaimed = request.value.clone();
-    client.call("Proclaim", async |caller| election::proclaim(caller, request).await).await?;
+    send!(client, "Proclaim", election::proclaim, request)?;
     let request = LeaderRequest { name: name.into() };
-    let found = client.call("Leader", async |caller| election::leader(caller, request).await).await?.kv;
+    let found = send!(client, "Leader", election::leader, request)?.kv;
     if found.as_ref().is_none_or(|found| found.value != proclaimed) {
         client.world.violate(format!("{proclaimed:?} was proclaimed, and the leader is {found:?}"));
     }
-    client
-        .call("Resign", async |caller| election::resign(caller, ResignRequest { leader }).await)
-        .await
-        .map(drop)
+    send!(client, "Resign", election::resign, ResignRequest { leader }).map(drop)
 }
 
 /// One client keeps a lock, and a herd gives up on it: before, while or after their keys are written, and perhaps while the
@@ -63,12 +59,12 @@ pub async fn herd(world: Rc<World>) {
     let (mut client, mut leases) = (Client::with_certificate(&world, "root"), Vec::new());
     for _ in 0..=HERD_SIZE {
         let request = LeaseGrantRequest { ttl: HERD_TTL, id: world.serial().cast_signed() };
-        let granted = client.call("LeaseGrant", async |caller| lease::grant(caller, request).await).await;
+        let granted = send!(client, "LeaseGrant", lease::grant, request);
         leases.extend(granted.ok().map(|_| request.id));
     }
     let Some(lease) = leases.pop() else { return };
     let request = LockRequest { name: HERD_NAME.into(), lease };
-    if client.call("Lock", async |caller| lock::lock(caller, request).await).await.is_err() {
+    if send!(client, "Lock", lock::lock, request).is_err() {
         return;
     }
     let host = client.connect().await;

@@ -18,7 +18,7 @@ const MEMBERS_MAX: usize = 6;
 
 pub async fn run(world: Rc<World>) {
     let mut root = Client::with_password(&world, "root");
-    while world.think(1200).await {
+    while world.next_turn(1200).await {
         let _ = match world.below(10) {
             0..3 => maintain(&mut root).await,
             3 => check_corruption(&mut root).await,

@@ -2,21 +2,19 @@
 
 use super::World;
 use super::client::{Client, PASSWORD, send};
-use super::kv::get;
 use super::watches;
 use super::world::Phase;
-use api::error;
 use bytes::Bytes;
 use proto::authpb::Permission;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb as pb;
-use service::{Result, auth, kv};
+use service::{Result, auth};
 use std::rc::Rc;
 
 pub async fn set_up(world: Rc<World>) {
     let mut root = Client::with_certificate(&world, "root");
     let steps = async {
-        for name in ["root", "app", "guest"] {
+        for name in ["root", "app"] {
             add_user_with_role(&mut root, name).await?;
         }
         grant(&mut root, "app", "k".into(), "m".into()).await?;
@@ -34,46 +32,16 @@ pub async fn tear_down(world: Rc<World>) {
 }
 
 pub async fn run(world: Rc<World>) {
-    let (mut root, mut guest) =
-        (Client::with_certificate(&world, "root"), Client::with_password(&world, "guest"));
-    while world.think(3000).await {
+    let mut root = Client::with_certificate(&world, "root");
+    while world.next_turn(3000).await {
         // A fresh name each time, since a request that timed out may be applied later.
         let name = format!("secret{}", world.serial());
         let _ = match world.below(5) {
             0 => user_lifecycle(&mut root, &name).await,
             1 | 2 => watches::revocation(&mut root, &name).await,
-            _ => grant_and_revoke(&mut root, &mut guest, name.into()).await,
+            _ => super::permissions::episode(&mut root, &name).await,
         };
     }
-}
-
-async fn grant_and_revoke(root: &mut Client, guest: &mut Client, key: Bytes) -> Result<()> {
-    let watch = pb::WatchCreateRequest { key: key.clone(), ..pb::WatchCreateRequest::default() };
-    if guest.call("Watch", async |caller| caller.permit_watch(&watch).await).await.is_ok() {
-        root.world.violate(format!("{key:?} may be watched without a permission"));
-    }
-    grant(root, "guest", key.clone(), Bytes::new()).await?;
-    if touch(guest, &key).await.is_err_and(|error| error == error::PERMISSION_DENIED) {
-        root.world.violate(format!("access to {key:?} is denied after the grant"));
-    }
-    let request = pb::AuthRoleRevokePermissionRequest {
-        role: "guest".into(),
-        key: key.clone(),
-        range_end: Bytes::new(),
-    };
-    send!(root, "RoleRevokePermission", auth::role_revoke_permission, request)?;
-    if touch(guest, &key).await.is_ok() {
-        root.world.violate(format!("access to {key:?} is permitted after the revocation"));
-    }
-    Ok(())
-}
-
-async fn touch(guest: &mut Client, key: &Bytes) -> Result<()> {
-    if guest.world.below(3) == 0 {
-        let request = pb::PutRequest { key: key.clone(), ..pb::PutRequest::default() };
-        return guest.call("Put", async |caller| kv::put(caller, &request).await).await.map(drop);
-    }
-    guest.call("Range", async |caller| kv::range(caller, &get(key.clone()), usize::MAX).await).await.map(drop)
 }
 
 async fn user_lifecycle(root: &mut Client, name: &str) -> Result<()> {
@@ -89,15 +57,6 @@ async fn user_lifecycle(root: &mut Client, name: &str) -> Result<()> {
         root.world.violate(format!("a stale auth store is served after {} was added: {lists:?}", name()));
     }
     send!(root, "RoleGet", auth::role_get, pb::AuthRoleGetRequest { role: name() })?;
-    let change =
-        pb::AuthUserChangePasswordRequest { name: name(), password: name(), hashed_password: String::new() };
-    send!(root, "UserChangePassword", auth::user_change_password, change)?;
-    send!(
-        root,
-        "UserRevokeRole",
-        auth::user_revoke_role,
-        pb::AuthUserRevokeRoleRequest { name: name(), role: name() }
-    )?;
     send!(root, "RoleDelete", auth::role_delete, pb::AuthRoleDeleteRequest { role: name() })?;
     send!(root, "UserDelete", auth::user_delete, pb::AuthUserDeleteRequest { name: name() }).map(drop)
 }

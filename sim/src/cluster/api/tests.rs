@@ -2,11 +2,13 @@ use super::single_faults;
 use super::{Summary, run};
 use crate::cluster::faults::FAULTS;
 use crate::cluster::features::Drawn;
-use crate::sweep::assert_occurred;
+use crate::modes::MODES;
+use crate::sweep::{assert_occurred, sweep};
 use api::error;
 
-const SEEDS: u64 = 30;
-const SITUATIONS: [&str; 24] = [
+const SITUATIONS: [&str; 26] = [
+    "permitted request",
+    "forbidden request",
     "abandoned write",
     "changed memory limit",
     "lock herd",
@@ -40,7 +42,12 @@ fn check(seed: u64) -> Summary {
 #[test]
 fn every_kind_of_request_keeps_its_promises() {
     let mut total = Summary::default();
-    (1..=SEEDS).for_each(|seed| total.add(check(seed)));
+    let seeds = MODES.iter().find(|mode| mode.flag == "api").unwrap().ci_seeds;
+    sweep("--api", 1..=seeds, |seed| {
+        let summary = run(seed, None)?;
+        total.add(summary.clone());
+        Ok(summary.reached)
+    });
     // Health decides nothing.
     let methods = proto::schema::Method::all().iter().filter(|method| !method.path.contains("Health"));
     let names = methods.filter_map(|method| method.path.rsplit('/').next());

@@ -86,7 +86,7 @@ pub async fn expire(host: Rc<SimHost>) {
 
 pub async fn run(world: Rc<World>) {
     let client = Client::with_certificate(&world, "");
-    while world.think(1000).await {
+    while world.next_turn(1000).await {
         let val = Bytes::from(world.serial().to_string());
         if let Ok(event) =
             send(&client, Request { val: val.clone(), ..Request::new("POST", "/1/queue") }).await

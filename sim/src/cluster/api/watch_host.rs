@@ -11,11 +11,6 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// Whether `error` is a read of the database that the simulated disk has failed on purpose.
-pub fn is_injected(error: &impl ToString) -> bool {
-    error.to_string().contains("unreadable: injected fault")
-}
-
 /// A host's state for watch streams.
 #[derive(Default)]
 pub struct Watching {
@@ -29,6 +24,11 @@ pub struct Watching {
 }
 
 impl SimHost {
+    /// Whether the simulator has made this read of the backend fail.
+    pub fn is_injected(&self, error: &impl ToString) -> bool {
+        self.has_rot.get() || error.to_string().contains("unreadable: injected fault")
+    }
+
     pub fn queue_view(self: &Rc<Self>, view: Arc<View>) {
         if !self.watching.is_subscribed.get() {
             return;
@@ -66,7 +66,7 @@ impl WatchHost for SimHost {
         match activity {
             Activity::Counts(counts) => self.watching.watchers.set(counts.watchers),
             // The scrub has met an I/O error, so the member ends its streams and repairs itself.
-            Activity::Unreadable(error) if is_injected(error) => {
+            Activity::Unreadable(error) if self.is_injected(error) => {
                 self.watching.failed.update(|failed| failed + self.watching.watchers.get());
             }
             Activity::Unreadable(error) => self.world.violate(format!("the history is unreadable: {error}")),

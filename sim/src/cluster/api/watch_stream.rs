@@ -141,7 +141,7 @@ async fn run(caller: Caller<SimHost>, pipe: Rc<Pipe>) {
         }
     }));
     if let Some(Some(error)) = unless(served, pipe.until(|| pipe.is_closed.get().then_some(()))).await {
-        if error.code == api::Code::Internal && !super::watch_host::is_injected(&error) {
+        if error.code == api::Code::Internal && !caller.is_injected(&error) {
             pipe.world.violate(format!("a watch stream ended with \"{error}\""));
         }
         pipe.world.reach(if error == api::error::NO_LEADER {
@@ -202,6 +202,12 @@ impl Pipe {
         let watcher =
             watchers.get_mut(&id).ok_or_else(|| format!("watcher {id} has ended, and gets {response:?}"))?;
         match response.canceled {
+            true if (1..=watcher.revision.saturating_add(1)).contains(&response.compact_revision) => {
+                return Err(format!(
+                    "a watcher at revision {} needs nothing that is compacted: {response:?}",
+                    watcher.revision
+                ));
+            }
             // After a compaction it keeps its ID, and so may be cancelled again.
             true if response.compact_revision > 0 => watcher.revision = i64::MAX,
             true => drop(watchers.remove(&id)),

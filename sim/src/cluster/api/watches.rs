@@ -22,7 +22,7 @@ const LARGE_VALUES: (usize, usize) = (5, 900 << 10);
 
 /// Follows the keys of the KV clients; the stream judges what arrives.
 pub async fn follow(world: Rc<World>) {
-    while world.think(1000).await {
+    while world.next_turn(1000).await {
         // A stream does not report that its token has become invalid.
         let mut client = Client::with_password(&world, "app");
         let Ok(stream) = WatchStream::open(&mut client, 1 << world.below(4)).await else { continue };
@@ -50,7 +50,7 @@ pub async fn follow(world: Rc<World>) {
 /// Keeps a stream without watchers open, which may require a leader.
 pub async fn idle(world: Rc<World>) {
     let mut client = Client::with_certificate(&world, "root");
-    while world.think(1000).await {
+    while world.next_turn(1000).await {
         let Ok(stream) = WatchStream::open(&mut client, 1).await else { continue };
         while !stream.is_closed() && world.think(1000).await && world.below(40) > 0 {}
     }

@@ -1,10 +1,10 @@
 //! What the simulated clients and hosts share with the cluster's loop.
 
+use super::Summary;
 use super::executor::{Executor, TaskId};
 use super::host::SimHost;
 use super::invariants::Invariants;
 use super::overload::Limits;
-use super::{Summary, kv};
 use crate::cluster::Plan;
 use crate::cluster::clients::Clients;
 use crate::machine::Delay;
@@ -83,7 +83,7 @@ impl World {
             links: RefCell::new(Links { cut: Vec::new(), delay: Plan::good_network(), lost: 0 }),
             addresses: RefCell::default(),
             rpcs: RefCell::default(),
-            history: RefCell::new(Clients::new(kv::CLIENTS)),
+            history: RefCell::new(Clients::new(1)),
             invariants: RefCell::default(),
             v2: RefCell::default(),
             summary: RefCell::default(),
@@ -126,6 +126,12 @@ impl World {
     /// Sleeps up to `max_ms`; returns whether clients go on.
     pub async fn think(&self, max_ms: u64) -> bool {
         self.executor.sleep(Duration::from_millis(1 + self.below(max_ms))).await;
+        !self.has_stopped.get()
+    }
+
+    /// As [`World::think`], before a client's next request. A recovery can take minutes, so it gets a tenth of the load.
+    pub async fn next_turn(&self, max_ms: u64) -> bool {
+        while self.think(max_ms).await && self.phase() == Phase::Recovery && self.below(10) > 0 {}
         !self.has_stopped.get()
     }
 
