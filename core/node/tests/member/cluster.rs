@@ -681,3 +681,11 @@ fn a_suspended_member_takes_no_snapshot_from_a_peer_whose_digest_it_cannot_compa
     assert!(installs_after(&[&repaired_leader]), "the member is not suspended");
     assert!(installs_after(&[&other_history]), "a Go leader never has a digest");
 }
+
+#[test]
+fn a_founder_takes_no_snapshot_that_would_make_it_look_restored() {
+    let mut one = One::boot_by(BootConfig { snapshot_count: 1, ..config() }, &["default", "m2", "m3"]);
+    one.pass_to(SECOND / 2);
+    one.write_backend();
+    assert!(one.member.raft().must_ask_sender_of(&heartbeat()));
+}

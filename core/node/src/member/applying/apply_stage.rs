@@ -5,6 +5,7 @@ use crate::member::applying::growth::{Growth, Sizes, Wait};
 use crate::member::durability::wal_budget::WalBudget;
 use crate::member::event::{Event, Events};
 use crate::member::integrity::history::digest::{Digest, Lineage, Point};
+use crate::member::internal::alarms::FIRST_TERM;
 use crate::member::io::{Failure, Reply, Settings};
 use crate::member::queues::Queues;
 use apply::{Answer, Applier, Effect, Refusal, TokensOf};
@@ -662,7 +663,9 @@ impl ApplyStage {
                 .into_iter()
                 .flatten()
                 .any(|unreadable| self.last_snapshot < unreadable && unreadable <= index);
-        if self.snapshot.is_some() || !is_due {
+        // A snapshot of the first term marks a restored member. A founder with one would not ask whether it has run before.
+        let has_only_bootstrap = term.0 <= FIRST_TERM && self.last_snapshot == LogIndex(0);
+        if self.snapshot.is_some() || !is_due || has_only_bootstrap {
             return;
         }
         if std::mem::take(&mut self.is_snapshot_requested) {
