@@ -295,11 +295,11 @@ impl Sites {
 #[cfg(test)]
 mod tests {
     use super::Fault;
-    use crate::sweep::{assert_occurred, sweep};
+    use crate::sweep::{assert_occurred, ci_sweep};
 
     #[test]
     fn a_promoted_standby_has_a_prefix_of_the_primarys_history() {
-        let total = sweep("--standby", 1..=190, super::run);
+        let total = ci_sweep("--standby");
         assert_occurred(&total, ["runs with compression", "runs with encryption", "runs with retention"]);
         assert_occurred(&total, [Fault::Down, Fault::Full, Fault::Flaky].map(Fault::name));
         assert_occurred(

@@ -93,20 +93,8 @@ impl Cluster {
             writer.start(settings, &archive.store, &node.disk, &host);
         }
         writer.step(&host);
-        if std::env::var_os("ARC").is_some() {
-            for e in host.events.borrow().iter() {
-                eprintln!(
-                    "{} {} at {index} led {}: {e:?}",
-                    now / 1_000_000,
-                    node.name,
-                    view.leader == Some(node.id)
-                );
-            }
-        } // TRACE
         let reported = node.backup.insert(writer).feed.status(now).revision;
-        archive
-            .check_report(reported, &host.events.take())
-            .map_err(|what| format!("{} {what}", node.name))?;
+        let checked = archive.check_report(reported, &host.events.borrow());
         let machine = node.machine.as_mut().expect("it serves");
         let applier = machine.member().applier();
         if applier.applied().0.0 == index
@@ -117,6 +105,9 @@ impl Cluster {
             archive.states.extend(State::of_member(machine.member(), &view).map(|state| (index, state)));
         }
         let flush = host.wants_flush.get().then(|| Input::Flush(machine.request_id()));
+        let name = &self.nodes[place].name;
+        host.events.take().iter().for_each(|event| self.trace(|| format!("backup of {name}: {event:?}")));
+        checked.map_err(|what| format!("{name} {what}"))?;
         flush.map_or(Ok(()), |flush| self.tell(place, flush))
     }
 
@@ -177,13 +168,6 @@ impl Cluster {
     }
 }
 
-impl Drop for Objects {
-    fn drop(&mut self) {
-        if std::env::var_os("ARC").is_some() {
-            self.objects.lock().keys().for_each(|it| eprintln!("{it}"));
-        }
-    }
-} // TRACE
 impl Archive {
     /// A member has logged `events`, and reports `revision` as restorable.
     fn check_report(&mut self, revision: i64, events: &[Event]) -> Result<(), String> {

@@ -14,22 +14,19 @@ mod story;
 mod tests;
 
 use super::World;
-use crate::cluster::Plan;
 use crate::cluster::features::Drawn;
 use crate::cluster::rot::Counts;
 use crate::cluster::sim_node::SimNode;
-use crate::cluster::{Cluster, SECOND_NS, Text};
+use crate::cluster::{Cluster, Plan, SECOND_NS, Text};
 use crate::crash::guarded;
-use crate::machine::{Delay, Pace, Seen};
+use crate::machine::Delay;
 pub use bugs::Bug;
-use checks::Checks;
 use kubelet::Slot;
 use membership::stateful_set::Pods;
 use process::ApiFault;
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::rc::Rc;
 use stdx::prng::Prng;
-use types::MemberId;
 
 const REPLICAS_MAX: u32 = 7;
 /// The member that is no pod of the set. It has the name of such a pod, in another namespace.
@@ -48,7 +45,7 @@ fn urls_of(ordinal: u32) -> Vec<String> {
 
 /// The reverse of [`urls_of`]. The checks do not rely on [`Pods::ordinal_at`].
 fn ordinal_of(member: &membership::Member) -> u32 {
-    (0..=OUTSIDER).find(|ordinal| urls_of(*ordinal) == member.peer_urls).expect("no other URL is ever added")
+    u32::from(member.peer_urls[0].as_bytes()["http://etcd-".len()] - b'0')
 }
 
 /// The pods as the one with this ordinal derives them.
@@ -67,11 +64,10 @@ pub fn run(seed: u64, bug: Option<Bug>) -> Result<Counts, String> {
     let outcome = guarded(|| release.run());
     let (shared, at_ms) = (&release.shared, release.cluster.now / 1_000_000);
     shared.world.shut_down();
-    outcome.map_err(|Text(what)| {
-        format!("StatefulSet seed {seed}, at {at_ms} ms: {what}; after {}", release.journal.join(", "))
-    })?;
+    outcome.map_err(|Text(what)| format!("StatefulSet seed {seed}, at {at_ms} ms: {what}"))?;
     counts.extend(shared.world.summary.take().reached);
-    counts.remove("offloaded read");
+    counts.extend(release.cluster.summary().counts());
+    counts.extend(release.cluster.counts);
     Ok(counts)
 }
 
@@ -85,22 +81,13 @@ pub(in crate::cluster) struct Shared {
     replicas: Cell<u32>,
     /// By the ordinal of the pod that meets them.
     api_faults: [Cell<Option<ApiFault>>; REPLICAS_MAX as usize],
-    checks: RefCell<Checks>,
+    /// The leader may change only by a transfer.
+    forbids_elections: Cell<bool>,
     /// New pods cannot call the Cluster API, so only the leader can add and promote them.
     lacks_credentials: bool,
 }
 
 impl Shared {
-    /// Takes an output of a member.
-    pub(super) fn see(&self, seen: &Seen) -> Result<(), String> {
-        self.checks.borrow_mut().see(seen)
-    }
-
-    /// Whether a member has applied the removal of `id`, even one that is down now.
-    pub(in crate::cluster) fn is_removed(&self, id: MemberId) -> bool {
-        self.checks.borrow().removed.contains(&id)
-    }
-
     /// Up to `max_ms`, or longer in a slow run.
     fn draw_ns(&self, max_ms: u64) -> u64 {
         self.world.below(max_ms * 1_000_000 * self.slowness)
@@ -116,8 +103,6 @@ struct Release {
     episode: story::Episode,
     /// When the cluster was last seen to have a leader.
     led_at: u64,
-    /// What the operator and the faults have done, for the report of a failure.
-    journal: Vec<String>,
 }
 
 impl Release {
@@ -127,14 +112,14 @@ impl Release {
         let (outsider, slowness) =
             (rng.chance(1, 5).then_some(OUTSIDER), if rng.chance(1, 4) { 10 } else { 1 });
         let founders: Vec<_> = (0..replicas).chain(outsider).collect();
-        let mut cluster = new_cluster(seed, rng, &founders, slowness);
+        let mut cluster = new_cluster(seed, rng, &founders);
         let shared = Rc::new(Shared {
-            world: Rc::new(World::new(seed, None)),
+            world: Rc::new(World::new(seed)),
             bug,
             slowness,
             replicas: Cell::new(replicas),
             api_faults: Default::default(),
-            checks: RefCell::default(),
+            forbids_elections: Cell::default(),
             lacks_credentials: outsider.is_none() && seed % 4 == 1,
         });
         outsider.inspect(|_| shared.world.reach("runs with an outsider"));
@@ -145,8 +130,33 @@ impl Release {
         let slot =
             |ordinal| Slot { ordinal, volume: founders.iter().position(|it| *it == ordinal), pod: None };
         let slots = (0..REPLICAS_MAX).chain(outsider).map(slot).collect();
-        let journal = vec![format!("founders {founders:?} at slowness {slowness}")];
-        Self { cluster, shared, slots, episode: story::Episode::default(), led_at: 0, journal }
+        cluster.trace(|| format!("founders {founders:?} at slowness {slowness}, {:?}", cluster.plan));
+        let mut release = Self { cluster, shared, slots, episode: story::Episode::default(), led_at: 0 };
+        release.heal();
+        release
+    }
+
+    /// Ends all faults. A slow run stays slow.
+    fn heal(&mut self) {
+        let (cluster, slowness) = (&mut self.cluster, self.shared.slowness);
+        self.shared.api_faults.iter().for_each(|fault| fault.set(None));
+        cluster.heal();
+        cluster.hasten_network();
+        cluster.plan.has_false_alarms = false;
+        let pace = &mut cluster.pace;
+        for delay in [
+            &mut pace.log_sync,
+            &mut pace.backend_sync,
+            &mut pace.news,
+            &mut pace.wake,
+            &mut cluster.plan.delay,
+        ] {
+            *delay = Delay { min_ns: delay.min_ns * slowness, max_ns: delay.max_ns * slowness };
+        }
+        for machine in cluster.nodes.iter_mut().flat_map(|node| &mut node.machine) {
+            machine.set_pace(*pace);
+            machine.hasten(cluster.now);
+        }
     }
 
     /// Lets the members run for a tick, and then Kubernetes.
@@ -172,45 +182,35 @@ impl Release {
         (0..duration_ns / TICK_NS).try_for_each(|_| self.tick())
     }
 
-    /// Counts `what`, and records it with its `subject`.
+    /// Counts `what`, and traces it with its `subject`.
     fn note(&mut self, what: &'static str, subject: u32) {
         self.shared.world.reach(what);
-        self.journal.push(format!("{} ms {what} ({subject})", self.cluster.now / 1_000_000));
+        self.cluster.trace(|| format!("{what} ({subject})"));
     }
 
     fn explain(&self, what: &str) -> Text {
-        let members: Vec<_> = self.shared.checks.borrow().members.iter().map(|it| it.to_string()).collect();
+        let members: Vec<_> = self.cluster.listed().map(|it| (ordinal_of(it), it.is_learner)).collect();
         let pods: Vec<_> = self.slots.iter().filter_map(|slot| slot.describe(&self.cluster)).collect();
         let replicas = self.shared.replicas.get();
-        Text(format!("{what}; {replicas} replicas, members [{}]; {}", members.join(", "), pods.join("; ")))
+        Text(format!("{what}; {replicas} replicas, (member, learner) {members:?}; {}", pods.join("; ")))
     }
 }
 
-/// A cluster with the server's default settings, and without faults.
-fn new_cluster(seed: u64, mut rng: Prng, founders: &[u32], slowness: u64) -> Cluster {
-    let mut features = Drawn::default();
-    features.auto_rejoin = true;
+/// Most have the chart's settings, and the others any that `extraArgs` may give them.
+fn new_cluster(seed: u64, mut rng: Prng, founders: &[u32]) -> Cluster {
+    let mut features = if rng.chance(3, 4) { Drawn::chart() } else { Drawn::draw(seed) };
+    (features.has_silent_member, features.all_are_silent, features.hash_ns) = (false, false, 0);
+    (features.auto_rejoin, features.archives) = (true, rng.chance(1, 2));
     let plan = Plan {
         members: founders.len() as u64,
-        clients: 0,
+        clients: 1,
         snapshots: [(60, 20), (1_000_000, 0)][rng.below(2) as usize],
-        has_false_alarms: false,
         checks_reconfiguration: true,
         features,
         ..Plan::draw(&mut rng)
     };
     let mut cluster = Cluster::with_plan(seed, rng, plan);
-    cluster.heal();
-    let slow = |delay: Delay| Delay { min_ns: delay.min_ns * slowness, max_ns: delay.max_ns * slowness };
-    let Pace { log_sync, backend_sync, news, wake, .. } = cluster.pace;
-    cluster.pace = Pace {
-        log_sync: slow(log_sync),
-        backend_sync: slow(backend_sync),
-        news: slow(news),
-        wake: slow(wake),
-        ..cluster.pace
-    };
-    cluster.plan.delay = slow(cluster.plan.delay);
+    cluster.clients.slow_down(0);
     let flags = &mut cluster.shape.flags;
     (flags.limits.interval_ns, flags.segment_size_bytes) = (SECOND_NS / 2, 64 << 10);
     let listed: Vec<_> = founders.iter().map(|ordinal| (name_of(*ordinal), urls_of(*ordinal))).collect();

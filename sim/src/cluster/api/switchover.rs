@@ -84,7 +84,7 @@ pub fn run(seed: u64, bug: Option<Bug>) -> Result<Summary, String> {
         format!("switchover seed {seed}, at {at_ms} ms: {what}; {:?}", shared.scenario)
     })?;
     let mut counts = shared.world.summary.take().reached;
-    counts.remove("offloaded read");
+    counts.extend(&sites.cluster.counts);
     counts.extend([("seeds", 1), ("acknowledged puts", shared.checks.borrow().put_times.len() as u64)]);
     let pause_ns = |distance| sites.pause_ns.filter(|_| shared.scenario.distance == distance).unwrap_or(0);
     Ok(Summary { counts, pauses_ns: [Distance::NEARBY, Distance::SLOW].map(pause_ns) })
@@ -156,6 +156,8 @@ pub(in crate::cluster) struct Shared {
     /// The commands that run, and their requests in flight.
     commands: Cell<u32>,
     requests: Cell<u32>,
+    /// A request to change the seal waits for another command's.
+    awaits_rival: Cell<bool>,
 }
 
 impl Shared {
@@ -187,11 +189,8 @@ impl Shared {
         match seen {
             Seen::View(view) => {
                 let process = &host.process;
-                if process.view.lock().replace(Arc::new((**view).clone())).is_none()
-                    || host.is_installing.get()
-                {
-                    process.feed.booted(member);
-                }
+                process.view.lock().replace(Arc::new((**view).clone()));
+                process.feed.booted(member);
                 process.feed.record(member, now, process.wall_ns(now));
                 if host.is_installing.get() && member.applier().is_sealed() {
                     self.world.reach("snapshots of a sealed primary");
@@ -223,14 +222,15 @@ impl TwoSites {
     fn new(seed: u64, bug: Option<Bug>) -> Self {
         let mut rng = Prng::new(seed);
         let scenario = Scenario::draw(&mut rng);
-        let plan = Plan {
-            members: 3,
-            clients: 0,
-            snapshots: (200, 20),
-            features: Drawn::default(),
-            ..Plan::draw(&mut rng)
-        };
-        let mut cluster = Cluster::with_plan(seed, rng, plan);
+        let mut features = Drawn::draw(seed).with_failover();
+        // Go etcd cannot be sealed, and the checks need the whole history.
+        (features.has_silent_member, features.all_are_silent, features.auto_compaction) =
+            (false, false, false);
+        (features.archives, features.hash_ns) = (true, 0);
+        let plan = Plan { members: 3, clients: 0, snapshots: (200, 20), features, ..Plan::draw(&mut rng) };
+        // The archivers are those of `process.rs`.
+        let mut cluster = Cluster { archive: None, ..Cluster::with_plan(seed, rng, plan) };
+        cluster.draw_transient_faults();
         cluster.heal();
         // In order, as over TCP.
         (cluster.plan.delay, cluster.plan.has_false_alarms) =
@@ -247,7 +247,7 @@ impl TwoSites {
         let target =
             Target { objects: Default::default(), distance: scenario.distance, hangs_until: 0.into() };
         let shared = Rc::new(Shared {
-            world: Rc::new(World::new(seed, None)),
+            world: Rc::new(World::new(seed)),
             scenario,
             bug,
             target: Arc::new(target),
@@ -260,6 +260,7 @@ impl TwoSites {
             puts_in_flight: Cell::default(),
             commands: Cell::default(),
             requests: Cell::default(),
+            awaits_rival: Cell::default(),
         });
         (cluster.world, cluster.switchover) = (Some(shared.world.clone()), Some(shared.clone()));
         let standbys =
@@ -286,7 +287,7 @@ impl TwoSites {
             self.standbys[number].step(now)?;
         } else {
             let (_, incident) = self.shared.incidents.borrow_mut().pop_first().expect("one is due");
-            self.happen(incident);
+            self.happen(incident)?;
             self.cluster.serve_hosts()?;
         }
         self.standbys.iter_mut().try_for_each(|standby| standby.serve(now))?;

@@ -34,8 +34,7 @@ impl Release {
     /// Sends `change` to the leader, if there is one, and does not wait for the outcome.
     pub fn request(&mut self, change: Change) -> Result<(), Text> {
         let Some(leader) = self.cluster.leader() else { return Ok(()) };
-        let id = self.cluster.nodes[leader].machine.as_mut().expect("a leader runs").request_id();
-        self.cluster.tell(leader, Input::ProposeChange { id, change: Box::new(change) })
+        self.cluster.request(leader, |id| Input::ProposeChange { id, change: Box::new(change) })
     }
 
     /// Takes one step. Returns whether the pod's volume now belongs to a new learner.

@@ -177,24 +177,23 @@ impl Release {
 
     /// SIGKILL.
     fn kill(&mut self, running: &Running) -> Result<(), Text> {
-        if self.has_ended(running.place) {
+        if !self.cluster.nodes[running.place].is_up() {
             return Ok(());
         }
-        self.check_kill(running.process.ordinal)?;
+        if self.episode.is_plain {
+            return Err(self.explain("without faults, a pod is killed at the end of its grace period"));
+        }
         self.note("SIGKILLs", running.process.ordinal);
         let node = &mut self.cluster.nodes[running.place];
         node.end(node.disk.kill(), None);
+        self.cluster.clients.node_ended(running.place, self.cluster.now);
         self.cluster.serve_hosts()
-    }
-
-    pub fn has_ended(&self, place: usize) -> bool {
-        self.cluster.nodes[place].machine.is_none() && self.cluster.nodes[place].recovering.is_none()
     }
 
     /// What the server does around its member. `None` if the process exits.
     fn supervise(&mut self, mut running: Running, is_signalled: bool) -> Result<Option<Container>, Text> {
         let (place, now) = (running.place, self.cluster.now);
-        if self.has_ended(place) {
+        if !self.cluster.nodes[place].is_up() {
             self.cluster.serve_hosts()?;
             let node = &mut self.cluster.nodes[place];
             node.is_stopping = false;
@@ -210,10 +209,9 @@ impl Release {
         running.has_served |= self.cluster.nodes[place].serves();
         if is_signalled {
             running.process.signal();
-            self.check_delay(&running.process)?;
         }
+        self.check_process(&running.process, place, is_signalled)?;
         if running.process.has_found_removal.take() {
-            self.check_own_removal(place)?;
             self.note("removals learned from another pod's member list", running.process.ordinal);
             self.cluster.tell(place, Input::Removed)?;
         } else if running.process.may_stop.get() && !self.cluster.nodes[place].is_stopping {
@@ -232,7 +230,7 @@ impl Release {
         let (id, Some(machine)) = (cluster.nodes[place].id, &cluster.nodes[place].machine) else {
             return Ok(());
         };
-        if !self.shared.is_removed(id) || machine.member().applier().cluster().is_removed(id) {
+        if !cluster.is_removed(id) || machine.member().applier().cluster().is_removed(id) {
             return Ok(());
         }
         // It dials URLs, so a pod also responds if it has another ID by now.

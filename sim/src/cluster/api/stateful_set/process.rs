@@ -95,15 +95,18 @@ impl Process {
             for input in &host.queue.borrow()[queued..] {
                 if let Input::ProposeChange { change, .. } = input
                     && let Change::Remove(id) = **change
+                    && let Some(view) = host.published()
                 {
-                    let checks = self.shared.checks.borrow();
-                    checks.check_removal(&self, id).unwrap_or_else(|what| host.world.violate(what));
+                    let member = |id| view.state.cluster.member(id);
+                    let checked = self.check_removal(member(id).expect("it removes a member that it lists"));
+                    checked.unwrap_or_else(|what| host.world.violate(what));
                     if checked_under != host.leader() {
                         host.world
                             .violate(format!("{id} is removed after health checks under another leader"));
                     }
-                    let leader = checks.members.iter().find(|member| Some(member.id) == host.leader());
-                    if leader.is_some_and(|leader| leader.ordinal == OUTSIDER) && !self.is_signalled.get() {
+                    if host.leader().and_then(member).map(super::ordinal_of) == Some(OUTSIDER)
+                        && !self.is_signalled.get()
+                    {
                         host.world.reach("removals in place of the outsider");
                     }
                 }

@@ -2,8 +2,9 @@
 
 use super::kubelet::{Container, GRACE_NS, Slot};
 use super::process::ApiFault;
-use super::{OUTSIDER, REPLICAS_MAX, Release, checks};
+use super::{OUTSIDER, REPLICAS_MAX, Release, ordinal_of};
 use crate::cluster::{SECOND_NS, Text};
+use crate::shape::pick;
 use membership::Change;
 
 const EPISODES: usize = 3;
@@ -56,17 +57,8 @@ impl Default for Episode {
     }
 }
 
-/// How the pods end up when they are left alone.
-enum Rest {
-    Settled,
-    /// They are too few for a quorum, which needs these replicas.
-    Short(u32),
-    Deadlocked,
-}
-
 impl Release {
     pub fn run(&mut self) -> Result<(), Text> {
-        (0..2).for_each(|_| self.shared.world.executor.spawn(checks::write(self.shared.clone())));
         self.settle()?;
         for _ in 0..EPISODES {
             let world = self.shared.world.clone();
@@ -78,14 +70,14 @@ impl Release {
                 2 => self.scale_repeatedly(false)?,
                 _ => self.scale_repeatedly(true)?,
             }
-            if !self.settle()? {
-                return Ok(());
-            }
+            self.settle()?;
         }
-        self.shared.world.has_stopped.set(true);
-        self.run_for(3 * SECOND_NS)?;
-        self.await_state(TIMEOUT_NS, "the members do not converge", |it| it.cluster.is_converged())?;
-        self.verify_writes()
+        self.cluster.clients.have_stopped = true;
+        self.cluster.holders.stop();
+        let is_done = |it: &Self| it.cluster.is_converged() && !it.cluster.has_leases();
+        self.await_state(TIMEOUT_NS, "the members do not converge", is_done)?;
+        self.cluster.verify()?;
+        self.cluster.verify_archive()
     }
 
     fn await_state(
@@ -111,9 +103,9 @@ impl Release {
     fn scale(&mut self, replicas: u32) {
         let old = self.shared.replicas.replace(replicas);
         let is_restarting = |slot: &Slot| slot.is_terminating() || slot.running().is_none();
-        let members = self.shared.checks.borrow().members.clone();
-        let mut leaving = members.iter().filter(|member| (replicas..old).contains(&member.ordinal));
-        if leaving.any(|member| is_restarting(&self.slots[member.ordinal as usize])) {
+        let leaves_early =
+            |ordinal| (replicas..old).contains(&ordinal) && is_restarting(&self.slots[ordinal as usize]);
+        if self.cluster.listed().map(ordinal_of).any(leaves_early) {
             self.blame(Cause::Restart);
         }
         if replicas == 0 {
@@ -150,22 +142,32 @@ impl Release {
         world.reach(if rolls { "plain scale-downs with a restart" } else { "plain scale-downs" });
         // One or two voters have no quorum during any restart.
         let voters = self.slots.iter().filter(|slot| self.is_wanted(slot.ordinal)).count();
-        self.shared.checks.borrow_mut().forbids_elections = !rolls || voters >= 3;
-        self.await_state(GRACE_NS, "a surplus member outlasts its grace period", |it| {
-            it.shared.checks.borrow().members.iter().all(|member| it.is_wanted(member.ordinal))
-        })
+        self.shared.forbids_elections.set(!rolls || voters >= 3);
+        self.await_state(GRACE_NS, "a surplus member outlasts its grace period", Self::has_no_surplus)
+    }
+
+    fn has_no_surplus(&self) -> bool {
+        self.cluster.listed().all(|member| self.is_wanted(ordinal_of(member)))
     }
 
     /// Changes in quick succession, at any step of the one before.
     fn scale_repeatedly(&mut self, has_faults: bool) -> Result<(), Text> {
         let world = self.shared.world.clone();
+        if has_faults && world.below(4) > 0 {
+            self.blame(Cause::Fault);
+            let cluster = &mut self.cluster;
+            cluster.draw_transient_faults();
+            // Rarer than elsewhere, as `--strict-reconfig-check` passes no change amid them.
+            cluster.plan.disturbance.max_ns *= 4;
+            (cluster.plan.lost, cluster.fault_at) = (pick(&mut cluster.rng, &[0, 0, 50]), Some(cluster.now));
+        }
         if has_faults && world.below(6) == 0 {
             self.episode.grace_ns = world.below(5 * SECOND_NS);
             self.blame(Cause::Fault);
             self.note("short grace periods", (self.episode.grace_ns / SECOND_NS) as u32);
         }
         for _ in 0..2 + world.below(if has_faults { 8 } else { 4 }) {
-            match world.below(if has_faults { 20 } else { 10 }) {
+            match world.below(if has_faults { 16 } else { 10 }) {
                 0 => self.scale(0),
                 1 => self.roll(),
                 2 => {
@@ -181,6 +183,7 @@ impl Release {
         }
         // Long enough for a pod that stays to give up on the API server.
         if has_faults && world.below(8) == 0 {
+            self.heal();
             self.break_api(ApiFault::Silent);
             self.roll();
             self.await_state(TIMEOUT_NS, "pods do not end", |it| !it.slots.iter().any(Slot::is_terminating))?;
@@ -188,34 +191,22 @@ impl Release {
         if self.shared.replicas.get() == 0 {
             self.scale(self.draw_replicas());
         }
-        self.cluster.cut.clear();
-        self.cluster.plan.lost = 0;
-        self.shared.api_faults.iter().for_each(|fault| fault.set(None));
+        if has_faults {
+            self.heal();
+        }
         Ok(())
     }
 
+    /// The faults that only pods have.
     fn disturb(&mut self) -> Result<(), Text> {
         let world = self.shared.world.clone();
         let leader = self.cluster.leader().filter(|_| world.below(3) == 0);
         let running = self.slots.iter().filter_map(|slot| Some((slot.ordinal, slot.running()?.place)));
-        let victims =
-            running.filter(|(_, place)| !self.has_ended(*place) && leader.is_none_or(|it| it == *place));
+        let victims = running.filter(|(_, place)| leader.is_none_or(|it| it == *place));
         let Some((ordinal, place)) = world.pick(victims) else { return Ok(()) };
         self.blame(Cause::Fault);
-        match world.below(12) {
+        match world.below(7) {
             0 | 1 => {
-                self.note("crashes", ordinal);
-                self.cluster.crash(place);
-            }
-            2 | 3 => {
-                self.note("partitions", ordinal);
-                let _ = self.cluster.partition(place, [6, 6]);
-            }
-            4 => {
-                self.note("lossy networks", 50);
-                self.cluster.plan.lost = 50;
-            }
-            5 | 6 => {
                 // A scale-down that does not wait, or one pod.
                 self.blame(Cause::ForcedDeletion);
                 if world.below(2) == 0 {
@@ -227,7 +218,7 @@ impl Release {
                     .for_each(|surplus| self.delete(surplus as usize, 0));
                 self.note("forced deletions", ordinal);
             }
-            7 if ordinal != OUTSIDER => {
+            2 if ordinal != OUTSIDER => {
                 self.note("removals by the operator", ordinal);
                 self.request(Change::Remove(self.cluster.nodes[place].id))?;
             }
@@ -256,44 +247,35 @@ impl Release {
         self.note(name, pods);
     }
 
-    /// Waits until the voters equal the pods, and does what the pods ask for if they are too few. Returns false if the run
-    /// cannot go on.
-    fn settle(&mut self) -> Result<bool, Text> {
+    /// Waits until the voters equal the pods, and does what the pods ask for if they are too few.
+    fn settle(&mut self) -> Result<(), Text> {
         let replicas = self.shared.replicas.get();
-        loop {
-            match self.await_rest()? {
-                Rest::Settled if self.shared.replicas.get() == replicas => break,
-                Rest::Settled => {
-                    self.episode = Episode::default();
-                    self.scale(replicas);
-                }
-                Rest::Short(needed) => {
-                    let Some(cause) = self.episode.cause else {
-                        return Err(
-                            self.explain("the pods are too few for a quorum, and no fault explains it")
-                        );
-                    };
-                    // A pod that was down knows an old member list, and the one that it asks for may know better.
-                    let is_first = self.shared.replicas.get() == replicas;
-                    self.shared.world.reach(if is_first {
-                        cause.name()
-                    } else {
-                        "shortages that take another scale-up"
-                    });
-                    self.scale(needed);
-                }
-                Rest::Deadlocked => {
-                    self.shared.world.reach("runs deadlocked by a promotion");
-                    return Ok(false);
-                }
+        while let Some(needed) = self.await_rest()? {
+            let unexplained = || self.explain("the pods are too few for a quorum, and no fault explains it");
+            let cause = self.episode.cause.ok_or_else(unexplained)?;
+            if self.replicas_for_quorum() <= self.shared.replicas.get() {
+                return Err(self.explain("the pods have a quorum of the voters, and ask for more replicas"));
             }
+            // A pod that was down knows an old member list, and the one that it asks for may know better.
+            let is_first = self.shared.replicas.get() == replicas;
+            self.shared.world.reach(if is_first {
+                cause.name()
+            } else {
+                "shortages that take another scale-up"
+            });
+            self.scale(needed);
         }
-        self.shared.checks.borrow_mut().forbids_elections = false;
-        self.shared.world.reach("times that the voters came to equal the pods");
-        Ok(true)
+        if self.shared.replicas.get() != replicas {
+            self.episode = Episode::default();
+            self.scale(replicas);
+            return self.settle();
+        }
+        self.shared.forbids_elections.set(false);
+        Ok(())
     }
 
-    fn await_rest(&mut self) -> Result<Rest, Text> {
+    /// Leaves the pods alone. If they end up too few for a quorum, returns the replicas that they ask for.
+    fn await_rest(&mut self) -> Result<Option<u32>, Text> {
         let until = self.cluster.now + TIMEOUT_NS;
         let (mut unsettled_at, mut busy_at) = (self.cluster.now, self.cluster.now);
         while self.cluster.now < until {
@@ -307,12 +289,12 @@ impl Release {
             }
             // A change that is still in flight shows within this time.
             if now - unsettled_at >= SECOND_NS {
-                return Ok(Rest::Settled);
+                return Ok(None);
             }
             if now - busy_at >= OUTAGE_NS
                 && let Some(needed) = self.shortage()
             {
-                return Ok(Rest::Short(needed));
+                return Ok(Some(needed));
             }
         }
         Err(self.explain("the voters do not come to equal the pods"))
@@ -332,15 +314,13 @@ impl Release {
 
     /// Whether each pod runs a voter that serves, and there are no other members.
     fn is_settled(&self) -> bool {
-        let members = &self.shared.checks.borrow().members;
+        let voters = self.cluster.voters();
         let votes = |slot: &Slot| {
             let node = slot.running().map(|running| &self.cluster.nodes[running.place]);
-            node.is_some_and(|node| {
-                node.serves() && members.iter().any(|it| it.id == node.id && !it.is_learner)
-            })
+            node.is_some_and(|node| node.serves() && !node.is_stopping && voters.contains(&node.id))
         };
         self.led_at == self.cluster.now
-            && members.iter().all(|member| self.is_wanted(member.ordinal))
+            && self.has_no_surplus()
             && self.slots.iter().all(|slot| self.is_steady(slot) && (slot.pod.is_none() || votes(slot)))
     }
 
@@ -350,7 +330,7 @@ impl Release {
         let running = || self.slots.iter().filter(|slot| slot.ordinal != OUTSIDER).filter_map(Slot::running);
         let reports = running().filter_map(|running| running.process.reported.get());
         let named = reports.filter(|(read, _)| *read == replicas).filter_map(|(_, needed)| needed).max();
-        let needed = self.shared.checks.borrow().replicas_for_quorum();
+        let needed = self.replicas_for_quorum();
         // A pod without a member list can only say that the others have no quorum.
         if running().next().is_none() && needed > replicas {
             self.shared.world.reach("shortages in which no pod has a member list");

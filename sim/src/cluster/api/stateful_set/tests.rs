@@ -1,15 +1,16 @@
 use super::{Bug, Release, run};
 use crate::cluster::{SECOND_NS, Text};
 use crate::machine::{Delay, Pace};
-use crate::sweep::{assert_occurred, sweep};
+use crate::sweep::{assert_occurred, ci_sweep};
 use membership::Change;
 
 const SEEDS: u64 = 33;
-const SITUATIONS: [&str; 26] = [
+const SITUATIONS: [&str; 27] = [
     "APIs that deny",
     "Pending pods",
     "SIGKILLs",
-    "acknowledged puts",
+    "aimed faults",
+    "exact restores",
     "clusters founded",
     "crashes",
     "empty pods that join",
@@ -17,8 +18,8 @@ const SITUATIONS: [&str; 26] = [
     "forced deletions",
     "joins with a removed member's volume",
     "joins with an empty volume",
-    "lossy networks",
-    "partitions",
+    "runs with the chart's settings",
+    "isolations",
     "plain scale-downs",
     "plain scale-downs with a restart",
     "pods added by the leader",
@@ -36,7 +37,7 @@ const SITUATIONS: [&str; 26] = [
 
 #[test]
 fn the_voters_come_to_equal_the_pods_and_no_write_is_lost() {
-    assert_occurred(&sweep("--stateful-set", 1..=SEEDS, |seed| run(seed, None)), SITUATIONS);
+    assert_occurred(&ci_sweep("--stateful-set"), SITUATIONS);
 }
 
 #[test]
@@ -100,7 +101,7 @@ fn the_last_voter_remembers_the_removal_of_the_other() {
             let id = release.cluster.nodes[1 - survivor].id;
             release.request(Change::Remove(id))?;
             release.run_for(SECOND_NS / 10)?;
-            assert!(release.shared.is_removed(id));
+            assert!(release.cluster.is_removed(id));
             release.cluster.crash(survivor);
             release.cluster.serve_hosts()?;
             Ok(survivor)
@@ -120,7 +121,7 @@ fn the_last_voter_remembers_the_removal_when_killed_during_its_backend_commit() 
             release.cluster.nodes[survivor].machine.as_mut().unwrap().set_pace(pace);
             release.request(Change::Remove(id))?;
             release.run_for(SECOND_NS / 10)?;
-            assert!(release.shared.is_removed(id));
+            assert!(release.cluster.is_removed(id));
             let (now, node) = (release.cluster.now, &mut release.cluster.nodes[survivor]);
             node.end(node.disk.kill(), Some(now + 3 * SECOND_NS));
             release.cluster.clients.node_ended(survivor, now);

@@ -30,7 +30,7 @@ impl Distance {
 }
 
 pub struct Target {
-    pub objects: Objects,
+    pub objects: Arc<Objects>,
     pub distance: Distance,
     /// Requests hang until then.
     pub hangs_until: AtomicU64,

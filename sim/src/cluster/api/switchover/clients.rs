@@ -193,9 +193,21 @@ impl Shared {
         }
     }
 
+    /// Some of these writes are in flight when the next request of a command is applied.
+    pub(super) fn send_volley(self: &Rc<Self>) {
+        for shared in vec![self.clone(); 8] {
+            self.world.executor.spawn(async move { _ = shared.change_lease_or_role(8).await });
+        }
+    }
+
     async fn change_leases_and_roles(self: Rc<Self>) {
-        while self.world.think(if self.is_load_full() { 100 } else { 1000 }).await {
-            let kind = self.world.below(3);
+        while self.change_lease_or_role(if self.is_load_full() { 100 } else { 1000 }).await {}
+    }
+
+    /// Returns false if the clients have stopped.
+    async fn change_lease_or_role(&self, within_ms: u64) -> bool {
+        let (kind, goes_on) = (self.world.below(3), self.world.think(within_ms).await);
+        if goes_on {
             self.anywhere(async |place| {
                 let id = self.world.serial().cast_signed();
                 let write = match kind {
@@ -213,6 +225,7 @@ impl Shared {
             })
             .await;
         }
+        goes_on
     }
 
     /// Renews one lease after another for a while, and then lets it expire with its key.

@@ -2,7 +2,8 @@
 
 use super::{FULL_LOAD_NS, Shared, TwoSites};
 use crate::backup::target::Fault;
-use crate::cluster::SECOND_NS;
+use crate::cluster::faults::Family;
+use crate::cluster::{Cluster, Plan, Preset, SECOND_NS, Text};
 use service::Clock;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -40,6 +41,19 @@ impl Shared {
         self.world.executor.sleep(Duration::from_nanos(FULL_LOAD_NS)).await;
     }
 
+    /// Holds a change of the seal until a concurrent command sends one too, so that both pass their checks before either is applied.
+    pub async fn meet_rival(&self) {
+        if self.awaits_rival.take() {
+            return self.world.reach("simultaneous changes of the seal");
+        }
+        let until = self.world.now() + 3 * SECOND_NS;
+        self.awaits_rival.set(self.has_faults.get() && self.world.below(4) > 0);
+        while self.awaits_rival.get() && self.commands.get() > 1 && self.world.now() < until {
+            self.world.think(1).await;
+        }
+        self.awaits_rival.set(false);
+    }
+
     /// A command begins `step`.
     pub fn aim_at(&self, step: Step) {
         if matches!(step, Step::Promoting | Step::Unsealing) {
@@ -51,10 +65,26 @@ impl Shared {
     }
 }
 
+impl Cluster {
+    /// Draws faults that leave the membership and the disks' contents alone.
+    pub(in crate::cluster) fn draw_transient_faults(&mut self) {
+        self.plan.draw_faults(Preset::Any, &mut self.rng);
+        let weights = self.plan.weights.iter_mut().zip(Plan::weights_of(&[Family::Transient]));
+        weights.filter(|(_, transient)| *transient == 0).for_each(|(weight, _)| *weight = 0);
+    }
+}
+
 impl TwoSites {
-    pub fn happen(&mut self, incident: Incident) {
+    pub fn happen(&mut self, incident: Incident) -> Result<(), Text> {
         match incident {
-            Incident::AnyFault => self.disturb(),
+            Incident::AnyFault if self.cluster.rng.chance(1, 2) => self.disturb(),
+            Incident::AnyFault => {
+                let (cluster, world) = (&mut self.cluster, &self.shared.world);
+                self.shared.schedule(Duration::from_nanos(world.below(4 * SECOND_NS)), Incident::Reconnect);
+                cluster.strike(
+                    cluster.leader().filter(|_| world.below(2) == 0).unwrap_or(world.below(3) as usize),
+                )?;
+            }
             Incident::FollowerAway(duration_ns) => {
                 let place = self.cluster.leader().map_or(0, |leader| (leader + 1) % 3);
                 self.cluster.crash(place);
@@ -63,44 +93,25 @@ impl TwoSites {
             Incident::Reconnect => self.cluster.cut.clear(),
             Incident::TargetFails(fault) => self.shared.target.objects.set(fault),
         }
+        Ok(())
     }
 
+    /// The faults that only two sites have.
     fn disturb(&mut self) {
         let (shared, now) = (self.shared.clone(), self.cluster.now);
         let world = &shared.world;
         let any = world.below(3) as usize;
-        let place = self.cluster.leader().filter(|_| world.below(2) == 0).unwrap_or(any);
         let standby = world.below(self.standbys.len() as u64) as usize;
         let duration_ns = world.below(4 * SECOND_NS);
-        let name = match world.below(14) {
-            0 | 1 => {
-                self.cluster.crash(place);
-                "crashes of a member"
-            }
-            2 => {
-                (0..3).for_each(|place| self.cluster.crash(place));
-                "crashes of all members"
-            }
-            3 | 4 => {
-                let _ = self.cluster.partition(place, [6, 6]);
-                shared.schedule(Duration::from_nanos(duration_ns), Incident::Reconnect);
-                "partitions"
-            }
-            5 => {
-                self.cluster.nodes[place].paused_until = now + duration_ns;
-                "pauses"
-            }
-            6..=8 => {
-                self.standbys[standby].volume.doom([4, 16, 100][any]);
-                return;
-            }
-            9..=11 => {
+        let name = match world.below(8) {
+            0..3 => return self.standbys[standby].volume.doom([4, 16, 100][any]),
+            3..6 => {
                 let fault = [Fault::Down, Fault::Flaky, Fault::LosesResponses][any];
                 shared.target.objects.set(fault);
                 shared.schedule(Duration::from_nanos(2 * duration_ns), Incident::TargetFails(Fault::None));
                 fault.name()
             }
-            12 => {
+            6 => {
                 shared.target.hangs_until.store(now + 2 * duration_ns, Relaxed);
                 "hanging targets"
             }

@@ -253,6 +253,10 @@ impl Sites for Operator {
             self.shared.prepare_seal().await;
             self.enter(Step::Sealing);
         }
+        if matches!(request, Request::Seal | Request::HandOver { .. } | Request::Unseal) {
+            self.shared.meet_rival().await;
+            self.shared.send_volley();
+        }
         // The worst moments, at which no site serves.
         let is_critical = matches!(request, Request::HandOver { .. } | Request::Promote { .. });
         if is_critical && self.shared.has_faults.get() && self.shared.world.below(4) == 0 {

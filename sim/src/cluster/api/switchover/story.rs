@@ -5,10 +5,12 @@ use super::clients::{self, call_at};
 use super::faults::Incident;
 use super::operator::{self, Action, Operator};
 use super::{Bug, FULL_LOAD_NS, Place, Scenario, Shared, TwoSites};
+use crate::backup::oracle::restore;
 use crate::backup::site_loss::forced;
 use crate::backup::target::Fault;
 use crate::cluster::sim_node::SimNode;
 use crate::cluster::{SECOND_NS, Text};
+use crate::state::{everything, range};
 use api::error;
 use apply::seal;
 use node::standby::{Seal, State};
@@ -115,6 +117,7 @@ impl TwoSites {
     fn recover(&mut self) -> Result<(), Text> {
         let shared = self.shared.clone();
         self.heal();
+        self.cluster.serve_hosts()?;
         self.await_state("a command does not end", |_| shared.commands.get() + shared.requests.get() == 0)?;
         // An fsync that stalled before the faults ended can still cause a leadership transfer.
         let committed = self.cluster.checker.last_committed();
@@ -222,6 +225,13 @@ impl TwoSites {
         self.complete("the old primary does not respond", expect_sealed(shared.clone()))?;
         self.expect_service(number)?;
         self.complete_switchover()?;
+        self.await_state("the old primary does not converge", |sites| sites.cluster.is_converged())?;
+        let sealed = range(&self.cluster.agreed_state()?.view, &everything())?.kvs;
+        let store = &shared.target.objects;
+        match restore(store, &store.timelines(), archive::Target::Latest) {
+            Ok((state, _)) if state.pairs == sealed => {}
+            other => return Err(format!("the archive restores {:?}", other.map(|it| it.1)).into()),
+        }
         let checks = shared.checks.borrow();
         for node in &self.cluster.nodes {
             let (machine, view) = node.machine.as_ref().zip(node.view.as_ref()).expect("it serves");

@@ -3,24 +3,25 @@ use crate::backup::target::Fault;
 use crate::sweep::{assert_occurred, sweep};
 
 const SEEDS: u64 = 40;
-const SITUATIONS: [&str; 23] = [
+const SITUATIONS: [&str; 24] = [
     "aborts",
     "aborts after the handover",
     "commands that died",
     "concurrent aborts",
     "concurrent switchovers",
     "concurrent switchovers to another standby",
-    "crashes of a member",
+    "crashes",
     "crashes of all members",
     "delayed requests",
     "forced promotions that failed",
     "hanging targets",
     "lost requests",
     "lost responses",
-    "partitions",
+    "isolations",
     "pauses",
     "power losses of a standby",
     "promotions after a handover",
+    "simultaneous changes of the seal",
     "site losses",
     "snapshots of a sealed primary",
     "switchovers at full load with the slow target",
