@@ -32,8 +32,12 @@ excuses! {
         "to a peer that has not applied its client URLs it looks like a founder that starts late, which must be able to vote";
     UNKNOWN_CHANGE: "a disk was lost during a change of the voters",
         "the survivors cannot tell whether the change took effect, so they wait for an operator; one of them has every committed entry";
+    GO_DEADLOCK: "only Go etcd knows that a change of the voters is committed",
+        "it tells that only as leader, so a voter that has missed the commit can block every election, as among Go members";
     GO_SURVIVOR: "the survivor of two voters is Go etcd, and has a learner",
         "it does not tell whether the learner is being promoted, so the cluster waits for an operator; it has every committed entry";
+    HUNG_RELAY: "only a leader with a hung disk links the members",
+        "it is Go etcd, which then sends nothing, or its Raft cache is so small that it must read the WAL; the others do all that they can without it";
     SOLE_COPY: "the only copy is corrupt",
         "a sole member has lost a write to its backend, so it stops";
 }
