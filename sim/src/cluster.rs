@@ -294,6 +294,7 @@ impl Cluster {
 
     /// Lets a member do what it can, and looks at it.
     fn poll(&mut self, place: usize) -> Result<(), Text> {
+        self.checker.note_voters(&self.nodes[place], self.now);
         loop {
             let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
             let seen = machine.poll();
@@ -302,15 +303,21 @@ impl Cluster {
             let taken = self.take(place, seen);
             taken.or_else(|failure| self.take_failed_read(place, failure))?;
         }
-        if self.rolled_back.is_none() {
-            let led = self.nodes[place].seen.led;
-            self.checker.look(&mut self.nodes[place])?;
-            if self.nodes[place].seen.led != led {
-                self.reach(Moment::Election, place);
-            }
-        }
+        self.look(place)?;
         let end = self.nodes[place].machine.as_ref().and_then(|machine| machine.end().cloned());
         end.map_or(Ok(()), |end| self.ended(place, &end))
+    }
+
+    fn look(&mut self, place: usize) -> Result<(), Text> {
+        let led = self.nodes[place].seen.led;
+        if self.rolled_back.is_none() {
+            self.checker.look(&mut self.nodes[place])?;
+            self.checker.note_voters(&self.nodes[place], self.now);
+        }
+        if self.nodes[place].seen.led != led {
+            self.reach(Moment::Election, place);
+        }
+        Ok(())
     }
 
     fn take(&mut self, place: usize, seen: Seen) -> Result<(), Text> {
@@ -328,7 +335,11 @@ impl Cluster {
                 }
             }
             Seen::ReadsReady(ids) => {
+                self.look(place)?;
                 for id in ids {
+                    if let Some(began_at) = self.clients.began_at(place, id) {
+                        self.checker.check_confirmed(&self.nodes[place], began_at)?;
+                    }
                     let view = self.nodes[place].view.as_deref();
                     self.clients.read(place, id, view, self.now)?;
                 }
@@ -421,11 +432,6 @@ impl Cluster {
         let node = &mut self.nodes[place];
         node.start(self.now, &self.shape, driving)?;
         if let Some(machine) = &node.machine {
-            if !node.is_rolled_back && !node.forces_new_cluster {
-                node.promised
-                    .check_boot(machine.member().raft())
-                    .map_err(|what| format!("{} {what}", node.name))?;
-            }
             let applied = machine.member().applier().applied().0;
             if applied < node.stopped_at {
                 let stopped_at = node.stopped_at;

@@ -30,6 +30,8 @@ pub struct Checker {
     pub ledger: super::promises::Ledger,
     /// Whether the cluster ever had just two voters.
     pub has_had_pair: bool,
+    /// When a leader was last seen with these voters.
+    pub led: BTreeMap<Vec<MemberId>, u64>,
     leaders: BTreeMap<Term, MemberId>,
     /// Every entry that was committed anywhere.
     committed: BTreeMap<u64, Committed>,
@@ -56,6 +58,13 @@ impl Checker {
     /// Whether the entry at `index` was committed in `term` or before.
     pub fn was_committed_by(&self, index: u64, term: Term) -> bool {
         self.committed.get(&index).is_some_and(|committed| committed.seen_in <= term)
+    }
+
+    /// Before a member takes a step, and after it.
+    pub fn note_voters(&mut self, node: &SimNode, now: u64) {
+        if node.seen.led == Some(node.seen.term) {
+            self.led.insert(node.seen.voters.clone(), now);
+        }
     }
 
     /// Looks at a member after it has done something.
@@ -117,6 +126,28 @@ impl Checker {
                     "{id} has committed entry {index} of term {term}, another one of term {known}"
                 ));
             }
+        }
+        let is_unapplied = |(index, term): &(u64, u64)| {
+            *index <= status.commit.0 && self.is_committed(LogIndex(*index), Term(*term))
+        };
+        if matches!(status.role, Role::PreCandidate | Role::Candidate)
+            && self.ledger.changes.range((applied.0 + 1, 0)..).any(is_unapplied)
+        {
+            return Err(format!("{id} campaigns with voters that it knows to be outdated"));
+        }
+        // Contract C3.
+        for (what, index) in
+            [("Raft log", raft.durable_index()), ("backend", machine.member().applier().durable_index())]
+        {
+            let term = raft.term_of(index).map(|term| term.0);
+            if term.is_some() && !node.durable.shows(&node.disk, |wal| wal.holds(index.0, term)) {
+                return Err(format!(
+                    "the {what} of {id} counts as durable up to {index}, which its WAL lacks"
+                ));
+            }
+        }
+        if !node.is_rolled_back && !node.forces_new_cluster {
+            node.promised.check_kept(raft).map_err(|what| format!("{id} {what}"))?;
         }
         node.seen.term = status.term;
         node.seen.commit = status.commit;

@@ -25,6 +25,7 @@ struct Pending {
     pub value: Option<Bytes>,
     /// The highest revision that anybody knew of when it began.
     floor: i64,
+    began_at: u64,
     /// [`NOBODY`] once its client has given up. A late response is judged all the same.
     client: usize,
 }
@@ -117,6 +118,10 @@ impl Clients {
         self.floor = self.floor.max(revision);
     }
 
+    pub fn began_at(&self, node: usize, id: RequestId) -> Option<u64> {
+        Some(self.pending.get(&(node, id))?.began_at)
+    }
+
     fn finish(&mut self, node: usize, id: RequestId, now: u64) -> Option<Pending> {
         let pending = self.pending.remove(&(node, id))?;
         self.next_at.get_mut(pending.client).into_iter().for_each(|at| *at = now + self.load.think_ns);
@@ -149,7 +154,7 @@ impl Clients {
     pub fn begin(&mut self, node: usize, id: RequestId, what: (Bytes, Option<Bytes>), at: (u64, usize)) {
         let ((key, value), (now, client)) = (what, at);
         self.next_at.get_mut(client).into_iter().for_each(|at| *at = now + self.load.timeout_ns);
-        let pending = Pending { key, value, floor: self.floor, client };
+        let pending = Pending { key, value, floor: self.floor, began_at: now, client };
         self.pending.insert((node, id), pending);
     }
 

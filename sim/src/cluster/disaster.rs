@@ -1,4 +1,4 @@
-//! The end of a cluster: all members are lost but one, which goes on alone (`--force-new-cluster`).
+//! Whether members boot after a power loss, also without their peers (`--force-new-cluster`).
 
 use crate::audit::consistent_index_on;
 use crate::cluster::{Cluster, SECOND_NS, Text, faults};
@@ -8,6 +8,28 @@ use stdx::prng::Prng;
 use vfs::mem::Damage;
 
 impl Cluster {
+    /// Boots a copy of what a power loss would leave of a member's disk now. Unlike a crash, that costs the run no election.
+    pub(super) fn try_boot(&mut self, place: usize) -> Result<(), Text> {
+        let (driving, node) = (self.driving(), &mut self.nodes[place]);
+        if !self.is_tended
+            || !node.is_up()
+            || node.is_damaged
+            || node.has_lost_wal
+            || node.is_rolled_back
+            || node.is_gone
+        {
+            return Ok(());
+        }
+        let mut copy = node.copy_on(node.disk.crash(faults::damage(&mut self.rng), &mut self.rng));
+        copy.start(self.now, &self.shape, driving).map_err(|what| format!("after a power loss {what}"))?;
+        let Some(machine) = &copy.machine else { return Ok(()) };
+        let mut kept = node.promised.check_kept(machine.member().raft());
+        if !machine.is_recovering() && self.checker.must_abstain(node) {
+            kept = Err("forgets that it has lost its log".into());
+        }
+        Ok(kept.map_err(|what| format!("after a power loss {} {what}", copy.name))?)
+    }
+
     /// Starts each member alone on what a power loss would leave of its disk now, in the middle of everything. Whatever
     /// the others know, it must lead with all that it had applied durably. The cluster goes on without noticing.
     pub(super) fn try_each_alone(&mut self) -> Result<(), Text> {
@@ -17,7 +39,8 @@ impl Cluster {
         {
             let disk = node.disk.crash(faults::damage(&mut rng), &mut rng);
             let kept = consistent_index_on(&disk)?;
-            let mut alone = node.left_alone(disk);
+            let mut alone = node.copy_on(disk);
+            alone.forces_new_cluster = true;
             let driving = Driving { pace: Pace::steady(), planted: None, rng: Prng::new(rng.next_u64()) };
             match alone.start(self.now, &self.shape, driving) {
                 // Its own directory says so.

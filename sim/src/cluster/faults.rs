@@ -107,8 +107,12 @@ impl Cluster {
         }
         self.aim();
         let any = self.any_place();
-        let place = self.leader().filter(|_| self.rng.chance(1, 3)).unwrap_or(any);
-        self.strike(place)
+        match self.leader() {
+            // An election needs a quiet second. The aimed faults still come.
+            None if self.rng.chance(2, 3) => Ok(()),
+            Some(leader) if self.rng.chance(1, 2) => self.strike(leader),
+            _ => self.strike(any),
+        }
     }
 
     fn aim(&mut self) {
@@ -117,15 +121,24 @@ impl Cluster {
         }
     }
 
-    /// If a fault waits for `moment`, it comes at once, within an fsync, or within a round trip.
+    /// A fault that waits for `moment`, or now and then a trial boot, comes at once, within an fsync, or within a round trip.
     pub(super) fn reach(&mut self, moment: Moment, place: usize) {
-        if self.awaited & 1 << moment as u8 != 0 {
+        let is_awaited = self.awaited & 1 << moment as u8 != 0;
+        let one_in = match moment {
+            Moment::Append | Moment::Acknowledgement => 300,
+            Moment::Snapshot => 2,
+            _ => 16,
+        };
+        if !is_awaited && !(self.is_tended && self.rng.chance(1, one_in)) {
+            return;
+        }
+        let fsync_ns = self.pace.log_sync.max_ns;
+        let span_ns = pick(&mut self.rng, &[0, fsync_ns, 2 * (fsync_ns + self.plan.delay.max_ns)]);
+        let at = self.now + self.rng.below(span_ns + 1);
+        self.mail(at, if is_awaited { Parcel::Fault(place) } else { Parcel::TrialBoot(place) });
+        if is_awaited {
             self.awaited ^= 1 << moment as u8;
-            let fsync_ns = self.pace.log_sync.max_ns;
-            let span_ns = pick(&mut self.rng, &[0, fsync_ns, 2 * (fsync_ns + self.plan.delay.max_ns)]);
-            let at = self.now + self.rng.below(span_ns + 1);
             self.count("aimed faults");
-            self.mail(at, Parcel::Fault(place));
             self.aim();
         }
     }

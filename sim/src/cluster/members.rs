@@ -39,6 +39,9 @@ impl Cluster {
         let change = match (self.rng.below(8), learner) {
             // A member that has lost its WAL finds its place by its URL.
             (0, _) if !self.plan.damages_disks() => Change::Update { id: learner.unwrap_or(any), peer_urls },
+            (1, _) if voters.len() == 2 && !self.plan.features.auto_rejoin && !self.plan.damages_disks() => {
+                Change::Remove(any)
+            }
             (1 | 2, _) if voters.len() > 2 => Change::Remove(any),
             (3, Some(id)) => Change::Remove(id),
             (_, Some(id)) => Change::Promote(id),
@@ -103,7 +106,7 @@ impl Cluster {
             })
     }
 
-    /// Why a cluster that has lost a disk may wait for its operator, as `docs/clustering.md` tells users.
+    /// Why a cluster may wait for its operator, as `docs/clustering.md` tells users.
     pub(super) fn excuse_for_waiting(&mut self) -> Option<Excuse> {
         let (voters, commit) = (self.voters(), self.checker.last_committed());
         let has_loss = self.nodes.iter().any(|node| node.has_lost_log && voters.contains(&node.id));
@@ -117,7 +120,8 @@ impl Cluster {
             }
         }
         match voters.len() {
-            _ if !has_loss || !has_all => None,
+            _ if !has_all => None,
+            _ if !has_loss => (is_unaware && self.nodes[0].is_silent).then_some(excuses::GO_DEADLOCK),
             2 if is_go && has_learner => Some(excuses::GO_SURVIVOR),
             ..=4 if is_unaware => Some(excuses::UNKNOWN_CHANGE),
             _ => None,

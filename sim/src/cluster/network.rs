@@ -2,6 +2,7 @@
 //! connected, which proposals have certainly not arrived, how snapshots ended, who was removed.
 
 use crate::cluster::faults::Moment;
+use crate::cluster::promises::Heard;
 use crate::cluster::{Cluster, SECOND_NS, Text};
 use node::{HashRequest, Input, OutgoingSnapshot};
 use proto::raftpb::{Message, MessageType};
@@ -22,7 +23,7 @@ pub struct Process {
 /// What is under way.
 pub enum Parcel {
     /// From the member that sends it, which need not be the one in whose name it speaks.
-    Message(Message, Process),
+    Message(Message, Process, Heard),
     /// A snapshot with its database.
     Snapshot { message: Message, image: Vec<u8>, from: Process },
     /// One between oxetcd members, of which only `arrives` bytes may get through.
@@ -37,6 +38,8 @@ pub enum Parcel {
     Fault(usize),
     /// Requests reach the member at this place.
     Requests(usize),
+    /// See [`Cluster::try_boot`].
+    TrialBoot(usize),
 }
 
 /// A message in one line.
@@ -59,7 +62,7 @@ impl Cluster {
     pub(super) fn deliver(&mut self) -> Result<(), Text> {
         let Some((_, parcel)) = self.wire.pop_first() else { return Ok(()) };
         match parcel {
-            Parcel::Message(message, from) => self.deliver_message(message, from),
+            Parcel::Message(message, from, heard) => self.deliver_message(message, from, heard),
             Parcel::Snapshot { message, image, from } => {
                 self.deliver_snapshot(message, from, |node, index| node.receive(index, &image))
             }
@@ -74,6 +77,7 @@ impl Cluster {
             Parcel::MemberLists(of, sender) if self.nodes[of.place].life == of.life => {
                 self.fetch_member_lists(of.place, sender)
             }
+            Parcel::TrialBoot(place) => self.try_boot(place),
             Parcel::Requests(place) => self.burst(place),
             Parcel::Fault(place) if self.fault_at.is_some() => self.strike(place),
             Parcel::Hashes(..) | Parcel::MemberLists(..) | Parcel::Fault(_) => Ok(()),
@@ -91,7 +95,7 @@ impl Cluster {
         }
     }
 
-    fn deliver_message(&mut self, message: Message, from: Process) -> Result<(), Text> {
+    fn deliver_message(&mut self, message: Message, from: Process, heard: Heard) -> Result<(), Text> {
         let sender = self.nodes[from.place].id;
         let Some(place) = self.place_of(sender, MemberId(message.to)) else {
             self.lose(message, from);
@@ -101,7 +105,7 @@ impl Cluster {
         if node.paused_until > self.now {
             // It waits in front of the process.
             let at = node.paused_until;
-            self.mail(at, Parcel::Message(message, from));
+            self.mail(at, Parcel::Message(message, from, heard));
             return Ok(());
         }
         let cluster = node.machine.as_ref().map(|machine| machine.member().applier().cluster());
@@ -110,6 +114,7 @@ impl Cluster {
             return Ok(());
         }
         node.machine.iter().for_each(|machine| node.promised.receive(machine.member().raft(), &message));
+        node.promised.hear(heard);
         self.summary.delivered += 1;
         self.trace(|| describe(&message));
         self.tell(place, Input::Message(Box::new(message)))
@@ -224,6 +229,10 @@ impl Cluster {
             Moment::of(&message).inspect(|moment| self.reach(*moment, place));
             // As if each entry filled a message.
             let splits = self.plan.has_tiny_messages && message.r#type() == MessageType::MsgApp;
+            let mut followers = self.nodes[place].machine.iter().flat_map(|it| it.member().raft().progress());
+            if splits && followers.any(|it| it.id == message.to && it.state == raft::ProgressState::Probe) {
+                message.entries.truncate(1);
+            }
             for _ in 1..message.entries.len().min(if splits { 4 } else { 0 }) {
                 let entries = message.entries.split_off(1);
                 let (index, log_term) = (message.entries[0].index, message.entries[0].term);
@@ -246,10 +255,16 @@ impl Cluster {
         if self.is_unheard(place, &message) {
             return;
         }
-        let is_vote_request = matches!(message.r#type(), MessageType::MsgVote | MessageType::MsgPreVote);
-        if is_vote_request && self.nodes[place].is_silent {
-            // Go etcd does not tell whether it is one of two voters.
-            message.context.take_if(|context| context.starts_with(b"oxetcd"));
+        use MessageType::{MsgHeartbeatResp, MsgPreVote, MsgPreVoteResp, MsgVote, MsgVoteResp};
+        if self.nodes[place].is_silent
+            && matches!(
+                message.r#type(),
+                MsgVote | MsgPreVote | MsgVoteResp | MsgPreVoteResp | MsgHeartbeatResp
+            )
+        {
+            // Go etcd tells neither its commit index, nor whether it is one of two voters.
+            (message.commit, message.reject_hint) = (0, 0);
+            message.context.take_if(|context| context.starts_with(b"oxetcd-pair"));
         }
         let (kind, from) = (message.r#type(), self.process(place));
         if self.rng.chance(self.plan.lost, 1000) {
@@ -258,11 +273,12 @@ impl Cluster {
         // A proposal that came twice would be carried out twice; no connection delivers a message twice.
         let is_doubled = kind != MessageType::MsgProp && self.rng.chance(self.plan.duplicated, 1000);
         assert!(self.wire.len() < 100_000, "messages multiply without bound, such as {message:?}");
+        let heard = self.checker.heard_with(&mut self.nodes[place], kind, self.now);
         for message in std::iter::repeat_n(message, 1 + usize::from(is_doubled)) {
             let straggles = self.plan.stragglers > 0 && self.rng.chance(self.plan.stragglers, 1000);
             let delay_ns =
                 if straggles { self.rng.below(3 * SECOND_NS) } else { self.plan.delay.draw(&mut self.rng) };
-            self.mail(self.now + delay_ns, Parcel::Message(message, from));
+            self.mail(self.now + delay_ns, Parcel::Message(message, from, heard.clone()));
         }
         self.summary.duplicated += u64::from(is_doubled);
     }

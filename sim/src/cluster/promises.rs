@@ -7,7 +7,10 @@ use proto::raftpb::{EntryType, Message, MessageType};
 use raft::Raft;
 use std::collections::{BTreeMap, BTreeSet};
 use stdx::fnv::fnv1a_64;
-use types::{LogIndex, Term};
+use types::{LogIndex, MemberId, Term};
+
+/// For each member, the latest time at which it has sent something that may confirm a read.
+pub type Heard = Vec<(u64, u64)>;
 
 /// What a member has told its peers since it got its disk.
 #[derive(Default)]
@@ -22,6 +25,8 @@ pub struct Promised {
     pub lost_at: Option<u64>,
     /// Some peer could not know then that it had run.
     pub was_unknown: bool,
+    /// What it has received, also through other members.
+    heard: BTreeMap<u64, u64>,
 }
 
 /// What all members have sent.
@@ -57,19 +62,26 @@ impl Promised {
         }
     }
 
-    /// A boot must find what the member has promised before.
-    pub fn check_boot(&self, raft: &Raft) -> Result<(), String> {
+    pub fn hear(&mut self, heard: Heard) {
+        for (id, at) in heard {
+            let known = self.heard.entry(id).or_default();
+            *known = at.max(*known);
+        }
+    }
+
+    /// The member must keep its promises, also after a boot.
+    pub fn check_kept(&self, raft: &Raft) -> Result<(), String> {
         let (state, last) = (raft.hard_state_of_log(), raft.status().last.0);
         if (state.term, last) < self.acknowledged {
             return Err(format!(
-                "boots at {:?}, and has acknowledged {:?}",
+                "is at {:?}, and has acknowledged {:?}",
                 (state.term, last),
                 self.acknowledged
             ));
         }
         match self.votes.last_key_value() {
             Some((term, vote)) if state.term <= *term && (state.term, state.vote) != (*term, *vote) => {
-                Err(format!("boots without its vote of term {term}"))
+                Err(format!("has forgotten its vote of term {term}"))
             }
             _ => Ok(()),
         }
@@ -92,6 +104,26 @@ impl Checker {
             _ => Ok(()),
         };
         checked.map_err(|what| format!("{} {what}: {}", node.name, super::network::describe(message)))
+    }
+
+    pub fn heard_with(&self, node: &mut SimNode, kind: MessageType, now: u64) -> Heard {
+        match kind {
+            MessageType::MsgHeartbeatResp if !self.must_abstain(node) => vec![(node.id.0, now)],
+            MessageType::MsgReadIndexResp => {
+                node.promised.heard.clone().into_iter().chain([(node.id.0, now)]).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// A linearizable read needs word from a quorum that is newer than the read, even if the result happens to be current.
+    pub fn check_confirmed(&self, node: &SimNode, began_at: u64) -> Result<(), String> {
+        let confirms = |id: &&MemberId| **id == node.id || node.promised.heard.get(&id.0) >= Some(&began_at);
+        let mut led = self.led.iter().filter(|(_, until)| **until >= began_at);
+        if led.any(|(voters, _)| 2 * voters.iter().filter(confirms).count() > voters.len()) {
+            return Ok(());
+        }
+        Err(format!("{} serves a read that no quorum has confirmed since it began", node.name))
     }
 
     fn check_vote(&mut self, node: &mut SimNode, term: u64, candidate: u64) -> Result<(), &'static str> {
@@ -133,7 +165,7 @@ impl Checker {
     }
 
     /// A member has made up for its lost promises once it holds a committed entry that is newer than the loss (decision 27).
-    fn must_abstain(&self, node: &mut SimNode) -> bool {
+    pub fn must_abstain(&self, node: &mut SimNode) -> bool {
         let Some(lost_at) = node.promised.lost_at else { return false };
         let is_proof = |((index, term), (_, sent_at)): &(&(u64, u64), &(u64, u64))| {
             *sent_at >= lost_at && self.is_committed(LogIndex(*index), Term(*term))

@@ -220,11 +220,13 @@ impl SimNode {
         }
     }
 
-    /// The same member with `disk`, to go on without all others.
-    pub fn left_alone(&self, disk: MemDisk) -> Self {
-        let mut alone = Self::new(&self.name, &self.founders, self.joining);
-        (alone.disk, alone.life, alone.forces_new_cluster) = (disk, self.life, true);
-        alone
+    /// The same member with `disk`.
+    pub fn copy_on(&self, disk: MemDisk) -> Self {
+        let mut copy = Self::new(&self.name, &self.founders, self.joining);
+        (copy.disk, copy.life) = (disk, self.life);
+        (copy.features.returns_to, copy.features.index_file) =
+            (self.features.returns_to.clone(), self.features.index_file);
+        copy
     }
 
     /// Starts the member at time `now`.

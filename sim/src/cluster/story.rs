@@ -45,8 +45,8 @@ impl Cluster {
         self.run_until(self.now + self.plan.lasts_ns)?;
         self.try_each_alone()?;
         self.recover_under_load()?;
-        if self.plan.freezes && self.nodes.len() == self.voters().len() {
-            self.run_frozen(None)?;
+        if self.plan.freezes {
+            self.run_frozen()?;
             for node in self.nodes.iter_mut().filter(|node| !node.is_gone && !node.is_up()) {
                 node.starts_at = Some(self.now);
             }
@@ -98,6 +98,12 @@ impl Cluster {
             node.old_copy = Some(node.disk.kill());
         }
         self.nodes.iter_mut().for_each(SimNode::note_recovery);
+        if self.fault_at.is_none() && self.leader().is_none() && self.voters().len() == 1 {
+            // The last voter may have missed the commit of a removal.
+            for node in self.nodes.iter_mut().filter(|node| node.is_gone && !node.is_up()) {
+                node.starts_at = Some(self.now);
+            }
+        }
         self.tend_rot()?;
         self.tend_rejoins()
     }
