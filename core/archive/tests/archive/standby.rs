@@ -2,10 +2,11 @@
 
 use crate::common;
 use crate::world::{Content, SECOND, World, content};
-use archive::{Follower, FollowerEvent, FollowerHost, FollowerSettings, Link, Segment, SegmentName};
+use archive::{Follower, FollowerEvent, FollowerHost, FollowerSettings, Link, Segment, SegmentName, Target};
 use backend::WriterStep;
 use node::standby::{Primary, Standby, State, Status};
 use node::{Action, BackendEvent, Completion, Features, Input, Output, Runtime, View};
+use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest};
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -247,6 +248,41 @@ fn a_standby_stops_where_a_clone_has_written_its_timeline() {
         second.assert_stopped(State::Forked, "two clusters have written timeline");
         assert_eq!(second.content(), if has_seen_one_side { first.content() } else { common });
     }
+}
+
+#[test]
+fn a_newer_timeline_that_ends_before_the_standbys_entry_is_no_fork() {
+    let (mut world, mut second) = pair();
+    let (name, object) =
+        world.store.objects.lock().clone().into_iter().rfind(|it| it.0.ends_with(".log")).unwrap();
+    world.write_for(10);
+    second.pass(2);
+    world.store.objects.lock().insert(name.replacen("000001-", "000002-", 1), object);
+    second.pass(100);
+    assert_eq!((second.status().state, second.status().source.other_revision), (State::Following, 0));
+}
+
+#[test]
+fn a_restart_between_the_note_of_a_handover_and_its_upload_does_not_end_the_backup() {
+    let mut world = World::new(|_| {});
+    world.write_for(3);
+    world.pass(6);
+    world.put("last");
+    let alarm = Some(apply::seal::request(AlarmAction::Activate, 1));
+    world.propose(InternalRaftRequest { alarm, ..Default::default() });
+    let machine = world.node.machine.get_mut();
+    let id = machine.member.request_ids().next_id();
+    machine.member.handle(Input::Propose { id, data: apply::seal::handover_entry(id, 1, 2) });
+    machine.reply_to(id).result.unwrap();
+    world.applied();
+    // A follower notes the handover at once, and leaves the upload to the leader for a while.
+    world.archivers[0].is_paused = true;
+    world.step(1);
+    assert_eq!(world.store.names(&format!("handed_{}", world.revision())).len(), 1);
+    assert_ne!(world.store.restore(Target::Latest), Ok(world.content()));
+    world.restart();
+    world.pass(6);
+    assert_eq!(world.store.restore(Target::Latest), Ok(world.content()));
 }
 
 #[test]

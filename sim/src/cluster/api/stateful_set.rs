@@ -3,7 +3,6 @@
 //! `story.rs` has the course of a run and its faults, `kubelet.rs` the life of a pod, `process.rs` a member's part and the API
 //! server, and `checks.rs` the invariants. `founding.rs` is a model of its own, without Raft, of pods that start empty.
 
-mod bugs;
 mod checks;
 mod founding;
 mod joining;
@@ -20,7 +19,7 @@ use crate::cluster::sim_node::SimNode;
 use crate::cluster::{Cluster, Plan, SECOND_NS, Text};
 use crate::crash::guarded;
 use crate::machine::Delay;
-pub use bugs::Bug;
+pub use crate::retired::StatefulSetBug as Bug;
 use kubelet::Slot;
 use membership::stateful_set::Pods;
 use process::ApiFault;
@@ -53,14 +52,15 @@ fn pods_of(ordinal: u32) -> Pods {
     Pods::new("etcd", &name_of(ordinal), &urls_of(ordinal)).expect("these are the flags of a pod")
 }
 
-/// Runs the StatefulSet of `seed`, with a planted bug if one is given.
+/// Runs the StatefulSet of `seed`.
 ///
 /// # Errors
-/// The first broken invariant.
+/// The first broken invariant, or that a mutant has replaced `bug`.
 pub fn run(seed: u64, bug: Option<Bug>) -> Result<Counts, String> {
-    let mut counts = guarded(|| founding::run(seed, bug))
+    crate::retired::reject(bug.map(Bug::name))?;
+    let mut counts = guarded(|| founding::run(seed))
         .map_err(|what: String| format!("StatefulSet seed {seed}, founding: {what}"))?;
-    let mut release = Release::new(seed, bug);
+    let mut release = Release::new(seed);
     let outcome = guarded(|| release.run());
     let (shared, at_ms) = (&release.shared, release.cluster.now / 1_000_000);
     shared.world.shut_down();
@@ -74,7 +74,6 @@ pub fn run(seed: u64, bug: Option<Bug>) -> Result<Counts, String> {
 /// What clients, the members' tasks and the loop share.
 pub(in crate::cluster) struct Shared {
     world: Rc<World>,
-    bug: Option<Bug>,
     /// By this factor the network, the disks, the API server and the kubelet are slower. Timeouts stay.
     slowness: u64,
     /// `spec.replicas`.
@@ -106,7 +105,7 @@ struct Release {
 }
 
 impl Release {
-    fn new(seed: u64, bug: Option<Bug>) -> Self {
+    fn new(seed: u64) -> Self {
         let mut rng = Prng::new(seed);
         let replicas = [1, 2, 3, 3, 3, 5, 5, 7][rng.below(8) as usize];
         let (outsider, slowness) =
@@ -115,7 +114,6 @@ impl Release {
         let mut cluster = new_cluster(seed, rng, &founders);
         let shared = Rc::new(Shared {
             world: Rc::new(World::new(seed)),
-            bug,
             slowness,
             replicas: Cell::new(replicas),
             api_faults: Default::default(),

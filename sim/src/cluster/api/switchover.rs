@@ -5,7 +5,6 @@
 //! followers block on the target, so each runs on a thread of its own, in virtual time (`threads.rs`).
 
 mod bucket;
-mod bugs;
 mod checks;
 mod clients;
 mod faults;
@@ -26,8 +25,8 @@ use crate::cluster::sim_node::SimNode;
 use crate::cluster::{Cluster, SECOND_NS, Text};
 use crate::crash::guarded;
 use crate::machine::{Delay, Seen};
+pub use crate::retired::SwitchoverBug as Bug;
 use bucket::{Distance, Target};
-pub use bugs::Bug;
 use checks::Checks;
 use faults::Incident;
 pub(super) use process::Process;
@@ -71,12 +70,13 @@ impl std::fmt::Display for Summary {
     }
 }
 
-/// Runs the sites of `seed`, with a planted bug if one is given.
+/// Runs the sites of `seed`.
 ///
 /// # Errors
-/// The first broken invariant.
+/// The first broken invariant, or that a mutant has replaced `bug`.
 pub fn run(seed: u64, bug: Option<Bug>) -> Result<Summary, String> {
-    let mut sites = TwoSites::new(seed, bug);
+    crate::retired::reject(bug.map(Bug::name))?;
+    let mut sites = TwoSites::new(seed);
     let outcome = guarded(|| sites.run());
     let (shared, at_ms) = (&sites.shared, sites.cluster.now / 1_000_000);
     shared.world.shut_down();
@@ -141,7 +141,6 @@ struct StandbyAccess {
 pub(in crate::cluster) struct Shared {
     world: Rc<World>,
     scenario: Scenario,
-    bug: Option<Bug>,
     target: Arc<Target>,
     standbys: Vec<StandbyAccess>,
     checks: RefCell<Checks>,
@@ -199,9 +198,6 @@ impl Shared {
             }
             Seen::Ready if !host.serves_clients.get() => {
                 process::start_archiver(self, host, node.disk.clone());
-                if self.bug == Some(Bug::RestartLiftsSeal) {
-                    self.world.executor.spawn(bugs::lift_seals(host.clone()));
-                }
             }
             _ => {}
         }
@@ -219,7 +215,7 @@ struct TwoSites {
 }
 
 impl TwoSites {
-    fn new(seed: u64, bug: Option<Bug>) -> Self {
+    fn new(seed: u64) -> Self {
         let mut rng = Prng::new(seed);
         let scenario = Scenario::draw(&mut rng);
         let mut features = Drawn::draw(seed).with_failover();
@@ -249,7 +245,6 @@ impl TwoSites {
         let shared = Rc::new(Shared {
             world: Rc::new(World::new(seed)),
             scenario,
-            bug,
             target: Arc::new(target),
             standbys: std::iter::repeat_with(StandbyAccess::default).take(scenario.standbys).collect(),
             checks: RefCell::default(),

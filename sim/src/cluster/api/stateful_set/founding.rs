@@ -3,7 +3,7 @@
 //! They decide with [`Pods::siblings`](membership::stateful_set::Pods::siblings) and [`Start`]. There is no Raft: a volume
 //! only records the cluster that it belongs to.
 
-use super::{Bug, REPLICAS_MAX, name_of, pods_of, urls_of};
+use super::{REPLICAS_MAX, name_of, pods_of, urls_of};
 use crate::cluster::rot::Counts;
 use membership::Member;
 use membership::bootstrap::{Peer, Status};
@@ -47,7 +47,6 @@ struct Search {
 struct Install<'a> {
     rng: &'a mut Prng,
     counts: &'a mut Counts,
-    bug: Option<Bug>,
     replicas: u32,
     /// Of four reads of the StatefulSet, and of four DNS queries.
     failures: (u64, u64),
@@ -56,7 +55,7 @@ struct Install<'a> {
 }
 
 /// Runs several installs, half of them onto some volumes of an earlier cluster.
-pub fn run(seed: u64, bug: Option<Bug>) -> Result<Counts, String> {
+pub fn run(seed: u64) -> Result<Counts, String> {
     let (mut rng, mut counts) = (Prng::new(seed ^ 0xf0), Counts::new());
     for number in 0..INSTALLS {
         let has_old_data = number % 2 == 1;
@@ -68,7 +67,7 @@ pub fn run(seed: u64, bug: Option<Bug>) -> Result<Counts, String> {
         let failures = ([0, 0, 2, 4][rng.below(4) as usize], [0, 0, 1, 4][rng.below(4) as usize]);
         let replicas = 1 + rng.below(REPLICAS_MAX.into()) as u32;
         let mut install =
-            Install { rng: &mut rng, counts: &mut counts, bug, replicas, failures, slots, founded: 0 };
+            Install { rng: &mut rng, counts: &mut counts, replicas, failures, slots, founded: 0 };
         (0..STEPS).try_for_each(|_| install.step())?;
         if !has_old_data {
             install.complete()?;
@@ -146,10 +145,7 @@ impl Install<'_> {
         };
         let absent: Vec<_> = with(false).filter(|_| trusts_denials).collect();
         let listed: Vec<_> = listed.map(|ordinal| (name_of(ordinal), urls_of(ordinal))).collect();
-        let mut siblings = pods.siblings(spec, &listed, &absent);
-        if self.bug == Some(Bug::AsksOnlyListed) {
-            siblings.retain(|sibling| listed.iter().any(|(name, _)| *name == sibling.name));
-        }
+        let siblings = pods.siblings(spec, &listed, &absent);
         let with_ordinal = |it: Sibling| (pods.ordinal_at(&it.urls).expect("all siblings are pods"), it);
         let siblings = siblings.into_iter().map(with_ordinal).collect();
         let shown = with(true).chain(0..spec.map_or(0, Spec::replicas)).collect();
@@ -180,11 +176,10 @@ impl Install<'_> {
         let (mut peers, mut found) = (Vec::new(), None);
         for &(ordinal, ref sibling) in &search.siblings {
             let status = self.status(ordinal);
-            let is_ignored = self.bug == Some(Bug::IgnoresSilentPods) && status == Status::Silent;
             if matches!(status, Status::Running(_)) {
                 found = self.slots[ordinal as usize].cluster;
             }
-            if sibling.counts(&status) && !is_ignored {
+            if sibling.counts(&status) {
                 peers.push(Peer::new(&name_of(ordinal), &urls_of(ordinal), status));
             }
         }

@@ -1,6 +1,6 @@
 //! The task that runs [`Pod`] in a member's process, as `shell/embed` does, and the API server that it reads.
 
-use super::{Bug, OUTSIDER, Shared, pods_of};
+use super::{OUTSIDER, Shared, pods_of};
 use crate::cluster::SECOND_NS;
 use crate::cluster::api::executor::TaskId;
 use crate::cluster::api::host::SimHost;
@@ -19,8 +19,6 @@ use std::time::Duration;
 
 /// As in `shell/embed/src/stateful_set/api.rs`.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// The age up to which [`Bug::CachedStatefulSet`] uses a response.
-const CACHE_NS: u64 = 10 * SECOND_NS;
 
 /// What the API server does to the reads of one pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +50,6 @@ pub struct Process {
     pub progress_at: Cell<u64>,
     /// The replicas in its latest [`Report::Read`], and those that it names for a quorum.
     pub reported: Cell<Option<(u32, Option<u32>)>>,
-    cached: Cell<Option<(u64, u32)>>,
 }
 
 impl Process {
@@ -68,7 +65,6 @@ impl Process {
             is_surplus: Cell::default(),
             progress_at: Cell::default(),
             reported: Cell::default(),
-            cached: Cell::default(),
         })
     }
 
@@ -121,9 +117,7 @@ impl Process {
         let pod = Pod::new(host, host, self, &pods);
         let signal = poll_fn(|_| if self.is_signalled.get() { Poll::Ready(()) } else { Poll::Pending });
         unless(signal, pod.follow()).await;
-        if self.shared.bug != Some(Bug::SkipsPreparation) {
-            pod.prepare_to_stop().await;
-        }
+        pod.prepare_to_stop().await;
         self.may_stop.set(true);
     }
 
@@ -142,30 +136,12 @@ impl Process {
             _ => Ok(replicas),
         }
     }
-
-    /// What the planted bug makes of a response.
-    fn spoil(&self, response: Result<u32, Unreadable>) -> Result<u32, Unreadable> {
-        let now = self.shared.world.now();
-        match (self.shared.bug, response) {
-            (Some(Bug::UnreadableMeansOne), Err(_)) => Ok(1),
-            (Some(Bug::CachedStatefulSet), Ok(replicas)) => {
-                let cached =
-                    self.cached.get().filter(|(at, _)| now < at + CACHE_NS).unwrap_or((now, replicas));
-                self.cached.set(Some(cached));
-                Ok(cached.1)
-            }
-            (_, response) => response,
-        }
-    }
 }
 
 impl Kubernetes for Process {
     async fn read(&self) -> Result<Spec, Unreadable> {
         let world = &self.shared.world;
-        let response = match self.shared.bug {
-            Some(Bug::ReadHangs) => Some(self.get().await),
-            _ => timeout(&world.executor, READ_TIMEOUT, self.get()).await,
-        };
+        let response = timeout(&world.executor, READ_TIMEOUT, self.get()).await;
         let response = response.unwrap_or_else(|| Err(Unreadable::Failed("timeout".into())));
         self.last_read.set(response.as_ref().ok().copied());
         if let Ok(replicas) = response
@@ -173,7 +149,7 @@ impl Kubernetes for Process {
         {
             self.progress_at.set(world.now());
         }
-        self.spoil(response).map(Spec::new)
+        response.map(Spec::new)
     }
 
     fn report(&self, report: Report) {

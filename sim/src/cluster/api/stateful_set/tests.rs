@@ -1,10 +1,9 @@
-use super::{Bug, Release, run};
+use super::{Release, run};
 use crate::cluster::{SECOND_NS, Text};
 use crate::machine::{Delay, Pace};
 use crate::sweep::{assert_occurred, ci_sweep};
 use membership::Change;
 
-const SEEDS: u64 = 33;
 const SITUATIONS: [&str; 27] = [
     "APIs that deny",
     "Pending pods",
@@ -45,32 +44,9 @@ fn the_same_seed_is_the_same_run() {
     assert_eq!(run(2, None).unwrap(), run(2, None).unwrap());
 }
 
-#[test]
-fn planted_bugs_are_found_by_their_symptom() {
-    for &bug in Bug::ALL {
-        let symptom = match bug {
-            Bug::SkipsPreparation => "a scale-down loses the quorum",
-            Bug::CachedStatefulSet => "although the API server had",
-            Bug::UnreadableMeansOne => "although the StatefulSet is unreadable",
-            Bug::ReadHangs => "does not stop",
-            Bug::AsksOnlyListed => "has data",
-            Bug::IgnoresSilentPods => "founds a second cluster",
-        };
-        // These seeds are clean without the bug, as the first test shows.
-        let is_found = (1..=SEEDS).any(|seed| run(seed, Some(bug)).is_err_and(|what| what.contains(symptom)));
-        assert!(is_found, "{bug:?}");
-    }
-}
-
-/// The leader of two voters is removed while the network drops messages.
-#[test]
-fn the_last_voter_learns_that_its_leader_was_removed() {
-    assert!(run(1_492_523_085, None).unwrap().contains_key("removals by the operator"));
-}
-
 /// Runs `story` on `count` clusters of two voters. It gets the leader's place and returns that of the voter that must lead in the end.
 fn with_two_voters(count: usize, story: impl Fn(&mut Release, usize) -> Result<usize, Text>) {
-    let releases = (1..).map(|seed| (seed, Release::new(seed, None)));
+    let releases = (1..).map(|seed| (seed, Release::new(seed)));
     let pairs = releases.filter(|(_, it)| it.cluster.nodes.len() == 2 && it.shared.slowness == 1);
     for (seed, mut release) in pairs.take(count) {
         let fail = |Text(what)| format!("seed {seed}: {what}");

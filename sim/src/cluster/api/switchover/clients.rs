@@ -1,7 +1,7 @@
 //! Clients that know all sites. Each request goes to the site that served last, and after a rejection to the others.
 
 use super::checks::{LONG_TTL, Write};
-use super::{Bug, Place, Shared};
+use super::{Place, Shared};
 use crate::cluster::SECOND_NS;
 use crate::cluster::api::client::Client;
 use crate::cluster::api::host::SimHost;
@@ -15,7 +15,7 @@ use proto::etcdserverpb::{
 };
 use service::keep_alive::KeepAlive;
 use service::wait::timeout;
-use service::{Caller, Clock, Credentials, Error, Host, Result, auth, interceptor, kv, lease};
+use service::{Caller, Clock, Credentials, Error, Result, auth, interceptor, kv, lease};
 use std::rc::Rc;
 use std::time::Duration;
 use types::LeaseId;
@@ -134,7 +134,7 @@ impl Shared {
                 Write::Revoke(id) => lease::revoke(caller, LeaseRevokeRequest { id }).await,
                 Write::AddRole(name) => auth::role_add(caller, AuthRoleAddRequest { name }).await,
             };
-            self.spoil_response(caller, answer?.revision).await
+            Ok(answer?.revision)
         };
         let result = self.call(place, method, handler).await;
         match &result {
@@ -173,11 +173,7 @@ impl Shared {
     /// A linearizable read, which sees every write that either site has acknowledged.
     pub(super) async fn read(&self, place: Place) -> Result<()> {
         let least = self.checks.borrow().revision;
-        let serializable = self.bug == Some(Bug::SealedPrimaryServesReads)
-            && place == Place::Primary
-            && self.checks.borrow().promoted.is_some();
-        let request =
-            RangeRequest { key: key_of(self.world.serial()), serializable, ..RangeRequest::default() };
+        let request = RangeRequest { key: key_of(self.world.serial()), ..RangeRequest::default() };
         let revision = self
             .call(place, "Range", async |caller| Ok(kv::range(caller, &request, usize::MAX).await?.revision))
             .await?;
@@ -260,15 +256,5 @@ impl Shared {
             self.checks.borrow_mut().hold(id, began + ttl.cast_unsigned() * SECOND_NS);
         }
         Ok(())
-    }
-
-    async fn spoil_response(&self, caller: &Caller<SimHost>, revision: i64) -> Result<i64> {
-        if self.bug == Some(Bug::AppliedButRejected) {
-            self.world.think(50).await;
-            if apply::seal::is_sealed(&caller.view()?.state.alarms) {
-                return Err(Error::new(Code::FailedPrecondition, "this cluster is sealed"));
-            }
-        }
-        Ok(revision)
     }
 }

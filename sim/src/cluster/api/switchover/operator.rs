@@ -262,7 +262,7 @@ impl Sites for Operator {
         if is_critical && self.shared.has_faults.get() && self.shared.world.below(4) == 0 {
             return self.die().await;
         }
-        self.send_with_bug(site, request).await
+        self.send(site, request).await
     }
 
     async fn pause(&self, _: u64) -> Result<(), String> {

@@ -4,7 +4,7 @@ use super::bucket::Distance;
 use super::clients::{self, call_at};
 use super::faults::Incident;
 use super::operator::{self, Action, Operator};
-use super::{Bug, FULL_LOAD_NS, Place, Scenario, Shared, TwoSites};
+use super::{FULL_LOAD_NS, Place, Scenario, Shared, TwoSites};
 use crate::backup::oracle::restore;
 use crate::backup::site_loss::forced;
 use crate::backup::target::Fault;
@@ -298,10 +298,9 @@ impl TwoSites {
         let shared = self.shared.clone();
         let (listed, end) = (shared.standbys[0].listed.load(Relaxed), shared.target.end());
         let power_losses = self.standbys[0].volume.power_losses;
-        let (operator, mut wish) = (Operator::new(&shared, 0), Wish::default());
-        (wish.is_forced, wish.skips_unapplied) = (true, shared.bug == Some(Bug::ForceSkipsListed));
+        let operator = Operator::new(&shared, 0);
         let result =
-            self.complete("a promotion does not end", async move { Ok(operator.promote(wish).await) })?;
+            self.complete("a promotion does not end", async move { Ok(operator.promote(forced()).await) })?;
         let is_down = shared.target.objects.fault() == Fault::Down;
         let record = match result {
             Ok(status) => status.record,

@@ -1,8 +1,7 @@
-use super::{Bug, run};
+use super::run;
 use crate::backup::target::Fault;
-use crate::sweep::{assert_occurred, sweep};
+use crate::sweep::{assert_occurred, ci_sweep};
 
-const SEEDS: u64 = 40;
 const SITUATIONS: [&str; 24] = [
     "aborts",
     "aborts after the handover",
@@ -32,10 +31,7 @@ const SITUATIONS: [&str; 24] = [
 
 #[test]
 fn a_switchover_loses_no_write_and_only_one_site_serves() {
-    // A restart between the handover and its upload, and timelines that begin behind and ahead of the standby.
-    let total = sweep("--switchover", (1..=SEEDS).chain([385, 644, 488, 1117, 2_351_642_532]), |seed| {
-        run(seed, None).map(|summary| summary.counts)
-    });
+    let total = ci_sweep("--switchover");
     assert_occurred(&total, [Fault::Down, Fault::Flaky, Fault::LosesResponses].map(Fault::name));
     assert_occurred(&total, SITUATIONS);
 }
@@ -43,21 +39,4 @@ fn a_switchover_loses_no_write_and_only_one_site_serves() {
 #[test]
 fn the_same_seed_is_the_same_run() {
     assert_eq!(run(2, None).unwrap(), run(2, None).unwrap());
-}
-
-#[test]
-fn planted_bugs_are_found_by_their_symptom() {
-    for &bug in Bug::ALL {
-        let symptom = match bug {
-            Bug::SkipsHandover => "promoted without a handover",
-            Bug::ForcesInFlight => "is missing",
-            Bug::SealedPrimaryServesReads => "ms after the promotion",
-            Bug::AppliedButRejected => "was rejected, and yet applied",
-            Bug::RestartLiftsSeal => "lifted without an abort",
-            Bug::ForceSkipsListed => "leaves out listed",
-        };
-        // These seeds are clean without the bug, as the first test shows.
-        let is_found = (1..=SEEDS).any(|seed| run(seed, Some(bug)).is_err_and(|what| what.contains(symptom)));
-        assert!(is_found, "{bug:?}");
-    }
 }
