@@ -28,6 +28,8 @@ macro_rules! excuses {
 }
 
 excuses! {
+    UNLINKED_TIMELINE: "a member on a new disk has begun a backup timeline",
+        "without a put that the old log has too, it looks like a cluster that was started empty, so a restore needs --timeline";
     UNKNOWN_FOUNDER: "a founder was wiped before its peers knew of its start",
         "to a peer that has not applied its client URLs it looks like a founder that starts late, which must be able to vote";
     UNKNOWN_CHANGE: "a disk was lost during a change of the voters",
