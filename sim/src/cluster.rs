@@ -370,9 +370,15 @@ impl Cluster {
         if self.world.is_none() {
             self.clients.publish(view.state.store.revision());
         }
+        let has_rot = self.nodes.iter().any(|node| node.is_damaged);
         self.feed_archiver(place);
         let node = &mut self.nodes[place];
-        self.checker.compare(node.id, node.view.insert(view))?;
+        if std::mem::replace(&mut node.shown, view.state.applied) > node.shown {
+            return Err(format!("{} shows readers an older state than before", node.name).into());
+        }
+        let compare =
+            if has_rot && self.world.is_none() { Checker::compare_always } else { Checker::compare };
+        compare(&mut self.checker, node.id, node.view.insert(view))?;
         self.look_at_leases(place)?;
         self.watch(place)
     }
@@ -469,7 +475,7 @@ impl Cluster {
         };
         machine.pass_to(self.now);
         machine.tell(input);
-        self.poll(place)
+        if node.batch_at == Some(self.now) { Ok(()) } else { self.poll(place) }
     }
 
     /// Sends a request whose response nobody waits for.

@@ -228,13 +228,19 @@ impl Cluster {
         Ok(())
     }
 
-    /// The longest pause outlasts a TTL. Requests wait for its end, ahead of the messages that would depose a leader.
+    /// The longest pause outlasts a TTL. At its end, either requests come first, or all messages do, and may depose a leader.
     fn pause(&mut self, place: usize) -> Result<(), Text> {
         let longest_ns = pick(&mut self.rng, &[SECOND_NS / 2, 3 * SECOND_NS, 6 * SECOND_NS]);
         let until = self.now + longest_ns / 2 + self.rng.below(longest_ns / 2);
         if self.nodes[place].paused_until <= self.now && self.nodes[place].machine.is_some() {
             self.nodes[place].paused_until = until;
-            self.mail(until, Parcel::Requests(place));
+            if self.leader() == Some(place) && self.rng.chance(1, 2) {
+                // Further faults would mostly keep the others from replacing it.
+                self.fault_at = self.fault_at.map(|at| at.max(until + 1));
+            }
+            let is_batch = self.rng.chance(1, 2);
+            self.nodes[place].batch_at = is_batch.then_some(until);
+            self.mail(until + u64::from(is_batch), Parcel::Requests(place));
         }
         Ok(())
     }

@@ -23,8 +23,6 @@ use types::{LeaseId, LogIndex, RequestId, Revision, Term};
 
 /// Between two things that a holder does, at most.
 const PAUSE_NS: u64 = 500_000_000;
-/// How long a holder waits for an answer.
-const PATIENCE_NS: u64 = 2 * SECOND_NS;
 /// Seconds that a lease is granted for, at most.
 const TTL_MAX: u64 = 3;
 /// After this time without holders every lease is gone: its time, an election with its extension, and what goes wrong
@@ -42,25 +40,17 @@ struct Promise {
     gone_at: Option<(u64, LogIndex)>,
 }
 
-#[derive(Clone, Copy, Debug)]
-enum Asked {
-    Grant(i64),
-    /// Something whose outcome does not matter.
-    Other,
-}
-
 #[derive(Debug, Default)]
 struct Holder {
     next_at: u64,
     lease: Option<i64>,
-    asked: Option<(usize, RequestId, Asked)>,
+    /// Its grants in flight. It waits for no other response, so that it renews also while the cluster cannot commit.
+    grants: BTreeMap<(usize, RequestId), i64>,
 }
 
 /// All holders.
 pub struct Holders {
     rng: Prng,
-    /// For what they do beside.
-    asides: Prng,
     holders: Vec<Holder>,
     promises: BTreeMap<i64, Promise>,
     /// The leases that each member had when it was last looked at, by the number of its life.
@@ -77,7 +67,6 @@ impl Holders {
     pub fn new(count: usize, seed: u64) -> Self {
         Self {
             rng: Prng::new(seed),
-            asides: Prng::new(!seed),
             holders: (0..count).map(|_| Holder::default()).collect(),
             promises: BTreeMap::new(),
             seen: BTreeMap::new(),
@@ -96,19 +85,6 @@ impl Holders {
     pub fn stop(&mut self) {
         // Answers under way wake nobody any more.
         self.holders.fill_with(|| Holder { next_at: u64::MAX, ..Holder::default() });
-    }
-
-    fn answer(&mut self, place: usize, reply: &Reply, now: u64) -> bool {
-        let is_its =
-            |holder: &&mut Holder| holder.asked.is_some_and(|(at, id, _)| (at, id) == (place, reply.id));
-        let Some(holder) = self.holders.iter_mut().find(is_its) else { return false };
-        holder.next_at = holder.next_at.min(now + PAUSE_NS / 10);
-        if let Some((_, _, Asked::Grant(lease))) = holder.asked.take()
-            && reply.result.is_ok()
-        {
-            holder.lease = Some(lease);
-        }
-        true
     }
 
     fn renewed(&mut self, lease: i64, now: u64) -> Result<(), String> {
@@ -192,25 +168,25 @@ fn check_attachments(view: &View, leases: &apply::Leases) -> Result<(), String> 
 
 impl Cluster {
     pub(super) fn let_holder_act(&mut self, number: usize) -> Result<(), Text> {
-        if self.holders.asides.chance(1, 10) {
-            let request = users::draw(&mut self.holders.asides);
-            return self.ask_for_holder(number, request, Asked::Other);
-        }
         let (now, holders) = (self.now, &mut self.holders);
         let pause = holders.rng.below(PAUSE_NS);
         // The first holder keeps its leases for long, so that they outlive leaders.
         let draw = holders.rng.below(if number == 0 { 80 } else { 20 });
         let holder = &mut holders.holders[number];
         holder.next_at = now + pause;
-        holder.asked = None;
+        if holders.rng.chance(1, 10) {
+            let request = users::draw(&mut holders.rng);
+            return self.ask_for_holder(number, request);
+        }
         let Some(lease) = holder.lease else {
             let id = holders.promises.len() as i64 + 1;
             let ttl = 1 + holders.rng.below(TTL_MAX).cast_signed();
             let lives_until = now + ttl.cast_unsigned() * SECOND_NS;
             holders.promises.insert(id, Promise { ttl, lives_until, ..Promise::default() });
+            holder.next_at += SECOND_NS;
             let lease_grant = Some(LeaseGrantRequest { id, ttl });
             let request = InternalRaftRequest { lease_grant, ..InternalRaftRequest::default() };
-            return self.ask_for_holder(number, request, Asked::Grant(id));
+            return self.ask_for_holder(number, request);
         };
         match draw {
             0 => {
@@ -218,7 +194,7 @@ impl Cluster {
                 self.holders.promises.entry(lease).or_default().is_revoked = true;
                 let lease_revoke = Some(LeaseRevokeRequest { id: lease });
                 let request = InternalRaftRequest { lease_revoke, ..InternalRaftRequest::default() };
-                self.ask_for_holder(number, request, Asked::Other)
+                self.ask_for_holder(number, request)
             }
             1 => {
                 holder.lease = None;
@@ -236,18 +212,18 @@ impl Cluster {
                     1 if draw >= 4 => request.put = Some(PutRequest { key, ..Default::default() }),
                     _ => request.put = Some(PutRequest { key, lease, ..Default::default() }),
                 }
-                self.ask_for_holder(number, request, Asked::Other)
+                self.ask_for_holder(number, request)
             }
-            _ => self.renew(number, lease),
+            _ => {
+                // Old leaders first, because a renewal at the newest one makes up for what they have promised.
+                let mut places: Vec<_> = (0..self.nodes.len()).collect();
+                places.sort_by_key(|place| self.nodes[*place].seen.term);
+                places.into_iter().try_for_each(|place| self.renew(number, lease, place))
+            }
         }
     }
 
-    fn ask_for_holder(
-        &mut self,
-        number: usize,
-        request: InternalRaftRequest,
-        asked: Asked,
-    ) -> Result<(), Text> {
+    fn ask_for_holder(&mut self, number: usize, request: InternalRaftRequest) -> Result<(), Text> {
         let rng = &mut self.holders.rng;
         let place = usize::try_from(rng.below(self.nodes.len() as u64)).expect("few nodes");
         let node = &mut self.nodes[place];
@@ -255,48 +231,44 @@ impl Cluster {
             return Ok(());
         };
         let id = machine.request_id();
+        self.holders.holders[number].grants.extend(request.lease_grant.map(|grant| ((place, id), grant.id)));
         let header = Some(RequestHeader { id: id.0, ..RequestHeader::default() });
         let data = InternalRaftRequest { header, ..request }.encode_to_vec().into();
-        let holder = &mut self.holders.holders[number];
-        holder.asked = Some((place, id, asked));
-        holder.next_at = self.now + PATIENCE_NS;
         self.tell(place, Input::Propose { id, data })
     }
 
-    /// Renews a lease at a member that takes itself for the leader; there may be several.
-    fn renew(&mut self, number: usize, lease: i64) -> Result<(), Text> {
-        let leads = |node: &SimNode| {
-            node.machine.as_ref().is_some_and(|machine| machine.member().status().role == Role::Leader)
-        };
-        let places: Vec<usize> = (0..self.nodes.len()).filter(|place| leads(&self.nodes[*place])).collect();
-        if places.is_empty() {
+    /// Renews a lease if the member at `place` takes itself for the leader. Several may.
+    fn renew(&mut self, number: usize, lease: i64, place: usize) -> Result<(), Text> {
+        let machine = self.nodes[place].machine.as_ref();
+        let Some(leader) = machine.filter(|it| it.member().status().role == Role::Leader) else {
             return Ok(());
-        }
-        let place = places[usize::try_from(self.holders.rng.below(places.len() as u64)).expect("few nodes")];
-        let is_held_up = self.nodes[place].paused_until > self.now;
-        let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
-        let renewal = machine.member().lessor().renew(LeaseId(lease), self.now, false);
-        match renewal {
+        };
+        match leader.member().lessor().renew(LeaseId(lease), self.now, false) {
             Renewal::Renewed { .. } => {
                 self.holders.renewed(lease, self.now).and_then(|()| self.check_deadlines())?
             }
             Renewal::NotPrimary => {
                 // A round of reads shows whether it leads; then it is asked again.
                 self.holders.holders[number].next_at = self.now + PAUSE_NS / 10;
-                if !is_held_up {
-                    let id = machine.request_id();
-                    return self.tell(place, Input::ReadIndex(id));
-                }
+                self.request(place, Input::ReadIndex)?;
             }
-            Renewal::Unknown | Renewal::Ended => self.holders.holders[number].lease = None,
+            // A lease that has ended here lives on if this leader cannot commit.
+            Renewal::Ended => {}
+            Renewal::Unknown => self.holders.holders[number].lease = None,
             Renewal::Checkpointed => return Err(format!("lease {lease} has a checkpoint").into()),
         }
         Ok(())
     }
 
-    /// Takes the answer to a holder; false if it is one to somebody else.
+    /// Takes the response to a grant; false if it is another one.
     pub(super) fn holder_answered(&mut self, place: usize, reply: &Reply) -> bool {
-        self.holders.answer(place, reply, self.now)
+        self.holders.holders.iter_mut().any(|holder| {
+            let lease = holder.grants.remove(&(place, reply.id));
+            if lease.is_some() && holder.lease.is_none() && reply.result.is_ok() {
+                (holder.lease, holder.next_at) = (lease, self.now + PAUSE_NS / 10);
+            }
+            lease.is_some()
+        })
     }
 
     pub(super) fn look_at_leases(&mut self, place: usize) -> Result<(), Text> {
@@ -310,7 +282,12 @@ impl Cluster {
             return Ok(());
         };
         let (status, lessor) = (leader.member().status(), leader.member().lessor());
-        self.holders.term = self.holders.term.max(status.term);
+        if status.term > self.holders.term {
+            // Renewals are aimed at this moment, because the last leader may not know of its successor yet.
+            self.holders.term = status.term;
+            let active = self.holders.holders.iter_mut().filter(|holder| holder.lease.is_some());
+            active.for_each(|holder| holder.next_at = self.now + 1);
+        }
         let is_idle = leader.member().applier().applied().0 == status.last;
         for (deadline, LeaseId(id)) in lessor.list(None, usize::MAX) {
             let promised = match &self.world {

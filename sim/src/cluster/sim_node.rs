@@ -36,6 +36,9 @@ pub struct SimNode {
     pub machine: Option<Machine>,
     /// Its backend was damaged, so a boot may find that.
     pub is_damaged: bool,
+    pub damaged_at: LogIndex,
+    /// The newest entry that this process has shown to readers.
+    pub shown: LogIndex,
     /// The runtime, while it has no member: it installs, repairs or is fenced.
     pub recovering: Option<Box<Runtime>>,
     /// When that wants to be polled.
@@ -58,6 +61,8 @@ pub struct SimNode {
     pub seen: Progress,
     /// Nothing happens in it until then.
     pub paused_until: u64,
+    /// At this time it takes all inputs before its next pass, as the server does with a backlog.
+    pub batch_at: Option<u64>,
     /// When it is started again.
     pub starts_at: Option<u64>,
     /// It was taken out of the cluster.
@@ -109,6 +114,8 @@ impl SimNode {
             disk: MemDisk::new(),
             machine: None,
             is_damaged: false,
+            damaged_at: LogIndex(0),
+            shown: LogIndex(0),
             recovering: None,
             recovers_at: None,
             features: Features::default(),
@@ -123,6 +130,7 @@ impl SimNode {
             watcher: None,
             seen: Progress::default(),
             paused_until: 0,
+            batch_at: None,
             starts_at: Some(0),
             is_gone: false,
             has_faults: false,
@@ -326,7 +334,7 @@ impl SimNode {
     pub fn end(&mut self, disk: MemDisk, starts_at: Option<u64>) {
         self.machine = None;
         (self.recovering, self.recovers_at, self.standing) = (None, None, Standing::Starting);
-        self.view = None;
+        (self.view, self.shown) = Default::default();
         self.watcher = None;
         self.backup = None;
         self.has_faults = false;

@@ -7,7 +7,8 @@ use crate::machine::Seen;
 use node::{Completion, Input};
 use std::rc::Rc;
 
-const APPLY_STEP_NS: u64 = 5_000_000;
+/// Members differ by a factor of up to 16, so that a follower can be ahead of its leader.
+const APPLY_STEP_NS: u64 = 2_000_000;
 
 impl Cluster {
     pub(in crate::cluster) fn host(&self, place: usize) -> Option<Rc<SimHost>> {
@@ -108,7 +109,7 @@ impl Cluster {
             if node.machine.as_ref().is_some_and(|machine| machine.member().applier().is_amid_entry())
                 && node.paused_until <= self.now
             {
-                node.paused_until = self.now + APPLY_STEP_NS;
+                node.paused_until = self.now + (APPLY_STEP_NS << (2 * (place % 3)));
             }
             if self.nodes[place].machine.is_none() && self.nodes[place].recovering.is_none() {
                 host.kill();

@@ -36,7 +36,10 @@ pub async fn run(world: Rc<World>) {
             let value = (world.below(3) == 0).then(|| format!("w{}", world.serial()).into());
             world.executor.spawn(async move {
                 client.world.think(1 + number * number).await;
-                request(&mut client, (key, value), false).await;
+                match client.world.below(4) {
+                    0 => drop(super::leases::use_at_once(&mut client).await),
+                    _ => request(&mut client, (key, value), false).await,
+                }
             });
         }
         request(&mut client, (key, value), is_long).await;

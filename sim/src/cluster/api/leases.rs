@@ -96,7 +96,7 @@ fn reported_gone(world: &World, id: i64) {
 }
 
 /// A lease exists for every member as soon as its grant is acknowledged, and its revocation holds as soon.
-async fn use_at_once(client: &mut Client) -> service::Result<()> {
+pub async fn use_at_once(client: &mut Client) -> service::Result<()> {
     let (id, lives_until) = (client.world.serial().cast_signed(), client.world.now() + TTL_NS);
     let request = LeaseTimeToLiveRequest { id, keys: false };
     send!(client, "LeaseGrant", lease::grant, LeaseGrantRequest { id, ttl: TTL })?;

@@ -34,7 +34,7 @@ impl Limits {
         Self {
             budget_bytes: rng.chance(3, 4).then_some(BUDGET_BYTES_MIN),
             rate: rng.chance(1, 3).then(|| 6 + u32::try_from(rng.below(10)).expect("it is small")),
-            leases_max: rng.chance(1, 4).then_some(64),
+            leases_max: rng.chance(1, 4).then_some(32),
             whole_bytes_max: if rng.chance(3, 4) { 1 << 10 } else { 256 << 10 },
             view: mvcc::ViewBudget { growth_bytes, ..mvcc::ViewBudget::default() },
         }

@@ -26,8 +26,8 @@ impl Cluster {
         let Some(host) = self.host(place) else { return Ok(()) };
         let (victim, until) = (self.nodes[place].id, self.now + FAULT_NS);
         let kind = world.below(8);
-        let kind = if kind == 3 && world.below(2) != 0 { 2 } else { kind };
         self.count(NAMES[kind as usize]);
+        self.nodes[place].batch_at = (matches!(kind, 2 | 4) && world.below(2) == 0).then_some(until);
         if kind < 6 {
             host.faulty_until.set(until + RECOVERY_NS);
         }
