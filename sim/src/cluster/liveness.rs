@@ -1,9 +1,11 @@
 //! Faults that stay. Wherever plain Raft serves under them, the members must serve too, within a bounded number of terms.
 //!
-//! The other modes heal every fault before they ask for service, so they cannot see a safeguard that makes a fault worse.
-//! This one freezes the faults of a moment, adds some, and runs plain Raft (`reference.rs`) on the same logs, links and disks.
+//! A run that heals every fault before it asks for service cannot see a safeguard that makes a fault worse.
+//! This phase freezes the faults of a moment, adds some, and runs plain Raft (`reference.rs`) on the same logs, links and disks.
 
 mod reference;
+#[cfg(test)]
+mod scene;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
@@ -14,10 +16,11 @@ use super::faults::Family;
 use super::rot::Counts;
 use super::{Cluster, Plan, Preset, SECOND_NS, Text};
 use crate::machine::Pace;
+use crate::shape::pick;
 use crate::state::range;
 use bytes::Bytes;
-use node::Input;
 use proto::etcdserverpb::RangeRequest;
+use reference::Outcome;
 use std::collections::BTreeSet;
 
 const MS: u64 = 1_000_000;
@@ -32,40 +35,27 @@ const PUT_SECONDS: u64 = 12;
 const LOAD_PERIODS_NS: [u64; 2] = [3 * SECOND_NS, 500 * MS];
 /// Terms that may begin after the freeze.
 const TERMS_MAX: u64 = 6;
-#[cfg(test)]
-const NO_SNAPSHOTS: (u64, u64) = (1_000_000, 0);
-
-/// A safeguard that acts without evidence, which this mode must find.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(test), allow(dead_code, reason = "only the tests plant them"))]
-pub(super) enum Bug {
-    /// A leader whose fsync takes two election timeouts hands over, although no other member can commit without it.
-    SlowLeaderGivesUp,
-    /// The member with the highest priority takes the leadership, whichever voters it reaches.
-    PriorityIgnoresLinks,
-}
 
 /// What stays wrong, by place.
 struct Frozen {
-    /// What each fsync takes; `None` for a member that is down.
+    /// What each fsync takes; `None` for a member that is down or removed.
     disks: Vec<Option<u64>>,
     /// Both directions of each broken link.
     cut: BTreeSet<(usize, usize)>,
-    bug: Option<Bug>,
 }
 
 impl Frozen {
-    /// Whether all links work, and a quorum of the disks.
-    fn has_working_quorum(&self) -> bool {
-        let working = self.disks.iter().flatten().filter(|delay_ns| **delay_ns < HUNG_NS);
-        self.cut.is_empty() && working.count() > self.disks.len() / 2
+    /// Whether all links work, and the disks of a quorum of the `voters`.
+    fn has_working_quorum(&self, voters: &[usize]) -> bool {
+        let working = voters.iter().filter(|place| self.disks[**place].is_some_and(|ns| ns < HUNG_NS));
+        self.cut.is_empty() && working.count() > voters.len() / 2
     }
 
     /// The same faults, with the member at `place` cut off.
     fn without(&self, place: usize) -> Self {
         let mut cut = self.cut.clone();
         cut.extend((0..self.disks.len()).flat_map(|other| [(place, other), (other, place)]));
-        Self { disks: self.disks.clone(), cut, bug: None }
+        Self { disks: self.disks.clone(), cut }
     }
 }
 
@@ -78,94 +68,98 @@ pub fn run(seed: u64) -> Result<Counts, String> {
 }
 
 impl Cluster {
-    fn begin_steadily(&mut self) -> Result<(), Text> {
-        self.begin_calmly()?;
+    /// Plays the phase on a cluster that has converged.
+    pub(super) fn run_frozen(&mut self) -> Result<(), Text> {
         self.pace = Pace { stall_one_in: u64::MAX, ..Pace::steady() };
-        Ok(())
-    }
-
-    pub(super) fn run_frozen(&mut self, bug: Option<Bug>) -> Result<(), Text> {
-        self.begin_steadily()?;
         if self.rng.chance(1, 2) {
             let until = self.now + self.rng.below(6 * SECOND_NS);
             (self.plan.weights, self.fault_at) = (Plan::weights_of(&[Family::Transient]), Some(self.now));
             self.run_until(until)?;
         }
-        let mut frozen = self.freeze();
+        let frozen = self.freeze();
         // A transfer that was in flight comes to its end. No safeguard acts so soon.
         if self.leader().is_some() {
             self.hold(&frozen, self.now + SECOND_NS)?;
         }
-        let mut expected = reference::run(self, &frozen);
-        let hung_leader = self.leader().filter(|place| frozen.disks[*place] == Some(HUNG_NS));
-        let mut without_leader =
-            hung_leader.map(|place| (place, reference::run(self, &frozen.without(place))));
-        frozen.bug = bug;
-        let first_term = self.highest_term();
-        let period_ns = LOAD_PERIODS_NS[self.rng.below(LOAD_PERIODS_NS.len() as u64) as usize];
-        for _ in 0..SETTLE_SECONDS {
-            self.hold_under_load(&frozen, period_ns, SECOND_NS)?;
-            if let Some((_, outcome)) = without_leader.take_if(|(place, _)| self.needs_disk_to_send(*place)) {
-                expected = outcome;
-            }
-        }
-        // Plain Raft keeps such a leader, but Go etcd does not.
-        if self.leader().is_some_and(|place| frozen.disks[place] == Some(HUNG_NS))
-            && frozen.has_working_quorum()
-        {
-            return Err(self.explain_frozen(&frozen, "a leader with a hung disk is not replaced"));
-        }
-        if expected.served.is_empty() {
-            self.count("runs in which plain Raft serves nobody");
+        let expected = reference::run(self, &frozen);
+        self.count(expected.name());
+        let has_working_quorum = frozen.has_working_quorum(&self.voter_places());
+        if expected.served.is_empty() && !has_working_quorum {
             return Ok(());
         }
-        self.count(if expected.kept_leader {
-            "runs in which plain Raft keeps its leader"
-        } else {
-            "runs with an election"
-        });
+        let hung_leader =
+            |cluster: &Self| cluster.leader().filter(|place| frozen.disks[*place] == Some(HUNG_NS));
+        let has_small_cache = self.plan.features.raft_cache_bytes_max.is_some();
+        let excusable = hung_leader(self)
+            .filter(|place| has_small_cache || self.nodes[*place].is_silent)
+            .map(|place| reference::run(self, &frozen.without(place)));
+
+        let (first_term, period_ns) = (self.highest_term(), pick(&mut self.rng, &LOAD_PERIODS_NS));
+        self.hold_under_load(&frozen, period_ns, SETTLE_SECONDS * SECOND_NS)?;
+        // Plain Raft keeps such a leader, but Go etcd does not.
+        if hung_leader(self).is_some() && has_working_quorum {
+            return Err(self.explain_frozen(&frozen, "a leader with a hung disk is not replaced"));
+        }
         for key in ["first", "second"] {
-            self.put_everywhere(key)?;
-            self.hold_under_load(&frozen, period_ns, PUT_SECONDS * SECOND_NS)?;
-            let served = self.served(key)?;
-            // After an election it is chance who leads, and so who is served.
-            let is_enough =
-                if expected.kept_leader { served.is_superset(&expected.served) } else { !served.is_empty() };
-            if !is_enough {
+            // Elections that may not have ended are watched for the whole time.
+            let enough = Some(&expected).filter(|_| self.highest_term() <= first_term + 1);
+            let served = self.probe(&frozen, period_ns, key, enough)?;
+            if !expected.is_met_by(&served) {
+                self.excuse =
+                    excusable.filter(|it| it.is_met_by(&served)).and(Some(crate::excuses::HUNG_RELAY));
                 let what =
                     format!("plain Raft serves {:?}, and the members serve {served:?}", expected.served);
                 return Err(self.explain_frozen(&frozen, &what));
             }
         }
-        match self.highest_term() - first_term {
-            ..=TERMS_MAX => Ok(()),
-            terms => Err(self.explain_frozen(&frozen, &format!("{terms} terms have begun"))),
+        let terms = self.highest_term() - first_term;
+        if terms > TERMS_MAX && !expected.served.is_empty() {
+            return Err(self.explain_frozen(&frozen, &format!("{terms} terms have begun")));
         }
+        Ok(())
     }
 
-    /// Plain Raft replicates from memory while its disk hangs. A leader of Go etcd sends nothing then, and ours cannot read evicted
-    /// entries from its WAL. Of such a cluster, only what the others achieve without the leader is required.
-    fn needs_disk_to_send(&self, place: usize) -> bool {
-        let node = &self.nodes[place];
-        let mut followers = node.machine.iter().flat_map(|machine| machine.member().raft().progress());
-        node.is_silent || followers.any(|follower| follower.waits_for_disk)
+    /// Gives every member a put, and returns those that have applied it in time, or as soon as they are `enough`.
+    fn probe(
+        &mut self,
+        frozen: &Frozen,
+        period_ns: u64,
+        key: &str,
+        enough: Option<&Outcome>,
+    ) -> Result<BTreeSet<usize>, Text> {
+        self.put_everywhere(key)?;
+        for _ in 0..PUT_SECONDS {
+            self.hold_under_load(frozen, period_ns, SECOND_NS)?;
+            if let Some(enough) = enough
+                && enough.is_met_by(&self.served(key)?)
+            {
+                break;
+            }
+        }
+        self.served(key)
+    }
+
+    fn voter_places(&self) -> Vec<usize> {
+        let voters = self.voters();
+        (0..self.nodes.len()).filter(|place| voters.contains(&self.nodes[*place].id)).collect()
     }
 
     /// Ends the changes, and keeps what is wrong now. Then it adds one or two faults.
     fn freeze(&mut self) -> Frozen {
         (self.fault_at, self.clients.have_stopped) = (None, true);
         self.holders.stop();
-        let count = self.nodes.len();
-        let is_up = |node: &&super::SimNode| !node.has_faults && !node.is_stopping;
+        let (count, voters) = (self.nodes.len(), self.voter_places());
+        if voters != Vec::from_iter(0..self.plan.members as usize) {
+            self.count("freezes after a change of the voters");
+        }
+        let is_up = |node: &&super::SimNode| !node.has_faults && !node.is_stopping && !node.is_gone;
         let delay = |node: &super::SimNode| Some(Some(node).filter(is_up)?.machine.as_ref()?.wal_delay_ns());
         let mut disks: Vec<_> = self.nodes.iter().map(delay).collect();
-        let place_of =
-            |id| self.nodes.iter().position(|node| node.id == id).expect("the members do not change");
-        let mut cut: Vec<_> = self.cut.iter().map(|(from, to)| (place_of(*from), place_of(*to))).collect();
+        let place_of = |id| self.nodes.iter().position(|node| node.id == id && !node.is_gone);
+        let mut cut: Vec<_> =
+            self.cut.iter().filter_map(|(from, to)| place_of(*from).zip(place_of(*to))).collect();
         for _ in 0..=self.rng.below(2) {
-            let any = self.rng.below(count as u64) as usize;
-            let other = (any + 1 + self.rng.below(count as u64 - 1) as usize) % count;
-            let delay_ns = DELAYS_NS[self.rng.below(DELAYS_NS.len() as u64) as usize];
+            let (any, delay_ns) = (pick(&mut self.rng, &voters), pick(&mut self.rng, &DELAYS_NS));
             let (what, slow) = match self.rng.below(7) {
                 0 => ("all disks slow", (0..count).collect()),
                 1 => ("a slow leader", Vec::from_iter(self.leader())),
@@ -179,7 +173,8 @@ impl Cluster {
                     ("the leader down", Vec::new())
                 }
                 _ => {
-                    cut.push((any, other));
+                    let others = voters.iter().filter(|other| **other != any).map(|other| (any, *other));
+                    cut.extend(others.cycle().nth(self.rng.below(12) as usize));
                     ("a broken link", Vec::new())
                 }
             };
@@ -206,7 +201,7 @@ impl Cluster {
             }
         }
         self.connections_at = self.now;
-        Frozen { disks, cut, bug: None }
+        Frozen { disks, cut }
     }
 
     /// Runs under the faults, which also apply to a member that has installed a snapshot meanwhile.
@@ -219,7 +214,6 @@ impl Cluster {
                 }
             }
             self.run_until(until.min(self.now + SECOND_NS))?;
-            self.act_without_evidence(frozen)?;
         }
         Ok(())
     }
@@ -232,22 +226,6 @@ impl Cluster {
             self.put_everywhere("load")?;
         }
         self.hold(frozen, until)
-    }
-
-    fn act_without_evidence(&mut self, frozen: &Frozen) -> Result<(), Text> {
-        let Some(leader) = self.leader() else { return Ok(()) };
-        let is_linked =
-            |place: &usize| frozen.disks[*place].is_some() && !frozen.cut.contains(&(leader, *place));
-        let mut others = (0..self.nodes.len()).filter(|place| *place != leader).filter(is_linked);
-        let priority = |place: usize| self.nodes[place].features.leader_priority;
-        let to = match frozen.bug {
-            Some(Bug::SlowLeaderGivesUp) if frozen.disks[leader] >= Some(2 * SECOND_NS) => others.next(),
-            Some(Bug::PriorityIgnoresLinks) => {
-                others.find(|place| priority(*place) > priority(leader).max(0))
-            }
-            _ => None,
-        };
-        to.map_or(Ok(()), |to| self.tell(leader, Input::TransferLeader(self.nodes[to].id)))
     }
 
     fn put_everywhere(&mut self, name: &str) -> Result<(), Text> {

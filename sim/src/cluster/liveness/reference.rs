@@ -4,7 +4,7 @@
 
 use super::{Cluster, Frozen, MS, SECOND_NS};
 use bytes::Bytes;
-use proto::raftpb::{Entry, HardState, Message, MessageType};
+use proto::raftpb::{ConfState, Entry, HardState, Message, MessageType};
 use raft::{Completion, Config, Raft, Restored, Role};
 use std::collections::BTreeSet;
 use types::{LogIndex, MemberId};
@@ -16,10 +16,25 @@ const PRELUDE_NS: u64 = 200 * MS;
 
 /// What plain Raft achieves.
 pub(super) struct Outcome {
-    /// The places at which a proposal is applied in time.
+    /// The places of the voters at which a proposal is applied in time.
     pub served: BTreeSet<usize>,
     /// The real cluster's leader has stayed in office.
-    pub kept_leader: bool,
+    kept_leader: bool,
+}
+
+impl Outcome {
+    pub fn name(&self) -> &'static str {
+        match self.kept_leader {
+            _ if self.served.is_empty() => "runs in which plain Raft serves nobody",
+            true => "runs in which plain Raft keeps its leader",
+            false => "runs with an election",
+        }
+    }
+
+    /// After an election it is chance who leads, and so who is served.
+    pub fn is_met_by(&self, served: &BTreeSet<usize>) -> bool {
+        served.is_superset(&self.served) || !self.kept_leader && !served.is_empty()
+    }
 }
 
 struct Node {
@@ -29,10 +44,12 @@ struct Node {
 }
 
 pub(super) fn run(cluster: &Cluster, frozen: &Frozen) -> Outcome {
+    // A member that has just restarted may still have to replay the last change.
+    let members = cluster.newest.as_ref().expect("it has converged").1.conf_state();
     let mut nodes: Vec<_> = cluster
         .nodes
         .iter()
-        .map(|node| Some(copy_of(node.id, node.machine.as_ref()?.member().raft())))
+        .map(|node| Some(copy_of(node.id, node.machine.as_ref()?.member().raft(), members.clone())))
         .collect();
     let leader = stable_leader(cluster);
     leader.into_iter().for_each(|place| nodes[place].iter_mut().for_each(|node| node.raft.campaign()));
@@ -72,6 +89,7 @@ pub(super) fn run(cluster: &Cluster, frozen: &Frozen) -> Outcome {
                 leader != Some(place) || now < PRELUDE_NS || node.raft.status().role == Role::Leader;
         }
     }
+    served.retain(|place| cluster.voter_places().contains(place));
     Outcome { served, kept_leader }
 }
 
@@ -83,14 +101,14 @@ fn stable_leader(cluster: &Cluster) -> Option<usize> {
     (0..cluster.nodes.len()).filter_map(status).all(|other| other.term <= own.term).then_some(place)
 }
 
-fn copy_of(id: MemberId, real: &Raft) -> Node {
+fn copy_of(id: MemberId, real: &Raft, conf_state: ConfState) -> Node {
     let status = real.status();
     let term_of =
         |index| real.term_of(LogIndex(index)).expect("the log has its committed end and what follows");
     let entry = |index| Entry { index, term: term_of(index).0, ..Entry::default() };
     let restored = Restored {
         hard_state: HardState { term: status.term.0, vote: 0, commit: status.commit.0 },
-        conf_state: real.conf_state(),
+        conf_state,
         snapshot: (term_of(status.commit.0), status.commit),
         entries: (status.commit.0 + 1..=status.last.0).map(entry).collect(),
         applied: status.commit,
