@@ -1,5 +1,6 @@
 //! The audit of an archive by a member that writes it: what is lost, what has expired, and who else writes there.
 
+use crate::archiving::continuity::{has_met_rival, passes_through};
 use crate::archiving::retention::{self, Births, Now};
 use crate::format::base::Uploaded;
 use crate::format::name::{BaseName, Link, Point, TimelineName};
@@ -72,7 +73,7 @@ impl Audit {
         let names = catalog::names(store)?;
         let older = names.iter().filter(|it| **it < name).map(|it| History::outline(store, *it));
         let all = older.chain([Ok(own)]).collect::<StoreResult<Vec<_>>>()?;
-        let (lineage, newest) = (Lineage::new(&all, &[]), all.len() - 1);
+        let (lineage, newest) = (lineage_of(store, &all)?, all.len() - 1);
         let is_other = |it: &usize| !all[*it].timeline.bases.is_empty() && !lineage.supersedes(newest, *it);
         let others = (0..newest).filter(is_other).map(|it| (all[it].name(), all[it].end().link)).collect();
         let deleted = if is_broken { Ok(0) } else { self.prune(store, &all, &lineage, kept) };
@@ -109,6 +110,21 @@ impl Audit {
         }
         Ok(deleted)
     }
+}
+
+/// The last of `all` is the timeline being written. A member may extend an older one after its peers have begun the next, and
+/// then be unable to note that the next contains it. As in a restore, the archived logs show it.
+fn lineage_of(store: &dyn Store, all: &[History]) -> StoreResult<Lineage> {
+    let (noted, newest, mut contained) = (Lineage::new(all, &[]), all.len() - 1, Vec::new());
+    for old in (0..newest).filter(|old| !noted.supersedes(newest, *old) && !has_met_rival(&all[*old].notes)) {
+        for new in (old + 1..=newest).filter(|new| all[*new].name().cluster == all[old].name().cluster) {
+            if !has_met_rival(&all[new].notes) && passes_through(store, all[new].name(), all[old].end().link)?
+            {
+                contained.push((new, old));
+            }
+        }
+    }
+    Ok(Lineage::new(all, &contained))
 }
 
 /// Whether `base` is not as it was stored: by its size, and if `reads` also by its content.

@@ -3,6 +3,7 @@
 use super::audit::{Audit, Findings};
 use super::{Archiver, Event, Host};
 use crate::archiving::attach::{Head, Relation, relate};
+use crate::archiving::continuity::is_followed_by_peer;
 use crate::archiving::health::Problem;
 use crate::archiving::log_reader::{LogReader, Seek};
 use crate::archiving::retention::{Births, Now};
@@ -188,6 +189,8 @@ impl Archiver {
                         _ = self.notes.add(Note::Contains { timeline: name, index: end.index })
                     }
                     Some(Ok(Relation::Later) | Err(_)) => {}
+                    // The peer notes the link when it moves to this timeline.
+                    Some(Ok(Relation::Unknown)) if is_followed_by_peer(name, host) => {}
                     _ => self.report_other_history(name, host),
                 }
             }

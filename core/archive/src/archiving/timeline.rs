@@ -47,7 +47,8 @@ impl Archiver {
             self.pause(host, 1);
             return Ok(());
         }
-        let parent = self.find_parent(&unknown, &names, host)?;
+        let written = self.find_written(&unknown, &names, host)?;
+        let parent = written.iter().copied().max_by_key(|it| it.timeline).or(self.origin);
         // A number is not used again, also if its timeline has disappeared or is at an earlier --backup-url.
         let highest = names.last().copied().max(parent.filter(|it| it.revision == 0).map(|it| it.timeline));
         let number = highest.map_or(1, |last| last.number.saturating_add(1));
@@ -55,25 +56,34 @@ impl Archiver {
         let nonce = stdx::fnv::fnv1a_64(seed.as_flattened()) as u32;
         // Repeated attempts must not leave a directory of notes each.
         let name = self.notes.timeline.filter(|it| Some(*it) == highest && self.notes.is_unborn);
-        self.start(name.unwrap_or(TimelineName { number, cluster, nonce }), parent, host)
+        self.start(name.unwrap_or(TimelineName { number, cluster, nonce }), parent, &written, host)
     }
 
-    /// What this member's cluster followed last, or was restored from. Its WAL does not reach the ends of the `unknown`
-    /// timelines, newest first, which other members may have written.
-    fn find_parent(
+    /// The newest timeline that this cluster has written, or several if members began them at the same moment. This member's WAL
+    /// does not reach the ends of the `unknown` timelines, newest first.
+    fn find_written(
         &mut self,
         unknown: &[Head],
         names: &[TimelineName],
         host: &dyn Host,
-    ) -> StoreResult<Option<Origin>> {
-        let recorded = self.origin.map(|it| it.timeline).filter(|it| names.contains(it));
-        for head in unknown.iter().filter(|head| Some(head.name) > recorded) {
+    ) -> StoreResult<Vec<Origin>> {
+        let recorded = self.origin.filter(|it| names.contains(&it.timeline));
+        let followed = recorded.filter(|it| it.revision == 0);
+        let is_twin = |name: TimelineName| {
+            followed.is_some_and(|it| it.timeline.number == name.number && it.timeline != name)
+        };
+        let mut written = Vec::from_iter(followed);
+        for head in
+            unknown.iter().filter(|it| Some(it.name) > recorded.map(|it| it.timeline) || is_twin(it.name))
+        {
             let is_own = match continuity::compare_records(&*self.store, head.name, host)? {
                 Relation::Same => true,
                 Relation::Other => false,
-                // The members of an older timeline may have had the IDs of a later cluster's founders.
                 Relation::Unknown | Relation::Later => {
-                    head.name == unknown[0].name && self.has_members_of(head.name, host)?
+                    continuity::is_followed_by_peer(head.name, host)
+                        || followed.map_or(Ok(false), |it| continuity::descends(&*self.store, head.name, it.timeline))?
+                        // The members of an older timeline may have had the IDs of a later cluster's founders.
+                        || head.name == unknown[0].name && self.has_members_of(head.name, host)?
                 }
             };
             if is_own {
@@ -82,10 +92,13 @@ impl Archiver {
                 if self.pinned.is_none() && !host.flush() {
                     return Err(failed("the database cannot be committed for a base snapshot"));
                 }
-                return Ok(Some(Origin { timeline: head.name, revision: 0, target: self.settings.target }));
+                written.push(Origin { timeline: head.name, revision: 0, target: self.settings.target });
             }
         }
-        Ok(self.origin)
+        // Older ones are theirs to name, as they may be rivals.
+        let newest = written.iter().map(|it| it.timeline.number).max();
+        written.retain(|it| Some(it.timeline.number) == newest);
+        Ok(written)
     }
 
     /// Whether the membership shows that this cluster wrote the timeline `name`, which has its cluster ID.
@@ -123,7 +136,13 @@ impl Archiver {
         host.now() - since < self.tenths(3 + 3 * self.rank) || !host.catch_up()
     }
 
-    fn start(&mut self, name: TimelineName, parent: Option<Origin>, host: &dyn Host) -> StoreResult<()> {
+    fn start(
+        &mut self,
+        name: TimelineName,
+        parent: Option<Origin>,
+        written: &[Origin],
+        host: &dyn Host,
+    ) -> StoreResult<()> {
         let pinned = match self.pinned.take().filter(|pinned| !pinned.is_released()) {
             Some(pinned) => pinned,
             // A promotion may still have to be committed.
@@ -137,6 +156,9 @@ impl Archiver {
             parent.map(|it| Head::list(&*self.store, it.timeline)).transpose()?.flatten().is_none();
         let mut notes = vec![Note::Start];
         notes.extend(succession::first_notes(&*self.store, head, parent, host)?);
+        for twin in written.iter().filter(|it| Some(**it) != parent) {
+            notes.extend(succession::parent_note(&*self.store, *twin)?);
+        }
         notes.extend(self.departure.map(Note::Left));
         self.notes.switch_to(name, notes.into_iter());
         (self.unattached, self.unsent, self.check_at, self.notes.is_unborn) = (None, None, 0, true);

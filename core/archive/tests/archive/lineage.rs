@@ -178,15 +178,82 @@ fn a_standby_does_not_take_the_base_of_a_rollback_that_names_its_timeline() {
 
 #[test]
 fn a_member_that_was_away_continues_the_timeline_that_others_began_meanwhile() {
-    let (mut world, mut second) = pair();
-    world.archivers[1..].iter_mut().for_each(|driver| driver.is_paused = true);
+    for is_compacted in [false, true] {
+        let (mut world, mut second) = pair();
+        world.archivers[1..].iter_mut().for_each(|driver| driver.is_paused = true);
+        outage(&mut world, |_| {});
+        resume(&mut world);
+        world.archivers[0].is_paused = true;
+        world.write_for(100);
+        if is_compacted {
+            compact(&mut world);
+        }
+        world.archivers[1].is_paused = false;
+        resume(&mut world);
+        assert_eq!(world.store.timelines().len(), 3);
+        assert_follows(&world, &mut second);
+    }
+}
+
+#[test]
+fn the_timeline_of_a_known_clone_is_not_continued_after_an_outage() {
+    let (mut world, _) = pair();
+    let mut clone = World::new(|it| it.config.now_ms = 7);
+    clone.store = world.store.clone();
+    clone.boot(world.disk());
+    world.write_for(10);
+    clone.write_for(10);
+    world.pass(70);
     outage(&mut world, |_| {});
-    resume(&mut world);
-    world.archivers[0].is_paused = true;
-    world.write_for(100);
-    world.archivers[1].is_paused = false;
+    compact(&mut world);
     resume(&mut world);
     assert_eq!(world.store.timelines().len(), 3);
+    assert!(world.store.restore(Target::Latest).unwrap_err().contains("choose one with --timeline"));
+}
+
+/// Members 1 and 0 begin the first timeline without seeing each other's, more than a WAL apart. Only the higher one goes on.
+fn twin_timelines() -> World {
+    let mut world = World::new(|it| (it.config.snapshot_count, it.config.retention.wals) = (5, 2));
+    world.archivers.iter_mut().for_each(|driver| driver.is_paused = true);
+    world.archivers[1].is_paused = false;
+    world.write_for(10);
+    world.archivers[1].is_paused = true;
+    let first = std::mem::take(&mut *world.store.objects.lock());
+    world.write_for(100);
+    // The time is part of a timeline's name.
+    while world.store.names("").first() < first.keys().next() {
+        world.store.objects.lock().clear();
+        drop(world.node.machine.borrow().disk.remove_file(Path::new("/data/member/backup-origin")));
+        world.archivers[0] = world.archiver(0);
+        world.step(1);
+    }
+    world.store.objects.lock().extend(first);
+    world
+}
+
+#[test]
+fn a_timeline_that_a_peer_still_follows_is_no_other_history() {
+    let mut world = twin_timelines();
+    world.pass(10);
+    assert_eq!(world.status(0).other_histories, 0);
+}
+
+#[test]
+fn a_timeline_after_an_outage_continues_both_of_two_that_began_at_once() {
+    let mut world = twin_timelines();
+    outage(&mut world, |_| {});
+    resume(&mut world);
+    assert_eq!(world.store.restore(Target::Latest), Ok(world.content()));
+}
+
+#[test]
+fn a_timeline_that_ends_in_the_archived_log_is_no_other_history_when_the_wal_is_purged() {
+    let (mut world, mut second) = pair();
+    let older = world.store.objects.lock().clone().into_iter();
+    world.write_for(100);
+    world.store.objects.lock().extend(older.map(|(name, it)| (name.replacen("000001-", "000000-", 1), it)));
+    world.restart();
+    world.pass(10);
     assert_follows(&world, &mut second);
 }
 
