@@ -689,3 +689,18 @@ fn a_founder_takes_no_snapshot_that_would_make_it_look_restored() {
     one.write_backend();
     assert!(one.member.raft().must_ask_sender_of(&heartbeat()));
 }
+
+#[test]
+fn a_candidate_with_an_older_log_does_not_keep_a_member_with_a_stretched_timeout_from_campaigning() {
+    let timing = Timing { has_pre_vote: false, ..Timing::default() };
+    let mut one = One::boot_by(BootConfig { timing, ..config() }, &["default", "m2", "m3"]);
+    let from_peer = |kind: MessageType, term| Message { r#type: kind as i32, term, commit: 0, ..heartbeat() };
+    one.pass_to(10 * SECOND);
+    one.receive(from_peer(MessageType::MsgVoteResp, 2));
+    one.receive(from_peer(MessageType::MsgVote, 20));
+    one.sent.clear();
+    one.pass_to(12 * SECOND);
+    assert_eq!(one.count(MessageType::MsgVote), 2);
+    one.pass_to(20 * SECOND);
+    assert_eq!(one.count(MessageType::MsgVote), 0, "it still gives its own votes the time that they took");
+}

@@ -56,7 +56,10 @@ impl Ticker {
         if is_paused {
             return;
         }
-        if status.leader.is_none() && !timing.has_pre_vote {
+        // Only a member that has voted waits for an election. One that has rejected the candidate may be the only one that can win,
+        // and each new term of that candidate restarts its timeout.
+        let has_voted = replica.raft.hard_state_of_log().vote != 0;
+        if status.leader.is_none() && !timing.has_pre_vote && has_voted {
             // The others' disks are probably as slow, and a rival must not time out while this member writes its vote.
             let by_own_disk = 1 + 2 * wal.last_fsync_ns / timing.election_ns().max(1);
             self.skipped = (self.skipped + 1) % self.stretch.max(by_own_disk).min(STRETCH_MAX);
