@@ -28,6 +28,8 @@ macro_rules! excuses {
 }
 
 excuses! {
+    SHORT_RAFT_LOG: "a write was cut short by a snapshot, without a fault",
+        "the run keeps at most ten entries for followers, so a healthy one can need a snapshot, which leaves the outcome of its writes unknown";
     UNLINKED_TIMELINE: "a member on a new disk has begun a backup timeline",
         "without a put that the old log has too, it looks like a cluster that was started empty, so a restore needs --timeline";
     UNKNOWN_FOUNDER: "a founder was wiped before its peers knew of its start",

@@ -65,6 +65,7 @@ const NOBODY: usize = usize::MAX;
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
     keys: u64,
+    value_bytes: usize,
     /// Of four requests.
     puts: u64,
     /// Between a response and the next request.
@@ -74,7 +75,7 @@ pub struct Load {
 
 impl Default for Load {
     fn default() -> Self {
-        Self { keys: 8, puts: 3, think_ns: SECOND_NS / 40, timeout_ns: 3 * SECOND_NS }
+        Self { keys: 8, value_bytes: 0, puts: 3, think_ns: SECOND_NS / 40, timeout_ns: 3 * SECOND_NS }
     }
 }
 
@@ -83,7 +84,13 @@ impl Load {
     pub fn draw(rng: &mut Prng) -> Self {
         let (think_ns, timeout_ns) =
             (SECOND_NS / pick(rng, &[2, 4, 4, 8, 8, 30]), SECOND_NS / pick(rng, &[1, 5]));
-        Self { keys: pick(rng, &[1, 2, 8]), puts: 1 + rng.below(3), think_ns, timeout_ns }
+        Self {
+            value_bytes: pick(rng, &[0, 0, 0, 500]),
+            keys: pick(rng, &[1, 2, 8]),
+            puts: 1 + rng.below(3),
+            think_ns,
+            timeout_ns,
+        }
     }
 }
 
@@ -141,7 +148,7 @@ impl Clients {
         let key = Bytes::from(format!("k{}", rng.below(self.load.keys)));
         let value = rng.chance(self.load.puts, 4).then(|| {
             self.values += 1;
-            Bytes::from(format!("v{}", self.values))
+            Bytes::from(format!("v{:01$}", self.values, self.load.value_bytes))
         });
         (key, value)
     }
@@ -328,7 +335,9 @@ impl Cluster {
             (key, Some(value)) => machine.propose(&Clients::put(key, value)).0,
             (_, None) => machine.read_index(),
         };
-        self.trace(|| format!("{} gets {what:?}", self.nodes[place].name));
+        self.trace(|| {
+            format!("{} gets {}", self.nodes[place].name, if what.1.is_some() { "a put" } else { "a read" })
+        });
         self.clients.begin(place, id, what, (self.now, client));
         self.poll(place)
     }

@@ -130,6 +130,7 @@ impl Cluster {
         // A slow client leaves the new history shorter than the one that was lost.
         let pause = if self.rng.chance(1, 2) { SECOND_NS / 30 } else { SECOND_NS / 2 };
         let until = self.now + 20 * SECOND_NS + self.plan.features.hash_rounds_ns();
+        let writes_from = crate::shape::pick(&mut self.rng, &[0, 0, self.now + 2 * SECOND_NS, u64::MAX]);
         let busy_until = self.now + 10 * SECOND_NS;
         while self.now < until {
             self.run_until(self.now + if self.now < busy_until { pause } else { SECOND_NS })?;
@@ -138,7 +139,8 @@ impl Cluster {
                 if node.machine.is_none() && node.recovering.is_none() {
                     node.starts_at.get_or_insert(self.now + SECOND_NS);
                 }
-                self.ask_oracle(place)?;
+                let is_put = self.now >= writes_from && self.rng.chance(1, 3);
+                self.ask_oracle(place, is_put)?;
             }
         }
         let is_settled = |cluster: &Self| {
@@ -163,7 +165,10 @@ impl Cluster {
         };
         self.run_until_done(self.now + 5 * SECOND_NS, is_settled)
             .map_err(|text| self.explain(text, "the members are neither in one history nor fenced"))?;
-        if self.oracle().acknowledged == 0 {
+        let before = self.oracle().acknowledged;
+        (0..self.nodes.len()).try_for_each(|place| self.ask_oracle(place, true))?;
+        self.run_until(self.now + SECOND_NS)?;
+        if self.oracle().acknowledged == before {
             return Err(self.explain(String::new().into(), "no write succeeds after the rollback"));
         }
         Ok(())
@@ -173,14 +178,14 @@ impl Cluster {
         self.rolled_back.as_mut().expect("the cluster was rolled back")
     }
 
-    fn ask_oracle(&mut self, place: usize) -> Result<(), Text> {
+    fn ask_oracle(&mut self, place: usize, is_put: bool) -> Result<(), Text> {
         let node = &mut self.nodes[place];
         let serves = node.serves();
         let (Some(machine), Some(oracle), true) = (&mut node.machine, &mut self.rolled_back, serves) else {
             return Ok(());
         };
         machine.pass_to(self.now);
-        if self.rng.chance(1, 3) {
+        if is_put {
             oracle.written += 1;
             let (id, _) = machine.propose(&Clients::put(&KEY, &oracle.written.to_string().into()));
             oracle.puts.insert((place, id));

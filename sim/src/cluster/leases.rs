@@ -297,6 +297,9 @@ impl Cluster {
             if status.term == self.holders.term && deadline < promised {
                 return Err(format!("the leader would revoke lease {id} {} ns early", promised - deadline));
             }
+            if matches!(lessor.lifetime(LeaseId(id), self.now), Ok(Some(it)) if it.left > it.granted + 1) {
+                return Err(format!("lease {id} has more time left than its TTL and an election timeout"));
+            }
             if is_idle && lessor.due_at().unwrap_or(u64::MAX) > deadline {
                 return Err(format!("the leader has no timer for the expiry of lease {id}"));
             }

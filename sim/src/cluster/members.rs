@@ -96,6 +96,7 @@ impl Cluster {
     /// Whether the member at `place` may lose data now.
     pub(super) fn may_impair(&mut self, place: usize, counts_pair: bool) -> bool {
         let (id, commit) = (self.nodes[place].id, self.checker.last_committed());
+        self.follow_membership();
         // Its peers must know that it has run.
         self.nodes[place].published_at.is_some() && !self.is_removed(id)
             && self.can_recover(Some(id), counts_pair && self.rejoining.is_empty())

@@ -117,7 +117,18 @@ impl Cluster {
         node.promised.hear(heard);
         self.summary.delivered += 1;
         self.trace(|| describe(&message));
-        self.tell(place, Input::Message(Box::new(message)))
+        let matched = message.index + message.entries.len() as u64;
+        let limit =
+            (message.r#type() == MessageType::MsgApp).then(|| matched.max(self.nodes[place].seen.commit.0));
+        let had_member = self.nodes[place].machine.is_some();
+        self.tell(place, Input::Message(Box::new(message)))?;
+        let node = &self.nodes[place];
+        if had_member && limit.is_some_and(|limit| node.seen.commit.0 > limit) {
+            return Err(
+                format!("{} commits entries that it has not compared with the leader's", node.name).into()
+            );
+        }
+        Ok(())
     }
 
     /// Where a member runs, if `from` reaches it.

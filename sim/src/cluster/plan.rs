@@ -132,15 +132,25 @@ impl Plan {
         plan.draw_settings(rng);
         plan.draw_faults(preset, rng);
         (plan.clients, plan.load) = (pick(rng, &[1, 1, 2, 3]), Load::draw(rng));
+        if preset == Preset::History {
+            // Digests settle most differences at once, so the other ways need more runs.
+            plan.features.loses_history_files |= rng.chance(1, 2);
+            plan.features.hash_ns = pick(rng, &[0, SECOND_NS, plan.features.hash_ns]);
+            plan.lasts_ns /= 4;
+        }
         plan.reconcile();
         plan
     }
 
     fn draw_settings(&mut self, rng: &mut Prng) {
-        self.members = pick(rng, &[1, 2, 3, 3, 3, 3, 3, 3, 4, 5]);
+        self.members = pick(rng, &[1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5]);
         self.features = Drawn::draw(rng.next_u64());
         self.snapshots = pick(rng, &[(4, 0), (10, 0), (10, 5), (40, 10), (200, 50), (1_000_000, 0)]);
         self.flags.limits.interval_ns = pick(rng, &[5, 100, 100, 500, 500]) * MS;
+        if rng.chance(1, 6) {
+            // Apply waits for the backend, and falls behind the commit index.
+            (self.flags.limits.bytes_soft, self.flags.limits.bytes_hard) = (256, 256);
+        }
         self.flags.segment_size_bytes = pick(rng, &[2 << 10, 8 << 10, 32 << 10]);
         self.flags.retention.wals = pick(rng, &[0, 1, 2]);
         self.flags.quota_bytes = super::maintenance::QUOTA_BYTES as i64;

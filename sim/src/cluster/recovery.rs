@@ -73,7 +73,7 @@ impl Cluster {
                 }
                 RuntimeEvent::FounderReset(_) => {
                     let lost_at = node.promised.lost_at;
-                    (node.promised, node.durable) = Default::default();
+                    (node.promised, node.durable, node.shown) = Default::default();
                     node.promised.lost_at = lost_at;
                     "founders that start over"
                 }

@@ -4,7 +4,7 @@
 
 use super::faults::Family;
 use super::{Cluster, Preset, Text};
-use crate::shape::DATA_DIR;
+use crate::shape::{DATA_DIR, pick};
 use node::Input;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -52,7 +52,8 @@ impl Cluster {
         }
         earlier.truncate(self.backend_of(place)?.size_bytes() as usize);
         self.nodes[place].is_damaged = true;
-        if self.rng.chance(1, 6) {
+        self.nodes[place].damaged_at = self.nodes[place].seen.applied;
+        if self.rng.chance(1, 3) {
             return self.rot_while_running(place);
         }
         self.crash(place);
@@ -70,24 +71,22 @@ impl Cluster {
         Ok(file.write_at(offset, &[byte[0] ^ 1 << self.rng.below(8)])?)
     }
 
-    /// A backup or the scrub reads the page before any client does.
+    /// Nothing tells the member: a read, a commit or the scrub must notice.
     fn rot_while_running(&mut self, place: usize) -> Result<(), Text> {
-        let root = self.backend_of(place)?;
-        let file = self.nodes[place].disk.open(&backend_path(), OpenMode::ReadWrite)?;
-        let (offset, mut byte) = (self.rng.below(root.size_bytes()), [0]);
-        file.read_at(offset, &mut byte)?;
-        file.write_at(offset, &[!byte[0]])?;
-        if root.image().pieces(PAGE_BYTES).all(|piece| piece.is_ok()) {
-            // It is free in this state, but a commit in flight may be using it.
-            return Ok(file.write_at(offset, &byte)?);
+        let disk = &self.nodes[place].disk;
+        let content = disk.content(&backend_path())?;
+        // Most of a small file is padding or free, so it takes a few flips to hit data.
+        let used: Vec<_> = (2 * PAGE_BYTES..content.len()).filter(|offset| content[*offset] != 0).collect();
+        let file = disk.open(&backend_path(), OpenMode::ReadWrite)?;
+        for _ in 0..=self.rng.below(6) {
+            let offset = pick(&mut self.rng, &used);
+            file.write_at(offset as u64, &[content[offset] ^ 1 << self.rng.below(8)])?;
         }
-        file.sync_data()?;
-        self.count("corruptions found while running");
-        self.tell(place, Input::Wake)
+        self.count("bit flips in running members");
+        Ok(file.sync_data()?)
     }
 
-    /// A boot from the index file leaves corrupt leaves to the reads. One that fails on them, on a damaged disk, has kept the
-    /// promise; as in the server, it wakes the member.
+    /// A read that fails on the injected corruption has kept the promise; as in the server, it wakes the member.
     pub(super) fn take_failed_read(&mut self, place: usize, failure: Text) -> Result<(), Text> {
         let node = &mut self.nodes[place];
         let Some(machine) = node.machine.as_mut().filter(|_| node.is_damaged) else { return Err(failure) };
@@ -104,7 +103,7 @@ impl Cluster {
         if self.backend_of(place)?.image().pieces(PAGE_BYTES).all(|piece| piece.is_ok()) {
             return Ok(true);
         }
-        self.count("corruptions found after a boot");
+        self.count("corruptions found by a full scan");
         self.tell(place, Input::Wake).map(|()| false)
     }
 
@@ -135,10 +134,15 @@ impl Cluster {
             if !node.is_damaged || node.has_faults || self.rng.chance(2, 3) {
                 continue;
             }
+            // The flip may be in a commit that was in flight.
+            let has_committed = node
+                .machine
+                .as_ref()
+                .is_some_and(|it| it.member().applier().durable_index() > node.damaged_at);
             if node.recovering.is_some() && self.fault_at.is_some() {
                 node.has_faults = true;
                 node.disk.crash_after(node.disk.op_count() + self.rng.below(60));
-            } else if node.serves() && self.is_sound(place)? {
+            } else if node.serves() && has_committed && self.is_sound(place)? {
                 self.nodes[place].is_damaged = false;
             }
         }
@@ -156,7 +160,9 @@ mod tests {
         let total = ci_sweep("--rot");
         let faults = [
             "bit flips in stopped members",
-            "corruptions found while running",
+            "bit flips in running members",
+            "corruptions found by a read",
+            "corruptions found by a full scan",
             "lost writes",
             "misdirected writes",
             "truncated backends",
