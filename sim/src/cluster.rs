@@ -334,6 +334,8 @@ impl Cluster {
                     self.take_reply(place, reply)?;
                 }
             }
+            // A member under repair rejects them.
+            Seen::ReadsReady(_) if self.nodes[place].is_damaged && self.nodes[place].view.is_none() => {}
             Seen::ReadsReady(ids) => {
                 self.look(place)?;
                 for id in ids {

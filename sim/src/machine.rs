@@ -261,6 +261,11 @@ impl Machine {
         self.runtime.complete(completion);
     }
 
+    /// How many members the transport knows of during the recovery of a lost Raft log.
+    pub(crate) fn recovers_among(&self) -> Option<usize> {
+        self.runtime.unlisted_members().map(|members| members.len())
+    }
+
     pub(crate) fn is_recovering(&self) -> bool {
         self.runtime.unlisted_members().is_some()
     }

@@ -26,6 +26,10 @@ impl Cluster {
         let mut kept = node.promised.check_kept(machine.member().raft());
         if !machine.is_recovering() && self.checker.must_abstain(node) {
             kept = Err("forgets that it has lost its log".into());
+        } else if machine.recovers_among() == Some(0)
+            && node.machine.as_ref().and_then(|it| it.recovers_among()) > Some(0)
+        {
+            kept = Err("knows no peer to recover from".into());
         }
         Ok(kept.map_err(|what| format!("after a power loss {} {what}", copy.name))?)
     }

@@ -231,13 +231,22 @@ impl Cluster {
     /// The longest pause outlasts a TTL. At its end, either requests come first, or all messages do, and may depose a leader.
     fn pause(&mut self, place: usize) -> Result<(), Text> {
         let longest_ns = pick(&mut self.rng, &[SECOND_NS / 2, 3 * SECOND_NS, 6 * SECOND_NS]);
+        self.pause_up_to(place, longest_ns)
+    }
+
+    /// The leader of a calm cluster pauses until it is replaced. Amid other faults, that hardly ever runs its course.
+    pub(super) fn stall_leader(&mut self) -> Result<(), Text> {
+        self.run_until(self.now + SECOND_NS)?;
+        let Some(place) = self.leader() else { return Ok(()) };
+        self.count("stalls of the leader");
+        self.pause_up_to(place, 5 * SECOND_NS)?;
+        self.run_until(self.nodes[place].paused_until + SECOND_NS / 10)
+    }
+
+    fn pause_up_to(&mut self, place: usize, longest_ns: u64) -> Result<(), Text> {
         let until = self.now + longest_ns / 2 + self.rng.below(longest_ns / 2);
         if self.nodes[place].paused_until <= self.now && self.nodes[place].machine.is_some() {
             self.nodes[place].paused_until = until;
-            if self.leader() == Some(place) && self.rng.chance(1, 2) {
-                // Further faults would mostly keep the others from replacing it.
-                self.fault_at = self.fault_at.map(|at| at.max(until + 1));
-            }
             let is_batch = self.rng.chance(1, 2);
             self.nodes[place].batch_at = is_batch.then_some(until);
             self.mail(until + u64::from(is_batch), Parcel::Requests(place));

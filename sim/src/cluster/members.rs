@@ -123,6 +123,9 @@ impl Cluster {
         match voters.len() {
             _ if !has_all => None,
             _ if !has_loss => (is_unaware && self.nodes[0].is_silent).then_some(excuses::GO_DEADLOCK),
+            2 if self.nodes.iter().any(|it| it.has_lost_log && it.promised.was_unknown) => {
+                Some(excuses::UNKNOWN_FOUNDER)
+            }
             2 if is_go && has_learner => Some(excuses::GO_SURVIVOR),
             ..=4 if is_unaware => Some(excuses::UNKNOWN_CHANGE),
             _ => None,

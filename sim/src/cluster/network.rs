@@ -273,8 +273,13 @@ impl Cluster {
                 MsgVote | MsgPreVote | MsgVoteResp | MsgPreVoteResp | MsgHeartbeatResp
             )
         {
-            // Go etcd tells neither its commit index, nor whether it is one of two voters.
+            // Go etcd tells neither its commit index, nor whether it is one of two voters. It asks no learner.
             (message.commit, message.reject_hint) = (0, 0);
+            let is_request = matches!(message.r#type(), MsgVote | MsgPreVote);
+            let mut machine = self.nodes[place].machine.iter();
+            if is_request && machine.any(|it| !it.member().raft().voters().contains(MemberId(message.to))) {
+                return;
+            }
             message.context.take_if(|context| context.starts_with(b"oxetcd-pair"));
         }
         let (kind, from) = (message.r#type(), self.process(place));

@@ -72,10 +72,10 @@ impl Promised {
     /// The member must keep its promises, also after a boot.
     pub fn check_kept(&self, raft: &Raft) -> Result<(), String> {
         let (state, last) = (raft.hard_state_of_log(), raft.status().last.0);
-        if (state.term, last) < self.acknowledged {
+        if (raft.status().term.0, last) < self.acknowledged {
             return Err(format!(
                 "is at {:?}, and has acknowledged {:?}",
-                (state.term, last),
+                (raft.status().term.0, last),
                 self.acknowledged
             ));
         }

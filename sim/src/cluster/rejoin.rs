@@ -105,8 +105,13 @@ impl Cluster {
     pub(super) fn roll_back_follower(&mut self) -> Result<(), Text> {
         let copies: Vec<_> = self.nodes.iter().map(|node| node.disk.kill()).collect();
         self.clients.hurry(self.now);
-        self.run_until(self.now + SECOND_NS / 2)?;
+        let copied = self.nodes.iter().flat_map(|node| &node.machine).map(Machine::last_index).max();
+        self.run_until_done(self.now + 10 * SECOND_NS, |it| {
+            it.nodes.iter().all(|node| Some(node.seen.applied) > copied)
+        })?;
         self.clients.slow_down(self.now);
+        // The acknowledgements arrive.
+        self.run_until(self.now + SECOND_NS / 4)?;
         let place = (self.leader().ok_or(text("no leader"))? + 1) % self.nodes.len();
         self.count("old copies of directories");
         let node = &mut self.nodes[place];

@@ -5,7 +5,9 @@
 use super::faults::Family;
 use super::{Cluster, Preset, Text};
 use crate::shape::{DATA_DIR, pick};
+use crate::state::{everything, range};
 use node::Input;
+use proto::etcdserverpb::RangeRequest;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use vfs::{Disk, OpenMode};
@@ -73,6 +75,11 @@ impl Cluster {
 
     /// Nothing tells the member: a read, a commit or the scrub must notice.
     fn rot_while_running(&mut self, place: usize) -> Result<(), Text> {
+        let view = self.nodes[place].view.clone().expect("it serves");
+        let oldest = view.state.store.compact_revision().max(1);
+        let revisions = (oldest..=view.state.store.revision()).rev().take(pick(&mut self.rng, &[0, 40]));
+        let read = |revision| range(&view, &RangeRequest { revision, ..everything() });
+        let before: Vec<_> = revisions.map(|revision| (revision, read(revision))).collect();
         let disk = &self.nodes[place].disk;
         let content = disk.content(&backend_path())?;
         // Most of a small file is padding or free, so it takes a few flips to hit data.
@@ -83,7 +90,18 @@ impl Cluster {
             file.write_at(offset as u64, &[content[offset] ^ 1 << self.rng.below(8)])?;
         }
         self.count("bit flips in running members");
-        Ok(file.sync_data()?)
+        file.sync_data()?;
+        match before
+            .into_iter()
+            .map(|(revision, before)| (before, read(revision)))
+            .find(|(before, after)| before != after)
+        {
+            Some((_, Ok(found))) => Err(format!("a range returns corrupt data: {found:?}").into()),
+            Some((_, Err(failure))) => {
+                self.take_failed_read(place, failure.into()).and_then(|()| self.tell(place, Input::Wake))
+            }
+            None => Ok(()),
+        }
     }
 
     /// A read that fails on the injected corruption has kept the promise; as in the server, it wakes the member.

@@ -36,6 +36,9 @@ impl Cluster {
             self.start_api_clients(world)?;
         } else if faulty.damages_disks() || self.rng.chance(2, 3) {
             self.begin_calmly()?;
+            if faulty.members >= 3 && self.rng.chance(1, 12) {
+                self.stall_leader()?;
+            }
         }
         if faulty.has(Family::Rejoin) && world.is_none() && self.rng.chance(1, 4) {
             self.roll_back_follower()?;
