@@ -373,6 +373,11 @@ impl Db {
         file.write_at(self.metas.newest_slot().0 * page_size, &self.metas.pages[self.metas.newest])
     }
 
+    /// The meta page that is not in use, if it is torn or corrupt. It may have held a later commit.
+    pub fn invalid_meta(&self) -> Option<PageId> {
+        self.metas.invalid()
+    }
+
     /// Why opening found that the checksum file has to be rebuilt, if it did.
     pub fn checksum_rebuild(&self) -> Option<Rebuild> {
         self.rebuild

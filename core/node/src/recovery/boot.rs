@@ -483,6 +483,7 @@ async fn restart(
     let Resolved { cluster, corrections, mut gap } =
         Skew { disk: &*disk, paths, scan: &scan, is_forced: config.forces_new_cluster, now }
             .resolve(&mut log)?;
+    inspect::check_meta_pages(paths, &db, &scan, &log)?;
     check(demands, paths, &db.root(), &scan, &cluster, &log)?;
     let Some(auth) = scan.take_auth() else {
         return Err(paths.bad_backend("a user or a role is malformed"));

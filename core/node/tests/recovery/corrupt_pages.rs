@@ -1,4 +1,4 @@
-//! A sole member whose WAL cannot rebuild its corrupt database.
+//! A sole member with a corrupt database, which its WAL mostly cannot rebuild.
 
 use crate::common::{Machine, config};
 use crate::files::{
@@ -135,4 +135,23 @@ fn accept_in_the_checksum_file_still_works() {
     let disk = stopped(many_bits);
     write(&disk, Path::new(SUMS), b"accept\n");
     boot(&disk, config()).unwrap();
+}
+
+/// Without the checksum file, which a power loss may leave outdated, only the WAL's snapshot shows that a commit is missing.
+#[test]
+fn a_corrupt_meta_page_is_not_taken_for_an_older_copy() {
+    let mut machine =
+        Machine::boot(MemDisk::new(), node::BootConfig { snapshot_count: 0, ..config() }).unwrap();
+    put(&mut machine, 0..3);
+    let disk = machine.disk.kill();
+    disk.remove_file(Path::new(SUMS)).unwrap();
+    let mut bytes = disk.content(Path::new(DB)).unwrap();
+    let newest_txid = [64, 4096 + 64].into_iter().max_by_key(|at| bytes[*at]).unwrap();
+    one_bit(&mut bytes, newest_txid);
+    write(&disk, Path::new(DB), &bytes);
+    let error = boot(&disk, config()).err().unwrap();
+    assert!(error.is_backend_corrupt(), "{error}");
+    let (result, _) = step(&disk, open_repair(&disk, config()).unwrap(), 0);
+    assert!(matches!(result, Ok(RepairStep::Repaired { from: None })));
+    assert_eq!(count(&Machine::boot(disk, config()).unwrap()), 3);
 }

@@ -82,6 +82,22 @@ pub(crate) fn unsupported_version(scan: &Scan, cluster: Option<Version>) -> Opti
     })
 }
 
+/// An invalid meta page may be a torn write, unless the WAL's snapshot shows that a later commit was durable (contract C2).
+pub(crate) fn check_meta_pages(
+    paths: &Paths,
+    db: &bolt::Db,
+    scan: &Scan,
+    log: &LogContent,
+) -> Result<(), Unbootable> {
+    let (consistent, snapshot) = (scan.consistent().0, log.snapshot.index);
+    match db.invalid_meta().filter(|_| consistent < snapshot) {
+        Some(page) => Err(paths.bad_backend(format!(
+            "meta page {} is corrupt, and the other one's consistent index {consistent} is older than the WAL's snapshot index {snapshot}", page.0
+        ))),
+        None => Ok(()),
+    }
+}
+
 fn check_log(paths: &Paths, scan: &Scan, log: &LogContent) -> Result<(), Unbootable> {
     let consistent = scan.consistent().0;
     let snapshot = log.snapshot.index;
