@@ -31,12 +31,12 @@ const fn mode(flag: &'static str, ci_seeds: u64, run: Run, help: &'static str) -
 /// All of them.
 pub const MODES: &[Mode] = &[
     mode("", 250, lives::run, ""),
-    mode("cluster", 600, cluster::run_any, "Clusters with any settings, workload and faults"),
+    mode("cluster", 700, cluster::run_any, "Clusters with any settings, workload and faults"),
     mode("api", 120, api::run_counting, "Clusters whose clients use every RPC, with auth enabled"),
     mode("rot", 100, rot::run, "Clusters whose backends rot and are repaired"),
-    mode("history", 40, history::run, "Clusters whose members are all restored to old copies"),
-    mode("rejoin", 50, rejoin::run, "Clusters whose members lose their WAL and replace themselves"),
-    mode("emptied", 150, emptied::run, "Clusters whose members are wiped and return under their IDs"),
+    mode("history", 100, history::run, "Clusters whose members are all restored to old copies"),
+    mode("rejoin", 100, rejoin::run, "Clusters whose members lose their WAL and replace themselves"),
+    mode("emptied", 200, emptied::run, "Clusters whose members are wiped and return under their IDs"),
     mode("liveness", 120, liveness::run, "Clusters whose faults stay, compared with plain Raft"),
     mode("backup", 40, backup::run, "Restores after wrong clocks, clones and faults of the target"),
     mode("standby", 190, backup::site_loss::run, "Standbys through faults and the loss of their primary"),

@@ -1,10 +1,8 @@
 //! The Raft log that is kept for a member that is away (contract C32), and the transfers that replace it.
 
-use super::features::Drawn;
-use super::{Cluster, Plan, SECOND_NS};
-use crate::machine::{Delay, Pace};
+use super::slow_disk_test::{run, scripted, steady};
+use super::{Cluster, SECOND_NS};
 use node::Standing;
-use stdx::prng::Prng;
 use types::LogIndex;
 
 /// Three members under load, whose database has grown for a while, and the places of the leader and the followers.
@@ -14,28 +12,11 @@ fn grown(catch_up_bytes_max: Option<u64>) -> (Cluster, [usize; 3]) {
 
 /// The same, where members always keep `tail` entries.
 fn grown_with_tail(catch_up_bytes_max: Option<u64>, tail: u64) -> (Cluster, [usize; 3]) {
-    let (mut rng, mut features) = (Prng::new(1), Drawn::default());
-    features.catch_up_bytes_max = catch_up_bytes_max;
-    let plan = Plan {
-        members: 3,
-        clients: 3,
-        features,
-        has_false_alarms: false,
-        snapshots: (10, tail),
-        ..Plan::draw(&mut rng)
-    };
-    let mut cluster = Cluster::with_plan(1, rng, plan);
-    cluster.heal();
-    cluster.plan.delay = Delay { min_ns: 250_000, max_ns: 250_000 };
-    cluster.pace = Pace { stall_one_in: u64::MAX, ..Pace::steady() };
-    run(&mut cluster, 40);
-    let leader = cluster.leader().unwrap();
+    let (mut cluster, leader) =
+        steady(|plan| (plan.features.catch_up_bytes_max, plan.snapshots) = (catch_up_bytes_max, (10, tail)));
+    run(&mut cluster, 36);
     cluster.summary.snapshots = 0;
     (cluster, [leader, (leader + 1) % 3, (leader + 2) % 3])
-}
-
-fn run(cluster: &mut Cluster, seconds: u64) {
-    cluster.run_until(cluster.now + seconds * SECOND_NS).map_err(|text| text.0).unwrap();
 }
 
 /// Returns its last entry.
@@ -44,7 +25,7 @@ fn take_away(cluster: &mut Cluster, place: usize, seconds: u64) -> LogIndex {
     cluster.crash(place);
     cluster.nodes[place].starts_at = None;
     // A follower keeps the log only once the connection has closed, and these tails last for mere milliseconds.
-    cluster.look_at_connections().map_err(|text| text.0).unwrap();
+    cluster.look_at_connections().unwrap();
     run(cluster, seconds);
     last
 }
@@ -77,10 +58,7 @@ fn a_member_that_was_away_needs_no_snapshot_and_then_the_log_is_released() {
 fn a_new_leader_has_kept_the_log_too() {
     let (mut cluster, [leader, away, other]) = grown(Some(u64::MAX));
     take_away(&mut cluster, away, 2);
-    cluster
-        .tell(leader, node::Input::TransferLeader(cluster.nodes[other].id))
-        .map_err(|text| text.0)
-        .unwrap();
+    cluster.tell(leader, node::Input::TransferLeader(cluster.nodes[other].id)).unwrap();
     run(&mut cluster, 1);
     assert_eq!(cluster.leader(), Some(other));
     assert_eq!(bring_back(&mut cluster, away), 0);
@@ -92,7 +70,7 @@ fn the_usual_tail_does_not_count_against_a_followers_limit() {
         let (mut cluster, [leader, away, other]) = grown_with_tail(Some(cap), 100);
         let last = take_away(&mut cluster, away, 0);
         while cluster.nodes[leader].machine.as_ref().unwrap().last_index().0 < last.0 + 130 {
-            cluster.run_until(cluster.now + SECOND_NS / 20).map_err(|text| text.0).unwrap();
+            cluster.run_until(cluster.now + SECOND_NS / 20).unwrap();
         }
         [leader, other].map(|place| has(&cluster, place, last))
     };
@@ -170,11 +148,11 @@ fn the_kept_log_gives_way_when_the_disk_fills_up_at_once() {
         if defragments {
             cluster.clients.have_stopped = true;
             disk.set_capacity(Some(used + file.in_use_bytes));
-            cluster.tell(leader, node::Input::Defragment(id)).map_err(|text| text.0).unwrap();
+            cluster.tell(leader, node::Input::Defragment(id)).unwrap();
         } else {
             disk.set_capacity(Some(used));
         }
-        cluster.run_until(cluster.now + SECOND_NS / 4).map_err(|text| text.0).unwrap();
+        cluster.run_until(cluster.now + SECOND_NS / 4).unwrap();
         assert!(segments() < kept && cluster.leader() == Some(leader), "{kept}");
         if defragments {
             run(&mut cluster, 3);
@@ -189,15 +167,12 @@ fn the_kept_log_gives_way_when_the_disk_fills_up_at_once() {
 #[test]
 fn a_member_that_replays_compactions_stays_as_small_as_its_peers() {
     for seed in 1..=6 {
-        let mut rng = Prng::new(seed);
-        let plan =
-            Plan { members: 3, snapshots: (1_000_000, 0), has_false_alarms: false, ..Plan::draw(&mut rng) };
-        let mut cluster = Cluster::with_plan(seed, rng, plan);
+        let mut cluster = scripted(seed, 3, |plan| plan.snapshots = (1_000_000, 0));
         cluster.heal();
         cluster.clients.have_stopped = true;
         cluster.holders.stop();
         run(&mut cluster, 10);
-        cluster.miss_compactions().map_err(|text| text.0).unwrap();
+        cluster.miss_compactions().unwrap();
         assert_eq!((cluster.summary.snapshots, cluster.counts[super::space::RETURNS]), (0, 1));
     }
 }

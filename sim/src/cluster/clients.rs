@@ -193,9 +193,6 @@ impl Clients {
     }
 
     /// Takes the answer to a put; `revision` is none if it was refused.
-    ///
-    /// # Errors
-    /// In words: what does not agree with real time.
     pub fn answer(
         &mut self,
         node: usize,
@@ -224,9 +221,6 @@ impl Clients {
     }
 
     /// Lets a read look at `view`.
-    ///
-    /// # Errors
-    /// In words: what does not agree with real time.
     pub fn read(&mut self, node: usize, id: RequestId, view: Option<&View>, now: u64) -> Result<(), String> {
         self.read_as(node, id, view.map(|view| (view, view.state.store.revision())), now)
     }
@@ -256,9 +250,6 @@ impl Clients {
 
     /// Compares everything that was answered with the history in `view`, which all members agree about, as far as it is
     /// not compacted.
-    ///
-    /// # Errors
-    /// In words: what is lost or was never there.
     pub fn verify(&self, view: &View) -> Result<(), String> {
         let compacted = view.state.store.compact_revision();
         for (revision, (key, value)) in self.puts.range(compacted.max(0)..) {

@@ -73,10 +73,8 @@ impl Cluster {
     pub(super) fn lose_all_but_one(&mut self) -> Result<(), Text> {
         // The last syncs end.
         self.run_until(self.now + SECOND_NS)?;
-        let members: Vec<_> = self.members().map(|node| node.id).collect();
-        let left = members[usize::try_from(self.rng.below(members.len() as u64)).expect("few members")];
-        let is_left = |place: &usize| self.nodes[*place].id == left;
-        let Some(place) = (0..self.nodes.len()).find(is_left) else { return Ok(()) };
+        let place = self.any_place();
+        let left = self.nodes[place].id;
         let revision_of =
             |cluster: &Self| cluster.nodes[place].view.as_ref().map(|view| view.state.store.revision());
         let revision = revision_of(self);

@@ -1,6 +1,5 @@
 //! Members lose their WAL, and restart with the flags of their bootstrap. [`Start`] decides what they do, as in the server.
 
-use super::network::Parcel;
 use super::rejoin::{LOSSES, Loss, inflict};
 use super::{Cluster, SECOND_NS, Text};
 use crate::machine;
@@ -73,11 +72,6 @@ impl Cluster {
 
     /// Performs [`node::Action::AskPeers`].
     pub(super) fn fetch_member_lists(&mut self, place: usize, sender: MemberId) -> Result<(), Text> {
-        let paused_until = self.nodes[place].paused_until;
-        if paused_until > self.now {
-            self.mail(paused_until, Parcel::MemberLists(self.process(place), sender));
-            return Ok(());
-        }
         let lists = self.member_lists(place).map(|(peer, members)| (self.nodes[peer].id, members)).collect();
         let (node, completion) = (&mut self.nodes[place], Completion::MemberLists { sender, lists });
         if let Some(runtime) = &mut node.recovering {

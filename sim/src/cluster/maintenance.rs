@@ -4,7 +4,6 @@ use super::clients::Clients;
 use super::sim_node::SimNode;
 use super::{Cluster, SECOND_NS, Text};
 use crate::request::Request;
-use node::Input;
 use proto::etcdserverpb::CompactionRequest;
 
 /// No run fills it. With a larger one, a defragmentation would have to free more.
@@ -36,9 +35,7 @@ impl Cluster {
     }
 
     fn commit(&mut self, request: &Request) -> Result<(), Text> {
-        let place = self.leader().ok_or_else(|| "an idle cluster has no leader".to_owned())?;
-        let id = self.nodes[place].machine.as_mut().expect("a leader runs").request_id();
-        self.tell(place, Input::Propose { id, data: request.encode(id) })?;
+        self.propose_at_leader(request)?;
         self.run_until(self.now + 2 * SECOND_NS)?;
         self.run_until_done(self.now + 10 * SECOND_NS, Self::is_converged)
             .map_err(|text| self.explain(text, "the members do not converge"))

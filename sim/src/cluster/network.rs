@@ -61,6 +61,15 @@ impl Cluster {
 
     pub(super) fn deliver(&mut self) -> Result<(), Text> {
         let Some((_, parcel)) = self.wire.pop_first() else { return Ok(()) };
+        if let Parcel::Word(to, _) | Parcel::Hashes(to, _) | Parcel::MemberLists(to, _) = parcel {
+            let node = &self.nodes[to.place];
+            if node.life != to.life {
+                return Ok(());
+            } else if node.paused_until > self.now {
+                self.mail(node.paused_until, parcel);
+                return Ok(());
+            }
+        }
         match parcel {
             Parcel::Message(message, from, heard) => self.deliver_message(message, from, heard),
             Parcel::Snapshot { message, image, from } => {
@@ -71,27 +80,12 @@ impl Cluster {
                     node.receive_pages(index, &stream[..arrives], arrives == stream.len())
                 })
             }
-            Parcel::Hashes(of, request) if self.nodes[of.place].life == of.life => {
-                self.fetch_hashes(of.place, request)
-            }
-            Parcel::MemberLists(of, sender) if self.nodes[of.place].life == of.life => {
-                self.fetch_member_lists(of.place, sender)
-            }
+            Parcel::Hashes(of, request) => self.fetch_hashes(of.place, request),
+            Parcel::MemberLists(of, sender) => self.fetch_member_lists(of.place, sender),
+            Parcel::Word(to, input) => self.tell(to.place, input),
             Parcel::TrialBoot(place) => self.try_boot(place),
             Parcel::Requests(place) => self.burst(place),
-            Parcel::Fault(place) if self.fault_at.is_some() => self.strike(place),
-            Parcel::Hashes(..) | Parcel::MemberLists(..) | Parcel::Fault(_) => Ok(()),
-            Parcel::Word(to, input) => {
-                let node = &self.nodes[to.place];
-                if node.life != to.life {
-                    return Ok(());
-                }
-                if node.paused_until > self.now {
-                    self.mail(node.paused_until, Parcel::Word(to, input));
-                    return Ok(());
-                }
-                self.tell(to.place, input)
-            }
+            Parcel::Fault(place) => self.fault_at.map_or(Ok(()), |_| self.strike(place)),
         }
     }
 

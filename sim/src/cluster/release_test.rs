@@ -114,7 +114,7 @@ fn members_take_the_state_of_the_one_that_has_decided_an_unmarked_entry() {
         assert!(propose(&mut cluster, leader, entries.map(entry).into()).is_ok());
         super::slow_disk_test::run(&mut cluster, 30);
         assert!(cluster.is_converged(), "{}", cluster.explain(String::new().into(), "").0);
-        let state = cluster.agreed_state().map_err(|text| text.0).unwrap();
+        let state = cluster.agreed_state().unwrap();
         let found = crate::state::range(
             cluster.nodes[0].view.as_ref().unwrap(),
             &etcdserverpb::RangeRequest { key: "unmarked".into(), ..Default::default() },

@@ -17,18 +17,23 @@ pub(super) fn calm_with(features: Drawn) -> (Cluster, usize) {
     calm_as(features, true)
 }
 
+/// A cluster for a script, which has not started yet.
+pub(super) fn scripted(seed: u64, members: u64, adjust: impl FnOnce(&mut Plan)) -> Cluster {
+    let mut rng = Prng::new(seed);
+    let mut plan = Plan { members, clients: 1, has_false_alarms: false, ..Plan::draw(&mut rng) };
+    adjust(&mut plan);
+    Cluster::with_plan(seed, rng, plan)
+}
+
 fn calm_as(features: Drawn, has_pre_vote: bool) -> (Cluster, usize) {
-    let mut rng = Prng::new(1);
-    let plan = Plan {
-        members: 3,
-        clients: 3,
-        features,
-        has_false_alarms: false,
-        snapshots: (1_000_000, 0),
-        ..Plan::draw(&mut rng)
-    };
-    let mut cluster = Cluster::with_plan(1, rng, plan);
-    cluster.nodes.iter_mut().for_each(|node| node.timing.has_pre_vote = has_pre_vote);
+    steady(|plan| (plan.features, plan.timing.has_pre_vote) = (features, has_pre_vote))
+}
+
+pub(super) fn steady(adjust: impl FnOnce(&mut Plan)) -> (Cluster, usize) {
+    let mut cluster = scripted(1, 3, |plan| {
+        (plan.clients, plan.snapshots) = (3, (1_000_000, 0));
+        adjust(plan);
+    });
     cluster.heal();
     // In order, as over TCP.
     cluster.plan.delay = Delay { min_ns: MS / 4, max_ns: MS / 4 };
@@ -41,7 +46,7 @@ fn calm_as(features: Drawn, has_pre_vote: bool) -> (Cluster, usize) {
 /// Returns the requests that got a response.
 pub(super) fn run(cluster: &mut Cluster, seconds: u64) -> u64 {
     let before = cluster.clients.answered;
-    cluster.run_until(cluster.now + seconds * SECOND_NS).map_err(|text| text.0).unwrap();
+    cluster.run_until(cluster.now + seconds * SECOND_NS).unwrap();
     cluster.clients.answered - before
 }
 
@@ -49,12 +54,12 @@ pub(super) fn run(cluster: &mut Cluster, seconds: u64) -> u64 {
 pub(super) fn swap_to_go(cluster: &mut Cluster, place: usize) {
     cluster.nodes[place].is_silent = true;
     // What is in flight arrives over the old connection.
-    cluster.run_until(cluster.now + 10 * MS).map_err(|text| text.0).unwrap();
+    cluster.run_until(cluster.now + 10 * MS).unwrap();
     for other in 0..cluster.nodes.len() {
-        cluster.tell(other, node::Input::Connections(Vec::new())).map_err(|text| text.0).unwrap();
+        cluster.tell(other, node::Input::Connections(Vec::new())).unwrap();
         cluster.nodes[other].connected.clear();
     }
-    cluster.look_at_connections().map_err(|text| text.0).unwrap();
+    cluster.look_at_connections().unwrap();
 }
 
 pub(super) fn slow(cluster: &mut Cluster, place: usize, extra_ns: u64) {

@@ -79,10 +79,9 @@ impl Cluster {
     }
 
     /// Nobody waits for it.
-    fn propose_at_leader(&mut self, request: &Request) -> Result<(), Text> {
+    pub(super) fn propose_at_leader(&mut self, request: &Request) -> Result<(), Text> {
         let Some(place) = self.leader() else { return Ok(()) };
-        let id = self.nodes[place].machine.as_mut().expect("a leader runs").request_id();
-        self.tell(place, Input::Propose { id, data: request.encode(id) })
+        self.request(place, |id| Input::Propose { id, data: request.encode(id) })
     }
 
     fn file_bytes(&self, place: usize) -> u64 {

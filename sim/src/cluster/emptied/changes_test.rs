@@ -1,31 +1,19 @@
 //! A lost disk meets a membership change or a Go leader, in whole members. `tests/model` searches the same situations in Raft alone.
 
-use crate::cluster::features::Drawn;
-use crate::cluster::slow_disk_test::run;
-use crate::cluster::{Cluster, Plan, SECOND_NS};
+use crate::cluster::slow_disk_test::{run, scripted};
+use crate::cluster::{Cluster, SECOND_NS};
 use membership::{Change, Member};
 use node::Input;
-use stdx::prng::Prng;
 use types::MemberId;
 
 /// A calm cluster whose first member leads. It plays Go etcd if `is_go`.
 fn calm(members: u64, is_go: bool) -> Cluster {
-    let mut rng = Prng::new(1);
-    let mut features = Drawn::default();
-    features.has_silent_member = is_go;
-    let plan = Plan {
-        members,
-        clients: 1,
-        features,
-        has_false_alarms: false,
-        checks_reconfiguration: false,
-        ..Plan::draw(&mut rng)
-    };
-    let mut cluster = Cluster::with_plan(1, rng, plan);
-    cluster.begin_calmly().map_err(|text| text.0).unwrap();
-    cluster.heal();
+    let mut cluster = scripted(1, members, |plan| {
+        (plan.features.has_silent_member, plan.checks_reconfiguration) = (is_go, false)
+    });
+    cluster.begin_calmly().unwrap();
     let first = cluster.nodes[0].id;
-    cluster.tell(cluster.leader().unwrap(), Input::TransferLeader(first)).map_err(|text| text.0).unwrap();
+    cluster.tell(cluster.leader().unwrap(), Input::TransferLeader(first)).unwrap();
     run(&mut cluster, 1);
     assert_eq!(cluster.leader(), Some(0));
     cluster
@@ -33,8 +21,8 @@ fn calm(members: u64, is_go: bool) -> Cluster {
 
 fn change(cluster: &mut Cluster, change: Change) {
     let id = cluster.nodes[0].machine.as_mut().unwrap().request_id();
-    cluster.tell(0, Input::ProposeChange { id, change: Box::new(change) }).map_err(|text| text.0).unwrap();
-    cluster.run_until(cluster.now + SECOND_NS / 4).map_err(|text| text.0).unwrap();
+    cluster.tell(0, Input::ProposeChange { id, change: Box::new(change) }).unwrap();
+    cluster.run_until(cluster.now + SECOND_NS / 4).unwrap();
     cluster.follow_membership();
 }
 
@@ -49,10 +37,7 @@ fn add_learner(cluster: &mut Cluster) {
 
 fn assert_recovers(mut cluster: Cluster, members: usize) {
     cluster.clients.have_stopped = true;
-    cluster
-        .run_until_done(cluster.now + 60 * SECOND_NS, Cluster::is_converged)
-        .map_err(|text| text.0)
-        .unwrap();
+    cluster.run_until_done(cluster.now + 60 * SECOND_NS, Cluster::is_converged).unwrap();
     assert_eq!(cluster.members().count(), members);
     cluster.clients.verify(cluster.nodes[0].view.as_ref().unwrap()).unwrap();
 }
@@ -96,7 +81,7 @@ fn a_removal_that_leaves_no_quorum_to_recover_from_is_rejected() {
         cluster.empty(place, 0);
     }
     let have_started = |cluster: &Cluster| cluster.nodes.iter().all(|node| node.machine.is_some());
-    cluster.run_until_done(cluster.now + SECOND_NS, have_started).map_err(|text| text.0).unwrap();
+    cluster.run_until_done(cluster.now + SECOND_NS, have_started).unwrap();
     for place in [3, 4] {
         cluster.nodes[place].machine.as_mut().unwrap().slow_wal(3 * SECOND_NS, cluster.now + 3 * SECOND_NS);
     }

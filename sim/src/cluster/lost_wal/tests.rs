@@ -1,9 +1,7 @@
 use super::*;
-use crate::cluster::Plan;
 use crate::cluster::features::Drawn;
-use crate::cluster::slow_disk_test::{calm_with, run};
+use crate::cluster::slow_disk_test::{calm_with, run, scripted};
 use crate::crash::guarded;
-use stdx::prng::Prng;
 
 fn stop(cluster: &mut Cluster, place: usize, for_seconds: u64) {
     let node = &mut cluster.nodes[place];
@@ -39,9 +37,7 @@ fn an_emptied_founder_elects_no_leader_that_lacks_its_writes() {
 
 #[test]
 fn a_founder_that_starts_late_completes_a_quorum_while_another_is_down() {
-    let mut rng = Prng::new(1);
-    let plan = Plan { members: 3, clients: 1, has_false_alarms: false, ..Plan::draw(&mut rng) };
-    let mut cluster = Cluster::with_plan(1, rng, plan);
+    let mut cluster = scripted(1, 3, |_| {});
     cluster.heal();
     cluster.nodes[2].starts_at = Some(9 * SECOND_NS);
     run(&mut cluster, 6);

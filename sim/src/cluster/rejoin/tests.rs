@@ -1,6 +1,6 @@
 use super::*;
-use crate::cluster::Plan;
 use crate::cluster::features::Drawn;
+use crate::cluster::slow_disk_test::scripted;
 use crate::sweep::{assert_occurred, ci_sweep};
 use membership::bootstrap;
 
@@ -74,11 +74,7 @@ fn wiped_members_found_a_cluster_only_if_no_member_has_data() {
     for seed in 0..6 {
         let members = 3 + seed % 2 * 2;
         let run = |kept: u64, flags| {
-            let mut rng = Prng::new(seed);
-            let plan = Plan { members, clients: 1, has_false_alarms: false, ..Plan::draw(&mut rng) };
-            let wiped = usize::try_from(members - kept).unwrap();
-            let outcome = Cluster::with_plan(seed, rng, plan).founds_again(wiped, flags);
-            outcome.unwrap_or_else(|Text(what)| panic!("seed {seed}: {what}"))
+            scripted(seed, members, |_| {}).founds_again((members - kept) as usize, flags).unwrap()
         };
         for flags in [&[Flag::Rejoin][..], &[Flag::Rejoin, Flag::Backup]] {
             assert!(!run(1, flags), "seed {seed}: a new cluster with {flags:?} despite a member with data");
