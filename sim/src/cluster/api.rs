@@ -133,6 +133,7 @@ impl Cluster {
     /// Enables auth, starts the clients, and lets members fail one at a time.
     pub(super) fn start_api_clients(&mut self, world: &Rc<World>) -> Result<(), Text> {
         world.changes_members.set(!self.plan.damages_disks());
+        world.has_short_raft_log.set(self.plan.snapshots.1 <= 10);
         self.heal();
         self.plan.has_false_alarms = false;
         world.executor.spawn(rbac::set_up(world.clone()));

@@ -129,7 +129,7 @@ impl Cluster {
             Moment::Snapshot => 2,
             _ => 16,
         };
-        if !is_awaited && !(self.is_tended && self.rng.chance(1, one_in)) {
+        if !(is_awaited || self.is_tended && self.rng.chance(1, one_in)) {
             return;
         }
         let fsync_ns = self.pace.log_sync.max_ns;
@@ -193,7 +193,7 @@ impl Cluster {
         self.clients.node_ended(place, self.now);
     }
 
-    fn crash_all(&mut self, places: std::ops::Range<usize>) -> Result<(), Text> {
+    pub(super) fn crash_all(&mut self, places: std::ops::Range<usize>) -> Result<(), Text> {
         for place in places {
             if self.nodes[place].is_up() {
                 self.crash(place);

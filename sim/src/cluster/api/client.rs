@@ -163,7 +163,11 @@ impl Client {
         // A rejected Watch has this code too, so that Go's client resumes it.
         let is_unavailable = matches!(error.code, Code::Unavailable | Code::DeadlineExceeded)
             && error != error::TOO_MANY_REQUESTS;
-        if must_respond && is_healthy && is_unavailable {
+        let is_outage = must_respond && is_healthy && is_unavailable;
+        let is_cut_short = error == error::TIMEOUT_LEADER_FAILED && host.install_began_at.get() >= began;
+        if is_outage && is_cut_short && world.has_short_raft_log.get() {
+            crate::excuses::SHORT_RAFT_LOG.grant(&mut world.summary.borrow_mut().reached);
+        } else if is_outage {
             world.violate(format!("{what}, although the member is healthy and a quorum exists"));
         } else if error.code == Code::Internal {
             world.violate(what);

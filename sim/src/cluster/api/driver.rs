@@ -51,6 +51,7 @@ impl Cluster {
         match seen {
             Seen::View(_) => {
                 world.v2.borrow_mut().compare(machine.member().applier())?;
+                world.invariants.borrow().check_tokens(machine.member(), self.now)?;
                 let has_quorum = world.phase() == Phase::SingleFaults;
                 world.invariants.borrow().check_leases(machine.member().applier(), self.now, has_quorum)?;
             }
@@ -85,6 +86,7 @@ impl Cluster {
             // As the server, which closes its client listeners first; removed members leave the clients' endpoints.
             if node.is_stopping || node.is_gone {
                 host.serves_clients.set(false);
+                host.is_stopping.set(self.plan.uses_api);
             }
             if let Some(machine) = &mut node.machine {
                 host.note_leader(machine.member());
@@ -112,6 +114,7 @@ impl Cluster {
                 node.paused_until = self.now + (APPLY_STEP_NS << (2 * (place % 3)));
             }
             if self.nodes[place].machine.is_none() && self.nodes[place].recovering.is_none() {
+                host.world.executor.pass_to(self.now);
                 host.kill();
                 host.world.ended_hosts.borrow_mut().extend(host.world.hosts.borrow_mut().remove(&place));
             }

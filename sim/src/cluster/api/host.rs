@@ -55,6 +55,7 @@ pub struct SimHost {
     /// How often it has asked a peer for the member list, with which a health check begins.
     pub member_list_requests: Cell<u64>,
     pub is_installing: Cell<bool>,
+    pub install_began_at: Cell<u64>,
     /// The whole process is paused, not only the thread of the member.
     pub frozen_until: Cell<u64>,
     /// Clients get no packets from it.
@@ -65,7 +66,9 @@ pub struct SimHost {
     pub backlogged_until: Cell<u64>,
     /// Its backend was corrupted on purpose, so reads may fail (contract C18).
     pub has_rot: Cell<bool>,
-    is_dead: Cell<bool>,
+    /// If it is shutting down, its handlers get to respond before the process exits.
+    pub is_stopping: Cell<bool>,
+    died_at: Cell<Option<u64>>,
 }
 
 impl SimHost {
@@ -107,13 +110,15 @@ impl SimHost {
             waiting: RefCell::default(),
             serves_clients: Cell::default(),
             member_list_requests: Cell::default(),
+            install_began_at: Cell::default(),
             is_installing: Cell::default(),
             frozen_until: Cell::default(),
             silent_until: Cell::default(),
             faulty_until: Cell::default(),
             backlogged_until: Cell::default(),
             has_rot: Cell::default(),
-            is_dead: Cell::default(),
+            is_stopping: Cell::default(),
+            died_at: Cell::default(),
         }
     }
 
@@ -161,15 +166,18 @@ impl SimHost {
     /// The member restarts on a snapshot and forgets the requests in flight.
     pub fn begin_install(&self) {
         self.is_installing.set(true);
-        for slot in self.replies.borrow_mut().values_mut() {
-            slot.get_or_insert(Err(Failure::LeaderChanged));
-        }
-        self.wake();
+        self.install_began_at.set(self.now());
+        self.fail_all(&Failure::LeaderChanged);
     }
 
     pub fn kill(&self) {
-        self.is_dead.set(true);
+        self.died_at.set(Some(self.now()));
         self.faulty_until.set(u64::MAX);
+        if self.is_stopping.get() { self.fail_all(&Failure::Stopped) } else { self.wake() }
+    }
+
+    fn fail_all(&self, failure: &Failure) {
+        self.replies.borrow_mut().values_mut().for_each(|slot| _ = slot.get_or_insert(Err(failure.clone())));
         self.wake();
     }
 
@@ -190,8 +198,11 @@ impl SimHost {
         let executor = &self.world.executor;
         poll_fn(|cx| {
             self.waiting.borrow_mut().insert(executor.current());
-            if self.is_dead.get() {
-                Poll::Ready(None)
+            if let Some(at) = self.died_at.get() {
+                match (self.is_stopping.get() && at == self.now()).then(|| handler.as_mut().poll(cx)) {
+                    Some(Poll::Ready(response)) => Poll::Ready(Some(response)),
+                    _ => Poll::Ready(None),
+                }
             } else if self.frozen_until.get() > self.now() {
                 executor.wake_at(self.frozen_until.get(), executor.current());
                 Poll::Pending

@@ -26,6 +26,8 @@ pub struct Invariants {
     pub retryable: BTreeMap<RequestId, String>,
     /// Writes whose client left while they waited for a leader.
     pub abandoned: BTreeSet<RequestId>,
+    /// Simple tokens, and an entry by which a change of their user has ended them.
+    pub dead_tokens: Vec<(String, LogIndex)>,
     /// The request in each entry that a leader has replicated.
     entries: BTreeMap<(LogIndex, Term), Option<RequestId>>,
 }
@@ -47,6 +49,13 @@ impl Invariants {
             }
         }
         Ok(())
+    }
+
+    /// A token ends on every member, however that learns of the change.
+    pub fn check_tokens(&self, member: &node::Member, now: u64) -> Result<(), String> {
+        let mut dead = self.dead_tokens.iter().filter(|(_, at)| *at <= member.applier().applied().0);
+        let user = dead.find_map(|(token, _)| member.tokens().user(token, now));
+        user.map_or(Ok(()), |user| Err(format!("a member still accepts an old token of {user}")))
     }
 
     pub fn note_entries(&mut self, messages: &[Message]) {

@@ -4,14 +4,16 @@
 
 use super::World;
 use super::client::{Client, PASSWORD, send};
-use super::rbac::add_user_with_role;
+use super::rbac::{add_user_with_role, grant};
 use api::error;
 use bytes::Bytes;
 use proto::authpb::{Permission, permission::Type};
 use proto::etcdserverpb::{self as pb, request_op::Request};
 use service::keep_alive::KeepAlive;
-use service::{Result, auth, kv, lease, read};
+use service::{Credentials, Host, Result, auth, kv, lease, read};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 const KEYS: u64 = 3;
 const CHANGES: u64 = 5;
@@ -37,7 +39,7 @@ struct Episode<'a> {
 pub async fn episode(root: &mut Client, name: &str) -> Result<()> {
     let (world, lease) = (root.world.clone(), root.world.serial().cast_signed());
     let mut episode = Episode { world: &world, name, lease, has_role: true, granted: BTreeMap::new() };
-    let connect = if world.below(2) == 0 { Client::with_password } else { Client::with_certificate };
+    let connect = if world.below(4) > 0 { Client::with_password } else { Client::with_certificate };
     let mut user = connect(&world, name);
     add_user_with_role(root, name).await?;
     send!(root, "LeaseGrant", lease::grant, pb::LeaseGrantRequest { id: lease, ttl: 3600 })?;
@@ -48,19 +50,43 @@ pub async fn episode(root: &mut Client, name: &str) -> Result<()> {
             episode.request(&mut user).await;
         }
     }
-    // Either change ends its token.
-    let (mut user, name) = (Client::with_password(&world, name), name.to_owned());
-    user.log_in().await?;
-    if world.below(2) == 0 {
-        let change =
-            pb::AuthUserChangePasswordRequest { name, password: PASSWORD.repeat(2), ..Default::default() };
-        send!(root, "UserChangePassword", auth::user_change_password, change)?;
-    } else {
-        send!(root, "UserDelete", auth::user_delete, pb::AuthUserDeleteRequest { name })?;
+    grant(root, name, name.to_owned().into(), episode.key(KEYS)).await?;
+    // Either change ends the token of every login with the old password, whether that came before, during or after it.
+    let (logins, name) = (Rc::new(RefCell::new(Vec::new())), name.to_owned());
+    for _ in 0..REQUESTS_PER_CHANGE {
+        let (mut user, logins) = (Client::with_password(&world, &name), logins.clone());
+        world.executor.spawn(async move {
+            user.world.think(100).await;
+            if user.log_in().await.is_ok() {
+                logins.borrow_mut().push(user);
+            }
+        });
+    }
+    world.think(200).await;
+    let (oldest, is_deleted) = (user.log_in().await?, world.below(3) == 0);
+    let ended_by = root.call(if is_deleted { "UserDelete" } else { "UserChangePassword" }, async |caller| {
+        if !is_deleted {
+            let change = pb::AuthUserChangePasswordRequest {
+                name,
+                password: PASSWORD.repeat(2),
+                ..Default::default()
+            };
+            auth::user_change_password(caller, change).await?;
+        } else {
+            auth::user_delete(caller, pb::AuthUserDeleteRequest { name }).await?;
+        }
+        Ok(caller.view()?.state.applied)
+    });
+    let ended_by = ended_by.await?;
+    if let Credentials::Token(token) = oldest
+        && let Some((prefix, _)) = token.split_once('.')
+    {
+        world.invariants.borrow_mut().dead_tokens.push((prefix.into(), ended_by));
     }
     episode.has_role = false;
-    for _ in 0..REQUESTS_PER_CHANGE {
-        episode.request(&mut user.clone()).await;
+    world.think(200).await;
+    for mut user in logins.take() {
+        episode.request(&mut user).await;
     }
     Ok(())
 }
@@ -133,7 +159,7 @@ impl Episode<'_> {
     async fn request(&mut self, user: &mut Client) {
         let ((request, needs), id) = (self.operation(2), self.lease);
         let (method, needs) = match (self.world.below(12), &request) {
-            (0, _) => ("RoleAdd", ROOT),
+            (0, _) => (["RoleAdd", "Compact", "Snapshot", "UserList"][self.world.below(4) as usize], ROOT),
             (1, _) if id != 0 => ("LeaseRevoke", WRITE),
             (2, _) if id != 0 => ("LeaseKeepAlive", WRITE),
             (3, _) if id != 0 => ("LeaseTimeToLive", 1),
@@ -152,6 +178,9 @@ impl Episode<'_> {
                 ("RoleAdd", _) => {
                     auth::role_add(caller, pb::AuthRoleAddRequest { name: "own".into() }).await.map(drop)
                 }
+                ("Compact", _) => kv::compact(caller, &pb::CompactionRequest::default()).await.map(drop),
+                ("Snapshot", _) => service::maintenance::snapshot(caller).await.map(drop),
+                ("UserList", _) => auth::user_list(caller, pb::AuthUserListRequest {}).await.map(drop),
                 ("LeaseRevoke", _) => lease::revoke(caller, pb::LeaseRevokeRequest { id }).await.map(drop),
                 ("LeaseKeepAlive", _) => {
                     KeepAlive::default().renew(caller, types::LeaseId(id)).await.map(drop)

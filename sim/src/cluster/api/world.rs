@@ -65,6 +65,8 @@ pub struct World {
     pub changes_members: Cell<bool>,
     /// Clients begin nothing new.
     pub has_stopped: Cell<bool>,
+    /// See [`crate::excuses::SHORT_RAFT_LOG`].
+    pub has_short_raft_log: Cell<bool>,
     phase: Cell<Phase>,
     serial: Cell<u64>,
     violation: RefCell<Option<String>>,
@@ -90,6 +92,7 @@ impl World {
             waiting: RefCell::default(),
             has_stopped: Cell::new(false),
             changes_members: Cell::new(true),
+            has_short_raft_log: Cell::new(false),
             phase: Cell::new(Phase::Setup),
             serial: Cell::new(1),
             violation: RefCell::default(),
