@@ -95,7 +95,9 @@ impl State {
             self.catches_up_until = now + 1000 * TOLERANCE_US;
         }
         // Nothing is committed without a sole voter, and it responds only after it has applied.
-        (now < self.catches_up_until || is_slow) && member.applier().cluster().voters().nth(1).is_some()
+        let is_sole_voter =
+            || raft.own_term_start <= raft.last && member.applier().cluster().voters().nth(1).is_none();
+        (now < self.catches_up_until || is_slow) && !is_sole_voter()
     }
 
     /// After a freeze, the member applies what the others have committed meanwhile.
@@ -231,7 +233,7 @@ impl Feed {
         let dropped = state.archived_marks().saturating_sub(MARKS_MAX / 8);
         state.marks.drain(..dropped);
         state.marks.iter_mut().take(1).for_each(|(first, _)| first.is_late = true);
-        state.status.revision = base.map_or(0, |_| end.revision);
+        state.status.revision = base.map_or(0, |base| base.revision.max(end.revision));
         state.status.base_time_us = base.map_or(0, |base| base.time_us);
     }
 
@@ -265,6 +267,13 @@ fn thin(marks: &mut VecDeque<(Mark, u64)>, now: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_behind_the_first_base_reports_no_revision_before_that() {
+        let (feed, at) = (Feed::default(), |revision| Point { revision, ..Point::default() });
+        feed.archived(at(7), Some(at(20)), 0);
+        assert_eq!(feed.status(0).revision, 20);
+    }
 
     #[test]
     fn thinning_keeps_old_times_as_precise_as_new_ones() {

@@ -76,6 +76,9 @@ impl Archiver {
         for head in
             unknown.iter().filter(|it| Some(it.name) > recorded.map(|it| it.timeline) || is_twin(it.name))
         {
+            if written.iter().any(|it| it.timeline.number > head.name.number) {
+                break;
+            }
             let is_own = match continuity::compare_records(&*self.store, head.name, host)? {
                 Relation::Same => true,
                 Relation::Other => false,
