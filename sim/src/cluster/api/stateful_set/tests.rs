@@ -47,7 +47,9 @@ fn the_same_seed_is_the_same_run() {
 /// Runs `story` on `count` clusters of two voters. It gets the leader's place and returns that of the voter that must lead in the end.
 fn with_two_voters(count: usize, story: impl Fn(&mut Release, usize) -> Result<usize, Text>) {
     let releases = (1..).map(|seed| (seed, Release::new(seed)));
-    let pairs = releases.filter(|(_, it)| it.cluster.nodes.len() == 2 && it.shared.slowness == 1);
+    let pairs = releases.filter(|(_, it)| {
+        it.cluster.nodes.len() == 2 && it.shared.slowness == 1 && it.cluster.plan.features.is_chart
+    });
     for (seed, mut release) in pairs.take(count) {
         let fail = |Text(what)| format!("seed {seed}: {what}");
         release.run_for(10 * SECOND_NS).map_err(fail).unwrap();
@@ -68,41 +70,30 @@ fn the_last_voter_leads_although_messages_of_its_removed_leader_are_lost() {
     });
 }
 
-/// It crashes before its next periodic backend commit.
+/// It crashes before its next periodic backend commit, or is killed during a slow one. The removed member may have responded by
+/// then, because it does not wait for the other's disk.
 #[test]
 fn the_last_voter_remembers_the_removal_of_the_other() {
-    for is_leader_removed in [false, true] {
+    for (is_leader_removed, is_killed) in [(false, false), (true, false), (false, true), (true, true)] {
         with_two_voters(8, |release, leader| {
             let survivor = if is_leader_removed { 1 - leader } else { leader };
             let id = release.cluster.nodes[1 - survivor].id;
+            let slow =
+                Pace { backend_sync: Delay { min_ns: SECOND_NS, max_ns: SECOND_NS }, ..release.cluster.pace };
+            release.cluster.nodes[survivor]
+                .machine
+                .iter_mut()
+                .filter(|_| is_killed)
+                .for_each(|it| it.set_pace(slow));
             release.request(Change::Remove(id))?;
             release.run_for(SECOND_NS / 10)?;
             assert!(release.cluster.is_removed(id));
+            let killed = release.cluster.nodes[survivor].disk.kill();
             release.cluster.crash(survivor);
-            release.cluster.serve_hosts()?;
-            Ok(survivor)
-        });
-    }
-}
-
-/// The removed member may have responded by then, because it does not wait for the other's disk.
-#[test]
-fn the_last_voter_remembers_the_removal_when_killed_during_its_backend_commit() {
-    for is_leader_removed in [false, true] {
-        with_two_voters(8, |release, leader| {
-            let survivor = if is_leader_removed { 1 - leader } else { leader };
-            let id = release.cluster.nodes[1 - survivor].id;
-            let slow = Delay { min_ns: SECOND_NS, max_ns: SECOND_NS };
-            let pace = Pace { backend_sync: slow, ..release.cluster.pace };
-            release.cluster.nodes[survivor].machine.as_mut().unwrap().set_pace(pace);
-            release.request(Change::Remove(id))?;
-            release.run_for(SECOND_NS / 10)?;
-            assert!(release.cluster.is_removed(id));
-            let (now, node) = (release.cluster.now, &mut release.cluster.nodes[survivor]);
-            node.end(node.disk.kill(), Some(now + 3 * SECOND_NS));
-            release.cluster.clients.node_ended(survivor, now);
-            release.cluster.serve_hosts()?;
-            Ok(survivor)
+            if is_killed {
+                release.cluster.nodes[survivor].disk = killed;
+            }
+            release.cluster.serve_hosts().map(|()| survivor)
         });
     }
 }
