@@ -100,13 +100,10 @@ impl World {
         settings.retention_ns = [0, 0, 150][rng.below(3) as usize] * SECOND_NS;
         settings.compresses = rng.chance(3, 4);
         settings.recipients = rng.chance(1, 3).then(|| Arc::new(target::Mask) as _);
-        let counts = Counts::from(
-            [
-                ("runs with compression", settings.compresses),
-                ("runs with encryption", settings.recipients.is_some()),
-            ]
-            .map(|(name, is_set)| (name, is_set.into())),
-        );
+        let counts = Counts::from([
+            ("runs with compression", settings.compresses.into()),
+            ("runs with encryption", settings.recipients.is_some().into()),
+        ]);
         let (store, sites) = Default::default();
         Self {
             rng,
@@ -364,10 +361,7 @@ mod tests {
         let forked = [149_383_187];
         let total = sweep("--backup", (1..=40).chain(rare).chain(rarer).chain(forked), super::run);
         assert_occurred(&total, ["runs with compression", "runs with encryption", "runs with retention"]);
-        assert_occurred(
-            &total,
-            [Fault::Down, Fault::Full, Fault::LosesResponses, Fault::RejectsBases].map(Fault::name),
-        );
+        assert_occurred(&total, Fault::ALL.map(Fault::name).into_iter().take(4));
         assert_occurred(
             &total,
             [

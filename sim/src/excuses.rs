@@ -30,6 +30,8 @@ macro_rules! excuses {
 excuses! {
     SHORT_RAFT_LOG: "a write was cut short by a snapshot, without a fault",
         "the run keeps at most ten entries for followers, so a healthy one can need a snapshot, which leaves the outcome of its writes unknown";
+    UNNOTICED_LAG: "faults have delayed entries at an archiving member, which has not noticed",
+        "entries carry no time, so it dates them by their arrival, and a restore to a time in between lacks them";
     UNLINKED_TIMELINE: "a member on a new disk has begun a backup timeline",
         "without a put that the old log has too, it looks like a cluster that was started empty, so a restore needs --timeline";
     UNKNOWN_FOUNDER: "a founder was wiped before its peers knew of its start",
@@ -43,5 +45,5 @@ excuses! {
     HUNG_RELAY: "only a leader with a hung disk links the members",
         "it is Go etcd, which then sends nothing, or its Raft cache is so small that it must read the WAL; the others do all that they can without it";
     SOLE_COPY: "the only copy is corrupt",
-        "a sole member has lost a write to its backend, so it stops";
+        "a sole member has lost the write of a meta page, so its backend looks like an older copy; Go etcd does not start on that either";
 }

@@ -60,6 +60,11 @@ impl Objects {
         timelines
     }
 
+    /// The Raft index at which the archived log ends.
+    pub fn end(&self) -> u64 {
+        self.timelines().iter().flat_map(|it| &it.segments).map(|it| it.to.link.index).max().unwrap_or(0)
+    }
+
     /// Fails in an outage, and with the `other` fault.
     fn reach(&self, other: Fault) -> StoreResult<()> {
         let mut state = self.fault.lock();

@@ -40,6 +40,8 @@ pub(crate) struct Host {
     pub is_behind: bool,
     pub peers: Vec<Progress>,
     pub peer_clocks: Vec<i64>,
+    /// The index of its backend, if that lacks applied entries, and the target.
+    pub unflushed: Option<(u64, Arc<Objects>)>,
     pub wants_flush: Cell<bool>,
     pub events: RefCell<Vec<Event>>,
 }
@@ -61,10 +63,10 @@ impl archive::Host for Host {
         !self.is_behind
     }
 
-    /// A step cannot wait here, so the base is of the last commit, as when more entries follow a flush.
+    /// A step cannot wait here, so it fails unless the backend has all that is archived, as it would after the wait.
     fn flush(&self) -> bool {
         self.wants_flush.set(true);
-        true
+        self.unflushed.as_ref().is_none_or(|(index, store)| *index >= store.end())
     }
 
     fn record(&self, event: Event) {

@@ -3,22 +3,28 @@
 //! What a member reports as restorable must be in the archive at that moment. In the end the archive must pass its verification,
 //! be of one history, and restore the newest state and earlier ones exactly.
 
-use super::sim_node::snap_dir;
+use super::rot::Counts;
+use super::sim_node::{SimNode, snap_dir};
 use super::{Cluster, SECOND_NS, Text};
 use crate::backup::EPOCH_US;
 use crate::backup::oracle::{State, holds, restore, verify};
 use crate::backup::target::{Fault, Objects};
 use crate::backup::writer::Host;
 pub(super) use crate::backup::writer::Writer as Backup;
-use archive::{Event, Target};
+use crate::excuses::{UNLINKED_TIMELINE, UNNOTICED_LAG};
+use crate::shape::pick;
+use archive::{Cause, Event, Segment, Target, Timeline};
 use node::Input;
+use proto::raftpb::Entry;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
+use types::{LogIndex, Term};
 
 /// The archive reaches any state within this time, also if failed bases have made the members back off.
 const TIMEOUT_NS: u64 = 60 * SECOND_NS;
-/// Earlier states that are restored.
-const SAMPLES: usize = 2;
+/// A follower notices within two election timeouts that it is cut off, and may take a second to apply an entry.
+const DATING_ERROR_MS_MAX: u64 = 3000;
 
 #[derive(Default)]
 pub(super) struct Archive {
@@ -29,8 +35,14 @@ pub(super) struct Archive {
     changes_at: u64,
     /// Some of the cluster's states, by Raft index.
     states: BTreeMap<u64, State>,
+    /// When any member first showed each entry.
+    shown_at: Vec<u64>,
+    /// The wall times at which members applied entries during their start.
+    replayed_at: Vec<u64>,
     /// The highest revision that a member has reported as restorable.
     reported: i64,
+    /// A member that was wiped or added has begun a later timeline.
+    has_orphan: bool,
 }
 
 /// The members' clocks differ by a few microseconds.
@@ -42,8 +54,11 @@ impl Cluster {
     /// Before each view is published.
     pub(super) fn feed_archiver(&mut self, place: usize) {
         let node = &mut self.nodes[place];
-        let (Some(machine), Some(_)) = (&node.machine, &self.archive) else { return };
-        let feed = &node.backup.get_or_insert_default().feed;
+        let (Some(machine), Some(archive)) = (&node.machine, &mut self.archive) else { return };
+        let count = archive.shown_at.len().max(machine.member().applier().applied().0.0 as usize + 1);
+        archive.shown_at.resize(count, self.now);
+        let Backup { feed, archiver, .. } = node.backup.get_or_insert_default();
+        archive.replayed_at.extend(archiver.is_none().then_some(wall_us(self.now, place)));
         feed.booted(machine.member());
         feed.record(machine.member(), self.now, 1000 * wall_us(self.now, place));
     }
@@ -70,17 +85,24 @@ impl Cluster {
 
     fn step_archiver(&mut self, place: usize) -> Result<(), Text> {
         let (node, now) = (&self.nodes[place], self.now);
+        node.backup.iter().filter(|_| node.paused_until <= now).for_each(|writer| writer.feed.pulse(now));
         let Some(view) = node.view.as_deref().filter(|_| node.serves() && node.paused_until <= now) else {
             return Ok(());
         };
         let (index, view) = (view.state.applied.0, Arc::new(view.clone()));
         let peers = self.nodes.iter().filter(|it| it.id != node.id && !self.cut.contains(&(it.id, node.id)));
+        let flushed = node::position_of(&view.state.store.data().file().root).map_or(0, |(at, _)| at.0);
         let host = Host {
             now,
             wall_us: wall_us(now, place),
             view: Some(view.clone()),
             is_behind: index < self.checker.last_committed(),
             peers: peers.filter_map(|peer| peer.backup.as_ref()?.feed.progress()).collect(),
+            unflushed: self
+                .archive
+                .as_ref()
+                .filter(|_| flushed < index)
+                .map(|it| (flushed, it.store.clone())),
             ..Host::default()
         };
         let (cluster, node) = (self.cluster_id(), &mut self.nodes[place]);
@@ -94,7 +116,8 @@ impl Cluster {
         }
         writer.step(&host);
         let reported = node.backup.insert(writer).feed.status(now).revision;
-        let checked = archive.check_report(reported, &host.events.borrow());
+        let events = host.events.take();
+        let checked = archive.check_report(node, reported, &events, &mut self.counts);
         let machine = node.machine.as_mut().expect("it serves");
         let applier = machine.member().applier();
         if applier.applied().0.0 == index
@@ -106,77 +129,128 @@ impl Cluster {
         }
         let flush = host.wants_flush.get().then(|| Input::Flush(machine.request_id()));
         let name = &self.nodes[place].name;
-        host.events.take().iter().for_each(|event| self.trace(|| format!("backup of {name}: {event:?}")));
+        events.iter().for_each(|event| self.trace(|| format!("backup of {name}: {event:?}")));
         checked.map_err(|what| format!("{name} {what}"))?;
         flush.map_or(Ok(()), |flush| self.tell(place, flush))
+    }
+
+    /// Waits until the archive has the entry at `index`, and no member reports lag from before the call.
+    fn await_archive(&mut self, store: &Objects, index: u64) -> Result<(), Text> {
+        let began = self.now;
+        loop {
+            let statuses =
+                Vec::from_iter(self.members().flat_map(|it| &it.backup).map(|it| it.feed.status(self.now)));
+            if statuses.iter().all(|it| it.lag_ns <= self.now - began)
+                && spans(&store.timelines()).iter().any(|span| *span.end() >= index)
+            {
+                return Ok(());
+            }
+            if self.now >= began + TIMEOUT_NS {
+                return Err(format!("the backup does not reach entry {index}: {statuses:?}").into());
+            }
+            self.run_until(self.now + SECOND_NS / 2)?;
+        }
+    }
+
+    /// Segments hold only committed entries, and date them closely unless they say that they cannot.
+    fn check_segments(&mut self, store: &Objects, shown_at: &[u64], replayed_at: &[u64]) -> Result<(), Text> {
+        for (name, object) in store.objects.lock().iter().filter(|(name, _)| name.ends_with(".log")) {
+            let Segment { entries, marks, .. } = Segment::decode(object)?;
+            for &Entry { index, term, .. } in &entries {
+                if !self.checker.is_committed(LogIndex(index), Term(term)) {
+                    return Err(format!("the archive has an uncommitted entry {index} in {name}").into());
+                }
+                let mark = marks[marks.partition_point(|mark| mark.index < index)];
+                let error_ms = mark.time_us.abs_diff(wall_us(shown_at[index as usize], 0)) / 1000;
+                if error_ms > DATING_ERROR_MS_MAX && !mark.is_late {
+                    if replayed_at.contains(&mark.time_us)
+                        || self.summary.lost + self.summary.disturbances == 0
+                    {
+                        return Err(
+                            format!("the archive dates entry {index} wrongly by {error_ms} ms").into()
+                        );
+                    }
+                    UNNOTICED_LAG.grant(&mut self.counts);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// The faults have ended. This ends the backup.
     pub(super) fn verify_archive(&mut self) -> Result<(), Text> {
         self.step_archivers()?;
         let Some(archive) = &self.archive else { return Ok(()) };
-        let (store, began) = (archive.store.clone(), self.now);
         let newest = *archive.states.keys().next_back().expect("a member has served");
-        let listed = loop {
-            let ranges = store.timelines().iter().flat_map(archive::Timeline::ranges).collect::<Vec<_>>();
-            let statuses: Vec<_> =
-                self.members().flat_map(|node| &node.backup).map(|it| it.feed.status(self.now)).collect();
-            let is_reported = statuses.iter().all(|it| it.lag_ns <= self.now - began);
-            if is_reported && ranges.iter().any(|range| range.last.link.index >= newest) {
-                break ranges;
-            }
-            if self.now >= began + TIMEOUT_NS {
-                return Err(
-                    format!("the backup does not reach entry {newest}: {statuses:?}, {ranges:?}").into()
-                );
-            }
-            self.run_until(self.now + SECOND_NS / 2)?;
-        };
-        let (timelines, mut states) = (store.timelines(), self.archive.take().expect("as above").states);
+        self.await_archive(&archive.store.clone(), newest)?;
+        let Archive { store, states, has_orphan, shown_at, replayed_at, .. } =
+            self.archive.take().expect("it was there above");
+        self.check_segments(&store, &shown_at, &replayed_at)?;
+        let timelines = store.timelines();
         for timeline in &timelines {
             if let Some(problem) = verify(&store, timeline)?.first() {
                 return Err(format!("the archive fails its verification: {problem}").into());
             }
         }
-        states.retain(|index, _| {
-            listed.iter().any(|it| (it.first.link.index..=it.last.link.index).contains(index))
-        });
-        let mut targets = vec![(Target::Latest, newest)];
-        for _ in 0..SAMPLES.min(states.len()) {
-            let (&index, state) =
-                states.iter().nth(self.rng.below(states.len() as u64) as usize).expect("in range");
-            targets.push((
-                if self.rng.chance(1, 2) { Target::Index(index) } else { Target::Revision(state.revision) },
-                0,
-            ));
+        let (spans, mut targets) = (spans(&timelines), vec![Target::Latest]);
+        let listed =
+            Vec::from_iter(states.keys().copied().filter(|at| spans.iter().any(|it| it.contains(at))));
+        if !listed.is_empty() {
+            targets.push(Target::Index(pick(&mut self.rng, &listed)));
+            targets.push(Target::Revision(states[&pick(&mut self.rng, &listed)].revision));
         }
-        for (target, least) in targets {
-            let (state, restoration) = restore(&store, &timelines, target)
-                .map_err(|error| format!("the archive does not restore {target:?}: {error}"))?;
-            let index = restoration.point.link.index;
-            let differs = |(at, known): (&u64, &State)| {
-                (*at == index || target == Target::Index(*at)) && *known != state
-                    || (known.revision == state.revision || target == Target::Revision(known.revision))
-                        && known.pairs != state.pairs
-            };
-            if index < least || states.iter().any(differs) {
-                return Err(format!("the archive restores {target:?} wrongly: {restoration:?}").into());
+        for target in targets {
+            match restore(&store, &timelines, target) {
+                Ok((state, it)) if is_exact(&states, newest, target, (it.point.link.index, &state)) => {
+                    self.count("exact restores")
+                }
+                Err(error) if error.cause() == Cause::SeveralHistories && has_orphan => {
+                    UNLINKED_TIMELINE.grant(&mut self.counts)
+                }
+                other => return Err(format!("the archive restores {target:?} as {other:?}").into()),
             }
-            self.count("exact restores");
         }
         Ok(())
     }
 }
 
+/// The Raft indexes that `etcdutl backup list` shows as restorable.
+fn spans(timelines: &[Timeline]) -> Vec<RangeInclusive<u64>> {
+    timelines.iter().flat_map(Timeline::ranges).map(|it| it.first.link.index..=it.last.link.index).collect()
+}
+
+/// Whether a restore has reached `target`, and agrees with the `known` states of its index and its revision.
+fn is_exact(
+    known: &BTreeMap<u64, State>,
+    newest: u64,
+    target: Target,
+    (index, state): (u64, &State),
+) -> bool {
+    let reached = [Target::Index(index), Target::Revision(state.revision)];
+    (reached.contains(&target) || target == Target::Latest && index >= newest)
+        && known.get(&index).is_none_or(|it| it == state)
+        && known.values().all(|it| it.revision != state.revision || it.pairs == state.pairs)
+}
+
 impl Archive {
-    /// A member has logged `events`, and reports `revision` as restorable.
-    fn check_report(&mut self, revision: i64, events: &[Event]) -> Result<(), String> {
-        use Event::{ClockStepped, HistoryLost, OtherHistory, TimelineTaken};
-        if events
-            .iter()
-            .any(|it| matches!(it, HistoryLost(_) | OtherHistory(_) | TimelineTaken(..) | ClockStepped(_)))
-        {
-            return Err(format!("raises a false alarm about the archive: {events:?}"));
+    /// `node` has logged `events`, and reports `revision` as restorable.
+    fn check_report(
+        &mut self,
+        node: &SimNode,
+        revision: i64,
+        events: &[Event],
+        counts: &mut Counts,
+    ) -> Result<(), String> {
+        use Event::{ClockStepped, HistoryLost, OtherHistory, TimelineStarted, TimelineTaken};
+        for event in events {
+            match event {
+                TimelineStarted(name, _) => self.has_orphan |= node.joining.is_some() && name.number > 1,
+                OtherHistory(_) if self.has_orphan => UNLINKED_TIMELINE.grant(counts),
+                HistoryLost(_) | OtherHistory(_) | TimelineTaken(..) | ClockStepped(_) => {
+                    return Err(format!("raises a false alarm about the archive: {event:?}"));
+                }
+                _ => {}
+            }
         }
         if revision > self.reported && !self.store.timelines().iter().any(|it| holds(it, revision)) {
             return Err(format!("reports revision {revision} as archived, which it is not"));
@@ -191,12 +265,11 @@ mod tests {
     use super::*;
     use crate::cluster::features::Drawn;
     use crate::cluster::slow_disk_test::{calm_with, run};
-    use archive::Cause;
 
     /// Gives the member at `place` a store of its own, as if its peers were Go etcd.
     fn archive_alone(cluster: &mut Cluster, place: usize) -> Arc<Objects> {
         cluster.archive = Some(Archive::default());
-        (0..3).for_each(|place| cluster.feed_archiver(place));
+        (0..cluster.nodes.len()).for_each(|place| cluster.feed_archiver(place));
         // An archiver keeps the store of its first step.
         cluster.nodes[place].paused_until = u64::MAX;
         assert!(cluster.step_archivers().is_ok());
@@ -206,12 +279,34 @@ mod tests {
 
     #[test]
     fn a_follower_does_not_date_what_it_missed_in_a_short_partition() {
-        let (mut cluster, leader) = calm_with(Drawn::default());
-        let [follower, third] = [1, 2].map(|step| (leader + step) % 3);
+        let (cluster, leader) = calm_with(Drawn::default());
+        check_dating(cluster, (leader + 1) % 3, |cluster, place| drop(cluster.partition(place, [0, 8])));
+    }
+
+    #[test]
+    fn the_learner_of_a_sole_voter_does_not_date_what_it_missed_in_a_freeze() {
+        let (calm, _) = calm_with(Drawn::default());
+        let mut cluster = Cluster::with_plan(1, calm.rng, crate::cluster::Plan { members: 1, ..calm.plan });
+        let (id, peer_urls) = (types::MemberId(2), vec!["http://m2:2380".into()]);
+        let add = membership::Change::Add(membership::Member {
+            id,
+            peer_urls,
+            is_learner: true,
+            ..Default::default()
+        });
+        assert!(cluster.begin_calmly().and_then(|()| cluster.request_change(0, add)).is_ok());
+        run(&mut cluster, 1);
+        cluster.follow_membership();
+        run(&mut cluster, 5);
+        check_dating(cluster, 1, |cluster, place| {
+            cluster.nodes[place].paused_until = cluster.now + 4 * SECOND_NS
+        });
+    }
+
+    fn check_dating(mut cluster: Cluster, follower: usize, fault: fn(&mut Cluster, usize)) {
         let store = archive_alone(&mut cluster, follower);
         run(&mut cluster, 8);
-        let id = |place: usize| cluster.nodes[place].id;
-        cluster.cut = [leader, third].map(|peer| (id(peer), id(follower))).into();
+        fault(&mut cluster, follower);
         run(&mut cluster, 3);
         let during = cluster.now;
         run(&mut cluster, 1);

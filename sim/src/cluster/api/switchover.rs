@@ -47,26 +47,18 @@ const FULL_LOAD_NS: u64 = SECOND_NS / 2;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     pub(crate) counts: Counts,
-    /// The longest pause of writes in a switchover without faults, with the nearby and the slow target.
-    pauses_ns: [u64; 2],
 }
 
 impl Summary {
     /// Adds another run.
     pub fn add(&mut self, other: Self) {
         other.counts.into_iter().for_each(|(name, count)| *self.counts.entry(name).or_default() += count);
-        self.pauses_ns = [0, 1].map(|kind| self.pauses_ns[kind].max(other.pauses_ns[kind]));
     }
 }
 
 impl std::fmt::Display for Summary {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.counts.iter().try_for_each(|(name, count)| write!(f, "{count} {name}, "))?;
-        let [nearby, slow] = self.pauses_ns.map(|pause_ns| pause_ns / 1_000_000);
-        write!(
-            f,
-            "writes paused for up to {nearby} ms with the nearby target and {slow} ms with the slow one"
-        )
+        self.counts.iter().try_for_each(|(name, count)| write!(f, "{count} {name}; "))
     }
 }
 
@@ -85,9 +77,8 @@ pub fn run(seed: u64, bug: Option<Bug>) -> Result<Summary, String> {
     })?;
     let mut counts = shared.world.summary.take().reached;
     counts.extend(&sites.cluster.counts);
-    counts.extend([("seeds", 1), ("acknowledged puts", shared.checks.borrow().put_times.len() as u64)]);
-    let pause_ns = |distance| sites.pause_ns.filter(|_| shared.scenario.distance == distance).unwrap_or(0);
-    Ok(Summary { counts, pauses_ns: [Distance::NEARBY, Distance::SLOW].map(pause_ns) })
+    counts.insert("acknowledged puts", shared.checks.borrow().put_times.len() as u64);
+    Ok(Summary { counts })
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -97,6 +88,8 @@ struct Scenario {
     max_lag_ns: u64,
     has_auth: bool,
     has_faults: bool,
+    /// Without full load, a run costs a fraction of the CPU time.
+    is_busy: bool,
     standbys: usize,
     /// An outage of the target may outlast the WAL, so that the standby needs a new base snapshot.
     has_short_wal: bool,
@@ -106,7 +99,7 @@ struct Scenario {
 
 impl Scenario {
     fn draw(rng: &mut Prng) -> Self {
-        let (loses_site, has_faults) = (rng.chance(1, 6), rng.chance(2, 3));
+        let (loses_site, has_faults) = (rng.chance(1, 6), rng.chance(5, 6));
         let distance =
             [Distance::NEARBY, Distance::NEARBY, Distance::REGIONAL, Distance::SLOW][rng.below(4) as usize];
         Self {
@@ -114,7 +107,8 @@ impl Scenario {
             max_lag_ns: if rng.chance(2, 3) { SECOND_NS } else { 5 * SECOND_NS },
             has_auth: rng.chance(1, 2),
             has_faults,
-            standbys: if has_faults && !loses_site && rng.chance(1, 2) { 2 } else { 1 },
+            is_busy: !has_faults || rng.chance(1, 3),
+            standbys: if has_faults && !loses_site && rng.chance(2, 3) { 2 } else { 1 },
             has_short_wal: has_faults && !loses_site && rng.chance(1, 3),
             loses_site,
         }
@@ -179,7 +173,7 @@ impl Shared {
     }
 
     fn is_load_full(&self) -> bool {
-        self.world.now() < self.full_load_until.get()
+        self.scenario.is_busy && self.world.now() < self.full_load_until.get()
     }
 
     /// Takes an output of a member of the primary, before its host does.
@@ -210,8 +204,6 @@ struct TwoSites {
     cluster: Cluster,
     standbys: Vec<StandbyNode>,
     shared: Rc<Shared>,
-    /// The longest time without an acknowledged put, in a run without faults.
-    pause_ns: Option<u64>,
 }
 
 impl TwoSites {
@@ -223,7 +215,8 @@ impl TwoSites {
         (features.has_silent_member, features.all_are_silent, features.auto_compaction) =
             (false, false, false);
         (features.archives, features.hash_ns) = (true, 0);
-        let plan = Plan { members: 3, clients: 0, snapshots: (200, 20), features, ..Plan::draw(&mut rng) };
+        let snapshots = if scenario.is_busy { (200, 20) } else { (20, 2) };
+        let plan = Plan { members: 3, clients: 0, snapshots, features, ..Plan::draw(&mut rng) };
         // The archivers are those of `process.rs`.
         let mut cluster = Cluster { archive: None, ..Cluster::with_plan(seed, rng, plan) };
         cluster.draw_transient_faults();
@@ -260,7 +253,7 @@ impl TwoSites {
         (cluster.world, cluster.switchover) = (Some(shared.world.clone()), Some(shared.clone()));
         let standbys =
             (0..scenario.standbys).map(|number| StandbyNode::new(number, &shared, cluster.shape)).collect();
-        Self { cluster, standbys, shared, pause_ns: None }
+        Self { cluster, standbys, shared }
     }
 
     /// Lets the next event happen, at whichever site. Returns false if none is due by `until`.

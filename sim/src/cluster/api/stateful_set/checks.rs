@@ -33,7 +33,7 @@ impl Process {
         let (ordinal, own) = (ordinal_of(member), self.ordinal);
         let objection = match self.last_read.get() {
             _ if ordinal == OUTSIDER => "it is the outsider".to_owned(),
-            None => "the StatefulSet is unreadable".to_owned(),
+            None => "it has not read the StatefulSet since its health checks".to_owned(),
             Some(replicas) if replicas == 0 || ordinal < replicas => {
                 format!("the API server had {replicas} replicas")
             }

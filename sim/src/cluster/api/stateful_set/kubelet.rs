@@ -83,11 +83,8 @@ impl Slot {
                 format!("runs {} {:?}, reports {reported:?}, {raft}", node.id, node.standing)
             }
         };
-        Some(format!(
-            "{}{} {state}",
-            name_of(self.ordinal),
-            if self.is_terminating() { " (deleted)" } else { "" }
-        ))
+        let deleted = if self.is_terminating() { " (deleted)" } else { "" };
+        Some(format!("{}{deleted} {state}", name_of(self.ordinal)))
     }
 }
 
@@ -109,7 +106,7 @@ impl Release {
     pub fn reconcile(&mut self, slot: usize) -> Result<(), Text> {
         let (now, ordinal) = (self.cluster.now, self.slots[slot].ordinal);
         if !self.is_wanted(ordinal) {
-            self.delete(slot, self.episode.grace_ns);
+            self.delete(slot, self.episode.short_grace_ns.unwrap_or(GRACE_NS));
         }
         let Some(KubePod { container, deletion }) = self.slots[slot].pod.take() else {
             if self.is_wanted(ordinal) {
@@ -161,11 +158,7 @@ impl Release {
         if let Some(place) = volume.filter(|place| !self.cluster.nodes[*place].is_gone) {
             self.cluster.start(place)?;
             let id = self.cluster.nodes[place].id;
-            self.shared
-                .world
-                .addresses
-                .borrow_mut()
-                .extend(urls_of(*ordinal).into_iter().map(|url| (url, id)));
+            self.shared.world.addresses.borrow_mut().insert(urls_of(*ordinal).remove(0), id);
             let process = Process::new(&self.shared, *ordinal);
             // The outsider has no `--stateful-set`.
             let running =

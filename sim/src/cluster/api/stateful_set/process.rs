@@ -1,6 +1,6 @@
 //! The task that runs [`Pod`] in a member's process, as `shell/embed` does, and the API server that it reads.
 
-use super::{OUTSIDER, Shared, pods_of};
+use super::{Shared, pods_of};
 use crate::cluster::SECOND_NS;
 use crate::cluster::api::executor::TaskId;
 use crate::cluster::api::host::SimHost;
@@ -86,6 +86,8 @@ impl Process {
             let (queued, requests) = (host.queue.borrow().len(), host.member_list_requests.get());
             let poll = work.as_mut().poll(cx);
             if host.member_list_requests.get() > requests {
+                // A read from before the member list would show a pod that has just joined as surplus.
+                self.last_read.set(None);
                 checked_under = host.leader();
             }
             for input in &host.queue.borrow()[queued..] {
@@ -93,17 +95,11 @@ impl Process {
                     && let Change::Remove(id) = **change
                     && let Some(view) = host.published()
                 {
-                    let member = |id| view.state.cluster.member(id);
-                    let checked = self.check_removal(member(id).expect("it removes a member that it lists"));
-                    checked.unwrap_or_else(|what| host.world.violate(what));
+                    let member = view.state.cluster.member(id).expect("it removes a member that it lists");
+                    self.check_removal(member).unwrap_or_else(|what| host.world.violate(what));
                     if checked_under != host.leader() {
                         host.world
                             .violate(format!("{id} is removed after health checks under another leader"));
-                    }
-                    if host.leader().and_then(member).map(super::ordinal_of) == Some(OUTSIDER)
-                        && !self.is_signalled.get()
-                    {
-                        host.world.reach("removals in place of the outsider");
                     }
                 }
             }

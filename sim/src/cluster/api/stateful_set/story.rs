@@ -13,48 +13,23 @@ const TIMEOUT_NS: u64 = 400 * SECOND_NS;
 /// After so long without a leader and without a pod that starts or stops, the operator reads what the pods report.
 const OUTAGE_NS: u64 = 12 * SECOND_NS;
 
-/// What may leave the pods too few for a quorum. The later ones take precedence in the counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Cause {
-    /// A member's pod was already down or deleted when it became surplus, so that it could not take part.
-    Restart,
-    Fault,
-    ForcedDeletion,
-    ScaleToZero,
-}
-
-impl Cause {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Restart => "shortages after a scale-down during a restart",
-            Self::Fault => "shortages after a fault",
-            Self::ForcedDeletion => "shortages after a forced deletion",
-            Self::ScaleToZero => "shortages after a scale through 0",
-        }
-    }
-}
+/// What may leave the pods too few for a quorum, as it is counted. The later ones take precedence.
+const FAULT: &str = "shortages after a fault";
+const FORCED_DELETION: &str = "shortages after a forced deletion";
+/// A member's pod was already down or deleted when it became surplus, so that it could not take part.
+const RESTART: &str = "shortages after a restart during a scale-down";
+const SCALE_TO_ZERO: &str = "shortages after a scale through 0";
 
 /// The conditions since the voters last equalled the pods.
+#[derive(Default)]
 pub struct Episode {
     /// A single change of the replicas, without faults.
     pub is_plain: bool,
-    pub grace_ns: u64,
+    pub short_grace_ns: Option<u64>,
     pub has_pending_pods: bool,
     /// Within this time the pods that are deleted together get SIGTERM; with `None` at once.
     pub signal_spread_ns: Option<u64>,
-    cause: Option<Cause>,
-}
-
-impl Default for Episode {
-    fn default() -> Self {
-        Self {
-            is_plain: false,
-            grace_ns: GRACE_NS,
-            has_pending_pods: false,
-            signal_spread_ns: None,
-            cause: None,
-        }
-    }
+    cause: Option<&'static str>,
 }
 
 impl Release {
@@ -96,7 +71,7 @@ impl Release {
         Ok(())
     }
 
-    fn blame(&mut self, cause: Cause) {
+    fn blame(&mut self, cause: &'static str) {
         self.episode.cause = self.episode.cause.max(Some(cause));
     }
 
@@ -106,10 +81,10 @@ impl Release {
         let leaves_early =
             |ordinal| (replicas..old).contains(&ordinal) && is_restarting(&self.slots[ordinal as usize]);
         if self.cluster.listed().map(ordinal_of).any(leaves_early) {
-            self.blame(Cause::Restart);
+            self.blame(RESTART);
         }
         if replicas == 0 {
-            self.blame(Cause::ScaleToZero);
+            self.blame(SCALE_TO_ZERO);
         }
         self.note(if replicas == 0 { "scales to 0" } else { "changes of the replicas" }, replicas);
     }
@@ -122,7 +97,7 @@ impl Release {
     fn roll(&mut self) {
         if let Some(ordinal) = self.shared.world.pick(0..self.shared.replicas.get()) {
             self.note("rolling restarts", ordinal);
-            self.delete(ordinal as usize, self.episode.grace_ns);
+            self.delete(ordinal as usize, self.episode.short_grace_ns.unwrap_or(GRACE_NS));
         }
     }
 
@@ -154,7 +129,7 @@ impl Release {
     fn scale_repeatedly(&mut self, has_faults: bool) -> Result<(), Text> {
         let world = self.shared.world.clone();
         if has_faults && world.below(4) > 0 {
-            self.blame(Cause::Fault);
+            self.blame(FAULT);
             let cluster = &mut self.cluster;
             cluster.draw_transient_faults();
             // Rarer than elsewhere, as `--strict-reconfig-check` passes no change amid them.
@@ -162,9 +137,9 @@ impl Release {
             (cluster.plan.lost, cluster.fault_at) = (pick(&mut cluster.rng, &[0, 0, 50]), Some(cluster.now));
         }
         if has_faults && world.below(6) == 0 {
-            self.episode.grace_ns = world.below(5 * SECOND_NS);
-            self.blame(Cause::Fault);
-            self.note("short grace periods", (self.episode.grace_ns / SECOND_NS) as u32);
+            let grace_ns = *self.episode.short_grace_ns.insert(world.below(5 * SECOND_NS));
+            self.blame(FAULT);
+            self.note("short grace periods", (grace_ns / SECOND_NS) as u32);
         }
         for _ in 0..2 + world.below(if has_faults { 8 } else { 4 }) {
             match world.below(if has_faults { 16 } else { 10 }) {
@@ -189,7 +164,8 @@ impl Release {
             self.await_state(TIMEOUT_NS, "pods do not end", |it| !it.slots.iter().any(Slot::is_terminating))?;
         }
         if self.shared.replicas.get() == 0 {
-            self.scale(self.draw_replicas());
+            self.run_for(SECOND_NS)?;
+            self.scale(self.draw_replicas().div_ceil(4));
         }
         if has_faults {
             self.heal();
@@ -204,11 +180,11 @@ impl Release {
         let running = self.slots.iter().filter_map(|slot| Some((slot.ordinal, slot.running()?.place)));
         let victims = running.filter(|(_, place)| leader.is_none_or(|it| it == *place));
         let Some((ordinal, place)) = world.pick(victims) else { return Ok(()) };
-        self.blame(Cause::Fault);
+        self.blame(FAULT);
         match world.below(7) {
             0 | 1 => {
                 // A scale-down that does not wait, or one pod.
-                self.blame(Cause::ForcedDeletion);
+                self.blame(FORCED_DELETION);
                 if world.below(2) == 0 {
                     self.scale(self.draw_replicas());
                 } else if ordinal != OUTSIDER {
@@ -237,7 +213,7 @@ impl Release {
         let affected =
             self.shared.api_faults.iter().enumerate().filter(|(ordinal, _)| pods >> ordinal & 1 == 1);
         affected.for_each(|(_, it)| it.set(Some(fault)));
-        self.blame(Cause::Fault);
+        self.blame(FAULT);
         let name = match fault {
             ApiFault::Slow => "slow APIs",
             ApiFault::Flaky => "flaky APIs",
@@ -258,11 +234,7 @@ impl Release {
             }
             // A pod that was down knows an old member list, and the one that it asks for may know better.
             let is_first = self.shared.replicas.get() == replicas;
-            self.shared.world.reach(if is_first {
-                cause.name()
-            } else {
-                "shortages that take another scale-up"
-            });
+            self.shared.world.reach(if is_first { cause } else { "shortages that take another scale-up" });
             self.scale(needed);
         }
         if self.shared.replicas.get() != replicas {

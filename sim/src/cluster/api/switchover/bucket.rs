@@ -36,13 +36,6 @@ pub struct Target {
     pub hangs_until: AtomicU64,
 }
 
-impl Target {
-    /// The Raft index at which the archived log ends.
-    pub fn end(&self) -> u64 {
-        self.objects.objects.lock().keys().filter_map(|name| end_of(name)).max().unwrap_or(0)
-    }
-}
-
 /// The last Raft index of the segment with this name.
 fn end_of(name: &str) -> Option<u64> {
     let timeline = TimelineName::parse(name.split('/').next()?)?;

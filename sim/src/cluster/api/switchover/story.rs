@@ -36,12 +36,10 @@ impl TwoSites {
         if self.shared.scenario.has_faults {
             self.attempt_under_faults()?;
             self.recover()?;
-            if self.shared.world.below(2) == 0 {
+            if self.shared.world.below(2) == 0 || self.shared.checks.borrow().handed_to.is_some() {
                 self.abort()?;
             }
-            if self.shared.world.below(3) > 0 {
-                self.promote_after_handover()?;
-            }
+            self.promote_after_handover()?;
         }
         self.switch_over()?;
         self.check_after_restart()
@@ -100,7 +98,7 @@ impl TwoSites {
                 (action, world.below(standbys) as usize)
             };
             let command = draw(if round == 0 { u64::MAX } else { 4 });
-            let rival = world.pick(STEPS).filter(|_| world.below(2) == 0).map(|step| (step, draw(2)));
+            let rival = world.pick(STEPS).filter(|_| world.below(6) > 0).map(|step| (step, draw(2)));
             operator::launch(&shared, command, rival, Duration::ZERO);
             // A command that still waits then runs alongside the next.
             self.run_until(self.cluster.now + 20 * SECOND_NS, |_| shared.commands.get() == 0)?;
@@ -140,10 +138,7 @@ impl TwoSites {
             return Ok(());
         }
         result.map_err(|error| format!("without faults an abort fails: {error}"))?;
-        self.complete("the primary does not respond after an abort", async move {
-            let served = shared.put(Place::Primary, 0).await.and(shared.read(Place::Primary).await);
-            served.map_err(|error| format!("the primary does not serve after an abort: {error}"))
-        })?;
+        self.expect_service(Place::Primary)?;
         let index = self.cluster.checker.last_committed();
         self.await_state("a standby does not follow after an abort", |sites| sites.standbys_follow(index))
     }
@@ -189,14 +184,13 @@ impl TwoSites {
         let before_seal = checks.sealed_at - FULL_LOAD_NS..=checks.sealed_at;
         let puts = checks.put_times.iter().filter(|at| before_seal.contains(at)).count() as u64;
         let is_loaded = puts * SECOND_NS / FULL_LOAD_NS >= 900;
-        let is_slow = scenario.distance == Distance::SLOW;
         let kinds = [
             ("switchovers", true),
-            ("switchovers at full load", is_loaded),
-            ("switchovers with the slow target", is_slow),
-            ("switchovers at full load with the slow target", is_loaded && is_slow),
+            (
+                "switchovers at full load with the slow target",
+                is_loaded && scenario.distance == Distance::SLOW,
+            ),
             ("switchovers with auth", scenario.has_auth),
-            ("switchovers after faults", scenario.has_faults),
         ];
         kinds.into_iter().filter(|(_, is_of_kind)| *is_of_kind).for_each(|(name, _)| world.reach(name));
         if scenario.has_faults {
@@ -204,7 +198,6 @@ impl TwoSites {
         }
         let times = checks.put_times.iter().chain([&self.cluster.now]);
         let pause_ns = times.clone().zip(times.skip(1)).map(|(last, next)| next - last).max().unwrap_or(0);
-        self.pause_ns = Some(pause_ns);
         if scenario.distance == Distance::NEARBY && pause_ns > PAUSE_NS_MAX {
             return Err(format!("with a nearby target, writes pause for {} ms", pause_ns / 1_000_000).into());
         }
@@ -223,7 +216,7 @@ impl TwoSites {
             sites.is_primary_up() && sites.standbys_follow(0)
         })?;
         self.complete("the old primary does not respond", expect_sealed(shared.clone()))?;
-        self.expect_service(number)?;
+        self.expect_service(Place::Standby(number))?;
         self.complete_switchover()?;
         self.await_state("the old primary does not converge", |sites| sites.cluster.is_converged())?;
         let sealed = range(&self.cluster.agreed_state()?.view, &everything())?.kvs;
@@ -242,11 +235,16 @@ impl TwoSites {
         Ok(checks.check_writes(machine.member(), &view)?)
     }
 
-    fn expect_service(&mut self, number: usize) -> Result<(), Text> {
-        let (shared, place) = (self.shared.clone(), Place::Standby(number));
-        self.complete("the promoted standby does not respond", async move {
-            let served = shared.put(place, 0).await.and(shared.read(place).await);
-            served.map_err(|error| format!("the promoted standby does not serve: {error}"))
+    fn expect_service(&mut self, place: Place) -> Result<(), Text> {
+        let shared = self.shared.clone();
+        self.complete("the site in charge does not respond", async move {
+            loop {
+                match shared.put(place, 0).await.and(shared.read(place).await) {
+                    // Another client has just added a role. The client library retries this.
+                    Err(error) if error == error::OLD_AUTH_REVISION => {}
+                    served => return served.map_err(|error| format!("{place:?} does not serve: {error}")),
+                }
+            }
         })
     }
 
@@ -289,14 +287,14 @@ impl TwoSites {
         self.await_state("the standby does not restart", |sites| sites.standbys_follow(0))?;
         let operator = Operator::new(&shared, 0);
         self.complete("a second promotion does not end", async move { operator.promote(forced()).await })?;
-        self.expect_service(0)
+        self.expect_service(Place::Standby(0))
     }
 
     /// `promote --force`. It leaves out nothing that the standby has seen listed, and nothing at all unless the target is down
     /// and it says so. Returns false if that outage or a power loss has made it fail.
     fn promote(&mut self) -> Result<bool, Text> {
         let shared = self.shared.clone();
-        let (listed, end) = (shared.standbys[0].listed.load(Relaxed), shared.target.end());
+        let (listed, end) = (shared.standbys[0].listed.load(Relaxed), shared.target.objects.end());
         let power_losses = self.standbys[0].volume.power_losses;
         let operator = Operator::new(&shared, 0);
         let result =
