@@ -145,7 +145,7 @@ impl Cluster {
         spawn_some(world, &[0, 1, 3], leases::inspect);
         spawn_some(world, &[0, 0, 0, 3], locks::run);
         spawn_some(world, &[0, 0, 1, 4], operator::run);
-        spawn_some(world, &[0, 0, 1, 2], rbac::run);
+        spawn_some(world, &[0, 0, 1, 4], rbac::run);
         spawn_some(world, &[0, 0, 1], v2::run);
         spawn_some(world, &[0, 2], watches::idle);
         spawn_some(world, &[0, 1], watches::follow);
@@ -172,6 +172,7 @@ impl Cluster {
         self.run_until(self.now + 3 * SECOND_NS)?;
         world.has_stopped.set(true);
         self.run_alone(world, async {})?;
+        self.run_alone(world, operator::leave(world.clone()))?;
         match world.below(10) {
             0..3 => self.run_alone(world, overload::turnover(world.clone()))?,
             3..6 => {

@@ -75,6 +75,17 @@ async fn alarms(root: &mut Client) -> Result<()> {
         };
         expects_alarm = send!(root, "Put", kv::put, &put).is_err_and(|error| error == api::error::NO_SPACE);
     }
+    disarm(root, expects_alarm).await
+}
+
+/// An alarm that stayed would reject the writes of the checks that follow.
+pub async fn leave(world: Rc<World>) {
+    while disarm(&mut Client::with_certificate(&world, "root"), false).await.is_err() {
+        world.think(1000).await;
+    }
+}
+
+async fn disarm(root: &mut Client, expects_alarm: bool) -> Result<()> {
     let listed = send!(root, "Alarm", maintenance::alarm, pb::AlarmRequest::default())?;
     let alarms = pb::AlarmResponse::decode(listed.body).map_err(Error::internal)?.alarms;
     if expects_alarm && !alarms.is_empty() {

@@ -1,6 +1,6 @@
 //! Random requests of a user whose role changes at random, judged by a model of its permissions (contract C14).
 //!
-//! The user is new, and its episode ends at the first change that fails, so the model is never in doubt.
+//! The user is new, and its requests end at the first change that fails, so the model is never in doubt.
 
 use super::World;
 use super::client::{Client, PASSWORD, send};
@@ -45,12 +45,17 @@ pub async fn episode(root: &mut Client, name: &str) -> Result<()> {
     send!(root, "LeaseGrant", lease::grant, pb::LeaseGrantRequest { id: lease, ttl: 3600 })?;
     send!(root, "Put", kv::put, &pb::PutRequest { key: episode.key(0), lease, ..Default::default() })?;
     for _ in 0..CHANGES {
-        episode.change(root).await?;
+        if episode.change(root).await.is_err() {
+            break;
+        }
         for _ in 0..REQUESTS_PER_CHANGE {
             episode.request(&mut user).await;
         }
     }
     grant(root, name, name.to_owned().into(), episode.key(KEYS)).await?;
+    // Faults may come between a login and its end.
+    let oldest = user.log_in().await?;
+    world.think(3000).await;
     // Either change ends the token of every login with the old password, whether that came before, during or after it.
     let (logins, name) = (Rc::new(RefCell::new(Vec::new())), name.to_owned());
     for _ in 0..REQUESTS_PER_CHANGE {
@@ -63,7 +68,7 @@ pub async fn episode(root: &mut Client, name: &str) -> Result<()> {
         });
     }
     world.think(200).await;
-    let (oldest, is_deleted) = (user.log_in().await?, world.below(3) == 0);
+    let is_deleted = world.below(3) == 0;
     let ended_by = root.call(if is_deleted { "UserDelete" } else { "UserChangePassword" }, async |caller| {
         if !is_deleted {
             let change = pb::AuthUserChangePasswordRequest {

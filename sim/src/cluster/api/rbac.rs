@@ -27,8 +27,11 @@ pub async fn set_up(world: Rc<World>) {
 }
 
 pub async fn tear_down(world: Rc<World>) {
-    let _ =
-        send!(Client::with_password(&world, "root"), "AuthDisable", auth::disable, pb::AuthDisableRequest {});
+    let mut root = Client::with_password(&world, "root");
+    while send!(root, "AuthDisable", auth::disable, pb::AuthDisableRequest {}).is_err() {
+        root = Client::with_certificate(&world, "root");
+        world.think(1000).await;
+    }
 }
 
 pub async fn run(world: Rc<World>) {
