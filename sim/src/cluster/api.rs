@@ -145,7 +145,8 @@ impl Cluster {
         spawn_some(world, &[0, 1, 3], leases::inspect);
         spawn_some(world, &[0, 0, 0, 3], locks::run);
         spawn_some(world, &[0, 0, 1, 4], operator::run);
-        spawn_some(world, &[0, 0, 1, 4], rbac::run);
+        spawn_some(world, &[0, 0, 1, 3], rbac::run);
+        spawn_some(world, &[0, 3], rbac::rotate_password);
         spawn_some(world, &[0, 0, 1], v2::run);
         spawn_some(world, &[0, 2], watches::idle);
         spawn_some(world, &[0, 1], watches::follow);

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use proto::authpb::{Permission, permission::Type};
 use proto::etcdserverpb::{self as pb, request_op::Request};
 use service::keep_alive::KeepAlive;
-use service::{Credentials, Host, Result, auth, kv, lease, read};
+use service::{Result, auth, kv, lease, read};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -53,9 +53,6 @@ pub async fn episode(root: &mut Client, name: &str) -> Result<()> {
         }
     }
     grant(root, name, name.to_owned().into(), episode.key(KEYS)).await?;
-    // Faults may come between a login and its end.
-    let oldest = user.log_in().await?;
-    world.think(3000).await;
     // Either change ends the token of every login with the old password, whether that came before, during or after it.
     let (logins, name) = (Rc::new(RefCell::new(Vec::new())), name.to_owned());
     for _ in 0..REQUESTS_PER_CHANGE {
@@ -68,25 +65,12 @@ pub async fn episode(root: &mut Client, name: &str) -> Result<()> {
         });
     }
     world.think(200).await;
-    let is_deleted = world.below(3) == 0;
-    let ended_by = root.call(if is_deleted { "UserDelete" } else { "UserChangePassword" }, async |caller| {
-        if !is_deleted {
-            let change = pb::AuthUserChangePasswordRequest {
-                name,
-                password: PASSWORD.repeat(2),
-                ..Default::default()
-            };
-            auth::user_change_password(caller, change).await?;
-        } else {
-            auth::user_delete(caller, pb::AuthUserDeleteRequest { name }).await?;
-        }
-        Ok(caller.view()?.state.applied)
-    });
-    let ended_by = ended_by.await?;
-    if let Credentials::Token(token) = oldest
-        && let Some((prefix, _)) = token.split_once('.')
-    {
-        world.invariants.borrow_mut().dead_tokens.push((prefix.into(), ended_by));
+    if world.below(3) == 0 {
+        send!(root, "UserDelete", auth::user_delete, pb::AuthUserDeleteRequest { name })?;
+    } else {
+        let change =
+            pb::AuthUserChangePasswordRequest { name, password: PASSWORD.repeat(2), ..Default::default() };
+        send!(root, "UserChangePassword", auth::user_change_password, change)?;
     }
     episode.has_role = false;
     world.think(200).await;

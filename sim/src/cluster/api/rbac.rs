@@ -8,13 +8,13 @@ use bytes::Bytes;
 use proto::authpb::Permission;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb as pb;
-use service::{Result, auth};
+use service::{Credentials, Host, Result, auth};
 use std::rc::Rc;
 
 pub async fn set_up(world: Rc<World>) {
     let mut root = Client::with_certificate(&world, "root");
     let steps = async {
-        for name in ["root", "app"] {
+        for name in ["root", "app", "guest"] {
             add_user_with_role(&mut root, name).await?;
         }
         grant(&mut root, "app", "k".into(), "m".into()).await?;
@@ -44,6 +44,26 @@ pub async fn run(world: Rc<World>) {
             1 | 2 => watches::revocation(&mut root, &name).await,
             _ => super::permissions::episode(&mut root, &name).await,
         };
+    }
+}
+
+/// A user logs in and has its password set, over and over. A change ends all tokens from before it.
+pub async fn rotate_password(world: Rc<World>) {
+    let (mut root, mut tokens) = (Client::with_certificate(&world, "root"), Vec::new());
+    while world.next_turn(200).await {
+        if let Ok(Credentials::Token(token)) = Client::with_password(&world, "guest").log_in().await {
+            tokens.extend(token.split_once('.').map(|(prefix, _)| prefix.to_owned()));
+        }
+        world.think(2000).await;
+        let (name, password) = ("guest".into(), PASSWORD.into());
+        let change = pb::AuthUserChangePasswordRequest { name, password, hashed_password: String::new() };
+        let changed = root.call("UserChangePassword", async |caller| {
+            auth::user_change_password(caller, change).await?;
+            Ok(caller.view()?.state.applied)
+        });
+        if let Ok(by) = changed.await {
+            world.invariants.borrow_mut().dead_tokens.extend(tokens.drain(..).map(|token| (token, by)));
+        }
     }
 }
 
