@@ -40,7 +40,7 @@ pub const MODES: &[Mode] = &[
     mode("liveness", 120, liveness::run, "Clusters whose faults stay, compared with plain Raft"),
     mode("backup", 40, backup::run, "Restores after wrong clocks, clones and faults of the target"),
     mode("standby", 190, backup::site_loss::run, "Standbys through faults and the loss of their primary"),
-    mode("switchover", 40, switch_over, "Switchovers under load and faults, with a distant target"),
+    mode("switchover", 45, switch_over, "Switchovers under load and faults, with a distant target"),
     mode("stateful-set", 33, |seed| stateful_set::run(seed, None), "Members that follow a StatefulSet"),
 ];
 

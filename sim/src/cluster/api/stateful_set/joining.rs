@@ -40,12 +40,8 @@ impl Release {
     /// Takes one step. Returns whether the pod's volume now belongs to a new learner.
     pub fn join(&mut self, slot: usize) -> Result<bool, Text> {
         let ordinal = self.slots[slot].ordinal;
-        // Until its next step.
-        self.shared
-            .world
-            .waiting
-            .borrow_mut()
-            .insert(urls_of(ordinal).remove(0), self.cluster.now + SECOND_NS);
+        let next_step_at = self.cluster.now + SECOND_NS;
+        self.shared.world.waiting.borrow_mut().insert(urls_of(ordinal).remove(0), next_step_at);
         let Some(members) = &self.list_members() else { return Ok(false) };
         let (peer_urls, healthy) = (urls_of(ordinal), &self.healthy());
         match Replacement::of_self(&peer_urls, None, members).next_of_self(Observation { members, healthy }) {

@@ -91,6 +91,8 @@ pub struct Checks {
     active_seals: Vec<u32>,
     /// When the primary was last sealed.
     pub sealed_at: u64,
+    /// Its auth store then, while it is sealed.
+    sealed_auth: Option<std::sync::Arc<auth::Auth>>,
     pub handed_to: Option<u32>,
     /// An `Unseal` request has reached the primary.
     pub may_be_unsealed: bool,
@@ -101,8 +103,9 @@ pub struct Checks {
 
 impl Checks {
     pub fn acknowledge(&mut self, write: Write, revision: i64, now: u64) {
-        if matches!(write, Write::Put { .. }) {
-            self.put_times.push(now);
+        self.put_times.extend(matches!(write, Write::Put { .. }).then_some(now));
+        if let (Write::AddRole(name), Some(auth), None) = (&write, &self.sealed_auth, self.promoted) {
+            assert!(auth.roles().any(|role| role == name), "{name} follows the seal, and is acknowledged");
         }
         self.revision = self.revision.max(revision);
         self.acknowledged.push((write, revision));
@@ -128,6 +131,12 @@ impl Checks {
                 "the primary serves {what} that began {} ms after the promotion",
                 (began - at) / 1_000_000
             )),
+            // A leader renews leases until it has applied the seal itself.
+            (Place::Primary, _)
+                if self.sealed_auth.is_some() && began > self.sealed_at && what != "a LeaseKeepAlive" =>
+            {
+                Err(format!("a sealed primary serves {what}"))
+            }
             (Place::Standby(number), promoted) if promoted.is_none_or(|it| it.standby != number) => {
                 Err(format!("a standby serves {what} before its promotion"))
             }
@@ -167,8 +176,13 @@ impl Checks {
         if self.handed_to.is_some() && (is_lifted || handed_to != self.handed_to) {
             return Err("a handover was undone".into());
         }
-        if self.active_seals.is_empty() && !active.is_empty() {
-            self.sealed_at = now;
+        let others = active.len() + usize::from(seal::is_complete(&view.state.alarms));
+        if view.state.alarms.iter().filter(|it| it.is_seal()).count() - others > active.len().min(1) {
+            return Err("the primary was handed over twice, or without a seal".into());
+        }
+        self.sealed_auth.take_if(|_| is_lifted);
+        if self.sealed_auth.is_none() && !active.is_empty() {
+            (self.sealed_at, self.sealed_auth) = (now, Some(view.state.auth.clone()));
         }
         if is_lifted && active.is_empty() {
             self.restart_ttls(member, now);

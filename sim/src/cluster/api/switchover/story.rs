@@ -49,10 +49,7 @@ impl TwoSites {
         self.await_state("the primary does not start", Self::is_primary_up)?;
         if self.shared.scenario.has_auth {
             self.complete("auth is not enabled", clients::enable_auth(self.shared.clone()))?;
-            self.complete(
-                "a seal by another user than root gets no response",
-                seal_as_app(self.shared.clone()),
-            )?;
+            self.complete("a forbidden seal gets no response", seal_as_app(self.shared.clone()))?;
         }
         let index = self.cluster.checker.last_committed();
         self.await_state("a standby does not follow", |sites| sites.standbys_follow(index))?;
@@ -184,15 +181,10 @@ impl TwoSites {
         let before_seal = checks.sealed_at - FULL_LOAD_NS..=checks.sealed_at;
         let puts = checks.put_times.iter().filter(|at| before_seal.contains(at)).count() as u64;
         let is_loaded = puts * SECOND_NS / FULL_LOAD_NS >= 900;
-        let kinds = [
-            ("switchovers", true),
-            (
-                "switchovers at full load with the slow target",
-                is_loaded && scenario.distance == Distance::SLOW,
-            ),
-            ("switchovers with auth", scenario.has_auth),
-        ];
-        kinds.into_iter().filter(|(_, is_of_kind)| *is_of_kind).for_each(|(name, _)| world.reach(name));
+        world.reach(if scenario.has_auth { "switchovers with auth" } else { "switchovers without auth" });
+        if is_loaded && scenario.distance == Distance::SLOW {
+            world.reach("switchovers at full load with the slow target");
+        }
         if scenario.has_faults {
             return Ok(());
         }
