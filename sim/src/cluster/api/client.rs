@@ -148,7 +148,10 @@ impl Client {
         let what = format!("{method} at {id} failed with \"{error}\"");
         let is_blocking = BLOCKING.contains(&method);
         // Contract C26 is about writes, which a login is not. It lets a member that removes itself respond so.
-        let is_exempt = method == "Authenticate" || method == "MemberRemove" && error == error::STOPPED;
+        // Lock and Campaign take several entries, and as in etcd fail with UNKNOWN, which no client retries.
+        let is_exempt = is_blocking && error.code == Code::Unknown
+            || method == "Authenticate"
+            || method == "MemberRemove" && error == error::STOPPED;
         if RETRYABLE.iter().any(|retryable| error == *retryable) && !is_exempt {
             world.invariants.borrow_mut().retryable.extend(rpc.proposed.iter().map(|id| (*id, what.clone())));
         }
