@@ -32,8 +32,8 @@ excuses! {
         "the run keeps at most ten entries for followers, so a healthy one can need a snapshot, which leaves the outcome of its writes unknown";
     UNNOTICED_LAG: "faults have delayed entries at an archiving member, which has not noticed",
         "entries carry no time, so it dates them by their arrival, and a restore to a time in between lacks them";
-    UNLINKED_TIMELINE: "a member on a new disk has begun a backup timeline",
-        "without a put that the old log has too, it looks like a cluster that was started empty, so a restore needs --timeline";
+    UNLINKED_TIMELINE: "a backup timeline has begun after a member was wiped or added",
+        "with no record of the old timeline and no put of its log, a cluster looks as if it was started empty, so a restore needs --timeline";
     UNKNOWN_FOUNDER: "a founder was wiped before its peers knew of its start",
         "to a peer that has not applied its client URLs it looks like a founder that starts late, which must be able to vote";
     UNKNOWN_CHANGE: "a disk was lost during a change of the voters",
@@ -42,6 +42,8 @@ excuses! {
         "it tells that only as leader, so a voter that has missed the commit can block every election, as among Go members";
     GO_SURVIVOR: "the survivor of two voters is Go etcd, and has a learner",
         "it does not tell whether the learner is being promoted, so the cluster waits for an operator; it has every committed entry";
+    GO_PARTNER: "one of two voters has a corrupt backend, and the other is Go etcd",
+        "Go etcd sends a snapshot only as leader, and may need that member to be elected or to commit; two Go members have no repair at all";
     HUNG_RELAY: "only a leader with a hung disk links the members",
         "it is Go etcd, which then sends nothing, or its Raft cache is so small that it must read the WAL; the others do all that they can without it";
     SOLE_COPY: "the only copy is corrupt",

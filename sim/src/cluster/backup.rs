@@ -4,7 +4,7 @@
 //! be of one history, and restore the newest state and earlier ones exactly.
 
 use super::rot::Counts;
-use super::sim_node::{SimNode, snap_dir};
+use super::sim_node::snap_dir;
 use super::{Cluster, SECOND_NS, Text};
 use crate::backup::EPOCH_US;
 use crate::backup::oracle::{State, holds, restore, verify};
@@ -41,7 +41,7 @@ pub(super) struct Archive {
     replayed_at: Vec<u64>,
     /// The highest revision that a member has reported as restorable.
     reported: i64,
-    /// A member that was wiped or added has begun a later timeline.
+    /// A later timeline has begun after a member was wiped or added.
     has_orphan: bool,
 }
 
@@ -105,6 +105,7 @@ impl Cluster {
                 .map(|it| (flushed, it.store.clone())),
             ..Host::default()
         };
+        let has_new_disk = self.nodes.iter().any(|node| node.joining.is_some());
         let (cluster, node) = (self.cluster_id(), &mut self.nodes[place]);
         let archive = self.archive.as_mut().expect("the run has a backup");
         let mut writer = node.backup.take().expect("its member has published a view");
@@ -117,7 +118,7 @@ impl Cluster {
         writer.step(&host);
         let reported = node.backup.insert(writer).feed.status(now).revision;
         let events = host.events.take();
-        let checked = archive.check_report(node, reported, &events, &mut self.counts);
+        let checked = archive.check_report(has_new_disk, reported, &events, &mut self.counts);
         let machine = node.machine.as_mut().expect("it serves");
         let applier = machine.member().applier();
         if applier.applied().0.0 == index
@@ -233,10 +234,10 @@ fn is_exact(
 }
 
 impl Archive {
-    /// `node` has logged `events`, and reports `revision` as restorable.
+    /// A member has logged `events`, and reports `revision` as restorable.
     fn check_report(
         &mut self,
-        node: &SimNode,
+        has_new_disk: bool,
         revision: i64,
         events: &[Event],
         counts: &mut Counts,
@@ -244,7 +245,7 @@ impl Archive {
         use Event::{ClockStepped, HistoryLost, OtherHistory, TimelineStarted, TimelineTaken};
         for event in events {
             match event {
-                TimelineStarted(name, _) => self.has_orphan |= node.joining.is_some() && name.number > 1,
+                TimelineStarted(name, _) => self.has_orphan |= has_new_disk && name.number > 1,
                 OtherHistory(_) if self.has_orphan => UNLINKED_TIMELINE.grant(counts),
                 HistoryLost(_) | OtherHistory(_) | TimelineTaken(..) | ClockStepped(_) => {
                     return Err(format!("raises a false alarm about the archive: {event:?}"));
