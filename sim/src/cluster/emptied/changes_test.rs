@@ -99,3 +99,16 @@ fn a_go_leader_is_asked_for_a_new_term() {
     assert!(cluster.counts.contains_key("new terms for a lost log"));
     assert_recovers(cluster, 3);
 }
+
+#[test]
+fn an_outdated_member_list_is_no_proof_of_a_lost_quorum() {
+    let mut cluster = calm(5, false);
+    let missing = cluster.nodes[2].id;
+    // Without it nothing commits.
+    cluster.nodes[2].machine.as_mut().unwrap().slow_wal(8 * SECOND_NS, cluster.now + SECOND_NS);
+    for place in [3, 4] {
+        cluster.empty(place, 0);
+        cluster.nodes[place].features.returns_to.as_mut().unwrap().retain(|member| member.id != missing);
+    }
+    assert_recovers(cluster, 5);
+}

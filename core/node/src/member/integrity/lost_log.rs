@@ -141,7 +141,9 @@ impl LostLog {
     fn fail_if_quorum_is_lost(&mut self, replica: &mut Replica, now: u64) {
         let peers = &replica.peers;
         self.lost_peers.retain(|id| !peers.announces(*id) && !peers.is_mute(*id));
-        let listed = voters_in(&self.loss.members);
+        // Voters may have been added since the loss.
+        let applied = replica.raft.voters().iter();
+        let listed = applied.fold(voters_in(&self.loss.members), Voters::with);
         self.lost_peers.extend(listed.iter().filter(|id| peers.is_recovering(*id)));
         let listed = listed.abstaining(|id| id == replica.settings.own || self.lost_peers.contains(&id));
         let (voters, lost) = (listed.len(), listed.len() - listed.count(|_| true));
