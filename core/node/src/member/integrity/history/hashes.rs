@@ -257,10 +257,11 @@ impl Round {
         let (took, Point { index, revision, .. }) = (now.saturating_sub(self.began_at), self.point);
         let (mut hopeless, logged) = (Vec::new(), if is_serving { FAILURES_LOGGED } else { FAILURES_MAX });
         if results.own.is_none() && !is_serving {
-            // A round asks one oxetcd peer, but without this member's own hash it would have failed with any of them. Counting it
+            // A round asks only some peers, but without this member's own hash it would have failed with any of them. Counting it
             // for all keeps the wait of a starting member from growing with the size of the cluster.
             for (_, peer) in peers.iter_mut().filter(|(id, _)| !self.request.peers.contains(id)) {
-                if peer.link.is_some() && !peer.shares_lineage(&replica.apply.digest) {
+                let is_awaited = peer.link.is_some() || (1..FAILURES_MAX).contains(&peer.hashes.failures);
+                if is_awaited && !peer.shares_lineage(&replica.apply.digest) {
                     peer.hashes.fail(false, now, took, tick_ns);
                 }
             }
