@@ -37,7 +37,7 @@ excuses! {
     UNKNOWN_FOUNDER: "a founder was wiped before its peers knew of its start",
         "to a peer that has not applied its client URLs it looks like a founder that starts late, which must be able to vote";
     UNKNOWN_CHANGE: "a disk was lost during a change of the voters",
-        "the survivors cannot tell whether the change took effect, so they wait for an operator; one of them has every committed entry";
+        "the survivors cannot tell whether the change took effect, so they wait for an operator; some disk has every committed entry";
     GO_DEADLOCK: "only Go etcd knows that a change of the voters is committed",
         "it tells that only as leader, so a voter that has missed the commit can block every election, as among Go members";
     GO_SURVIVOR: "the survivor of two voters is Go etcd, and has a learner",

@@ -112,15 +112,17 @@ impl Cluster {
         let (voters, commit) = (self.voters(), self.checker.last_committed());
         let has_loss = self.nodes.iter().any(|node| node.has_lost_log && voters.contains(&node.id));
         let has_learner = self.listed().count() > voters.len();
-        let (mut has_all, mut is_unaware, mut is_go) = (false, false, false);
+        let has_all = self.nodes.iter_mut().any(|node| node.wal_shows(|wal| wal.holds(commit, None)));
+        let (mut is_unaware, mut is_go) = (false, false);
         for node in self.nodes.iter_mut().filter(|node| !node.has_lost_log && voters.contains(&node.id)) {
-            has_all |= node.wal_shows(|wal| wal.holds(commit, None));
             is_go |= node.is_silent;
             for &(index, term) in self.checker.ledger.changes.range((node.seen.applied.0 + 1, 0)..) {
                 is_unaware |= index <= commit || node.wal_shows(|wal| wal.holds(index, Some(term)));
             }
         }
+        let has_rot = self.nodes.iter().any(|node| node.is_damaged && voters.contains(&node.id));
         match voters.len() {
+            2 if is_go && has_rot && has_all => Some(excuses::GO_PARTNER),
             _ if !has_all => None,
             _ if !has_loss => (is_unaware && self.nodes[0].is_silent).then_some(excuses::GO_DEADLOCK),
             2 if self.nodes.iter().any(|it| it.has_lost_log && it.promised.was_unknown) => {
