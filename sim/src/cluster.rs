@@ -76,6 +76,7 @@ fn run_preset(preset: Preset, seed: u64) -> Result<rot::Counts, String> {
 }
 
 /// What was wrong, in words.
+#[derive(Debug)]
 struct Text(String);
 
 impl From<String> for Text {
@@ -210,15 +211,10 @@ impl Cluster {
     fn explain(&self, Text(text): Text, what: &str) -> Text {
         // Without a text the wait has timed out; with one, something else went wrong meanwhile.
         let mut lines = if text.is_empty() { what.to_owned() } else { text };
-        for node in &self.nodes {
-            let status = node.machine.as_ref().map(|machine| machine.member().raft().describe().to_string());
-            lines += &format!(
-                "; {} {} {:?}: {}",
-                node.name,
-                node.id,
-                node.standing,
-                status.unwrap_or("down".into())
-            );
+        for SimNode { name, id, standing, machine, .. } in &self.nodes {
+            let status =
+                machine.as_ref().map_or("down".into(), |it| it.member().raft().describe().to_string());
+            lines += &format!("; {name} {id} {standing:?}: {status}");
         }
         Text(lines)
     }
@@ -438,7 +434,8 @@ impl Cluster {
         self.trace(|| format!("{} {} starts", self.nodes[place].name, self.nodes[place].id));
         self.reach(Moment::Boot, place);
         let node = &mut self.nodes[place];
-        node.start(self.now, &self.shape, driving)?;
+        let excuse = std::mem::take(&mut node.has_lost_only_copy).then_some(crate::excuses::SOLE_COPY);
+        node.start(self.now, &self.shape, driving).inspect_err(|_| self.excuse = excuse)?;
         if let Some(machine) = &node.machine {
             let applied = machine.member().applier().applied().0;
             if applied < node.stopped_at {

@@ -68,9 +68,6 @@ impl Checker {
     }
 
     /// Looks at a member after it has done something.
-    ///
-    /// # Errors
-    /// In words: what does not hold.
     pub fn look(&mut self, node: &mut SimNode) -> Result<(), String> {
         let Some(machine) = &node.machine else { return Ok(()) };
         let (status, raft, id) = (machine.member().status(), machine.member().raft(), node.id);
@@ -167,30 +164,27 @@ impl Checker {
                 continue;
             }
             // What is compacted is in its state machine, which is compared by itself.
-            let Some(own) = raft.term_of(LogIndex(*index)) else {
-                if raft.status().last.0 < *index {
-                    return Err(format!("{id} leads term {term} without entry {index}, which is committed"));
-                }
-                continue;
-            };
-            if own != committed.term {
-                return Err(format!(
-                    "{id} leads term {term} with another entry {index} than the committed one"
-                ));
+            if raft
+                .term_of(LogIndex(*index))
+                .map_or(raft.status().last.0 < *index, |own| own != committed.term)
+            {
+                return Err(format!("{id} leads term {term} without entry {index}, which is committed"));
             }
         }
         Ok(())
     }
 
     /// Compares the state with that of others that have applied as much.
-    ///
-    /// # Errors
-    /// In words: what differs.
     pub fn compare(&mut self, id: MemberId, view: &View) -> Result<(), String> {
         if view.state.applied.0.is_multiple_of(STATE_EVERY) { self.compare_always(id, view) } else { Ok(()) }
     }
 
-    /// The same at whichever entry the view shows.
+    /// Whether a member has shown this very state.
+    pub fn knows(&self, view: &View) -> bool {
+        self.states.get(&view.state.applied.0).is_some_and(|(known, _)| hash_of(view) == Ok(*known))
+    }
+
+    /// Compares at whichever entry the view shows.
     pub fn compare_always(&mut self, id: MemberId, view: &View) -> Result<(), String> {
         let (applied, hash) = (view.state.applied.0, hash_of(view)?);
         let (known, other) = *self.states.entry(applied).or_insert((hash, id));

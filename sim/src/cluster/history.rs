@@ -7,6 +7,7 @@
 use super::checker::Checker;
 use super::clients::Clients;
 use super::rot::Counts;
+use super::runtime::hash_at;
 use super::sim_node::SimNode;
 use super::{Cluster, Preset, SECOND_NS, Text};
 use crate::machine::Seen;
@@ -32,10 +33,8 @@ pub(super) struct Oracle {
     puts: BTreeSet<(usize, RequestId)>,
     /// With the oldest revision of the key that each may return.
     reads: BTreeMap<(usize, RequestId), i64>,
-    /// The members that a peer has logged as having another history.
+    /// The members that a server log names as having another history.
     pub differing: BTreeSet<MemberId>,
-    /// The members that differ, and keep running for etcd's corruption checks.
-    pub awaiting_alarm: BTreeSet<MemberId>,
 }
 
 /// Runs the cluster of `seed`.
@@ -82,14 +81,18 @@ impl Cluster {
     fn restore_different_ages(&mut self) -> Result<(), Text> {
         self.count("restores of different ages");
         let (places, mut copies) = (self.shuffled_places(), Vec::new());
-        for place in &places {
+        // Terms alone reveal most forks. They do not if one election separates the quorum's copies from the others.
+        let reuses_term = self.rng.chance(1, 2);
+        for (age, place) in places.iter().enumerate() {
             copies.push(self.nodes[*place].disk.kill());
-            for _ in 0..self.rng.below(3) {
+            let spans = if reuses_term { u64::from(age == places.len() / 2) } else { self.rng.below(3) };
+            for _ in 0..spans {
+                if let Some(leader) = self.leader().filter(|_| reuses_term || self.rng.chance(1, 2)) {
+                    let to = places[usize::from(places[0] == leader)];
+                    self.tell(leader, node::Input::TransferLeader(self.nodes[to].id))?;
+                }
                 let pause = self.rng.below(SECOND_NS);
                 self.run_until(self.now + pause)?;
-                if self.rng.chance(1, 2) {
-                    self.transfer_leadership()?;
-                }
             }
         }
         self.stop_old_clients();
@@ -130,7 +133,8 @@ impl Cluster {
         // A slow client leaves the new history shorter than the one that was lost.
         let pause = if self.rng.chance(1, 2) { SECOND_NS / 30 } else { SECOND_NS / 2 };
         let until = self.now + 20 * SECOND_NS + self.plan.features.hash_rounds_ns();
-        let writes_from = crate::shape::pick(&mut self.rng, &[0, 0, self.now + 2 * SECOND_NS, u64::MAX]);
+        let writes_from =
+            crate::shape::pick(&mut self.rng, &[0, u64::MAX, self.now + 2 * SECOND_NS, u64::MAX]);
         let busy_until = self.now + 10 * SECOND_NS;
         while self.now < until {
             self.run_until(self.now + if self.now < busy_until { pause } else { SECOND_NS })?;
@@ -147,20 +151,10 @@ impl Cluster {
             let serving = cluster.nodes.iter().filter(|node| node.serves());
             let mut applied = serving.clone().filter_map(|node| Some(node.view.as_ref()?.state.applied));
             let first = applied.next();
-            // Nobody can tell a Go member that it differs. Its peers ignore it, so that it never becomes ready.
-            let is_ignored = |node: &SimNode| {
-                node.is_silent
-                    && cluster.rolled_back.as_ref().is_some_and(|it| it.differing.contains(&node.id))
-            };
-            // etcd's corruption checks need a member whose keys differ to keep running. It must not serve them.
-            let awaits_alarm = |node: &SimNode| {
-                node.standing == Standing::Suspended
-                    && cluster.rolled_back.as_ref().is_some_and(|it| it.awaiting_alarm.contains(&node.id))
-            };
             applied.all(|other| Some(other) == first)
                 && serving.count() > cluster.voters().len() / 2
                 && cluster.nodes.iter().all(|node| {
-                    node.serves() || node.is_gone || node.is_fenced || is_ignored(node) || awaits_alarm(node)
+                    node.serves() || node.is_gone || node.is_fenced || cluster.must_stay_out(node)
                 })
         };
         self.run_until_done(self.now + 5 * SECOND_NS, is_settled)
@@ -172,6 +166,27 @@ impl Cluster {
             return Err(self.explain(String::new().into(), "no write succeeds after the rollback"));
         }
         Ok(())
+    }
+
+    /// Whether `node` has another history and cannot be fenced: nobody can tell Go etcd, and etcd's corruption checks need a running
+    /// member. The simulator compares the states itself, and a server log must name the member too.
+    fn must_stay_out(&self, node: &SimNode) -> bool {
+        let serving = self
+            .nodes
+            .iter()
+            .find(|other| other.serves())
+            .and_then(|it| it.view.as_ref().zip(it.machine.as_ref()));
+        let (Some(oracle), Some(view), Some(own), Some((right, peer))) =
+            (&self.rolled_back, &node.view, &node.machine, serving)
+        else {
+            return false;
+        };
+        let ((index, term), revision) = (own.member().applier().applied(), view.state.store.revision());
+        let differs = !oracle.states.knows(view)
+            || peer.member().raft().term_of(index) != Some(term)
+            || hash_at(view, revision) != hash_at(right, revision);
+        let awaits_alarm = self.plan.features.has_corruption_checks && node.standing == Standing::Suspended;
+        differs && (node.is_silent || awaits_alarm) && oracle.differing.contains(&node.id)
     }
 
     pub(super) fn oracle(&mut self) -> &mut Oracle {

@@ -132,6 +132,11 @@ impl Plan {
         plan.draw_settings(rng);
         plan.draw_faults(preset, rng);
         (plan.clients, plan.load) = (pick(rng, &[1, 1, 2, 3]), Load::draw(rng));
+        let has_go = plan.features.has_silent_member || plan.features.all_are_silent;
+        if preset == Preset::With(Family::Rot) && !plan.features.is_chart && !has_go && rng.chance(1, 3) {
+            // The hardest repair: the WAL does not reach back, and nothing commits without the damaged member.
+            (plan.members, plan.snapshots, plan.flags.retention.wals) = (2, (pick(rng, &[1, 4]), 0), 1);
+        }
         if preset == Preset::History {
             // Digests settle most differences at once, so the other ways need more runs.
             plan.features.loses_history_files |= rng.chance(1, 2);
@@ -200,6 +205,9 @@ impl Plan {
         }
         // Go members compare no history, and recover no Raft log.
         self.features.all_are_silent &= !restores && !self.freezes && !self.has(Family::Wipe);
+        // The slowest hashes matter only if members need them, and compactions spoil them.
+        self.features.loses_history_files |= self.features.hash_ns > 10 * SECOND_NS;
+        self.features.auto_compaction |= self.features.hash_ns > 10 * SECOND_NS;
         self.features.auto_rejoin |= self.has(Family::Rejoin);
         self.features.auto_maintenance |= self.finale == Finale::ReclaimSpace;
         if self.has(Family::Rot) && self.members == 1 {

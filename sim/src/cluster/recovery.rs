@@ -12,6 +12,7 @@ impl Cluster {
         node.recovering = node.machine.take().map(|machine| Box::new(machine.into_runtime()));
         (node.view, node.seen) = Default::default();
         // Clients stay connected.
+        node.may_be_unverified = true;
         if let Some(host) = self.host(place) {
             host.begin_install();
         }
@@ -110,10 +111,6 @@ impl Cluster {
                 self.nodes[place].starts_at = Some(self.now);
                 self.count("crashes during repair");
                 Ok(())
-            }
-            node::End::Failed(reason) if node.has_lost_only_copy => {
-                self.excuse = Some(crate::excuses::SOLE_COPY);
-                Err(reason.into())
             }
             end => self.ended(place, &End::of(end)),
         }

@@ -21,6 +21,9 @@ impl Cluster {
         if observed.counts.contains(&Machine::SCRUB_FINDINGS) && !node.is_damaged && !node.has_faults {
             return Err(format!("the scrub of {} finds corruption on a sound disk", node.name).into());
         }
+        if observed.counts.contains(&"members that serve unverified") && !node.may_be_unverified {
+            return Err(format!("{} serves unverified before any comparison has ended", node.name).into());
+        }
         if node.standing == Standing::Repairing {
             node.view = None;
         }
@@ -37,7 +40,7 @@ impl Cluster {
                     if self.rolled_back.is_some() && self.plan.features.has_corruption_checks =>
                 {
                     let id = self.nodes[place].id;
-                    self.oracle().awaiting_alarm.insert(id);
+                    self.oracle().differing.insert(id);
                     self.count("members left to the alarm");
                 }
                 _ if self.rolled_back.is_some() => self.count("differences found"),
@@ -72,11 +75,7 @@ impl Cluster {
     }
 
     pub(super) fn fetch_hashes(&mut self, place: usize, request: HashRequest) -> Result<(), Text> {
-        let (own, paused_until) = (self.nodes[place].id, self.nodes[place].paused_until);
-        if paused_until > self.now {
-            self.mail(paused_until, Parcel::Hashes(self.process(place), request));
-            return Ok(());
-        }
+        let own = self.nodes[place].id;
         let of_peer = |member: &types::MemberId| {
             let peer = self.place_of(own, *member).filter(|_| !self.cut.contains(&(*member, own)))?;
             let view = self.nodes[peer].view.as_ref()?;
@@ -97,6 +96,7 @@ impl Cluster {
         let unreachable = request.peers.iter().copied().filter(is_cut).collect();
         let results =
             results.with_caught_up(caught_up.map(|node| node.id).collect()).with_unreachable(unreachable);
+        self.nodes[place].may_be_unverified = true;
         self.count("comparisons by HashKV");
         if self.plan.features.hash_ns > 0 {
             self.count("slow hashes");
@@ -109,6 +109,13 @@ impl Cluster {
 
     /// Whether `message` is one of oxetcd's own, and its sender or receiver plays Go etcd.
     pub(super) fn is_unheard(&self, place: usize, message: &Message) -> bool {
+        // An impossible acknowledgement would make the stand-in ignore its sender, which Go etcd never does.
+        if self.rolled_back.is_some() && message.r#type() == MessageType::MsgAppResp && !message.reject {
+            let go = self.nodes.iter().find(|node| node.id.0 == message.to && node.is_silent);
+            return go
+                .and_then(|node| node.machine.as_ref())
+                .is_some_and(|it| message.index > it.last_index().0);
+        }
         message.r#type() == MessageType::MsgSnapStatus
             && (self.nodes[place].is_silent
                 || self.nodes.iter().any(|node| node.id.0 == message.to && node.is_silent))
@@ -124,7 +131,7 @@ impl Cluster {
 }
 
 /// HashKV as a member serves it.
-fn hash_at(view: &View, revision: i64) -> Option<HashAnswer> {
+pub(super) fn hash_at(view: &View, revision: i64) -> Option<HashAnswer> {
     if let Some(kept) = view.compaction_hashes.iter().find(|kept| kept.revision == revision) {
         return Some(HashAnswer {
             hash: kept.hash,

@@ -28,6 +28,7 @@ pub struct Progress {
 }
 
 /// A place in the cluster.
+#[derive(Default)]
 pub struct SimNode {
     pub id: MemberId,
     pub name: String,
@@ -85,6 +86,8 @@ pub struct SimNode {
     pub has_lost_log: bool,
     /// It is a sole member, and the newest meta page of its backend was overwritten with an older one.
     pub has_lost_only_copy: bool,
+    /// This process has ended a comparison by HashKV, or has replaced its backend while clients stayed connected.
+    pub may_be_unverified: bool,
     /// It goes on alone when it starts.
     pub forces_new_cluster: bool,
     /// Counts the starts.
@@ -101,63 +104,13 @@ pub struct SimNode {
 impl SimNode {
     /// A place that nobody has sat in yet; with `joining` it is not among those who found the cluster.
     pub fn new(name: &str, founders: &[(String, Vec<String>)], joining: Option<Joining>) -> Self {
-        let id = joining.map_or_else(
-            || {
-                let urls = founders.iter().find(|(founder, _)| founder == name).map(|(_, urls)| urls.clone());
-                membership::member_id(&urls.unwrap_or_default(), TOKEN, None)
-            },
-            |joining| joining.member,
-        );
-        Self {
-            id,
-            name: name.to_owned(),
-            disk: MemDisk::new(),
-            machine: None,
-            is_damaged: false,
-            damaged_at: LogIndex(0),
-            shown: LogIndex(0),
-            recovering: None,
-            recovers_at: None,
-            features: Features::default(),
-            overload: None.into(),
-            standing: Standing::Starting,
-            backup: None,
-            must_reach: None,
-            is_rolled_back: false,
-            is_fenced: false,
-            is_silent: false,
-            view: None,
-            watcher: None,
-            seen: Progress::default(),
-            paused_until: 0,
-            batch_at: None,
-            starts_at: Some(0),
-            is_gone: false,
-            has_faults: false,
-            is_stopping: false,
-            stopped_at: LogIndex::default(),
-            connected: Vec::new(),
-            promised: Promised::default(),
-            durable: Durable::default(),
-            old_copy: None,
-            published_at: None,
-            has_lost_log: false,
-            has_lost_only_copy: false,
-            forces_new_cluster: false,
-            life: 0,
-            timing: Timing::default(),
-            founders: founders.to_vec(),
-            joining,
-            has_lost_wal: false,
-            catch_up_entries: 0,
-            policy: node::Policy::default(),
-        }
+        let urls = founders.iter().find(|(founder, _)| founder == name).map_or(&[][..], |(_, urls)| urls);
+        let id = joining.map_or_else(|| membership::member_id(urls, TOKEN, None), |joining| joining.member);
+        let (name, founders) = (name.to_owned(), founders.to_vec());
+        Self { id, name, founders, joining, starts_at: Some(0), ..Self::default() }
     }
 
     /// Whether consensus has the members that clients are shown, in the same parts.
-    ///
-    /// # Errors
-    /// In words.
     pub fn compare_voters(&self) -> Result<(), String> {
         let Some(machine) = &self.machine else { return Ok(()) };
         let cluster = machine.member().applier().cluster();
@@ -238,9 +191,6 @@ impl SimNode {
     }
 
     /// Starts the member at time `now`.
-    ///
-    /// # Errors
-    /// In words, if it does not start.
     pub fn start(&mut self, now: u64, shape: &Shape, driving: Driving) -> Result<(), String> {
         self.life += 1;
         self.features.entropy = self.life;
@@ -337,8 +287,7 @@ impl SimNode {
         (self.view, self.shown) = Default::default();
         self.watcher = None;
         self.backup = None;
-        self.has_faults = false;
-        self.is_stopping = false;
+        (self.has_faults, self.is_stopping, self.may_be_unverified) = (false, false, false);
         self.connected.clear();
         self.durable = Durable::default();
         self.disk = disk;
