@@ -51,6 +51,8 @@ struct World {
     newest: Newest,
     /// Some timeline never took the place of another.
     has_had_rivals: bool,
+    /// By so much, objects may expire early after a boot with the clock ahead.
+    early_expiry_ns: u64,
     /// Of each hundred steps, in so many a running cluster gets a request.
     load: u64,
     counts: Counts,
@@ -114,6 +116,7 @@ impl World {
             production: 0,
             newest: Newest::Clear,
             has_had_rivals: false,
+            early_expiry_ns: 0,
             load: 0,
             counts,
         }
@@ -136,6 +139,9 @@ impl World {
     }
 
     fn reboot(&mut self, clock: Error) -> Result<(), String> {
+        if clock.seconds > 0 {
+            self.early_expiry_ns = 2 * (self.settings.base_interval_ns + MAX_LAG_NS);
+        }
         self.sites[self.production].boot(self.now, &self.store, &self.settings, clock, &mut self.rng)
     }
 

@@ -219,7 +219,8 @@ impl World {
         for site in &mut self.sites {
             let due = state_at(site, due_at).filter(|_| site.is_running() && site.undisturbed_at < due_at);
             site.archived.extend(due.map(|state| (due_at, state.revision)));
-            site.archived.retain(|(at, _)| retention_ns == 0 || now - at < retention_ns);
+            site.archived
+                .retain(|(at, _)| retention_ns == 0 || now - at + self.early_expiry_ns < retention_ns);
             let reported = site.statuses(now).map(|it| (now, it.revision)).max().filter(|it| it.1 > 0);
             for (at, revision) in site.archived.iter().chain(&reported) {
                 if !all.iter().any(|it| site.timelines.contains(&it.name) && holds(it, *revision)) {
@@ -315,9 +316,7 @@ impl World {
                     .flat_map(|it| self.writers_of(it))
                     .flat_map(|site| states_of(site, revision));
                 if others.any(|other| other.pairs != state.pairs) {
-                    return Err(format!(
-                        "{restoration:?} was chosen although another cluster had other keys"
-                    ));
+                    return Err(format!("{restoration:?} was chosen over a cluster with other keys"));
                 }
                 Ok("exact restores")
             }

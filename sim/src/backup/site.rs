@@ -113,17 +113,14 @@ impl Site {
 
     /// A cluster on a snapshot of this one's volume.
     pub fn copy(&self, number: usize) -> Self {
-        let (states, doubts) = (self.states.clone(), self.doubts.clone());
-        let copied_on = self.timelines.last().copied();
-        let undated_since = self.oldest_unarchived().or(self.undated_since);
         Self {
-            states,
-            doubts,
+            states: self.states.clone(),
+            doubts: self.doubts.clone(),
             shown_twice: self.shown_twice.clone(),
             repeated_us: self.repeated_us.clone(),
             has_uncorrected_times: self.has_uncorrected_times,
-            copied_on,
-            undated_since,
+            copied_on: self.timelines.last().copied(),
+            undated_since: self.oldest_unarchived().or(self.undated_since),
             ..Self::with_disk(number, self.disk.kill())
         }
     }

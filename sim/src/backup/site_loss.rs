@@ -104,10 +104,7 @@ impl Sites {
             {
                 let (state, _) = self.second.state()?;
                 if !states[due.unwrap_or(0)..].iter().any(|(_, known)| **known == state) {
-                    return Err(format!(
-                        "the standby reports less lag than it has: {:?}",
-                        self.second.status(now)
-                    ));
+                    return Err(format!("the standby understates its lag: {:?}", self.second.status(now)));
                 }
                 return self.expect_refusal(Wish::default(), "still archiving");
             }
