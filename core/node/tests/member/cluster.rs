@@ -704,3 +704,38 @@ fn a_candidate_with_an_older_log_does_not_keep_a_member_with_a_stretched_timeout
     one.pass_to(20 * SECOND);
     assert_eq!(one.count(MessageType::MsgVote), 0, "it still gives its own votes the time that they took");
 }
+
+#[test]
+fn a_leader_tells_a_member_that_it_ignores_of_the_conflict() {
+    let (mut one, m3) = (One::boot(), member_id("m3"));
+    one.win_election();
+    one.member.handle(Input::Connections(vec![(m3, 0)]));
+    one.receive(history_report("m3", 3));
+    one.receive(Message { r#type: MessageType::MsgAppResp as i32, index: 100, ..one.answer(m3) });
+    one.pass_to(one.now + 2 * SECOND);
+    // Field 9 of a report, with the member and an index.
+    let conflict = [b"\x4a\x0b\x09".as_slice(), &m3.0.to_le_bytes()].concat();
+    let mut contexts = one.sent.iter().filter_map(|message| message.context.as_ref());
+    assert!(contexts.any(|context| context.windows(conflict.len()).any(|bytes| bytes == conflict)));
+}
+
+#[test]
+fn a_repair_request_tells_the_other_of_two_what_is_committed() {
+    let mut one = One::boot_with(&["default", "m2"]);
+    let entries = vec![Entry { term: 2, index: 3, ..Entry::default() }];
+    one.receive(Message {
+        r#type: MessageType::MsgApp as i32,
+        log_term: 1,
+        index: 2,
+        commit: 2,
+        entries,
+        ..heartbeat()
+    });
+    one.receive(Message {
+        context: Some("oxetcd-repair".into()),
+        log_term: 2,
+        index: 3,
+        ..history_report("m2", 0)
+    });
+    assert_eq!(one.member.status().commit, LogIndex(3));
+}

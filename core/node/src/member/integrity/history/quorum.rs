@@ -195,6 +195,13 @@ mod tests {
     }
 
     #[test]
+    fn idle_peers_need_to_agree_only_up_to_the_end_of_their_logs() {
+        let difference = Difference::Log { index: LogIndex(12) };
+        let [one, other] = [3, 2].map(|other| peer(Relation::Differs(difference), 2, &[(other, 9)]));
+        assert!(sides_with((MemberId(2), &one), difference, (MemberId(3), &other)));
+    }
+
+    #[test]
     fn a_recovering_voter_decides_no_dispute() {
         let differs = Relation::Differs(Difference::Digest { index: LogIndex(5) });
         for peers in [
