@@ -22,6 +22,7 @@ pub(crate) mod supervisor;
 pub(crate) mod timers;
 
 use crate::member::applying::apply_stage::ApplyStage;
+use crate::member::applying::commit_age::CommitAge;
 use crate::member::carry_over::CarryOver;
 use crate::member::durability::log::{LogStage, LogTask};
 use crate::member::durability::log_retention::LogRetention;
@@ -73,6 +74,7 @@ const UNCOMMITTED_BYTES_MIN: u64 = 16 << 20;
 pub struct Member {
     replica: Replica,
     ticker: Ticker,
+    commit_age: CommitAge,
     persistence: Persistence,
     write_batch: WriteBatch,
     proposals: Proposals,
@@ -113,6 +115,7 @@ impl Member {
         let mut internal = InternalProposals::new(&settings.policy);
         internal.orphaned_alarms = orphaned_alarms;
         Self {
+            commit_age: CommitAge::default(),
             ticker: Ticker::new(&settings.timing),
             internal,
             replica: Replica::new(settings, ids, raft, apply),
@@ -349,6 +352,11 @@ impl Member {
         )
     }
 
+    /// The last entry that may have been committed seconds before this member learned of that.
+    pub fn late_until(&self) -> LogIndex {
+        self.commit_age.late_until()
+    }
+
     /// Its WAL, until the next boot.
     pub fn wal(&self) -> crate::LiveWal {
         crate::LiveWal(self.persistence.files())
@@ -402,6 +410,7 @@ impl Member {
             }
             self.feed_raft(now);
             let has_news = self.take_from_raft(now);
+            self.commit_age.advance(&self.replica.raft, now);
             // Followers learn the commit index first, so that all members apply at the same time.
             if !self.replica.outbox.is_empty() && self.replica.apply.has_entries() {
                 return;

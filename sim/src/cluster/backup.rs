@@ -37,8 +37,8 @@ pub(super) struct Archive {
     states: BTreeMap<u64, State>,
     /// When any member first showed each entry.
     shown_at: Vec<u64>,
-    /// The wall times at which members applied entries during their start.
-    replayed_at: Vec<u64>,
+    /// The network has held messages back for seconds.
+    has_stragglers: bool,
     /// The highest revision that a member has reported as restorable.
     reported: i64,
     /// A later timeline has begun after a member was wiped or added.
@@ -57,8 +57,8 @@ impl Cluster {
         let (Some(machine), Some(archive)) = (&node.machine, &mut self.archive) else { return };
         let count = archive.shown_at.len().max(machine.member().applier().applied().0.0 as usize + 1);
         archive.shown_at.resize(count, self.now);
-        let Backup { feed, archiver, .. } = node.backup.get_or_insert_default();
-        archive.replayed_at.extend(archiver.is_none().then_some(wall_us(self.now, place)));
+        let Backup { feed, .. } = node.backup.get_or_insert_default();
+        archive.has_stragglers |= self.plan.stragglers > 0;
         feed.booted(machine.member());
         feed.record(machine.member(), self.now, 1000 * wall_us(self.now, place));
     }
@@ -154,7 +154,12 @@ impl Cluster {
     }
 
     /// Segments hold only committed entries, and date them closely unless they say that they cannot.
-    fn check_segments(&mut self, store: &Objects, shown_at: &[u64], replayed_at: &[u64]) -> Result<(), Text> {
+    fn check_segments(
+        &mut self,
+        store: &Objects,
+        shown_at: &[u64],
+        has_stragglers: bool,
+    ) -> Result<(), Text> {
         for (name, object) in store.objects.lock().iter().filter(|(name, _)| name.ends_with(".log")) {
             let Segment { entries, marks, .. } = Segment::decode(object)?;
             for &Entry { index, term, .. } in &entries {
@@ -164,9 +169,7 @@ impl Cluster {
                 let mark = marks[marks.partition_point(|mark| mark.index < index)];
                 let error_ms = mark.time_us.abs_diff(wall_us(shown_at[index as usize], 0)) / 1000;
                 if error_ms > DATING_ERROR_MS_MAX && !mark.is_late {
-                    if replayed_at.contains(&mark.time_us)
-                        || self.summary.lost + self.summary.disturbances == 0
-                    {
+                    if !has_stragglers || error_ms > 2 * DATING_ERROR_MS_MAX {
                         return Err(
                             format!("the archive dates entry {index} wrongly by {error_ms} ms").into()
                         );
@@ -184,9 +187,9 @@ impl Cluster {
         let Some(archive) = &self.archive else { return Ok(()) };
         let newest = *archive.states.keys().next_back().expect("a member has served");
         self.await_archive(&archive.store.clone(), newest)?;
-        let Archive { store, states, has_orphan, shown_at, replayed_at, .. } =
+        let Archive { store, states, has_orphan, shown_at, has_stragglers, .. } =
             self.archive.take().expect("it was there above");
-        self.check_segments(&store, &shown_at, &replayed_at)?;
+        self.check_segments(&store, &shown_at, has_stragglers)?;
         let timelines = store.timelines();
         for timeline in &timelines {
             if let Some(problem) = verify(&store, timeline)?.first() {
@@ -282,6 +285,20 @@ mod tests {
     fn a_follower_does_not_date_what_it_missed_in_a_short_partition() {
         let (cluster, leader) = calm_with(Drawn::default());
         check_dating(cluster, (leader + 1) % 3, |cluster, place| drop(cluster.partition(place, [0, 8])));
+    }
+
+    #[test]
+    fn a_follower_that_gets_only_heartbeats_does_not_date_what_it_missed() {
+        let (cluster, leader) = calm_with(Drawn::default());
+        check_dating(cluster, (leader + 1) % 3, |cluster, place| {
+            // It misses an append, and the leader never hears its rejection of the next.
+            cluster
+                .partition(place, [8, 8])
+                .and_then(|()| cluster.run_until(cluster.now + SECOND_NS / 5))
+                .unwrap();
+            cluster.cut.retain(|(_, to)| *to != cluster.nodes[place].id);
+            cluster.connections_at = cluster.now + 4 * SECOND_NS;
+        });
     }
 
     #[test]

@@ -97,7 +97,7 @@ impl State {
         // Nothing is committed without a sole voter, and it responds only after it has applied.
         let is_sole_voter =
             || raft.own_term_start <= raft.last && member.applier().cluster().voters().nth(1).is_none();
-        (now < self.catches_up_until || is_slow) && !is_sole_voter()
+        (now < self.catches_up_until || is_slow || self.applied.0 < member.late_until()) && !is_sole_voter()
     }
 
     /// After a freeze, the member applies what the others have committed meanwhile.
