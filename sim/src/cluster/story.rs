@@ -167,8 +167,16 @@ impl Cluster {
         .map_err(|text| self.explain(text, "a request gets no response without faults"))?;
         self.holders.stop();
         self.stop_leader()?;
-        self.run_until_done(self.now + leases::ALL_GONE_NS, |it| it.leader().is_some() && !it.has_leases())
-            .map_err(|text| self.explain(text, "leases that nobody renews do not expire"))
+        // Each new leader extends the leases.
+        let (began, terms) = (self.now, self.checker.leaders());
+        let deadline = |it: &Self| began + leases::ALL_GONE_NS * (1 + (it.checker.leaders() - terms).min(2));
+        self.run_until_done(u64::MAX, |it| {
+            it.leader().is_some() && !it.has_leases() || it.now > deadline(it)
+        })?;
+        if self.now > deadline(self) {
+            return Err(self.explain(String::new().into(), "leases that nobody renews do not expire"));
+        }
+        Ok(())
     }
 
     /// Shuts the leader down: another member must lead before any election timeout ends.
