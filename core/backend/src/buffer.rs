@@ -168,7 +168,7 @@ impl Frozen {
     }
 
     /// Splits the buffer in two: the small buckets with the consistent index, and the `key` bucket. Committing them separately violates
-    /// contract C5; the simulator injects that bug to prove that it detects it.
+    /// contract C5, so this is only for tests that inject that bug.
     #[doc(hidden)]
     pub fn apart(&self) -> [Arc<Self>; 2] {
         let part = |segment: Arc<Segment>, changes: Changes| {
