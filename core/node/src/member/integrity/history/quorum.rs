@@ -110,7 +110,10 @@ fn sides_with(
         return is_vouched_for || !sends_reports && has_same_hash;
     }
     // This member could not compare itself with `other`. The opponent's word counts, if `other` confirms it where it can.
-    is_vouched_for && !other.agrees_at(index) && (!sends_reports || other.vouches_for(opponent_id, index))
+    // Of Go etcd the opponent knows only a hash of the keys, which both Raft logs may have produced.
+    let is_confirmed =
+        if sends_reports { other.vouches_for(opponent_id, index) } else { !difference.is_of_log() };
+    is_vouched_for && !other.agrees_at(index) && is_confirmed
 }
 
 #[cfg(test)]
@@ -183,6 +186,13 @@ mod tests {
             ),
             ("hearsay", 2, false, [peer(differs, 2, &[(3, 5)]), peer(unknown, 2, &[])], Verdict::Disputed),
             ("confirmed", 2, false, [peer(differs, 2, &[(3, 5)]), peer(unknown, 2, &[(2, 5)])], outvoted()),
+            (
+                "hearsay about Go",
+                2,
+                true,
+                [peer(Relation::Differs(terms), 2, &[(3, 5)]), Peer::default()],
+                Verdict::Clear,
+            ),
             ("led", 2, true, [peer(Relation::Differs(terms), 2, &[]), peer(unknown, 2, &[])], Verdict::Clear),
             ("led, other digest", 2, true, [peer(differs, 2, &[]), peer(unknown, 2, &[])], Verdict::Disputed),
         ] {
