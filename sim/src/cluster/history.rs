@@ -11,10 +11,11 @@ use super::runtime::hash_at;
 use super::sim_node::SimNode;
 use super::{Cluster, Preset, SECOND_NS, Text};
 use crate::machine::Seen;
+use crate::request::Request;
 use crate::state::range;
 use bytes::Bytes;
 use node::Standing;
-use proto::etcdserverpb::RangeRequest;
+use proto::etcdserverpb::{DeleteRangeRequest, RangeRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use types::{MemberId, RequestId};
 use vfs::mem::MemDisk;
@@ -83,6 +84,8 @@ impl Cluster {
         let (places, mut copies) = (self.shuffled_places(), Vec::new());
         // Terms alone reveal most forks. They do not if one election separates the quorum's copies from the others.
         let reuses_term = self.rng.chance(1, 2);
+        // Nor do revisions, if the entries that get lost change no key.
+        self.clients.have_stopped = self.rng.chance(1, 2);
         for (age, place) in places.iter().enumerate() {
             copies.push(self.nodes[*place].disk.kill());
             let spans = if reuses_term { u64::from(age == places.len() / 2) } else { self.rng.below(3) };
@@ -93,6 +96,9 @@ impl Cluster {
                 }
                 let pause = self.rng.below(SECOND_NS);
                 self.run_until(self.now + pause)?;
+                let nothing = Request::Delete(DeleteRangeRequest { key: KEY, ..Default::default() });
+                (0..self.rng.below(16)).try_for_each(|_| self.propose_at_leader(&nothing))?;
+                self.run_until(self.now + pause / 2)?;
             }
         }
         self.stop_old_clients();
@@ -157,7 +163,16 @@ impl Cluster {
                     node.serves() || node.is_gone || node.is_fenced || cluster.must_stay_out(node)
                 })
         };
-        self.run_until_done(self.now + 5 * SECOND_NS, is_settled)
+        let until = self.now + 5 * SECOND_NS;
+        self.run_until_done(u64::MAX, |cluster| cluster.now > until || is_settled(cluster))?;
+        if !is_settled(self) && writes_from == u64::MAX && self.plan.features.has_silent_member {
+            crate::excuses::IDLE_GO_QUORUM.grant(&mut self.counts);
+            for _ in 0..120 {
+                (0..self.nodes.len()).try_for_each(|place| self.ask_oracle(place, true))?;
+                self.run_until(self.now + SECOND_NS + 2 * self.plan.features.hash_ns)?;
+            }
+        }
+        self.run_until_done(self.now, is_settled)
             .map_err(|text| self.explain(text, "the members are neither in one history nor fenced"))?;
         let before = self.oracle().acknowledged;
         (0..self.nodes.len()).try_for_each(|place| self.ask_oracle(place, true))?;
