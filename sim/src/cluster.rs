@@ -120,7 +120,7 @@ struct Cluster {
     cut_until: u64,
     fault_at: Option<u64>,
     /// A bit for each [`Moment`] that a fault waits for.
-    awaited: u8,
+    awaited: u16,
     /// When members are told again who is connected.
     connections_at: u64,
     clients: Clients,

@@ -166,6 +166,8 @@ enum Due {
 #[derive(Default)]
 pub(crate) struct Observed {
     pub standing: Option<Standing>,
+    /// It has begun a local snapshot.
+    pub has_snapshot: bool,
     pub hash_requests: Vec<HashRequest>,
     /// The senders of [`Action::AskPeers`].
     pub inquiries: Vec<types::MemberId>,
@@ -406,6 +408,9 @@ impl Machine {
                 RuntimeEvent::Member(MemberEvent::History(event)) => self.observed.history.push(event),
                 RuntimeEvent::Member(MemberEvent::IndexFileUsed(used)) if used.skipped_bytes > 0 => {
                     self.observed.counts.push("boots from the index file");
+                }
+                RuntimeEvent::Member(MemberEvent::SnapshotTriggered { .. }) => {
+                    self.observed.has_snapshot = true
                 }
                 RuntimeEvent::Member(MemberEvent::LogKept { .. }) => self.observed.counts.push("logs kept"),
                 RuntimeEvent::Member(MemberEvent::AutoDefragStarted { .. }) => {

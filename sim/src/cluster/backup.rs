@@ -39,6 +39,8 @@ pub(super) struct Archive {
     shown_at: Vec<u64>,
     /// The network has held messages back for seconds.
     has_stragglers: bool,
+    /// Since when all members have served without faults.
+    calm_since: u64,
     /// The highest revision that a member has reported as restorable.
     reported: i64,
     /// A later timeline has begun after a member was wiped or added.
@@ -64,14 +66,27 @@ impl Cluster {
     }
 
     pub(super) fn step_archivers(&mut self) -> Result<(), Text> {
+        let has_faults = self.fault_at.is_some() || self.plan.freezes || self.world.is_some();
+        let leader = self
+            .leader()
+            .filter(|_| !has_faults && self.members().all(|it| it.serves() && !it.is_impaired()));
         let (Some(archive), rng) = (&mut self.archive, &mut self.rng) else { return Ok(()) };
-        let (_, outage_ns_max) = *archive.drawn.get_or_insert_with(|| {
+        let (archive::Settings { max_lag_ns, .. }, outage_ns_max) = *archive.drawn.get_or_insert_with(|| {
             let mut seconds = |choices: [u64; 3]| choices[rng.below(3) as usize] * SECOND_NS;
             let mut settings = archive::Settings::default();
             (settings.max_lag_ns, settings.base_interval_ns) = (seconds([1, 2, 5]), seconds([4, 15, 3600]));
             (settings.compresses, settings.snap_dir) = (true, snap_dir());
             (settings, seconds([0, 1, 8]))
         });
+        // Only failures justify a back-off.
+        let status = leader.and_then(|place| Some(self.nodes[place].backup.as_ref()?.feed.status(self.now)));
+        match status.filter(|status| outage_ns_max == 0 && status.failures == 0) {
+            Some(status) if status.lag_ns.min(self.now - archive.calm_since) > 2 * max_lag_ns + SECOND_NS => {
+                return Err(format!("the backup lags without a fault: {status:?}").into());
+            }
+            Some(_) => {}
+            None => archive.calm_since = self.now,
+        }
         if self.fault_at.is_none() || outage_ns_max == 0 {
             archive.store.set(Fault::None);
         } else if archive.changes_at <= self.now {

@@ -86,7 +86,7 @@ impl Load {
             (SECOND_NS / pick(rng, &[2, 4, 4, 8, 8, 30]), SECOND_NS / pick(rng, &[1, 5]));
         Self {
             value_bytes: pick(rng, &[0, 0, 0, 500]),
-            keys: pick(rng, &[1, 2, 8]),
+            keys: pick(rng, &[1, 2, 8, 8]),
             puts: 1 + rng.below(3),
             think_ns,
             timeout_ns,

@@ -76,12 +76,13 @@ pub enum Moment {
     Acknowledgement,
     Change,
     Snapshot,
+    LocalSnapshot,
 }
 
 impl Moment {
-    pub const ALL: [Self; 8] = {
+    pub const ALL: [Self; 9] = {
         use Moment::*;
-        [Boot, Campaign, Vote, Election, Append, Acknowledgement, Change, Snapshot]
+        [Boot, Campaign, Vote, Election, Append, Acknowledgement, Change, Snapshot, LocalSnapshot]
     };
 
     pub fn of(message: &Message) -> Option<Self> {
@@ -121,11 +122,11 @@ impl Cluster {
         }
     }
 
-    /// A fault that waits for `moment`, or now and then a trial boot, comes at once, within an fsync, or within a round trip.
+    /// A fault that waits for `moment`, or now and then a trial boot, comes at once, within one or a few fsyncs, or within a round trip.
     pub(super) fn reach(&mut self, moment: Moment, place: usize) {
         let is_awaited = self.awaited & 1 << moment as u8 != 0;
         let one_in = match moment {
-            Moment::Append | Moment::Acknowledgement => 300,
+            Moment::Append | Moment::Acknowledgement | Moment::LocalSnapshot => 300,
             Moment::Snapshot => 2,
             _ => 16,
         };
@@ -133,7 +134,15 @@ impl Cluster {
             return;
         }
         let fsync_ns = self.pace.log_sync.max_ns;
-        let span_ns = pick(&mut self.rng, &[0, fsync_ns, 2 * (fsync_ns + self.plan.delay.max_ns)]);
+        let span_ns = pick(
+            &mut self.rng,
+            &[
+                0,
+                fsync_ns,
+                4 * (fsync_ns + self.pace.backend_sync.max_ns),
+                2 * (fsync_ns + self.plan.delay.max_ns),
+            ],
+        );
         let at = self.now + self.rng.below(span_ns + 1);
         self.mail(at, if is_awaited { Parcel::Fault(place) } else { Parcel::TrialBoot(place) });
         if is_awaited {
@@ -196,6 +205,11 @@ impl Cluster {
     pub(super) fn crash_all(&mut self, places: std::ops::Range<usize>) -> Result<(), Text> {
         for place in places {
             if self.nodes[place].is_up() {
+                // What is still in its socket buffers may be lost too.
+                let sender = self.rng.chance(1, 2).then(|| self.process(place));
+                self.wire.retain(
+                    |_, parcel| !matches!(parcel, Parcel::Message(_, from, _) if Some(*from) == sender),
+                );
                 self.crash(place);
             }
         }
@@ -225,7 +239,8 @@ impl Cluster {
             let links = [(alone, other), (other, alone)].into_iter().zip(eighths);
             self.cut.extend(links.filter(|(_, chance)| self.rng.chance(*chance, 8)).map(|(link, _)| link));
         }
-        Ok(())
+        // A leader that is cut off goes on appending.
+        if self.is_tended && self.leader() == Some(place) { self.burst(place) } else { Ok(()) }
     }
 
     /// The longest pause outlasts a TTL. At its end, either requests come first, or all messages do, and may depose a leader.

@@ -187,6 +187,12 @@ impl Plan {
                 *weight = u64::from(is_on) * fault.weight * pick(rng, &[1, 1, 2, 6]);
             }
         }
+        // Most runs need a fault that deposes leaders.
+        if rng.chance(2, 3) {
+            let name = pick(rng, &["crashes", "isolations", "isolations", "members that cannot send"]);
+            let position = FAULTS.iter().position(|fault| fault.name == name).expect("it is listed");
+            self.weights[position] += self.weights.iter().sum::<u64>() / 2 + 1;
+        }
         self.moments = Moment::ALL.into_iter().filter(|_| rng.chance(1, 3)).collect();
         self.disturbance = pick(rng, &[millis(20, 300), millis(50, 600), millis(200, 1500)]);
         self.downtime_ns = pick(rng, &[10, 300, 300, 3000]) * MS;

@@ -87,7 +87,7 @@ impl Cluster {
         // Most of a small file is padding or free, so it takes a few flips to hit data.
         let used: Vec<_> = (2 * PAGE_BYTES..content.len()).filter(|offset| content[*offset] != 0).collect();
         let file = disk.open(&backend_path(), OpenMode::ReadWrite)?;
-        for _ in 0..=self.rng.below(6) {
+        for _ in 0..pick(&mut self.rng, &[1, 1, 4, 12]) {
             let offset = pick(&mut self.rng, &used);
             file.write_at(offset as u64, &[content[offset] ^ 1 << self.rng.below(8)])?;
         }

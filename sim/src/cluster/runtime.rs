@@ -28,6 +28,9 @@ impl Cluster {
             node.view = None;
         }
         observed.counts.into_iter().for_each(|what| self.count(what));
+        if observed.has_snapshot {
+            self.reach(super::Moment::LocalSnapshot, place);
+        }
         for event in observed.history {
             match event {
                 HistoryEvent::Linked => self.count("digests adopted"),

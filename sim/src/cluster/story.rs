@@ -36,7 +36,7 @@ impl Cluster {
             self.start_api_clients(world)?;
         } else if faulty.damages_disks() || self.rng.chance(2, 3) {
             self.begin_calmly()?;
-            if faulty.members >= 3 && self.rng.chance(1, 12) {
+            if faulty.members >= 3 && self.rng.chance(1, 8) {
                 self.stall_leader()?;
             }
         }

@@ -89,8 +89,12 @@ impl StandbyNode {
         (features.standby, features.offload) = (Some(standby.clone()), Some(overload.offload()));
         let config =
             node::BootConfig { min_lease_ttl: 1, ..self.shape.config(10_001 + self.volume.power_losses) };
+        let mut pace = Pace::steady();
+        if self.shared.scenario.has_faults && self.volume.rng.chance(1, 2) {
+            (pace.log_sync.max_ns, pace.stall_one_in) = (SECOND_NS / 4, u64::MAX);
+        }
         let runtime = machine::open(&self.volume.disk, config, features)?;
-        let (machine, info) = self.volume.boot(runtime, Pace::steady(), now)?;
+        let (machine, info) = self.volume.boot(runtime, pace, now)?;
         standby.published(machine.member());
         let mut host = SimHost::new(&world, info.member, info.cluster, machine.member(), overload);
         host.process = Arc::new(Process { standby: Some(standby), ..Process::default() });

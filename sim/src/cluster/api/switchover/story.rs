@@ -254,6 +254,11 @@ impl TwoSites {
             world.executor.spawn(async move { drop(shared.put(Place::Primary, 128 << 10).await) });
         }
         self.run_for(world.below(2 * shared.scenario.max_lag_ns + 3 * SECOND_NS))?;
+        if world.below(2) == 0 {
+            // Right after an upload, which the standby has not seen yet.
+            let end = shared.target.objects.end();
+            self.await_state("the primary archives nothing", |_| shared.target.objects.end() > end)?;
+        }
         shared.checks.borrow_mut().is_site_lost = true;
         for place in 0..3 {
             self.cluster.crash(place);
