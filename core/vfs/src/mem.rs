@@ -273,7 +273,7 @@ impl MemDisk {
     ///
     /// It has no locks, no faults, no unsynced changes, and counts operations from the start. This disk stays as it is.
     pub fn crash(&self, damage: Damage, rng: &mut Prng) -> Self {
-        let mut tree = self.inner.lock().tree.clone();
+        let mut tree = self.inner.lock().tree.copy(damage != Damage::LoseAll);
         damage::strike(&mut tree, damage, rng);
         Self::of(tree)
     }

@@ -71,7 +71,6 @@ pub(super) fn strike(tree: &mut Tree, damage: Damage, rng: &mut Prng) {
     }
     for (id, node) in &mut tree.nodes {
         let Node::File(file) = node else { continue };
-        let content = Arc::make_mut(&mut file.durable);
         for pending in std::mem::take(&mut file.pending) {
             let fate = fates.get(&pending.seq).copied().unwrap_or(Fate::Kept);
             let in_page_history = |page| pages.get(&(*id, page)).is_some_and(|last| pending.seq <= *last);
@@ -89,7 +88,7 @@ pub(super) fn strike(tree: &mut Tree, damage: Damage, rng: &mut Prng) {
                 Fate::Kept | Fate::Torn { .. } => true,
             };
             if resized || !is_resize {
-                apply_data(content, &pending.change, kept);
+                apply_data(Arc::make_mut(&mut file.durable), &pending.change, kept);
             }
         }
     }

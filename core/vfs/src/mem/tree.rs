@@ -162,6 +162,23 @@ impl Tree {
         }
     }
 
+    /// Omits the writes that are not durable, unless it `keeps_unsynced` ones. A file that is never fsynced has thousands.
+    pub(super) fn copy(&self, keeps_unsynced: bool) -> Self {
+        let is_kept = |it: &&Pending<DataChange>| keeps_unsynced || it.standing == Standing::Durable;
+        let copy = |node: &Node| match node {
+            Node::File(file) => Node::File(FileNode {
+                cached: file.cached.clone(),
+                durable: file.durable.clone(),
+                pending: file.pending.iter().filter(is_kept).cloned().collect(),
+                locks: file.locks.clone(),
+                ..*file
+            }),
+            Node::Dir(_) => node.clone(),
+        };
+        let nodes = self.nodes.iter().map(|(id, node)| (*id, copy(node))).collect();
+        Self { nodes, names: self.names.clone(), ..*self }
+    }
+
     /// The last change made so far; a sync that begins now covers changes up to it.
     pub(super) fn last_seq(&self) -> u64 {
         self.last_seq
