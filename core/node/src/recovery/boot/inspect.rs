@@ -58,7 +58,8 @@ pub(crate) fn check(
         return Err(paths.refused(reason).into());
     }
     // The last voter may not know that the removal is committed, and is then no quorum without this member.
-    let may_be_needed = cluster.voters().count() == 1 && !demands.rejects_removed;
+    let voters: types::Voters = cluster.voters().map(|voter| voter.id).collect();
+    let may_be_needed = voters.iter().any(|id| voters.is_sole(id)) && !demands.rejects_removed;
     if cluster.is_removed(log.own()) && !may_be_needed {
         return Err(paths.refused(format!(
             "member {} was permanently removed from its cluster; add it again with an empty data directory",
