@@ -120,7 +120,8 @@ impl Cluster {
                 .map(|it| (flushed, it.store.clone())),
             ..Host::default()
         };
-        let has_new_disk = self.nodes.iter().any(|node| node.joining.is_some());
+        let has_new_disk =
+            self.nodes.iter().any(|node| node.joining.is_some() || node.features.returns_to.is_some());
         let (cluster, node) = (self.cluster_id(), &mut self.nodes[place]);
         let archive = self.archive.as_mut().expect("the run has a backup");
         let mut writer = node.backup.take().expect("its member has published a view");
