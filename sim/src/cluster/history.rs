@@ -276,6 +276,8 @@ mod tests {
             "digests adopted",
             "members left to the alarm",
         ];
-        assert_occurred(&total, Drawn::all_names().chain(faults).chain(effects));
+        // Go members compare no history.
+        let settings = Drawn::all_names().filter(|name| *name != "runs with Go peers only");
+        assert_occurred(&total, settings.chain(faults).chain(effects));
     }
 }

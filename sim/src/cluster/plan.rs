@@ -132,10 +132,8 @@ impl Plan {
         plan.draw_settings(rng);
         plan.draw_faults(preset, rng);
         (plan.clients, plan.load) = (pick(rng, &[1, 1, 2, 3]), Load::draw(rng));
-        let has_go = plan.features.has_silent_member || plan.features.all_are_silent;
-        if preset == Preset::With(Family::Rot) && !plan.features.is_chart && !has_go && rng.chance(1, 3) {
-            // The hardest repair: the WAL does not reach back, and nothing commits without the damaged member.
-            (plan.members, plan.snapshots, plan.flags.retention.wals) = (2, (pick(rng, &[1, 4]), 0), 1);
+        if preset == Preset::With(Family::Rot) {
+            plan.favour_repairs(rng);
         }
         if preset == Preset::History {
             // Digests settle most differences at once, so the other ways need more runs.
@@ -145,6 +143,21 @@ impl Plan {
         }
         plan.reconcile();
         plan
+    }
+
+    /// Rot strikes only a member that serves, so it needs many draws. The hard repairs are those whose WAL does not reach back.
+    fn favour_repairs(&mut self, rng: &mut Prng) {
+        let position = FAULTS.iter().position(|fault| fault.family == Family::Rot).expect("it is listed");
+        self.weights[position] = 3 * self.weights.iter().sum::<u64>();
+        if self.features.is_chart || rng.chance(1, 2) {
+            return;
+        }
+        (self.snapshots, self.flags.retention.wals, self.flags.segment_size_bytes) =
+            ((pick(rng, &[1, 4]), 0), 1, 2 << 10);
+        // Either the peers ignore repair requests, or nothing commits without the damaged member.
+        let are_go = rng.chance(1, 2);
+        (self.features.all_are_silent, self.features.has_silent_member) = (are_go, false);
+        self.members = if are_go { 3 } else { 2 };
     }
 
     fn draw_settings(&mut self, rng: &mut Prng) {
