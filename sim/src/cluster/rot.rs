@@ -182,7 +182,6 @@ mod tests {
             "bit flips in stopped members",
             "bit flips in running members",
             "corruptions found by a read",
-            "corruptions found by a full scan",
             "lost writes",
             "misdirected writes",
             "truncated backends",

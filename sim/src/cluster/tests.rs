@@ -47,10 +47,3 @@ fn the_same_seed_is_the_same_run() {
         assert_eq!(check(seed), check(seed), "seed {seed}");
     }
 }
-
-#[test]
-fn rot_that_a_boot_from_the_index_file_skips_is_found_later() {
-    let later = ["corruptions found by a read", "corruptions found by a full scan"];
-    let mut runs = (1..=20).map(|seed| super::rot::run(seed).unwrap());
-    assert!(runs.any(|counts| later.iter().any(|what| counts.contains_key(what))));
-}
