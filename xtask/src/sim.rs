@@ -14,7 +14,7 @@ const MODES: [(&str, u64); 14] = [
     ("--rot", 50),
     ("--history", 50),
     ("--rejoin", 50),
-    ("--emptied", 100),
+    ("--emptied", 200),
     ("--liveness", 50),
     ("--backup", 40),
     ("--standby", 50),
