@@ -19,6 +19,7 @@
 mod content;
 mod damage;
 mod file;
+mod mapping;
 mod tree;
 
 pub use damage::Damage;
@@ -99,6 +100,7 @@ struct Inner {
     capture: Capture,
     has_cold_pages: bool,
     has_direct_reads: bool,
+    maps_pages: bool,
 }
 
 /// A sync that is asked to tell what it would cover instead of doing it: [`MemDisk::begin`].
@@ -200,6 +202,7 @@ impl MemDisk {
             capture: Capture::Idle,
             has_cold_pages: false,
             has_direct_reads: false,
+            maps_pages: false,
         };
         Self { inner: Arc::new(Mutex::new(inner)) }
     }
@@ -207,6 +210,11 @@ impl MemDisk {
     /// From now on every other page seems to be missing from the page cache, even right after it was read.
     pub fn evict_pages(&self) {
         self.inner.lock().has_cold_pages = true;
+    }
+
+    /// From now on new views return pages without a copy, as a mapping does, until they hold 8 MiB. Readers have faster paths for those.
+    pub fn map_pages(&self) {
+        self.inner.lock().maps_pages = true;
     }
 
     /// Evicts the data that failed fsyncs have left in the page cache, as the kernel may at any time.

@@ -6,13 +6,16 @@ use std::sync::Arc;
 
 const PAGE: usize = PAGE_SIZE_BYTES as usize;
 
+/// A page that never changes while it is shared: a write replaces it with a copy.
+pub(super) type SharedPage = Arc<[u8; PAGE]>;
+
 /// Sparse bytes in shared pages. A page that is missing reads as zeros.
 ///
 /// Invariant: every byte at or beyond `len` is zero, so growing never shows old bytes.
 #[derive(Clone, Default)]
 pub(super) struct Content {
     len: u64,
-    pages: BTreeMap<u64, Arc<[u8; PAGE]>>,
+    pages: BTreeMap<u64, SharedPage>,
 }
 
 impl Content {
@@ -77,6 +80,11 @@ impl Content {
         self.pages.range(first..).count() as u64
     }
 
+    /// Page `page`, if it takes space.
+    pub(super) fn page(&self, page: u64) -> Option<&SharedPage> {
+        self.pages.get(&page)
+    }
+
     /// Whether page `page` takes space.
     pub(super) fn has_page(&self, page: u64) -> bool {
         self.pages.contains_key(&page)
@@ -92,7 +100,7 @@ impl Content {
 }
 
 /// Page number and offset in the page of a byte.
-fn place(offset: u64) -> (u64, usize) {
+pub(super) fn place(offset: u64) -> (u64, usize) {
     (offset / PAGE_SIZE_BYTES, (offset % PAGE_SIZE_BYTES) as usize)
 }
 

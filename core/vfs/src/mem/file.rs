@@ -1,5 +1,6 @@
 //! Open files of the disk in memory, and views of their pages.
 
+use super::mapping::Mapping;
 use super::tree::{Failure, LockFamily, NodeId, Tree};
 use super::{MemDisk, OpKind, SECTOR_SIZE_BYTES};
 use crate::disk::{File, LockKind, Page, View};
@@ -133,7 +134,8 @@ impl File for MemFile {
 
     fn view(&self) -> Result<Arc<dyn View>> {
         let handle = self.operate("map", OpKind::View, |tree| Ok(tree.attach(self.node)))?;
-        Ok(Arc::new(MemView(Self::new(self.disk.clone(), self.name.get(), self.node, handle, false))))
+        let file = Self::new(self.disk.clone(), self.name.get(), self.node, handle, false);
+        Ok(Arc::new(MemView { file, mapping: self.disk.inner.lock().maps_pages.then(Mapping::new) }))
     }
 
     fn sync_data(&self) -> Result<()> {
@@ -148,17 +150,21 @@ fn written_before_failure(offset: u64, len: usize) -> usize {
 }
 
 /// The pages of a file; holds it like a handle without locks.
-struct MemView(MemFile);
+struct MemView {
+    file: MemFile,
+    mapping: Option<Mapping>,
+}
 
 impl View for MemView {
     fn page(&self, offset: u64, len: usize) -> Option<Page<'_>> {
-        let inner = self.0.disk.inner.lock();
-        let content = &inner.tree.file(self.0.node).cached;
-        let end = offset.checked_add(len as u64)?;
-        (end <= content.len()).then(|| Page::Copied(content.copy(offset, end)))
+        let inner = self.file.disk.inner.lock();
+        let content = &inner.tree.file(self.file.node).cached;
+        let end = offset.checked_add(len as u64).filter(|end| *end <= content.len())?;
+        let mapped = self.mapping.as_ref().and_then(|mapping| mapping.bytes(content, offset, len));
+        Some(mapped.map_or_else(|| Page::Copied(content.copy(offset, end)), Page::Mapped))
     }
 
     fn is_cached(&self, offset: u64, _len: u64) -> bool {
-        !self.0.disk.inner.lock().has_cold_pages || (offset / super::PAGE_SIZE_BYTES).is_multiple_of(2)
+        !self.file.disk.inner.lock().has_cold_pages || (offset / super::PAGE_SIZE_BYTES).is_multiple_of(2)
     }
 }
