@@ -208,9 +208,9 @@ impl Cluster {
         }
     }
 
-    fn explain(&self, Text(text): Text, what: &str) -> Text {
-        // Without a text the wait has timed out; with one, something else went wrong meanwhile.
-        let mut lines = if text.is_empty() { what.to_owned() } else { text };
+    /// A failure, with the state of each member.
+    fn explain(&self, what: &str) -> Text {
+        let mut lines = what.to_owned();
         for SimNode { name, id, standing, machine, .. } in &self.nodes {
             let status =
                 machine.as_ref().map_or("down".into(), |it| it.member().raft().describe().to_string());
@@ -220,27 +220,35 @@ impl Cluster {
     }
 
     fn run_until(&mut self, until: u64) -> Result<(), Text> {
-        while let Some((at, event)) = self.next_event()
-            && at <= until
-        {
-            self.now = self.now.max(at);
-            self.act(event)?;
-        }
-        self.now = self.now.max(until);
-        Ok(())
+        self.run_for(until.saturating_sub(self.now))
     }
 
-    fn run_until_done(&mut self, until: u64, is_done: impl Fn(&Self) -> bool) -> Result<(), Text> {
+    fn run_for(&mut self, span_ns: u64) -> Result<(), Text> {
+        self.reaches(span_ns, |_| false).map(drop)
+    }
+
+    /// Runs until `is_done`, and returns whether that was within `span_ns`.
+    fn reaches(&mut self, span_ns: u64, is_done: impl Fn(&Self) -> bool) -> Result<bool, Text> {
+        let until = self.now + span_ns;
         while !is_done(self) {
-            match self.next_event() {
-                Some((at, event)) if at <= until => {
-                    self.now = self.now.max(at);
-                    self.act(event)?;
-                }
-                _ => return Err(String::new().into()),
+            let (at, event) = self.next_event().expect("connections are always checked again");
+            self.now = self.now.max(at.min(until));
+            if at > until {
+                return Ok(false);
             }
+            self.act(event)?;
         }
-        Ok(())
+        Ok(true)
+    }
+
+    /// Fails with `what` unless `is_done` within `span_ns`.
+    fn expect(&mut self, span_ns: u64, what: &str, is_done: impl Fn(&Self) -> bool) -> Result<(), Text> {
+        if self.reaches(span_ns, is_done)? { Ok(()) } else { Err(self.explain(what)) }
+    }
+
+    /// The same, where slow hashes extend the time.
+    fn wait_for(&mut self, span_ns: u64, what: &str, is_done: impl Fn(&Self) -> bool) -> Result<(), Text> {
+        self.expect(span_ns + self.plan.features.hash_rounds_ns(), what, is_done)
     }
 
     fn next_event(&self) -> Option<(u64, Event)> {

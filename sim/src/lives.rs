@@ -6,7 +6,7 @@
 
 use crate::audit::audit;
 use crate::cluster::rot::Counts;
-use crate::crash::{Crash, Panicked, Stop, guarded, is_one_line};
+use crate::crash::{Crash, Stop, guarded, is_one_line};
 use crate::history::History;
 use crate::machine::{Delay, Planted};
 use crate::member::{plant, recover};
@@ -155,25 +155,10 @@ fn live_counting(seed: u64, planted: Option<Planted>) -> Result<(Summary, Counts
     let mut lives = Lives::new(seed, planted);
     let count = 2 + lives.rng.below(8);
     for _ in 0..count {
-        guarded(|| lives.live_one()).map_err(|Text(what)| lives.failed(what))?;
+        guarded(|| lives.live_one()).map_err(|what| lives.failed(what))?;
     }
-    guarded(|| lives.look_back()).map_err(|Text(what)| lives.failed(what))?;
+    guarded(|| lives.look_back()).map_err(|what| lives.failed(what))?;
     Ok((lives.summary, lives.counts))
-}
-
-/// What was wrong, in words.
-struct Text(String);
-
-impl From<String> for Text {
-    fn from(text: String) -> Self {
-        Self(text)
-    }
-}
-
-impl From<Panicked> for Text {
-    fn from(panicked: Panicked) -> Self {
-        Self(panicked.into())
-    }
 }
 
 struct Lives {
@@ -199,7 +184,7 @@ impl Lives {
         Failed { seed: self.seed, planted: self.planted, life: self.summary.lives, what }
     }
 
-    fn live_one(&mut self) -> Result<(), Text> {
+    fn live_one(&mut self) -> Result<(), String> {
         self.vary();
         let fate = Fate::draw(&mut self.rng);
         let most = [20, 100, 400][self.rng.below(3) as usize];
@@ -234,7 +219,7 @@ impl Lives {
             Err(Stop::Halted(reason)) if fate.has_struck(&self.disk, &reason) && is_one_line(&reason) => {
                 self.summary.halts += 1
             }
-            Err(stop) => return Err(format!("with {fate:?} the member {stop}").into()),
+            Err(stop) => return Err(format!("with {fate:?} the member {stop}")),
         }
         self.bury(fate);
         Ok(())
@@ -263,7 +248,7 @@ impl Lives {
     }
 
     /// Two more starts at the end must find the same.
-    fn look_back(&mut self) -> Result<(), Text> {
+    fn look_back(&mut self) -> Result<(), String> {
         let first = recover(&self.disk, &self.shape, self.planted, &mut self.rng)?;
         let resolved = resolve(&self.history.at(0), &first, self.shape.has_quota())?;
         first.verify(&resolved.model, u64::MAX)?;
@@ -271,7 +256,7 @@ impl Lives {
         let second = recover(&left, &self.shape, self.planted, &mut self.rng)?;
         let loses_alarm = first.has_no_space_alarm() && !second.has_no_space_alarm();
         if first != second || loses_alarm {
-            return Err(format!("a second recovery found {second:?}, the first one {first:?}").into());
+            return Err(format!("a second recovery found {second:?}, the first one {first:?}"));
         }
         self.summary.digest.add(&format!("{first:?} {}", self.disk.digest()));
         Ok(())

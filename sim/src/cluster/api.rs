@@ -104,9 +104,9 @@ impl Cluster {
         if self.plan.features.hash_ns == 0 {
             return Ok(());
         }
-        let until = self.now + 10 * SECOND_NS + self.plan.features.hash_rounds_ns();
-        self.run_until_done(until, |cluster| cluster.members().all(SimNode::serves))
-            .map_err(|text| self.explain(text, "slow hashes keep a member from serving"))
+        self.wait_for(10 * SECOND_NS, "slow hashes keep a member from serving", |it| {
+            it.members().all(SimNode::serves)
+        })
     }
 
     /// As a resize of their containers does to the members' buffers.
@@ -126,8 +126,7 @@ impl Cluster {
     /// Runs a client, and all that it spawns, to the end.
     fn run_alone(&mut self, world: &World, client: impl Future<Output = ()> + 'static) -> Result<(), Text> {
         world.executor.spawn(client);
-        self.run_until_done(self.now + 120 * SECOND_NS, |_| world.executor.is_idle())
-            .map_err(|text| self.explain(text, "requests do not end"))
+        self.expect(120 * SECOND_NS, "requests do not end", |_| world.executor.is_idle())
     }
 
     /// Enables auth, starts the clients, and lets members fail one at a time.
@@ -137,8 +136,7 @@ impl Cluster {
         self.heal();
         self.plan.has_false_alarms = false;
         world.executor.spawn(rbac::set_up(world.clone()));
-        self.run_until_done(60 * SECOND_NS, |_| world.phase() == Phase::SingleFaults)
-            .map_err(|text| self.explain(text, "auth cannot be enabled"))?;
+        self.expect(60 * SECOND_NS, "auth cannot be enabled", |_| world.phase() == Phase::SingleFaults)?;
         self.await_slow_hashes()?;
         spawn_some(world, &[1, 1, 3], kv::run);
         spawn_some(world, &[0, 0, 1, 3], leases::hold);
@@ -152,7 +150,7 @@ impl Cluster {
         spawn_some(world, &[0, 1], watches::follow);
         spawn_some(world, &[0, 0, 1], bulk::run);
         spawn_some(world, &[0, 1], overload::flood);
-        self.run_until(self.now + SECOND_NS)?;
+        self.run_for(SECOND_NS)?;
         // The next fault would have to wait for the slow hashes after the last.
         let most = if self.plan.features.hash_ns > SECOND_NS { 1 } else { 2 };
         for _ in 0..if self.plan.members >= 3 { world.below(most + 1) } else { 0 } {
@@ -166,11 +164,11 @@ impl Cluster {
 
     /// The members have recovered: every request must get a response.
     pub(super) fn end_api_clients(&mut self, world: &Rc<World>) -> Result<(), Text> {
-        self.run_until(self.now + 2 * ELECTION_NS)?;
+        self.run_for(2 * ELECTION_NS)?;
         self.await_slow_hashes()?;
         world.enter(Phase::Calm);
         let calm_since = self.now;
-        self.run_until(self.now + 3 * SECOND_NS)?;
+        self.run_for(3 * SECOND_NS)?;
         world.has_stopped.set(true);
         self.run_alone(world, async {})?;
         self.run_alone(world, operator::leave(world.clone()))?;
@@ -184,10 +182,9 @@ impl Cluster {
             _ => {}
         }
         world.executor.spawn(rbac::tear_down(world.clone()));
-        self.run_until_done(self.now + 30 * SECOND_NS + self.plan.features.hash_rounds_ns(), |cluster| {
-            world.executor.is_idle() && cluster.is_converged()
-        })
-        .map_err(|text| self.explain(text, "the members do not converge"))?;
+        self.wait_for(30 * SECOND_NS, "the members do not converge", |it| {
+            world.executor.is_idle() && it.is_converged()
+        })?;
         for machine in self.members().flat_map(|node| &node.machine) {
             world.v2.borrow().verify(machine.member().applier().v2_store(), calm_since)?;
         }

@@ -165,7 +165,7 @@ impl Cluster {
             if self.now >= began + TIMEOUT_NS {
                 return Err(format!("the backup does not reach entry {index}: {statuses:?}").into());
             }
-            self.run_until(self.now + SECOND_NS / 2)?;
+            self.run_for(SECOND_NS / 2)?;
         }
     }
 
@@ -308,10 +308,7 @@ mod tests {
         let (cluster, leader) = calm_with(Drawn::default());
         check_dating(cluster, (leader + 1) % 3, |cluster, place| {
             // It misses an append, and the leader never hears its rejection of the next.
-            cluster
-                .partition(place, [8, 8])
-                .and_then(|()| cluster.run_until(cluster.now + SECOND_NS / 5))
-                .unwrap();
+            cluster.partition(place, [8, 8]).and_then(|()| cluster.run_for(SECOND_NS / 5)).unwrap();
             cluster.cut.retain(|(_, to)| *to != cluster.nodes[place].id);
             cluster.connections_at = cluster.now + 4 * SECOND_NS;
         });

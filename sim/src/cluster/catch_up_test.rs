@@ -70,7 +70,7 @@ fn the_usual_tail_does_not_count_against_a_followers_limit() {
         let (mut cluster, [leader, away, other]) = grown_with_tail(Some(cap), 100);
         let last = take_away(&mut cluster, away, 0);
         while cluster.nodes[leader].machine.as_ref().unwrap().last_index().0 < last.0 + 130 {
-            cluster.run_until(cluster.now + SECOND_NS / 20).unwrap();
+            cluster.run_for(SECOND_NS / 20).unwrap();
         }
         [leader, other].map(|place| has(&cluster, place, last))
     };
@@ -152,7 +152,7 @@ fn the_kept_log_gives_way_when_the_disk_fills_up_at_once() {
         } else {
             disk.set_capacity(Some(used));
         }
-        cluster.run_until(cluster.now + SECOND_NS / 4).unwrap();
+        cluster.run_for(SECOND_NS / 4).unwrap();
         assert!(segments() < kept && cluster.leader() == Some(leader), "{kept}");
         if defragments {
             run(&mut cluster, 3);

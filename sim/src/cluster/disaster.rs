@@ -72,7 +72,7 @@ impl Cluster {
     /// Leaves one member, a learner as well as a voter, and looks at what it has. All had everything before.
     pub(super) fn lose_all_but_one(&mut self) -> Result<(), Text> {
         // The last syncs end.
-        self.run_until(self.now + SECOND_NS)?;
+        self.run_for(SECOND_NS)?;
         let place = self.any_place();
         let left = self.nodes[place].id;
         let revision_of =
@@ -88,16 +88,15 @@ impl Cluster {
             let disk = node.disk.kill();
             node.end(disk, Some(self.now));
             node.forces_new_cluster = forces_new_cluster;
-            self.run_until_done(self.now + 5 * SECOND_NS, |cluster| {
-                cluster.leader() == Some(place) && cluster.is_converged()
-            })
-            .map_err(|text| self.explain(text, "the last member does not lead alone"))?;
+            self.expect(5 * SECOND_NS, "the last member does not lead alone", |it| {
+                it.leader() == Some(place) && it.is_converged()
+            })?;
             let others = self.members().filter(|node| node.id != left).count();
             if others > 0 || revision_of(self) != revision {
                 let found = revision_of(self);
                 let what =
                     format!("the last member has {others} others and revision {found:?} of {revision:?}");
-                return Err(self.explain(String::new().into(), &what));
+                return Err(self.explain(&what));
             }
             let node = &self.nodes[place];
             node.compare_voters()?;

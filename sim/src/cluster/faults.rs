@@ -251,7 +251,7 @@ impl Cluster {
 
     /// The leader of a calm cluster pauses until it is replaced. Amid other faults, that hardly ever runs its course.
     pub(super) fn stall_leader(&mut self) -> Result<(), Text> {
-        self.run_until(self.now + SECOND_NS)?;
+        self.run_for(SECOND_NS)?;
         let Some(place) = self.leader() else { return Ok(()) };
         self.count("stalls of the leader");
         self.pause_up_to(place, 5 * SECOND_NS)?;

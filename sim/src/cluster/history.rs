@@ -55,7 +55,7 @@ impl Cluster {
             node.end(MemDisk::new(), None);
         }
         self.clients.hurry(self.now);
-        self.run_until(self.now + SECOND_NS / 4)?;
+        self.run_for(SECOND_NS / 4)?;
         if self.rng.chance(1, 4) { self.roll_back_in_turn() } else { self.restore_different_ages() }?;
         self.settle_history()
     }
@@ -95,10 +95,10 @@ impl Cluster {
                     self.tell(leader, node::Input::TransferLeader(self.nodes[to].id))?;
                 }
                 let pause = self.rng.below(SECOND_NS);
-                self.run_until(self.now + pause)?;
+                self.run_for(pause)?;
                 let nothing = Request::Delete(DeleteRangeRequest { key: KEY, ..Default::default() });
                 (0..self.rng.below(16)).try_for_each(|_| self.propose_at_leader(&nothing))?;
-                self.run_until(self.now + pause / 2)?;
+                self.run_for(pause / 2)?;
             }
         }
         self.stop_old_clients();
@@ -119,7 +119,7 @@ impl Cluster {
     fn roll_back_in_turn(&mut self) -> Result<(), Text> {
         self.count("rollbacks in turn");
         let copies: Vec<_> = self.nodes.iter().map(|node| node.disk.kill()).collect();
-        self.run_until(self.now + 2 * SECOND_NS)?;
+        self.run_for(2 * SECOND_NS)?;
         self.stop_old_clients();
         let (mut places, leader) = (self.shuffled_places(), self.leader());
         places.sort_by_key(|place| Some(*place) == leader);
@@ -128,7 +128,7 @@ impl Cluster {
         for place in places {
             self.restore(place, &copies[place], self.now);
             let pause = SECOND_NS / 5 + self.rng.below(SECOND_NS / 2);
-            self.run_until(self.now + pause)?;
+            self.run_for(pause)?;
         }
         Ok(())
     }
@@ -143,7 +143,7 @@ impl Cluster {
             crate::shape::pick(&mut self.rng, &[0, u64::MAX, self.now + 2 * SECOND_NS, u64::MAX]);
         let busy_until = self.now + 10 * SECOND_NS;
         while self.now < until {
-            self.run_until(self.now + if self.now < busy_until { pause } else { SECOND_NS })?;
+            self.run_for(if self.now < busy_until { pause } else { SECOND_NS })?;
             for place in self.shuffled_places() {
                 let node = &mut self.nodes[place];
                 if node.machine.is_none() && node.recovering.is_none() {
@@ -163,22 +163,22 @@ impl Cluster {
                     node.serves() || node.is_gone || node.is_fenced || cluster.must_stay_out(node)
                 })
         };
-        let until = self.now + 5 * SECOND_NS;
-        self.run_until_done(u64::MAX, |cluster| cluster.now > until || is_settled(cluster))?;
-        if !is_settled(self) && writes_from == u64::MAX && self.plan.features.has_silent_member {
+        if !self.reaches(5 * SECOND_NS, is_settled)?
+            && writes_from == u64::MAX
+            && self.plan.features.has_silent_member
+        {
             crate::excuses::IDLE_GO_QUORUM.grant(&mut self.counts);
             for _ in 0..120 {
                 (0..self.nodes.len()).try_for_each(|place| self.ask_oracle(place, true))?;
-                self.run_until(self.now + SECOND_NS + 2 * self.plan.features.hash_ns)?;
+                self.run_for(SECOND_NS + 2 * self.plan.features.hash_ns)?;
             }
         }
-        self.run_until_done(self.now, is_settled)
-            .map_err(|text| self.explain(text, "the members are neither in one history nor fenced"))?;
+        self.expect(0, "the members are neither in one history nor fenced", is_settled)?;
         let before = self.oracle().acknowledged;
         (0..self.nodes.len()).try_for_each(|place| self.ask_oracle(place, true))?;
-        self.run_until(self.now + SECOND_NS)?;
+        self.run_for(SECOND_NS)?;
         if self.oracle().acknowledged == before {
-            return Err(self.explain(String::new().into(), "no write succeeds after the rollback"));
+            return Err(self.explain("no write succeeds after the rollback"));
         }
         Ok(())
     }

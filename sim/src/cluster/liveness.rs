@@ -258,7 +258,7 @@ impl Cluster {
         let priorities = self.plan.features.priorities;
         let faults =
             format!("fsyncs take {:?} ns, cut are {:?}, priorities {priorities:?}", frozen.disks, frozen.cut);
-        self.explain(String::new().into(), &format!("{what}; {faults}"))
+        self.explain(&format!("{what}; {faults}"))
     }
 }
 

@@ -27,17 +27,15 @@ impl Cluster {
         }
         let revision = self.agreed_state()?.view.state.store.revision();
         self.commit(&Request::Compact(CompactionRequest { revision, physical: false }))?;
-        self.run_until_done(self.now + 120 * SECOND_NS, |cluster| {
-            cluster.is_converged() && cluster.members().all(has_shrunk)
-        })
-        .map_err(|text| self.explain(text, "auto-maintenance does not shrink every backend"))?;
+        self.expect(120 * SECOND_NS, "auto-maintenance does not shrink every backend", |it| {
+            it.is_converged() && it.members().all(has_shrunk)
+        })?;
         self.agreed_state().map(drop)
     }
 
     fn commit(&mut self, request: &Request) -> Result<(), Text> {
         self.propose_at_leader(request)?;
-        self.run_until(self.now + 2 * SECOND_NS)?;
-        self.run_until_done(self.now + 10 * SECOND_NS, Self::is_converged)
-            .map_err(|text| self.explain(text, "the members do not converge"))
+        self.run_for(2 * SECOND_NS)?;
+        self.expect(10 * SECOND_NS, "the members do not converge", Self::is_converged)
     }
 }

@@ -106,19 +106,18 @@ impl Cluster {
         let copies: Vec<_> = self.nodes.iter().map(|node| node.disk.kill()).collect();
         self.clients.hurry(self.now);
         let copied = self.nodes.iter().flat_map(|node| &node.machine).map(Machine::last_index).max();
-        self.run_until_done(self.now + 10 * SECOND_NS, |it| {
+        self.expect(10 * SECOND_NS, "a calm cluster commits nothing", |it| {
             it.nodes.iter().all(|node| Some(node.seen.applied) > copied)
         })?;
         self.clients.slow_down(self.now);
         // The acknowledgements arrive.
-        self.run_until(self.now + SECOND_NS / 4)?;
+        self.run_for(SECOND_NS / 4)?;
         let place = (self.leader().ok_or(text("no leader"))? + 1) % self.nodes.len();
         self.count("old copies of directories");
         let node = &mut self.nodes[place];
         node.end(copies[place].kill(), Some(self.now));
         node.is_rolled_back = true;
-        self.run_until_done(self.now + 2 * SECOND_NS, |cluster| cluster.nodes[place].is_fenced)
-            .map_err(|text| self.explain(text, "the rollback is not found"))?;
+        self.expect(2 * SECOND_NS, "the rollback is not found", |it| it.nodes[place].is_fenced)?;
         let disk = self.nodes[place].disk.crash(Damage::LoseAll, &mut self.rng);
         self.retire(place, disk)
     }
@@ -258,8 +257,7 @@ impl Cluster {
         (node.disk, node.is_gone, node.is_fenced, node.has_lost_wal) = Default::default();
         (node.promised, node.durable, node.stopped_at) = Default::default();
         self.start(place)?;
-        self.run_until_done(self.now + 10 * SECOND_NS, |cluster| cluster.nodes[place].is_gone)
-            .map_err(|text| self.explain(text, "a stale founder keeps running"))?;
+        self.expect(10 * SECOND_NS, "a stale founder keeps running", |it| it.nodes[place].is_gone)?;
         let disk = self.nodes[place].disk.crash(Damage::LoseAll, &mut self.rng);
         Fence::read(&disk, Path::new(DATA_DIR))
             .map_err(text)?

@@ -64,17 +64,15 @@ fn run(seed: u64) -> Result<(i64, i64), Text> {
             .is_some_and(|view| !view.state.alarms.is_empty());
         sent += i64::from(has_alarm);
         forward(&mut cluster, &if has_alarm { nested_put(format!("k{sent}")) } else { raise_alarm() })?;
-        cluster.run_until(cluster.now + SECOND_NS / 5)?;
+        cluster.run_for(SECOND_NS / 5)?;
     }
     cluster.heal();
     for _ in 0..75 {
         tell_releases(&mut cluster);
-        cluster.run_until(cluster.now + SECOND_NS / 5)?;
+        cluster.run_for(SECOND_NS / 5)?;
     }
     cluster.follow_membership();
-    cluster
-        .run_until_done(cluster.now + 10 * SECOND_NS, Cluster::is_converged)
-        .map_err(|text| cluster.explain(text, "the members do not converge"))?;
+    cluster.expect(10 * SECOND_NS, "the members do not converge", Cluster::is_converged)?;
     Ok((cluster.agreed_state()?.view.state.store.revision() - 1, sent))
 }
 
@@ -113,7 +111,7 @@ fn members_take_the_state_of_the_one_that_has_decided_an_unmarked_entry() {
         };
         assert!(propose(&mut cluster, leader, entries.map(entry).into()).is_ok());
         super::slow_disk_test::run(&mut cluster, 30);
-        assert!(cluster.is_converged(), "{}", cluster.explain(String::new().into(), "").0);
+        assert!(cluster.is_converged(), "{}", cluster.explain("").0);
         let state = cluster.agreed_state().unwrap();
         let found = crate::state::range(
             cluster.nodes[0].view.as_ref().unwrap(),

@@ -39,8 +39,7 @@ fn the_first_vote_of_a_go_follower_counts() {
     run(&mut cluster, 8);
     assert!(cluster.tell(leader, Input::TransferLeader(cluster.nodes[restarted].id)).is_ok());
     cluster.nodes[leader].paused_until = u64::MAX;
-    let until = cluster.now + ELECTION_NS / 10;
-    assert!(cluster.run_until_done(until, |cluster| cluster.leader() == Some(restarted)).is_ok());
+    cluster.expect(ELECTION_NS / 10, "no transfer", |it| it.leader() == Some(restarted)).unwrap();
 }
 
 #[test]

@@ -46,7 +46,7 @@ pub(super) fn steady(adjust: impl FnOnce(&mut Plan)) -> (Cluster, usize) {
 /// Returns the requests that got a response.
 pub(super) fn run(cluster: &mut Cluster, seconds: u64) -> u64 {
     let before = cluster.clients.answered;
-    cluster.run_until(cluster.now + seconds * SECOND_NS).unwrap();
+    cluster.run_for(seconds * SECOND_NS).unwrap();
     cluster.clients.answered - before
 }
 
@@ -54,7 +54,7 @@ pub(super) fn run(cluster: &mut Cluster, seconds: u64) -> u64 {
 pub(super) fn swap_to_go(cluster: &mut Cluster, place: usize) {
     cluster.nodes[place].is_silent = true;
     // What is in flight arrives over the old connection.
-    cluster.run_until(cluster.now + 10 * MS).unwrap();
+    cluster.run_for(10 * MS).unwrap();
     for other in 0..cluster.nodes.len() {
         cluster.tell(other, node::Input::Connections(Vec::new())).unwrap();
         cluster.nodes[other].connected.clear();
@@ -102,7 +102,7 @@ fn with_all_disks_slow_the_leader_stays_and_reads_do_not_wait() {
         run(&mut cluster, 1);
         let place = cluster.any_place();
         assert!(cluster.ask(3, place, ("k1".into(), None)).is_ok());
-        assert!(cluster.run_until(cluster.now + 3 * MS).is_ok());
+        assert!(cluster.run_for(3 * MS).is_ok());
         assert!(!cluster.clients.is_waiting(3));
     }
     assert_eq!(cluster.checker.leaders(), terms);
@@ -162,7 +162,7 @@ fn membership_changes_in_a_row_pass_a_slow_leader() {
         let id = cluster.nodes[follower].machine.as_mut().unwrap().request_id();
         let change = Box::new(membership::Change::Update { id: member, peer_urls });
         assert!(cluster.tell(follower, node::Input::ProposeChange { id, change }).is_ok());
-        assert!(cluster.run_until(cluster.now + wait_ns).is_ok());
+        assert!(cluster.run_for(wait_ns).is_ok());
         let view = cluster.nodes[follower].view.as_ref().unwrap();
         assert_eq!(view.state.cluster.member(member).unwrap().peer_urls, [url]);
     }

@@ -50,11 +50,10 @@ impl Cluster {
             self.nodes[away].starts_at = Some(self.now);
         }
         let peak = Cell::new(0);
-        self.run_until_done(self.now + 30 * SECOND_NS + self.plan.features.hash_rounds_ns(), |cluster| {
-            peak.set(peak.get().max(cluster.file_bytes(away)));
-            cluster.is_converged()
-        })
-        .map_err(|text| self.explain(text, "a member that has missed compactions does not catch up"))?;
+        self.wait_for(30 * SECOND_NS, "a member that has missed compactions does not catch up", |it| {
+            peak.set(peak.get().max(it.file_bytes(away)));
+            it.is_converged()
+        })?;
         self.pace = Pace::steady();
         // Until the next compaction is accepted, the file may take the writes of one more round.
         let (peak, limit) = (peak.get(), peak_of_peers.unwrap_or(0) * 17 / 16 + PUTS * VALUE_BYTES);
@@ -71,11 +70,11 @@ impl Cluster {
             let value = format!("{:1$}", self.now + number, VALUE_BYTES as usize).into();
             self.propose_at_leader(&Clients::put(&format!("hot{}", number % 3).into(), &value))?;
         }
-        self.run_until(self.now + SECOND_NS)?;
+        self.run_for(SECOND_NS)?;
         let leader = self.leader().and_then(|place| self.nodes[place].machine.as_ref());
         let revision = leader.map_or(0, |machine| machine.member().applier().revision());
         self.propose_at_leader(&Request::Compact(CompactionRequest { revision, physical: false }))?;
-        self.run_until(self.now + SECOND_NS)
+        self.run_for(SECOND_NS)
     }
 
     /// Nobody waits for it.

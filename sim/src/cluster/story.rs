@@ -45,7 +45,7 @@ impl Cluster {
         }
         (self.pace, self.fault_at, self.plan) = (faulty.pace, Some(self.now), faulty);
         self.nodes.iter_mut().flat_map(|node| &mut node.machine).for_each(|it| it.set_pace(self.pace));
-        self.run_until(self.now + self.plan.lasts_ns)?;
+        self.run_for(self.plan.lasts_ns)?;
         self.try_each_alone()?;
         self.recover_under_load()?;
         if self.plan.freezes {
@@ -71,17 +71,6 @@ impl Cluster {
             _ => {}
         }
         self.lose_all_but_one()
-    }
-
-    /// Runs until `is_done`, or fails with `what`. Slow hashes extend the time.
-    pub(super) fn wait_for(
-        &mut self,
-        span_ns: u64,
-        what: &str,
-        is_done: fn(&Self) -> bool,
-    ) -> Result<(), Text> {
-        let until = self.now + span_ns + self.plan.features.hash_rounds_ns();
-        self.run_until_done(until, is_done).map_err(|text| self.explain(text, what))
     }
 
     /// Lets all members start without faults, so that they know each other.
@@ -126,7 +115,7 @@ impl Cluster {
         self.plan.has_false_alarms = false;
         // Twice, because a request that was waiting for a leader can still change the members.
         for _ in 0..2 {
-            self.run_until(self.now + ELECTION_NS / 2)?;
+            self.run_for(ELECTION_NS / 2)?;
             self.await_recovery(
                 60 * SECOND_NS + self.plan.features.hash_rounds_ns(),
                 "a member does not recover",
@@ -141,13 +130,11 @@ impl Cluster {
     }
 
     fn await_recovery(&mut self, span_ns: u64, what: &str, is_done: fn(&Self) -> bool) -> Result<(), Text> {
-        let until = self.now + span_ns;
-        self.run_until_done(u64::MAX, |cluster| cluster.now > until || is_done(cluster))?;
-        if is_done(self) {
+        if self.reaches(span_ns, is_done)? {
             return Ok(());
         }
         self.excuse = self.excuse_for_waiting();
-        Err(self.explain(String::new().into(), what))
+        Err(self.explain(what))
     }
 
     fn end_clients(&mut self) -> Result<(), Text> {
@@ -156,41 +143,34 @@ impl Cluster {
         let (answered, given_up) = (self.clients.answered, self.clients.given_up);
         self.transfer_leadership()?;
         let enough = answered + 4 * self.clients.next_at.len() as u64;
-        let served =
-            self.run_until_done(self.now + 4 * SECOND_NS, |cluster| cluster.clients.answered >= enough);
-        served.map_err(|text| self.explain(text, "no service without faults"))?;
+        self.expect(4 * SECOND_NS, "no service without faults", |it| it.clients.answered >= enough)?;
         self.clients.have_stopped = true;
-        self.run_until_done(self.now + 3 * SECOND_NS, |it| {
+        self.expect(3 * SECOND_NS, "a request gets no response without faults", |it| {
             !(0..it.plan.clients).any(|client| it.clients.is_waiting(client))
                 && it.clients.given_up == given_up
-        })
-        .map_err(|text| self.explain(text, "a request gets no response without faults"))?;
+        })?;
         self.holders.stop();
         self.stop_leader()?;
         // Each new leader extends the leases.
         let (began, terms) = (self.now, self.checker.leaders());
         let deadline = |it: &Self| began + leases::ALL_GONE_NS * (1 + (it.checker.leaders() - terms).min(2));
-        self.run_until_done(u64::MAX, |it| {
-            it.leader().is_some() && !it.has_leases() || it.now > deadline(it)
-        })?;
-        if self.now > deadline(self) {
-            return Err(self.explain(String::new().into(), "leases that nobody renews do not expire"));
-        }
-        Ok(())
+        let are_gone = |it: &Self| it.leader().is_some() && !it.has_leases();
+        self.reaches(3 * leases::ALL_GONE_NS, |it| are_gone(it) || it.now > deadline(it))?;
+        self.expect(0, "leases that nobody renews do not expire", are_gone)
     }
 
     /// Shuts the leader down: another member must lead before any election timeout ends.
     fn stop_leader(&mut self) -> Result<(), Text> {
         self.connections_at = self.now;
-        self.run_until(self.now + SECOND_NS / 4)?;
+        self.run_for(SECOND_NS / 4)?;
         // The last two need each other.
         let Some(place) = self.leader().filter(|_| self.voters().len() >= 3) else { return Ok(()) };
-        let until = self.now + ELECTION_NS / 2;
+        let gone_by = self.now + 3 * ELECTION_NS / 2;
         self.stop(place)?;
-        self.run_until_done(until, |cluster| cluster.leader().is_some_and(|leader| leader != place))
-            .map_err(|text| self.explain(text, "a leader that stops does not transfer its leadership"))?;
-        self.run_until_done(until + ELECTION_NS, |cluster| !cluster.nodes[place].is_stopping)
-            .map_err(|text| self.explain(text, "a former leader does not stop"))
+        self.expect(ELECTION_NS / 2, "a leader that stops does not transfer its leadership", |it| {
+            it.leader().is_some_and(|leader| leader != place)
+        })?;
+        self.expect(gone_by - self.now, "a former leader does not stop", |it| !it.nodes[place].is_stopping)
     }
 
     /// Whether every member serves, and has applied everything that is committed.

@@ -326,6 +326,6 @@ impl TwoSites {
         let hosts = self.shared.standbys.iter().filter_map(|standby| standby.host.borrow().clone());
         let now = self.cluster.now;
         let statuses = hosts.filter_map(|host| Some(host.process.standby.as_ref()?.status(now, 0)));
-        self.cluster.explain(String::new().into(), &format!("{what}; {:?}", statuses.collect::<Vec<_>>()))
+        self.cluster.explain(&format!("{what}; {:?}", statuses.collect::<Vec<_>>()))
     }
 }

@@ -22,7 +22,7 @@ fn calm(members: u64, is_go: bool) -> Cluster {
 fn change(cluster: &mut Cluster, change: Change) {
     let id = cluster.nodes[0].machine.as_mut().unwrap().request_id();
     cluster.tell(0, Input::ProposeChange { id, change: Box::new(change) }).unwrap();
-    cluster.run_until(cluster.now + SECOND_NS / 4).unwrap();
+    cluster.run_for(SECOND_NS / 4).unwrap();
     cluster.follow_membership();
 }
 
@@ -37,7 +37,7 @@ fn add_learner(cluster: &mut Cluster) {
 
 fn assert_recovers(mut cluster: Cluster, members: usize) {
     cluster.clients.have_stopped = true;
-    cluster.run_until_done(cluster.now + 60 * SECOND_NS, Cluster::is_converged).unwrap();
+    cluster.expect(60 * SECOND_NS, "no recovery", Cluster::is_converged).unwrap();
     assert_eq!(cluster.members().count(), members);
     cluster.clients.verify(cluster.nodes[0].view.as_ref().unwrap()).unwrap();
 }
@@ -81,7 +81,7 @@ fn a_removal_that_leaves_no_quorum_to_recover_from_is_rejected() {
         cluster.empty(place, 0);
     }
     let have_started = |cluster: &Cluster| cluster.nodes.iter().all(|node| node.machine.is_some());
-    cluster.run_until_done(cluster.now + SECOND_NS, have_started).unwrap();
+    cluster.expect(SECOND_NS, "no start", have_started).unwrap();
     for place in [3, 4] {
         cluster.nodes[place].machine.as_mut().unwrap().slow_wal(3 * SECOND_NS, cluster.now + 3 * SECOND_NS);
     }

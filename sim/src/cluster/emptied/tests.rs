@@ -50,7 +50,7 @@ fn an_emptied_member_completes_no_quorum_until_the_third_is_back() {
 #[test]
 fn an_emptied_quorum_exits_with_the_way_out() {
     let (mut cluster, _) = with_emptied(2);
-    let Text(error) = cluster.run_until(cluster.now + 10 * SECOND_NS).expect_err("a member exits");
+    let Text(error) = cluster.run_for(10 * SECOND_NS).expect_err("a member exits");
     assert!(
         error.contains("2 of 3 voters have lost their data") && error.contains("--force-new-cluster"),
         "{error}"

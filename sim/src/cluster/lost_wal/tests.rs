@@ -21,11 +21,9 @@ fn emptied_founder_meets_lagging_peer(asks_peers: bool) -> Result<(), Text> {
     cluster.nodes[emptied].promised = Default::default();
     run(&mut cluster, 1);
     stop(&mut cluster, emptied, 0);
-    guarded(|| cluster.run_until(cluster.now + 10 * SECOND_NS))?;
+    guarded(|| cluster.run_for(10 * SECOND_NS))?;
     assert_eq!(cluster.leader(), None);
-    cluster.run_until_done(cluster.now + 30 * SECOND_NS, |cluster| {
-        cluster.nodes.iter().all(|node| node.serves())
-    })
+    cluster.expect(30 * SECOND_NS, "no recovery", |cluster| cluster.nodes.iter().all(|node| node.serves()))
 }
 
 #[test]
