@@ -83,6 +83,7 @@ impl Cluster {
             let Some(host) = self.host(place) else { continue };
             let node = &mut self.nodes[place];
             host.has_rot.update(|had| had || node.is_damaged);
+            host.has_disk_fault.update(|had| had || node.has_faults);
             // As the server, which closes its client listeners first; removed members leave the clients' endpoints.
             if node.is_stopping || node.is_gone {
                 host.serves_clients.set(false);

@@ -66,6 +66,7 @@ pub struct SimHost {
     pub backlogged_until: Cell<u64>,
     /// Its backend was corrupted on purpose, so reads may fail (contract C18).
     pub has_rot: Cell<bool>,
+    pub has_disk_fault: Cell<bool>,
     /// If it is shutting down, its handlers get to respond before the process exits.
     pub is_stopping: Cell<bool>,
     died_at: Cell<Option<u64>>,
@@ -117,6 +118,7 @@ impl SimHost {
             faulty_until: Cell::default(),
             backlogged_until: Cell::default(),
             has_rot: Cell::default(),
+            has_disk_fault: Cell::default(),
             is_stopping: Cell::default(),
             died_at: Cell::default(),
         }

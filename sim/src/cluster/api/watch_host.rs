@@ -26,7 +26,7 @@ pub struct Watching {
 impl SimHost {
     /// Whether the simulator has made this read of the backend fail.
     pub fn is_injected(&self, error: &impl ToString) -> bool {
-        self.has_rot.get() || error.to_string().contains("unreadable: injected fault")
+        self.has_rot.get() || self.has_disk_fault.get() && error.to_string().contains("unreadable: ")
     }
 
     pub fn queue_view(self: &Rc<Self>, view: Arc<View>) {
