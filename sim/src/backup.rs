@@ -86,6 +86,9 @@ pub fn run(seed: u64) -> Result<Counts, String> {
         } else if world.settings.recipients.is_none() {
             incidents.push("replaced archivers".into());
             world.replace_archivers()?;
+        } else {
+            incidents.push("bursts".into());
+            world.outrun_archivers()?;
         }
         Ok(())
     };
@@ -288,6 +291,18 @@ impl World {
         self.check_restores()
     }
 
+    /// Bursts of writes purge the WAL before it is archived. The lag is promised all the same.
+    fn outrun_archivers(&mut self) -> Result<(), String> {
+        self.count("bursts");
+        for _ in 0..6 {
+            for number in 1..=100 + self.rng.below(200) {
+                self.sites[self.production].put(self.now + 1000 * number, &mut self.rng)?;
+            }
+            self.pass(3, 5)?;
+        }
+        Ok(())
+    }
+
     fn copy_incident(&mut self) -> Result<&'static str, String> {
         let (kind, number, old) = (self.rng.below(5), self.sites.len(), self.production);
         match kind {
@@ -371,6 +386,7 @@ mod tests {
         assert_occurred(
             &total,
             [
+                "bursts",
                 "clocks overruled by peers",
                 "clocks set after boot",
                 "clocks wrong for a moment",

@@ -144,6 +144,7 @@ pub(crate) fn open(
     config: BootConfig,
     features: Features,
 ) -> Result<Runtime, node::start::Unbootable> {
+    disk.map_pages();
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     drive(disk, Job::new(async move |cx| Runtime::start(&cx, shared, config, features).await))
 }

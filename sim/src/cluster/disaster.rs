@@ -46,9 +46,9 @@ impl Cluster {
             let mut alone = node.copy_on(disk);
             alone.forces_new_cluster = true;
             let driving = Driving { pace: Pace::steady(), planted: None, rng: Prng::new(rng.next_u64()) };
+            let is_new = node.joining.is_some() && node.published_at.is_none_or(|at| kept < at);
             match alone.start(self.now, &self.shape, driving) {
-                // Its own directory says so.
-                Err(reason) if reason.contains("not yet replicated its own addition") => continue,
+                Err(reason) if is_new && reason.contains("not yet replicated its own addition") => continue,
                 started => started?,
             }
             let Some(machine) = &mut alone.machine else { continue };

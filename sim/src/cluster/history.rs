@@ -9,9 +9,10 @@ use super::clients::Clients;
 use super::rot::Counts;
 use super::runtime::hash_at;
 use super::sim_node::SimNode;
-use super::{Cluster, Preset, SECOND_NS, Text};
+use super::{Cluster, Plan, Preset, SECOND_NS, Text};
 use crate::machine::Seen;
 use crate::request::Request;
+use crate::shape::pick;
 use crate::state::range;
 use bytes::Bytes;
 use node::Standing;
@@ -139,10 +140,15 @@ impl Cluster {
         // A slow client leaves the new history shorter than the one that was lost.
         let pause = if self.rng.chance(1, 2) { SECOND_NS / 30 } else { SECOND_NS / 2 };
         let until = self.now + 20 * SECOND_NS + self.plan.features.hash_rounds_ns();
-        let writes_from =
-            crate::shape::pick(&mut self.rng, &[0, u64::MAX, self.now + 2 * SECOND_NS, u64::MAX]);
+        let writes_from = pick(&mut self.rng, &[0, u64::MAX, self.now + 2 * SECOND_NS, u64::MAX]);
         let busy_until = self.now + 10 * SECOND_NS;
+        // Which of two members sees their difference first depends on the network.
+        self.plan.lost = pick(&mut self.rng, &[0, 50, 300]);
+        self.plan.delay.max_ns *= pick(&mut self.rng, &[1, 50]);
         while self.now < until {
+            if self.now >= busy_until {
+                (self.plan.lost, self.plan.delay) = (0, Plan::good_network());
+            }
             self.run_for(if self.now < busy_until { pause } else { SECOND_NS })?;
             for place in self.shuffled_places() {
                 let node = &mut self.nodes[place];

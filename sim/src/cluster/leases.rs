@@ -16,6 +16,7 @@ use prost::Message;
 use proto::etcdserverpb::{
     DeleteRangeRequest, InternalRaftRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RequestHeader,
 };
+use proto::raftpb;
 use raft::Role;
 use std::collections::{BTreeMap, BTreeSet};
 use stdx::prng::Prng;
@@ -130,6 +131,15 @@ impl Holders {
         Ok(())
     }
 
+    /// Only the leader's own clock ends a lease, so no member forwards a revocation that no client has asked for (contract C15).
+    pub fn check_forwarded(&self, message: &raftpb::Message) -> Result<(), String> {
+        let proposed = message.entries.iter().filter(|_| message.r#type() == raftpb::MessageType::MsgProp);
+        let mut revoked =
+            proposed.filter_map(|it| InternalRaftRequest::decode(it.data.clone()?).ok()?.lease_revoke);
+        let expired = revoked.find(|it| self.promises.get(&it.id).is_some_and(|promise| !promise.is_revoked));
+        expired.map_or(Ok(()), |it| Err(format!("{:x} forwards the expiry of lease {}", message.from, it.id)))
+    }
+
     /// Whether each lease took its keys along at once.
     ///
     /// # Errors
@@ -170,8 +180,8 @@ impl Cluster {
     pub(super) fn let_holder_act(&mut self, number: usize) -> Result<(), Text> {
         let (now, holders) = (self.now, &mut self.holders);
         let pause = holders.rng.below(PAUSE_NS);
-        // The first holder keeps its leases for long, so that they outlive leaders.
-        let draw = holders.rng.below(if number == 0 { 80 } else { 20 });
+        // The first holder keeps its leases for long, so that they outlive leaders. The third drops them at once.
+        let draw = holders.rng.below([80, 20, 2][number % 3]);
         let holder = &mut holders.holders[number];
         holder.next_at = now + pause;
         if holders.rng.chance(1, 10) {

@@ -229,7 +229,7 @@ impl Cluster {
                 if checked.is_err() && node.promised.was_unknown && node.promised.lost_at.is_some() {
                     self.excuse = Some(crate::excuses::UNKNOWN_FOUNDER);
                 }
-                checked?;
+                checked.and_then(|()| self.holders.check_forwarded(&message))?;
             }
             Moment::of(&message).inspect(|moment| self.reach(*moment, place));
             // As if each entry filled a message.

@@ -154,6 +154,7 @@ impl Plan {
         }
         (self.snapshots, self.flags.retention.wals, self.flags.segment_size_bytes) =
             ((pick(rng, &[1, 4]), 0), 1, 2 << 10);
+        self.moments.push(Moment::LocalSnapshot);
         // Either the peers ignore repair requests, or nothing commits without the damaged member.
         let are_go = rng.chance(1, 2);
         (self.features.all_are_silent, self.features.has_silent_member) = (are_go, false);

@@ -59,7 +59,7 @@ impl Cluster {
             return self.rot_while_running(place);
         }
         // The power may fail for all members, which then know fewer commits than this one has applied.
-        let is_shared = self.rng.chance(1, 3);
+        let is_shared = self.rng.chance(1, 2);
         self.crash_all(if is_shared { 0..self.nodes.len() } else { place..place + 1 })?;
         self.nodes[place].stopped_at = Default::default();
         self.damage(place, &earlier)

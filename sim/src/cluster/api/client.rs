@@ -131,8 +131,11 @@ impl Client {
             }
             handler.await
         }));
-        let is_impatient =
-            phase == Phase::Chaos && method == "Put" && host.leader().is_none() && world.below(2) == 0;
+        let is_write = matches!(method, "Put" | "Txn" | "DeleteRange");
+        let is_impatient = matches!(phase, Phase::Chaos | Phase::Recovery)
+            && is_write
+            && host.leader().is_none()
+            && world.below(2) == 0;
         let result = unless(served, give_up(host, is_impatient)).await.flatten();
         let rpc = world.rpcs.borrow_mut().remove(&task).expect("a task sends one RPC at a time");
         host.check_full_memory(&rpc, began, result.as_ref().and_then(|result| result.as_ref().err()));

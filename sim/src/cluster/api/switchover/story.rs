@@ -247,6 +247,7 @@ impl TwoSites {
         if world.below(2) == 0 {
             self.standbys[0].lose_power(self.cluster.now);
             self.standbys[0].starts_at = u64::MAX;
+            self.run_for(world.below(90 * SECOND_NS))?;
         }
         // A second of download from the slow target.
         for _ in 0..20 {
