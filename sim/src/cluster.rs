@@ -542,6 +542,8 @@ mod release_test;
 #[cfg(test)]
 mod screen_test;
 #[cfg(test)]
+mod script;
+#[cfg(test)]
 mod slow_disk_test;
 #[cfg(test)]
 mod tests;

@@ -283,8 +283,7 @@ impl Archive {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::features::Drawn;
-    use crate::cluster::slow_disk_test::{calm_with, run};
+    use crate::cluster::script::{calm, run};
 
     /// Gives the member at `place` a store of its own, as if its peers were Go etcd.
     fn archive_alone(cluster: &mut Cluster, place: usize) -> Arc<Objects> {
@@ -292,20 +291,20 @@ mod tests {
         (0..cluster.nodes.len()).for_each(|place| cluster.feed_archiver(place));
         // An archiver keeps the store of its first step.
         cluster.nodes[place].paused_until = u64::MAX;
-        assert!(cluster.step_archivers().is_ok());
+        cluster.step_archivers().unwrap();
         cluster.nodes[place].paused_until = 0;
         cluster.archive.insert(Archive { reported: i64::MAX, ..Archive::default() }).store.clone()
     }
 
     #[test]
     fn a_follower_does_not_date_what_it_missed_in_a_short_partition() {
-        let (cluster, leader) = calm_with(Drawn::default());
+        let (cluster, leader) = calm();
         check_dating(cluster, (leader + 1) % 3, |cluster, place| drop(cluster.partition(place, [0, 8])));
     }
 
     #[test]
     fn a_follower_that_gets_only_heartbeats_does_not_date_what_it_missed() {
-        let (cluster, leader) = calm_with(Drawn::default());
+        let (cluster, leader) = calm();
         check_dating(cluster, (leader + 1) % 3, |cluster, place| {
             // It misses an append, and the leader never hears its rejection of the next.
             cluster.partition(place, [8, 8]).and_then(|()| cluster.run_for(SECOND_NS / 5)).unwrap();
@@ -316,7 +315,7 @@ mod tests {
 
     #[test]
     fn the_learner_of_a_sole_voter_does_not_date_what_it_missed_in_a_freeze() {
-        let (calm, _) = calm_with(Drawn::default());
+        let (calm, _) = calm();
         let mut cluster = Cluster::with_plan(1, calm.rng, crate::cluster::Plan { members: 1, ..calm.plan });
         let (id, peer_urls) = (types::MemberId(2), vec!["http://m2:2380".into()]);
         let add = membership::Change::Add(membership::Member {
@@ -325,7 +324,7 @@ mod tests {
             is_learner: true,
             ..Default::default()
         });
-        assert!(cluster.begin_calmly().and_then(|()| cluster.request_change(0, add)).is_ok());
+        cluster.begin_calmly().and_then(|()| cluster.request_change(0, add)).unwrap();
         run(&mut cluster, 1);
         cluster.follow_membership();
         run(&mut cluster, 5);

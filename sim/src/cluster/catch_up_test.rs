@@ -1,6 +1,6 @@
 //! The Raft log that is kept for a member that is away (contract C32), and the transfers that replace it.
 
-use super::slow_disk_test::{run, scripted, steady};
+use super::script::{run, scripted, steady};
 use super::{Cluster, SECOND_NS};
 use node::Standing;
 use types::LogIndex;
@@ -56,11 +56,9 @@ fn a_member_that_was_away_needs_no_snapshot_and_then_the_log_is_released() {
 
 #[test]
 fn a_new_leader_has_kept_the_log_too() {
-    let (mut cluster, [leader, away, other]) = grown(Some(u64::MAX));
+    let (mut cluster, [_, away, other]) = grown(Some(u64::MAX));
     take_away(&mut cluster, away, 2);
-    cluster.tell(leader, node::Input::TransferLeader(cluster.nodes[other].id)).unwrap();
-    run(&mut cluster, 1);
-    assert_eq!(cluster.leader(), Some(other));
+    cluster.move_leader(other);
     assert_eq!(bring_back(&mut cluster, away), 0);
 }
 
@@ -141,7 +139,7 @@ fn the_kept_log_gives_way_when_the_disk_fills_up_at_once() {
         let disk = cluster.nodes[leader].disk.clone();
         let segments = || wal::segments(&disk, "/data/member/wal".as_ref()).unwrap().len();
         let kept = segments();
-        let machine = cluster.nodes[leader].machine.as_mut().unwrap();
+        let machine = cluster.machine(leader);
         let (id, file) = (machine.request_id(), machine.member().applier().file().clone());
         disk.set_capacity(Some(1 << 40));
         let used = (1 << 40) - vfs::Disk::free_bytes(&disk, std::path::Path::new("/")).unwrap();
@@ -169,8 +167,7 @@ fn a_member_that_replays_compactions_stays_as_small_as_its_peers() {
     for seed in 1..=6 {
         let mut cluster = scripted(seed, 3, |plan| plan.snapshots = (1_000_000, 0));
         cluster.heal();
-        cluster.clients.have_stopped = true;
-        cluster.holders.stop();
+        cluster.stop_load();
         run(&mut cluster, 10);
         cluster.miss_compactions().unwrap();
         assert_eq!((cluster.summary.snapshots, cluster.counts[super::space::RETURNS]), (0, 1));
@@ -179,11 +176,9 @@ fn a_member_that_replays_compactions_stays_as_small_as_its_peers() {
 
 #[test]
 fn an_entry_follows_a_snapshot_in_an_idle_cluster() {
-    let (mut cluster, [leader, away, other]) = grown(None);
+    let (mut cluster, [leader, away, _]) = grown(None);
     let last = |cluster: &Cluster, place: usize| cluster.nodes[place].machine.as_ref().unwrap().last_index();
-    let id = cluster.nodes[away].id;
-    let peers = [leader, other].map(|place| cluster.nodes[place].id);
-    cluster.cut.extend(peers.into_iter().flat_map(|peer| [(id, peer), (peer, id)]));
+    cluster.partition(away, [8, 8]).unwrap();
     run(&mut cluster, 20);
     while last(&cluster, leader).0 <= 5000 {
         run(&mut cluster, 5);

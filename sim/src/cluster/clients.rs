@@ -297,6 +297,11 @@ impl Cluster {
         self.ask(client, place, what)
     }
 
+    pub(super) fn stop_load(&mut self) {
+        self.clients.have_stopped = true;
+        self.holders.stop();
+    }
+
     /// Sends a read and some other requests at once.
     pub(super) fn burst(&mut self, place: usize) -> Result<(), Text> {
         for number in 0..pick(&mut self.rng, &[1, 3, 10]) {

@@ -1,11 +1,6 @@
 //! Where `--leader-priority` moves the leadership, and when it does not, in virtual time.
 
-use super::Cluster;
-use super::features::Drawn;
-use super::slow_disk_test::{calm_with, run, slow, swap_to_go};
-use node::Input;
-
-const MS: u64 = 1_000_000;
+use super::script::*;
 
 /// Three members, led by the one at `leader`.
 fn settled(priorities: [i64; 3], leader: usize) -> Cluster {
@@ -18,19 +13,6 @@ fn settled(priorities: [i64; 3], leader: usize) -> Cluster {
 fn idle(cluster: &mut Cluster, seconds: u64) {
     cluster.clients.have_stopped = true;
     run(cluster, seconds);
-}
-
-fn move_leader(cluster: &mut Cluster, to: usize) {
-    let (leader, id) = (cluster.leader().unwrap(), cluster.nodes[to].id);
-    assert!(cluster.tell(leader, Input::TransferLeader(id)).is_ok());
-    run(cluster, 1);
-    assert_eq!(cluster.leader(), Some(to));
-}
-
-/// Kills a member, which starts again in `seconds`.
-fn kill(cluster: &mut Cluster, place: usize, seconds: u64) {
-    let node = &mut cluster.nodes[place];
-    node.end(node.disk.kill(), Some(cluster.now + seconds * 1000 * MS));
 }
 
 #[test]
@@ -55,7 +37,7 @@ fn equal_priorities_leave_the_leader_alone() {
 #[test]
 fn the_next_in_rank_leads_while_the_first_is_away() {
     let mut cluster = settled([1, 2, 3], 2);
-    kill(&mut cluster, 2, 30);
+    cluster.kill(2, Some(30));
     run(&mut cluster, 25);
     assert_eq!(cluster.leader(), Some(1));
     run(&mut cluster, 35);
@@ -67,7 +49,7 @@ fn members_that_hear_no_priorities_take_part() {
     for priorities in [[0, 0, 5], [0, 0, -5]] {
         let (mut cluster, _) = calm_with(Drawn::default().with_priorities(priorities));
         (0..2).for_each(|place| swap_to_go(&mut cluster, place));
-        move_leader(&mut cluster, if priorities[2] > 0 { 0 } else { 2 });
+        cluster.move_leader(if priorities[2] > 0 { 0 } else { 2 });
         idle(&mut cluster, 320);
         assert_eq!(cluster.leader() == Some(2), priorities[2] > 0);
     }
@@ -77,7 +59,7 @@ fn members_that_hear_no_priorities_take_part() {
 fn move_leader_stands_for_five_minutes() {
     for (priorities, to) in [([9, 0, 0], 1), ([9, 5, 0], 2), ([9, 0, -1], 2)] {
         let mut cluster = settled(priorities, 0);
-        move_leader(&mut cluster, to);
+        cluster.move_leader(to);
         idle(&mut cluster, 290);
         assert_eq!(cluster.leader(), Some(to), "{priorities:?}");
         idle(&mut cluster, 30);
@@ -107,7 +89,7 @@ fn a_member_that_crashes_whenever_it_leads_waits_longer_each_time() {
     let (mut cluster, mut crashes) = (settled([9, 0, 0], 0), 0);
     for _ in 0..600 {
         if cluster.leader() == Some(0) {
-            kill(&mut cluster, 0, 5);
+            cluster.kill(0, Some(5));
             crashes += 1;
         }
         idle(&mut cluster, 1);
@@ -133,20 +115,15 @@ fn a_leader_that_was_frozen_does_not_take_the_transfers_meanwhile_for_a_move_lea
     }
 }
 
-fn cut(cluster: &mut Cluster, one: usize, other: usize) {
-    let (one, other) = (cluster.nodes[one].id, cluster.nodes[other].id);
-    cluster.cut = vec![(one, other), (other, one)];
-}
-
 #[test]
 fn a_priority_does_not_move_the_leader_behind_a_broken_link() {
     for priorities in [[1, 0, 0], [0, -1, 0]] {
         let (mut cluster, _) = calm_with(Drawn::default().with_priorities(priorities));
         // A transfer by the operator would be held, so the middle member wins an election instead.
-        cut(&mut cluster, 0, 2);
+        cluster.cut_link(0, 2);
         while cluster.leader() != Some(1) {
             let leader = cluster.leader().unwrap();
-            kill(&mut cluster, leader, 3);
+            cluster.kill(leader, Some(3));
             idle(&mut cluster, 8);
         }
         idle(&mut cluster, 100);
@@ -159,13 +136,13 @@ fn a_priority_does_not_move_the_leader_behind_a_broken_link() {
 
 #[test]
 fn a_leader_takes_back_what_it_has_handed_to_a_go_member_that_strands_another() {
-    let (_, leader) = calm_with(Drawn::default());
+    let (_, leader) = calm();
     let (mut cluster, _) =
         calm_with(Drawn::default().with_priorities([0, 1, 2].map(|it| -i64::from(it == leader))));
     assert_eq!(cluster.leader(), Some(leader));
     let [one, other] = [1, 2].map(|step| (leader + step) % 3);
     [one, other].into_iter().for_each(|place| swap_to_go(&mut cluster, place));
-    cut(&mut cluster, one, other);
+    cluster.cut_link(one, other);
     idle(&mut cluster, 100);
     assert_eq!((cluster.leader(), cluster.checker.leaders()), (Some(leader), 3));
 }

@@ -1,8 +1,8 @@
 //! Entries that only older releases apply, under all faults: members agree, whatever each believes its peers to run.
 
-use super::{Cluster, Plan, SECOND_NS, Text};
+use super::Text;
+use super::script::*;
 use membership::PeerRelease;
-use prost::Message as _;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
     AlarmRequest, InternalRaftRequest, PutRequest, RequestOp, TxnRequest, alarm_request,
@@ -13,12 +13,16 @@ use types::Version;
 
 /// Gives the leader, if there is one, a proposal of a Go member.
 fn forward(cluster: &mut Cluster, request: &InternalRaftRequest) -> Result<(), Text> {
-    let Some(place) = cluster.leader() else { return Ok(()) };
-    propose(
-        cluster,
-        place,
-        vec![raftpb::Entry { data: Some(request.encode_to_vec().into()), ..Default::default() }],
-    )
+    cluster.leader().map_or(Ok(()), |place| propose(cluster, place, vec![entry(request)]))
+}
+
+fn entry(request: &impl prost::Message) -> raftpb::Entry {
+    raftpb::Entry { data: Some(request.encode_to_vec().into()), ..Default::default() }
+}
+
+fn move_member(id: types::MemberId) -> raftpb::Entry {
+    let change = membership::Change::Update { id, peer_urls: vec!["http://moved:2380".into()] };
+    raftpb::Entry { r#type: raftpb::EntryType::EntryConfChange.into(), ..entry(&change.to_conf_change(None)) }
 }
 
 fn propose(cluster: &mut Cluster, place: usize, entries: Vec<raftpb::Entry>) -> Result<(), Text> {
@@ -51,7 +55,7 @@ fn tell_releases(cluster: &mut Cluster) {
 }
 
 /// Returns how many of the nested puts were applied, and how many were sent.
-fn run(seed: u64) -> Result<(i64, i64), Text> {
+fn play(seed: u64) -> Result<(i64, i64), Text> {
     let mut rng = Prng::new(seed);
     let plan = Plan { members: 3, clients: 0, ..Plan::draw(&mut rng) };
     let mut cluster = Cluster::with_plan(seed, rng, plan);
@@ -78,7 +82,7 @@ fn run(seed: u64) -> Result<(i64, i64), Text> {
 
 #[test]
 fn members_that_disagree_about_their_peers_apply_the_same_entries() {
-    let counts = (1..=100).map(|seed| run(seed).unwrap_or_else(|Text(what)| panic!("seed {seed}: {what}")));
+    let counts = (1..=100).map(|seed| play(seed).unwrap_or_else(|Text(what)| panic!("seed {seed}: {what}")));
     let (applied, sent) = counts.fold((0, 0), |sum, count| (sum.0 + count.0, sum.1 + count.1));
     assert!(applied > sent / 10 && applied < sent * 7 / 10, "{applied} of {sent}");
 }
@@ -88,29 +92,19 @@ fn members_that_disagree_about_their_peers_apply_the_same_entries() {
 fn members_take_the_state_of_the_one_that_has_decided_an_unmarked_entry() {
     let mut outcomes = std::collections::BTreeSet::new();
     for old_believers in [[true, false, false], [false, true, true]] {
-        let (mut cluster, leader) = super::slow_disk_test::calm_with(super::features::Drawn::default());
-        cluster.clients.have_stopped = true;
-        cluster.holders.stop();
+        let (mut cluster, leader) = calm();
+        cluster.stop_load();
         let ids: Vec<_> = cluster.nodes.iter().map(|node| node.id).collect();
         for (node, is_old) in cluster.nodes.iter_mut().zip(old_believers) {
             let release = PeerRelease::Etcd(Version::new(3, 7, u32::from(!is_old)));
             let releases = Vec::from_iter(ids.iter().map(|id| (*id, release)));
             node.machine.as_mut().unwrap().member_mut().set_peer_releases(&releases);
         }
-        assert!(forward(&mut cluster, &raise_alarm()).is_ok());
-        super::slow_disk_test::run(&mut cluster, 1);
-        let change = membership::Change::Update { id: ids[0], peer_urls: vec!["http://moved:2380".into()] };
-        let entries = [
-            (raftpb::EntryType::EntryNormal, nested_put("unmarked".into()).encode_to_vec()),
-            (raftpb::EntryType::EntryConfChange, change.to_conf_change(None).encode_to_vec()),
-        ];
-        let entry = |(kind, data): (raftpb::EntryType, Vec<u8>)| raftpb::Entry {
-            r#type: kind.into(),
-            data: Some(data.into()),
-            ..Default::default()
-        };
-        assert!(propose(&mut cluster, leader, entries.map(entry).into()).is_ok());
-        super::slow_disk_test::run(&mut cluster, 30);
+        forward(&mut cluster, &raise_alarm()).unwrap();
+        run(&mut cluster, 1);
+        propose(&mut cluster, leader, vec![entry(&nested_put("unmarked".into())), move_member(ids[0])])
+            .unwrap();
+        run(&mut cluster, 30);
         assert!(cluster.is_converged(), "{}", cluster.explain("").0);
         let state = cluster.agreed_state().unwrap();
         let found = crate::state::range(
@@ -127,28 +121,20 @@ fn members_take_the_state_of_the_one_that_has_decided_an_unmarked_entry() {
 #[test]
 fn a_leader_appends_a_marker_only_where_the_releases_can_matter() {
     for (has_alarm, peer_patch, markers) in [(false, 5, 0), (true, 5, 1), (false, 0, 1)] {
-        let (mut cluster, leader) = super::slow_disk_test::calm_with(super::features::Drawn::default());
-        cluster.clients.have_stopped = true;
-        cluster.holders.stop();
+        let (mut cluster, leader) = calm();
+        cluster.stop_load();
         if has_alarm {
-            assert!(forward(&mut cluster, &raise_alarm()).is_ok());
+            forward(&mut cluster, &raise_alarm()).unwrap();
         }
-        super::slow_disk_test::run(&mut cluster, 1);
+        run(&mut cluster, 1);
         let release = PeerRelease::Etcd(Version::new(3, 7, peer_patch));
         let releases = Vec::from_iter(cluster.nodes.iter().map(|node| (node.id, release)));
-        let member = cluster.nodes[leader].machine.as_mut().unwrap().member_mut();
+        let member = cluster.machine(leader).member_mut();
         member.set_peer_releases(&releases);
         let before = member.status().last.0;
-        let change =
-            membership::Change::Update { id: releases[0].0, peer_urls: vec!["http://moved:2380".into()] };
-        let change = raftpb::Entry {
-            r#type: raftpb::EntryType::EntryConfChange.into(),
-            data: Some(change.to_conf_change(None).encode_to_vec().into()),
-            ..Default::default()
-        };
-        assert!(forward(&mut cluster, &nested_put("key".into())).is_ok());
-        assert!(propose(&mut cluster, leader, vec![change]).is_ok());
-        let after = cluster.nodes[leader].machine.as_mut().unwrap().member_mut().status().last.0;
+        forward(&mut cluster, &nested_put("key".into())).unwrap();
+        propose(&mut cluster, leader, vec![move_member(releases[0].0)]).unwrap();
+        let after = cluster.machine(leader).member_mut().status().last.0;
         assert_eq!(after - before, 2 + markers, "alarm: {has_alarm}, peers: 3.7.{peer_patch}");
     }
 }

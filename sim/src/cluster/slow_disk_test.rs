@@ -1,70 +1,7 @@
 //! Latency and leadership under slow disks, in virtual time.
 
-use super::features::Drawn;
-use super::{Cluster, Plan, SECOND_NS};
-use crate::machine::{Delay, Pace};
-use stdx::prng::Prng;
+use super::script::*;
 use vfs::mem::Damage;
-
-const MS: u64 = 1_000_000;
-
-/// Three healthy members with three clients, and the leader's place.
-fn calm() -> (Cluster, usize) {
-    calm_with(Drawn::default())
-}
-
-pub(super) fn calm_with(features: Drawn) -> (Cluster, usize) {
-    calm_as(features, true)
-}
-
-/// A cluster for a script, which has not started yet.
-pub(super) fn scripted(seed: u64, members: u64, adjust: impl FnOnce(&mut Plan)) -> Cluster {
-    let mut rng = Prng::new(seed);
-    let mut plan = Plan { members, clients: 1, has_false_alarms: false, ..Plan::draw(&mut rng) };
-    adjust(&mut plan);
-    Cluster::with_plan(seed, rng, plan)
-}
-
-fn calm_as(features: Drawn, has_pre_vote: bool) -> (Cluster, usize) {
-    steady(|plan| (plan.features, plan.timing.has_pre_vote) = (features, has_pre_vote))
-}
-
-pub(super) fn steady(adjust: impl FnOnce(&mut Plan)) -> (Cluster, usize) {
-    let mut cluster = scripted(1, 3, |plan| {
-        (plan.clients, plan.snapshots) = (3, (1_000_000, 0));
-        adjust(plan);
-    });
-    cluster.heal();
-    // In order, as over TCP.
-    cluster.plan.delay = Delay { min_ns: MS / 4, max_ns: MS / 4 };
-    cluster.pace = Pace { stall_one_in: u64::MAX, ..Pace::steady() };
-    run(&mut cluster, 4);
-    let leader = cluster.leader().unwrap();
-    (cluster, leader)
-}
-
-/// Returns the requests that got a response.
-pub(super) fn run(cluster: &mut Cluster, seconds: u64) -> u64 {
-    let before = cluster.clients.answered;
-    cluster.run_for(seconds * SECOND_NS).unwrap();
-    cluster.clients.answered - before
-}
-
-/// Makes a member play Go etcd. The swap of its binary ends its connections, and with them what it has announced.
-pub(super) fn swap_to_go(cluster: &mut Cluster, place: usize) {
-    cluster.nodes[place].is_silent = true;
-    // What is in flight arrives over the old connection.
-    cluster.run_for(10 * MS).unwrap();
-    for other in 0..cluster.nodes.len() {
-        cluster.tell(other, node::Input::Connections(Vec::new())).unwrap();
-        cluster.nodes[other].connected.clear();
-    }
-    cluster.look_at_connections().unwrap();
-}
-
-pub(super) fn slow(cluster: &mut Cluster, place: usize, extra_ns: u64) {
-    cluster.nodes[place].machine.as_mut().unwrap().slow_wal(extra_ns, u64::MAX);
-}
 
 #[test]
 fn a_slow_leader_delays_no_request_and_hands_over_once() {
@@ -101,8 +38,8 @@ fn with_all_disks_slow_the_leader_stays_and_reads_do_not_wait() {
         cluster.clients.next_at[3] = u64::MAX;
         run(&mut cluster, 1);
         let place = cluster.any_place();
-        assert!(cluster.ask(3, place, ("k1".into(), None)).is_ok());
-        assert!(cluster.run_for(3 * MS).is_ok());
+        cluster.ask(3, place, ("k1".into(), None)).unwrap();
+        cluster.run_for(3 * MS).unwrap();
         assert!(!cluster.clients.is_waiting(3));
     }
     assert_eq!(cluster.checker.leaders(), terms);
@@ -136,8 +73,7 @@ fn a_member_that_applied_ahead_of_its_wal_survives_a_power_loss() {
 #[test]
 fn a_hung_leader_gives_way_although_nothing_commits() {
     let (mut cluster, leader) = calm();
-    let (own, other) = (cluster.nodes[leader].id, cluster.nodes[(leader + 1) % 3].id);
-    cluster.cut = vec![(own, other), (other, own)];
+    cluster.cut_link(leader, (leader + 1) % 3);
     slow(&mut cluster, leader, 1000 * SECOND_NS);
     run(&mut cluster, 6);
     assert!(cluster.leader().is_some_and(|new| new != leader));
@@ -159,10 +95,10 @@ fn membership_changes_in_a_row_pass_a_slow_leader() {
     let follower = (leader + 1) % 3;
     for (url, wait_ns) in [("http://first:2380", 20 * MS), ("http://second:2380", SECOND_NS)] {
         let (member, peer_urls) = (cluster.nodes[follower].id, vec![url.to_owned()]);
-        let id = cluster.nodes[follower].machine.as_mut().unwrap().request_id();
+        let id = cluster.machine(follower).request_id();
         let change = Box::new(membership::Change::Update { id: member, peer_urls });
-        assert!(cluster.tell(follower, node::Input::ProposeChange { id, change }).is_ok());
-        assert!(cluster.run_for(wait_ns).is_ok());
+        cluster.tell(follower, node::Input::ProposeChange { id, change }).unwrap();
+        cluster.run_for(wait_ns).unwrap();
         let view = cluster.nodes[follower].view.as_ref().unwrap();
         assert_eq!(view.state.cluster.member(member).unwrap().peer_urls, [url]);
     }
@@ -186,8 +122,7 @@ fn a_leader_stays_while_no_quorum_has_better_disks() {
                 swap_to_go(&mut cluster, (leader + 1) % 3);
             }
             if is_one_down {
-                let node = &mut cluster.nodes[(leader + 2) % 3];
-                node.end(node.disk.kill(), None);
+                cluster.kill((leader + 2) % 3, None);
             }
             (0..3)
                 .filter(|place| !is_one_down || *place == leader)
@@ -206,8 +141,7 @@ fn a_leader_stays_while_no_quorum_has_better_disks() {
 fn a_slow_or_hung_leader_stays_if_its_followers_cannot_reach_each_other() {
     for fsync_ns in [300 * MS, 1000 * SECOND_NS] {
         let (mut cluster, leader) = calm();
-        let [one, other] = [1, 2].map(|step| cluster.nodes[(leader + step) % 3].id);
-        cluster.cut = vec![(one, other), (other, one)];
+        cluster.cut_link((leader + 1) % 3, (leader + 2) % 3);
         run(&mut cluster, 2);
         slow(&mut cluster, leader, fsync_ns);
         let (entries, terms) = progress(&mut cluster, 8);
@@ -218,11 +152,10 @@ fn a_slow_or_hung_leader_stays_if_its_followers_cannot_reach_each_other() {
 #[test]
 fn an_election_ends_although_votes_take_longer_than_its_timeout() {
     for (slow_followers, has_pre_vote) in [(1, true), (2, true), (1, false), (2, false)] {
-        let (mut cluster, leader) = calm_as(Drawn::default(), has_pre_vote);
+        let (mut cluster, leader) = steady(|plan| plan.timing.has_pre_vote = has_pre_vote);
         (1..=slow_followers).for_each(|step| slow(&mut cluster, (leader + step) % 3, 2300 * MS));
-        let node = &mut cluster.nodes[leader];
-        let term = node.seen.term;
-        node.end(node.disk.kill(), None);
+        let term = cluster.nodes[leader].seen.term;
+        cluster.kill(leader, None);
         run(&mut cluster, if has_pre_vote { 15 } else { 60 });
         let new = cluster.leader().unwrap_or_else(|| panic!("{slow_followers} {has_pre_vote}: no leader"));
         assert!(!has_pre_vote || cluster.nodes[new].seen.term.0 <= term.0 + 2, "{slow_followers}");

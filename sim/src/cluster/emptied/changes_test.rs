@@ -1,6 +1,6 @@
 //! A lost disk meets a membership change or a Go leader, in whole members. `tests/model` searches the same situations in Raft alone.
 
-use crate::cluster::slow_disk_test::{run, scripted};
+use crate::cluster::script::{run, scripted};
 use crate::cluster::{Cluster, SECOND_NS};
 use membership::{Change, Member};
 use node::Input;
@@ -12,16 +12,12 @@ fn calm(members: u64, is_go: bool) -> Cluster {
         (plan.features.has_silent_member, plan.checks_reconfiguration) = (is_go, false)
     });
     cluster.begin_calmly().unwrap();
-    let first = cluster.nodes[0].id;
-    cluster.tell(cluster.leader().unwrap(), Input::TransferLeader(first)).unwrap();
-    run(&mut cluster, 1);
-    assert_eq!(cluster.leader(), Some(0));
+    cluster.move_leader(0);
     cluster
 }
 
 fn change(cluster: &mut Cluster, change: Change) {
-    let id = cluster.nodes[0].machine.as_mut().unwrap().request_id();
-    cluster.tell(0, Input::ProposeChange { id, change: Box::new(change) }).unwrap();
+    cluster.request(0, |id| Input::ProposeChange { id, change: Box::new(change) }).unwrap();
     cluster.run_for(SECOND_NS / 4).unwrap();
     cluster.follow_membership();
 }

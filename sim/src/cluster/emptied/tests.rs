@@ -1,12 +1,12 @@
 use super::*;
-use crate::cluster::slow_disk_test::{calm_with, run as run_for};
-use crate::cluster::{SECOND_NS, features::Drawn};
+use crate::cluster::SECOND_NS;
+use crate::cluster::script::{calm, run as run_for};
 use crate::sweep::{assert_occurred, ci_sweep};
 use node::Standing;
 
 /// A calm cluster of three whose followers have been emptied, and its leader.
 fn with_emptied(followers: usize) -> (Cluster, usize) {
-    let (mut cluster, leader) = calm_with(Drawn::default());
+    let (mut cluster, leader) = calm();
     (1..=followers).for_each(|step| cluster.empty((leader + step) % 3, 0));
     (cluster, leader)
 }
@@ -34,8 +34,7 @@ fn an_emptied_follower_returns_without_an_election() {
 fn an_emptied_member_completes_no_quorum_until_the_third_is_back() {
     let (mut cluster, leader) = with_emptied(1);
     let (emptied, third) = ((leader + 1) % 3, (leader + 2) % 3);
-    let node = &mut cluster.nodes[third];
-    node.end(node.disk.kill(), Some(cluster.now + 30 * SECOND_NS));
+    cluster.kill(third, Some(30));
     run_for(&mut cluster, 1);
     let committed = cluster.checker.last_committed();
     run_for(&mut cluster, 28);

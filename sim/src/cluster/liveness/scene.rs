@@ -1,13 +1,10 @@
 //! An idle cluster for scripts. They name a member by how many places it comes after the first leader.
 
 use super::*;
+pub(super) use crate::cluster::script::{IN_ORDER, NO_SNAPSHOTS, scripted};
 use crate::machine::{Delay, Machine};
-use stdx::prng::Prng;
 
-pub(super) const NO_SNAPSHOTS: (u64, u64) = (1_000_000, 0);
 pub(super) const HUNG: Delay = Delay { min_ns: HUNG_NS, max_ns: HUNG_NS };
-/// As over TCP.
-pub(super) const IN_ORDER: Delay = Delay { min_ns: MS / 4, max_ns: MS / 4 };
 
 pub(super) struct Scene {
     pub cluster: Cluster,
@@ -15,11 +12,6 @@ pub(super) struct Scene {
     /// The place and the term of the first leader.
     pub first: usize,
     pub term: u64,
-}
-
-#[track_caller]
-pub(super) fn must<T>(result: Result<T, Text>) -> T {
-    result.map_err(|Text(what)| what).unwrap()
 }
 
 /// No durable entry stays in memory.
@@ -30,16 +22,15 @@ pub(super) fn empty_cache(plan: &mut Plan) {
 impl Scene {
     /// Three members, unless `adjust` says otherwise.
     pub fn of(seed: u64, fsync_ns: u64, adjust: impl FnOnce(&mut Plan)) -> Self {
-        let mut rng = Prng::new(seed);
-        let mut plan = Plan { members: 3, clients: 1, has_false_alarms: false, ..Plan::draw(&mut rng) };
-        (plan.snapshots, plan.flags.segment_size_bytes) = (NO_SNAPSHOTS, 1 << 20);
-        adjust(&mut plan);
-        let mut cluster = Cluster::with_plan(seed, rng, plan);
-        must(cluster.begin_calmly());
-        (cluster.pace.stall_one_in, cluster.clients.have_stopped) = (u64::MAX, true);
-        cluster.holders.stop();
+        let mut cluster = scripted(seed, 3, |plan| {
+            (plan.snapshots, plan.flags.segment_size_bytes) = (NO_SNAPSHOTS, 1 << 20);
+            adjust(plan);
+        });
+        cluster.begin_calmly().unwrap();
+        cluster.pace.stall_one_in = u64::MAX;
+        cluster.stop_load();
         let mut frozen = Frozen { disks: vec![Some(0); cluster.nodes.len()], cut: BTreeSet::new() };
-        must(cluster.hold(&frozen, cluster.now + SECOND_NS));
+        cluster.hold(&frozen, cluster.now + SECOND_NS).unwrap();
         frozen.disks.fill(Some(fsync_ns));
         Self { first: cluster.leader().unwrap(), term: cluster.highest_term(), cluster, frozen }
     }
@@ -49,8 +40,7 @@ impl Scene {
     }
 
     pub fn machine(&mut self, step: usize) -> &mut Machine {
-        let place = self.place(step);
-        self.cluster.nodes[place].machine.as_mut().expect("it runs")
+        self.cluster.machine(self.place(step))
     }
 
     pub fn set_disk(&mut self, step: usize, fsync_ns: u64) {
@@ -72,16 +62,16 @@ impl Scene {
     }
 
     pub fn wait(&mut self, span_ns: u64) {
-        must(self.cluster.hold(&self.frozen, self.cluster.now + span_ns));
+        self.cluster.hold(&self.frozen, self.cluster.now + span_ns).unwrap();
     }
 
     /// Gives every member a put, and waits.
     pub fn put(&mut self, name: &str, span_ns: u64) {
-        must(self.cluster.put_everywhere(name));
+        self.cluster.put_everywhere(name).unwrap();
         self.wait(span_ns);
     }
 
     pub fn load(&mut self, span_ns: u64) {
-        must(self.cluster.hold_under_load(&self.frozen, 200 * MS, span_ns));
+        self.cluster.hold_under_load(&self.frozen, 200 * MS, span_ns).unwrap();
     }
 }

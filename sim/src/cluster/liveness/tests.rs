@@ -28,7 +28,7 @@ fn equally_slow_disks_keep_their_leader() {
         scene.put("second", 10 * MS);
         scene.cluster.plan.lost = 0;
         scene.wait(10 * SECOND_NS);
-        assert!(must(scene.cluster.served("second")).contains(&scene.first), "seed {seed}");
+        assert!(scene.cluster.served("second").unwrap().contains(&scene.first), "seed {seed}");
         assert_eq!(scene.cluster.highest_term(), scene.term, "seed {seed}");
     }
 }
@@ -55,7 +55,7 @@ fn assert_followers_take_over(cut: &[(usize, usize)], absent_ns: u64, snapshots:
         scene.put("probe", 2 * SECOND_NS);
         let followers = [scene.place(1), scene.place(2)].into();
         assert!(
-            must(scene.cluster.served("probe")).is_superset(&followers),
+            scene.cluster.served("probe").unwrap().is_superset(&followers),
             "seed {seed}, {cut:?}, {snapshots:?}"
         );
     }
@@ -81,7 +81,7 @@ fn a_slow_wal_does_not_limit_a_catch_up_to_one_read_per_fsync() {
     scene.cut(&[(0, 1)]);
     for _ in 0..24 {
         scene.machine(0).propose(&Clients::put(&"large".into(), &vec![7; 600 << 10].into()));
-        must(scene.cluster.poll(scene.first));
+        scene.cluster.poll(scene.first).unwrap();
         scene.wait(50 * MS);
     }
     let missed = scene.machine(0).last_index();

@@ -2,7 +2,7 @@
 
 use super::scene::*;
 use super::*;
-use crate::cluster::slow_disk_test::swap_to_go;
+use crate::cluster::script::swap_to_go;
 use node::Input;
 use prost::Message;
 use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest, RequestHeader};
@@ -22,7 +22,7 @@ impl Scene {
 
     fn move_leader(&mut self, step: usize) {
         let to = self.cluster.nodes[self.place(step)].id;
-        must(self.cluster.tell(self.first, Input::TransferLeader(to)));
+        self.cluster.tell(self.first, Input::TransferLeader(to)).unwrap();
     }
 
     /// The member that leads after exactly one election, within `span_ns` of load.
@@ -128,7 +128,7 @@ fn a_priority_moves_the_leadership_between_slow_disks() {
 fn a_leader_that_stops_waits_for_a_slow_successor() {
     let mut scene = Scene::new(3, SLOW_NS);
     scene.load(3 * SLOW_NS + 500 * MS);
-    must(scene.cluster.stop(scene.first));
+    scene.cluster.stop(scene.first).unwrap();
     // The successor's request for a vote reaches it.
     while scene.machine(0).member().status().term.0 == scene.term {
         scene.load(100 * MS);
@@ -140,15 +140,14 @@ fn a_leader_that_stops_waits_for_a_slow_successor() {
 #[test]
 fn leases_expire_between_transfers_that_fail() {
     let mut scene = Scene::new(3, 0);
-    let node = &mut scene.cluster.nodes[(scene.first + 1) % 3];
-    node.end(node.disk.kill(), None);
+    scene.cluster.kill((scene.first + 1) % 3, None);
     let id = scene.machine(0).request_id();
     let grant = InternalRaftRequest {
         header: Some(RequestHeader { id: id.0, ..RequestHeader::default() }),
         lease_grant: Some(LeaseGrantRequest { id: 1 << 40, ttl: 2 }),
         ..InternalRaftRequest::default()
     };
-    must(scene.cluster.tell(scene.first, Input::Propose { id, data: grant.encode_to_vec().into() }));
+    scene.cluster.tell(scene.first, Input::Propose { id, data: grant.encode_to_vec().into() }).unwrap();
     scene.load(450 * MS);
     assert!(scene.machine(0).member().applier().leases().iter().count() > 0);
     for _ in 0..4000 {

@@ -1,26 +1,19 @@
 use super::*;
-use crate::cluster::features::Drawn;
-use crate::cluster::slow_disk_test::{calm_with, run, scripted};
+use crate::cluster::script::{calm, run, scripted};
 use crate::crash::guarded;
-
-fn stop(cluster: &mut Cluster, place: usize, for_seconds: u64) {
-    let node = &mut cluster.nodes[place];
-    node.end(node.disk.kill(), Some(cluster.now + for_seconds * SECOND_NS));
-    cluster.clients.node_ended(place, cluster.now);
-}
 
 /// Two members commit writes. One of them is emptied, starts first, restarts, and then meets only the third, which lacks them.
 fn emptied_founder_meets_lagging_peer(asks_peers: bool) -> Result<(), Text> {
-    let (mut cluster, leader) = calm_with(Drawn::default());
+    let (mut cluster, leader) = calm();
     let [emptied, lagging] = [1, 2].map(|step| (leader + step) % 3);
-    stop(&mut cluster, lagging, 4);
+    cluster.kill(lagging, Some(4));
     run(&mut cluster, 2);
-    stop(&mut cluster, leader, 12);
-    stop(&mut cluster, emptied, 0);
+    cluster.kill(leader, Some(12));
+    cluster.kill(emptied, Some(0));
     (cluster.nodes[emptied].disk, cluster.nodes[emptied].features.asks_peers) = (MemDisk::new(), asks_peers);
     cluster.nodes[emptied].promised = Default::default();
     run(&mut cluster, 1);
-    stop(&mut cluster, emptied, 0);
+    cluster.kill(emptied, Some(0));
     guarded(|| cluster.run_for(10 * SECOND_NS))?;
     assert_eq!(cluster.leader(), None);
     cluster.expect(30 * SECOND_NS, "no recovery", |cluster| cluster.nodes.iter().all(|node| node.serves()))
@@ -40,7 +33,7 @@ fn a_founder_that_starts_late_completes_a_quorum_while_another_is_down() {
     cluster.nodes[2].starts_at = Some(9 * SECOND_NS);
     run(&mut cluster, 6);
     assert!(cluster.leader().is_some());
-    stop(&mut cluster, 0, 1000);
+    cluster.kill(0, Some(1000));
     run(&mut cluster, 12);
     assert!(cluster.leader().is_some() && !cluster.counts.contains_key("founders that start over"));
 }

@@ -1,6 +1,6 @@
 use super::*;
 use crate::cluster::features::Drawn;
-use crate::cluster::slow_disk_test::scripted;
+use crate::cluster::script::scripted;
 use crate::sweep::{assert_occurred, ci_sweep};
 use membership::bootstrap;
 

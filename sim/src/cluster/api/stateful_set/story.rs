@@ -47,8 +47,7 @@ impl Release {
             }
             self.settle()?;
         }
-        self.cluster.clients.have_stopped = true;
-        self.cluster.holders.stop();
+        self.cluster.stop_load();
         let is_done = |it: &Self| it.cluster.is_converged() && !it.cluster.has_leases();
         self.await_state(TIMEOUT_NS, "the members do not converge", is_done)?;
         self.cluster.verify()?;
