@@ -265,7 +265,8 @@ impl Member {
     pub fn poll_output(&mut self, now: u64) -> Option<Output> {
         if self.replica.outbox.is_empty() && !self.replica.is_over() {
             let wal = self.persistence.load(now);
-            self.ticker.tick_if_due(&mut self.replica, wal, self.slow_disk.is_silent(), now);
+            let awaits_report = || self.history.awaits_report(now);
+            self.ticker.tick_if_due(&mut self.replica, wal, self.slow_disk.is_silent(), awaits_report, now);
             self.work(now);
         }
         self.replica.outbox.pop().or_else(|| self.last_output())

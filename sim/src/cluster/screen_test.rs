@@ -54,3 +54,26 @@ fn a_deposed_leader_that_wakes_up_does_not_fence_a_starting_member() {
     run(&mut cluster, 6);
     assert!(cluster.nodes.iter().all(|node| node.serves()));
 }
+
+#[test]
+fn without_pre_vote_a_restart_does_not_depose_a_go_leader() {
+    let (mut cluster, leader) = steady(|plan| plan.timing.has_pre_vote = false);
+    swap_to_go(&mut cluster, leader);
+    let terms = cluster.checker.leaders();
+    for _ in 0..8 {
+        cluster.kill((leader + 1) % 3, Some(0));
+        run(&mut cluster, 3);
+    }
+    assert_eq!(cluster.checker.leaders(), terms);
+}
+
+#[test]
+fn the_first_heartbeat_of_a_go_leader_fences_an_old_copy() {
+    let (mut cluster, leader) = calm();
+    let (place, copy) = ((leader + 1) % 3, cluster.nodes[(leader + 1) % 3].disk.kill());
+    swap_to_go(&mut cluster, leader);
+    run(&mut cluster, 1);
+    cluster.nodes[place].end(copy, Some(cluster.now));
+    cluster.nodes[place].is_rolled_back = true;
+    cluster.expect(150 * MS, "it goes on", |it| it.nodes[place].is_fenced).unwrap();
+}

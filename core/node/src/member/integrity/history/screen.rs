@@ -44,6 +44,13 @@ impl History {
             // Raft repeats its own messages, but a dropped request makes a client wait for a timeout. A request
             // carries no term and no log position, so it cannot bring another history in.
             MessageType::MsgProp | MessageType::MsgReadIndex => true,
+            // This member has lost entries that it has acknowledged. Only this leader knows that, and may not outlast the wait.
+            MessageType::MsgHeartbeat
+                if message.commit > replica.raft.status().last.0
+                    && !replica.supervisor.state().is_recovering() =>
+            {
+                true
+            }
             _ if !self.admits(replica, id) => false,
             MessageType::MsgSnap => difference.is_none() && !self.awaits_lineage(replica, id),
             // As leader it would send its state to members that do not know of the difference yet.
@@ -139,6 +146,11 @@ impl History {
             _ => Admission::Admitted,
         };
         peer.admission == Admission::Admitted
+    }
+
+    /// Whether some peer's messages are dropped until its report arrives.
+    pub fn awaits_report(&self, now: u64) -> bool {
+        self.peers.values().any(|peer| matches!(peer.admission, Admission::Waits(until) if now < until))
     }
 
     /// In one history a member cannot win while a voter has applied more than its log holds. After a rollback of the
