@@ -494,9 +494,8 @@ async fn restart(
     };
     let forced_entries = if config.forces_new_cluster {
         let forced_entries = force_new_cluster(&mut log, &cluster, scan.consistent().0, config.max_learners);
-        let why =
-            "the member has not yet replicated its own addition; use --force-new-cluster on another member";
-        Some(forced_entries.ok_or_else(|| paths.refused(why.to_owned()))?)
+        let refused = |why| paths.refused(format!("{why}; use --force-new-cluster on another member"));
+        Some(forced_entries.map_err(refused)?)
     } else {
         None
     };

@@ -18,8 +18,8 @@ pub(crate) fn is_go_backup(cluster: &Cluster) -> bool {
     cluster.members().flat_map(|member| &member.peer_urls).eq(["http://use-flag--force-new-cluster:2080"])
 }
 
-/// Appends the removal of all other members to `log`, and returns the hard state and entries to write to the WAL. Returns `None` if the
-/// member has not yet replicated its own addition.
+/// Appends the removal of all other members to `log`, and returns the hard state and entries to write to the WAL.
+/// Fails with the reason if the member is not in its own member list.
 ///
 /// `cluster` is that of the backend, which has applied everything up to `consistent`.
 pub(crate) fn force_new_cluster(
@@ -27,24 +27,23 @@ pub(crate) fn force_new_cluster(
     cluster: &Cluster,
     consistent: u64,
     max_learners: usize,
-) -> Option<(HardState, Vec<Entry>)> {
+) -> Result<(HardState, Vec<Entry>), &'static str> {
     let own = log.own();
     let last = log.last_index();
     let mut cluster = cluster.clone();
-    for entry in log.entries.iter().filter(|entry| entry.index > consistent) {
-        if let Ok(Payload::ConfChange(change)) = apply::decode_payload(entry)
-            && let Ok(change) = Change::from_conf_change(&change)
-        {
-            // What apply will reject must be rejected here: it could keep out a later member at the same URLs.
-            let _ = cluster.apply(change, max_learners);
-        }
+    let unchanged = cancel_own_removal(log, consistent);
+    for change in log.entries.iter().filter(|entry| entry.index > consistent).filter_map(change_of) {
+        // What apply will reject must be rejected here: it could keep out a later member at the same URLs.
+        let _ = cluster.apply(change, max_learners);
     }
     let others: Vec<MemberId> = cluster.members().map(|member| member.id).filter(|id| *id != own).collect();
     let mut changes = Vec::new();
     if is_go_backup(&cluster) {
         let peer_urls = vec![DEFAULT_PEER_URL.to_owned()];
         changes.push(Change::Add(Member { id: own, peer_urls, ..Member::default() }));
-    } else if cluster.member(own)?.is_learner {
+    } else if cluster.is_removed(own) {
+        return Err("the member has been removed from its cluster");
+    } else if cluster.member(own).ok_or("the member has not yet replicated its own addition")?.is_learner {
         changes.push(Change::Promote(own));
     }
     changes.extend(others.into_iter().map(Change::Remove));
@@ -55,8 +54,30 @@ pub(crate) fn force_new_cluster(
         index,
         data: Some(change.to_conf_change(None).encode_to_vec().into()),
     };
-    let added: Vec<Entry> = (last + 1..).zip(changes).map(entry).collect();
-    log.entries.extend(added.iter().cloned());
-    log.hard_state.commit = last + added.len() as u64;
-    Some((log.hard_state, added))
+    log.entries.extend((last + 1..).zip(changes).map(entry));
+    log.hard_state.commit = log.last_index();
+    Ok((log.hard_state, log.entries[unchanged..].to_vec()))
+}
+
+/// Empties each removal of this member that is not known to be committed, which etcd would drop. Returns how many entries are unchanged.
+///
+/// Index and term identify an entry, so the entries from there on get a new term.
+fn cancel_own_removal(log: &mut LogContent, consistent: u64) -> usize {
+    let (removal, commit) = (Some(Change::Remove(log.own())), log.hard_state.commit.max(consistent));
+    let is_removal = |entry: &Entry| entry.index > commit && change_of(entry) == removal;
+    let Some(first) = log.entries.iter().position(is_removal) else { return log.entries.len() };
+    let term = log.hard_state.term.max(log.last_id().0).saturating_add(1);
+    (log.hard_state.term, log.hard_state.vote) = (term, 0);
+    for entry in &mut log.entries[first..] {
+        if is_removal(entry) {
+            *entry = Entry { index: entry.index, ..Entry::default() };
+        }
+        entry.term = term;
+    }
+    first
+}
+
+fn change_of(entry: &Entry) -> Option<Change> {
+    let Ok(Payload::ConfChange(change)) = apply::decode_payload(entry) else { return None };
+    Change::from_conf_change(&change).ok()
 }
