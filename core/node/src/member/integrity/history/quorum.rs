@@ -96,11 +96,8 @@ fn sides_with(
     difference: Difference,
     (other_id, other): (MemberId, &Peer),
 ) -> bool {
-    // Agreement before the histories parted says nothing. But if the difference is that both logs end before this member's,
-    // they can agree only up to their ends.
-    let parted_at = difference.index().0.max(other.difference().map_or(0, |it| it.index().0));
-    let logs_end_at = opponent.head().zip(other.head()).map_or(u64::MAX, |(a, b)| a.index.max(b.index));
-    let index = parted_at.min(logs_end_at);
+    // Agreement before the histories parted says nothing.
+    let index = difference.index().0.max(other.difference().map_or(0, |it| it.index().0));
     let is_vouched_for = opponent.vouches_for(other_id, index);
     let sends_reports = other.report.is_some();
 
@@ -205,10 +202,10 @@ mod tests {
     }
 
     #[test]
-    fn idle_peers_need_to_agree_only_up_to_the_end_of_their_logs() {
+    fn reports_from_before_the_difference_make_no_quorum() {
         let difference = Difference::Log { index: LogIndex(12) };
         let [one, other] = [3, 2].map(|other| peer(Relation::Differs(difference), 2, &[(other, 9)]));
-        assert!(sides_with((MemberId(2), &one), difference, (MemberId(3), &other)));
+        assert!(!sides_with((MemberId(2), &one), difference, (MemberId(3), &other)));
     }
 
     #[test]
