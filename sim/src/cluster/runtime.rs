@@ -89,10 +89,15 @@ impl Cluster {
         let own = self.nodes[place].view.as_ref().and_then(|view| hash_at(view, request.revision));
         let id = self.nodes[place].id;
         let applied = |node: &SimNode| node.view.as_ref().map(|view| view.state.applied);
+        // A linearizable read reaches the leader's state, which may be of another history.
+        let newest = self
+            .leader()
+            .and_then(|leader| applied(&self.nodes[leader]))
+            .filter(|_| self.rolled_back.is_some());
         let caught_up = self
             .nodes
             .iter()
-            .filter(|node| request.is_thorough && applied(node) >= applied(&self.nodes[place]));
+            .filter(|node| request.is_thorough && applied(node) >= newest.or(applied(&self.nodes[place])));
         let results = request.results(own, request.peers.iter().filter_map(of_peer).collect());
         let is_cut =
             |peer: &types::MemberId| self.place_of(id, *peer).is_none() || self.cut.contains(&(*peer, id));

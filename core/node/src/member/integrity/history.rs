@@ -227,6 +227,7 @@ impl History {
             own: replica.settings.own,
             voters: replica.voters(),
             is_led: leader.is_some() && replica.raft.term_of(status.commit) == Some(status.term),
+            is_starting: self.trust == Trust::Pending,
             revision: replica.apply.applier().revision(),
             peers: &self.peers,
         }
@@ -358,7 +359,10 @@ impl History {
                 .unwrap_or(digest.head()),
         };
         let voters = replica.voters();
-        let is_news = |peer: &Peer| is_urgent || peer.hashes.has_news_at(point.revision);
+        // An entry that made no revision here may have made one there.
+        let is_news = |peer: &Peer| {
+            is_urgent || peer.hashes.has_news_at(point.revision) || peer.has_outdated_hash(point.index)
+        };
         let unlinkable = due.filter(|(id, peer)| {
             peer.report.is_none() && voters.contains(*id) && is_news(peer)
                 || peer.hashes.is_wanted && peer.shares_lineage(digest)

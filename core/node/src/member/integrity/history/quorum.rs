@@ -22,6 +22,8 @@ pub(super) struct Electorate<'a> {
     pub voters: Voters,
     /// This member has a leader, and an entry of that leader's term is committed here: a quorum has this member's terms.
     pub is_led: bool,
+    /// This member has not served since its boot.
+    pub is_starting: bool,
     /// This member's revision.
     pub revision: i64,
     pub peers: &'a BTreeMap<MemberId, Peer>,
@@ -53,7 +55,8 @@ impl Electorate<'_> {
         let is_empty = self.revision == 1;
 
         // Two quorums intersect, so a quorum that agrees with this member rules out one against it.
-        if self.has_quorum_with(|peer| peer.agrees_at(index)) && !(faces_empty_store && is_empty) {
+        let agrees = |peer: &Peer| peer.agrees_at(index) && !(self.is_starting && self.fits_both_sides(peer));
+        if self.has_quorum_with(agrees) && !(faces_empty_store && is_empty) {
             return Verdict::Clear;
         }
         if faces_empty_store && !is_empty {
@@ -72,6 +75,14 @@ impl Electorate<'_> {
         let is_about_terms =
             self.differing().all(|(.., difference)| matches!(difference, Difference::Log { .. }));
         if self.is_led && is_about_terms && !faces_empty_store { Verdict::Clear } else { Verdict::Disputed }
+    }
+
+    /// Whether all that is known of `peer` is a hash of its keys, which a voter with another Raft log has too. Their leases or users
+    /// may differ. A member that serves already goes on, or any old copy could stop it.
+    fn fits_both_sides(&self, peer: &Peer) -> bool {
+        let Some(hash) = peer.hashes.last.filter(|_| peer.report.is_none()) else { return false };
+        self.differing()
+            .any(|(_, other, difference)| difference.is_of_log() && other.hashes.last == Some(hash))
     }
 
     fn differing(&self) -> impl Iterator<Item = (MemberId, &Peer, Difference)> {
@@ -195,8 +206,14 @@ mod tests {
         ] {
             let (voters, peers) =
                 ((1..=3).map(MemberId).collect(), [2, 3].map(MemberId).into_iter().zip(peers).collect());
-            let electorate =
-                Electorate { own: MemberId(1), voters, is_led, revision: own_revision, peers: &peers };
+            let electorate = Electorate {
+                own: MemberId(1),
+                voters,
+                is_led,
+                is_starting: true,
+                revision: own_revision,
+                peers: &peers,
+            };
             assert_eq!(electorate.verdict(), expected, "{case}");
         }
     }
@@ -209,6 +226,25 @@ mod tests {
     }
 
     #[test]
+    fn a_hash_that_both_histories_have_clears_no_starting_member() {
+        let verdict = |is_starting, opponents_hash| {
+            let hash = |hash| Some(mvcc::HashAnswer { hash, hash_revision: 2, compact_revision: -1 });
+            let mut opponent = peer(Relation::Differs(Difference::Digest { index: LogIndex(5) }), 2, &[]);
+            let mut go = Peer::default();
+            go.agree(5);
+            (go.hashes.last, opponent.hashes.last) = (hash(7), hash(opponents_hash));
+            let (voters, peers) =
+                ((1..=3).map(MemberId).collect(), (2..).map(MemberId).zip([opponent, go]).collect());
+            Electorate { own: MemberId(1), voters, is_led: true, is_starting, revision: 2, peers: &peers }
+                .verdict()
+        };
+        assert_eq!(
+            [verdict(true, 7), verdict(true, 8), verdict(false, 7)],
+            [Verdict::Disputed, Verdict::Clear, Verdict::Clear]
+        );
+    }
+
+    #[test]
     fn a_recovering_voter_decides_no_dispute() {
         let differs = Relation::Differs(Difference::Digest { index: LogIndex(5) });
         for peers in [
@@ -217,7 +253,15 @@ mod tests {
         ] {
             let peers = (2..).map(MemberId).zip(peers).collect();
             let verdict = |voters| {
-                Electorate { own: MemberId(1), voters, is_led: false, revision: 2, peers: &peers }.verdict()
+                Electorate {
+                    own: MemberId(1),
+                    voters,
+                    is_led: false,
+                    is_starting: true,
+                    revision: 2,
+                    peers: &peers,
+                }
+                .verdict()
             };
             let voters: Voters = (1..=3).map(MemberId).collect();
             assert_ne!(verdict(voters.clone()), Verdict::Disputed);
@@ -237,7 +281,15 @@ mod tests {
             };
             let peers = [2, 3].map(MemberId).into_iter().zip(reports.map(peer)).collect();
             let voters = (1..=3).map(MemberId).collect();
-            Electorate { own: MemberId(1), voters, is_led: false, revision: 2, peers: &peers }.verdict()
+            Electorate {
+                own: MemberId(1),
+                voters,
+                is_led: false,
+                is_starting: true,
+                revision: 2,
+                peers: &peers,
+            }
+            .verdict()
         };
         let alone = || Some(Report::default());
         let agreeing = Report { agreements: vec![Agreement { member: 3, index: 3 }], ..Report::default() };
