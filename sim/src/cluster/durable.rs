@@ -2,9 +2,9 @@
 
 use crate::shape::DATA_DIR;
 use prost::Message;
-use proto::raftpb::{Entry, HardState};
+use proto::raftpb::{Entry, EntryType, HardState};
 use proto::walpb::{Record, Snapshot};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use stdx::prng::Prng;
 use vfs::mem::{Damage, MemDisk};
@@ -20,6 +20,8 @@ pub struct Durable {
     snapshot: u64,
     /// By index.
     terms: BTreeMap<u64, u64>,
+    /// The indexes of the configuration changes among them.
+    pub changes: BTreeSet<u64>,
     /// The segment and the offset at which reading continues.
     cursor: (String, u64),
 }
@@ -73,6 +75,8 @@ impl Durable {
                 let entry = Entry::decode(data).ok()?;
                 self.terms.split_off(&entry.index);
                 self.terms.insert(entry.index, entry.term);
+                self.changes.split_off(&entry.index);
+                self.changes.extend((entry.r#type() == EntryType::EntryConfChange).then_some(entry.index));
             }
             STATE => self.state = HardState::decode(data).ok()?,
             SNAPSHOT => self.snapshot = self.snapshot.max(Snapshot::decode(data).ok()?.index),

@@ -28,6 +28,8 @@ const KEY: Bytes = Bytes::from_static(b"owner");
 pub(super) struct Oracle {
     /// While some members still run on their old directories, two histories are served legitimately.
     is_judging: bool,
+    /// See [`crate::excuses::GO_DECIDES`].
+    is_undecidable: bool,
     states: Checker,
     written: u64,
     /// The revision of the newest acknowledged put.
@@ -102,7 +104,10 @@ impl Cluster {
                 self.run_for(pause / 2)?;
             }
         }
+        let age_of_go = places.iter().position(|place| self.nodes[*place].is_silent);
+        let is_undecidable = age_of_go.is_some_and(|age| self.clients.have_stopped || age > places.len() / 2);
         self.stop_old_clients();
+        self.oracle().is_undecidable = is_undecidable;
         self.wire.clear();
         for (age, (place, copy)) in places.into_iter().zip(copies).enumerate() {
             // Most often the newest copies boot last.
@@ -169,17 +174,12 @@ impl Cluster {
                     node.serves() || node.is_gone || node.is_fenced || cluster.must_stay_out(node)
                 })
         };
-        if !self.reaches(5 * SECOND_NS, is_settled)?
-            && writes_from == u64::MAX
-            && self.plan.features.has_silent_member
-        {
-            crate::excuses::IDLE_GO_QUORUM.grant(&mut self.counts);
-            for _ in 0..120 {
-                (0..self.nodes.len()).try_for_each(|place| self.ask_oracle(place, true))?;
-                self.run_for(SECOND_NS + 2 * self.plan.features.hash_ns)?;
-            }
+        if !self.reaches(5 * SECOND_NS, is_settled)? {
+            let is_safe =
+                self.nodes.iter().all(|it| it.is_silent || !it.is_up() || it.standing != Standing::Starting);
+            self.excuse = (is_safe && self.oracle().is_undecidable).then_some(crate::excuses::GO_DECIDES);
+            return Err(self.explain("the members are neither in one history nor fenced"));
         }
-        self.expect(0, "the members are neither in one history nor fenced", is_settled)?;
         let before = self.oracle().acknowledged;
         (0..self.nodes.len()).try_for_each(|place| self.ask_oracle(place, true))?;
         self.run_for(SECOND_NS)?;

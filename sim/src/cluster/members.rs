@@ -116,9 +116,10 @@ impl Cluster {
         let (mut is_unaware, mut is_go) = (false, false);
         for node in self.nodes.iter_mut().filter(|node| !node.has_lost_log && voters.contains(&node.id)) {
             is_go |= node.is_silent;
-            for &(index, term) in self.checker.ledger.changes.range((node.seen.applied.0 + 1, 0)..) {
-                is_unaware |= index <= commit || node.wal_shows(|wal| wal.holds(index, Some(term)));
-            }
+            let applied = node.seen.applied.0;
+            is_unaware |=
+                self.checker.ledger.changes.range((applied + 1, 0)..).any(|(index, _)| *index <= commit)
+                    || node.wal_shows(|wal| wal.changes.last() > Some(&applied));
         }
         let has_rot = self.nodes.iter().any(|node| node.is_damaged && voters.contains(&node.id));
         match voters.len() {
