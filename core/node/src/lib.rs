@@ -57,6 +57,7 @@ pub use recovery::boot;
 pub use recovery::boot::v2_keys::V2Keys;
 pub use recovery::boot::{BootConfig, BootError, BootInfo, Booted, Joining, boot, renew};
 pub use recovery::database::checksums::checksums_path;
+pub use recovery::database::sent_ahead::advance_to_received;
 pub use recovery::database::verify_database::{
     VerifiedDatabase, verify_database, verify_received, verify_received_indexing,
 };

@@ -15,7 +15,7 @@ use hyper::body::Incoming;
 use net::{BodyWriter, Code, HttpRequest, HttpResponse, Status, text_error};
 use node::{Input, OutgoingSnapshot};
 use prost::Message as _;
-use proto::raftpb::{Message, MessageType};
+use proto::raftpb::{Message, MessageType, SnapshotMetadata};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use types::{LogIndex, MemberId};
@@ -186,7 +186,7 @@ pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender
         Err(response) => return *response,
     };
     let mut body = Arrivals { body: request.into_body(), rest: Bytes::new(), has_failed: false };
-    let message = match body.message().await {
+    let mut message = match body.message().await {
         Ok(message) => message,
         Err(reason) => return text_error(400, &format!("failed to decode raft message ({reason})")),
     };
@@ -197,8 +197,8 @@ pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender
         tracing::warn!(from = %MemberId(message.from), "rejected a snapshot: {text}");
         return text_error(400, text);
     }
-    let index = message.snapshot.as_ref().map_or(0, |snapshot| snapshot.metadata.index);
-    let from = MemberId(message.from);
+    let metadata = message.snapshot.as_ref().map(|snapshot| snapshot.metadata.clone()).unwrap_or_default();
+    let (index, from) = (metadata.index, MemberId(message.from));
     let (own, message_bytes) = (transport.identity().own, message.encoded_len() as u64);
     transport.count(from, |peer| peer.received_bytes.add(message_bytes));
     let stats = transport.transfers(from);
@@ -212,8 +212,11 @@ pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender
         "receiving database snapshot"
     );
     let began = Instant::now();
-    match save(transport, LogIndex(index), turn, &mut body).await {
-        Ok((bytes, fsync_ns)) => {
+    match save(transport, metadata, turn, &mut body).await {
+        Ok((metadata, (bytes, fsync_ns))) => {
+            if let Some(snapshot) = &mut message.snapshot {
+                snapshot.metadata = metadata;
+            }
             transport.receive_backoff.take();
             stats.into_iter().for_each(|stats| stats.fsyncs.observe(fsync_ns));
             transport.count(from, |peer| {
@@ -266,14 +269,14 @@ fn nanoseconds(since: Instant) -> u64 {
     u64::try_from(since.elapsed().as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Writes the rest of `body` to the file of a snapshot at `index`, verified and durable; returns its length and the
+/// Writes the rest of `body` to the file of a snapshot, verified and durable; returns its metadata, its length and the
 /// nanoseconds of the fsync. With a `turn` the body is a [`page_transfer`].
 async fn save(
     transport: &Transport,
-    index: LogIndex,
+    mut metadata: SnapshotMetadata,
     turn: Option<Turn>,
     body: &mut Arrivals,
-) -> Result<(u64, u64), io::Error> {
+) -> io::Result<(SnapshotMetadata, (u64, u64))> {
     let (disk, dir) = transport.snapshots();
     let (name, index_file) = (transport.temporary_name(), transport.index_file.get());
     let (frames, arrived) = mpsc::channel(PIECES_AHEAD);
@@ -283,12 +286,14 @@ async fn save(
     let is_progress = transport.receive_backoff.get().fail() <= Duration::from_secs(1);
     let storing = in_background(move || {
         let _task = is_progress.then(os::progress::Task::of_this_thread);
-        if let Some(turn) = turn {
-            return page_transfer::store(&turn, index, index_file, arrived, completed);
-        }
-        // A whole file needs its disk space.
-        leftover.into_iter().for_each(|turn| turn.discard());
-        store(disk, &dir, &name, index, index_file, arrived, completed)
+        let stored = if let Some(turn) = turn {
+            page_transfer::store(&turn, LogIndex(metadata.index), index_file, arrived, completed)
+        } else {
+            // A whole file needs its disk space.
+            leftover.into_iter().for_each(|turn| turn.discard());
+            store(disk, &dir, &name, &mut metadata, index_file, arrived, completed)
+        };
+        stored.map(|stored| (metadata, stored))
     });
     // Nobody takes the next one if the disk has failed.
     while let Some(frame) = body.frame().await?
@@ -305,7 +310,7 @@ fn store(
     disk: Arc<dyn Disk>,
     dir: &Path,
     name: &str,
-    index: LogIndex,
+    metadata: &mut SnapshotMetadata,
     index_file: Option<bolt::IndexPolicy>,
     arrived: mpsc::Receiver<Bytes>,
     completed: oneshot::Receiver<()>,
@@ -314,6 +319,8 @@ fn store(
     let file = disk.open(path, OpenMode::Truncate { mode: 0o600 }).map_err(with_remedy)?;
     let written = write_frames(&*file, arrived).map_err(with_remedy)?;
     completed.blocking_recv().map_err(io::Error::other)?;
+    node::advance_to_received(&**disk, path, metadata);
+    let index = LogIndex(metadata.index);
     node::verify_received_indexing(disk, path, index, index_file).map_err(|error| {
         io::Error::other(format!(
             "the received database failed verification: {error}; check the sender's data directory"
@@ -460,8 +467,15 @@ mod tests {
             } else {
                 drop(complete)
             }
-            let stored =
-                store(Arc::new(disk.clone()), Path::new("/"), "tmp", LogIndex(9), None, arrived, completed);
+            let stored = store(
+                Arc::new(disk.clone()),
+                Path::new("/"),
+                "tmp",
+                &mut Default::default(),
+                None,
+                arrived,
+                completed,
+            );
             assert_eq!(stored.unwrap_err().to_string().contains("failed verification"), is_complete);
             assert_eq!(disk.files(), []);
         }
@@ -473,8 +487,15 @@ mod tests {
         disk.set_capacity(Some(10_000));
         let ((frames, arrived), (_complete, completed)) = (mpsc::channel(2), oneshot::channel());
         (0..2).for_each(|_| frames.blocking_send(vec![7; 8000].into()).unwrap());
-        let stored =
-            store(Arc::new(disk.clone()), Path::new("/"), "tmp", LogIndex(9), None, arrived, completed);
+        let stored = store(
+            Arc::new(disk.clone()),
+            Path::new("/"),
+            "tmp",
+            &mut Default::default(),
+            None,
+            arrived,
+            completed,
+        );
         assert!(stored.unwrap_err().to_string().contains("free disk space"));
         assert_eq!(disk.files(), []);
     }

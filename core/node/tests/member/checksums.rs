@@ -131,6 +131,21 @@ fn a_received_snapshot_is_verified_and_covered_from_then_on() {
 }
 
 #[test]
+fn a_snapshot_takes_the_position_of_a_database_that_is_ahead() {
+    let (disk, path) = (stopped(), Path::new(DB));
+    let index = verify_database(&disk, path, &mut |_, _| {}).unwrap().consistent_index.0;
+    let own = Machine::boot(stopped(), config()).unwrap().view.as_ref().unwrap().state.cluster.conf_state();
+    let advanced = |index, conf_state| {
+        let mut metadata = proto::raftpb::SnapshotMetadata { index, term: 1, conf_state };
+        node::advance_to_received(&disk, path, &mut metadata);
+        (metadata.index, metadata.term)
+    };
+    assert_eq!(advanced(index - 1, own.clone()), (index, 2));
+    assert_eq!(advanced(index + 1, own), (index + 1, 1));
+    assert_eq!(advanced(index - 1, Default::default()), (index - 1, 1), "the members have changed");
+}
+
+#[test]
 fn a_backup_does_not_copy_a_corrupt_page() {
     let disk = stopped();
     let back_up = |disk: MemDisk| {

@@ -83,7 +83,7 @@ fn repair(event: &RepairEvent) {
         RepairEvent::Waiting { took, peers } => warn!(
             ?took,
             "connected-peers" = peers,
-            "waiting for a snapshot to repair the backend; if none comes, run etcdctl member replace, or without a quorum restore a backup"
+            "waiting for a snapshot to repair the backend; if none comes, run etcdctl member replace; without a quorum, start a peer that has the data with oxetcd"
         ),
         RepairEvent::LacksRoom { dir, needed, free } => error!(
             dir = %dir.display(),

@@ -147,7 +147,7 @@ pub(crate) fn check_content(root: &Root, scan: &mut Scan, required: &[Bucket]) -
     check_buckets(root, required)
 }
 
-fn cluster(root: &Root, scan: &Scan) -> bolt::Result<Cluster> {
+pub(super) fn cluster(root: &Root, scan: &Scan) -> bolt::Result<Cluster> {
     let members = scan.members.iter().map(|(key, value)| (key.as_ref(), value.as_ref()));
     let cluster = scan.cluster.iter().map(|(key, value)| (key.as_ref(), value.as_ref()));
     Cluster::load(members, scan.removed.iter().map(AsRef::as_ref), cluster)
