@@ -75,7 +75,9 @@ impl Audit {
         let all = older.chain([Ok(own)]).collect::<StoreResult<Vec<_>>>()?;
         let (lineage, newest) = (lineage_of(store, &all)?, all.len() - 1);
         let is_other = |it: &usize| !all[*it].timeline.bases.is_empty() && !lineage.supersedes(newest, *it);
-        let others = (0..newest).filter(is_other).map(|it| (all[it].name(), all[it].end().link)).collect();
+        // A history is judged by its last timeline, which a peer may still follow.
+        let others = lineage.current(&Vec::from_iter((0..newest).filter(is_other)));
+        let others = others.into_iter().map(|it| (all[it].name(), all[it].end().link)).collect();
         let deleted = if is_broken { Ok(0) } else { self.prune(store, &all, &lineage, kept) };
         Ok(Findings { births: self.births, gaps, lost, broken_base, names, others, deleted })
     }
