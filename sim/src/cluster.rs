@@ -466,9 +466,7 @@ impl Cluster {
     }
 
     fn trace(&self, line: impl FnOnce() -> String) {
-        if crate::modes::TRACE.load(std::sync::atomic::Ordering::Relaxed) {
-            println!("{:10.3} {}", self.now as f64 / 1e6, line());
-        }
+        crate::modes::trace(self.now, line);
     }
 
     fn tell(&mut self, place: usize, input: Input) -> Result<(), Text> {

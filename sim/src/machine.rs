@@ -405,6 +405,7 @@ impl Machine {
 
     fn observe_events(&mut self) {
         while let Some(event) = self.runtime.poll_event() {
+            crate::modes::trace(self.now, || format!("logs {event:?}"));
             match event {
                 RuntimeEvent::Member(MemberEvent::History(event)) => self.observed.history.push(event),
                 RuntimeEvent::Member(MemberEvent::IndexFileUsed(used)) if used.skipped_bytes > 0 => {

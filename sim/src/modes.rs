@@ -9,6 +9,12 @@ use std::sync::atomic::AtomicBool;
 /// Makes clusters print their plan, faults and messages.
 pub static TRACE: AtomicBool = AtomicBool::new(false);
 
+pub(crate) fn trace(now: u64, line: impl FnOnce() -> String) {
+    if TRACE.load(std::sync::atomic::Ordering::Relaxed) {
+        println!("{:10.3} {}", now as f64 / 1e6, line());
+    }
+}
+
 /// A mode of `cargo xtask sim`.
 #[non_exhaustive]
 pub struct Mode {

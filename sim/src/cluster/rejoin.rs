@@ -104,6 +104,7 @@ impl Cluster {
     /// Reverts a follower's volume. Only a leader that stays can find that, so no other fault comes meanwhile.
     pub(super) fn roll_back_follower(&mut self) -> Result<(), Text> {
         let copies: Vec<_> = self.nodes.iter().map(|node| node.disk.kill()).collect();
+        self.plan.has_false_alarms = false;
         self.clients.hurry(self.now);
         let copied = self.nodes.iter().flat_map(|node| &node.machine).map(Machine::last_index).max();
         self.expect(10 * SECOND_NS, "a calm cluster commits nothing", |it| {

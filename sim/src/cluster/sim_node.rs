@@ -200,6 +200,9 @@ impl SimNode {
                 || !wal::exists(&self.disk.kill(), &Path::new(DATA_DIR).join("member/wal")).unwrap_or(true)
         };
         let mut features = self.features.clone();
+        if self.is_silent {
+            (features.slow_disk_transfer, features.leader_priority) = (false, 0);
+        }
         features.returns_to.take_if(|_| self.joining.is_none() || !needs_wal());
         let runtime = machine::open(&self.disk, self.config(shape), features);
         let rejected = runtime.as_ref().err().map(|rejection| rejection.directory);

@@ -127,6 +127,8 @@ impl Node {
         let mut messages =
             done.map_or_else(Vec::new, |(it, _)| self.raft.persisted(it).expect("no log is broken"));
         messages.extend(self.raft.take_messages());
+        // Go etcd, like oxetcd, asks for votes only after the fsync of its own.
+        messages.retain(|message| message.r#type() != MessageType::MsgVote || fsync_ns < super::HUNG_NS);
         messages
     }
 }
