@@ -12,6 +12,7 @@ use vfs::{Cx, Disk, File, OpenMode};
 /// Writes `snapshot` to its file in `dir`, and returns when file and name are durable.
 ///
 /// Like etcd it writes to the final name: a file cut short by a crash has no record in the log, so it does not count.
+/// An existing file may have one, so it is replaced atomically.
 ///
 /// # Errors
 /// [`Error::Disk`]: the file is removed if that is still possible, and the member must stop.
@@ -23,19 +24,30 @@ pub async fn save(cx: &Cx, disk: &dyn Disk, dir: &Path, snapshot: &raftpb::Snaps
     let data = Bytes::from(snapshot.encode_to_vec());
     let content = walpb::SnapFile { crc: crc32c::crc32c(&data), data: Some(data) }.encode_to_vec();
     let path = dir.join(name_of(&snapshot.metadata).to_string());
-    if let Err(error) = write(cx, disk, dir, &path, &content).await {
+    // Go etcd removes a leftover of this name too.
+    let written = if disk.exists(&path)? { dir.join("db.tmp.0") } else { path.clone() };
+    if let Err(error) = write(cx, disk, dir, (&written, &path), &content).await {
         // The first error is the one to report.
-        let _ = disk.remove_file(&path);
+        let _ = disk.remove_file(&written);
         return Err(error.into());
     }
     Ok(())
 }
 
-async fn write(cx: &Cx, disk: &dyn Disk, dir: &Path, path: &Path, content: &[u8]) -> vfs::Result<()> {
+async fn write(
+    cx: &Cx,
+    disk: &dyn Disk,
+    dir: &Path,
+    (written, path): (&Path, &Path),
+    content: &[u8],
+) -> vfs::Result<()> {
     // The mode that etcd's files have under the usual umask of 022.
-    let file = disk.open(path, OpenMode::Truncate { mode: 0o666 })?;
+    let file = disk.open(written, OpenMode::Truncate { mode: 0o666 })?;
     file.write_at(0, content)?;
     cx.sync_data(&file).await?;
+    if written != path {
+        cx.rename(written, path).await?;
+    }
     cx.sync_dir(dir).await
 }
 

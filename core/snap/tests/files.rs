@@ -162,3 +162,22 @@ fn the_oldest_files_are_removed_and_others_stay() {
         ]
     );
 }
+
+#[test]
+fn saving_a_snapshot_again_never_loses_the_first_copy() {
+    for (op, crashes) in (1..10).flat_map(|op| [(op, true), (op, false)]) {
+        let disk = new_disk();
+        save(&disk, &snapshot(2, 7)).unwrap();
+        let op = disk.op_count() + op;
+        if crashes {
+            disk.crash_after(op)
+        } else {
+            disk.fail_at(op, ErrorKind::NoSpace)
+        }
+        let _may_fail = save(&disk, &snapshot(2, 7));
+        let left = disk.kill();
+        remove_temporaries(&left, dir()).unwrap();
+        assert_eq!(newest_of(&left, dir(), &[record(2, 7)]).unwrap().snapshot, Some(snapshot(2, 7)), "{op}");
+        assert_eq!(left.files().len(), 1);
+    }
+}
