@@ -411,7 +411,7 @@ impl Member {
             }
             self.feed_raft(now);
             let has_news = self.take_from_raft(now);
-            self.commit_age.advance(&self.replica.raft, now);
+            self.commit_age.advance(&self.replica.raft, self.replica.applied(), now);
             // Followers learn the commit index first, so that all members apply at the same time.
             if !self.replica.outbox.is_empty() && self.replica.apply.has_entries() {
                 return;

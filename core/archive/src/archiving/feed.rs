@@ -67,8 +67,6 @@ struct State {
     catches_up_until: u64,
     /// When the process was last known to run, if its driver says so.
     awake_at: Option<u64>,
-    /// A commit index that is not applied yet, and since when it is known.
-    backlog: Option<(LogIndex, u64)>,
 }
 
 impl State {
@@ -84,9 +82,6 @@ impl State {
     fn is_catching_up(&mut self, member: &Member, now: u64) -> bool {
         let (raft, applied) = (member.status(), member.applier().applied().0);
         self.wake(now);
-        let is_slow = self.backlog.is_some_and(|(_, since)| now.saturating_sub(since) > 1000 * TOLERANCE_US);
-        let backlog = self.backlog.filter(|(commit, _)| applied < *commit);
-        self.backlog = backlog.or((applied < raft.commit).then_some((raft.commit, now)));
         if raft.leader.is_none() {
             self.is_leaderless = true;
         } else if std::mem::take(&mut self.is_leaderless) && raft.own_term_start > raft.last
@@ -97,7 +92,7 @@ impl State {
         // Nothing is committed without a sole voter, and it responds only after it has applied.
         let is_sole_voter =
             || raft.own_term_start <= raft.last && member.applier().cluster().voters().nth(1).is_none();
-        (now < self.catches_up_until || is_slow || self.applied.0 < member.late_until()) && !is_sole_voter()
+        (now < self.catches_up_until || self.applied.0 < member.late_until()) && !is_sole_voter()
     }
 
     /// After a freeze, the member applies what the others have committed meanwhile.

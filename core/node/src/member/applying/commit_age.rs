@@ -1,4 +1,4 @@
-//! Which entries may have been committed long before this member learned of it. A backup cannot date those.
+//! Which entries may have been committed long before this member applied them. A backup cannot date those.
 //!
 //! Having a leader does not show that a follower is current: a heartbeat's commit index ends at what the follower has acknowledged.
 //! Only an append carries the leader's own.
@@ -9,6 +9,8 @@ use types::LogIndex;
 
 /// The error that the manual allows for a follower's times. On a slower cluster, a restore by time fails instead of guessing.
 const AGE_NS_MAX: u64 = 2_000_000_000;
+/// How long committed entries may wait for apply.
+const BACKLOG_NS_MAX: u64 = 1_000_000_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct CommitAge {
@@ -17,6 +19,8 @@ pub(crate) struct CommitAge {
     current_at: Option<u64>,
     /// The lowest commit index in the appends since the last pass.
     heard: Option<u64>,
+    /// A commit index that is not applied yet, and since when it is known.
+    backlog: Option<(LogIndex, u64)>,
     late_until: LogIndex,
 }
 
@@ -29,7 +33,7 @@ impl CommitAge {
     }
 
     /// Call it before committed entries are applied.
-    pub fn advance(&mut self, raft: &Raft, now: u64) {
+    pub fn advance(&mut self, raft: &Raft, applied: LogIndex, now: u64) {
         let status = raft.status();
         let leaders_commit = self.heard.take().or((status.role == Role::Leader).then_some(0));
         // A new leader does not know which entries of earlier terms are committed.
@@ -40,6 +44,13 @@ impl CommitAge {
         };
         let was_current = is_current_at(self.commit);
         let is_recent = was_current || self.current_at.is_some_and(|at| now <= at + AGE_NS_MAX);
+        let is_slow = self.backlog.is_some_and(|(_, since)| now > since + BACKLOG_NS_MAX);
+        let backlog = self.backlog.filter(|(commit, _)| applied < *commit);
+        self.backlog = backlog.or((applied < status.commit).then_some((status.commit, now)));
+        // While apply is slow, entries are committed that the backlog does not track.
+        if is_slow && applied < self.commit {
+            self.late_until = self.late_until.max(self.commit);
+        }
         if status.commit > self.commit && !is_recent {
             self.late_until = status.commit;
         }
