@@ -95,7 +95,11 @@ impl Cluster {
             archive.changes_at = self.now + rng.below(outage_ns_max);
             fault.inspect(|_| self.count("faults of the backup target"));
         }
-        (0..self.nodes.len()).try_for_each(|place| self.step_archiver(place))
+        // In a mixed cluster any leader may be Go etcd, which leaves the dating to followers.
+        let idle = self.leader().filter(|_| self.nodes[0].is_silent && self.fault_at.is_some());
+        (0..self.nodes.len())
+            .filter(|place| Some(*place) != idle)
+            .try_for_each(|place| self.step_archiver(place))
     }
 
     fn step_archiver(&mut self, place: usize) -> Result<(), Text> {

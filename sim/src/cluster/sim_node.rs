@@ -98,6 +98,8 @@ pub struct SimNode {
     /// Until it is ready again: its WAL is lost, and no operator has changed its flags.
     pub has_lost_wal: bool,
     catch_up_entries: u64,
+    /// So that members do not take their snapshots in step.
+    extra_snapshot_count: u64,
     policy: node::Policy,
 }
 
@@ -177,6 +179,7 @@ impl SimNode {
             policy: self.policy.clone(),
             min_lease_ttl: 1,
             catch_up_entries: self.catch_up_entries,
+            snapshot_count: shape.flags.snapshot_count + self.extra_snapshot_count,
             ..shape.config(self.life)
         }
     }
@@ -238,6 +241,7 @@ impl SimNode {
         self.catch_up_entries = plan.snapshots.1;
         self.features = plan.features.of_node();
         let place = self.founders.iter().position(|(name, _)| *name == self.name);
+        self.extra_snapshot_count = if plan.damages_disks() && place == Some(0) { 9 } else { 0 };
         self.features.leader_priority =
             place.and_then(|it| plan.features.priorities.get(it).copied()).unwrap_or(0);
         (self.timing, self.is_silent) = (plan.timing, plan.features.all_are_silent);
