@@ -269,6 +269,9 @@ impl Member {
             self.ticker.tick_if_due(&mut self.replica, wal, self.slow_disk.is_silent(), awaits_report, now);
             self.work(now);
         }
+        if self.supervisor().state().ending() == Some(Ending::Fenced) {
+            self.publisher.fenced(&mut self.replica);
+        }
         self.replica.outbox.pop().or_else(|| self.last_output())
     }
 

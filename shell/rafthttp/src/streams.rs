@@ -224,8 +224,10 @@ impl Drop for Standing<'_> {
                 error = self.error,
                 "peer became inactive (message send to peer failed)"
             );
+            // The peer may have been removed and added again meanwhile.
+            let is_active = self.transport.peer(self.peer.id).is_some_and(|peer| peer.is_connected());
             self.transport.count(self.peer.id, |peer| {
-                peer.is_active.set(0);
+                peer.is_active.set(is_active.into());
                 peer.disconnects.add(1);
             });
             self.transport.tell_connections();

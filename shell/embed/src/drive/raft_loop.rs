@@ -147,7 +147,12 @@ impl RaftLoop {
                     Action::AskSender(sender) => {
                         member_lists::spawn(&self.driver.member, sender, Whom::Sender)
                     }
-                    Action::Recover(_) => return Ok(Pause::Recover),
+                    Action::Recover(recovery) => {
+                        if recovery == node::Recovery::Fence {
+                            self.show_view();
+                        }
+                        return Ok(Pause::Recover);
+                    }
                     Action::End(end) => return Ok(Pause::Ended(ended(end))),
                     _ => unreachable!("a member boots on the WAL thread"),
                 }

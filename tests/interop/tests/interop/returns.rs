@@ -273,6 +273,17 @@ fn a_wiped_founder_of_a_grown_cluster_returns_unless_it_has_taken_writes() {
     assert_eq!(cluster.server(0).wait().code(), Some(1));
     assert!(cluster.server(0).log().contains("move it away and start with the same flags"));
 
+    // Without a write it starts over, and its empty store is no longer the newest state.
+    cluster.kill(1);
+    fs::remove_dir_all(cluster.data(0)).unwrap();
+    cluster.run(0, &etcd, &[NEW, &alone]);
+    cluster.spawn_with_flags(1, &go, &[]);
+    cluster.server(0).wait_for(RECOVERING);
+    let mut read = Command::new(programs.path("etcdctl-3.7"));
+    read.args(["--endpoints", &cluster.endpoint(0), "--command-timeout=1s", "get", "k"]);
+    assert!(!read.output().unwrap().status.success(), "a linearizable read misses the key");
+    cluster.kill(0);
+
     cluster.run(2, &go, &[]);
     fs::remove_dir_all(cluster.data(0)).unwrap();
     cluster.spawn_with_flags(0, &etcd, &[NEW, &alone]);

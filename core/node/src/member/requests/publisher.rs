@@ -12,6 +12,8 @@ pub(crate) struct Publisher {
     last: (LogIndex, Term, Option<MemberId>),
     /// The last view shows the present backend file.
     has_current_file: bool,
+    /// The last view serves linearizable reads by itself.
+    serves_alone: bool,
     /// The applied index that readers saw before this boot. A repaired backend can be older, and is not published until it catches up.
     floor: LogIndex,
     /// The v2 store that they see until then: an older one would bring back old passwords and repeat events.
@@ -28,6 +30,15 @@ impl Publisher {
         self.floor.max(self.last.0)
     }
 
+    /// A sole voter has learned of a larger cluster. Readers keep its last view while it recovers, so that one must not stand for
+    /// the newest state.
+    pub fn fenced(&mut self, replica: &mut Replica) {
+        if std::mem::take(&mut self.serves_alone) {
+            self.has_current_file = false;
+            self.publish_if_changed(replica, &replica.raft.status());
+        }
+    }
+
     pub fn backend_changed(&mut self) {
         self.has_current_file = false;
     }
@@ -42,13 +53,15 @@ impl Publisher {
         if let Some(shared) = self.withheld_v2.take() {
             replica.apply.inherit_v2(shared);
         }
+        self.serves_alone =
+            replica.is_established_leader(status) && replica.raft.is_sole_voter() && !replica.is_over();
         let view = View {
             is_learner: replica.cluster().member(replica.settings.own).is_some_and(|own| own.is_learner),
             state: replica.apply.publish(),
             term: status.term,
             leader: status.leader,
             commit: status.commit,
-            serves_linearizable: replica.is_established_leader(status) && replica.raft.is_sole_voter(),
+            serves_linearizable: self.serves_alone,
             compaction_hashes: replica.apply.compaction_hashes().clone(),
         };
         replica.outbox.push(Output::Publish(Box::new(view)));

@@ -134,6 +134,8 @@ impl Peer {
         match &self.report {
             Some(last) if last.boot != report.boot => self.forget(),
             Some(last) if last.lineage != report.lineage => (self.pending, self.link) = (None, None),
+            // A hash names no boot, so it may have been that of an earlier one.
+            None if self.difference().is_some_and(|it| !it.is_of_log()) => self.forget(),
             _ => {}
         }
         let (head, points) = (report.head, report.points.clone());
@@ -195,6 +197,16 @@ impl Peer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_difference_of_hashes_does_not_outlast_the_first_report() {
+        let (mut peer, digest) = (Peer::default(), Digest::new(Lineage::default(), Point::default()));
+        for is_first in [true, false] {
+            peer.differ(Difference::Revision { index: LogIndex(30), own: 12, peer: 1 });
+            peer.take_report(&digest, Report::default(), None, 0);
+            assert_eq!(peer.difference().is_none(), is_first);
+        }
+    }
 
     #[test]
     fn a_conflict_that_only_the_peer_has_seen_counts_unless_the_digests_are_equal() {
