@@ -296,7 +296,11 @@ impl Round {
                 _ => None,
             };
             let schedule = &mut peer.hashes;
-            schedule.ahead = theirs.map(Extent::of_peer).filter(|theirs| !self.extent.covers(*theirs));
+            // The hash of a compaction's own revision is from before it, and so hides it.
+            let compacted = peer.report.as_ref().and_then(|it| it.compaction).map_or(-1, |it| it.revision);
+            let reached =
+                theirs.map(Extent::of_peer).map(|it| Extent { compacted: it.compacted.max(compacted), ..it });
+            schedule.ahead = reached.filter(|theirs| !self.extent.covers(*theirs));
             if let Some(PeerHash { answer, revision: newest, .. }) = theirs {
                 let hash_revision = if both.is_some() { revision } else { *newest };
                 schedule.last = Some(HashAnswer { hash_revision, ..*answer });
