@@ -30,8 +30,6 @@ macro_rules! excuses {
 excuses! {
     SHORT_RAFT_LOG: "a write was cut short by a snapshot, without a fault",
         "the run keeps at most ten entries for followers, so a healthy one can need a snapshot, which leaves the outcome of its writes unknown";
-    UNNOTICED_LAG: "the network has delayed an append to an archiving member by seconds",
-        "Raft messages carry no time, so the member dates its entries by their arrival";
     UNLINKED_TIMELINE: "a backup timeline has begun after a member was wiped or added",
         "with no record of the old timeline and no put of its log, a cluster looks as if it was started empty, so a restore needs --timeline";
     UNKNOWN_FOUNDER: "a founder was wiped before its peers knew of its start",

@@ -11,7 +11,7 @@ use crate::backup::oracle::{State, holds, restore, verify};
 use crate::backup::target::{Fault, Objects};
 use crate::backup::writer::Host;
 pub(super) use crate::backup::writer::Writer as Backup;
-use crate::excuses::{UNLINKED_TIMELINE, UNNOTICED_LAG};
+use crate::excuses::UNLINKED_TIMELINE;
 use crate::shape::pick;
 use archive::{Cause, Event, Segment, Target, Timeline};
 use node::Input;
@@ -23,8 +23,8 @@ use types::{LogIndex, Term};
 
 /// The archive reaches any state within this time, also if failed bases have made the members back off.
 const TIMEOUT_NS: u64 = 60 * SECOND_NS;
-/// A follower notices within two election timeouts that it is cut off, and may take a second to apply an entry.
-const DATING_ERROR_MS_MAX: u64 = 3000;
+/// What the manual allows.
+const DATING_ERROR_MS_MAX: u64 = 2000;
 
 #[derive(Default)]
 pub(super) struct Archive {
@@ -37,8 +37,6 @@ pub(super) struct Archive {
     states: BTreeMap<u64, State>,
     /// When any member first showed each entry.
     shown_at: Vec<u64>,
-    /// The network has held messages back for seconds.
-    has_stragglers: bool,
     /// Since when all members have served without faults.
     calm_since: u64,
     /// The highest revision that a member has reported as restorable.
@@ -60,7 +58,6 @@ impl Cluster {
         let count = archive.shown_at.len().max(machine.member().applier().applied().0.0 as usize + 1);
         archive.shown_at.resize(count, self.now);
         let Backup { feed, .. } = node.backup.get_or_insert_default();
-        archive.has_stragglers |= self.plan.stragglers > 0;
         feed.booted(machine.member());
         feed.record(machine.member(), self.now, 1000 * wall_us(self.now, place));
     }
@@ -174,12 +171,7 @@ impl Cluster {
     }
 
     /// Segments hold only committed entries, and date them closely unless they say that they cannot.
-    fn check_segments(
-        &mut self,
-        store: &Objects,
-        shown_at: &[u64],
-        has_stragglers: bool,
-    ) -> Result<(), Text> {
+    fn check_segments(&mut self, store: &Objects, shown_at: &[u64]) -> Result<(), Text> {
         for (name, object) in store.objects.lock().iter().filter(|(name, _)| name.ends_with(".log")) {
             let Segment { entries, marks, .. } = Segment::decode(object)?;
             for &Entry { index, term, .. } in &entries {
@@ -189,12 +181,7 @@ impl Cluster {
                 let mark = marks[marks.partition_point(|mark| mark.index < index)];
                 let error_ms = mark.time_us.abs_diff(wall_us(shown_at[index as usize], 0)) / 1000;
                 if error_ms > DATING_ERROR_MS_MAX && !mark.is_late {
-                    if !has_stragglers || error_ms > 2 * DATING_ERROR_MS_MAX {
-                        return Err(
-                            format!("the archive dates entry {index} wrongly by {error_ms} ms").into()
-                        );
-                    }
-                    UNNOTICED_LAG.grant(&mut self.counts);
+                    return Err(format!("the archive dates entry {index} wrongly by {error_ms} ms").into());
                 }
             }
         }
@@ -207,9 +194,9 @@ impl Cluster {
         let Some(archive) = &self.archive else { return Ok(()) };
         let newest = *archive.states.keys().next_back().expect("a member has served");
         self.await_archive(&archive.store.clone(), newest)?;
-        let Archive { store, states, has_orphan, shown_at, has_stragglers, .. } =
+        let Archive { store, states, has_orphan, shown_at, .. } =
             self.archive.take().expect("it was there above");
-        self.check_segments(&store, &shown_at, has_stragglers)?;
+        self.check_segments(&store, &shown_at)?;
         let timelines = store.timelines();
         for timeline in &timelines {
             if let Some(problem) = verify(&store, timeline)?.first() {
@@ -338,6 +325,9 @@ mod tests {
     }
 
     fn check_dating(mut cluster: Cluster, follower: usize, fault: fn(&mut Cluster, usize)) {
+        cluster.nodes[follower].features.is_archived = true;
+        cluster.kill(follower, Some(0));
+        run(&mut cluster, 2);
         let store = archive_alone(&mut cluster, follower);
         run(&mut cluster, 8);
         fault(&mut cluster, follower);

@@ -97,7 +97,6 @@ impl Member {
         if is_proposal {
             return self.proposals.take_from_peer(replica, message);
         }
-        self.commit_age.observe(&replica.raft, &message);
         self.ticker.observe(replica, &message);
         if self.lost_log.as_mut().is_none_or(|lost_log| lost_log.screen(replica, &message)) {
             replica.step(message);

@@ -25,6 +25,8 @@ pub(crate) enum Timer {
     Maintenance,
     /// The next lease expires.
     Leases,
+    /// A member with a backup checks that it is current.
+    CommitAge,
     /// The peers get this member's status.
     Status,
     /// A member that has lost its Raft log proposes its entry again.
