@@ -64,9 +64,10 @@ impl Cluster {
 
     pub(super) fn step_archivers(&mut self) -> Result<(), Text> {
         let has_faults = self.fault_at.is_some() || self.plan.freezes || self.world.is_some();
-        let leader = self
-            .leader()
-            .filter(|_| !has_faults && self.members().all(|it| it.serves() && !it.is_impaired()));
+        let leader = self.leader().filter(|_| {
+            !has_faults
+                && self.members().all(|it| it.serves() && !it.is_impaired() && it.paused_until <= self.now)
+        });
         let (Some(archive), rng) = (&mut self.archive, &mut self.rng) else { return Ok(()) };
         let (archive::Settings { max_lag_ns, .. }, outage_ns_max) = *archive.drawn.get_or_insert_with(|| {
             let mut seconds = |choices: [u64; 3]| choices[rng.below(3) as usize] * SECOND_NS;

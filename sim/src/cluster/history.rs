@@ -30,6 +30,7 @@ pub(super) struct Oracle {
     is_judging: bool,
     /// See [`crate::excuses::GO_DECIDES`].
     is_undecidable: bool,
+    has_served: bool,
     states: Checker,
     written: u64,
     /// The revision of the newest acknowledged put.
@@ -148,11 +149,11 @@ impl Cluster {
         let writes_from = pick(&mut self.rng, &[0, u64::MAX, self.now + 2 * SECOND_NS, u64::MAX]);
         let busy_until = self.now + 10 * SECOND_NS;
         // Which of two members sees their difference first depends on the network.
-        self.plan.lost = pick(&mut self.rng, &[0, 50, 300]);
-        self.plan.delay.max_ns *= pick(&mut self.rng, &[1, 50]);
+        let (lost, slowness) = (pick(&mut self.rng, &[0, 50, 300, 300]), pick(&mut self.rng, &[1, 50]));
         while self.now < until {
-            if self.now >= busy_until {
-                (self.plan.lost, self.plan.delay) = (0, Plan::good_network());
+            (self.plan.lost, self.plan.delay) = (0, Plan::good_network());
+            if self.now < busy_until && self.oracle().has_served {
+                (self.plan.lost, self.plan.delay.max_ns) = (lost, slowness * self.plan.delay.max_ns);
             }
             self.run_for(if self.now < busy_until { pause } else { SECOND_NS })?;
             for place in self.shuffled_places() {
@@ -258,6 +259,7 @@ impl Cluster {
             }
             _ => {}
         }
+        oracle.has_served |= oracle.is_judging && node.serves();
         match node.view.as_ref().filter(|_| oracle.is_judging && node.serves()) {
             Some(view) => Ok(oracle.states.compare_always(node.id, view)?),
             None => Ok(()),

@@ -110,7 +110,7 @@ impl Cluster {
     /// Why a cluster may wait for its operator, as `docs/clustering.md` tells users.
     pub(super) fn excuse_for_waiting(&mut self) -> Option<Excuse> {
         let (voters, commit) = (self.voters(), self.checker.last_committed());
-        let has_loss = self.nodes.iter().any(|node| node.has_lost_log && voters.contains(&node.id));
+        let losses = self.nodes.iter().filter(|node| node.has_lost_log && voters.contains(&node.id)).count();
         let has_learner = self.listed().count() > voters.len();
         let has_all = self.nodes.iter_mut().any(|node| node.wal_shows(|wal| wal.holds(commit, None)));
         let (mut is_unaware, mut is_go) = (false, false);
@@ -125,12 +125,12 @@ impl Cluster {
         match voters.len() {
             2 if is_go && has_rot && has_all => Some(excuses::GO_PARTNER),
             _ if !has_all => None,
-            _ if !has_loss => (is_unaware && self.nodes[0].is_silent).then_some(excuses::GO_DEADLOCK),
+            _ if losses == 0 => (is_unaware && self.nodes[0].is_silent).then_some(excuses::GO_DEADLOCK),
             2 if self.nodes.iter().any(|it| it.has_lost_log && it.promised.was_unknown) => {
                 Some(excuses::UNKNOWN_FOUNDER)
             }
             2 if is_go && has_learner => Some(excuses::GO_SURVIVOR),
-            ..=4 if is_unaware => Some(excuses::UNKNOWN_CHANGE),
+            count if is_unaware && count <= 2 * losses + 2 => Some(excuses::UNKNOWN_CHANGE),
             _ => None,
         }
     }

@@ -51,6 +51,11 @@ impl Promised {
         Self { lost_at: Some(now), ..Self::default() }
     }
 
+    /// A founder that did not know of its loss sets aside what it has done since.
+    pub fn start_over(&mut self) {
+        *self = Self { lost_at: self.lost_at, was_unknown: self.was_unknown, ..Self::default() };
+    }
+
     /// Before `raft` sees `message`.
     pub fn receive(&mut self, raft: &Raft, message: &Message) {
         if matches!(message.r#type(), MessageType::MsgVote | MessageType::MsgPreVote) {

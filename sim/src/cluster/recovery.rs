@@ -73,9 +73,8 @@ impl Cluster {
                     }
                 }
                 RuntimeEvent::FounderReset(_) => {
-                    let lost_at = node.promised.lost_at;
-                    (node.promised, node.durable, node.shown) = Default::default();
-                    node.promised.lost_at = lost_at;
+                    node.promised.start_over();
+                    (node.durable, node.shown, node.promised.was_unknown) = Default::default();
                     "founders that start over"
                 }
                 RuntimeEvent::FenceLifted => {
@@ -111,6 +110,10 @@ impl Cluster {
                 self.nodes[place].starts_at = Some(self.now);
                 self.count("crashes during repair");
                 Ok(())
+            }
+            node::End::Failed(_) if node.has_faults && node.has_lost_wal && node.joining.is_none() => {
+                node.promised.start_over();
+                self.ended(place, &End::of(end))
             }
             end => self.ended(place, &End::of(end)),
         }
