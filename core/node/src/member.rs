@@ -74,7 +74,7 @@ const UNCOMMITTED_BYTES_MIN: u64 = 16 << 20;
 pub struct Member {
     replica: Replica,
     ticker: Ticker,
-    commit_age: Option<CommitAge>,
+    commit_age: std::sync::OnceLock<CommitAge>,
     persistence: Persistence,
     write_batch: WriteBatch,
     proposals: Proposals,
@@ -115,7 +115,7 @@ impl Member {
         let mut internal = InternalProposals::new(&settings.policy);
         internal.orphaned_alarms = orphaned_alarms;
         Self {
-            commit_age: None,
+            commit_age: std::sync::OnceLock::new(),
             ticker: Ticker::new(&settings.timing),
             internal,
             replica: Replica::new(settings, ids, raft, apply),
@@ -172,9 +172,6 @@ impl Member {
         self.failover.is_disabled |= !features.fast_failover;
         self.slow_disk.is_disabled |= !features.slow_disk_transfer;
         self.history.leaves_state_to_alarm |= features.has_corruption_checks;
-        if features.is_archived {
-            self.commit_age.get_or_insert_default();
-        }
         if features.reports_applied {
             self.replica.apply.applied_events.get_or_insert_default();
         }
@@ -359,9 +356,11 @@ impl Member {
         )
     }
 
-    /// The last entry that may have been committed seconds before this member applied it. Needs [`Features::is_archived`].
+    /// The last entry that may have been committed seconds before this member applied it.
+    ///
+    /// Knowing that takes ReadIndex requests, which the member sends from the first call on.
     pub fn late_until(&self) -> LogIndex {
-        self.commit_age.as_ref().map(CommitAge::late_until).unwrap_or_default()
+        self.commit_age.get_or_init(|| CommitAge::new(&self.replica)).late_until()
     }
 
     /// Its WAL, until the next boot.
@@ -507,7 +506,7 @@ impl Member {
         }
         self.reads.request_index(replica, now);
         self.catch_up.ask(replica, now);
-        self.commit_age.iter_mut().for_each(|age| age.probe(replica, now));
+        self.commit_age.get_mut().into_iter().for_each(|age| age.probe(replica, now));
         self.history.recheck().into_iter().for_each(|recheck| recheck.ask(replica, now));
         self.write_batch.time_round(&replica.raft.status(), now);
         let fsync_ns = self.persistence.waited_ns(now);
@@ -549,7 +548,7 @@ impl Member {
             self.primary_lessor.reads_confirmed(replica, begun_at);
         } else if !self.catch_up.take(state)
             && !self.history.recheck().is_some_and(|it| it.take(state))
-            && !self.commit_age.as_mut().is_some_and(|it| it.take(state))
+            && !self.commit_age.get_mut().is_some_and(|it| it.take(state))
         {
             replica.events.push(Event::ReadIndexOutdated(requests::reads::id_of(&state.context)));
         }
@@ -614,7 +613,7 @@ impl Member {
         let status = replica.raft.status();
         replica.assert_invariants(&status);
         self.primary_lessor.assert_invariants(&status);
-        self.commit_age.iter_mut().for_each(|age| age.advance(replica, now));
+        self.commit_age.get_mut().into_iter().for_each(|age| age.advance(replica, now));
         self.publisher.publish_if_changed(replica, &status);
         replica.outbox.release_replies();
         let ready = self.reads.take_ready(replica.applied());

@@ -102,7 +102,6 @@ impl Cluster {
 
     fn step_archiver(&mut self, place: usize) -> Result<(), Text> {
         let (node, now) = (&self.nodes[place], self.now);
-        node.backup.iter().filter(|_| node.paused_until <= now).for_each(|writer| writer.feed.pulse(now));
         let Some(view) = node.view.as_deref().filter(|_| node.serves() && node.paused_until <= now) else {
             return Ok(());
         };
@@ -326,9 +325,6 @@ mod tests {
     }
 
     fn check_dating(mut cluster: Cluster, follower: usize, fault: fn(&mut Cluster, usize)) {
-        cluster.nodes[follower].features.is_archived = true;
-        cluster.kill(follower, Some(0));
-        run(&mut cluster, 2);
         let store = archive_alone(&mut cluster, follower);
         run(&mut cluster, 8);
         fault(&mut cluster, follower);

@@ -15,8 +15,6 @@ use types::{LogIndex, Term};
 /// Beyond this, as in an outage, marks are thinned evenly.
 const MARKS_MAX: usize = 1 << 16;
 
-const FROZEN_NS: u64 = 2_000_000_000;
-
 /// The state of a member's backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -61,12 +59,6 @@ struct State {
     health: Health,
     clock: Clock,
     progress: Option<Progress>,
-    /// A follower without a leader cannot tell whether the others commit entries, which it then applies late.
-    is_leaderless: bool,
-    /// Until when a follower that was cut off is taken to be catching up.
-    catches_up_until: u64,
-    /// When the process was last known to run, if its driver says so.
-    awake_at: Option<u64>,
 }
 
 impl State {
@@ -76,33 +68,6 @@ impl State {
 
     fn unarchived_since(&self) -> Option<u64> {
         self.marks.get(self.archived_marks()).map(|(_, at)| *at)
-    }
-
-    /// Whether what `member` has just applied may have been committed long before.
-    fn is_catching_up(&mut self, member: &Member, now: u64) -> bool {
-        let (raft, applied) = (member.status(), member.applier().applied().0);
-        self.wake(now);
-        if raft.leader.is_none() {
-            self.is_leaderless = true;
-        } else if std::mem::take(&mut self.is_leaderless) && raft.own_term_start > raft.last
-            || now < self.catches_up_until && applied < raft.commit
-        {
-            self.catches_up_until = now + 1000 * TOLERANCE_US;
-        }
-        // Nothing is committed without a sole voter, and it responds only after it has applied.
-        let is_sole_voter =
-            || raft.own_term_start <= raft.last && member.applier().cluster().voters().nth(1).is_none();
-        (now < self.catches_up_until || self.applied.0 < member.late_until()) && !is_sole_voter()
-    }
-
-    /// After a freeze, the member applies what the others have committed meanwhile.
-    fn wake(&mut self, now: u64) {
-        if let Some(awake_at) = &mut self.awake_at {
-            if now.saturating_sub(*awake_at) > FROZEN_NS {
-                self.catches_up_until = now + 1000 * TOLERANCE_US;
-            }
-            *awake_at = now.max(*awake_at);
-        }
     }
 }
 
@@ -120,7 +85,7 @@ impl Feed {
             return;
         }
         state.pinned.take_if(|(_, limit)| applier.file().size_bytes() > *limit);
-        let is_late = state.is_catching_up(member, now) || !state.is_ready;
+        let is_late = state.applied.0 < member.late_until() || !state.is_ready;
         if applier.applied().0 > state.applied.0 && !state.has_ended {
             let before = std::mem::replace(&mut state.applied, applier.applied()).0.0;
             let mark = Mark {
@@ -138,12 +103,9 @@ impl Feed {
         }
     }
 
-    /// To be called at least twice a second, by a thread that the target cannot block. A longer pause shows a frozen process.
-    pub fn pulse(&self, now: u64) {
-        let mut state = self.0.lock();
-        state.wake(now);
-        state.awake_at.get_or_insert(now);
-    }
+    /// Does nothing.
+    #[deprecated(since = "0.5.0", note = "the member notices a freeze by itself")]
+    pub fn pulse(&self, _now: u64) {}
 
     /// The state at the monotonic time `now`; it is current also while the archiver is blocked.
     pub fn status(&self, now: u64) -> Status {

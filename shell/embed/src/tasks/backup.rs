@@ -4,7 +4,7 @@ mod host;
 mod shutdown;
 
 use archive::{Archiver, Feed};
-use host::{Host, pulse, serve};
+use host::{Host, serve};
 use shared::Member;
 use shared::stats::nanoseconds;
 use shutdown::Stage;
@@ -103,7 +103,6 @@ impl OpenedBackup {
         let (serving, member_stopped) = oneshot::channel();
         let backup = Backup { stop, serving, stages, store, feed: feed.clone() };
         Ok((backup, move |local| {
-            drop(unwind::spawn_local(pulse(feed.clone())));
             // A read that begins after the member has stopped never ends, so from then on requests fail at once.
             let serve = service::wait::unless(serve(local, received, feed, max_lag), async {
                 drop(member_stopped.await)

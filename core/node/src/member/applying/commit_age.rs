@@ -25,6 +25,11 @@ pub(crate) struct CommitAge {
 }
 
 impl CommitAge {
+    pub fn new(replica: &Replica) -> Self {
+        let late_until = if replica.raft.is_sole_voter() { LogIndex(0) } else { replica.applied() };
+        Self { applied: replica.applied(), late_until, ..Self::default() }
+    }
+
     /// Call it before Raft's messages are taken.
     pub fn probe(&mut self, replica: &mut Replica, now: u64) {
         // Nothing is committed without a sole voter.

@@ -183,14 +183,6 @@ pub(super) async fn serve(
     }
 }
 
-/// Shows the feed that the process runs.
-pub(super) async fn pulse(feed: Arc<Feed>) {
-    loop {
-        feed.pulse(monotonic_ns());
-        tokio::time::sleep(Duration::from_millis(500)).await;
-    }
-}
-
 /// Asks all peers at once. Go etcd responds 404.
 async fn peer_progress(local: &Rc<Local>, limit: Duration) -> Vec<Progress> {
     let Some(view) = local.member().view() else { return Vec::new() };
