@@ -152,8 +152,8 @@ impl Plan {
         if self.features.is_chart || rng.chance(1, 2) {
             return;
         }
-        (self.snapshots, self.flags.retention.wals, self.flags.segment_size_bytes) =
-            ((pick(rng, &[1, 4]), 0), 1, 2 << 10);
+        (self.snapshots, self.flags.retention.wals, self.flags.segment_size_bytes) = ((1, 0), 1, 1 << 10);
+        self.flags.limits.interval_ns = SECOND_NS;
         self.moments.push(Moment::LocalSnapshot);
         // Either the peers ignore repair requests, or nothing commits without the damaged member.
         let are_go = rng.chance(1, 2);
