@@ -145,8 +145,7 @@ impl Repair {
         }
         let mut sources = Sources::new(log.own(), oldest, election_ticks);
         sources.history = history;
-        let pacing =
-            Pacing::new(disk.open(&paths.db, OpenMode::Read).and_then(|file| file.len()).unwrap_or(0));
+        let pacing = Pacing::new(backend_bytes(&*disk, &paths));
         let (tick_at, events) = Default::default();
         Ok(Self {
             disk,
@@ -357,6 +356,13 @@ impl Repair {
         cx.rename(new, &paths.db).await?;
         Ok(cx.sync_dir(&paths.snap).await?)
     }
+}
+
+/// About what a new backend takes. The file is up to 16 MiB longer than its pages, and that part takes no space.
+fn backend_bytes(disk: &dyn Disk, paths: &Paths) -> u64 {
+    let len = disk.open(&paths.db, OpenMode::Read).and_then(|file| file.len()).unwrap_or(0);
+    let pages = bolt::Root::open_read_only(disk, &paths.db).map(|root| root.size_bytes());
+    pages.ok().or(len.checked_sub(16 << 20)).unwrap_or(len)
 }
 
 /// Diagnoses the backend. Returns `None` if the corruption has touched data or the diagnosis fails.
