@@ -30,7 +30,9 @@ impl Cluster {
             match action {
                 Action::Recover(kind) => {
                     self.summary.installs += u64::from(kind == Recovery::Install);
-                    let node = &self.nodes[place];
+                    let node = &mut self.nodes[place];
+                    // An injected read error counts as a bad sector.
+                    node.is_damaged |= kind == Recovery::Repair && node.has_faults;
                     let wall_ms = node.wall_ms(&self.shape, now);
                     let job = Job::new(async move |cx| {
                         runtime.recover(&cx, now, wall_ms).await;
@@ -60,6 +62,7 @@ impl Cluster {
     fn count_events(&mut self, place: usize, runtime: &mut Runtime) {
         let mut has_installed = false;
         while let Some(event) = runtime.poll_event() {
+            self.trace(|| format!("logs {event:?}"));
             let node = &mut self.nodes[place];
             let what = match event {
                 RuntimeEvent::Repaired { source, .. } => {
