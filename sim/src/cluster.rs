@@ -377,7 +377,7 @@ impl Cluster {
             self.clients.publish(view.state.store.revision());
         }
         let has_rot = self.nodes.iter().any(|node| node.is_damaged);
-        self.feed_archiver(place);
+        self.feed_archiver(place)?;
         let node = &mut self.nodes[place];
         if std::mem::replace(&mut node.shown, view.state.applied) > node.shown {
             return Err(format!("{} shows readers an older state than before", node.name).into());

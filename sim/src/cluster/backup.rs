@@ -52,14 +52,20 @@ fn wall_us(now: u64, place: usize) -> u64 {
 
 impl Cluster {
     /// Before each view is published.
-    pub(super) fn feed_archiver(&mut self, place: usize) {
+    pub(super) fn feed_archiver(&mut self, place: usize) -> Result<(), Text> {
         let node = &mut self.nodes[place];
-        let (Some(machine), Some(archive)) = (&node.machine, &mut self.archive) else { return };
+        let (Some(machine), Some(archive)) = (&node.machine, &mut self.archive) else { return Ok(()) };
         let count = archive.shown_at.len().max(machine.member().applier().applied().0.0 as usize + 1);
         archive.shown_at.resize(count, self.now);
         let Backup { feed, .. } = node.backup.get_or_insert_default();
         feed.booted(machine.member());
         feed.record(machine.member(), self.now, 1000 * wall_us(self.now, place));
+        let (first, member) = (node.shown.next(), machine.member());
+        let is_dated = first > member.late_until() && first <= member.applier().applied().0 && node.serves();
+        if is_dated && self.now - archive.shown_at[first.0 as usize] > DATING_ERROR_MS_MAX * 1_000_000 {
+            return Err(format!("{} does not know that it applies entry {first} late", node.name).into());
+        }
+        Ok(())
     }
 
     pub(super) fn step_archivers(&mut self) -> Result<(), Text> {
@@ -93,10 +99,10 @@ impl Cluster {
             archive.changes_at = self.now + rng.below(outage_ns_max);
             fault.inspect(|_| self.count("faults of the backup target"));
         }
-        // In a mixed cluster any leader may be Go etcd, which leaves the dating to followers.
-        let idle = self.leader().filter(|_| self.nodes[0].is_silent && self.fault_at.is_some());
+        // Go etcd archives nothing, so a member that lags may have to date the entries.
+        let is_mixed = self.nodes[0].is_silent && self.fault_at.is_some();
         (0..self.nodes.len())
-            .filter(|place| Some(*place) != idle)
+            .filter(|place| !is_mixed || *place == 1)
             .try_for_each(|place| self.step_archiver(place))
     }
 
@@ -279,7 +285,7 @@ mod tests {
     /// Gives the member at `place` a store of its own, as if its peers were Go etcd.
     fn archive_alone(cluster: &mut Cluster, place: usize) -> Arc<Objects> {
         cluster.archive = Some(Archive::default());
-        (0..cluster.nodes.len()).for_each(|place| cluster.feed_archiver(place));
+        (0..cluster.nodes.len()).for_each(|place| cluster.feed_archiver(place).unwrap());
         // An archiver keeps the store of its first step.
         cluster.nodes[place].paused_until = u64::MAX;
         cluster.step_archivers().unwrap();
