@@ -42,7 +42,7 @@ const fn fault(
     Fault { name, family: Family::Transient, weight, strike }
 }
 
-pub const FAULTS: [Fault; 20] = [
+pub const FAULTS: [Fault; 21] = [
     fault("crashes", 4, |cluster, place| cluster.crash_all(place..place + 1)),
     fault("crashes of all members", 1, |cluster, _| cluster.crash_all(0..cluster.nodes.len())),
     fault("power losses between disk operations", 2, |cluster, place| cluster.fail_disk(place, true)),
@@ -52,6 +52,7 @@ pub const FAULTS: [Fault; 20] = [
     fault("members that cannot receive", 2, |cluster, place| cluster.partition(place, [0, 8])),
     fault("partial partitions", 3, |cluster, place| cluster.partition(place, [4, 4])),
     fault("pauses", 2, Cluster::pause),
+    fault("slow links", 2, Cluster::slow_link),
     fault("slow WALs", 2, Cluster::slow_wal),
     fault("slow backends", 1, Cluster::slow_backend),
     fault("shutdowns", 2, Cluster::stop),
@@ -274,6 +275,12 @@ impl Cluster {
         let extra_ns = pick(&mut self.rng, &[SECOND_NS / 10, SECOND_NS / 2, 3 * SECOND_NS]);
         let until = self.now + self.rng.below(6 * SECOND_NS);
         self.nodes[place].machine.iter_mut().for_each(|machine| machine.slow_wal(extra_ns, until));
+        Ok(())
+    }
+
+    fn slow_link(&mut self, place: usize) -> Result<(), Text> {
+        self.nodes[place].slow_link =
+            (self.rng.below(4 * SECOND_NS), self.now + self.rng.below(8 * SECOND_NS));
         Ok(())
     }
 

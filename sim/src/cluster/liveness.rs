@@ -191,15 +191,14 @@ impl Cluster {
             cut.into_iter().flat_map(|(one, other)| [(one, other), (other, one)]).collect();
         self.cut = cut.iter().map(|(from, to)| (self.nodes[*from].id, self.nodes[*to].id)).collect();
         for (place, (node, disk)) in self.nodes.iter_mut().zip(&disks).enumerate() {
-            // A process that resumes reads its waiting messages at once, and before newer ones.
-            let due = std::mem::take(&mut node.paused_until);
-            let waiting: Vec<_> = self.wire.extract_if((due, 0)..=(due, u64::MAX), |_, _| true).collect();
-            self.wire.extend(waiting.into_iter().map(|((_, number), parcel)| ((self.now, number), parcel)));
+            node.paused_until = 0;
             if disk.is_none() {
                 node.end(node.disk.kill(), None);
                 self.clients.node_ended(place, self.now);
             }
         }
+        // A process that resumes reads its waiting messages at once, and before newer ones.
+        self.hasten_network();
         self.connections_at = self.now;
         Frozen { disks, cut }
     }

@@ -284,11 +284,13 @@ impl Cluster {
         let is_doubled = kind != MessageType::MsgProp && self.rng.chance(self.plan.duplicated, 1000);
         assert!(self.wire.len() < 100_000, "messages multiply without bound, such as {message:?}");
         let heard = self.checker.heard_with(&mut self.nodes[place], kind, self.now);
+        let is_slow = |node: &&super::SimNode| node.id.0 == message.to && self.now < node.slow_link.1;
+        let slow_ns = self.fault_at.and(self.nodes.iter().find(is_slow)).map_or(0, |node| node.slow_link.0);
         for message in std::iter::repeat_n(message, 1 + usize::from(is_doubled)) {
             let straggles = self.plan.stragglers > 0 && self.rng.chance(self.plan.stragglers, 1000);
             let delay_ns =
                 if straggles { self.rng.below(3 * SECOND_NS) } else { self.plan.delay.draw(&mut self.rng) };
-            self.mail(self.now + delay_ns, Parcel::Message(message, from, heard.clone()));
+            self.mail(self.now + slow_ns + delay_ns, Parcel::Message(message, from, heard.clone()));
         }
         self.summary.duplicated += u64::from(is_doubled);
     }
