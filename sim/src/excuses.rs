@@ -30,7 +30,7 @@ macro_rules! excuses {
 excuses! {
     SHORT_RAFT_LOG: "a write was cut short by a snapshot, without a fault",
         "the run keeps at most ten entries for followers, so a healthy one can need a snapshot, which leaves the outcome of its writes unknown";
-    UNLINKED_TIMELINE: "a backup timeline has begun after a member was wiped or added",
+    UNLINKED_TIMELINE: "a member that had followed no backup timeline has begun a later one",
         "with no record of the old timeline and no put of its log, a cluster looks as if it was started empty, so a restore needs --timeline";
     UNKNOWN_FOUNDER: "a founder was wiped before its peers knew of its start",
         "to a peer that has not applied its client URLs it looks like a founder that starts late, which must be able to vote";

@@ -41,13 +41,18 @@ pub(super) struct Archive {
     calm_since: u64,
     /// The highest revision that a member has reported as restorable.
     reported: i64,
-    /// A later timeline has begun after a member was wiped or added.
+    /// A member that had followed no timeline has begun a later one.
     has_orphan: bool,
 }
 
 /// The members' clocks differ by a few microseconds.
 fn wall_us(now: u64, place: usize) -> u64 {
     EPOCH_US + now / 1000 + place as u64
+}
+
+/// Whether its disk records a timeline that it has followed.
+fn has_origin(node: &super::SimNode) -> bool {
+    node.disk.content(&snap_dir().with_file_name("backup-origin")).is_ok()
 }
 
 impl Cluster {
@@ -101,9 +106,12 @@ impl Cluster {
         }
         // Go etcd archives nothing, so a member that lags may have to date the entries.
         let is_mixed = self.nodes[0].is_silent && self.fault_at.is_some();
-        (0..self.nodes.len())
-            .filter(|place| !is_mixed || *place == 1)
-            .try_for_each(|place| self.step_archiver(place))
+        for place in 0..self.nodes.len() {
+            if !is_mixed || place == 1 || !has_origin(&self.nodes[place]) {
+                self.step_archiver(place)?;
+            }
+        }
+        Ok(())
     }
 
     fn step_archiver(&mut self, place: usize) -> Result<(), Text> {
@@ -127,8 +135,7 @@ impl Cluster {
                 .map(|it| (flushed, it.store.clone())),
             ..Host::default()
         };
-        let has_new_disk =
-            self.nodes.iter().any(|node| node.joining.is_some() || node.features.returns_to.is_some());
+        let is_unlinked = !has_origin(node);
         let (cluster, node) = (self.cluster_id(), &mut self.nodes[place]);
         let archive = self.archive.as_mut().expect("the run has a backup");
         let mut writer = node.backup.take().expect("its member has published a view");
@@ -141,7 +148,7 @@ impl Cluster {
         writer.step(&host);
         let reported = node.backup.insert(writer).feed.status(now).revision;
         let events = host.events.take();
-        let checked = archive.check_report(has_new_disk, reported, &events, &mut self.counts);
+        let checked = archive.check_report(is_unlinked, reported, &events, &mut self.counts);
         let machine = node.machine.as_mut().expect("it serves");
         let applier = machine.member().applier();
         if applier.applied().0.0 == index
@@ -214,7 +221,9 @@ impl Cluster {
             Vec::from_iter(states.keys().copied().filter(|at| spans.iter().any(|it| it.contains(at))));
         if !listed.is_empty() {
             targets.push(Target::Index(pick(&mut self.rng, &listed)));
-            targets.push(Target::Revision(states[&pick(&mut self.rng, &listed)].revision));
+            let revision = states[&pick(&mut self.rng, &listed)].revision;
+            targets
+                .extend(timelines.iter().any(|it| holds(it, revision)).then_some(Target::Revision(revision)));
         }
         for target in targets {
             match restore(&store, &timelines, target) {
@@ -253,7 +262,7 @@ impl Archive {
     /// A member has logged `events`, and reports `revision` as restorable.
     fn check_report(
         &mut self,
-        has_new_disk: bool,
+        is_unlinked: bool,
         revision: i64,
         events: &[Event],
         counts: &mut Counts,
@@ -261,7 +270,7 @@ impl Archive {
         use Event::{ClockStepped, HistoryLost, OtherHistory, TimelineStarted, TimelineTaken};
         for event in events {
             match event {
-                TimelineStarted(name, _) => self.has_orphan |= has_new_disk && name.number > 1,
+                TimelineStarted(name, _) => self.has_orphan |= is_unlinked && name.number > 1,
                 OtherHistory(_) if self.has_orphan => UNLINKED_TIMELINE.grant(counts),
                 HistoryLost(_) | OtherHistory(_) | TimelineTaken(..) | ClockStepped(_) => {
                     return Err(format!("raises a false alarm about the archive: {event:?}"));

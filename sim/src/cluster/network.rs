@@ -107,7 +107,9 @@ impl Cluster {
             self.mail(self.now, Parcel::Word(from, Input::Removed));
             return Ok(());
         }
-        node.machine.iter().for_each(|machine| node.promised.receive(machine.member().raft(), &message));
+        node.machine
+            .iter()
+            .for_each(|machine| node.promised.receive(machine.member().raft(), &message, node.has_lost_log));
         node.promised.hear(heard);
         self.summary.delivered += 1;
         self.trace(|| describe(&message));

@@ -51,19 +51,14 @@ impl Promised {
         Self { lost_at: Some(now), ..Self::default() }
     }
 
-    /// A founder that did not know of its loss sets aside what it has done since.
-    pub fn start_over(&mut self) {
-        *self = Self { lost_at: self.lost_at, was_unknown: self.was_unknown, ..Self::default() };
-    }
-
     /// Before `raft` sees `message`.
-    pub fn receive(&mut self, raft: &Raft, message: &Message) {
+    pub fn receive(&mut self, raft: &Raft, message: &Message, has_lost_log: bool) {
         if matches!(message.r#type(), MessageType::MsgVote | MessageType::MsgPreVote) {
             let last = raft.status().last;
             let is_as_new = (Some(Term(message.log_term)), message.index) >= (raft.term_of(last), last.0);
             // What the other of two voters lacks was not committed.
             *self.is_eligible.entry((message.term, message.from)).or_default() |=
-                is_as_new || self.lost_at.is_some();
+                is_as_new || self.lost_at.is_some() || has_lost_log && self.acknowledged.1 <= message.index;
         }
     }
 

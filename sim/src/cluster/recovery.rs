@@ -76,8 +76,8 @@ impl Cluster {
                     }
                 }
                 RuntimeEvent::FounderReset(_) => {
-                    node.promised.start_over();
-                    (node.durable, node.shown, node.promised.was_unknown) = Default::default();
+                    node.start_over();
+                    node.promised.was_unknown = false;
                     "founders that start over"
                 }
                 RuntimeEvent::FenceLifted => {
@@ -115,7 +115,7 @@ impl Cluster {
                 Ok(())
             }
             node::End::Failed(_) if node.has_faults && node.has_lost_wal && node.joining.is_none() => {
-                node.promised.start_over();
+                node.start_over();
                 self.ended(place, &End::of(end))
             }
             end => self.ended(place, &End::of(end)),

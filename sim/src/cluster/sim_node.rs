@@ -152,6 +152,13 @@ impl SimNode {
         }
     }
 
+    /// A founder that did not know of its loss sets aside what it has done since.
+    pub fn start_over(&mut self) {
+        let Promised { lost_at, was_unknown, .. } = std::mem::take(&mut self.promised);
+        (self.promised.lost_at, self.promised.was_unknown) = (lost_at, was_unknown);
+        (self.durable, self.shown, self.stopped_at) = Default::default();
+    }
+
     /// Whether `claim` is true of the WAL that a power loss would leave.
     pub fn wal_shows(&mut self, claim: impl Fn(&Durable) -> bool) -> bool {
         self.durable.shows(&self.disk, claim)
