@@ -328,7 +328,9 @@ impl Runtime {
     /// it rejoin at its next start.
     fn is_stale_founder(&self) -> bool {
         self.features.auto_rejoin
-            && self.member().is_some_and(|member| Fence::of(member).unpublished().is_some())
+            && self
+                .member()
+                .is_some_and(|member| member.is_empty_founder() || Fence::of(member).unpublished().is_some())
     }
 
     fn close(&mut self, next: Next) {
