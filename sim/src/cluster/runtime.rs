@@ -26,6 +26,7 @@ impl Cluster {
         }
         if node.standing == Standing::Repairing {
             node.view = None;
+            self.host(place).inspect(|host| host.quarantine());
         }
         observed.counts.into_iter().for_each(|what| self.count(what));
         if observed.has_snapshot {

@@ -172,6 +172,11 @@ impl SimHost {
         self.fail_all(&Failure::LeaderChanged);
     }
 
+    /// As the server, it shows no view until the repaired member publishes one.
+    pub fn quarantine(&self) {
+        self.view.take().inspect(|_| self.wake());
+    }
+
     pub fn kill(&self) {
         self.died_at.set(Some(self.now()));
         self.faulty_until.set(u64::MAX);
