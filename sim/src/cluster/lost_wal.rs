@@ -65,6 +65,10 @@ impl Cluster {
                     self.nodes[place].starts_at = Some(self.now + SECOND_NS / 4);
                     return Ok(false);
                 }
+                Verdict::Refuse(_) if self.is_removed(self.nodes[place].id) => {
+                    self.nodes[place].starts_at = None;
+                    return Ok(false);
+                }
                 verdict => return Err(format!("{} decides on {verdict:?}: {start:?}", config.name).into()),
             }
         }
