@@ -264,20 +264,18 @@ fn unread_json_responses_count_against_the_budget() {
             "POST /v3/kv/range HTTP/1.1\r\nHost: etcd\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
         );
-        let send = async || {
-            let mut socket = member.socket(2).await;
-            socket.write_all(request.as_bytes()).await.unwrap();
-            socket
-        };
+        // One at a time, because requests on different connections have no order. The last one is served only because unread
+        // responses make room for it.
         let mut unread = Vec::new();
-        for _ in 0..59 {
-            unread.push(send().await);
+        while member.rejections("memory") == 0 {
+            assert!(unread.len() < 60, "they hold only {} bytes", member.used_bytes());
+            let (mut socket, mut status) = (member.socket(2).await, [0; 12]);
+            socket.write_all(request.as_bytes()).await.unwrap();
+            socket.read_exact(&mut status).await.unwrap();
+            assert_eq!(&status, b"HTTP/1.1 200");
+            unread.push(socket);
         }
-        member.until(|| member.clients().budget().waiting() > 0).await;
-        // Those that are not read make room for the last. Sent with them, it could be served first.
-        let (mut last, mut status) = (send().await, [0; 12]);
-        last.read_exact(&mut status).await.unwrap();
-        assert_eq!((&status, member.rejections("memory") > 0), (b"HTTP/1.1 200", true));
+        eprintln!("DBG {}", unread.len());
     });
 }
 
