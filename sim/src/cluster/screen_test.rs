@@ -77,3 +77,19 @@ fn the_first_heartbeat_of_a_go_leader_fences_an_old_copy() {
     cluster.nodes[place].is_rolled_back = true;
     cluster.expect(150 * MS, "it goes on", |it| it.nodes[place].is_fenced).unwrap();
 }
+
+#[test]
+fn an_entry_that_comes_again_with_other_data_shows_another_history() {
+    use proto::raftpb::{Entry, Message, MessageType};
+    let (mut cluster, leader) = calm();
+    let (place, r#type) = ((leader + 1) % 3, MessageType::MsgApp.into());
+    let status = cluster.machine(place).member().status();
+    let (from, to, term, index) =
+        (cluster.nodes[leader].id.0, cluster.nodes[place].id.0, status.term.0, status.last.0);
+    let outcomes = ["one", "one", "other"].map(|data| {
+        let entries = vec![Entry { index: index + 1, term, data: Some(data.into()), ..Entry::default() }];
+        let append = Message { r#type, from, to, term, index, log_term: term, entries, ..Message::default() };
+        cluster.tell(place, Input::Message(Box::new(append))).is_err_and(|it| it.0.contains("PeerDiffers"))
+    });
+    assert_eq!(outcomes, [false, false, true]);
+}

@@ -2,6 +2,7 @@
 
 use super::Difference;
 use super::digest::Digest;
+use crate::member::internal::alarms::FIRST_TERM;
 use proto::raftpb::{Message, MessageType};
 use raft::{Raft, Role};
 use types::LogIndex;
@@ -15,6 +16,7 @@ pub(super) fn contradiction(raft: &Raft, digest: &Digest, message: &Message) -> 
             let is_current = status.role == Role::Leader && message.term == status.term.0;
             (is_current && !message.reject && message.index > status.last.0).then_some(status.last.0)?
         }
+        MessageType::MsgApp if has_other_data(raft, message) => status.commit.0,
         MessageType::MsgApp | MessageType::MsgSnap => {
             // A leader of this term or a later one has all entries that are committed here; any leader has its own.
             let is_binding = |index: u64| message.term >= status.term.0 || index <= message.commit;
@@ -29,6 +31,19 @@ pub(super) fn contradiction(raft: &Raft, digest: &Digest, message: &Message) -> 
         _ => return None,
     };
     Some(Difference::Log { index: LogIndex(index) })
+}
+
+/// Whether `append` repeats the index and term of an uncommitted entry with other data, as after a restored quorum has used that term
+/// again. Raft would keep this member's entry, and acknowledge it as the leader's.
+fn has_other_data(raft: &Raft, append: &Message) -> bool {
+    let status = raft.status();
+    let held = append.entries.iter().take_while(|entry| entry.index <= status.last.0);
+    held.filter(|entry| entry.index > status.commit.0 && entry.term > FIRST_TERM).any(|entry| {
+        let own = raft.cached_entry(LogIndex(entry.index)).filter(|own| own.term == entry.term);
+        own.is_some_and(|own| {
+            own.data.as_deref().unwrap_or_default() != entry.data.as_deref().unwrap_or_default()
+        })
+    })
 }
 
 /// Whether a log with the entries that are committed here can have an entry of `term` at `index`.
