@@ -275,7 +275,6 @@ fn unread_json_responses_count_against_the_budget() {
             assert_eq!(&status, b"HTTP/1.1 200");
             unread.push(socket);
         }
-        eprintln!("DBG {}", unread.len());
     });
 }
 
