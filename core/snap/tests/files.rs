@@ -124,7 +124,7 @@ fn a_failed_save_leaves_no_file() {
         disk.op_count()
     };
     let before = new_disk().op_count();
-    assert_eq!(op_count - before, 4, "open, write, two syncs");
+    assert_eq!(op_count - before, 5, "stat, open, write, two syncs");
     for op in before + 1..=op_count {
         let disk = new_disk();
         disk.fail_at(op, ErrorKind::NoSpace);
