@@ -76,6 +76,8 @@ pub struct Runtime {
     connections: Vec<(MemberId, u64)>,
     is_stopping: bool,
     was_ready: bool,
+    /// It has set a founder's files aside.
+    has_started_over: bool,
     /// No view has been published since the backend was found corrupt.
     is_withdrawn: bool,
     wake_at: Option<u64>,
@@ -100,6 +102,7 @@ impl Runtime {
             connections: Vec::new(),
             is_stopping: false,
             was_ready: false,
+            has_started_over: false,
             is_withdrawn: false,
             wake_at: None,
             base: None,

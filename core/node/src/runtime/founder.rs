@@ -116,6 +116,14 @@ impl Runtime {
             == Verdict::Recover
     }
 
+    /// Whether `message` announces a snapshot whose database was set aside with the other files. The leader will send another.
+    pub(super) fn has_set_aside(&self, message: &Message) -> bool {
+        message.snapshot.as_ref().filter(|_| self.has_started_over).is_some_and(|snapshot| {
+            let name = snap::database_name(types::LogIndex(snapshot.metadata.index));
+            self.disk.exists(&paths(&self.config).snap.join(name)) == Ok(false)
+        })
+    }
+
     /// Sets the member's files aside, and boots it as one that has lost its Raft log. Its bootstrap entries match the cluster's, so the
     /// leader would not send it the cluster's initial state. With an empty Raft log it gets that state as a snapshot.
     pub(super) async fn start_over(&mut self, cx: &Cx, member: Member) -> Result<(), BootError> {
@@ -129,6 +137,7 @@ impl Runtime {
         let aside =
             lost_wal::set_aside(cx, &*self.disk, &self.config.data_dir, self.config.wal_dir.as_deref())
                 .await?;
+        self.has_started_over = true;
         self.events.push_back(RuntimeEvent::FounderReset(aside));
         let joining = Some(Joining { cluster: self.info.cluster, member: self.info.member });
         let config = BootConfig { joining, ..self.config.clone() };

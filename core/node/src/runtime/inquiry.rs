@@ -21,6 +21,9 @@ impl Runtime {
     /// Returns `input`, unless it is withheld.
     pub(super) fn screen(&mut self, input: Input) -> Option<Input> {
         let Some(message) = message_of(&input) else { return Some(input) };
+        if self.has_set_aside(message) {
+            return None;
+        }
         self.notice_stranger(message);
         let Some(question) = self.question_for(message) else { return Some(input) };
         let (sender, kind) = (MemberId(message.from), message.r#type());
