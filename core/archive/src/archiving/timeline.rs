@@ -101,6 +101,12 @@ impl Archiver {
         // Older ones are theirs to name, as they may be rivals.
         let newest = written.iter().map(|it| it.timeline.number).max();
         written.retain(|it| Some(it.timeline.number) == newest);
+        // But this member may have extended its own after the next one began.
+        if let (Some(own), Some(last)) = (followed.filter(|it| !written.contains(it)), written.first())
+            && continuity::descends(&*self.store, last.timeline, own.timeline)?
+        {
+            written.push(own);
+        }
         Ok(written)
     }
 
@@ -217,10 +223,11 @@ impl Archiver {
         self.notes.switch_to(head.name, notes.into_iter().filter(|note| !known.has(*note)));
         (self.unattached, self.unsent, self.pinned, self.is_writer) = (None, None, None, false);
         (self.check_at, self.streak, self.trusts_peers) = (0, (0, 0), false);
-        self.predecessor = known.0.iter().find_map(|note| match *note {
+        let followed = known.0.iter().filter_map(|note| match *note {
             Note::Parent { timeline, revision: 0, .. } => Some(timeline),
             _ => None,
         });
+        self.predecessor = followed.max();
         self.adopt_encryption(head, &known, host);
         self.set_head(head, host);
         self.has_just_joined = true;
