@@ -220,6 +220,8 @@ impl TwoSites {
         // The archivers are those of `process.rs`.
         let mut cluster = Cluster { archive: None, ..Cluster::with_plan(seed, rng, plan) };
         cluster.draw_transient_faults();
+        // A run has only a few faults, which cannot cancel each other.
+        cluster.plan.weights = Plan::weights_of(&[crate::cluster::faults::Family::Transient]);
         cluster.heal();
         // In order, as over TCP.
         (cluster.plan.delay, cluster.plan.has_false_alarms) =

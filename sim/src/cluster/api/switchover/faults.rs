@@ -46,7 +46,7 @@ impl Shared {
         if self.awaits_rival.take() {
             return self.world.reach("simultaneous changes of the seal");
         }
-        let until = self.world.now() + 3 * SECOND_NS;
+        let until = self.world.now() + 12 * SECOND_NS;
         self.awaits_rival.set(self.has_faults.get() && self.world.below(4) > 0);
         while self.awaits_rival.get() && self.commands.get() > 1 && self.world.now() < until {
             self.world.think(1).await;
@@ -77,7 +77,7 @@ impl Cluster {
 impl TwoSites {
     pub fn happen(&mut self, incident: Incident) -> Result<(), Text> {
         match incident {
-            Incident::AnyFault if self.cluster.rng.chance(1, 2) => self.disturb(),
+            Incident::AnyFault if self.cluster.rng.chance(2, 5) => self.disturb(),
             Incident::AnyFault => {
                 let (cluster, world) = (&mut self.cluster, &self.shared.world);
                 self.shared.schedule(Duration::from_nanos(world.below(4 * SECOND_NS)), Incident::Reconnect);

@@ -254,7 +254,10 @@ impl Sites for Operator {
             self.enter(Step::Sealing);
         }
         if matches!(request, Request::Seal | Request::HandOver { .. } | Request::Unseal) {
-            self.shared.meet_rival().await;
+            // A seal that ends the wait of a handover leaves its own command too far behind.
+            if request != Request::Seal || self.shared.world.below(4) == 0 {
+                self.shared.meet_rival().await;
+            }
             self.shared.send_volley();
         }
         // The worst moments, at which no site serves.

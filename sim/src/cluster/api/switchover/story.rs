@@ -95,7 +95,11 @@ impl TwoSites {
                 (action, world.below(standbys) as usize)
             };
             let command = draw(if round == 0 { u64::MAX } else { 4 });
-            let rival = world.pick(STEPS).filter(|_| world.below(6) > 0).map(|step| (step, draw(2)));
+            let other = (command.1 + usize::from(world.below(4) > 0)) % self.standbys.len();
+            // A second switchover that begins late finds the first one complete.
+            let (action, _) = draw(3);
+            let steps = if action == Action::Abort { &STEPS[..] } else { &STEPS[..3] };
+            let rival = world.pick(steps).filter(|_| world.below(6) > 0).map(|step| (*step, (action, other)));
             operator::launch(&shared, command, rival, Duration::ZERO);
             // A command that still waits then runs alongside the next.
             self.run_until(self.cluster.now + 20 * SECOND_NS, |_| shared.commands.get() == 0)?;
