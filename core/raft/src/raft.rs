@@ -178,11 +178,6 @@ impl Raft {
         self.log.maybe_commit(EntryId { term: term.0, index: index.0 });
     }
 
-    /// The entry at `index`, if it is in memory.
-    pub fn cached_entry(&self, index: LogIndex) -> Option<&Entry> {
-        self.log.cached(index.0)
-    }
-
     /// Entries in memory.
     pub fn cached_entries(&self) -> usize {
         self.log.cached_entries()

@@ -59,6 +59,7 @@ pub(crate) struct History {
     /// The peers that have sent reports, as far as the file knows.
     reporters: Vec<u64>,
     boot: u64,
+    tail: evidence::Tail,
     peers: BTreeMap<MemberId, Peer>,
     /// The time of the last pass, and of the next one that has to check timers.
     now: u64,
@@ -80,7 +81,13 @@ pub(crate) struct History {
 
 impl History {
     /// `reporters` comes from the file; without them the file is written at once.
-    pub fn new(file: HistoryFile, reporters: Option<Vec<u64>>, boot: u64, head: Point) -> Self {
+    pub fn new(
+        file: HistoryFile,
+        reporters: Option<Vec<u64>>,
+        boot: u64,
+        head: Point,
+        tail: evidence::Tail,
+    ) -> Self {
         Self {
             can_hash: false,
             leaves_state_to_alarm: false,
@@ -89,6 +96,7 @@ impl History {
             is_saved: reporters.is_some(),
             reporters: reporters.unwrap_or_default(),
             boot,
+            tail,
             peers: BTreeMap::new(),
             now: 0,
             check_at: 0,

@@ -4,6 +4,7 @@
 use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::integrity::history::History;
 use crate::member::integrity::history::digest::{Digest, Lineage, Point, mix};
+use crate::member::integrity::history::evidence::Tail;
 use crate::member::integrity::history::file::HistoryFile;
 use crate::member::integrity::history::report::Report;
 use crate::member::internal::alarms::FIRST_TERM;
@@ -49,7 +50,7 @@ pub(crate) fn restore(
     };
     stage.digest = digest;
     stage.digest.set_revision(head.revision);
-    Ok(History::new(file, reporters, boot, head))
+    Ok(History::new(file, reporters, boot, head, Tail::of(&log.entries, log.hard_state.commit)))
 }
 
 /// The history of a member without a backend, from the file and the committed part of `log`. It goes with each repair

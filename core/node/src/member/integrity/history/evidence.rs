@@ -1,10 +1,10 @@
 //! Raft messages that no member of the same history can send. They show a fork also if the sender is Go etcd.
 
 use super::Difference;
-use super::digest::Digest;
-use crate::member::internal::alarms::FIRST_TERM;
-use proto::raftpb::{Message, MessageType};
+use super::digest::{Digest, hash_of};
+use proto::raftpb::{Entry, Message, MessageType};
 use raft::{Raft, Role};
+use std::collections::BTreeMap;
 use types::LogIndex;
 
 /// What `message` proves about its sender, before Raft sees it.
@@ -16,7 +16,6 @@ pub(super) fn contradiction(raft: &Raft, digest: &Digest, message: &Message) -> 
             let is_current = status.role == Role::Leader && message.term == status.term.0;
             (is_current && !message.reject && message.index > status.last.0).then_some(status.last.0)?
         }
-        MessageType::MsgApp if has_other_data(raft, message) => status.commit.0,
         MessageType::MsgApp | MessageType::MsgSnap => {
             // A leader of this term or a later one has all entries that are committed here; any leader has its own.
             let is_binding = |index: u64| message.term >= status.term.0 || index <= message.commit;
@@ -33,17 +32,24 @@ pub(super) fn contradiction(raft: &Raft, digest: &Digest, message: &Message) -> 
     Some(Difference::Log { index: LogIndex(index) })
 }
 
-/// Whether `append` repeats the index and term of an uncommitted entry with other data, as after a restored quorum has used that term
-/// again. Raft would keep this member's entry, and acknowledge it as the leader's.
-fn has_other_data(raft: &Raft, append: &Message) -> bool {
-    let status = raft.status();
-    let held = append.entries.iter().take_while(|entry| entry.index <= status.last.0);
-    held.filter(|entry| entry.index > status.commit.0 && entry.term > FIRST_TERM).any(|entry| {
-        let own = raft.cached_entry(LogIndex(entry.index)).filter(|own| own.term == entry.term);
-        own.is_some_and(|own| {
-            own.data.as_deref().unwrap_or_default() != entry.data.as_deref().unwrap_or_default()
-        })
-    })
+/// The hashes of the uncommitted entries that a member has booted with, by index and term.
+#[derive(Debug, Default)]
+pub(crate) struct Tail(BTreeMap<(u64, u64), u64>);
+
+impl Tail {
+    pub fn of(entries: &[Entry], commit: u64) -> Self {
+        let uncommitted = entries.iter().rev().take_while(|entry| entry.index > commit);
+        Self(uncommitted.map(|entry| ((entry.index, entry.term), hash_of(entry))).collect())
+    }
+
+    /// An append repeats one of them with other data if a restored quorum has used that term again. Raft would keep this member's
+    /// entry, and acknowledge it as the leader's.
+    pub(super) fn contradiction(&self, raft: &Raft, message: &Message) -> Option<Difference> {
+        let ((last, _), _) = self.0.last_key_value().filter(|_| message.r#type() == MessageType::MsgApp)?;
+        let mut held = message.entries.iter().take_while(|entry| entry.index <= *last);
+        held.any(|entry| self.0.get(&(entry.index, entry.term)).is_some_and(|own| *own != hash_of(entry)))
+            .then(|| Difference::Log { index: raft.status().commit })
+    }
 }
 
 /// Whether a log with the entries that are committed here can have an entry of `term` at `index`.

@@ -23,7 +23,8 @@ impl History {
         if !self.knows(replica, id) {
             return admits_stranger(replica, message);
         }
-        if let Some(difference) = evidence::contradiction(&replica.raft, &replica.apply.digest, message) {
+        let of_terms = evidence::contradiction(&replica.raft, &replica.apply.digest, message);
+        if let Some(difference) = of_terms.or_else(|| self.tail.contradiction(&replica.raft, message)) {
             self.peers.entry(id).or_default().differ(difference);
             self.check_at = 0;
         }
