@@ -178,6 +178,7 @@ struct Third {
     /// Where others reach it, by its certificate too.
     host: &'static str,
     flags: &'static [&'static str],
+    others_flags: &'static [&'static str],
 }
 
 /// Starts three members that verify each other.
@@ -204,7 +205,7 @@ fn start_members(programs: &Programs, servers: [&str; 3], third: &Third) -> ([Pl
             "--peer-cert-allowed-cn=member,third".to_owned(),
         ];
         let mut flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-        flags.extend(third.flags.iter().filter(|_| index == 2));
+        flags.extend(if index == 2 { third.flags } else { third.others_flags });
         Server::spawn(place.command(&programs.path(servers[index]), &flags), place.path())
     };
     let members = [start(0), start(1), start(2)];
@@ -214,7 +215,7 @@ fn start_members(programs: &Programs, servers: [&str; 3], third: &Third) -> ([Pl
 #[test]
 fn members_verify_each_other() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
-    let third = Third { name: "third", host: "127.0.0.1", flags: &[] };
+    let third = Third { name: "third", host: "127.0.0.1", flags: &[], others_flags: &[] };
     let (places, mut members) = start_members(&programs, ["etcd", "etcd-3.7", "etcd"], &third);
     members.iter_mut().for_each(|member| member.wait_for("ready to serve client requests"));
     for place in &places {
@@ -225,7 +226,7 @@ fn members_verify_each_other() {
 #[test]
 fn a_member_with_another_name_is_kept_out() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7"]) else { return };
-    let third = Third { name: "stranger", host: "127.0.0.1", flags: &[] };
+    let third = Third { name: "stranger", host: "127.0.0.1", flags: &[], others_flags: &[] };
     for servers in [["etcd", "etcd", "etcd-3.7"], ["etcd-3.7", "etcd", "etcd"]] {
         let (_places, [mut one, mut two, mut stranger]) = start_members(&programs, servers, &third);
         one.wait_for("ready to serve client requests");
@@ -241,7 +242,8 @@ fn a_member_that_the_others_refuse_can_lead_them() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
     // It stands for election long before anybody else does.
     let flags = &["--heartbeat-interval=20", "--election-timeout=200"];
-    let third = Third { name: "third", host: "127.0.0.9", flags };
+    let others_flags = &["--election-timeout=10000", "--initial-election-tick-advance=false"];
+    let third = Third { name: "third", host: "127.0.0.9", flags, others_flags };
     let (_places, mut members) = start_members(&programs, ["etcd"; 3], &third);
     members[0].wait_for("x509: certificate is valid for 127.0.0.9, not 127.0.0.1");
     members.iter_mut().for_each(|member| member.wait_for("ready to serve client requests"));
