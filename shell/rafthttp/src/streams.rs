@@ -225,7 +225,8 @@ impl Drop for Standing<'_> {
                 "peer became inactive (message send to peer failed)"
             );
             // The peer may have been removed and added again meanwhile.
-            let is_active = self.transport.peer(self.peer.id).is_some_and(|peer| peer.is_connected());
+            let is_active =
+                self.transport.peer(self.peer.id).is_some_and(|peer| peer.connected_since().is_some());
             self.transport.count(self.peer.id, |peer| {
                 peer.is_active.set(is_active.into());
                 peer.disconnects.add(1);
