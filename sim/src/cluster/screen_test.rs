@@ -87,13 +87,14 @@ fn an_entry_that_comes_again_with_other_data_shows_another_history() {
     let (from, to, term, index) =
         (cluster.nodes[leader].id.0, cluster.nodes[place].id.0, status.term.0, status.last.0);
     cluster.partition(place, [8, 8]).unwrap();
-    let outcomes = ["one", "one", "other"].map(|data| {
+    let outcomes = ["one", "one", "other"].map(|value| {
         if cluster.machine(place).last_index().0 > index {
             cluster.run_for(10 * MS).unwrap();
             cluster.kill(place, Some(0));
             cluster.run_for(10 * MS).unwrap();
         }
-        let entries = vec![Entry { index: index + 1, term, data: Some(data.into()), ..Entry::default() }];
+        let data = Some(super::Clients::put(&"k".into(), &value.into()).encode(types::RequestId(1)));
+        let entries = vec![Entry { index: index + 1, term, data, ..Entry::default() }];
         let append = Message { r#type, from, to, term, index, log_term: term, entries, ..Message::default() };
         cluster.tell(place, Input::Message(Box::new(append))).is_err_and(|it| it.0.contains("PeerDiffers"))
     });
