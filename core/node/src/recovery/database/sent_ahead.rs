@@ -8,6 +8,7 @@ use crate::recovery::database::verify_database::cluster;
 use backend::Bucket;
 use bolt::Root;
 use proto::raftpb::SnapshotMetadata;
+use std::collections::BTreeSet;
 use std::path::Path;
 use vfs::Disk;
 
@@ -17,7 +18,10 @@ pub fn advance_to_received(disk: &dyn Disk, path: &Path, metadata: &mut Snapshot
     let Ok((scan, cluster)) = read(disk, path) else { return };
     let Some(term) = scan.term().filter(|term| *term >= metadata.term) else { return };
     let (stored, sent) = (cluster.conf_state(), &metadata.conf_state);
-    let has_same_members = stored.voters == sent.voters && stored.learners == sent.learners;
+    // After a restart, Go etcd lists them in random order.
+    let are_equal = |one: &[u64], other: &[u64]| BTreeSet::from_iter(one) == BTreeSet::from_iter(other);
+    let has_same_members =
+        are_equal(&stored.voters, &sent.voters) && are_equal(&stored.learners, &sent.learners);
     // Only the message has the v2 keys, and before 3.6 an entry in between may have changed them.
     let has_no_v2 = cluster.version() >= Some(types::Version::new(3, 6, 0));
     if scan.consistent().0 > metadata.index && has_same_members && has_no_v2 {
