@@ -177,6 +177,25 @@ pub(crate) struct Observed {
     pub counts: Vec<&'static str>,
 }
 
+impl Observed {
+    fn note(&mut self, event: MemberEvent) {
+        match event {
+            MemberEvent::History(event) => self.history.push(event),
+            MemberEvent::SnapshotTriggered { .. } => self.has_snapshot = true,
+            MemberEvent::IndexFileUsed(used) if used.skipped_bytes > 0 => {
+                self.counts.push("boots from the index file")
+            }
+            MemberEvent::LogKept { .. } => self.counts.push("logs kept"),
+            MemberEvent::AutoDefragStarted { .. } => self.counts.push("automatic defragmentations"),
+            MemberEvent::SlowDiskTransfer { .. } => self.counts.push("slow-disk transfers"),
+            MemberEvent::RecoveryTransfer { .. } => self.counts.push("new terms for a lost log"),
+            MemberEvent::PriorityTransfer { .. } => self.counts.push("priority transfers"),
+            MemberEvent::ConfChangeApplied { kind, .. } => self.counts.push(kind.as_str_name()),
+            _ => {}
+        }
+    }
+}
+
 /// The loop.
 pub struct Machine {
     disk: MemDisk,
@@ -231,12 +250,13 @@ impl Machine {
         assert_eq!(crate::retired::reject(driving.planted.map(Planted::name)), Ok(()));
         let (writer, corrected) = (booted.0, &booted.1.corrected_members);
         assert!(corrected.is_empty(), "the database has wrong records of members {corrected:?}");
+        let (member, features) = (runtime.member().expect("it has booted"), runtime.features());
         let mut machine = Self {
             disk: disk.clone(),
+            scrubber: features.scrub.map(|pace| member.scrubber(pace, now)),
+            newest_file: writer.newest_file(),
+            index_writer: features.index_file.map(|policy| member.index_writer(policy)),
             writer,
-            scrubber: None,
-            index_writer: None,
-            newest_file: None,
             runtime,
             observed: Observed::default(),
             writer_syncs: false,
@@ -250,8 +270,7 @@ impl Machine {
             seen: VecDeque::new(),
             end: None,
         };
-        machine.start_scrub();
-        machine.start_index_writer();
+        machine.schedule_scrub();
         machine
     }
 
@@ -312,7 +331,7 @@ impl Machine {
     /// Proposes `request`; returns its identity, and its place in the log unless it was refused. The member does not
     /// begin to work on it before [`Machine::poll`].
     pub fn propose(&mut self, request: &Request) -> (RequestId, Option<LogIndex>) {
-        let id = self.member_mut().request_ids().next_id();
+        let id = self.request_id();
         let before = self.last_index();
         self.runtime.handle(Input::Propose { id, data: request.encode(id) });
         let after = self.last_index();
@@ -321,7 +340,7 @@ impl Machine {
 
     /// Asks for a linearizable read.
     pub fn read_index(&mut self) -> RequestId {
-        let id = self.member_mut().request_ids().next_id();
+        let id = self.request_id();
         self.runtime.handle(Input::ReadIndex(id));
         id
     }
@@ -407,31 +426,9 @@ impl Machine {
         while let Some(event) = self.runtime.poll_event() {
             crate::modes::trace(self.now, || format!("logs {event:?}"));
             match event {
-                RuntimeEvent::Member(MemberEvent::History(event)) => self.observed.history.push(event),
-                RuntimeEvent::Member(MemberEvent::IndexFileUsed(used)) if used.skipped_bytes > 0 => {
-                    self.observed.counts.push("boots from the index file");
-                }
-                RuntimeEvent::Member(MemberEvent::SnapshotTriggered { .. }) => {
-                    self.observed.has_snapshot = true
-                }
-                RuntimeEvent::Member(MemberEvent::LogKept { .. }) => self.observed.counts.push("logs kept"),
-                RuntimeEvent::Member(MemberEvent::AutoDefragStarted { .. }) => {
-                    self.observed.counts.push("automatic defragmentations");
-                }
-                RuntimeEvent::Member(MemberEvent::SlowDiskTransfer { .. }) => {
-                    self.observed.counts.push("slow-disk transfers")
-                }
-                RuntimeEvent::Member(MemberEvent::RecoveryTransfer { .. }) => {
-                    self.observed.counts.push("new terms for a lost log")
-                }
+                RuntimeEvent::Member(event) => self.observed.note(event),
                 RuntimeEvent::Condition(node::Condition::Unverified) => {
                     self.observed.counts.push("members that serve unverified")
-                }
-                RuntimeEvent::Member(MemberEvent::PriorityTransfer { .. }) => {
-                    self.observed.counts.push("priority transfers")
-                }
-                RuntimeEvent::Member(MemberEvent::ConfChangeApplied { kind, .. }) => {
-                    self.observed.counts.push(kind.as_str_name())
                 }
                 _ => {}
             }
@@ -488,20 +485,25 @@ impl Machine {
     /// # Errors
     /// In words, if it halts.
     pub fn settle(&mut self, view: Box<View>) -> Result<Box<View>, String> {
-        let mut newest = view;
-        loop {
-            while let Some(seen) = self.poll() {
-                if let Seen::View(view) = seen {
-                    newest = view;
-                }
-            }
-            if !self.step() {
-                break;
-            }
-        }
+        let newest = self.run_until(u64::MAX).unwrap_or(view);
         match &self.end {
             None => Ok(newest),
             Some(end) => Err(format!("the member has ended: {end:?}")),
+        }
+    }
+
+    /// Does all that is due by `until`, and returns the last new view. Other outputs are dropped.
+    pub(crate) fn run_until(&mut self, until: u64) -> Option<Box<View>> {
+        let mut newest = None;
+        loop {
+            while let Some(seen) = self.poll() {
+                if let Seen::View(view) = seen {
+                    newest = Some(view);
+                }
+            }
+            if self.next_due().is_none_or(|due| due > until) || !self.step() {
+                return newest;
+            }
         }
     }
 
@@ -549,8 +551,7 @@ impl Machine {
 
     fn sync_log(&mut self, target: &Effect) {
         let pending = self.disk.begin(target);
-        let extra = if self.now < self.slow_wal.1 { self.slow_wal.0 } else { 0 };
-        let at = self.now + extra + self.draw_sync(|pace| pace.log_sync);
+        let at = self.now + self.wal_delay_ns() + self.draw_sync(|pace| pace.log_sync);
         self.push(at, Due::LogSynced(pending));
     }
 
@@ -560,8 +561,7 @@ impl Machine {
         }
     }
 
-    fn drive_writer(&mut self, resume: vfs::Result<()>) {
-        let mut resume = resume;
+    fn drive_writer(&mut self, mut resume: vfs::Result<()>) {
         loop {
             // What fails about a file that is not in use yet is no reason to stop.
             let is_in_doubt = matches!(&resume, Err(error) if !is_temporary(&error.path));

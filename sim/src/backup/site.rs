@@ -4,7 +4,7 @@ use super::oracle::State;
 use super::target::Objects;
 use super::writer::{Host, Writer};
 use super::{EPOCH_US, SECOND_NS};
-use crate::machine::{Driving, Machine, Pace, Seen};
+use crate::machine::{Driving, Machine, Pace};
 use crate::shape::{DATA_DIR, Shape};
 use archive::{Event, Status, TimelineName};
 use node::{Input, View};
@@ -84,17 +84,7 @@ pub(super) struct Site {
 
 /// Lets the member do all that is due soon, and returns its last new view.
 fn drive(machine: &mut Machine) -> Option<Arc<View>> {
-    let (until, mut view) = (machine.now() + SECOND_NS / 10, None);
-    loop {
-        while let Some(seen) = machine.poll() {
-            if let Seen::View(newer) = seen {
-                view = Some(newer.into());
-            }
-        }
-        if machine.next_due().is_none_or(|due| due > until) || !machine.step() {
-            return view;
-        }
-    }
+    machine.run_until(machine.now() + SECOND_NS / 10).map(Arc::from)
 }
 
 /// Only the first writer has the real member's data directory.

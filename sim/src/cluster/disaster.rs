@@ -54,13 +54,7 @@ impl Cluster {
                 started => started?,
             }
             let Some(machine) = &mut alone.machine else { continue };
-            let until = self.now + 2 * SECOND_NS;
-            loop {
-                while machine.poll().is_some() {}
-                if machine.next_due().is_none_or(|at| at > until) || !machine.step() {
-                    break;
-                }
-            }
+            machine.run_until(self.now + 2 * SECOND_NS);
             let (status, applier) = (machine.member().status(), machine.member().applier());
             let leads = status.role == Role::Leader && applier.applied().0 == status.last;
             if !leads || applier.cluster().members().len() != 1 || status.last.0 < kept {

@@ -17,11 +17,6 @@ impl Machine {
         self.runtime.features().index_file
     }
 
-    pub(super) fn start_index_writer(&mut self) {
-        self.newest_file = self.writer.newest_file();
-        self.index_writer = self.index_policy().map(|policy| self.member().index_writer(policy));
-    }
-
     pub(super) fn write_index(&mut self) {
         let Some(file) = &self.newest_file else { return };
         if self.index_writer.as_mut().is_some_and(|writer| file.step_index(writer).is_err())

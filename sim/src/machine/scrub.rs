@@ -7,11 +7,6 @@ use node::Completion;
 const PAUSE_NS: u64 = 1_000_000;
 
 impl Machine {
-    pub(super) fn start_scrub(&mut self) {
-        self.scrubber = self.runtime.features().scrub.map(|pace| self.member().scrubber(pace, self.now));
-        self.schedule_scrub();
-    }
-
     pub(super) fn scrub(&mut self) {
         let root = self.member().applier().file().root.clone();
         let Some(scrubber) = &mut self.scrubber else { return };
@@ -29,7 +24,7 @@ impl Machine {
     /// The name under which the scrub's findings are counted.
     pub(crate) const SCRUB_FINDINGS: &str = "corruptions found by the scrub";
 
-    fn schedule_scrub(&mut self) {
+    pub(super) fn schedule_scrub(&mut self) {
         if let Some(at) = self.scrubber.as_ref().map(|scrubber| scrubber.wake_at()) {
             self.push(at.max(self.now + PAUSE_NS), Due::Scrub);
         }
