@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use prost::Message;
 use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::etcdserverpb::request_op::Request as Operation;
 use proto::etcdserverpb::{
     AlarmRequest, AlarmResponse, AlarmType, CompactionRequest, DeleteRangeRequest, DeleteRangeResponse,
-    InternalRaftRequest, PutRequest, PutResponse, RequestHeader, TxnRequest, TxnResponse,
+    InternalRaftRequest, PutRequest, PutResponse, RequestHeader, RequestOp, TxnRequest, TxnResponse,
 };
 use types::{MemberId, RequestId};
 
@@ -27,8 +28,7 @@ pub enum Request {
 impl Request {
     /// The payload of its log entry.
     pub fn encode(&self, id: RequestId) -> Bytes {
-        let header = Some(RequestHeader { id: id.0, ..RequestHeader::default() });
-        let mut entry = InternalRaftRequest { header, ..InternalRaftRequest::default() };
+        let mut entry = InternalRaftRequest::default();
         match self.clone() {
             Self::Put(put) => entry.put = Some(put),
             Self::Delete(delete) => entry.delete_range = Some(delete),
@@ -42,7 +42,7 @@ impl Request {
                 });
             }
         }
-        entry.encode_to_vec().into()
+        encode(id, entry)
     }
 
     /// Whether its answer waits for work that goes on behind its place in the log.
@@ -80,9 +80,24 @@ impl Request {
     }
 }
 
+/// The payload of the log entry for `request`.
+pub(crate) fn encode(id: RequestId, request: InternalRaftRequest) -> Bytes {
+    let header = Some(RequestHeader { id: id.0, ..RequestHeader::default() });
+    InternalRaftRequest { header, ..request }.encode_to_vec().into()
+}
+
+pub(crate) fn put_of(key: impl Into<Bytes>, value: impl Into<Bytes>) -> PutRequest {
+    PutRequest { key: key.into(), value: value.into(), ..PutRequest::default() }
+}
+
+/// A transaction without compares.
+pub(crate) fn txn_of(operations: impl IntoIterator<Item = Operation>) -> TxnRequest {
+    let success = operations.into_iter().map(|request| RequestOp { request: Some(request) }).collect();
+    TxnRequest { success, ..TxnRequest::default() }
+}
+
 /// Whether a branch of the transaction, or of one inside it, puts anything.
 fn txn_puts(txn: &TxnRequest) -> bool {
-    use proto::etcdserverpb::request_op::Request as Operation;
     txn.success.iter().chain(&txn.failure).any(|operation| match &operation.request {
         Some(Operation::RequestPut(_)) => true,
         Some(Operation::RequestTxn(inner)) => txn_puts(inner),

@@ -1,7 +1,7 @@
 //! What clients ask for next, drawn from a seed.
 
 use crate::model::Model;
-use crate::request::Request;
+use crate::request::{Request, put_of, txn_of};
 use crate::session::Chore;
 use crate::shape::Load;
 use bytes::Bytes;
@@ -95,9 +95,7 @@ impl Traffic {
     fn fill(&mut self) -> TxnRequest {
         let keys = self.filled..self.filled + MAX_TXN_OPS as u64;
         self.filled = keys.end;
-        let put = |number| PutRequest { key: key(number), ..PutRequest::default() };
-        let success = keys.map(|number| RequestOp { request: Some(Operation::RequestPut(put(number))) });
-        TxnRequest { success: success.collect(), ..TxnRequest::default() }
+        txn_of(keys.map(|number| Operation::RequestPut(put_of(key(number), ""))))
     }
 
     /// A key and the end of a range that begins there.

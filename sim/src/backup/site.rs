@@ -5,13 +5,13 @@ use super::target::Objects;
 use super::writer::{Host, Writer};
 use super::{EPOCH_US, SECOND_NS};
 use crate::machine::{Driving, Machine, Pace};
+use crate::request::{encode, put_of};
 use crate::shape::{DATA_DIR, Shape};
 use archive::{Event, Status, TimelineName};
 use node::{Input, View};
-use prost::Message;
 use proto::etcdserverpb::{
     AuthRoleAddRequest, CompactionRequest, DeleteRangeRequest, InternalRaftRequest, LeaseGrantRequest,
-    LeaseRevokeRequest, PutRequest, RequestHeader,
+    LeaseRevokeRequest, PutRequest,
 };
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -242,8 +242,7 @@ impl Site {
     }
 
     pub fn put(&mut self, now: u64, rng: &mut Prng) -> Result<(), String> {
-        let (key, value) = (format!("k{}", rng.below(8)).into(), format!("{:060}", rng.next_u64()).into());
-        let put = Some(PutRequest { key, value, ..Default::default() });
+        let put = Some(put_of(format!("k{}", rng.below(8)), format!("{:060}", rng.next_u64())));
         self.propose(now, InternalRaftRequest { put, ..Default::default() })
     }
 
@@ -270,11 +269,7 @@ impl Site {
         let Process { machine, view, writers } =
             self.process.as_mut().expect("only a running cluster gets requests");
         let id = machine.request_id();
-        let header = Some(RequestHeader { id: id.0, ..RequestHeader::default() });
-        machine.tell(Input::Propose {
-            id,
-            data: InternalRaftRequest { header, ..request }.encode_to_vec().into(),
-        });
+        machine.tell(Input::Propose { id, data: encode(id, request) });
         *view = drive(machine).ok_or("a request is not applied")?;
         for writer in writers {
             writer.feed.record(machine.member(), now, self.clock.wall_us(now) * 1000);

@@ -6,11 +6,11 @@ use super::standby::Second;
 use super::target::Fault;
 use super::{MAX_LAG_NS, SECOND_NS, World};
 use crate::cluster::rot::Counts;
+use crate::request::encode;
 use apply::Refusal;
 use node::standby::{Primary, State};
 use node::{Failure, Input};
-use prost::Message;
-use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest, PutRequest, RequestHeader};
+use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest, PutRequest};
 use service::standby::{REVISIONS_ADDED, Wish};
 
 const INCIDENTS: u64 = 4;
@@ -169,10 +169,8 @@ impl Sites {
     }
 
     fn expect_rejection(&mut self, request: InternalRaftRequest, refusal: Refusal) -> Result<(), String> {
-        let outcome = self.second.ask(self.world.now, &self.world.sites[0], |id| {
-            let header = Some(RequestHeader { id: id.0, ..RequestHeader::default() });
-            Input::Propose { id, data: InternalRaftRequest { header, ..request }.encode_to_vec().into() }
-        });
+        let input = |id| Input::Propose { id, data: encode(id, request) };
+        let outcome = self.second.ask(self.world.now, &self.world.sites[0], input);
         match self.second.unless_crashed(outcome)? {
             Some(Err(Failure::Refused(found))) if found == refusal => Ok(()),
             other => Err(format!("a write must fail with {refusal:?}, and gave {other:?}")),

@@ -14,7 +14,7 @@ use lease::Renewal;
 use node::{Input, Reply, View};
 use prost::Message;
 use proto::etcdserverpb::{
-    DeleteRangeRequest, InternalRaftRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RequestHeader,
+    DeleteRangeRequest, InternalRaftRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
 };
 use proto::raftpb;
 use raft::Role;
@@ -242,9 +242,7 @@ impl Cluster {
         };
         let id = machine.request_id();
         self.holders.holders[number].grants.extend(request.lease_grant.map(|grant| ((place, id), grant.id)));
-        let header = Some(RequestHeader { id: id.0, ..RequestHeader::default() });
-        let data = InternalRaftRequest { header, ..request }.encode_to_vec().into();
-        self.tell(place, Input::Propose { id, data })
+        self.tell(place, Input::Propose { id, data: crate::request::encode(id, request) })
     }
 
     /// Renews a lease if the member at `place` takes itself for the leader. Several may.

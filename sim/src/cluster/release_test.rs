@@ -2,11 +2,10 @@
 
 use super::Text;
 use super::script::*;
+use crate::request::{put_of, txn_of};
 use membership::PeerRelease;
 use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{
-    AlarmRequest, InternalRaftRequest, PutRequest, RequestOp, TxnRequest, alarm_request,
-};
+use proto::etcdserverpb::{AlarmRequest, InternalRaftRequest, alarm_request};
 use proto::{etcdserverpb, raftpb};
 use stdx::prng::Prng;
 use types::Version;
@@ -39,10 +38,8 @@ fn raise_alarm() -> InternalRaftRequest {
 }
 
 fn nested_put(key: String) -> InternalRaftRequest {
-    let txn =
-        |request| TxnRequest { success: vec![RequestOp { request: Some(request) }], ..Default::default() };
-    let put = Request::RequestPut(PutRequest { key: key.into(), ..Default::default() });
-    InternalRaftRequest { txn: Some(txn(Request::RequestTxn(txn(put)))), ..Default::default() }
+    let inner = txn_of([Request::RequestPut(put_of(key, ""))]);
+    InternalRaftRequest { txn: Some(txn_of([Request::RequestTxn(inner)])), ..Default::default() }
 }
 
 /// Tells the running members what their peers run, as the transport does after each boot.

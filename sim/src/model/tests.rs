@@ -1,6 +1,7 @@
 //! The model by the book: `docs/internals/formats/grpc.md 5 to 8`, `docs/internals/formats/backend.md 2 to 6` and docs/compat.md.
 
 use super::*;
+use crate::request::txn_of;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request as Operation;
 use proto::etcdserverpb::response_op::Response as Done;
@@ -185,10 +186,7 @@ fn the_alarm_refuses_what_needs_space() {
         TxnRequest { failure: vec![op(Operation::RequestPut(put("b", "2")))], ..TxnRequest::default() };
     assert_eq!(model.apply(&Request::Put(put("b", "2"))), Err(Refusal::NoSpace));
     assert_eq!(model.apply(&Request::Txn(with_put)), Err(Refusal::NoSpace), "the branch not taken counts");
-    let without = TxnRequest {
-        success: vec![op(Operation::RequestDeleteRange(delete("a", "")))],
-        ..TxnRequest::default()
-    };
+    let without = txn_of([Operation::RequestDeleteRange(delete("a", ""))]);
     assert_eq!(model.apply(&Request::Txn(without)).unwrap().0, 3);
     let disarm = Request::Disarm(types::MemberId(1));
     assert_eq!(model.apply(&disarm), Ok((3, Response::Disarm { was_active: true })));
@@ -255,20 +253,16 @@ fn a_transaction_reads_its_own_writes_at_one_revision() {
     let inner = TxnRequest {
         // Decided before anything changes: a is still at its first version.
         compare: vec![compare("a", "", CompareResult::Equal, TargetUnion::Version(1))],
-        success: vec![op(Operation::RequestPut(put("c", "3")))],
-        ..TxnRequest::default()
+        ..txn_of([Operation::RequestPut(put("c", "3"))])
     };
-    let request = TxnRequest {
-        success: vec![
-            op(Operation::RequestRange(range("a", ""))),
-            op(Operation::RequestPut(put("a", "2"))),
-            op(Operation::RequestRange(all())),
-            op(Operation::RequestTxn(inner)),
-            op(Operation::RequestDeleteRange(delete("a", "c"))),
-            op(Operation::RequestRange(RangeRequest { revision: 3, count_only: true, ..all() })),
-        ],
-        ..TxnRequest::default()
-    };
+    let request = txn_of([
+        Operation::RequestRange(range("a", "")),
+        Operation::RequestPut(put("a", "2")),
+        Operation::RequestRange(all()),
+        Operation::RequestTxn(inner),
+        Operation::RequestDeleteRange(delete("a", "c")),
+        Operation::RequestRange(RangeRequest { revision: 3, count_only: true, ..all() }),
+    ]);
     let (revision, response) = model.apply(&Request::Txn(request)).unwrap();
     assert_eq!((revision, model.revision()), (4, 4));
     assert_eq!(names(&model.history())[2..], ["4.0", "4.1", "4.2t", "4.3t"]);
@@ -305,11 +299,8 @@ fn a_transaction_that_is_refused_changes_nothing() {
     let mut model = model(&["a=1", "a=2", "a=3"]);
     let keep = PutRequest { ignore_value: true, value: "".into(), ..put("b", "") };
     let check = |model: &mut Model, last: Operation, expected: Refusal| {
-        let nested = TxnRequest { success: vec![op(last)], ..TxnRequest::default() };
-        let request = TxnRequest {
-            success: vec![op(Operation::RequestPut(put("b", "1"))), op(Operation::RequestTxn(nested))],
-            ..TxnRequest::default()
-        };
+        let nested = txn_of([last]);
+        let request = txn_of([Operation::RequestPut(put("b", "1")), Operation::RequestTxn(nested)]);
         assert_eq!(model.apply(&Request::Txn(request)), Err(expected));
         assert_eq!((model.revision(), names(&model.history()).len()), (4, 3));
     };
@@ -317,7 +308,7 @@ fn a_transaction_that_is_refused_changes_nothing() {
     // Checks look at the state before, although b would be there by then.
     check(&mut model, Operation::RequestPut(keep), Refusal::KeyNotFound);
     check(&mut model, at(5), Refusal::FutureRevision);
-    let nothing = TxnRequest { success: vec![op(at(-1))], ..TxnRequest::default() };
+    let nothing = txn_of([at(-1)]);
     assert_eq!(model.apply(&Request::Txn(nothing.clone())).unwrap().0, 4);
     compact(&mut model, 1).unwrap();
     check(&mut model, at(-1), Refusal::Compacted);
@@ -327,13 +318,10 @@ fn a_transaction_that_is_refused_changes_nothing() {
 #[test]
 fn a_key_deleted_and_put_in_one_transaction_lives_and_a_later_compaction_keeps_it() {
     let mut model = model(&["a=1"]);
-    let request = TxnRequest {
-        success: vec![
-            op(Operation::RequestDeleteRange(delete("a", "\0"))),
-            op(Operation::RequestPut(PutRequest { ignore_lease: true, ..put("a", "2") })),
-        ],
-        ..TxnRequest::default()
-    };
+    let request = txn_of([
+        Operation::RequestDeleteRange(delete("a", "\0")),
+        Operation::RequestPut(PutRequest { ignore_lease: true, ..put("a", "2") }),
+    ]);
     model.apply(&Request::Txn(request)).unwrap();
     assert_eq!(names(&model.history()), ["2.0", "3.0t", "3.1"]);
     assert_eq!(model.newest_pair(b"a"), Some(pair("a", "2", 3, 3, 1)));

@@ -4,6 +4,7 @@ use super::World;
 use super::client::{Client, send};
 use super::host::SimHost;
 use super::world::Phase;
+use crate::request::{put_of, txn_of};
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 use proto::etcdserverpb as pb;
@@ -40,14 +41,8 @@ async fn write_and_read(root: &mut Client, prefix: &Bytes) -> Result<()> {
     };
     let pairs: Pairs = (0..KEYS).map(pair).collect();
     let all = pb::RangeRequest { key: prefix.clone(), range_end: prefix_end(prefix), ..Default::default() };
-    let puts = pairs
-        .iter()
-        .cloned()
-        .map(|(key, value)| Request::RequestPut(pb::PutRequest { key, value, ..Default::default() }));
-    let success = puts
-        .chain([Request::RequestRange(all.clone())])
-        .map(|request| pb::RequestOp { request: Some(request) });
-    let txn = pb::TxnRequest { success: success.collect(), ..pb::TxnRequest::default() };
+    let puts = pairs.iter().cloned().map(|(key, value)| Request::RequestPut(put_of(key, value)));
+    let txn = txn_of(puts.chain([Request::RequestRange(all.clone())]));
     let written = root.call("large Txn", async |caller| {
         let _memory = caller.admit_request(txn.encoded_len()).await?;
         let response = kv::stream_txn(caller, &txn.into(), world.limits.whole_bytes_max).await?;
@@ -83,7 +78,7 @@ async fn write_and_read(root: &mut Client, prefix: &Bytes) -> Result<()> {
     Ok(())
 }
 
-fn delete(prefix: &Bytes, prev_kv: bool) -> pb::DeleteRangeRequest {
+pub fn delete(prefix: &Bytes, prev_kv: bool) -> pb::DeleteRangeRequest {
     pb::DeleteRangeRequest { key: prefix.clone(), range_end: prefix_end(prefix), prev_kv }
 }
 

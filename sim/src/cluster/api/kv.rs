@@ -1,15 +1,16 @@
 //! Clients of the KV service, whose history must be linearizable.
 
 use super::World;
-use super::client::{Client, is_outcome_unknown};
+use super::client::{Client, is_outcome_unknown, send};
 use super::host::SimHost;
+use crate::request::{put_of, txn_of};
 use api::TxnMessage;
 use apply::Answer;
 use bytes::Bytes;
 use prost::Message;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
-use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse};
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnResponse};
 use proto::mvccpb::KeyValue;
 use service::range_stream::range_stream;
 use service::{Caller, Error, kv};
@@ -51,7 +52,7 @@ async fn request(client: &mut Client, (key, value): (Bytes, Option<Bytes>), is_l
     let (world, id) = (client.world.clone(), RequestId(client.world.serial()));
     world.history.borrow_mut().begin(0, id, (key.clone(), value.clone()), (world.now(), 0));
     let judged = match value {
-        Some(value) => put(client, id, PutRequest { key, value, ..PutRequest::default() }, is_long).await,
+        Some(value) => put(client, id, put_of(key, value), is_long).await,
         None => match client
             .call("Range", async |caller| kv::range(caller, &get(key), usize::MAX).await)
             .await
@@ -71,21 +72,17 @@ async fn request(client: &mut Client, (key, value): (Bytes, Option<Bytes>), is_l
 
 /// A put, then enough empty transactions for several steps of apply.
 fn long_txn(put: PutRequest) -> TxnMessage {
-    let nested = |success| RequestOp {
-        request: Some(Request::RequestTxn(TxnRequest { success, ..TxnRequest::default() })),
-    };
-    let mut success = vec![RequestOp { request: Some(Request::RequestPut(put)) }];
-    success.resize(64, nested(vec![nested(Vec::new()); 64]));
-    TxnRequest { success, ..TxnRequest::default() }.into()
+    let nested = Request::RequestTxn(txn_of(vec![Request::RequestTxn(txn_of([])); 64]));
+    txn_of([Request::RequestPut(put)].into_iter().chain(vec![nested; 63])).into()
 }
 
 async fn put(client: &mut Client, id: RequestId, request: PutRequest, is_long: bool) -> Result<(), String> {
     let result = if is_long {
-        client.call("Txn", async |caller| kv::txn(caller, &long_txn(request)).await).await
+        send!(client, "Txn", kv::txn, &long_txn(request))
     } else if client.world.below(3) == 0 {
-        client.call("Txn", async |caller| put_and_read(caller, request).await).await
+        send!(client, "Txn", put_and_read, request)
     } else {
-        client.call("Put", async |caller| kv::put(caller, &request).await).await
+        send!(client, "Put", kv::put, &request)
     };
     if result.as_ref().is_err_and(is_outcome_unknown) {
         return Ok(());
@@ -97,9 +94,8 @@ async fn put(client: &mut Client, id: RequestId, request: PutRequest, is_long: b
 /// A put, then a range that apply leaves to the handler. It must see that put, whatever has been applied since.
 async fn put_and_read(caller: &Caller<SimHost>, put: PutRequest) -> service::Result<Answer> {
     let range = RangeRequest { range_end: [&put.key[..], b"\0"].concat().into(), ..get(put.key.clone()) };
-    let success = [Request::RequestPut(put.clone()), Request::RequestRange(range)];
-    let success = success.map(|request| RequestOp { request: Some(request) }).into();
-    let answer = kv::txn(caller, &TxnRequest { success, ..TxnRequest::default() }.into()).await?;
+    let txn = txn_of([Request::RequestPut(put.clone()), Request::RequestRange(range)]);
+    let answer = kv::txn(caller, &txn.into()).await?;
     let last =
         TxnResponse::decode(answer.body.clone()).ok().and_then(|mut txn| txn.responses.pop()?.response);
     let is_own = |kv: &KeyValue| kv.value == put.value && kv.mod_revision == answer.revision;
@@ -116,13 +112,11 @@ async fn other(client: &mut Client, key: Bytes) {
     let revision = match client.world.below(3) {
         0 => {
             let request = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
-            client
-                .call("DeleteRange", async |caller| Ok(kv::delete_range(caller, &request).await?.revision))
-                .await
+            send!(client, "DeleteRange", kv::delete_range, &request).map(|answer| answer.revision)
         }
         1 => {
-            let request = txn(Request::RequestRange(get(key)));
-            client.call("Txn", async |caller| Ok(kv::txn(caller, &request).await?.revision)).await
+            let request = txn_of([Request::RequestRange(get(key))]).into();
+            send!(client, "Txn", kv::txn, &request).map(|answer| answer.revision)
         }
         _ => {
             let (request, mut last) = (RangeRequest { range_end: "m".into(), ..get(key) }, 0);
@@ -145,8 +139,4 @@ async fn other(client: &mut Client, key: Bytes) {
 
 pub fn get(key: Bytes) -> RangeRequest {
     RangeRequest { key, ..RangeRequest::default() }
-}
-
-fn txn(request: Request) -> TxnMessage {
-    TxnRequest { success: vec![RequestOp { request: Some(request) }], ..TxnRequest::default() }.into()
 }

@@ -68,11 +68,7 @@ async fn check_corruption(root: &mut Client) -> Result<()> {
 async fn alarms(root: &mut Client) -> Result<()> {
     let mut expects_alarm = false;
     if root.world.below(8) == 0 {
-        let put = pb::PutRequest {
-            key: "big".into(),
-            value: vec![0; QUOTA_BYTES].into(),
-            ..pb::PutRequest::default()
-        };
+        let put = crate::request::put_of("big", vec![0; QUOTA_BYTES]);
         expects_alarm = send!(root, "Put", kv::put, &put).is_err_and(|error| error == api::error::NO_SPACE);
     }
     disarm(root, expects_alarm).await

@@ -5,6 +5,7 @@ use super::client::{Client, send};
 use super::rbac::{add_user_with_role, grant};
 use super::watch_stream::{FORBIDDEN, WatchStream, check_permitted};
 use super::world::Phase;
+use crate::request::put_of;
 use bytes::Bytes;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::watch_request::RequestUnion;
@@ -116,9 +117,7 @@ pub async fn large_revision(world: Rc<World>) {
         if revoked.create(request.clone()).await.is_none() || kept.create(request).await.is_none() {
             return Ok(());
         }
-        let all =
-            pb::DeleteRangeRequest { key: prefix.clone(), range_end: prefix_end(&prefix), prev_kv: false };
-        send!(root, "DeleteRange", kv::delete_range, &all)?;
+        send!(root, "DeleteRange", kv::delete_range, &super::bulk::delete(&prefix, false))?;
         // By then both responses have begun.
         world.executor.sleep(Duration::from_millis(150)).await;
         revoke_any_way(&mut root, "large", &prefix).await?;
@@ -235,7 +234,6 @@ fn watch_of(prefix: &Bytes) -> pb::WatchCreateRequest {
 
 /// Returns the revision. All values of a run differ.
 async fn put(root: &mut Client, key: &Bytes, value: &str) -> Result<i64> {
-    let value = format!("{value}{}", root.world.serial()).into();
-    let request = pb::PutRequest { key: key.clone(), value, ..pb::PutRequest::default() };
+    let request = put_of(key.clone(), format!("{value}{}", root.world.serial()));
     Ok(send!(root, "Put", kv::put, &request)?.revision)
 }

@@ -3,9 +3,9 @@
 use super::scene::*;
 use super::*;
 use crate::cluster::script::swap_to_go;
+use crate::request::encode;
 use node::Input;
-use prost::Message;
-use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest, RequestHeader};
+use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest};
 
 const SLOW_NS: u64 = 1300 * MS;
 
@@ -141,13 +141,9 @@ fn a_leader_that_stops_waits_for_a_slow_successor() {
 fn leases_expire_between_transfers_that_fail() {
     let mut scene = Scene::new(3, 0);
     scene.cluster.kill((scene.first + 1) % 3, None);
-    let id = scene.machine(0).request_id();
-    let grant = InternalRaftRequest {
-        header: Some(RequestHeader { id: id.0, ..RequestHeader::default() }),
-        lease_grant: Some(LeaseGrantRequest { id: 1 << 40, ttl: 2 }),
-        ..InternalRaftRequest::default()
-    };
-    scene.cluster.tell(scene.first, Input::Propose { id, data: grant.encode_to_vec().into() }).unwrap();
+    let lease_grant = Some(LeaseGrantRequest { id: 1 << 40, ttl: 2 });
+    let grant = InternalRaftRequest { lease_grant, ..InternalRaftRequest::default() };
+    scene.cluster.request(scene.first, |id| Input::Propose { id, data: encode(id, grant) }).unwrap();
     scene.load(450 * MS);
     assert!(scene.machine(0).member().applier().leases().iter().count() > 0);
     for _ in 0..4000 {

@@ -6,12 +6,12 @@ use crate::cluster::SECOND_NS;
 use crate::cluster::api::client::Client;
 use crate::cluster::api::host::SimHost;
 use crate::cluster::api::rbac::add_user_with_role;
+use crate::request::{put_of, txn_of};
 use api::Code;
 use bytes::Bytes;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
-    RequestOp, TxnRequest,
 };
 use service::keep_alive::KeepAlive;
 use service::wait::timeout;
@@ -123,13 +123,9 @@ impl Shared {
         let handler = async |caller: &Caller<SimHost>| {
             let answer = match write.clone() {
                 Write::Put { key, value } if is_txn => {
-                    let put = Request::RequestPut(PutRequest { key, value, ..PutRequest::default() });
-                    let success = vec![RequestOp { request: Some(put) }];
-                    kv::txn(caller, &TxnRequest { success, ..TxnRequest::default() }.into()).await
+                    kv::txn(caller, &txn_of([Request::RequestPut(put_of(key, value))]).into()).await
                 }
-                Write::Put { key, value } => {
-                    kv::put(caller, &PutRequest { key, value, ..PutRequest::default() }).await
-                }
+                Write::Put { key, value } => kv::put(caller, &put_of(key, value)).await,
                 Write::Grant(id) => lease::grant(caller, LeaseGrantRequest { id, ttl: LONG_TTL }).await,
                 Write::Revoke(id) => lease::revoke(caller, LeaseRevokeRequest { id }).await,
                 Write::AddRole(name) => auth::role_add(caller, AuthRoleAddRequest { name }).await,
