@@ -107,21 +107,14 @@ impl Model {
         if self.has_no_space_alarm && request.needs_space() {
             return Err(Refusal::NoSpace);
         }
+        let mut sub = 0;
         let response = match request {
             Request::Put(put) => {
                 self.check_put(put)?;
-                let mut sub = 0;
-                let response = self.put(put, &mut sub);
-                self.revision += 1;
-                Response::Put(response)
+                Response::Put(self.put(put, &mut sub))
             }
-            Request::Delete(delete) => {
-                let mut sub = 0;
-                let response = self.delete(delete, &mut sub);
-                self.revision += i64::from(sub > 0);
-                Response::Delete(response)
-            }
-            Request::Txn(txn) => Response::Txn(self.txn(txn)?),
+            Request::Delete(delete) => Response::Delete(self.delete(delete, &mut sub)),
+            Request::Txn(txn) => Response::Txn(self.txn(txn, &mut sub)?),
             Request::Compact(compaction) => {
                 if compaction.revision <= self.compact_revision {
                     return Err(Refusal::Compacted);
@@ -136,16 +129,13 @@ impl Model {
                 Response::Disarm { was_active: std::mem::take(&mut self.has_no_space_alarm) }
             }
         };
+        self.revision += i64::from(sub > 0);
         Ok((self.revision, response))
     }
 
     /// What a range without header shows at `revision`, however old that is.
     pub fn range_at(&self, request: &RangeRequest, revision: i64) -> RangeResponse {
-        let alive: Vec<KeyValue> = self
-            .alive_at(revision)
-            .filter(|record| is_inside(&request.key, &request.range_end, &record.pair.key))
-            .map(|record| record.pair.clone())
-            .collect();
+        let alive = self.pairs_in(&request.key, &request.range_end, revision);
         let count = alive.len();
         if request.count_only {
             return RangeResponse { count: count as i64, ..RangeResponse::default() };
@@ -225,6 +215,12 @@ impl Model {
         self.keys.values().filter_map(move |places| self.newest(places, revision))
     }
 
+    /// The KVs in the range of a request at `revision`.
+    fn pairs_in(&self, start: &[u8], end: &[u8], revision: i64) -> Vec<KeyValue> {
+        let alive = self.alive_at(revision).map(|record| &record.pair);
+        alive.filter(|pair| is_inside(start, end, &pair.key)).cloned().collect()
+    }
+
     fn find(&self, key: &[u8], revision: i64) -> Option<&Record> {
         self.newest(self.keys.get(key)?, revision)
     }
@@ -266,11 +262,7 @@ impl Model {
     /// Deletes at the next revision, as changes from number `sub` on.
     fn delete(&mut self, delete: &DeleteRangeRequest, sub: &mut i64) -> DeleteRangeResponse {
         let seen = self.revision + i64::from(*sub > 0);
-        let gone: Vec<KeyValue> = self
-            .alive_at(seen)
-            .filter(|record| is_inside(&delete.key, &delete.range_end, &record.pair.key))
-            .map(|record| record.pair.clone())
-            .collect();
+        let gone = self.pairs_in(&delete.key, &delete.range_end, seen);
         for pair in &gone {
             let revision = Revision::new(self.revision + 1, *sub);
             *sub += 1;

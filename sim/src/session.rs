@@ -20,7 +20,7 @@ use crate::steps::{Step, resolve};
 use crate::traffic::Traffic;
 use crate::watching::Watching;
 use apply::Refusal;
-use client::Client;
+use client::{AskedRead, Client};
 use node::{BootInfo, Failure, Reply, View};
 use std::collections::{BTreeMap, VecDeque};
 use stdx::fnv;
@@ -140,11 +140,6 @@ fn go_on(machine: &mut Machine) -> Result<()> {
 }
 
 /// Something in the log that no view shows yet.
-struct Placed {
-    index: LogIndex,
-    what: Place,
-}
-
 enum Place {
     Request(RequestId),
     Alarm,
@@ -174,9 +169,10 @@ pub struct Session<'a> {
     view: Box<View>,
     watching: Watching,
     durable: Durable,
-    placed: VecDeque<Placed>,
+    placed: VecDeque<(LogIndex, Place)>,
     asked: BTreeMap<RequestId, Asked>,
     chores: BTreeMap<RequestId, AskedChore>,
+    reads: BTreeMap<RequestId, AskedRead>,
     clients: Vec<Client>,
     /// The last entry whose answer a client has.
     acknowledged: LogIndex,
@@ -229,6 +225,7 @@ impl<'a> Session<'a> {
             placed: VecDeque::new(),
             asked: BTreeMap::new(),
             chores: BTreeMap::new(),
+            reads: BTreeMap::new(),
             clients: (0..load.clients).map(|_| Client::idle(now)).collect(),
             digest,
             answers: 0,
@@ -358,7 +355,7 @@ impl<'a> Session<'a> {
         }
         for index in first.0..=last.0 {
             self.history.begin_at(op, Step::Alarm);
-            self.placed.push_back(Placed { index: LogIndex(index), what: Place::Alarm });
+            self.placed.push_back((LogIndex(index), Place::Alarm));
         }
         Ok(())
     }
@@ -374,8 +371,8 @@ impl<'a> Session<'a> {
         if !view.serves_linearizable {
             return wrong(format!("the view of entry {applied} serves no linearizable reads any more"));
         }
-        while let Some(placed) = self.placed.pop_front_if(|placed| placed.index <= applied) {
-            match placed.what {
+        while let Some((_, what)) = self.placed.pop_front_if(|(index, _)| *index <= applied) {
+            match what {
                 Place::Alarm => self.model.set_no_space_alarm(true),
                 Place::Request(id) => {
                     if let Some(asked) = self.asked.get_mut(&id) {
@@ -417,8 +414,7 @@ impl<'a> Session<'a> {
         let Some(asked) = self.asked.remove(&reply.id) else { return Ok(()) };
         let what = |why: String| Stop::Wrong(format!("{:?} at {:?}: {why}", asked.request, asked.place));
         self.digest.add(&format!("reply {:?}", reply.result.as_ref().map(|answer| answer.revision)));
-        self.clients[asked.client] =
-            Client::idle(self.machine.now() + self.shape.load.think.draw(&mut self.rng));
+        self.clients[asked.client] = self.rest();
         self.answers += 1;
         let Some((index, number)) = asked.place else {
             return match reply.result {
@@ -447,8 +443,8 @@ impl<'a> Session<'a> {
         reply: &Reply,
     ) -> std::result::Result<(), String> {
         let differs = || Err(format!("is answered with {:?}, expected {outcome:?}", reply.result));
-        let answer = match (&reply.result, outcome) {
-            (Ok(answer), Ok(_)) => answer,
+        let (answer, (revision, expected)) = match (&reply.result, outcome) {
+            (Ok(answer), Ok(expected)) => (answer, expected),
             (Err(Failure::Refused(found)), Err(expected)) if found == expected => return Ok(()),
             // What exceeds the quota is done, and its client is told so.
             (Err(Failure::Refused(Refusal::NoSpace)), Ok(_))
@@ -458,7 +454,6 @@ impl<'a> Session<'a> {
             }
             _ => return differs(),
         };
-        let Ok((revision, expected)) = outcome else { return differs() };
         if request.decode_answer(answer.body.clone())? != *expected {
             return differs();
         }

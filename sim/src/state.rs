@@ -156,11 +156,7 @@ impl std::fmt::Debug for State {
 
 /// The request for all keys, at the newest revision.
 pub fn everything() -> RangeRequest {
-    RangeRequest {
-        key: Bytes::from_static(b"\0"),
-        range_end: Bytes::from_static(b"\0"),
-        ..RangeRequest::default()
-    }
+    RangeRequest { key: "\0".into(), range_end: "\0".into(), ..RangeRequest::default() }
 }
 
 /// Reads a range in one go.
@@ -170,9 +166,20 @@ pub fn everything() -> RangeRequest {
 pub fn range(view: &View, request: &RangeRequest) -> Result<RangeResponse, String> {
     let answer = RangeRead::new(view.state.store.clone(), request.clone()).and_then(RangeRead::run);
     let answer = answer.map_err(|error| format!("range at revision {}: {error}", request.revision))?;
+    response_of(&answer).map_err(|error| format!("a range does not decode: {error}"))
+}
+
+/// What a client decodes of `answer`.
+pub(crate) fn response_of(answer: &mvcc::RangeAnswer) -> Result<RangeResponse, prost::DecodeError> {
     let mut body = Vec::with_capacity(answer.encoded_len());
     answer.encode_body(&mut body);
-    RangeResponse::decode(body.as_slice()).map_err(|error| format!("a range does not decode: {error}"))
+    RangeResponse::decode(body.as_slice())
+}
+
+/// Computes HashKV in one go.
+pub(crate) fn hash_kv(view: &View, revision: i64) -> Result<HashAnswer, mvcc::Error> {
+    let mut read = HashRead::new(view.state.store.clone(), revision)?;
+    std::iter::repeat_with(|| read.step(usize::MAX)).find_map(Result::transpose).expect("it repeats for ever")
 }
 
 /// Compares HashKV at `revision` with the model's.
@@ -180,13 +187,8 @@ pub fn range(view: &View, request: &RangeRequest) -> Result<RangeResponse, Strin
 /// # Errors
 /// If it differs or cannot be read.
 pub fn verify_hash(view: &View, model: &Model, revision: i64) -> Result<(), String> {
-    let failed = |error: mvcc::Error| format!("HashKV at revision {revision}: {error}");
-    let mut read = HashRead::new(view.state.store.clone(), revision).map_err(failed)?;
-    let answer = loop {
-        if let Some(answer) = read.step(usize::MAX).map_err(failed)? {
-            break answer;
-        }
-    };
+    let answer =
+        hash_kv(view, revision).map_err(|error| format!("HashKV at revision {revision}: {error}"))?;
     expect_hash(&answer, model, revision, answer.compact_revision)
 }
 

@@ -5,7 +5,7 @@ use super::sim_node::SimNode;
 use super::{Cluster, Text};
 use crate::machine::Machine;
 use crate::shape::DATA_DIR;
-use mvcc::{HashAnswer, HashRead};
+use mvcc::HashAnswer;
 use node::{Completion, HashRequest, HistoryEvent, PeerHash, Standing, View};
 use proto::raftpb::{Message, MessageType};
 use std::path::Path;
@@ -148,6 +148,5 @@ pub(super) fn hash_at(view: &View, revision: i64) -> Option<HashAnswer> {
             hash_revision: revision,
         });
     }
-    let mut read = HashRead::new(view.state.store.clone(), revision).ok()?;
-    std::iter::repeat_with(|| read.step(usize::MAX)).find_map(Result::transpose)?.ok()
+    crate::state::hash_kv(view, revision).ok()
 }

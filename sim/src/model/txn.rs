@@ -1,6 +1,6 @@
 //! Transactions: compares and checks look at the state before, operations at what they have changed themselves.
 
-use super::{Model, Record, is_inside};
+use super::{KeyValue, Model};
 use apply::Refusal;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request as Operation;
@@ -11,13 +11,10 @@ use proto::etcdserverpb::{
 use std::cmp::Ordering;
 
 impl Model {
-    pub(super) fn txn(&mut self, request: &TxnRequest) -> Result<TxnResponse, Refusal> {
+    pub(super) fn txn(&mut self, request: &TxnRequest, sub: &mut i64) -> Result<TxnResponse, Refusal> {
         let steps = self.choose(request);
         self.check_steps(&steps)?;
-        let mut sub = 0;
-        let response = self.run(&steps, &mut sub);
-        self.revision += i64::from(sub > 0);
-        Ok(TxnResponse { header: None, ..response })
+        Ok(TxnResponse { header: None, ..self.run(&steps, sub) })
     }
 
     /// The branch that is taken, and those of the transactions in it: all decided before anything changes.
@@ -32,14 +29,11 @@ impl Model {
     }
 
     fn holds(&self, compare: &Compare) -> bool {
-        let found: Vec<&Record> = self
-            .alive_at(self.revision)
-            .filter(|record| is_inside(&compare.key, &compare.range_end, &record.pair.key))
-            .collect();
+        let found = self.pairs_in(&compare.key, &compare.range_end, self.revision);
         if found.is_empty() {
-            return compare.target() != CompareTarget::Value && compares(compare, None);
+            return compare.target() != CompareTarget::Value && compares(compare, &KeyValue::default());
         }
-        found.into_iter().all(|record| compares(compare, Some(record)))
+        found.iter().all(|pair| compares(compare, pair))
     }
 
     fn check_steps(&self, steps: &Steps<'_>) -> Result<(), Refusal> {
@@ -109,8 +103,7 @@ enum Step<'a> {
     Txn(Steps<'a>),
 }
 
-fn compares(compare: &Compare, record: Option<&Record>) -> bool {
-    let pair = record.map(|record| record.pair.clone()).unwrap_or_default();
+fn compares(compare: &Compare, pair: &KeyValue) -> bool {
     let ordering = match compare.target_union.as_ref() {
         Some(TargetUnion::Version(wanted)) => pair.version.cmp(wanted),
         Some(TargetUnion::CreateRevision(wanted)) => pair.create_revision.cmp(wanted),

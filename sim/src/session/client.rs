@@ -1,6 +1,6 @@
 //! A client's turn: it asks, or it reads a little further.
 
-use super::{Asked, Place, Placed, Result, Session, wrong};
+use super::{Asked, Place, Result, Session, wrong};
 use crate::crash::Stop;
 use crate::model::Model;
 use crate::request::{Request, Response};
@@ -22,23 +22,16 @@ pub(super) struct Client {
 enum Doing {
     Nothing,
     Waits,
-    /// Waits for its turn to read.
-    ReadsSoon {
-        id: RequestId,
-        request: RangeRequest,
-        /// The last entry whose answer a client had when the read began.
-        acknowledged: LogIndex,
-    },
-    Scans {
-        read: Box<RangeRead>,
-        request: RangeRequest,
-        revision: i64,
-    },
-    Hashes {
-        read: Box<HashRead>,
-        revision: i64,
-        compact_revision: i64,
-    },
+    Scans { read: Box<RangeRead>, request: RangeRequest, revision: i64 },
+    Hashes { read: Box<HashRead>, revision: i64, compact_revision: i64 },
+}
+
+/// A linearizable read that waits for its turn.
+pub(super) struct AskedRead {
+    client: usize,
+    request: RangeRequest,
+    /// The last entry whose answer a client had when the read began.
+    acknowledged: LogIndex,
 }
 
 impl Client {
@@ -63,17 +56,17 @@ impl Session<'_> {
                 let ask = self.traffic.next(&self.model, self.info.member);
                 self.begin(client, ask)?
             }
-            Doing::Scans { read, request, revision } => self.scan_on(*read, request, revision)?,
+            Doing::Scans { read, request, revision } => self.scan_on(read, request, revision)?,
             Doing::Hashes { read, revision, compact_revision } => {
-                self.hash_on(*read, revision, compact_revision)?
+                self.hash_on(read, revision, compact_revision)?
             }
-            Doing::Waits | Doing::ReadsSoon { .. } => return wrong("a waiting client has no turn"),
+            Doing::Waits => return wrong("a waiting client has no turn"),
         };
         self.clients[client] = next;
         Ok(())
     }
 
-    fn rest(&mut self) -> Client {
+    pub(super) fn rest(&mut self) -> Client {
         Client::idle(self.machine.now() + self.shape.load.think.draw(&mut self.rng))
     }
 
@@ -90,8 +83,8 @@ impl Session<'_> {
             }
             Ask::Read(request) => {
                 let id = self.machine.read_index();
-                let acknowledged = self.acknowledged;
-                Ok(Client { at: u64::MAX, doing: Doing::ReadsSoon { id, request, acknowledged } })
+                self.reads.insert(id, AskedRead { client, request, acknowledged: self.acknowledged });
+                Ok(Client::waits())
             }
             Ask::Scan(request) => self.begin_scan(request),
             Ask::ReadTxn(request) => {
@@ -110,11 +103,11 @@ impl Session<'_> {
         let (id, index) = self.machine.propose(&request);
         let place = index.map(|index| {
             let number = self.history.begin(self.machine.disk(), Step::Request(request.clone()));
-            self.placed.push_back(Placed { index, what: Place::Request(id) });
+            self.placed.push_back((index, Place::Request(id)));
             (index, number)
         });
         let has_alarm = self.model.has_no_space_alarm()
-            || self.placed.iter().any(|placed| matches!(placed.what, Place::Alarm));
+            || self.placed.iter().any(|(_, what)| matches!(what, Place::Alarm));
         let may_be_capped =
             has_alarm && matches!(&request, Request::Txn(txn) if apply::has_only_nested_puts(txn));
         self.asked.insert(id, Asked { client, request, place, outcome: None, may_be_capped });
@@ -122,16 +115,10 @@ impl Session<'_> {
 
     /// The member lets a linearizable read look at the newest view.
     pub(super) fn finish_read(&mut self, id: RequestId) -> Result<()> {
-        let is_it = |doing: &Doing| matches!(doing, Doing::ReadsSoon { id: waiting, .. } if *waiting == id);
-        let Some(client) = self.clients.iter().position(|client| is_it(&client.doing)) else {
+        let Some(AskedRead { client, request, acknowledged }) = self.reads.remove(&id) else {
             return wrong(format!("nobody asked for read {id:?}"));
         };
-        let rest = self.rest();
-        let Doing::ReadsSoon { request, acknowledged, .. } =
-            std::mem::replace(&mut self.clients[client], rest).doing
-        else {
-            return Ok(());
-        };
+        self.clients[client] = self.rest();
         let applied = self.view.state.applied;
         if applied < acknowledged {
             return wrong(format!(
@@ -139,11 +126,7 @@ impl Session<'_> {
             ));
         }
         let read = RangeRead::new(self.view.state.store.clone(), request.clone()).and_then(RangeRead::run);
-        let found = read.map(|answer| {
-            let mut body = Vec::with_capacity(answer.encoded_len());
-            answer.encode_body(&mut body);
-            RangeResponse::decode(body.as_slice())
-        });
+        let found = read.map(|answer| state::response_of(&answer));
         let expected = expected_range(&self.model, &request);
         let is_same = match (&found, &expected) {
             (Ok(Ok(found)), Ok(expected)) => found == expected,
@@ -173,10 +156,10 @@ impl Session<'_> {
         }
     }
 
-    fn scan_on(&mut self, mut read: RangeRead, request: RangeRequest, revision: i64) -> Result<Client> {
+    fn scan_on(&mut self, mut read: Box<RangeRead>, request: RangeRequest, revision: i64) -> Result<Client> {
         let keys = 1 + self.rng.below(6) as usize;
         let answer = match read.step(keys) {
-            Ok(None) => return Ok(self.go_on(Doing::Scans { read: Box::new(read), request, revision })),
+            Ok(None) => return Ok(self.go_on(Doing::Scans { read, request, revision })),
             Ok(Some(answer)) => answer,
             Err(error) => {
                 // Contract C4: only a read that named its revision may be told that it is compacted.
@@ -190,9 +173,7 @@ impl Session<'_> {
                 return if is_fair { Ok(self.rest()) } else { what() };
             }
         };
-        let mut body = Vec::with_capacity(answer.encoded_len());
-        answer.encode_body(&mut body);
-        let found = RangeResponse::decode(body.as_slice());
+        let found = state::response_of(&answer);
         let expected = self.model.range_at(&request, revision);
         if found.as_ref() != Ok(&expected) {
             return wrong(format!(
@@ -235,12 +216,10 @@ impl Session<'_> {
         }
     }
 
-    fn hash_on(&mut self, mut read: HashRead, revision: i64, compact_revision: i64) -> Result<Client> {
+    fn hash_on(&mut self, mut read: Box<HashRead>, revision: i64, compact_revision: i64) -> Result<Client> {
         let records = 1 + self.rng.below(30) as usize;
         let answer = match read.step(records) {
-            Ok(None) => {
-                return Ok(self.go_on(Doing::Hashes { read: Box::new(read), revision, compact_revision }));
-            }
+            Ok(None) => return Ok(self.go_on(Doing::Hashes { read, revision, compact_revision })),
             Ok(Some(answer)) => answer,
             Err(Error::Overtaken) if compact_revision < self.model.compact_revision() => {
                 return Ok(self.rest());

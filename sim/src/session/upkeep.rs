@@ -1,6 +1,5 @@
 //! Clients that have the file brought up to date, or made anew.
 
-use super::client::Client;
 use super::{Result, Session, wrong};
 use crate::audit::{audit, consistent_index_on};
 use crate::crash::Stop;
@@ -38,7 +37,7 @@ impl Session<'_> {
 
     pub(super) fn finish_chore(&mut self, asked: AskedChore, reply: Reply) -> Result<()> {
         let AskedChore { client, chore, acknowledged } = asked;
-        self.clients[client] = Client::idle(self.machine.now() + self.shape.load.think.draw(&mut self.rng));
+        self.clients[client] = self.rest();
         self.digest.add(&format!("{chore:?} {}", reply.result.is_ok()));
         match (chore, reply.result) {
             (Chore::Flush, Ok(_)) => self.verify_flush(acknowledged),
