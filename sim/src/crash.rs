@@ -92,7 +92,7 @@ impl Crash {
         Self::all().find(|crash| crash.to_string() == name)
     }
 
-    fn strike(self, disk: &MemDisk, rng: &mut Prng) -> MemDisk {
+    pub(crate) fn strike(self, disk: &MemDisk, rng: &mut Prng) -> MemDisk {
         match self {
             Self::Kill => disk.kill(),
             Self::PowerLoss(damage) => disk.crash(damage, rng),
@@ -313,30 +313,28 @@ struct Trial<'a, W: Workload> {
 
 impl<W: Workload> Trial<'_, W> {
     fn crash(&mut self, image: &MemDisk, point: Point, plan: &Plan) -> Result<(), String> {
-        self.report.crashes += 1;
         let found = point.crash.strike(image, &mut point.rng(plan.seed, "damage"));
         if !plan.crashes_recovery(point) {
-            return self.recover(&found, &BOTH);
+            return self.recover(&found);
         }
         found.record_images();
-        self.recover(&found, &BOTH)?;
+        self.recover(&found)?;
         let images = found.take_images();
         let mut rng = point.rng(plan.seed, "recovery");
         let image = &images[rng.below(images.len() as u64) as usize];
-        let crashes: Vec<Crash> = Crash::all().collect();
-        let crash = crashes[rng.below(crashes.len() as u64) as usize];
-        self.report.crashes += 1;
+        let crash = crate::shape::pick(&mut rng, &Vec::from_iter(Crash::all()));
         let found_again = crash.strike(&image.disk, &mut rng);
-        self.recover(&found_again, &BOTH).map_err(|what| {
+        self.recover(&found_again).map_err(|what| {
             format!("the recovery was crashed after its operation {} ({crash}): {what}", image.op)
         })
     }
 
-    /// Recovers, checks, and recovers again after each crash of `again`.
-    fn recover(&mut self, found: &MemDisk, again: &[Crash]) -> Result<(), String> {
+    /// Recovers, checks, and recovers again after each crash of [`BOTH`].
+    fn recover(&mut self, found: &MemDisk) -> Result<(), String> {
+        self.report.crashes += 1;
         let state = self.start(found).map_err(|why| format!("the recovery failed: {why}"))?;
         self.workload.check(self.requests, &state)?;
-        for crash in again {
+        for crash in BOTH {
             let found_again = crash.strike(found, &mut Prng::new(0));
             let second = self
                 .start(&found_again)

@@ -11,7 +11,7 @@ use crate::history::History;
 use crate::machine::{Delay, Planted};
 use crate::member::{plant, recover};
 use crate::session::{Digest, Session, Start};
-use crate::shape::Shape;
+use crate::shape::{Flags, Shape};
 use crate::steps::{Step, resolve};
 use stdx::prng::Prng;
 use vfs::ErrorKind;
@@ -88,8 +88,7 @@ impl Fate {
             // All is durable, so it makes no difference.
             Self::Stop if rng.chance(1, 2) => (done, disk.kill()),
             Self::Stop => (done, disk.crash(Damage::LoseAll, rng)),
-            Self::Crash(Crash::Kill) => (done, disk.kill()),
-            Self::Crash(Crash::PowerLoss(damage)) => (done, disk.crash(damage, rng)),
+            Self::Crash(crash) => (done, crash.strike(disk, rng)),
             Self::PowerLossAt { op, damage } => (done.min(op), disk.crash(damage, rng)),
             // The next life builds on a page cache that has more than the disk.
             Self::Failure { .. } | Self::FullDisk { .. } if rng.chance(1, 2) => (done, disk.kill()),
@@ -231,9 +230,7 @@ impl Lives {
         self.shape.pace = new.pace;
         self.shape.load = new.load;
         if self.rng.chance(1, 3) {
-            let quota_bytes = self.shape.flags.quota_bytes;
-            self.shape.flags = new.flags;
-            self.shape.flags.quota_bytes = quota_bytes;
+            self.shape.flags = Flags { quota_bytes: self.shape.flags.quota_bytes, ..new.flags };
         }
     }
 

@@ -83,33 +83,22 @@ fn main() -> ExitCode {
     TRACE.store(arguments.trace, std::sync::atomic::Ordering::Relaxed);
     let mut progress = Progress::new();
     let outcome = if let Some(name) = &arguments.plant {
-        Err(Found { what: "mutants have replaced --plant".into(), replay: sim::retired::replacement(name) })
+        Err(found("mutants have replaced --plant", &sim::retired::replacement(name)))
     } else if arguments.crash_points || arguments.faults {
         enumerations(&arguments, &mut progress)
     } else {
-        sweep(
-            flagged.iter().find(|mode| matches.get_flag(mode.flag)).unwrap_or(single),
-            &arguments,
-            &mut progress,
-        )
+        let mode = flagged.iter().find(|mode| matches.get_flag(mode.flag)).unwrap_or(single);
+        sweep(mode, &arguments, &mut progress)
     };
     progress.clear();
-    match outcome {
-        Ok(done) => {
-            println!("{done}");
-            ExitCode::SUCCESS
-        }
-        Err(Found { what, replay }) => {
-            println!("{what}\nagain: {replay}");
-            ExitCode::FAILURE
-        }
-    }
+    let (Ok(text) | Err(text)) = &outcome;
+    println!("{text}");
+    if outcome.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// What was wrong, and the command that finds it again.
-struct Found {
-    what: String,
-    replay: String,
+fn found(what: &str, replay: &str) -> String {
+    format!("{what}\nagain: {replay}")
 }
 
 /// The seeds to try.
@@ -123,31 +112,29 @@ fn seeds(arguments: &Arguments, ci_seeds: u64) -> impl Iterator<Item = u64> {
     seeds.take_while(move |_| deadline.is_none_or(|deadline| Instant::now() < deadline))
 }
 
-fn sweep(mode: &Mode, arguments: &Arguments, progress: &mut Progress) -> Result<String, Found> {
+fn sweep(mode: &Mode, arguments: &Arguments, progress: &mut Progress) -> Result<String, String> {
     let command = format!("cargo xtask sim --{}", mode.flag);
     let command = command.trim_end_matches(" --");
-    let (mut total, mut last_found) = (Sweep::default(), None);
+    let (mut total, mut last_failed) = (Sweep::default(), None);
     for seed in seeds(arguments, mode.ci_seeds) {
-        let found = |what| Found { what, replay: format!("{command} --seed {seed}") };
         match (mode.run)(seed) {
             Ok(counts) => total.add(seed, counts),
             Err(what) if arguments.keep_going => {
                 println!("{what}");
-                last_found = Some(found(String::new()));
+                last_failed = Some(seed);
             }
-            Err(what) => return Err(found(what)),
+            Err(what) => return Err(found(&what, &format!("{command} --seed {seed}"))),
         }
         progress.show(|| format!("seed {seed}"));
     }
-    let too_many =
-        total.check().err().map(|what| Found { what: what + "\n", replay: format!("{command} --seed SEED") });
-    match last_found.or(too_many) {
-        Some(found) => Err(Found { what: format!("{}{total}", found.what), ..found }),
-        None => Ok(total.to_string()),
+    match (last_failed, total.check()) {
+        (Some(seed), _) => Err(found(&total.to_string(), &format!("{command} --seed {seed}"))),
+        (None, Err(what)) => Err(found(&format!("{what}\n{total}"), &format!("{command} --seed SEED"))),
+        (None, Ok(())) => Ok(total.to_string()),
     }
 }
 
-fn enumerations(arguments: &Arguments, progress: &mut Progress) -> Result<String, Found> {
+fn enumerations(arguments: &Arguments, progress: &mut Progress) -> Result<String, String> {
     let mut lines = Vec::new();
     for seed in seeds(arguments, 1) {
         let workload = MemberWorkload::new(seed, arguments.requests);
@@ -165,10 +152,8 @@ fn enumerations(arguments: &Arguments, progress: &mut Progress) -> Result<String
             let only = arguments.op.zip(arguments.crash).map(|(op, crash)| Point { op, crash, round });
             enumerate(&workload, &Plan { rounds: arguments.rounds, only, ..Plan::new(seed) }, &mut watch)
         };
-        let report = result.map_err(|finding| Found {
-            what: format!("seed {seed}: {finding}"),
-            replay: workload.replay(&finding),
-        })?;
+        let report = result
+            .map_err(|finding| found(&format!("seed {seed}: {finding}"), &workload.replay(&finding)))?;
         let Report { ops, requests, crashes, recoveries, digest } = report;
         lines.push(format!(
             "seed {seed}: {requests} requests, {ops} disk operations, {crashes} crashes, {recoveries} recoveries, \

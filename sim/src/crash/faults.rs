@@ -105,10 +105,9 @@ fn fail<W: Workload>(workload: &W, op: &Op, point: FaultPoint, report: &mut Repo
     for crash in BOTH {
         let rng = Prng::new(fnv::fnv1a_64(format!("{point} {crash}").as_bytes()));
         let mut trial = Trial { workload, requests: &requests, report, rng };
-        trial.report.crashes += 1;
         let found = crash.strike(&disk, &mut Prng::new(0));
         trial
-            .recover(&found, &BOTH)
+            .recover(&found)
             .map_err(|what| format!("the run ended with {outcome:?}; after {crash}: {what}"))?;
     }
     Ok(())
