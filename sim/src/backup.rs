@@ -67,7 +67,7 @@ pub fn run(seed: u64) -> Result<Counts, String> {
     world.counts.insert("runs with retention", (world.settings.retention_ns > 0).into());
     let mut incidents = Vec::new();
     let mut run = || {
-        world.found(Site::empty(0), Error::NONE)?;
+        world.found(Site::empty(0))?;
         for _ in 0..INCIDENTS {
             world.load = [2, 10, 30][world.rng.below(3) as usize];
             world.pass(2, 10)?;
@@ -134,9 +134,9 @@ impl World {
     }
 
     /// Starts another cluster, and returns its number.
-    fn found(&mut self, mut site: Site, clock: Error) -> Result<usize, String> {
+    fn found(&mut self, mut site: Site) -> Result<usize, String> {
         site.writers = 1 + self.rng.below(3) as usize;
-        site.boot(self.now, &self.store, &self.settings, clock, &mut self.rng)?;
+        site.boot(self.now, &self.store, &self.settings, Error::NONE, &mut self.rng)?;
         self.sites.push(site);
         Ok(self.sites.len() - 1)
     }
@@ -228,8 +228,7 @@ impl World {
                 self.pass(0, 5)?;
                 self.reboot(error)?;
                 self.pass(1, 10)?;
-                let now = self.now;
-                self.site().doubt(began, now, seconds);
+                self.sites[self.production].doubt(began, self.now, seconds);
                 self.sites[self.production].correct_clock(began, self.now);
                 Ok("clocks set after boot")
             }
@@ -238,8 +237,7 @@ impl World {
                 self.reboot(Error { seconds: seconds.signum() * 30 * DAY_S, ..error })?;
                 self.pass(1, 10)?;
                 self.halt(self.production);
-                let now = self.now;
-                self.site().doubt(began, now, 0);
+                self.sites[self.production].doubt(began, self.now, 0);
                 self.site().has_uncorrected_times = true;
                 self.reboot(Error::NONE)?;
                 // Only a later change shows that the clock was wrong.
@@ -253,7 +251,7 @@ impl World {
     fn clone_idle_production(&mut self) -> Result<(), String> {
         self.count("clones of an idle cluster");
         let copy = self.sites[self.production].copy(self.sites.len());
-        let copy = self.found(copy, Error::NONE)?;
+        let copy = self.found(copy)?;
         self.sites[copy].put(self.now + 1000, &mut self.rng)?;
         let began = self.now + SECOND_NS;
         self.pass(3, 2 * SETTLE_SECONDS)?;
@@ -308,7 +306,7 @@ impl World {
         match kind {
             0 | 1 => {
                 let copy = if kind == 0 { self.restored(number)? } else { self.sites[old].copy(number) };
-                let copy = self.found(copy, Error::NONE)?;
+                let copy = self.found(copy)?;
                 for site in [old, copy] {
                     self.sites[site].put(self.now + 1000, &mut self.rng)?;
                 }
@@ -321,14 +319,13 @@ impl World {
                 self.halt(old);
                 self.pass(1, 10)?;
                 let restored = self.restored(number)?;
-                (self.production, self.newest) = (self.found(restored, Error::NONE)?, Newest::Clear);
+                (self.production, self.newest) = (self.found(restored)?, Newest::Clear);
                 Ok("restored clusters")
             }
             3 => {
                 self.halt(old);
                 self.pass(1, 10)?;
-                (self.production, self.newest) =
-                    (self.found(Site::empty(number), Error::NONE)?, Newest::Ambiguous);
+                (self.production, self.newest) = (self.found(Site::empty(number))?, Newest::Ambiguous);
                 Ok("empty restarts")
             }
             _ => {
@@ -337,7 +334,7 @@ impl World {
                 self.pass(5, 20)?;
                 self.halt(old);
                 self.pass(1, 10)?;
-                self.production = self.found(copy, Error::NONE)?;
+                self.production = self.found(copy)?;
                 Ok("volumes rolled back")
             }
         }

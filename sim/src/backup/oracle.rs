@@ -23,6 +23,12 @@ const VERIFIED_BASES_MAX: usize = 3;
 /// Each incident may add a clone's branch to a timeline, and so may the clone after the last.
 const BRANCHES_MAX: usize = 2 + super::INCIDENTS as usize;
 
+/// The outcomes of restores, as they are counted.
+const EXACT: &str = "exact restores";
+const OUTSIDE: &str = "refusals of points outside the archive";
+const AMBIGUOUS: &str = "refusals for several histories";
+const UNCERTAIN: &str = "refusals for an uncertain time";
+
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct State {
     pub revision: i64,
@@ -178,6 +184,13 @@ impl World {
         self.sites.iter().filter(|site| site.timelines.contains(&timeline.name))
     }
 
+    fn writers_of_any(&self, timelines: &[Timeline]) -> Vec<&Site> {
+        self.sites
+            .iter()
+            .filter(|site| timelines.iter().any(|it| site.timelines.contains(&it.name)))
+            .collect()
+    }
+
     /// A cluster restored from a random revision of production's newest timeline.
     pub(super) fn restored(&mut self, number: usize) -> Result<Site, String> {
         let (all, disk) = (self.store.timelines(), MemDisk::new());
@@ -240,11 +253,9 @@ impl World {
         }
         let current = state_at(production, self.now).expect("it runs");
         match (restore(&self.store, &all, Target::Latest), self.newest) {
-            (Ok((state, _)), Newest::Clear | Newest::Either) if state == *current => {
-                self.count("exact restores")
-            }
+            (Ok((state, _)), Newest::Clear | Newest::Either) if state == *current => self.count(EXACT),
             (Err(error), Newest::Ambiguous | Newest::Either) if error.cause() == Cause::SeveralHistories => {
-                self.count("refusals for several histories");
+                self.count(AMBIGUOUS);
                 let own = all.iter().filter(|it| self.sites[self.production].timelines.contains(&it.name));
                 let mut choices = own
                     .flat_map(|it| (0..=BRANCHES_MAX).map(move |branch| (std::slice::from_ref(it), branch)));
@@ -295,6 +306,9 @@ impl World {
     fn check_revision(&self, timelines: &[Timeline], revision: i64) -> Result<&'static str, String> {
         let holders = timelines.iter().filter(|it| holds(it, revision));
         let sites: Vec<_> = holders.flat_map(|it| self.writers_of(it)).collect();
+        let lacks_base = timelines.iter().any(|it| it.missing_base().is_some());
+        let is_shared = |sites: &[&Site]| sites.iter().any(|site| site.born != sites[0].born);
+        let is_ambiguous = is_shared(&sites) || lacks_base && is_shared(&self.writers_of_any(timelines));
         match restore(&self.store, timelines, Target::Revision(revision)) {
             Ok((state, restoration)) => {
                 let used =
@@ -318,49 +332,27 @@ impl World {
                 if others.any(|other| other.pairs != state.pairs) {
                     return Err(format!("{restoration:?} was chosen over a cluster with other keys"));
                 }
-                Ok("exact restores")
+                Ok(EXACT)
             }
-            Err(error) => {
-                let all_writers = || timelines.iter().flat_map(|it| self.writers_of(it));
-                let is_shared = |sites: &mut dyn Iterator<Item = &Site>| {
-                    sites.map(|site| site.born).collect::<std::collections::BTreeSet<_>>().len() > 1
-                };
-                let lacks_base = timelines.iter().any(|it| it.missing_base().is_some());
-                match error.cause() {
-                    Cause::NotHeld if sites.is_empty() => Ok("refusals of points outside the archive"),
-                    Cause::Corrupt if sites.is_empty() && lacks_base => {
-                        Ok("refusals of points outside the archive")
-                    }
-                    Cause::SeveralHistories
-                        if is_shared(&mut sites.iter().copied())
-                            || lacks_base && is_shared(&mut all_writers()) =>
-                    {
-                        Ok("refusals for several histories")
-                    }
-                    _ => Err(format!("refused without reason: {error}")),
-                }
-            }
+            Err(error) => match error.cause() {
+                Cause::NotHeld if sites.is_empty() => Ok(OUTSIDE),
+                Cause::Corrupt if sites.is_empty() && lacks_base => Ok(OUTSIDE),
+                Cause::SeveralHistories if is_ambiguous => Ok(AMBIGUOUS),
+                _ => Err(format!("refused without reason: {error}")),
+            },
         }
     }
 
     fn check_time(&self, timelines: &[Timeline], at: u64) -> Result<&'static str, String> {
-        let sites: Vec<_> = self
-            .sites
-            .iter()
-            .filter(|site| timelines.iter().any(|it| site.timelines.contains(&it.name)))
-            .collect();
+        let sites = self.writers_of_any(timelines);
         let begun: Vec<_> = sites.iter().filter(|site| site.born <= at).collect();
         let is_doubtful =
             sites.iter().flat_map(|site| &site.doubts).any(|doubt| (doubt.0..=doubt.1).contains(&at));
+        let starts = |site| doubtful_starts(site, timelines);
         // Uncorrected times are recognized by a right time before them. The oldest base gives none if another wrong clock
         // repeated its time.
-        let lacks_right_time = sites
-            .iter()
-            .any(|site| site.has_uncorrected_times && !doubtful_starts(site, timelines).is_empty());
-        let may_have_begun = sites
-            .iter()
-            .flat_map(|site| doubtful_starts(site, timelines))
-            .any(|start| start.contains(&wall_us(at)));
+        let lacks_right_time = sites.iter().any(|it| it.has_uncorrected_times && !starts(it).is_empty());
+        let may_have_begun = sites.iter().flat_map(|it| starts(it)).any(|it| it.contains(&wall_us(at)));
         let precedes_clone =
             self.has_had_rivals && sites.iter().any(|site| site.is_copied_before_next_change(at));
         let has_left_out = timelines.len() < self.store.timelines().len();
@@ -392,17 +384,13 @@ impl World {
                         self.writers_of(used).map(|site| state_at(site, at).map(|it| it.revision)).collect();
                     return Err(format!("{restoration:?} is not the true state, of revision {revisions:?}"));
                 }
-                Ok("exact restores")
+                Ok(EXACT)
             }
             Err(error) => match error.cause() {
-                Cause::UncertainTime if is_doubtful || lacks_right_time => {
-                    Ok("refusals for an uncertain time")
-                }
-                Cause::UncertainTime | Cause::NotHeld | Cause::NotYetHeld { .. } if !is_held => {
-                    Ok("refusals of points outside the archive")
-                }
+                Cause::UncertainTime if is_doubtful || lacks_right_time => Ok(UNCERTAIN),
+                Cause::UncertainTime | Cause::NotHeld | Cause::NotYetHeld { .. } if !is_held => Ok(OUTSIDE),
                 Cause::Corrupt if !is_held && timelines.iter().any(|it| it.missing_base().is_some()) => {
-                    Ok("refusals of points outside the archive")
+                    Ok(OUTSIDE)
                 }
                 // Two clusters had begun, and one never replaced the other, or the timeline that links them was left out.
                 // Or a wrong clock hides which of them ran at the time, or whether a later timeline had begun. Or nothing in
@@ -412,7 +400,7 @@ impl World {
                         || sites.len() > 1 && is_doubtful
                         || timelines.len() > 1 && (may_have_begun || precedes_clone) =>
                 {
-                    Ok("refusals for several histories")
+                    Ok(AMBIGUOUS)
                 }
                 _ => Err(format!("refused without reason: {error}")),
             },
@@ -449,7 +437,7 @@ impl World {
         let restored = restore(&self.store, &listed, Target::Latest);
         self.store.objects.lock().insert(path.clone(), sound);
         match restored {
-            Ok((state, _)) if state == expected => self.count("exact restores"),
+            Ok((state, _)) if state == expected => self.count(EXACT),
             Err(error)
                 if error.cause() == Cause::Corrupt || error.cause() == Cause::Expired && !is_flipped =>
             {

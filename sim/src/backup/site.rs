@@ -135,6 +135,11 @@ impl Site {
         }
     }
 
+    /// The first position of `state` among its states, from `from` on.
+    pub fn find_state(&self, state: &State, from: usize) -> Option<usize> {
+        Some(from + self.states[from..].iter().position(|(_, known)| **known == *state)?)
+    }
+
     pub fn is_running(&self) -> bool {
         self.process.is_some()
     }

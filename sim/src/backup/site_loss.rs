@@ -81,7 +81,7 @@ impl Sites {
     }
 
     fn begin(&mut self) -> Result<(), String> {
-        self.world.found(Site::empty(0), Error::NONE)?;
+        self.world.found(Site::empty(0))?;
         self.expect_refusal(forced(), "first base")?;
         self.world.load = 30;
         self.world.pass(0, 25)?;
@@ -103,7 +103,7 @@ impl Sites {
                 && self.second.volume.fails_after.is_none()
             {
                 let (state, _) = self.second.state()?;
-                if !states[due.unwrap_or(0)..].iter().any(|(_, known)| **known == state) {
+                if self.world.sites[0].find_state(&state, due.unwrap_or(0)).is_none() {
                     return Err(format!("the standby understates its lag: {:?}", self.second.status(now)));
                 }
                 return self.expect_refusal(Wish::default(), "still archiving");
@@ -204,7 +204,7 @@ impl Sites {
                 let restores =
                     self.world.rng.chance(1, 2) && !self.world.counts.contains_key("corrupt segments");
                 let other = if restores { self.world.restored(1)? } else { Site::empty(1) };
-                self.world.found(other, Error::NONE)?;
+                self.world.found(other)?;
                 self.pass(15)?;
                 self.expect_refusal(Wish::default(), "forked")?;
                 let mut wish = forced();
@@ -234,9 +234,8 @@ impl Sites {
             self.pass(10)?;
             self.world.store.set(Fault::None);
             self.pass(3)?;
-            return self
-                .expect_refusal(Wish::default(), "may have run since")
-                .map(|()| ("site losses", forced()));
+            self.expect_refusal(Wish::default(), "may have run since")?;
+            return Ok(("site losses", forced()));
         }
         self.pass(310)?;
         if self.world.rng.chance(1, 2) {
@@ -269,10 +268,7 @@ impl Sites {
             return Err(format!("{added} revisions were added, and {compacted} is compacted"));
         }
         state.revision -= added.cast_signed();
-        if !primary.states[least.max(self.second.shown.unwrap_or(0))..]
-            .iter()
-            .any(|(_, known)| **known == state)
-        {
+        if primary.find_state(&state, least.max(self.second.shown.unwrap_or(0))).is_none() {
             return Err(format!(
                 "revision {} is no state that the primary had since it last archived",
                 state.revision

@@ -173,10 +173,9 @@ impl Second {
         // Clients come only once it is ready.
         if process.follower.is_some() && process.shared.has_data() && !process.shared.is_promoted() {
             let (state, from) = (State::of_member(member, &view)?, self.shown.unwrap_or(0));
-            let found = primary.states[from..].iter().position(|(_, known)| **known == state);
             let text =
                 || Stop::Wrong(format!("revision {} is no later state of the primary", state.revision));
-            self.shown = Some(from + found.ok_or_else(text)?);
+            self.shown = Some(primary.find_state(&state, from).ok_or_else(text)?);
         }
         process.view = Some(view);
         Ok(())

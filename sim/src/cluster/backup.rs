@@ -122,22 +122,18 @@ impl Cluster {
         let (index, view) = (view.state.applied.0, Arc::new(view.clone()));
         let peers = self.nodes.iter().filter(|it| it.id != node.id && !self.cut.contains(&(it.id, node.id)));
         let flushed = node::position_of(&view.state.store.data().file().root).map_or(0, |(at, _)| at.0);
+        let (cluster, archive) = (self.cluster_id(), self.archive.as_mut().expect("the run has a backup"));
         let host = Host {
             now,
             wall_us: wall_us(now, place),
             view: Some(view.clone()),
             is_behind: index < self.checker.last_committed(),
             peers: peers.filter_map(|peer| peer.backup.as_ref()?.feed.progress()).collect(),
-            unflushed: self
-                .archive
-                .as_ref()
-                .filter(|_| flushed < index)
-                .map(|it| (flushed, it.store.clone())),
+            unflushed: (flushed < index).then(|| (flushed, archive.store.clone())),
             ..Host::default()
         };
         let is_unlinked = !has_origin(node);
-        let (cluster, node) = (self.cluster_id(), &mut self.nodes[place]);
-        let archive = self.archive.as_mut().expect("the run has a backup");
+        let node = &mut self.nodes[place];
         let mut writer = node.backup.take().expect("its member has published a view");
         if let (None, Some((settings, _))) = (&writer.archiver, &archive.drawn) {
             let mut settings = settings.clone();
