@@ -11,13 +11,8 @@ impl Cluster {
     /// Boots a copy of what a power loss would leave of a member's disk now. Unlike a crash, that costs the run no election.
     pub(super) fn try_boot(&mut self, place: usize) -> Result<(), Text> {
         let (driving, node) = (self.driving(), &mut self.nodes[place]);
-        if !self.is_tended
-            || !node.is_up()
-            || node.is_damaged
-            || node.has_lost_wal
-            || node.is_rolled_back
-            || node.is_gone
-        {
+        let is_intact = !node.is_damaged && !node.has_lost_wal && !node.is_rolled_back;
+        if !self.is_tended || !node.is_up() || !is_intact || node.is_gone {
             return Ok(());
         }
         let mut copy = node.copy_on(node.disk.crash(faults::damage(&mut self.rng), &mut self.rng));

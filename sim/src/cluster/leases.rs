@@ -188,22 +188,21 @@ impl Cluster {
             let request = users::draw(&mut holders.rng);
             return self.ask_for_holder(number, request);
         }
+        let mut request = InternalRaftRequest::default();
         let Some(lease) = holder.lease else {
             let id = holders.promises.len() as i64 + 1;
             let ttl = 1 + holders.rng.below(TTL_MAX).cast_signed();
             let lives_until = now + ttl.cast_unsigned() * SECOND_NS;
             holders.promises.insert(id, Promise { ttl, lives_until, ..Promise::default() });
             holder.next_at += SECOND_NS;
-            let lease_grant = Some(LeaseGrantRequest { id, ttl });
-            let request = InternalRaftRequest { lease_grant, ..InternalRaftRequest::default() };
+            request.lease_grant = Some(LeaseGrantRequest { id, ttl });
             return self.ask_for_holder(number, request);
         };
         match draw {
             0 => {
                 holder.lease = None;
                 self.holders.promises.entry(lease).or_default().is_revoked = true;
-                let lease_revoke = Some(LeaseRevokeRequest { id: lease });
-                let request = InternalRaftRequest { lease_revoke, ..InternalRaftRequest::default() };
+                request.lease_revoke = Some(LeaseRevokeRequest { id: lease });
                 self.ask_for_holder(number, request)
             }
             1 => {
@@ -214,7 +213,6 @@ impl Cluster {
                 // Only the keys with a slash stay with one lease.
                 let key: Bytes =
                     if draw < 4 { format!("lease{lease}/{draw}") } else { "shared".into() }.into();
-                let mut request = InternalRaftRequest::default();
                 match holders.rng.below(4) {
                     0 if draw >= 4 => {
                         request.delete_range = Some(DeleteRangeRequest { key, ..Default::default() })
@@ -247,11 +245,10 @@ impl Cluster {
 
     /// Renews a lease if the member at `place` takes itself for the leader. Several may.
     fn renew(&mut self, number: usize, lease: i64, place: usize) -> Result<(), Text> {
-        let machine = self.nodes[place].machine.as_ref();
-        let Some(leader) = machine.filter(|it| it.member().status().role == Role::Leader) else {
+        let Some(leader) = self.nodes[place].member().filter(|it| it.status().role == Role::Leader) else {
             return Ok(());
         };
-        match leader.member().lessor().renew(LeaseId(lease), self.now, false) {
+        match leader.lessor().renew(LeaseId(lease), self.now, false) {
             Renewal::Renewed { .. } => {
                 self.holders.renewed(lease, self.now).and_then(|()| self.check_deadlines())?
             }
@@ -286,17 +283,17 @@ impl Cluster {
 
     /// If all renewals stopped now, the newest leader would revoke every lease, and none before the time that was promised.
     fn check_deadlines(&mut self) -> Result<(), String> {
-        let Some(leader) = self.leader().and_then(|place| self.nodes[place].machine.as_ref()) else {
+        let Some(leader) = self.leader().and_then(|place| self.nodes[place].member()) else {
             return Ok(());
         };
-        let (status, lessor) = (leader.member().status(), leader.member().lessor());
+        let (status, lessor) = (leader.status(), leader.lessor());
         if status.term > self.holders.term {
             // Renewals are aimed at this moment, because the last leader may not know of its successor yet.
             self.holders.term = status.term;
             let active = self.holders.holders.iter_mut().filter(|holder| holder.lease.is_some());
             active.for_each(|holder| holder.next_at = self.now + 1);
         }
-        let is_idle = leader.member().applier().applied().0 == status.last;
+        let is_idle = leader.applier().applied().0 == status.last;
         for (deadline, LeaseId(id)) in lessor.list(None, usize::MAX) {
             let promised = match &self.world {
                 Some(world) => world.invariants.borrow().leases.get(&id).map_or(0, |it| it.lives_until),
@@ -317,9 +314,6 @@ impl Cluster {
 
     /// Whether any member that belongs to the cluster still has a lease, though nobody renews one.
     pub(super) fn has_leases(&self) -> bool {
-        let leases = |node: &SimNode| {
-            node.machine.as_ref().map_or(0, |machine| machine.member().applier().leases().iter().count())
-        };
-        self.members().any(|node| leases(node) > 0)
+        self.members().filter_map(SimNode::member).any(|it| it.applier().leases().iter().count() > 0)
     }
 }

@@ -11,9 +11,7 @@ pub const QUOTA_BYTES: usize = 4 << 20;
 const BALLAST_BYTES: usize = QUOTA_BYTES / 4;
 
 fn has_shrunk(node: &SimNode) -> bool {
-    node.machine
-        .as_ref()
-        .is_some_and(|machine| machine.member().applier().file().size_bytes() < BALLAST_BYTES as u64)
+    node.file_bytes().is_some_and(|bytes| bytes < BALLAST_BYTES as u64)
 }
 
 impl Cluster {

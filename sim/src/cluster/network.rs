@@ -102,8 +102,7 @@ impl Cluster {
             self.mail(at, Parcel::Message(message, from, heard));
             return Ok(());
         }
-        let cluster = node.machine.as_ref().map(|machine| machine.member().applier().cluster());
-        if cluster.is_some_and(|cluster| cluster.is_removed(sender)) {
+        if node.member().is_some_and(|member| member.applier().cluster().is_removed(sender)) {
             self.mail(self.now, Parcel::Word(from, Input::Removed));
             return Ok(());
         }
@@ -131,6 +130,11 @@ impl Cluster {
     pub(super) fn place_of(&self, from: MemberId, to: MemberId) -> Option<usize> {
         let place = self.nodes.iter().position(|node| node.id == to && node.is_up());
         place.filter(|_| !self.cut.contains(&(from, to)))
+    }
+
+    /// The same, if the link works in both directions.
+    pub(super) fn connected_place(&self, from: MemberId, to: MemberId) -> Option<usize> {
+        self.place_of(from, to).filter(|_| !self.cut.contains(&(to, from)))
     }
 
     pub(super) fn mail(&mut self, at: u64, parcel: Parcel) {
@@ -184,14 +188,8 @@ impl Cluster {
         let lost = if may_cut && held == node::HeldChunks::default() { 500 } else { 3 * self.plan.lost };
         let mut sender = node::SnapshotSender::new(&outgoing.file.root, 4 << 10, held);
         // A corrupt page ends the stream.
-        let (mut stream, mut is_whole) = (Vec::new(), true);
-        for piece in &mut sender {
-            let Ok(piece) = piece else {
-                is_whole = false;
-                break;
-            };
-            stream.extend(piece);
-        }
+        let mut stream = Vec::new();
+        let is_whole = sender.try_for_each(|piece| piece.map(|piece| stream.extend(piece))).is_ok();
         if sender.skipped_bytes() > 0 {
             self.count("transfers resumed");
         }
@@ -263,22 +261,18 @@ impl Cluster {
             return;
         }
         use MessageType::{MsgHeartbeatResp, MsgPreVote, MsgPreVoteResp, MsgVote, MsgVoteResp};
-        if self.nodes[place].is_silent
-            && matches!(
-                message.r#type(),
-                MsgVote | MsgPreVote | MsgVoteResp | MsgPreVoteResp | MsgHeartbeatResp
-            )
-        {
+        let (kind, from) = (message.r#type(), self.process(place));
+        let is_request = matches!(kind, MsgVote | MsgPreVote);
+        let is_response = matches!(kind, MsgVoteResp | MsgPreVoteResp | MsgHeartbeatResp);
+        if self.nodes[place].is_silent && (is_request || is_response) {
             // Go etcd tells neither its commit index, nor whether it is one of two voters. It asks no learner.
             (message.commit, message.reject_hint) = (0, 0);
-            let is_request = matches!(message.r#type(), MsgVote | MsgPreVote);
             let mut machine = self.nodes[place].machine.iter();
             if is_request && machine.any(|it| !it.member().raft().voters().contains(MemberId(message.to))) {
                 return;
             }
             message.context.take_if(|context| context.starts_with(b"oxetcd-pair"));
         }
-        let (kind, from) = (message.r#type(), self.process(place));
         if self.rng.chance(self.plan.lost, 1000) {
             return self.lose(message, from);
         }
@@ -316,19 +310,14 @@ impl Cluster {
                 others = members.iter().map(|member| member.id).collect();
             }
             others.retain(|id| *id != own);
-            let reaches = |id: MemberId| self.place_of(own, id).is_some() && !self.cut.contains(&(id, own));
-            let connected: Vec<MemberId> = others.iter().copied().filter(|id| reaches(*id)).collect();
+            let reached = others.iter().copied().filter(|id| self.connected_place(own, *id).is_some());
             let since = |id: MemberId| node.connected.iter().find(|(known, _)| *known == id);
-            let connected: Vec<(MemberId, u64)> =
-                connected.into_iter().map(|id| since(id).copied().unwrap_or((id, self.now))).collect();
+            let connected: Vec<_> = reached.map(|id| since(id).copied().unwrap_or((id, self.now))).collect();
             let is_complete = connected.len() == others.len();
             let is_connected = |id: &MemberId| connected.iter().any(|(known, _)| known == id);
             // Nothing may rest on that a process has really ended.
-            let has_false_alarms = self.plan.has_false_alarms;
-            let gone: Vec<MemberId> = others
-                .into_iter()
-                .filter(|id| !is_connected(id) || self.rng.chance(1, 50) && has_false_alarms)
-                .collect();
+            let mut gone = others;
+            gone.retain(|id| !is_connected(id) || self.rng.chance(1, 50) && self.plan.has_false_alarms);
             if connected != node.connected {
                 self.nodes[place].connected.clone_from(&connected);
                 self.tell(place, Input::Connections(connected))?;

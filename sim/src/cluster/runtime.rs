@@ -79,29 +79,22 @@ impl Cluster {
     }
 
     pub(super) fn fetch_hashes(&mut self, place: usize, request: HashRequest) -> Result<(), Text> {
-        let own = self.nodes[place].id;
+        let id = self.nodes[place].id;
         let of_peer = |member: &types::MemberId| {
-            let peer = self.place_of(own, *member).filter(|_| !self.cut.contains(&(*member, own)))?;
+            let peer = self.connected_place(id, *member)?;
             let view = self.nodes[peer].view.as_ref()?;
             let answer = hash_at(view, request.revision)
                 .or_else(|| hash_at(view, 0).filter(|_| request.is_thorough))?;
             Some(PeerHash { member: *member, revision: view.state.store.revision(), answer })
         };
         let own = self.nodes[place].view.as_ref().and_then(|view| hash_at(view, request.revision));
-        let id = self.nodes[place].id;
         let applied = |node: &SimNode| node.view.as_ref().map(|view| view.state.applied);
         // A linearizable read reaches the leader's state, which may be of another history.
-        let newest = self
-            .leader()
-            .and_then(|leader| applied(&self.nodes[leader]))
-            .filter(|_| self.rolled_back.is_some());
-        let caught_up = self
-            .nodes
-            .iter()
-            .filter(|node| request.is_thorough && applied(node) >= newest.or(applied(&self.nodes[place])));
+        let leader = self.leader().filter(|_| self.rolled_back.is_some());
+        let newest = leader.and_then(|leader| applied(&self.nodes[leader])).or(applied(&self.nodes[place]));
+        let caught_up = self.nodes.iter().filter(|node| request.is_thorough && applied(node) >= newest);
         let results = request.results(own, request.peers.iter().filter_map(of_peer).collect());
-        let is_cut =
-            |peer: &types::MemberId| self.place_of(id, *peer).is_none() || self.cut.contains(&(*peer, id));
+        let is_cut = |peer: &types::MemberId| self.connected_place(id, *peer).is_none();
         let unreachable = request.peers.iter().copied().filter(is_cut).collect();
         let results =
             results.with_caught_up(caught_up.map(|node| node.id).collect()).with_unreachable(unreachable);
@@ -118,16 +111,12 @@ impl Cluster {
 
     /// Whether `message` is one of oxetcd's own, and its sender or receiver plays Go etcd.
     pub(super) fn is_unheard(&self, place: usize, message: &Message) -> bool {
+        let go = self.nodes.iter().find(|node| node.id.0 == message.to && node.is_silent);
         // An impossible acknowledgement would make the stand-in ignore its sender, which Go etcd never does.
         if self.rolled_back.is_some() && message.r#type() == MessageType::MsgAppResp && !message.reject {
-            let go = self.nodes.iter().find(|node| node.id.0 == message.to && node.is_silent);
-            return go
-                .and_then(|node| node.machine.as_ref())
-                .is_some_and(|it| message.index > it.last_index().0);
+            return go.and_then(SimNode::member).is_some_and(|it| message.index > it.status().last.0);
         }
-        message.r#type() == MessageType::MsgSnapStatus
-            && (self.nodes[place].is_silent
-                || self.nodes.iter().any(|node| node.id.0 == message.to && node.is_silent))
+        message.r#type() == MessageType::MsgSnapStatus && (self.nodes[place].is_silent || go.is_some())
     }
 
     pub(super) fn lose_history_file(&mut self, place: usize) -> Result<(), Text> {

@@ -116,14 +116,14 @@ impl SimNode {
 
     /// Whether consensus has the members that clients are shown, in the same parts.
     pub fn compare_voters(&self) -> Result<(), String> {
-        let Some(machine) = &self.machine else { return Ok(()) };
-        let cluster = machine.member().applier().cluster();
+        let Some(member) = self.member() else { return Ok(()) };
+        let cluster = member.applier().cluster();
         let ids = |is_learner: bool| -> BTreeSet<u64> {
             let members = cluster.members().filter(|member| member.is_learner == is_learner);
             members.map(|member| member.id.0).collect()
         };
         let shown = (ids(false), ids(true));
-        let state = machine.member().raft().conf_state();
+        let state = member.raft().conf_state();
         let counted = (state.voters.into_iter().collect(), state.learners.into_iter().collect());
         if shown == counted {
             return Ok(());
@@ -131,9 +131,18 @@ impl SimNode {
         Err(format!("{} shows voters and learners {shown:x?}, and counts {counted:x?}", self.name))
     }
 
+    pub fn member(&self) -> Option<&node::Member> {
+        self.machine.as_ref().map(Machine::member)
+    }
+
     /// Whether a client gets responses from it.
     pub fn serves(&self) -> bool {
         self.machine.is_some() && self.view.is_some() && self.standing == Standing::Serving
+    }
+
+    /// The size of its backend, while it runs.
+    pub fn file_bytes(&self) -> Option<u64> {
+        Some(self.member()?.applier().file().size_bytes())
     }
 
     pub fn is_up(&self) -> bool {

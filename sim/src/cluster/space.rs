@@ -21,14 +21,13 @@ impl Cluster {
     /// Takes a follower out of an idle cluster while the others overwrite keys and compact, and lets it return.
     pub(super) fn miss_compactions(&mut self) -> Result<(), Text> {
         let leader = self.leader().ok_or_else(|| "an idle cluster has no leader".to_owned())?;
-        let voters = self.nodes[leader].machine.iter().flat_map(|it| it.member().raft().conf_state().voters);
-        let voters: Vec<_> = voters.collect();
+        let voters = self.nodes[leader].member().expect("it leads").raft().conf_state().voters;
         let is_follower = |place: &usize| *place != leader && voters.contains(&self.nodes[*place].id.0);
         let Some(away) = (0..self.nodes.len()).find(is_follower).filter(|_| voters.len() >= 3) else {
             return Ok(());
         };
         self.count(RETURNS);
-        let largest = |cluster: &Self| (0..cluster.nodes.len()).map(|it| cluster.file_bytes(it)).max();
+        let largest = |cluster: &Self| cluster.nodes.iter().filter_map(|node| node.file_bytes()).max();
         let mut peak_of_peers = largest(self);
         // Set before a crash, so that it holds for the next start.
         self.pace = Pace { pause: Delay { min_ns: SECOND_NS / 10, max_ns: SECOND_NS }, ..self.pace };
@@ -51,7 +50,7 @@ impl Cluster {
         }
         let peak = Cell::new(0);
         self.wait_for(30 * SECOND_NS, "a member that has missed compactions does not catch up", |it| {
-            peak.set(peak.get().max(it.file_bytes(away)));
+            peak.set(peak.get().max(it.nodes[away].file_bytes().unwrap_or(0)));
             it.is_converged()
         })?;
         self.pace = Pace::steady();
@@ -81,9 +80,5 @@ impl Cluster {
     pub(super) fn propose_at_leader(&mut self, request: &Request) -> Result<(), Text> {
         let Some(place) = self.leader() else { return Ok(()) };
         self.request(place, |id| Input::Propose { id, data: request.encode(id) })
-    }
-
-    fn file_bytes(&self, place: usize) -> u64 {
-        self.nodes[place].machine.as_ref().map_or(0, |machine| machine.member().applier().file().size_bytes())
     }
 }

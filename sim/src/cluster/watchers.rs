@@ -47,15 +47,12 @@ impl Watcher {
     fn show(&mut self, view: &View, known: &mut Told) -> Result<(), String> {
         self.hub.advance(view.clone());
         let mut messages: Vec<Message> = Vec::new();
-        loop {
-            let more = self.hub.step(&mut |_, message| {
-                messages.push(message.clone());
-                Room::Left
-            });
-            if !more.map_err(|error| format!("a watcher cannot read the history: {error}"))? {
-                break;
-            }
-        }
+        let mut collect = |_, message| {
+            messages.push(message);
+            Room::Left
+        };
+        let unreadable = |error| format!("a watcher cannot read the history: {error}");
+        while self.hub.step(&mut collect).map_err(unreadable)? {}
         for message in messages {
             match &message.content {
                 Content::Events { .. } | Content::LongEvents { .. } => {

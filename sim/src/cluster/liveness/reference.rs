@@ -3,6 +3,7 @@
 //! Each member begins with the term and the log of the real one. Its ticks go on during an fsync.
 
 use super::{Cluster, Frozen, MS, SECOND_NS};
+use crate::cluster::sim_node::SimNode;
 use bytes::Bytes;
 use proto::raftpb::{ConfState, Entry, HardState, Message, MessageType};
 use raft::{Completion, Config, Raft, Restored, Role};
@@ -46,11 +47,8 @@ struct Node {
 pub(super) fn run(cluster: &Cluster, frozen: &Frozen) -> Outcome {
     // A member that has just restarted may still have to replay the last change.
     let members = cluster.newest.as_ref().expect("it has converged").1.conf_state();
-    let mut nodes: Vec<_> = cluster
-        .nodes
-        .iter()
-        .map(|node| Some(copy_of(node.id, node.machine.as_ref()?.member().raft(), members.clone())))
-        .collect();
+    let copy = |node: &SimNode| Some(copy_of(node.id, node.member()?.raft(), members.clone()));
+    let mut nodes: Vec<_> = cluster.nodes.iter().map(copy).collect();
     let leader = stable_leader(cluster);
     leader.into_iter().for_each(|place| nodes[place].iter_mut().for_each(|node| node.raft.campaign()));
     let (mut wire, mut served, mut kept_leader) =
@@ -72,12 +70,9 @@ pub(super) fn run(cluster: &Cluster, frozen: &Frozen) -> Outcome {
                 node.raft.tick();
             }
             if now % (3 * SECOND_NS) == 0 {
+                let data = if now == put_at { Bytes::from(vec![place as u8]) } else { "load".into() };
                 // Without a leader it is lost, and the member does not count as served.
-                let _ = node.raft.propose(if now == put_at {
-                    Bytes::from(vec![place as u8])
-                } else {
-                    "load".into()
-                });
+                let _ = node.raft.propose(data);
             }
             let fsync_ns = frozen.disks[place].filter(|_| now >= PRELUDE_NS).unwrap_or(0);
             wire.extend(node.take_messages(now, fsync_ns).into_iter().map(|message| (place, message)));
@@ -95,7 +90,7 @@ pub(super) fn run(cluster: &Cluster, frozen: &Frozen) -> Outcome {
 
 /// The leader, unless an election or a transfer is about to replace it.
 fn stable_leader(cluster: &Cluster) -> Option<usize> {
-    let status = |place: usize| Some(cluster.nodes[place].machine.as_ref()?.member().status());
+    let status = |place: usize| Some(cluster.nodes[place].member()?.status());
     let place = cluster.leader()?;
     let own = status(place).filter(|own| own.transferee.is_none())?;
     (0..cluster.nodes.len()).filter_map(status).all(|other| other.term <= own.term).then_some(place)

@@ -77,8 +77,7 @@ impl Slot {
             Container::Idle { .. } => "idles".to_owned(),
             Container::Running(Running { place, process, .. }) => {
                 let node = &cluster.nodes[*place];
-                let raft =
-                    node.machine.as_ref().map(|machine| machine.member().raft().describe().to_string());
+                let raft = node.member().map(|member| member.raft().describe().to_string());
                 let (raft, reported) = (raft.unwrap_or_default(), process.reported.get());
                 format!("runs {} {:?}, reports {reported:?}, {raft}", node.id, node.standing)
             }
@@ -220,19 +219,17 @@ impl Release {
     /// The transport dials the members that it knows, and is told so if it was removed. A learner sends no message unasked.
     fn dial_peers(&mut self, place: usize) -> Result<(), Text> {
         let cluster = &self.cluster;
-        let (id, Some(machine)) = (cluster.nodes[place].id, &cluster.nodes[place].machine) else {
-            return Ok(());
-        };
-        if !cluster.is_removed(id) || machine.member().applier().cluster().is_removed(id) {
+        let Some(member) = cluster.nodes[place].member() else { return Ok(()) };
+        let id = cluster.nodes[place].id;
+        if !cluster.is_removed(id) || member.applier().cluster().is_removed(id) {
             return Ok(());
         }
         // It dials URLs, so a pod also responds if it has another ID by now.
-        let known = machine.member().applier().cluster().members().map(super::ordinal_of).collect::<Vec<_>>();
+        let known = member.applier().cluster().members().map(super::ordinal_of).collect::<Vec<_>>();
         let peers = self.slots.iter().filter(|slot| known.contains(&slot.ordinal)).filter_map(Slot::running);
         let peers =
             peers.map(|peer| &cluster.nodes[peer.place]).filter(|peer| !cluster.cut.contains(&(id, peer.id)));
-        let is_rejected =
-            peers.flat_map(|peer| &peer.machine).any(|peer| peer.member().applier().cluster().is_removed(id));
+        let is_rejected = peers.filter_map(|it| it.member()).any(|it| it.applier().cluster().is_removed(id));
         if is_rejected { self.cluster.tell(place, Input::Removed) } else { Ok(()) }
     }
 }
