@@ -188,12 +188,9 @@ impl Cluster {
         for machine in self.members().flat_map(|node| &node.machine) {
             world.v2.borrow().verify(machine.member().applier().v2_store(), calm_since)?;
         }
-        world
-            .hosts
-            .borrow()
-            .values()
-            .chain(&*world.ended_hosts.borrow())
-            .try_for_each(|host| host.audit_idle())?;
+        for host in world.hosts.borrow().values().chain(&*world.ended_hosts.borrow()) {
+            host.audit_idle()?;
+        }
         world.invariants.borrow().verify_retryable(&self.checker)?;
         (self.clients, self.world) = (world.history.take(), None);
         self.clients.have_stopped = true;

@@ -101,15 +101,10 @@ impl Client {
             return Ok(credentials.clone());
         }
         let caller = new_connection(&self.connect().await, Credentials::None);
-        let request = AuthenticateRequest { name: self.user.to_string(), password: PASSWORD.to_owned() };
-        let mut token = String::new();
-        let login = async {
-            let answer = service::auth::authenticate(&caller, request).await?;
-            token = AuthenticateResponse::decode(answer.body).map_err(Error::internal)?.token;
-            Ok(())
-        };
+        let (user, mut token) = (self.user.clone(), Credentials::None);
+        let login = async { authenticate(&caller, &user).await.map(|new| token = new) };
         self.send(&caller, "Authenticate", Box::pin(login)).await?;
-        Ok(self.credentials.insert(Credentials::Token(token.into())).clone())
+        Ok(self.credentials.insert(token).clone())
     }
 
     async fn send(
@@ -183,6 +178,12 @@ impl Client {
         }
         Err(error)
     }
+}
+
+pub async fn authenticate(caller: &Caller<SimHost>, user: &str) -> Result<Credentials> {
+    let request = AuthenticateRequest { name: user.into(), password: PASSWORD.into() };
+    let answer = service::auth::authenticate(caller, request).await?;
+    Ok(Credentials::Token(AuthenticateResponse::decode(answer.body).map_err(Error::internal)?.token.into()))
 }
 
 /// A caller with an account, as the transport opens one for each connection.

@@ -1,12 +1,12 @@
 //! Runs futures in virtual time, in an order that follows from the seed alone.
 
+use parking_lot::Mutex;
 use service::Clock;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, Sender, channel};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ pub type TaskId = u64;
 pub type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
 /// Tasks that are due at the same time run in the order of their IDs.
+#[derive(Default)]
 pub struct Executor {
     now: Cell<u64>,
     current: Cell<TaskId>,
@@ -21,30 +22,22 @@ pub struct Executor {
     tasks: RefCell<BTreeMap<TaskId, (Boxed<'static, ()>, Waker)>>,
     due: RefCell<BTreeSet<(u64, TaskId)>>,
     /// Tasks whose waker was used, and that are not in `due` yet.
-    woken: (Sender<TaskId>, Receiver<TaskId>),
+    woken: Arc<Mutex<Vec<TaskId>>>,
 }
 
-struct TaskWaker(TaskId, Sender<TaskId>);
+struct TaskWaker(TaskId, Arc<Mutex<Vec<TaskId>>>);
 
 impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
-        let _executor_is_gone = self.1.send(self.0);
-    }
-}
-
-impl Default for Executor {
-    fn default() -> Self {
-        let (now, current, spawned, tasks, due) = Default::default();
-        Self { now, current, spawned, tasks, due, woken: channel() }
+        self.1.lock().push(self.0);
     }
 }
 
 impl Executor {
     pub fn spawn(&self, task: impl Future<Output = ()> + 'static) {
         let id = self.spawned.replace(self.spawned.get() + 1);
-        self.tasks
-            .borrow_mut()
-            .insert(id, (Box::pin(task), Arc::new(TaskWaker(id, self.woken.0.clone())).into()));
+        let waker = Arc::new(TaskWaker(id, self.woken.clone()));
+        self.tasks.borrow_mut().insert(id, (Box::pin(task), waker.into()));
         self.wake_at(self.now(), id);
     }
 
@@ -58,7 +51,7 @@ impl Executor {
     }
 
     pub fn next_due(&self) -> Option<u64> {
-        self.woken.1.try_iter().for_each(|task| self.wake_at(self.now(), task));
+        self.woken.lock().drain(..).for_each(|task| self.wake_at(self.now(), task));
         self.due.borrow().first().map(|(at, _)| *at)
     }
 

@@ -105,12 +105,8 @@ async fn membership(root: &mut Client) -> Result<()> {
     // In the other phases the membership stays: promoting a voter is rejected, but by the leader.
     match (if may_change { world.below(10) } else { 9 }, learner) {
         (0 | 1, None) if members.len() < MEMBERS_MAX => {
-            let added = send!(
-                root,
-                "MemberAdd",
-                cluster::member_add,
-                pb::MemberAddRequest { peer_ur_ls, is_learner: true }
-            )?;
+            let request = pb::MemberAddRequest { peer_ur_ls, is_learner: true };
+            let added = send!(root, "MemberAdd", cluster::member_add, request)?;
             check_join(root, added).await
         }
         (0, Some(learner)) => {

@@ -86,20 +86,11 @@ async fn user_lifecycle(root: &mut Client, name: &str) -> Result<()> {
 
 pub async fn add_user_with_role(root: &mut Client, name: &str) -> Result<()> {
     let name = || name.to_owned();
-    let user = pb::AuthUserAddRequest {
-        name: name(),
-        password: PASSWORD.into(),
-        ..pb::AuthUserAddRequest::default()
-    };
+    let user = pb::AuthUserAddRequest { name: name(), password: PASSWORD.into(), ..Default::default() };
     send!(root, "UserAdd", auth::user_add, user)?;
     send!(root, "RoleAdd", auth::role_add, pb::AuthRoleAddRequest { name: name() })?;
-    send!(
-        root,
-        "UserGrantRole",
-        auth::user_grant_role,
-        pb::AuthUserGrantRoleRequest { user: name(), role: name() }
-    )
-    .map(drop)
+    let request = pb::AuthUserGrantRoleRequest { user: name(), role: name() };
+    send!(root, "UserGrantRole", auth::user_grant_role, request).map(drop)
 }
 
 pub async fn grant(root: &mut Client, role: &str, key: Bytes, range_end: Bytes) -> Result<()> {

@@ -12,7 +12,7 @@ use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use proto::mvccpb::KeyValue;
 use service::wait::unless;
 use service::watch::{LongResponse, Responses, serve};
-use service::{Caller, Clock, Error, Result, interceptor};
+use service::{Caller, Clock, Error, interceptor};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
@@ -59,7 +59,7 @@ struct Watcher {
 
 impl WatchStream {
     /// Opens a stream to any member.
-    pub async fn open(client: &mut Client, window: usize) -> Result<Self> {
+    pub async fn open(client: &mut Client, window: usize) -> service::Result<Self> {
         let caller = client.call("Watch", async |caller| Ok(caller.clone())).await?;
         let pipe = Rc::new(Pipe {
             world: client.world.clone(),
@@ -181,7 +181,7 @@ impl Pipe {
     }
 
     /// Contract C17, for each watcher: nothing before its creation or after its end, no event twice, none missing.
-    fn judge(&self, response: &WatchResponse) -> std::result::Result<(), String> {
+    fn judge(&self, response: &WatchResponse) -> Result<(), String> {
         let (id, revision) = (response.watch_id, response.header.unwrap_or_default().revision);
         let mut watchers = self.watchers.borrow_mut();
         let events: Vec<&KeyValue> = response.events.iter().flat_map(|event| &event.kv).collect();
@@ -219,12 +219,7 @@ impl Pipe {
         Ok(())
     }
 
-    fn advance(
-        &self,
-        watcher: &mut Watcher,
-        revision: i64,
-        events: &[&KeyValue],
-    ) -> std::result::Result<(), String> {
+    fn advance(&self, watcher: &mut Watcher, revision: i64, events: &[&KeyValue]) -> Result<(), String> {
         let (last, got) = (watcher.revision, BTreeSet::from_iter(events.iter().map(|kv| kv.mod_revision)));
         if got.iter().any(|event| *event <= last || *event > revision) {
             return Err(format!(
@@ -249,13 +244,14 @@ impl Pipe {
 }
 
 /// No event after a revocation.
-pub fn check_permitted(kv: &KeyValue) -> std::result::Result<(), String> {
-    match kv.value.starts_with(FORBIDDEN.as_bytes()) {
-        true => {
-            Err(format!("a client receives a write of {:?} made after its permission was revoked", kv.key))
-        }
-        false => Ok(()),
+pub fn check_permitted(kv: &KeyValue) -> Result<(), String> {
+    if kv.value.starts_with(FORBIDDEN.as_bytes()) {
+        return Err(format!(
+            "a client receives a write of {:?} made after its permission was revoked",
+            kv.key
+        ));
     }
+    Ok(())
 }
 
 impl Responses for SimResponses {
@@ -284,7 +280,7 @@ impl Responses for SimResponses {
         }
     }
 
-    async fn send_long(&self, mut response: LongResponse) -> Result<()> {
+    async fn send_long(&self, mut response: LongResponse) -> service::Result<()> {
         let (mut events, length) = (BytesMut::new(), response.batch().encoded_len());
         while events.len() < length {
             self.0.world.executor.sleep(Duration::from_millis(60)).await;

@@ -29,16 +29,14 @@ pub async fn follow(world: Rc<World>) {
         let Ok(stream) = WatchStream::open(&mut client, 1 << world.below(4)).await else { continue };
         let mut created = 0;
         while !stream.is_closed() && world.think(200).await && world.below(30) > 0 {
-            let request = match world.below(8) {
-                _ if created == 0 => Some(create(&world, &mut created)),
-                0 => Some(create(&world, &mut created)),
-                1 => Some(RequestUnion::CancelRequest(pb::WatchCancelRequest {
+            match world.below(8) {
+                draw if draw == 0 || created == 0 => stream.send(create(&world, &mut created)),
+                1 => stream.send(RequestUnion::CancelRequest(pb::WatchCancelRequest {
                     watch_id: world.below(created).cast_signed(),
                 })),
-                2 | 3 => Some(progress()),
-                _ => None,
-            };
-            request.into_iter().for_each(|request| stream.send(request));
+                2 | 3 => stream.send(progress()),
+                _ => {}
+            }
             for response in std::iter::from_fn(|| stream.try_next()).take(1 << world.below(5)) {
                 if !response.events.is_empty() {
                     world.reach("watch event");
@@ -142,22 +140,19 @@ async fn add_reader(root: &mut Client, name: &str, prefix: &Bytes) -> Result<Cli
 async fn revoke_any_way(root: &mut Client, name: &str, prefix: &Bytes) -> Result<()> {
     let name = || name.to_owned();
     match root.world.below(4) {
-        0 => {
-            send!(root, "UserDelete", auth::user_delete, pb::AuthUserDeleteRequest { name: name() }).map(drop)
-        }
-        1 => {
-            send!(root, "RoleDelete", auth::role_delete, pb::AuthRoleDeleteRequest { role: name() }).map(drop)
-        }
+        0 => send!(root, "UserDelete", auth::user_delete, pb::AuthUserDeleteRequest { name: name() }),
+        1 => send!(root, "RoleDelete", auth::role_delete, pb::AuthRoleDeleteRequest { role: name() }),
         2 => {
             let request = pb::AuthUserRevokeRoleRequest { name: name(), role: name() };
-            send!(root, "UserRevokeRole", auth::user_revoke_role, request).map(drop)
+            send!(root, "UserRevokeRole", auth::user_revoke_role, request)
         }
         _ => {
             let (key, range_end) = (prefix.clone(), prefix_end(prefix));
             let request = pb::AuthRoleRevokePermissionRequest { role: name(), key, range_end };
-            send!(root, "RoleRevokePermission", auth::role_revoke_permission, request).map(drop)
+            send!(root, "RoleRevokePermission", auth::role_revoke_permission, request)
         }
     }
+    .map(drop)
 }
 
 /// Revokes and writes while the client of `stream` keeps requesting progress.

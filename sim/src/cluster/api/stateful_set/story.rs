@@ -273,14 +273,9 @@ impl Release {
 
     /// Whether Kubernetes has nothing left to do for this ordinal.
     fn is_steady(&self, slot: &Slot) -> bool {
-        let has_started =
-            |container: &Container| matches!(container, Container::Running(_) | Container::Joining { .. });
-        match &slot.pod {
-            Some(pod) => {
-                self.is_wanted(slot.ordinal) && pod.deletion.is_none() && has_started(&pod.container)
-            }
-            None => !self.is_wanted(slot.ordinal),
-        }
+        let Some(pod) = &slot.pod else { return !self.is_wanted(slot.ordinal) };
+        let has_started = matches!(pod.container, Container::Running(_) | Container::Joining { .. });
+        self.is_wanted(slot.ordinal) && pod.deletion.is_none() && has_started
     }
 
     /// Whether each pod runs a voter that serves, and there are no other members.

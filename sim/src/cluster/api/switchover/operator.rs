@@ -1,14 +1,12 @@
 //! The operator's commands. They die at any request, and their requests and responses are lost or arrive late.
 
 use super::{Place, Shared};
-use crate::cluster::api::client::PASSWORD;
+use crate::cluster::api::client::authenticate;
 use crate::cluster::api::host::SimHost;
 use api::error;
-use prost::Message;
-use proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use service::standby::Wish;
 use service::wait::{timeout, unless};
-use service::{Caller, Clock, Credentials, Error};
+use service::{Caller, Clock, Credentials};
 use std::cell::{Cell, RefCell};
 use std::future::{pending, poll_fn};
 use std::rc::Rc;
@@ -78,13 +76,8 @@ pub fn launch(
 
 impl Operator {
     pub fn new(shared: &Rc<Shared>, standby: usize) -> Self {
-        Self {
-            shared: shared.clone(),
-            standby,
-            rival: Cell::default(),
-            tokens: Rc::default(),
-            is_dead: Cell::default(),
-        }
+        let (rival, tokens, is_dead) = Default::default();
+        Self { shared: shared.clone(), standby, rival, tokens, is_dead }
     }
 
     /// Runs a command, and compares what it reports with the truth.
@@ -242,9 +235,7 @@ async fn serve<T>(
 }
 
 pub async fn log_in(host: &Rc<SimHost>, user: &str) -> service::Result<Credentials> {
-    let request = AuthenticateRequest { name: user.into(), password: PASSWORD.into() };
-    let answer = service::auth::authenticate(&Caller::new(host, Credentials::None), request).await?;
-    Ok(Credentials::Token(AuthenticateResponse::decode(answer.body).map_err(Error::internal)?.token.into()))
+    authenticate(&Caller::new(host, Credentials::None), user).await
 }
 
 impl Sites for Operator {

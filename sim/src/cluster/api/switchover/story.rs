@@ -160,7 +160,7 @@ impl TwoSites {
         }
         shared.world.reach("promotions after a handover");
         self.complete("a promotion after a handover does not end", async move {
-            match operator.promote(Wish::default()).await.map_err(|error| error.to_string()) {
+            match operator.promote(Wish::default()).await {
                 Err(error) if error.contains("switchover again") => Ok(()),
                 other => Err(format!("a plain promotion after a handover gives {:?}", other.map(drop))),
             }
