@@ -285,7 +285,7 @@ impl Archive {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::script::{calm, run};
+    use crate::cluster::script::{calm, new_learner, run};
 
     /// Gives the member at `place` a store of its own, as if its peers were Go etcd.
     fn archive_alone(cluster: &mut Cluster, place: usize) -> Arc<Objects> {
@@ -319,13 +319,7 @@ mod tests {
     fn the_learner_of_a_sole_voter_does_not_date_what_it_missed_in_a_freeze() {
         let (calm, _) = calm();
         let mut cluster = Cluster::with_plan(1, calm.rng, crate::cluster::Plan { members: 1, ..calm.plan });
-        let (id, peer_urls) = (types::MemberId(2), vec!["http://m2:2380".into()]);
-        let add = membership::Change::Add(membership::Member {
-            id,
-            peer_urls,
-            is_learner: true,
-            ..Default::default()
-        });
+        let add = new_learner(2, "http://m2:2380");
         cluster.begin_calmly().and_then(|()| cluster.request_change(0, add)).unwrap();
         run(&mut cluster, 1);
         cluster.follow_membership();

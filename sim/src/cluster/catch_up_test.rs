@@ -1,6 +1,6 @@
 //! The Raft log that is kept for a member that is away (contract C32), and the transfers that replace it.
 
-use super::script::{run, scripted, steady};
+use super::script::{idle, run, scripted, steady};
 use super::{Cluster, SECOND_NS};
 use node::Standing;
 use types::LogIndex;
@@ -32,15 +32,14 @@ fn take_away(cluster: &mut Cluster, place: usize, seconds: u64) -> LogIndex {
 
 /// Returns the snapshots that it needed.
 fn bring_back(cluster: &mut Cluster, place: usize) -> u64 {
-    cluster.clients.have_stopped = true;
     cluster.nodes[place].starts_at = Some(cluster.now);
-    run(cluster, 10);
+    idle(cluster, 10);
     assert!(cluster.is_converged());
     cluster.summary.snapshots
 }
 
 fn has(cluster: &Cluster, place: usize, index: LogIndex) -> bool {
-    cluster.nodes[place].machine.as_ref().unwrap().member().raft().term_of(index).is_some()
+    cluster.nodes[place].member().unwrap().raft().term_of(index).is_some()
 }
 
 #[test]
@@ -97,9 +96,8 @@ fn after_a_snapshot_a_member_waits_for_the_long_hash_that_links_its_history() {
         (cluster.nodes[away].standing, cluster.counts.get("digests adopted").copied().unwrap_or(0))
     };
     let (_, links) = state(&cluster);
-    cluster.clients.have_stopped = true;
     cluster.nodes[away].starts_at = Some(cluster.now);
-    run(&mut cluster, 10);
+    idle(&mut cluster, 10);
     assert!(cluster.summary.snapshots > 0);
     assert_eq!(state(&cluster), (Standing::Starting, links));
     run(&mut cluster, 100);
@@ -119,11 +117,10 @@ fn the_log_is_released_when_it_outgrows_half_of_the_database() {
 fn the_log_is_released_when_the_disk_has_no_room_for_a_defragmentation() {
     let (mut cluster, [leader, away, _]) = grown(Some(u64::MAX));
     let last = take_away(&mut cluster, away, 2);
-    cluster.clients.have_stopped = true;
-    run(&mut cluster, 3);
+    idle(&mut cluster, 3);
     assert!(has(&cluster, leader, last));
     let node = &cluster.nodes[leader];
-    let in_use = node.machine.as_ref().unwrap().member().applier().file().in_use_bytes;
+    let in_use = node.member().unwrap().applier().file().in_use_bytes;
     node.disk.set_capacity(Some(1 << 40));
     let used = (1 << 40) - vfs::Disk::free_bytes(&node.disk, std::path::Path::new("/")).unwrap();
     node.disk.set_capacity(Some(used + in_use));
@@ -155,7 +152,7 @@ fn the_kept_log_gives_way_when_the_disk_fills_up_at_once() {
         if defragments {
             run(&mut cluster, 3);
         }
-        let now = cluster.nodes[leader].machine.as_ref().unwrap().member().applier().file();
+        let now = cluster.nodes[leader].member().unwrap().applier().file();
         assert_eq!(!now.root.weak_file().ptr_eq(&file.root.weak_file()), defragments);
         disk.set_capacity(None);
         assert!(bring_back(&mut cluster, away) > 0);
@@ -183,8 +180,7 @@ fn an_entry_follows_a_snapshot_in_an_idle_cluster() {
     while last(&cluster, leader).0 <= 5000 {
         run(&mut cluster, 5);
     }
-    cluster.clients.have_stopped = true;
-    run(&mut cluster, 20);
+    idle(&mut cluster, 20);
     let before = last(&cluster, leader);
     cluster.cut.clear();
     run(&mut cluster, 10);

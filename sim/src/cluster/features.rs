@@ -11,7 +11,7 @@ const SCRUB: ScrubPace = ScrubPace { interval_ns: 2 * SECOND_NS, bytes_per_secon
 #[derive(Clone, Debug)]
 pub struct Drawn {
     fast_failover: bool,
-    slow_disk_transfer: bool,
+    pub slow_disk_transfer: bool,
     pub auto_maintenance: bool,
     batch_interval: Duration,
     pub raft_cache_bytes_max: Option<u64>,
@@ -117,16 +117,6 @@ impl Drawn {
     /// For runs that promise how soon a failed leader is replaced.
     pub fn with_failover(self) -> Self {
         Self { fast_failover: true, slow_disk_transfer: true, priorities: [0; 3], ..self }
-    }
-
-    #[cfg(test)]
-    pub fn without_slow_disk_transfer(self) -> Self {
-        Self { slow_disk_transfer: false, ..self }
-    }
-
-    #[cfg(test)]
-    pub fn with_priorities(self, priorities: [i64; 3]) -> Self {
-        Self { priorities, ..self }
     }
 
     /// Each setting that differs between runs, and whether this run has it.

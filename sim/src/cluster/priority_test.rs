@@ -4,15 +4,10 @@ use super::script::*;
 
 /// Three members, led by the one at `leader`.
 fn settled(priorities: [i64; 3], leader: usize) -> Cluster {
-    let (mut cluster, _) = calm_with(Drawn::default().with_priorities(priorities));
+    let (mut cluster, _) = steady(|plan| plan.features.priorities = priorities);
     run(&mut cluster, 12);
     assert_eq!(cluster.leader(), Some(leader));
     cluster
-}
-
-fn idle(cluster: &mut Cluster, seconds: u64) {
-    cluster.clients.have_stopped = true;
-    run(cluster, seconds);
 }
 
 #[test]
@@ -29,7 +24,7 @@ fn the_highest_priority_gets_the_leadership_in_one_transfer_and_keeps_it() {
 
 #[test]
 fn equal_priorities_leave_the_leader_alone() {
-    let (mut cluster, leader) = calm_with(Drawn::default().with_priorities([4; 3]));
+    let (mut cluster, leader) = steady(|plan| plan.features.priorities = [4; 3]);
     idle(&mut cluster, 100);
     assert_eq!((cluster.leader(), cluster.checker.leaders()), (Some(leader), 1));
 }
@@ -47,7 +42,7 @@ fn the_next_in_rank_leads_while_the_first_is_away() {
 #[test]
 fn members_that_hear_no_priorities_take_part() {
     for priorities in [[0, 0, 5], [0, 0, -5]] {
-        let (mut cluster, _) = calm_with(Drawn::default().with_priorities(priorities));
+        let (mut cluster, _) = steady(|plan| plan.features.priorities = priorities);
         (0..2).for_each(|place| swap_to_go(&mut cluster, place));
         cluster.move_leader(if priorities[2] > 0 { 0 } else { 2 });
         idle(&mut cluster, 320);
@@ -118,7 +113,7 @@ fn a_leader_that_was_frozen_does_not_take_the_transfers_meanwhile_for_a_move_lea
 #[test]
 fn a_priority_does_not_move_the_leader_behind_a_broken_link() {
     for priorities in [[1, 0, 0], [0, -1, 0]] {
-        let (mut cluster, _) = calm_with(Drawn::default().with_priorities(priorities));
+        let (mut cluster, _) = steady(|plan| plan.features.priorities = priorities);
         // A transfer by the operator would be held, so the middle member wins an election instead.
         cluster.cut_link(0, 2);
         while cluster.leader() != Some(1) {
@@ -137,8 +132,8 @@ fn a_priority_does_not_move_the_leader_behind_a_broken_link() {
 #[test]
 fn a_leader_takes_back_what_it_has_handed_to_a_go_member_that_strands_another() {
     let (_, leader) = calm();
-    let (mut cluster, _) =
-        calm_with(Drawn::default().with_priorities([0, 1, 2].map(|it| -i64::from(it == leader))));
+    let priorities = [0, 1, 2].map(|it| -i64::from(it == leader));
+    let (mut cluster, _) = steady(|plan| plan.features.priorities = priorities);
     assert_eq!(cluster.leader(), Some(leader));
     let [one, other] = [1, 2].map(|step| (leader + step) % 3);
     [one, other].into_iter().for_each(|place| swap_to_go(&mut cluster, place));

@@ -7,7 +7,6 @@ use membership::PeerRelease;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{AlarmRequest, InternalRaftRequest, alarm_request};
 use proto::{etcdserverpb, raftpb};
-use stdx::prng::Prng;
 use types::Version;
 
 /// Gives the leader, if there is one, a proposal of a Go member.
@@ -53,16 +52,12 @@ fn tell_releases(cluster: &mut Cluster) {
 
 /// Returns how many of the nested puts were applied, and how many were sent.
 fn play(seed: u64) -> Result<(i64, i64), Text> {
-    let mut rng = Prng::new(seed);
-    let plan = Plan { members: 3, clients: 0, ..Plan::draw(&mut rng) };
-    let mut cluster = Cluster::with_plan(seed, rng, plan);
+    let mut cluster = scripted(seed, 3, |plan| (plan.clients, plan.has_false_alarms) = (0, true));
     let mut sent = 0;
     while cluster.now < cluster.plan.lasts_ns {
         tell_releases(&mut cluster);
-        let has_alarm = cluster
-            .leader()
-            .and_then(|place| cluster.nodes[place].view.as_ref())
-            .is_some_and(|view| !view.state.alarms.is_empty());
+        let view = cluster.leader().and_then(|place| cluster.nodes[place].view.as_ref());
+        let has_alarm = view.is_some_and(|view| !view.state.alarms.is_empty());
         sent += i64::from(has_alarm);
         forward(&mut cluster, &if has_alarm { nested_put(format!("k{sent}")) } else { raise_alarm() })?;
         cluster.run_for(SECOND_NS / 5)?;

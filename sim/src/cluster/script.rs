@@ -1,8 +1,8 @@
 //! What tests need to script a cluster. A broken invariant panics.
 
-pub(super) use super::features::Drawn;
 pub(super) use super::{Cluster, Plan, SECOND_NS};
 use crate::machine::{Delay, Machine, Pace};
+use membership::{Change, Member};
 use stdx::prng::Prng;
 
 pub(super) const MS: u64 = 1_000_000;
@@ -12,11 +12,7 @@ pub(super) const IN_ORDER: Delay = Delay { min_ns: MS / 4, max_ns: MS / 4 };
 
 /// Three healthy members with three clients, and the leader's place.
 pub(super) fn calm() -> (Cluster, usize) {
-    calm_with(Drawn::default())
-}
-
-pub(super) fn calm_with(features: Drawn) -> (Cluster, usize) {
-    steady(|plan| plan.features = features)
+    steady(|_| {})
 }
 
 /// A cluster for a script, which has not started yet.
@@ -47,6 +43,12 @@ pub(super) fn run(cluster: &mut Cluster, seconds: u64) -> u64 {
     cluster.clients.answered - before
 }
 
+/// Stops the clients, and runs.
+pub(super) fn idle(cluster: &mut Cluster, seconds: u64) {
+    cluster.clients.have_stopped = true;
+    run(cluster, seconds);
+}
+
 /// Makes a member play Go etcd. The swap of its binary ends its connections, and with them what it has announced.
 pub(super) fn swap_to_go(cluster: &mut Cluster, place: usize) {
     cluster.nodes[place].is_silent = true;
@@ -60,7 +62,12 @@ pub(super) fn swap_to_go(cluster: &mut Cluster, place: usize) {
 }
 
 pub(super) fn slow(cluster: &mut Cluster, place: usize, extra_ns: u64) {
-    cluster.nodes[place].machine.as_mut().unwrap().slow_wal(extra_ns, u64::MAX);
+    cluster.machine(place).slow_wal(extra_ns, u64::MAX);
+}
+
+pub(super) fn new_learner(id: u64, url: &str) -> Change {
+    let (id, peer_urls) = (types::MemberId(id), vec![url.into()]);
+    Change::Add(Member { id, peer_urls, is_learner: true, ..Member::default() })
 }
 
 impl Cluster {

@@ -47,7 +47,7 @@ fn with_all_disks_slow_the_leader_stays_and_reads_do_not_wait() {
 
 #[test]
 fn with_transfers_off_only_a_hung_disk_ends_the_leadership() {
-    let (mut cluster, leader) = calm_with(Drawn::default().without_slow_disk_transfer());
+    let (mut cluster, leader) = steady(|plan| plan.features.slow_disk_transfer = false);
     slow(&mut cluster, leader, 300 * MS);
     run(&mut cluster, 8);
     assert_eq!(cluster.leader(), Some(leader));
@@ -65,8 +65,7 @@ fn a_member_that_applied_ahead_of_its_wal_survives_a_power_loss() {
     let member = node.machine.as_ref().unwrap().member();
     assert!(member.applier().applied().0.0 > member.raft().durable_index().0 + 50);
     node.end(node.disk.crash(Damage::LoseAll, &mut cluster.rng), Some(cluster.now));
-    cluster.clients.have_stopped = true;
-    run(&mut cluster, 5);
+    idle(&mut cluster, 5);
     cluster.clients.verify(cluster.nodes[leader].view.as_ref().unwrap()).unwrap();
 }
 
@@ -95,9 +94,8 @@ fn membership_changes_in_a_row_pass_a_slow_leader() {
     let follower = (leader + 1) % 3;
     for (url, wait_ns) in [("http://first:2380", 20 * MS), ("http://second:2380", SECOND_NS)] {
         let (member, peer_urls) = (cluster.nodes[follower].id, vec![url.to_owned()]);
-        let id = cluster.machine(follower).request_id();
         let change = Box::new(membership::Change::Update { id: member, peer_urls });
-        cluster.tell(follower, node::Input::ProposeChange { id, change }).unwrap();
+        cluster.request(follower, |id| node::Input::ProposeChange { id, change }).unwrap();
         cluster.run_for(wait_ns).unwrap();
         let view = cluster.nodes[follower].view.as_ref().unwrap();
         assert_eq!(view.state.cluster.member(member).unwrap().peer_urls, [url]);

@@ -1,8 +1,8 @@
 //! A lost disk meets a membership change or a Go leader, in whole members. `tests/model` searches the same situations in Raft alone.
 
-use crate::cluster::script::{run, scripted};
+use crate::cluster::script::{new_learner, run, scripted};
 use crate::cluster::{Cluster, SECOND_NS};
-use membership::{Change, Member};
+use membership::Change;
 use node::Input;
 use types::MemberId;
 
@@ -23,11 +23,7 @@ fn change(cluster: &mut Cluster, change: Change) {
 }
 
 fn add_learner(cluster: &mut Cluster) {
-    let peer_urls = vec!["http://learner:2380".to_owned()];
-    change(
-        cluster,
-        Change::Add(Member { id: MemberId(77), peer_urls, is_learner: true, ..Member::default() }),
-    );
+    change(cluster, new_learner(77, "http://learner:2380"));
     run(cluster, 2);
 }
 
