@@ -158,14 +158,8 @@ fn states_of(site: &Site, revision: i64) -> impl DoubleEndedIterator<Item = &Sta
     site.states.iter().map(|(_, state)| &**state).filter(move |state| state.revision == revision)
 }
 
-/// A range ends at its highest index. In a forked timeline, a branch with fewer entries may reach a higher revision.
 pub(crate) fn holds(timeline: &Timeline, revision: i64) -> bool {
-    timeline.ranges().iter().any(|range| {
-        let indexes = range.first.link.index + 1..=range.last.link.index;
-        let ends = timeline.segments.iter().map(|it| it.to).filter(|end| indexes.contains(&end.link.index));
-        let highest = ends.map(|end| end.revision).fold(range.last.revision, i64::max);
-        (range.first.revision..=highest).contains(&revision)
-    })
+    timeline.ranges().iter().any(|range| (range.first.revision..=range.last.revision).contains(&revision))
 }
 
 /// The wall times between which each of `timelines` may have begun, if a clock of `site` that was behind showed the time of its

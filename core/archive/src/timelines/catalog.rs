@@ -97,11 +97,11 @@ impl Timeline {
 
     /// The newest state that any object has.
     pub(crate) fn end(&self) -> Point {
-        self.bases
-            .last()
-            .map(|base| base.at)
-            .max(self.segments.last().map(|last| last.to))
-            .unwrap_or_default()
+        let points = self.bases.iter().map(|base| base.at).chain(self.segments.iter().map(|it| it.to));
+        // A segment's name has a lower bound of its revision, which an earlier object may exceed.
+        let revision = points.map(|point| point.revision).max().unwrap_or_default();
+        let last = self.bases.last().map(|base| base.at).max(self.segments.last().map(|last| last.to));
+        Point { revision, ..last.unwrap_or_default() }
     }
 
     /// Whether it has a base, and the log from the oldest one to its end.
@@ -129,7 +129,8 @@ impl Timeline {
                 let mut range = Range { first: base.at, last: base.at, bases: 0, segments: 0, size: 0 };
                 for segment in self.after(base.at.link.index) {
                     if segment.from_index <= range.last.link.index {
-                        range.last = segment.to;
+                        range.last =
+                            Point { revision: segment.to.revision.max(range.last.revision), ..segment.to };
                         range.segments += 1;
                         range.size = range.size.saturating_add(segment.size);
                     }
@@ -138,6 +139,7 @@ impl Timeline {
             }
             if let Some(range) = ranges.last_mut() {
                 range.bases += 1;
+                range.last.revision = range.last.revision.max(base.at.revision);
                 range.size = range.size.saturating_add(base.size);
                 if base.at.link.index == range.last.link.index {
                     range.last.time_us = range.last.time_us.max(base.at.time_us);
@@ -145,5 +147,24 @@ impl Timeline {
             }
         }
         ranges
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_segment_with_a_low_bound_hides_no_revision() {
+        let at = |index, revision| Point { link: crate::Link { index, hash: 0 }, revision, time_us: 0 };
+        let segment = |to| SegmentName { to, from_index: 1, from_revision: 1, crc: 0, size: 0 };
+        for (of_base, of_segment) in [(8, 5), (5, 8)] {
+            let timeline = Timeline {
+                name: TimelineName { number: 1, cluster: types::ClusterId(1), nonce: 0 },
+                bases: [at(1, 1), at(of_base, of_base as i64)].map(|at| BaseName { at, size: 0 }).into(),
+                segments: [at(of_segment, of_segment as i64), at(9, 2)].map(segment).into(),
+            };
+            assert_eq!([timeline.end(), timeline.ranges()[0].last], [at(9, 8); 2]);
+        }
     }
 }
