@@ -39,7 +39,7 @@ enum Question {
     /// The member lost an acknowledged entry. Has the cluster lost it too, or elected a new leader?
     Rollback(Rollback),
     /// Its history differed from the quorum's. Has a quorum the same digest now?
-    Divergence { digest: Digest, peers: BTreeMap<MemberId, Peer> },
+    Divergence { digest: Digest, peers: BTreeMap<MemberId, Peer>, leader: Option<MemberId> },
     /// The member is a sole voter, and a leader outside its member list contacted it. Is that leader gone? There is no other voter that the
     /// fence could protect, so it is lifted if no leader sends anything.
     Stranger {
@@ -79,9 +79,11 @@ impl FenceReview {
             Some(Bar::LostEntries(Some(lost))) => {
                 Question::Rollback(Rollback::new(log.own(), lost, log.last_index()))
             }
-            Some(Bar::Diverged { is_of_log: true, .. }) => {
-                Question::Divergence { digest: digest_of_log(disk, &paths, &log)?, peers: BTreeMap::new() }
-            }
+            Some(Bar::Diverged { is_of_log: true, .. }) => Question::Divergence {
+                digest: digest_of_log(disk, &paths, &log)?,
+                peers: BTreeMap::new(),
+                leader: None,
+            },
             _ => return None,
         };
         Some(Self {
@@ -118,7 +120,8 @@ impl FenceReview {
             // The leader may have joined after this directory was copied.
             Question::Rollback(rollback) if is_listed || is_from_leader => return rollback.take(message),
             Question::Rollback(_) => {}
-            Question::Divergence { digest, peers } => {
+            Question::Divergence { leader, .. } if is_from_leader => *leader = Some(from),
+            Question::Divergence { digest, peers, .. } => {
                 if let Some(PeerMessage::History(report)) = PeerMessage::decode(message).filter(|_| is_listed)
                 {
                     peers.entry(from).or_default().take_report(digest, report, None, 0);
@@ -152,7 +155,9 @@ impl FenceReview {
             _ if self.is_removed => return Some(Outcome::Uphold),
             Question::Rollback(rollback) if rollback.proof().is_some() => return rollback.proof(),
             Question::Rollback(rollback) => rollback.leaning(&voters),
-            Question::Divergence { digest, peers } => compare(digest, peers, self.info.member, &voters),
+            Question::Divergence { digest, peers, leader } => {
+                compare(digest, peers, *leader, self.info.member, &voters)
+            }
             Question::Stranger { is_heard: true, .. } => return Some(Outcome::Uphold),
             Question::Stranger { is_heard: false, .. } => Some(Outcome::Lift),
         };
@@ -171,13 +176,35 @@ impl FenceReview {
 fn compare(
     digest: &Digest,
     peers: &BTreeMap<MemberId, Peer>,
+    leader: Option<MemberId>,
     own: MemberId,
     voters: &Voters,
 ) -> Option<Outcome> {
-    if peers.values().any(|peer| peer.difference().is_some()) {
+    // A leader without all entries that are committed here will append others in their place.
+    let of_leader = leader.and_then(|id| peers.get(&id)?.report.as_ref());
+    let is_overruled = of_leader.is_some_and(|report| report.last_index < digest.head().index);
+    if is_overruled || peers.values().any(|peer| peer.difference().is_some()) {
         return Some(Outcome::Uphold);
     }
     let agrees =
         |peer: &Peer| peer.head().is_some_and(|head| peer.agrees_at(head.index.min(digest.head().index)));
     voters.is_quorum(|id| id == own || peers.get(&id).is_some_and(agrees)).then_some(Outcome::Lift)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::member::integrity::history::digest::{Lineage, Point};
+
+    #[test]
+    fn a_quorum_with_a_prefix_of_the_history_lifts_the_fence_unless_it_has_a_leader() {
+        let at = |index| Point { index, ..Point::default() };
+        let (digest, mut peer) = (Digest::new(Lineage::default(), at(9)), Peer::default());
+        peer.report = Some(Report { head: Some(at(8)), last_index: 8, ..Report::default() });
+        peer.agree(8);
+        let (peers, voters) = ([(MemberId(2), peer)].into(), (1..=3).map(MemberId).collect());
+        let outcomes =
+            [None, Some(MemberId(2))].map(|leader| compare(&digest, &peers, leader, MemberId(1), &voters));
+        assert_eq!(outcomes, [Some(Outcome::Lift), Some(Outcome::Uphold)]);
+    }
 }

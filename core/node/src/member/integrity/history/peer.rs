@@ -133,7 +133,11 @@ impl Peer {
     pub fn take_report(&mut self, digest: &Digest, report: Report, conflict: Option<u64>, now: u64) {
         match &self.report {
             Some(last) if last.boot != report.boot => self.forget(),
-            Some(last) if last.lineage != report.lineage => (self.pending, self.link) = (None, None),
+            Some(last) if last.lineage != report.lineage => {
+                (self.pending, self.link) = (None, None);
+                // Until this member has followed, it can compare only the keys.
+                self.hashes.hurry();
+            }
             // A hash names no boot, so it may have been that of an earlier one.
             None if self.difference().is_some_and(|it| !it.is_of_log()) => self.forget(),
             _ => {}
