@@ -492,7 +492,7 @@ impl Member {
         self.write_batch.take_due(now).into_iter().for_each(|proposal| self.route(proposal));
         let replica = &mut self.replica;
         arbiter::follow_supervisor(replica);
-        replica.exchange_status(now);
+        replica.exchange_status(self.lost_log.as_ref(), now);
         self.proposals.propose_parked(replica, now);
         self.following.propose_due(replica);
         self.changes.propose_changes(replica, &self.proposals, now);

@@ -47,6 +47,9 @@ pub(crate) struct PeerStatus {
     /// It has lost its Raft log, and does not vote yet.
     #[prost(bool, tag = 2)]
     pub is_recovering: bool,
+    /// Then, the voters that it was told of after the loss.
+    #[prost(fixed64, repeated, tag = 3)]
+    pub voters: Vec<u64>,
 }
 
 impl PeerMessage {
@@ -142,7 +145,11 @@ mod tests {
             ),
             (PeerMessage::Challenge(7), b"", b"oxetcd-challenge\0\0\0\0\0\0\0\x07"),
             (
-                PeerMessage::Status(PeerStatus { connected: vec![4], is_recovering: true }),
+                PeerMessage::Status(PeerStatus {
+                    connected: vec![4],
+                    is_recovering: true,
+                    voters: Vec::new(),
+                }),
                 b"oxetcd-status-1\x0a\x08\x04\0\0\0\0\0\0\0\x10\x01",
                 b"",
             ),

@@ -1,5 +1,6 @@
 //! What a member knows about its connected peers from their announcements. Go etcd announces nothing.
 
+use crate::member::integrity::lost_log::{LostLog, voters_in};
 use crate::member::io::Output;
 use crate::member::peer_message::{PeerMessage, PeerStatus};
 use crate::member::replica::Replica;
@@ -90,6 +91,12 @@ impl Peers {
         self.status(id).is_some_and(|status| status.is_recovering)
     }
 
+    /// The voters that peers without their Raft log were told of.
+    pub fn reported_voters(&self) -> impl Iterator<Item = MemberId> {
+        let statuses = self.0.values().filter_map(|peer| peer.status.fresh());
+        statuses.flat_map(|status| &status.voters).map(|id| MemberId(*id))
+    }
+
     /// The last entry that it is known to have applied.
     pub fn applied(&self, id: MemberId) -> Option<LogIndex> {
         self.0.get(&id)?.applied
@@ -142,7 +149,7 @@ impl Peers {
 
 impl Replica {
     /// Ages what the peers have announced, and announces this member's status if that is due.
-    pub fn exchange_status(&mut self, now: u64) {
+    pub fn exchange_status(&mut self, lost_log: Option<&LostLog>, now: u64) {
         let election_ns = self.settings.timing.election_ns();
         for peer in self.peers.0.values_mut() {
             peer.status.age(now, SILENT_ELECTIONS * election_ns);
@@ -151,7 +158,8 @@ impl Replica {
         if !self.ignores_peers() && self.timers.restart_if_due(Timer::Status, now, election_ns) {
             let connected = self.connections.iter().map(|(id, _)| id.0).collect();
             let is_recovering = self.supervisor.state().is_recovering();
-            self.announce(&PeerMessage::Status(PeerStatus { connected, is_recovering }));
+            let voters = voters_in(lost_log.map_or(&[], LostLog::members)).iter().map(|id| id.0).collect();
+            self.announce(&PeerMessage::Status(PeerStatus { connected, is_recovering, voters }));
         }
     }
 
@@ -179,7 +187,7 @@ mod tests {
         let [own, two, three] = [1, 2, 3].map(MemberId);
         let mut peers = Peers::default();
         let status = |connected: &[u64]| {
-            PeerMessage::Status(PeerStatus { connected: connected.to_vec(), is_recovering: false })
+            PeerMessage::Status(PeerStatus { connected: connected.to_vec(), ..PeerStatus::default() })
         };
         assert_eq!(peers.link(own, two, own), Link::Down);
         peers.connections_changed(&[(two, 0), (three, 0)]);

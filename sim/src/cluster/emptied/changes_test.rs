@@ -94,13 +94,20 @@ fn a_go_leader_is_asked_for_a_new_term() {
 
 #[test]
 fn an_outdated_member_list_is_no_proof_of_a_lost_quorum() {
-    let mut cluster = calm(5, false);
-    let missing = cluster.nodes[2].id;
-    // Without it nothing commits.
-    cluster.nodes[2].machine.as_mut().unwrap().slow_wal(8 * SECOND_NS, cluster.now + SECOND_NS);
-    for place in [3, 4] {
-        cluster.empty(place, 0);
-        cluster.nodes[place].features.returns_to.as_mut().unwrap().retain(|member| member.id != missing);
+    for has_leader in [true, false] {
+        let mut cluster = calm(5, false);
+        let missing = cluster.nodes[2].id;
+        // Without it nothing commits.
+        cluster.nodes[2].machine.as_mut().unwrap().slow_wal(8 * SECOND_NS, cluster.now + SECOND_NS);
+        if !has_leader {
+            [0, 2].into_iter().for_each(|place| cluster.kill(place, Some(8)));
+        }
+        for place in [3, 4] {
+            cluster.empty(place, 0);
+            // Without a leader, only the member that lost its disk later can tell.
+            let list = cluster.nodes[place].features.returns_to.as_mut().unwrap();
+            list.retain(|member| member.id != missing || !has_leader && place == 4);
+        }
+        assert_recovers(cluster, 5);
     }
-    assert_recovers(cluster, 5);
 }

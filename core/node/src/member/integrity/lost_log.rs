@@ -47,6 +47,8 @@ pub(crate) struct LostLog {
     transfers: u32,
     /// The voters whose last report was that they have lost their log too.
     lost_peers: BTreeSet<MemberId>,
+    /// The voters that those have named. They may have lost their log later, and know of more.
+    reported_voters: BTreeSet<MemberId>,
     quorum_lost_at: Option<u64>,
 }
 
@@ -55,9 +57,19 @@ impl LostLog {
     pub fn begin(replica: &mut Replica, loss: Loss) -> Self {
         replica.supervisor = Supervisor::new(true);
         let rules = LogRecovery::begin(&mut replica.raft);
-        let (commit, lost_peers, quorum_lost_at) = Default::default();
+        let (commit, lost_peers, reported_voters, quorum_lost_at) = Default::default();
         let nonce = Bytes::copy_from_slice(&replica.ids.next_id().0.to_be_bytes());
-        Self { loss, nonce, rules, is_ending: false, commit, transfers: 0, lost_peers, quorum_lost_at }
+        Self {
+            loss,
+            nonce,
+            rules,
+            is_ending: false,
+            commit,
+            transfers: 0,
+            lost_peers,
+            reported_voters,
+            quorum_lost_at,
+        }
     }
 
     pub fn members(&self) -> &[membership::Member] {
@@ -142,8 +154,9 @@ impl LostLog {
         let peers = &replica.peers;
         self.lost_peers.retain(|id| !peers.announces(*id) && !peers.is_mute(*id));
         // Voters may have been added since the loss.
-        let applied = replica.raft.voters().iter();
-        let listed = applied.fold(voters_in(&self.loss.members), Voters::with);
+        self.reported_voters.extend(peers.reported_voters());
+        let added = replica.raft.voters().iter().chain(self.reported_voters.iter().copied());
+        let listed = added.fold(voters_in(&self.loss.members), Voters::with);
         self.lost_peers.extend(listed.iter().filter(|id| peers.is_recovering(*id)));
         let listed = listed.abstaining(|id| id == replica.settings.own || self.lost_peers.contains(&id));
         let (voters, lost) = (listed.len(), listed.len() - listed.count(|_| true));
