@@ -470,8 +470,12 @@ impl Machine {
         let is_of_log =
             matches!(&result, Err(error) if error.path.extension().is_some_and(|end| end == "wal"));
         let is_in_doubt = is_sync && is_of_log;
-        self.complete(Completion::Wal(result));
         if is_in_doubt {
+            // The responses to earlier inputs of the same batch do not depend on this fsync.
+            self.seen = std::iter::from_fn(|| self.poll()).collect();
+        }
+        self.complete(Completion::Wal(result));
+        if is_in_doubt && self.end.is_none() {
             let Some(Action::End(node::End::Failed(reason))) = self.runtime.poll(self.now) else {
                 panic!("a member whose WAL is in doubt stops at once");
             };

@@ -62,8 +62,14 @@ impl Cluster {
 
     /// Leaves one member, a learner as well as a voter, and looks at what it has. All had everything before.
     pub(super) fn lose_all_but_one(&mut self) -> Result<(), Text> {
-        // The last syncs end.
-        self.run_for(SECOND_NS)?;
+        // The last fsyncs end. Leases may still expire.
+        let newest =
+            |it: &Self| it.nodes.iter().flat_map(|it| &it.view).map(|it| it.state.store.revision()).max();
+        let mut before = None;
+        while std::mem::replace(&mut before, newest(self)) != before || !self.is_converged() {
+            self.wait_for(10 * SECOND_NS, "the members do not converge", Self::is_converged)?;
+            self.run_for(SECOND_NS)?;
+        }
         let place = self.any_place();
         let left = self.nodes[place].id;
         let revision_of =
