@@ -199,6 +199,8 @@ impl Cluster {
         }
         // A process that resumes reads its waiting messages at once, and before newer ones.
         self.hasten_network();
+        // Links keep the order of their messages, as those of plain Raft do.
+        self.plan.delay.min_ns = self.plan.delay.max_ns;
         self.connections_at = self.now;
         Frozen { disks, cut }
     }
