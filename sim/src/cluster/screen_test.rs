@@ -56,6 +56,19 @@ fn a_deposed_leader_that_wakes_up_does_not_fence_a_starting_member() {
 }
 
 #[test]
+fn a_deposed_leader_that_only_a_wiped_member_follows_steps_down() {
+    let (mut cluster, old) = calm();
+    let [wiped, starting] = [1, 2].map(|step| (old + step) % 3);
+    cluster.nodes[old].paused_until = u64::MAX;
+    cluster.cut = [wiped, starting].map(|place| (cluster.nodes[place].id, cluster.nodes[old].id)).into();
+    run(&mut cluster, 5);
+    cluster.empty(wiped, 0);
+    cluster.kill(starting, Some(1));
+    (cluster.cut, cluster.nodes[old].paused_until) = (Vec::new(), 0);
+    cluster.expect(15 * SECOND_NS, "no recovery", Cluster::is_converged).unwrap();
+}
+
+#[test]
 fn without_pre_vote_a_restart_does_not_depose_a_go_leader() {
     let (mut cluster, leader) = steady(|plan| plan.timing.has_pre_vote = false);
     swap_to_go(&mut cluster, leader);

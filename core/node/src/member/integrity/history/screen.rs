@@ -30,7 +30,8 @@ impl History {
         }
         let difference = self.peers[&id].difference();
         let is_superseded = !replica.supervisor.state().serves()
-            && evidence::is_from_superseded_leader(&replica.raft, message);
+            && evidence::is_from_superseded_leader(&replica.raft, message)
+            && can_meet_challenge(replica);
         if self.meets_challenge(replica, message) {
             return false;
         }
@@ -200,6 +201,12 @@ impl History {
         }
         is_response
     }
+}
+
+/// Whether the other voters are a quorum. One that recovers its Raft log confirms no read, but its responses keep a superseded
+/// leader in office. That leader must then learn the newer term from this member.
+fn can_meet_challenge(replica: &Replica) -> bool {
+    replica.voters().is_quorum(|id| id != replica.settings.own)
 }
 
 /// Whether Raft may see a message from a sender that is not in the member list.
