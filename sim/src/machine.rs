@@ -489,7 +489,7 @@ impl Machine {
     /// # Errors
     /// In words, if it halts.
     pub fn settle(&mut self, view: Box<View>) -> Result<Box<View>, String> {
-        let newest = self.run_until(u64::MAX).unwrap_or(view);
+        let newest = self.run_from(Some(view), u64::MAX).expect("it began with a view");
         match &self.end {
             None => Ok(newest),
             Some(end) => Err(format!("the member has ended: {end:?}")),
@@ -498,7 +498,11 @@ impl Machine {
 
     /// Does all that is due by `until`, and returns the last new view. Other outputs are dropped.
     pub(crate) fn run_until(&mut self, until: u64) -> Option<Box<View>> {
-        let mut newest = None;
+        self.run_from(None, until)
+    }
+
+    /// Each view is dropped when the next comes, so that its pages can be reused.
+    fn run_from(&mut self, mut newest: Option<Box<View>>, until: u64) -> Option<Box<View>> {
         loop {
             while let Some(seen) = self.poll() {
                 if let Seen::View(view) = seen {
