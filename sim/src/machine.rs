@@ -471,7 +471,8 @@ impl Machine {
             matches!(&result, Err(error) if error.path.extension().is_some_and(|end| end == "wal"));
         let is_in_doubt = is_sync && is_of_log;
         if is_in_doubt {
-            // The responses to earlier inputs of the same batch do not depend on this fsync.
+            // The responses to earlier inputs of the same batch do not depend on this fsync. Meanwhile the member is not idle.
+            self.push(self.now, Due::Continue);
             self.seen = std::iter::from_fn(|| self.poll()).collect();
         }
         self.complete(Completion::Wal(result));
