@@ -25,6 +25,8 @@ const REMINDER_ELECTIONS: u64 = 10;
 const LOST_QUORUM_ELECTIONS: u64 = 3;
 /// How often the pause between two requests for a new term doubles.
 const DOUBLINGS_MAX: u32 = 6;
+/// Bounds the memory that a faulty peer can take by naming ever new voters.
+const REPORTED_VOTERS_MAX: usize = 1024;
 
 /// What the data directory records of the loss.
 #[derive(Clone, Debug)]
@@ -154,7 +156,8 @@ impl LostLog {
         let peers = &replica.peers;
         self.lost_peers.retain(|id| !peers.announces(*id) && !peers.is_mute(*id));
         // Voters may have been added since the loss.
-        self.reported_voters.extend(peers.reported_voters());
+        let room = REPORTED_VOTERS_MAX - self.reported_voters.len();
+        self.reported_voters.extend(peers.reported_voters().take(room));
         let added = replica.raft.voters().iter().chain(self.reported_voters.iter().copied());
         let listed = added.fold(voters_in(&self.loss.members), Voters::with);
         self.lost_peers.extend(listed.iter().filter(|id| peers.is_recovering(*id)));
