@@ -34,7 +34,7 @@ mod users;
 mod watchers;
 
 use crate::crash::{Panicked, is_one_line};
-use crate::machine::{Driving, End, Pace, Seen};
+use crate::machine::{Driving, End, Machine, Pace, Seen};
 pub use crate::retired::ClusterBug as Bug;
 use crate::shape::Shape;
 use checker::Checker;
@@ -163,7 +163,7 @@ impl Cluster {
             names.iter().map(|name| SimNode::new(name, &founders, None).with_plan(&plan)).collect();
         nodes[0].is_silent |= plan.features.has_silent_member;
         Self {
-            clients: Clients::new(plan.clients).with(plan.load),
+            clients: Clients::new(plan.clients, plan.load),
             holders: Holders::new(plan.clients, seed),
             fault_at: Some(2 * SECOND_NS),
             connections_at: 0,
@@ -210,13 +210,11 @@ impl Cluster {
 
     /// A failure, with the state of each member.
     fn explain(&self, what: &str) -> Text {
-        let mut lines = what.to_owned();
-        for SimNode { name, id, standing, machine, .. } in &self.nodes {
-            let status =
-                machine.as_ref().map_or("down".into(), |it| it.member().raft().describe().to_string());
-            lines += &format!("; {name} {id} {standing:?}: {status}");
-        }
-        Text(lines)
+        let describe = |node: &SimNode| {
+            let status = node.member().map_or("down".into(), |it| it.raft().describe().to_string());
+            format!("; {} {} {:?}: {status}", node.name, node.id, node.standing)
+        };
+        Text(what.to_owned() + &self.nodes.iter().map(describe).collect::<String>())
     }
 
     fn run_until(&mut self, until: u64) -> Result<(), Text> {
@@ -260,28 +258,16 @@ impl Cluster {
         let holder = self.holders.next_due().map(|(at, holder)| (at, Event::Holder(holder)));
         let fault = self.fault_at.map(|at| (at, Event::Fault));
         let task = self.world.as_ref().and_then(|world| Some((world.executor.next_due()?, Event::Task)));
-        wire.into_iter()
-            .chain([(self.connections_at, Event::Connections)])
-            .chain(due)
-            .chain(starts)
-            .chain(client)
-            .chain(holder)
-            .chain(task)
-            .chain(fault)
-            .min_by_key(|(at, _)| *at)
+        let network = wire.into_iter().chain([(self.connections_at, Event::Connections)]);
+        let actors = [client, holder, task, fault].into_iter().flatten();
+        network.chain(due).chain(starts).chain(actors).min_by_key(|(at, _)| *at)
     }
 
     fn act(&mut self, event: Event) -> Result<(), Text> {
         match event {
             Event::Deliver => self.deliver(),
             Event::Node(place) if self.nodes[place].recovering.is_some() => self.recover(place),
-            Event::Node(place) => {
-                if let Some(machine) = &mut self.nodes[place].machine {
-                    machine.pass_to(self.now);
-                    machine.step();
-                }
-                self.poll(place)
-            }
+            Event::Node(place) => self.drive(place, Machine::step),
             Event::Start(place) => self.start(place),
             Event::Client(client) => self.let_client_act(client),
             Event::Holder(holder) => self.let_holder_act(holder),
@@ -294,6 +280,14 @@ impl Cluster {
             Event::Task => self.run_task(),
         }?;
         self.serve_hosts()
+    }
+
+    /// Does `act` to the member at `place`, if one runs, and polls it.
+    fn drive<T>(&mut self, place: usize, act: impl FnOnce(&mut Machine) -> T) -> Result<(), Text> {
+        let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
+        machine.pass_to(self.now);
+        act(machine);
+        self.poll(place)
     }
 
     /// Lets a member do what it can, and looks at it.
@@ -333,11 +327,7 @@ impl Cluster {
                 self.judge_after_rollback(place, seen)?;
             }
             Seen::View(view) => self.take_view(place, view)?,
-            Seen::Replies(replies) => {
-                for reply in replies {
-                    self.take_reply(place, reply)?;
-                }
-            }
+            Seen::Replies(replies) => replies.into_iter().try_for_each(|it| self.take_reply(place, it))?,
             // A member under repair rejects them.
             Seen::ReadsReady(_) if self.nodes[place].is_damaged && self.nodes[place].view.is_none() => {}
             Seen::ReadsReady(ids) => {
@@ -346,8 +336,8 @@ impl Cluster {
                     if let Some(began_at) = self.clients.began_at(place, id) {
                         self.checker.check_confirmed(&self.nodes[place], began_at)?;
                     }
-                    let view = self.nodes[place].view.as_deref();
-                    self.clients.read(place, id, view, self.now)?;
+                    let view = self.nodes[place].view.as_deref().map(|it| (it, it.state.store.revision()));
+                    self.clients.read_as(place, id, view, self.now)?;
                 }
             }
             Seen::SentSnapshot(snapshot) => self.send_snapshot(place, &snapshot)?,
@@ -367,9 +357,7 @@ impl Cluster {
             }
             self.checker.has_had_pair |= applied >= self.plan.members && cluster.voters().count() == 2;
             let before = self.newest.replace((view.state.applied, view.state.cluster.clone()));
-            if before
-                .is_some_and(|(_, before)| before.voters().count() != view.state.cluster.voters().count())
-            {
+            if before.is_some_and(|(_, before)| before.voters().count() != cluster.voters().count()) {
                 self.reach(Moment::Change, place);
             }
         }
@@ -419,9 +407,7 @@ impl Cluster {
             }
             End::Removed if was_removed => {
                 node.is_gone = true;
-                let disk = node.disk.kill();
-                node.end(disk, None);
-                self.clients.node_ended(place, self.now);
+                self.kill(place, None);
                 Ok(())
             }
             end => Err(format!("{} has ended: {end:?}", node.name).into()),
@@ -444,14 +430,9 @@ impl Cluster {
         let node = &mut self.nodes[place];
         let excuse = std::mem::take(&mut node.has_lost_only_copy).then_some(crate::excuses::SOLE_COPY);
         node.start(self.now, &self.shape, driving).inspect_err(|_| self.excuse = excuse)?;
-        if let Some(machine) = &node.machine {
-            let applied = machine.member().applier().applied().0;
-            if applied < node.stopped_at {
-                let stopped_at = node.stopped_at;
-                return Err(
-                    format!("{} stopped at entry {stopped_at} and starts at {applied}", node.name).into()
-                );
-            }
+        let (applied, stopped_at) = (node.member().map(|it| it.applier().applied().0), node.stopped_at);
+        if let Some(applied) = applied.filter(|applied| *applied < stopped_at) {
+            return Err(format!("{} stopped at entry {stopped_at} and starts at {applied}", node.name).into());
         }
         self.poll(place)
     }
@@ -475,7 +456,7 @@ impl Cluster {
             runtime.handle(input);
             return self.recover(place);
         }
-        let Some(machine) = node.machine.as_mut().filter(|_| node.paused_until <= self.now) else {
+        let Some(machine) = node.awake(self.now) else {
             return Ok(());
         };
         machine.pass_to(self.now);
@@ -514,20 +495,21 @@ impl Cluster {
 
     /// The place of the leader with the highest term.
     fn leader(&self) -> Option<usize> {
-        let places = self.nodes.iter().enumerate();
-        let leaders = places.filter_map(|(place, node)| {
-            let status = node.machine.as_ref()?.member().status();
+        let leaders = self.nodes.iter().enumerate().filter_map(|(place, node)| {
+            let status = node.member()?.status();
             (status.role == Role::Leader && status.has_committed_in_term).then_some((status.term, place))
         });
         leaders.max().map(|(_, place)| place)
     }
 
+    fn leading_member(&self) -> Option<&node::Member> {
+        self.nodes[self.leader()?].member()
+    }
+
     /// The nodes whose members belong to the cluster, as the leader knows it.
     fn members(&self) -> impl Iterator<Item = &SimNode> {
-        let leader = self.leader().and_then(|place| self.nodes[place].machine.as_ref());
-        self.nodes.iter().filter(move |node| {
-            leader.is_some_and(|machine| machine.member().applier().cluster().member(node.id).is_some())
-        })
+        let listed = self.leading_member().map(|leader| leader.applier().cluster());
+        self.nodes.iter().filter(move |node| listed.is_some_and(|it| it.member(node.id).is_some()))
     }
 }
 

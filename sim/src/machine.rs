@@ -149,6 +149,15 @@ pub(crate) fn open(
     drive(disk, Job::new(async move |cx| Runtime::start(&cx, shared, config, features).await))
 }
 
+/// Performs [`Action::Recover`].
+pub(crate) fn recover(disk: &MemDisk, mut runtime: Runtime, now: u64, wall_ms: u64) -> Runtime {
+    let job = Job::new(async move |cx| {
+        runtime.recover(&cx, now, wall_ms).await;
+        runtime
+    });
+    drive(disk, job)
+}
+
 /// A sync under way, or why it could not begin.
 type Begun = vfs::Result<Pending>;
 

@@ -1,10 +1,9 @@
 //! The disk of a standby, which loses power at any operation, and the member's boots on it.
 
-use crate::machine::{Driving, Machine, Pace};
+use crate::machine::{Driving, Machine, Pace, recover};
 use node::{Action, BootInfo, Runtime};
 use stdx::prng::Prng;
 use vfs::mem::{Damage, MemDisk};
-use vfs::{Job, drive};
 
 /// Why a standby does not go on.
 pub(crate) enum Stop {
@@ -59,13 +58,7 @@ impl Volume {
     pub fn boot(&mut self, mut runtime: Runtime, pace: Pace, now: u64) -> Result<(Machine, BootInfo), Stop> {
         loop {
             match runtime.poll(now).ok_or("it does not boot")? {
-                Action::Recover(_) => {
-                    let job = Job::new(async move |cx| {
-                        runtime.recover(&cx, now, now / 1_000_000).await;
-                        runtime
-                    });
-                    runtime = drive(&self.disk, job);
-                }
+                Action::Recover(_) => runtime = recover(&self.disk, runtime, now, now / 1_000_000),
                 Action::Booted(writer, info) => {
                     let driving = Driving { pace, planted: None, rng: Prng::new(self.rng.next_u64()) };
                     let machine = Machine::drive(&self.disk, runtime, (*writer, &info), driving, now);

@@ -38,6 +38,11 @@ fn bring_back(cluster: &mut Cluster, place: usize) -> u64 {
     cluster.summary.snapshots
 }
 
+fn leave_free(disk: &vfs::mem::MemDisk, bytes: u64) {
+    disk.set_capacity(Some(1 << 40));
+    disk.set_capacity(Some((1 << 40) - vfs::Disk::free_bytes(disk, "/".as_ref()).unwrap() + bytes));
+}
+
 fn has(cluster: &Cluster, place: usize, index: LogIndex) -> bool {
     cluster.nodes[place].member().unwrap().raft().term_of(index).is_some()
 }
@@ -119,11 +124,8 @@ fn the_log_is_released_when_the_disk_has_no_room_for_a_defragmentation() {
     let last = take_away(&mut cluster, away, 2);
     idle(&mut cluster, 3);
     assert!(has(&cluster, leader, last));
-    let node = &cluster.nodes[leader];
-    let in_use = node.member().unwrap().applier().file().in_use_bytes;
-    node.disk.set_capacity(Some(1 << 40));
-    let used = (1 << 40) - vfs::Disk::free_bytes(&node.disk, std::path::Path::new("/")).unwrap();
-    node.disk.set_capacity(Some(used + in_use));
+    let in_use = cluster.machine(leader).member().applier().file().in_use_bytes;
+    leave_free(&cluster.nodes[leader].disk, in_use);
     run(&mut cluster, 3);
     assert!(!has(&cluster, leader, last));
 }
@@ -138,14 +140,10 @@ fn the_kept_log_gives_way_when_the_disk_fills_up_at_once() {
         let kept = segments();
         let machine = cluster.machine(leader);
         let (id, file) = (machine.request_id(), machine.member().applier().file().clone());
-        disk.set_capacity(Some(1 << 40));
-        let used = (1 << 40) - vfs::Disk::free_bytes(&disk, std::path::Path::new("/")).unwrap();
+        leave_free(&disk, if defragments { file.in_use_bytes } else { 0 });
         if defragments {
             cluster.clients.have_stopped = true;
-            disk.set_capacity(Some(used + file.in_use_bytes));
             cluster.tell(leader, node::Input::Defragment(id)).unwrap();
-        } else {
-            disk.set_capacity(Some(used));
         }
         cluster.run_for(SECOND_NS / 4).unwrap();
         assert!(segments() < kept && cluster.leader() == Some(leader), "{kept}");

@@ -71,11 +71,9 @@ impl Checker {
     pub fn look(&mut self, node: &mut SimNode) -> Result<(), String> {
         let Some(machine) = &node.machine else { return Ok(()) };
         let (status, raft, id) = (machine.member().status(), machine.member().raft(), node.id);
-        if status.term < node.seen.term {
-            return Err(format!("{id} went back from term {} to {}", node.seen.term, status.term));
-        }
-        if status.commit < node.seen.commit {
-            return Err(format!("{id} went back from commit {} to {}", node.seen.commit, status.commit));
+        let (now, before) = ((status.term, status.commit), (node.seen.term, node.seen.commit));
+        if now.0 < before.0 || now.1 < before.1 {
+            return Err(format!("{id} went back from term and commit index {before:?} to {now:?}"));
         }
         let applied = machine.member().applier().applied().0;
         if applied > status.commit || applied < node.seen.applied {
@@ -159,15 +157,10 @@ impl Checker {
             return Err(format!("{known} and {id} both lead term {term}"));
         }
         let from = self.last_committed().saturating_sub(LEADER_ENTRIES);
-        for (index, committed) in self.committed.range(from..) {
-            if committed.seen_in >= term {
-                continue;
-            }
+        for (index, committed) in self.committed.range(from..).filter(|(_, it)| it.seen_in < term) {
             // What is compacted is in its state machine, which is compared by itself.
-            if raft
-                .term_of(LogIndex(*index))
-                .map_or(raft.status().last.0 < *index, |own| own != committed.term)
-            {
+            let own = raft.term_of(LogIndex(*index));
+            if own.map_or(raft.status().last.0 < *index, |own| own != committed.term) {
                 return Err(format!("{id} leads term {term} without entry {index}, which is committed"));
             }
         }
@@ -200,13 +193,7 @@ fn hash_of(view: &View) -> Result<u64, String> {
     let store = &view.state.store;
     let pairs = range(view, &crate::state::everything())?.encode_to_vec();
     let members: Vec<_> = view.state.cluster.members().collect();
-    let text = format!(
-        "{} {} {members:?} {:?} {:?} {:x}",
-        store.revision(),
-        store.compact_revision(),
-        view.state.cluster.version(),
-        view.state.auth,
-        fnv1a_64(&pairs)
-    );
+    let (revisions, version) = ((store.revision(), store.compact_revision()), view.state.cluster.version());
+    let text = format!("{revisions:?} {members:?} {version:?} {:?} {:x}", view.state.auth, fnv1a_64(&pairs));
     Ok(fnv1a_64(text.as_bytes()))
 }

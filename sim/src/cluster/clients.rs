@@ -18,9 +18,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use stdx::prng::Prng;
 use types::RequestId;
 
+/// A put of this pair, or a read of this key.
+type Operation = (Bytes, Option<Bytes>);
+
 /// What a client waits for.
 struct Pending {
-    /// A put of this pair, or a read of this key.
     pub key: Bytes,
     pub value: Option<Bytes>,
     /// The highest revision that anybody knew of when it began.
@@ -95,12 +97,8 @@ impl Load {
 }
 
 impl Clients {
-    pub fn new(count: usize) -> Self {
-        Self { next_at: vec![0; count], ..Self::default() }
-    }
-
-    pub fn with(self, load: Load) -> Self {
-        Self { load, ..self }
+    pub fn new(count: usize, load: Load) -> Self {
+        Self { next_at: vec![0; count], load, ..Self::default() }
     }
 
     /// All clients go on, with a light load.
@@ -137,14 +135,11 @@ impl Clients {
 
     /// When the next client acts or gives up.
     pub fn next_due(&self) -> Option<(u64, usize)> {
-        if self.have_stopped {
-            return None;
-        }
-        self.next_at.iter().enumerate().map(|(client, at)| (*at, client)).min()
+        self.next_at.iter().copied().zip(0..).min().filter(|_| !self.have_stopped)
     }
 
     /// What a client asks for next: a put, or a read of a key.
-    pub fn draw(&mut self, rng: &mut Prng) -> (Bytes, Option<Bytes>) {
+    pub fn draw(&mut self, rng: &mut Prng) -> Operation {
         let key = Bytes::from(format!("k{}", rng.below(self.load.keys)));
         let value = rng.chance(self.load.puts, 4).then(|| {
             self.values += 1;
@@ -158,7 +153,7 @@ impl Clients {
         Request::Put(PutRequest { key: key.clone(), value: value.clone(), ..PutRequest::default() })
     }
 
-    pub fn begin(&mut self, node: usize, id: RequestId, what: (Bytes, Option<Bytes>), at: (u64, usize)) {
+    pub fn begin(&mut self, node: usize, id: RequestId, what: Operation, at: (u64, usize)) {
         let ((key, value), (now, client)) = (what, at);
         self.next_at.get_mut(client).into_iter().for_each(|at| *at = now + self.load.timeout_ns);
         let pending = Pending { key, value, floor: self.floor, began_at: now, client };
@@ -200,32 +195,24 @@ impl Clients {
         revision: Option<i64>,
         now: u64,
     ) -> Result<(), String> {
-        let Some(pending) = self.finish(node, id, now) else { return Ok(()) };
-        let Some(value) = pending.value else { return Ok(()) };
+        let Some(Pending { key, value, floor, .. }) = self.finish(node, id, now) else { return Ok(()) };
+        let Some(value) = value else { return Ok(()) };
         let Some(revision) = revision else {
             self.refused.insert(value);
             return Ok(());
         };
-        if revision <= pending.floor {
-            return Err(format!(
-                "a put that began when revision {} was known has revision {revision}",
-                pending.floor
-            ));
+        if revision <= floor {
+            return Err(format!("a put that began when revision {floor} was known has revision {revision}"));
         }
         self.answered += 1;
         self.floor = self.floor.max(revision);
-        match self.puts.insert(revision, (pending.key, value)) {
+        match self.puts.insert(revision, (key, value)) {
             None => Ok(()),
             Some(_) => Err(format!("two puts have revision {revision}")),
         }
     }
 
-    /// Lets a read look at `view`.
-    pub fn read(&mut self, node: usize, id: RequestId, view: Option<&View>, now: u64) -> Result<(), String> {
-        self.read_as(node, id, view.map(|view| (view, view.state.store.revision())), now)
-    }
-
-    /// As [`Clients::read`], for a response that claims this revision.
+    /// Lets a read look at `view`, for a response that claims this revision.
     pub fn read_as(
         &mut self,
         node: usize,
@@ -233,18 +220,17 @@ impl Clients {
         view: Option<(&View, i64)>,
         now: u64,
     ) -> Result<(), String> {
-        let Some(pending) = self.finish(node, id, now) else { return Ok(()) };
+        let Some(Pending { key, floor, .. }) = self.finish(node, id, now) else { return Ok(()) };
         let (view, revision) = view.ok_or("a read is ready before there is anything to read")?;
-        if revision < pending.floor {
+        if revision < floor {
             return Err(format!(
-                "a read that began when revision {} was known looks at revision {revision}",
-                pending.floor
+                "a read that began when revision {floor} was known sees revision {revision}"
             ));
         }
         self.answered += 1;
         self.floor = self.floor.max(revision);
-        let found = look_up(view, &pending.key, 0)?;
-        self.reads.push(Read { revision, key: pending.key, found });
+        let found = look_up(view, &key, 0)?;
+        self.reads.push(Read { revision, key, found });
         Ok(())
     }
 
@@ -271,8 +257,7 @@ impl Clients {
                 return Err(format!("the put of {value:?} was carried out again at revision {mod_revision}"));
             }
         }
-        for read in self.reads.iter().filter(|read| read.revision >= compacted) {
-            let Read { revision, key, found } = read;
+        for Read { revision, key, found } in self.reads.iter().filter(|read| read.revision >= compacted) {
             let there = look_up(view, key, *revision)?;
             if there != *found {
                 return Err(format!(
@@ -319,12 +304,7 @@ impl Cluster {
         node.view.is_some() && node.paused_until <= self.now && (!node.is_gone || self.fault_at.is_some())
     }
 
-    pub(super) fn ask(
-        &mut self,
-        client: usize,
-        place: usize,
-        what: (Bytes, Option<Bytes>),
-    ) -> Result<(), Text> {
+    pub(super) fn ask(&mut self, client: usize, place: usize, what: Operation) -> Result<(), Text> {
         let machine = self.nodes[place].machine.as_mut().expect("it has a view");
         machine.pass_to(self.now);
         let id = match &what {

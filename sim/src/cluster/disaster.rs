@@ -76,15 +76,12 @@ impl Cluster {
             |cluster: &Self| cluster.nodes[place].view.as_ref().map(|view| view.state.store.revision());
         let revision = revision_of(self);
         for node in &mut self.nodes {
-            let disk = node.disk.crash(Damage::LoseAll, &mut self.rng);
-            node.end(disk, None);
+            node.end(node.disk.crash(Damage::LoseAll, &mut self.rng), None);
         }
         // The second start is one as any other.
         for forces_new_cluster in [true, false] {
-            let node = &mut self.nodes[place];
-            let disk = node.disk.kill();
-            node.end(disk, Some(self.now));
-            node.forces_new_cluster = forces_new_cluster;
+            self.kill(place, Some(0));
+            self.nodes[place].forces_new_cluster = forces_new_cluster;
             self.expect(5 * SECOND_NS, "the last member does not lead alone", |it| {
                 it.leader() == Some(place) && it.is_converged()
             })?;
@@ -95,11 +92,7 @@ impl Cluster {
                     format!("the last member has {others} others and revision {found:?} of {revision:?}");
                 return Err(self.explain(&what));
             }
-            let node = &self.nodes[place];
-            node.compare_voters()?;
-            if let Some(view) = &node.view {
-                self.clients.verify(view)?;
-            }
+            self.clients.verify(&self.agreed_state()?.view)?;
         }
         Ok(())
     }

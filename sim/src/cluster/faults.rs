@@ -20,9 +20,11 @@ pub struct Fault {
     pub family: Family,
     /// How often it is drawn relative to the others, before the seed scales that.
     pub weight: u64,
-    /// Strikes the member at this place.
-    pub strike: fn(&mut Cluster, usize) -> Result<(), Text>,
+    pub strike: Strike,
 }
+
+/// Strikes the member at this place.
+type Strike = fn(&mut Cluster, usize) -> Result<(), Text>;
 
 /// Faults that a run draws or omits together. It draws the transient ones singly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,11 +36,7 @@ pub(crate) enum Family {
     Rejoin,
 }
 
-const fn fault(
-    name: &'static str,
-    weight: u64,
-    strike: fn(&mut Cluster, usize) -> Result<(), Text>,
-) -> Fault {
+const fn fault(name: &'static str, weight: u64, strike: Strike) -> Fault {
     Fault { name, family: Family::Transient, weight, strike }
 }
 
@@ -135,15 +133,9 @@ impl Cluster {
             return;
         }
         let fsync_ns = self.pace.log_sync.max_ns;
-        let span_ns = pick(
-            &mut self.rng,
-            &[
-                0,
-                fsync_ns,
-                4 * (fsync_ns + self.pace.backend_sync.max_ns),
-                2 * (fsync_ns + self.plan.delay.max_ns),
-            ],
-        );
+        let commits_ns = 4 * (fsync_ns + self.pace.backend_sync.max_ns);
+        let round_trip_ns = 2 * (fsync_ns + self.plan.delay.max_ns);
+        let span_ns = pick(&mut self.rng, &[0, fsync_ns, commits_ns, round_trip_ns]);
         let at = self.now + self.rng.below(span_ns + 1);
         self.mail(at, if is_awaited { Parcel::Fault(place) } else { Parcel::TrialBoot(place) });
         if is_awaited {
@@ -200,6 +192,13 @@ impl Cluster {
         let disk = if rng.chance(1, 3) { node.disk.kill() } else { node.disk.crash(damage(rng), rng) };
         node.end(disk, Some(starts_at));
         self.summary.crashes += 1;
+        self.clients.node_ended(place, self.now);
+    }
+
+    /// Kills a process, which starts again after so many seconds.
+    pub(super) fn kill(&mut self, place: usize, seconds: Option<u64>) {
+        let node = &mut self.nodes[place];
+        node.end(node.disk.kill(), seconds.map(|it| self.now + it * SECOND_NS));
         self.clients.node_ended(place, self.now);
     }
 
@@ -261,7 +260,7 @@ impl Cluster {
 
     fn pause_up_to(&mut self, place: usize, longest_ns: u64) -> Result<(), Text> {
         let until = self.now + longest_ns / 2 + self.rng.below(longest_ns / 2);
-        if self.nodes[place].paused_until <= self.now && self.nodes[place].machine.is_some() {
+        if self.nodes[place].awake(self.now).is_some() {
             self.nodes[place].paused_until = until;
             let is_batch = self.rng.chance(1, 2);
             self.nodes[place].batch_at = is_batch.then_some(until);
@@ -297,11 +296,8 @@ impl Cluster {
 
     /// Asks a member to shut down.
     pub(super) fn stop(&mut self, place: usize) -> Result<(), Text> {
-        let node = &mut self.nodes[place];
-        if node.paused_until > self.now || node.machine.is_none() {
-            return Ok(());
-        }
-        node.is_stopping = true;
+        let Some(_) = self.nodes[place].awake(self.now) else { return Ok(()) };
+        self.nodes[place].is_stopping = true;
         self.tell(place, Input::Stop)
     }
 

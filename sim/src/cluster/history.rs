@@ -71,7 +71,7 @@ impl Cluster {
     }
 
     fn stop_old_clients(&mut self) {
-        (self.clients, self.holders) = (Clients::new(0), super::Holders::new(0, 0));
+        (self.clients, self.holders) = (Clients::default(), super::Holders::new(0, 0));
         self.rolled_back = Some(Oracle::default());
         self.nodes.iter_mut().for_each(|node| node.is_rolled_back = true);
     }
@@ -113,11 +113,8 @@ impl Cluster {
         for (age, (place, copy)) in places.into_iter().zip(copies).enumerate() {
             // Most often the newest copies boot last.
             let is_late = age > self.voters().len() / 2 && self.rng.chance(3, 4);
-            let delay = if is_late {
-                3 * SECOND_NS + self.rng.below(6 * SECOND_NS)
-            } else {
-                self.rng.below(SECOND_NS)
-            };
+            let (least, span) = if is_late { (3, 6) } else { (0, 1) };
+            let delay = least * SECOND_NS + self.rng.below(span * SECOND_NS);
             self.restore(place, &copy, self.now + delay);
         }
         Ok(())
@@ -158,7 +155,7 @@ impl Cluster {
             self.run_for(if self.now < busy_until { pause } else { SECOND_NS })?;
             for place in self.shuffled_places() {
                 let node = &mut self.nodes[place];
-                if node.machine.is_none() && node.recovering.is_none() {
+                if !node.is_up() {
                     node.starts_at.get_or_insert(self.now + SECOND_NS);
                 }
                 let is_put = self.now >= writes_from && self.rng.chance(1, 3);
@@ -193,19 +190,15 @@ impl Cluster {
     /// Whether `node` has another history and cannot be fenced: nobody can tell Go etcd, and etcd's corruption checks need a running
     /// member. The simulator compares the states itself, and a server log must name the member too.
     fn must_stay_out(&self, node: &SimNode) -> bool {
-        let serving = self
-            .nodes
-            .iter()
-            .find(|other| other.serves())
-            .and_then(|it| it.view.as_ref().zip(it.machine.as_ref()));
-        let (Some(oracle), Some(view), Some(own), Some((right, peer))) =
-            (&self.rolled_back, &node.view, &node.machine, serving)
+        let Some(peer) = self.nodes.iter().find(|other| other.serves()) else { return false };
+        let (Some(oracle), Some(view), Some(own), Some(right), Some(peer)) =
+            (&self.rolled_back, &node.view, node.member(), &peer.view, peer.member())
         else {
             return false;
         };
-        let ((index, term), revision) = (own.member().applier().applied(), view.state.store.revision());
+        let ((index, term), revision) = (own.applier().applied(), view.state.store.revision());
         let differs = !oracle.states.knows(view)
-            || peer.member().raft().term_of(index) != Some(term)
+            || peer.raft().term_of(index) != Some(term)
             || hash_at(view, revision) != hash_at(right, revision);
         let awaits_alarm = self.plan.features.has_corruption_checks && node.standing == Standing::Suspended;
         differs && (node.is_silent || awaits_alarm) && oracle.differing.contains(&node.id)
@@ -247,14 +240,10 @@ impl Cluster {
             Seen::ReadsReady(ids) => {
                 let view = node.view.as_ref().ok_or_else(|| "a read is let go without a view".to_owned())?;
                 let found = range(view, &RangeRequest { key: KEY, ..RangeRequest::default() })?;
-                for least in ids.into_iter().filter_map(|id| oracle.reads.remove(&(place, id))) {
-                    if found.kvs.first().map_or(0, |kv| kv.mod_revision) < least {
-                        return Err(format!(
-                            "{} serves a read without the acknowledged write of revision {least}",
-                            node.name
-                        )
-                        .into());
-                    }
+                let found = found.kvs.first().map_or(0, |kv| kv.mod_revision);
+                let least = ids.into_iter().filter_map(|id| oracle.reads.remove(&(place, id))).max();
+                if let Some(least) = least.filter(|least| found < *least) {
+                    return Err(Text(format!("{} serves a read without revision {least}", node.name)));
                 }
             }
             _ => {}

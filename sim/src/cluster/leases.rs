@@ -232,10 +232,8 @@ impl Cluster {
     }
 
     fn ask_for_holder(&mut self, number: usize, request: InternalRaftRequest) -> Result<(), Text> {
-        let rng = &mut self.holders.rng;
-        let place = usize::try_from(rng.below(self.nodes.len() as u64)).expect("few nodes");
-        let node = &mut self.nodes[place];
-        let Some(machine) = node.machine.as_mut().filter(|_| node.paused_until <= self.now) else {
+        let place = self.holders.rng.below(self.nodes.len() as u64) as usize;
+        let Some(machine) = self.nodes[place].awake(self.now) else {
             return Ok(());
         };
         let id = machine.request_id();

@@ -139,7 +139,7 @@ impl Cluster {
         self.served(key)
     }
 
-    fn voter_places(&self) -> Vec<usize> {
+    pub(super) fn voter_places(&self) -> Vec<usize> {
         let voters = self.voters();
         (0..self.nodes.len()).filter(|place| voters.contains(&self.nodes[*place].id)).collect()
     }
@@ -190,13 +190,8 @@ impl Cluster {
         let cut: BTreeSet<_> =
             cut.into_iter().flat_map(|(one, other)| [(one, other), (other, one)]).collect();
         self.cut = cut.iter().map(|(from, to)| (self.nodes[*from].id, self.nodes[*to].id)).collect();
-        for (place, (node, disk)) in self.nodes.iter_mut().zip(&disks).enumerate() {
-            node.paused_until = 0;
-            if disk.is_none() {
-                node.end(node.disk.kill(), None);
-                self.clients.node_ended(place, self.now);
-            }
-        }
+        self.nodes.iter_mut().for_each(|node| node.paused_until = 0);
+        (0..count).filter(|place| disks[*place].is_none()).for_each(|place| self.kill(place, None));
         // A process that resumes reads its waiting messages at once, and before newer ones.
         self.hasten_network();
         // Links keep the order of their messages, as those of plain Raft do.
@@ -230,13 +225,8 @@ impl Cluster {
     }
 
     fn put_everywhere(&mut self, name: &str) -> Result<(), Text> {
-        for place in 0..self.nodes.len() {
-            let Some(machine) = &mut self.nodes[place].machine else { continue };
-            machine.pass_to(self.now);
-            machine.propose(&Clients::put(&probe_key(name, place), &Bytes::new()));
-            self.poll(place)?;
-        }
-        Ok(())
+        let put = |place| Clients::put(&probe_key(name, place), &Bytes::new());
+        (0..self.nodes.len()).try_for_each(|place| self.drive(place, |machine| machine.propose(&put(place))))
     }
 
     /// The members that serve, and show the put that they were given.

@@ -82,21 +82,17 @@ impl Cluster {
             runtime.complete(completion);
             return Ok(());
         }
-        let Some(machine) = &mut node.machine else { return Ok(()) };
-        machine.pass_to(self.now);
-        machine.complete(completion);
-        self.poll(place)
+        self.drive(place, |machine| machine.complete(completion))
     }
 
     /// The places that respond to the member at `place`, with the members of their views.
     fn member_lists(&self, place: usize) -> impl Iterator<Item = (usize, Vec<Member>)> {
         let own = self.nodes[place].id;
         self.nodes.iter().enumerate().filter_map(move |(peer, node)| {
-            let is_cut = self.cut.contains(&(own, node.id)) || self.cut.contains(&(node.id, own));
+            self.connected_place(own, node.id)?;
             // A member that recovers its Raft log lists nobody.
             node.machine.as_ref().filter(|machine| !machine.is_recovering())?;
-            let view =
-                node.view.as_ref().filter(|_| peer != place && !is_cut && node.paused_until <= self.now)?;
+            let view = node.view.as_ref().filter(|_| peer != place && node.paused_until <= self.now)?;
             Some((peer, view.state.cluster.members().cloned().collect()))
         })
     }

@@ -55,8 +55,7 @@ impl Cluster {
     }
 
     pub(super) fn request_change(&mut self, place: usize, change: Change) -> Result<(), Text> {
-        let node = &mut self.nodes[place];
-        let Some(machine) = node.machine.as_mut().filter(|_| node.paused_until <= self.now) else {
+        let Some(machine) = self.nodes[place].awake(self.now) else {
             return Ok(());
         };
         let id = machine.request_id();

@@ -71,13 +71,9 @@ impl Promised {
 
     /// The member must keep its promises, also after a boot.
     pub fn check_kept(&self, raft: &Raft) -> Result<(), String> {
-        let (state, last) = (raft.hard_state_of_log(), raft.status().last.0);
-        if (raft.status().term.0, last) < self.acknowledged {
-            return Err(format!(
-                "is at {:?}, and has acknowledged {:?}",
-                (raft.status().term.0, last),
-                self.acknowledged
-            ));
+        let (state, at) = (raft.hard_state_of_log(), (raft.status().term.0, raft.status().last.0));
+        if at < self.acknowledged {
+            return Err(format!("is at {at:?}, and has acknowledged {:?}", self.acknowledged));
         }
         match self.votes.last_key_value() {
             Some((term, vote)) if state.term <= *term && (state.term, state.vote) != (*term, *vote) => {

@@ -1,9 +1,8 @@
 //! Drives a runtime between two boots, in the same process, as the WAL thread of the server does.
 
 use super::{Cluster, Text};
-use crate::machine::{End, Machine};
+use crate::machine::{End, Machine, recover};
 use node::{Action, Output, Recovery, RepairSource, Runtime, RuntimeEvent};
-use vfs::{Job, drive};
 
 impl Cluster {
     /// The member has ended, and its runtime has blocking work to do.
@@ -13,9 +12,7 @@ impl Cluster {
         (node.view, node.seen) = Default::default();
         // Clients stay connected.
         node.may_be_unverified = true;
-        if let Some(host) = self.host(place) {
-            host.begin_install();
-        }
+        self.host(place).inspect(|host| host.begin_install());
         self.clients.node_ended(place, self.now);
         self.recover(place)
     }
@@ -33,12 +30,7 @@ impl Cluster {
                     let node = &mut self.nodes[place];
                     // An injected read error counts as a bad sector.
                     node.is_damaged |= kind == Recovery::Repair && node.has_faults;
-                    let wall_ms = node.wall_ms(&self.shape, now);
-                    let job = Job::new(async move |cx| {
-                        runtime.recover(&cx, now, wall_ms).await;
-                        runtime
-                    });
-                    runtime = drive(&node.disk, job);
+                    *runtime = recover(&node.disk, *runtime, now, node.wall_ms(&self.shape, now));
                 }
                 Action::Booted(writer, info) => {
                     let driving = self.driving();

@@ -83,12 +83,20 @@ impl Cluster {
     }
 
     fn known_members(&self, place: usize) -> Vec<Member> {
-        self.nodes[place]
-            .machine
-            .iter()
-            .flat_map(|machine| machine.member().applier().cluster().members())
-            .cloned()
-            .collect()
+        self.nodes[place].member().iter().flat_map(|it| it.applier().cluster().members()).cloned().collect()
+    }
+
+    /// What a linearizable MemberList would return; `None` without a leader that has applied all that is committed.
+    pub(super) fn list_members(&self) -> Option<Vec<pb::Member>> {
+        let is_current = |leader: &usize| self.nodes[*leader].seen.applied.0 == self.checker.last_committed();
+        let listed = |it: Member| pb::Member {
+            id: it.id.0,
+            name: it.name,
+            peer_ur_ls: it.peer_urls,
+            client_ur_ls: it.client_urls,
+            is_learner: it.is_learner,
+        };
+        Some(self.known_members(self.leader().filter(is_current)?).into_iter().map(listed).collect())
     }
 
     /// Takes a member's WAL, and checks that it cannot run under its ID any more.
@@ -145,16 +153,11 @@ impl Cluster {
     /// Either its directory or its peers must keep the member from starting.
     fn check_barred(&self, place: usize) -> Result<(), Text> {
         let driving = Driving { pace: Pace::steady(), planted: None, rng: Prng::new(1) };
-        let lists = [self.listed().cloned().collect()];
+        let is_new = awaits_first_start(&self.peer_urls_of(place), &[self.listed().cloned().collect()]);
         match Machine::boot(&self.nodes[place].disk.kill(), self.shape.config(1), driving) {
             Err(error) if error.is_lost_wal() => Ok(()),
             Err(error) => Err(text(error)),
-            Ok((_, info))
-                if !info.is_restart
-                    && awaits_first_start(&self.peer_urls_of(place), &lists) != Some(true) =>
-            {
-                Ok(())
-            }
+            Ok((_, info)) if !info.is_restart && is_new != Some(true) => Ok(()),
             Ok(_) => Err(text("a member starts under its old ID")),
         }
     }
@@ -162,16 +165,7 @@ impl Cluster {
     /// Takes one step, remembering nothing of earlier ones or their outcome. Returns the member's place until it is done.
     fn rejoin_step(&mut self, place: usize, has_wal: bool) -> Result<Option<(usize, bool)>, Text> {
         let unchanged = Ok(Some((place, has_wal)));
-        let is_current = |leader: &usize| self.nodes[*leader].seen.applied.0 == self.checker.last_committed();
-        let Some(leader) = self.leader().filter(is_current) else { return unchanged };
-        let listed = |it: Member| pb::Member {
-            id: it.id.0,
-            name: it.name,
-            peer_ur_ls: it.peer_urls,
-            client_ur_ls: it.client_urls,
-            is_learner: it.is_learner,
-        };
-        let members: &Vec<_> = &self.known_members(leader).into_iter().map(listed).collect();
+        let Some((leader, ref members)) = self.leader().zip(self.list_members()) else { return unchanged };
         let has_leader = |node: &&SimNode| node.view.as_ref().is_some_and(|view| view.leader.is_some());
         let healthy: &Vec<_> = &self.nodes.iter().filter(has_leader).map(|node| node.id).collect();
         let (node, peer_urls) = (&self.nodes[place], self.peer_urls_of(place));
@@ -228,10 +222,7 @@ impl Cluster {
         let node = &mut self.nodes[place];
         let disk = node.disk.clone();
         disk.crash_after(disk.op_count() + 1 + self.rng.below(50));
-        let job =
-            Job::new(
-                move |cx| async move { lost_wal::set_aside(&cx, &disk, Path::new(DATA_DIR), None).await },
-            );
+        let job = Job::new(async move |cx| lost_wal::set_aside(&cx, &disk, Path::new(DATA_DIR), None).await);
         let is_complete = vfs::drive(&node.disk, job).is_ok();
         node.disk = node.disk.crash(faults::damage(&mut self.rng), &mut self.rng);
         if !is_complete {

@@ -41,12 +41,17 @@ fn nested_put(key: String) -> InternalRaftRequest {
     InternalRaftRequest { txn: Some(txn_of([Request::RequestTxn(inner)])), ..Default::default() }
 }
 
-/// Tells the running members what their peers run, as the transport does after each boot.
+/// Tells a member that its peers run 3.7.`patch`, as the transport does after each boot.
+fn believe(cluster: &mut Cluster, place: usize, patch: u32) {
+    let release = PeerRelease::Etcd(Version::new(3, 7, patch));
+    let releases = Vec::from_iter(cluster.nodes.iter().map(|node| (node.id, release)));
+    cluster.nodes[place].machine.iter_mut().for_each(|it| it.member_mut().set_peer_releases(&releases));
+}
+
 fn tell_releases(cluster: &mut Cluster) {
-    let ids: Vec<_> = cluster.nodes.iter().map(|node| node.id).collect();
-    for machine in cluster.nodes.iter_mut().flat_map(|node| &mut node.machine) {
-        let release = PeerRelease::Etcd(Version::new(3, 7, u32::from(cluster.rng.chance(1, 2))));
-        machine.member_mut().set_peer_releases(&Vec::from_iter(ids.iter().map(|id| (*id, release))));
+    for place in 0..cluster.nodes.len() {
+        let patch = u32::from(cluster.nodes[place].machine.is_some() && cluster.rng.chance(1, 2));
+        believe(cluster, place, patch);
     }
 }
 
@@ -86,25 +91,18 @@ fn members_take_the_state_of_the_one_that_has_decided_an_unmarked_entry() {
     for old_believers in [[true, false, false], [false, true, true]] {
         let (mut cluster, leader) = calm();
         cluster.stop_load();
-        let ids: Vec<_> = cluster.nodes.iter().map(|node| node.id).collect();
-        for (node, is_old) in cluster.nodes.iter_mut().zip(old_believers) {
-            let release = PeerRelease::Etcd(Version::new(3, 7, u32::from(!is_old)));
-            let releases = Vec::from_iter(ids.iter().map(|id| (*id, release)));
-            node.machine.as_mut().unwrap().member_mut().set_peer_releases(&releases);
-        }
+        let moved = cluster.nodes[0].id;
+        (0..3).for_each(|place| believe(&mut cluster, place, u32::from(!old_believers[place])));
         forward(&mut cluster, &raise_alarm()).unwrap();
         run(&mut cluster, 1);
-        propose(&mut cluster, leader, vec![entry(&nested_put("unmarked".into())), move_member(ids[0])])
+        propose(&mut cluster, leader, vec![entry(&nested_put("unmarked".into())), move_member(moved)])
             .unwrap();
         run(&mut cluster, 30);
         assert!(cluster.is_converged(), "{}", cluster.explain("").0);
         let state = cluster.agreed_state().unwrap();
-        let found = crate::state::range(
-            cluster.nodes[0].view.as_ref().unwrap(),
-            &etcdserverpb::RangeRequest { key: "unmarked".into(), ..Default::default() },
-        );
-        assert_eq!(state.view.state.cluster.member(ids[0]).unwrap().peer_urls, ["http://moved:2380"]);
-        outcomes.insert(found.unwrap().count);
+        let unmarked = etcdserverpb::RangeRequest { key: "unmarked".into(), ..Default::default() };
+        assert_eq!(state.view.state.cluster.member(moved).unwrap().peer_urls, ["http://moved:2380"]);
+        outcomes.insert(crate::state::range(&state.view, &unmarked).unwrap().count);
     }
     assert_eq!(outcomes.len(), 2, "the belief of the deciding member counts");
 }
@@ -119,13 +117,10 @@ fn a_leader_appends_a_marker_only_where_the_releases_can_matter() {
             forward(&mut cluster, &raise_alarm()).unwrap();
         }
         run(&mut cluster, 1);
-        let release = PeerRelease::Etcd(Version::new(3, 7, peer_patch));
-        let releases = Vec::from_iter(cluster.nodes.iter().map(|node| (node.id, release)));
-        let member = cluster.machine(leader).member_mut();
-        member.set_peer_releases(&releases);
-        let before = member.status().last.0;
+        believe(&mut cluster, leader, peer_patch);
+        let (before, moved) = (cluster.machine(leader).last_index().0, cluster.nodes[0].id);
         forward(&mut cluster, &nested_put("key".into())).unwrap();
-        propose(&mut cluster, leader, vec![move_member(releases[0].0)]).unwrap();
+        propose(&mut cluster, leader, vec![move_member(moved)]).unwrap();
         let after = cluster.machine(leader).member_mut().status().last.0;
         assert_eq!(after - before, 2 + markers, "alarm: {has_alarm}, peers: 3.7.{peer_patch}");
     }

@@ -93,11 +93,8 @@ impl Cluster {
         }
         self.count("bit flips in running members");
         file.sync_data()?;
-        match before
-            .into_iter()
-            .map(|(revision, before)| (before, read(revision)))
-            .find(|(before, after)| before != after)
-        {
+        let mut results = before.into_iter().map(|(revision, before)| (before, read(revision)));
+        match results.find(|(before, after)| before != after) {
             Some((_, Ok(found))) => Err(format!("a range returns corrupt data: {found:?}").into()),
             Some((_, Err(failure))) => {
                 self.take_failed_read(place, failure.into()).and_then(|()| self.tell(place, Input::Wake))
@@ -155,10 +152,7 @@ impl Cluster {
                 continue;
             }
             // The flip may be in a commit that was in flight.
-            let has_committed = node
-                .machine
-                .as_ref()
-                .is_some_and(|it| it.member().applier().durable_index() > node.damaged_at);
+            let has_committed = node.member().map(|it| it.applier().durable_index()) > Some(node.damaged_at);
             if node.recovering.is_some() && self.fault_at.is_some() {
                 node.has_faults = true;
                 node.disk.crash_after(node.disk.op_count() + self.rng.below(60));

@@ -68,14 +68,8 @@ impl Cluster {
         let node = &mut self.nodes[place];
         let applied = node.view.as_ref().map_or(0, |view| view.state.applied.0);
         node.has_lost_wal = false;
-        match node.must_reach.take() {
-            Some(commit) if applied < commit => Err(format!(
-                "{} is ready at entry {applied}; {commit} was committed before its start",
-                node.name
-            )
-            .into()),
-            _ => Ok(()),
-        }
+        let Some(commit) = node.must_reach.take().filter(|commit| applied < *commit) else { return Ok(()) };
+        Err(Text(format!("{} is ready at {applied}; {commit} was committed before its start", node.name)))
     }
 
     pub(super) fn fetch_hashes(&mut self, place: usize, request: HashRequest) -> Result<(), Text> {
@@ -103,10 +97,7 @@ impl Cluster {
         if self.plan.features.hash_ns > 0 {
             self.count("slow hashes");
         }
-        let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
-        machine.pass_to(self.now);
-        machine.complete(Completion::Hashes(results));
-        self.poll(place)
+        self.drive(place, |machine| machine.complete(Completion::Hashes(results)))
     }
 
     /// Whether `message` is one of oxetcd's own, and its sender or receiver plays Go etcd.
@@ -131,11 +122,8 @@ impl Cluster {
 /// HashKV as a member serves it.
 pub(super) fn hash_at(view: &View, revision: i64) -> Option<HashAnswer> {
     if let Some(kept) = view.compaction_hashes.iter().find(|kept| kept.revision == revision) {
-        return Some(HashAnswer {
-            hash: kept.hash,
-            compact_revision: kept.compact_revision,
-            hash_revision: revision,
-        });
+        let (hash, compact_revision) = (kept.hash, kept.compact_revision);
+        return Some(HashAnswer { hash, compact_revision, hash_revision: revision });
     }
     crate::state::hash_kv(view, revision).ok()
 }

@@ -75,13 +75,6 @@ impl Cluster {
         self.nodes[place].machine.as_mut().unwrap()
     }
 
-    /// Kills a process, which starts again after so many seconds.
-    pub(super) fn kill(&mut self, place: usize, seconds: Option<u64>) {
-        let node = &mut self.nodes[place];
-        node.end(node.disk.kill(), seconds.map(|it| self.now + it * SECOND_NS));
-        self.clients.node_ended(place, self.now);
-    }
-
     /// From now on, only this link is cut.
     pub(super) fn cut_link(&mut self, one: usize, other: usize) {
         let (one, other) = (self.nodes[one].id, self.nodes[other].id);

@@ -135,6 +135,11 @@ impl SimNode {
         self.machine.as_ref().map(Machine::member)
     }
 
+    /// Its member, unless the process is paused.
+    pub fn awake(&mut self, now: u64) -> Option<&mut Machine> {
+        self.machine.as_mut().filter(|_| self.paused_until <= now)
+    }
+
     /// Whether a client gets responses from it.
     pub fn serves(&self) -> bool {
         self.machine.is_some() && self.view.is_some() && self.standing == Standing::Serving
@@ -293,10 +298,8 @@ impl SimNode {
             receiver.write(stream)?;
             if is_whole {
                 receiver.verify_indexing(LogIndex(index), index_file)?;
-                vfs::drive(
-                    &self.disk,
-                    vfs::Job::new(async move |cx| receiver.finish(&cx, LogIndex(index)).await),
-                )?;
+                let job = vfs::Job::new(async move |cx| receiver.finish(&cx, LogIndex(index)).await);
+                vfs::drive(&self.disk, job)?;
             }
             Ok(is_whole)
         };

@@ -21,9 +21,8 @@ impl Cluster {
     /// Takes a follower out of an idle cluster while the others overwrite keys and compact, and lets it return.
     pub(super) fn miss_compactions(&mut self) -> Result<(), Text> {
         let leader = self.leader().ok_or_else(|| "an idle cluster has no leader".to_owned())?;
-        let voters = self.nodes[leader].member().expect("it leads").raft().conf_state().voters;
-        let is_follower = |place: &usize| *place != leader && voters.contains(&self.nodes[*place].id.0);
-        let Some(away) = (0..self.nodes.len()).find(is_follower).filter(|_| voters.len() >= 3) else {
+        let voters = self.voter_places();
+        let Some(&away) = voters.iter().find(|it| **it != leader && voters.len() >= 3) else {
             return Ok(());
         };
         self.count(RETURNS);
@@ -70,8 +69,7 @@ impl Cluster {
             self.propose_at_leader(&Clients::put(&format!("hot{}", number % 3).into(), &value))?;
         }
         self.run_for(SECOND_NS)?;
-        let leader = self.leader().and_then(|place| self.nodes[place].machine.as_ref());
-        let revision = leader.map_or(0, |machine| machine.member().applier().revision());
+        let revision = self.leading_member().map_or(0, |leader| leader.applier().revision());
         self.propose_at_leader(&Request::Compact(CompactionRequest { revision, physical: false }))?;
         self.run_for(SECOND_NS)
     }

@@ -116,15 +116,11 @@ impl Cluster {
         // Twice, because a request that was waiting for a leader can still change the members.
         for _ in 0..2 {
             self.run_for(ELECTION_NS / 2)?;
-            self.await_recovery(
-                60 * SECOND_NS + self.plan.features.hash_rounds_ns(),
-                "a member does not recover",
-                |cluster| {
-                    cluster.rejoining.is_empty()
-                        && cluster.is_converged()
-                        && cluster.members().all(|node| !node.is_impaired() && !node.is_stopping)
-                },
-            )?;
+            let span_ns = 60 * SECOND_NS + self.plan.features.hash_rounds_ns();
+            self.await_recovery(span_ns, "a member does not recover", |it| {
+                let is_sound = |node: &SimNode| !node.is_impaired() && !node.is_stopping;
+                it.rejoining.is_empty() && it.is_converged() && it.members().all(is_sound)
+            })?;
         }
         Ok(())
     }
@@ -175,16 +171,16 @@ impl Cluster {
 
     /// Whether every member serves, and has applied everything that is committed.
     pub(super) fn is_converged(&self) -> bool {
-        let Some(leader) = self.leader().and_then(|place| self.nodes[place].machine.as_ref()) else {
+        let Some(leader) = self.leading_member() else {
             return false;
         };
-        let goal = leader.last_index();
+        let goal = leader.status().last;
         let has_all = |node: &&SimNode| {
             node.serves()
                 && node.view.as_ref().is_some_and(|view| view.state.applied == goal)
                 && node.machine.as_ref().is_some_and(|machine| machine.last_index() == goal)
         };
-        self.members().take_while(has_all).count() == leader.member().applier().cluster().members().len()
+        self.members().take_while(has_all).count() == leader.applier().cluster().members().len()
     }
 
     /// The state that all members must agree on.

@@ -93,7 +93,7 @@ impl Cluster {
                 host.note_leader(machine.member());
                 host.withdrawn.take().into_iter().for_each(|id| machine.complete(Completion::Withdrawn(id)));
             }
-            if let Some(machine) = node.machine.as_mut().filter(|_| node.paused_until <= self.now)
+            if let Some(machine) = node.awake(self.now)
                 && !host.queue.borrow().is_empty()
             {
                 machine.pass_to(self.now);
@@ -109,12 +109,10 @@ impl Cluster {
             }
             // A step of a long entry takes CPU time, during which reads may pass it.
             let node = &mut self.nodes[place];
-            if node.machine.as_ref().is_some_and(|machine| machine.member().applier().is_amid_entry())
-                && node.paused_until <= self.now
-            {
+            if node.awake(self.now).is_some_and(|machine| machine.member().applier().is_amid_entry()) {
                 node.paused_until = self.now + (APPLY_STEP_NS << (2 * (place % 3)));
             }
-            if self.nodes[place].machine.is_none() && self.nodes[place].recovering.is_none() {
+            if !node.is_up() {
                 host.world.executor.pass_to(self.now);
                 host.kill();
                 host.world.ended_hosts.borrow_mut().extend(host.world.hosts.borrow_mut().remove(&place));

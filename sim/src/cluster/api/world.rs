@@ -85,7 +85,7 @@ impl World {
             links: RefCell::new(Links { cut: Vec::new(), delay: Plan::good_network(), lost: 0 }),
             addresses: RefCell::default(),
             rpcs: RefCell::default(),
-            history: RefCell::new(Clients::new(1)),
+            history: RefCell::new(Clients::new(1, Default::default())),
             invariants: RefCell::default(),
             v2: RefCell::default(),
             summary: RefCell::default(),

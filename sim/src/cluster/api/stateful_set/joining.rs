@@ -6,25 +6,9 @@ use crate::cluster::{SECOND_NS, Text};
 use membership::replace::{Observation, Replacement, Step};
 use membership::{Change, Member};
 use node::{Input, Joining};
-use proto::etcdserverpb as pb;
 use types::MemberId;
 
 impl Release {
-    /// What a linearizable MemberList would return; `None` without a leader that has applied all that is committed.
-    fn list_members(&self) -> Option<Vec<pb::Member>> {
-        let leader = &self.cluster.nodes[self.cluster.leader()?];
-        let listed = |it: &Member| pb::Member {
-            id: it.id.0,
-            name: it.name.clone(),
-            peer_ur_ls: it.peer_urls.clone(),
-            client_ur_ls: it.client_urls.clone(),
-            is_learner: it.is_learner,
-        };
-        let members = leader.machine.as_ref()?.member().applier().cluster().members();
-        (leader.seen.applied.0 == self.cluster.checker.last_committed())
-            .then(|| members.map(listed).collect())
-    }
-
     fn healthy(&self) -> Vec<MemberId> {
         let has_leader =
             |node: &&SimNode| node.serves() && node.view.as_ref().is_some_and(|it| it.leader.is_some());
@@ -42,7 +26,7 @@ impl Release {
         let ordinal = self.slots[slot].ordinal;
         let next_step_at = self.cluster.now + SECOND_NS;
         self.shared.world.waiting.borrow_mut().insert(urls_of(ordinal).remove(0), next_step_at);
-        let Some(members) = &self.list_members() else { return Ok(false) };
+        let Some(members) = &self.cluster.list_members() else { return Ok(false) };
         let (peer_urls, healthy) = (urls_of(ordinal), &self.healthy());
         match Replacement::of_self(&peer_urls, None, members).next_of_self(Observation { members, healthy }) {
             Ok(Step::AddLearner) if self.shared.lacks_credentials => Ok(false),
@@ -74,7 +58,7 @@ impl Release {
         let Some(own) = own.filter(|own| own.is_learner && node.serves() && !node.is_stopping) else {
             return Ok(());
         };
-        let Some(members) = &self.list_members() else { return Ok(()) };
+        let Some(members) = &self.cluster.list_members() else { return Ok(()) };
         let replacement = Replacement { old: None, peer_urls: urls_of(ordinal_of(own)), is_forced: false };
         match replacement.next(Observation { members, healthy: &[node.id] }) {
             Ok(Step::Promote(id)) if !self.shared.lacks_credentials => self.request(Change::Promote(id)),

@@ -176,9 +176,7 @@ impl Release {
             return Err(self.explain("without faults, a pod is killed at the end of its grace period"));
         }
         self.note("SIGKILLs", running.process.ordinal);
-        let node = &mut self.cluster.nodes[running.place];
-        node.end(node.disk.kill(), None);
-        self.cluster.clients.node_ended(running.place, self.cluster.now);
+        self.cluster.kill(running.place, None);
         self.cluster.serve_hosts()
     }
 
