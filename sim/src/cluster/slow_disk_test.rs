@@ -137,8 +137,9 @@ fn a_leader_stays_while_no_quorum_has_better_disks() {
 
 #[test]
 fn a_slow_or_hung_leader_stays_if_its_followers_cannot_reach_each_other() {
-    for fsync_ns in [300 * MS, 1000 * SECOND_NS] {
+    for (fsync_ns, go_members) in [(300 * MS, 0), (1000 * SECOND_NS, 0), (2300 * MS, 2)] {
         let (mut cluster, leader) = calm();
+        (1..=go_members).for_each(|step| swap_to_go(&mut cluster, (leader + step) % 3));
         cluster.cut_link((leader + 1) % 3, (leader + 2) % 3);
         run(&mut cluster, 2);
         slow(&mut cluster, leader, fsync_ns);

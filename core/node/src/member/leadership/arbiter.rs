@@ -19,9 +19,9 @@ pub(crate) const LAG_ENTRIES_MAX: u64 = 1000;
 pub(crate) enum Motive<'a> {
     /// The leader stops, was removed, or must replace its backend.
     Leaving,
-    /// Entry after entry was committed long before the leader's WAL had it; this is the last.
+    /// The leader's WAL trails the commits, entry after entry or for election timeouts; this is the last such entry.
     SlowDisk(LogIndex),
-    /// This entry was committed election timeouts ago, and the leader's WAL still lacks it.
+    /// This entry is committed, and the leader's WAL fsync has taken longer than a request may.
     HungDisk(LogIndex),
     /// The leader cannot get `entry` committed or applied. If that `is_overdue`, its client has timed out.
     /// `is_hung` says whether the leader's WAL fsync hangs.

@@ -73,7 +73,8 @@ impl SlowDisk {
         let stall = self.measure_stall(replica, &status, now);
         let stalled_ns = stall.map_or(0, |(_, age)| age);
         // While the others do not commit either, their disks are no better than this one.
-        let lag = self.measure_lag(replica, &status, now).filter(|(_, lag)| *lag >= SLOW_FACTOR * stalled_ns);
+        let lag = self.measure_lag(replica, &status, fsync_ns >= REQUEST_NS + hung_ns, now);
+        let lag = lag.filter(|(_, lag)| *lag >= SLOW_FACTOR * stalled_ns);
         let finding = match (lag, stall) {
             (Some(finding), _) => Some(finding),
             (None, Some((entry, age))) if self.has_alternative(replica, age) && age >= hung_ns => {
@@ -147,11 +148,13 @@ impl SlowDisk {
         entry.alternative_ns.is_some_and(|since| age >= SLOW_FACTOR * since)
     }
 
-    /// The finding that the others commit without this disk, and by how much it trails them.
+    /// The finding that the others commit without this disk, and by how much it trails them. The fsync in flight `is_overdue` if it
+    /// has outlasted the request timeout.
     fn measure_lag(
         &mut self,
         replica: &Replica,
         status: &Status,
+        is_overdue: bool,
         now: u64,
     ) -> Option<(Motive<'static>, u64)> {
         let durable = replica.raft.durable_index();
@@ -166,7 +169,9 @@ impl SlowDisk {
         if durable < index {
             // The others may have hung too when this entry was appended, and have recovered since.
             let is_outpaced = || age / SLOW_FACTOR >= replica.ack_times.quorum_ns(&replica.voters());
-            return (self.is_hung && (is_slow || is_outpaced())).then_some((Motive::HungDisk(index), age));
+            // Until then a Go leader serves, even if its followers cannot reach each other. So no unknown link is risked.
+            let motive = if is_overdue { Motive::HungDisk(index) } else { Motive::SlowDisk(index) };
+            return (self.is_hung && (is_slow || is_outpaced())).then_some((motive, age));
         }
         self.sample = None;
         self.streak = self.streak.or(Some((appended_at, 0))).filter(|_| is_slow);
