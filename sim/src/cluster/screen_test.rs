@@ -57,15 +57,22 @@ fn a_deposed_leader_that_wakes_up_does_not_fence_a_starting_member() {
 
 #[test]
 fn a_deposed_leader_that_only_a_wiped_member_follows_steps_down() {
-    let (mut cluster, old) = calm();
-    let [wiped, starting] = [1, 2].map(|step| (old + step) % 3);
-    cluster.nodes[old].paused_until = u64::MAX;
-    cluster.cut = [wiped, starting].map(|place| (cluster.nodes[place].id, cluster.nodes[old].id)).into();
-    run(&mut cluster, 5);
-    cluster.empty(wiped, 0);
-    cluster.kill(starting, Some(1));
-    (cluster.cut, cluster.nodes[old].paused_until) = (Vec::new(), 0);
-    cluster.expect(15 * SECOND_NS, "no recovery", Cluster::is_converged).unwrap();
+    for is_cut in [false, true] {
+        let (mut cluster, old) = calm();
+        let [wiped, starting] = [1, 2].map(|step| (old + step) % 3);
+        cluster.nodes[old].paused_until = u64::MAX;
+        cluster.cut = [wiped, starting].map(|place| (cluster.nodes[place].id, cluster.nodes[old].id)).into();
+        run(&mut cluster, 5);
+        cluster.empty(wiped, 0);
+        cluster.kill(starting, Some(1));
+        (cluster.cut, cluster.nodes[old].paused_until) = (Vec::new(), 0);
+        if is_cut {
+            cluster.cut_link(wiped, starting);
+        }
+        cluster.expect(15 * SECOND_NS, "no service", |it| it.nodes[starting].serves()).unwrap();
+        cluster.cut.clear();
+        cluster.expect(10 * SECOND_NS, "no recovery", Cluster::is_converged).unwrap();
+    }
 }
 
 #[test]

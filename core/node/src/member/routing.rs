@@ -98,6 +98,7 @@ impl Member {
             return self.proposals.take_from_peer(replica, message);
         }
         self.ticker.observe(replica, &message);
+        arbiter::yield_if_superseded(replica, &message);
         if self.lost_log.as_mut().is_none_or(|lost_log| lost_log.screen(replica, &message)) {
             replica.step(message);
         }

@@ -7,6 +7,7 @@
 use crate::member::leadership::handover;
 use crate::member::peers::Link;
 use crate::member::replica::Replica;
+use proto::raftpb::{Message, MessageType};
 use raft::{Progress, ProgressState, Role};
 use std::cmp::Reverse;
 use types::{LogIndex, MemberId};
@@ -96,6 +97,19 @@ pub(crate) fn follow_supervisor(replica: &mut Replica) {
         replica.raft.step_down();
     } else if replica.raft.is_sole_voter() && replica.raft.status().role == Role::Follower {
         replica.raft.campaign();
+    }
+}
+
+/// Steps down if a vote request shows that a later term has had a leader, while a voter recovers its Raft log.
+///
+/// Usually CheckQuorum ends such a leadership. But the recovering voter has forgotten that term and keeps responding, and
+/// members that are starting only challenge a superseded leader.
+pub(crate) fn yield_if_superseded(replica: &mut Replica, message: &Message) {
+    if matches!(message.r#type(), MessageType::MsgVote | MessageType::MsgPreVote)
+        && message.log_term > replica.raft.status().term.0
+        && replica.cluster().voters().any(|voter| replica.peers.is_recovering(voter.id))
+    {
+        replica.raft.step_down();
     }
 }
 
