@@ -28,8 +28,10 @@ impl Cluster {
                 Action::Recover(kind) => {
                     self.summary.installs += u64::from(kind == Recovery::Install);
                     let node = &mut self.nodes[place];
-                    // An injected read error counts as a bad sector.
-                    node.is_damaged |= kind == Recovery::Repair && node.has_faults;
+                    if kind == Recovery::Repair {
+                        // An injected read error counts as a bad sector. A backend that is rebuilt from the WAL begins empty.
+                        (node.is_damaged, node.stopped_at.0) = (node.is_damaged || node.has_faults, 0);
+                    }
                     *runtime = recover(&node.disk, *runtime, now, node.wall_ms(&self.shape, now));
                 }
                 Action::Booted(writer, info) => {
