@@ -175,7 +175,12 @@ impl Cluster {
         if !self.reaches(5 * SECOND_NS, is_settled)? {
             let is_safe =
                 self.nodes.iter().all(|it| it.is_silent || !it.is_up() || it.standing != Standing::Starting);
-            self.excuse = (is_safe && self.oracle().is_undecidable).then_some(crate::excuses::GO_DECIDES);
+            let compacted = |it: &SimNode| Some(it.view.as_ref()?.state.store.compact_revision());
+            let of_go = self.nodes.iter().find(|it| it.is_silent && it.serves()).and_then(compacted);
+            let mut stuck = self.nodes.iter().filter(|it| it.machine.is_some() && !it.serves()).peekable();
+            let is_incomparable = stuck.peek().is_some() && stuck.all(|it| compacted(it) < of_go);
+            let is_undecidable = is_incomparable || self.oracle().is_undecidable;
+            self.excuse = (is_safe && is_undecidable).then_some(crate::excuses::GO_DECIDES);
             return Err(self.explain("the members are neither in one history nor fenced"));
         }
         let before = self.oracle().acknowledged;
