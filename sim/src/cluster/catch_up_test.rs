@@ -185,3 +185,16 @@ fn an_entry_follows_a_snapshot_in_an_idle_cluster() {
     assert!(cluster.summary.snapshots > 0 && cluster.is_converged());
     assert!(last(&cluster, away) > before, "Go etcd would reject every proposal");
 }
+
+#[test]
+fn a_snapshot_replaces_a_backend_that_has_rotted_unnoticed() {
+    let (mut cluster, [_, away, _]) = grown(None);
+    cluster.partition(away, [8, 8]).unwrap();
+    run(&mut cluster, 20);
+    let (node, path) = (&mut cluster.nodes[away], super::sim_node::snap_dir().join("db"));
+    // Only a boot reads the meta pages.
+    vfs::Disk::open(&node.disk, &path, vfs::OpenMode::ReadWrite).unwrap().write_at(0, &[7; 8192]).unwrap();
+    (node.is_damaged, cluster.cut) = (true, Vec::new());
+    idle(&mut cluster, 10);
+    assert!(cluster.is_converged() && !cluster.nodes[away].is_damaged);
+}

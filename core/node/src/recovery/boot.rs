@@ -344,12 +344,22 @@ pub(crate) async fn renew_as(
     carry_over: CarryOver,
     newcomer: Newcomer<'_>,
 ) -> Result<Booted, BootError> {
-    let demands = BootLimits { hold: config.hold.filter(|_| carry_over.is_first), ..BootLimits::of(&config) };
-    let config =
-        BootConfig { forces_new_cluster: config.forces_new_cluster && carry_over.is_first, ..config };
-    let mut booted = open(cx, disk, &config, &demands, newcomer).await?;
+    let mut booted = open_again(cx, disk, config, carry_over.is_first, newcomer).await?;
     booted.member.inherit(carry_over);
     Ok(booted)
+}
+
+/// [`renew_as`] for a caller that still needs its [`CarryOver`] if the boot fails.
+pub(crate) async fn open_again(
+    cx: &Cx,
+    disk: Arc<dyn Disk>,
+    config: BootConfig,
+    is_first: bool,
+    newcomer: Newcomer<'_>,
+) -> Result<Booted, Unbootable> {
+    let demands = BootLimits { hold: config.hold.filter(|_| is_first), ..BootLimits::of(&config) };
+    let config = BootConfig { forces_new_cluster: config.forces_new_cluster && is_first, ..config };
+    open(cx, disk, &config, &demands, newcomer).await
 }
 
 async fn open(

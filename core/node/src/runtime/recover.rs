@@ -4,11 +4,12 @@ use super::{End, Next, RepairSource, Repairing, Runtime, RuntimeEvent, State};
 use crate::member::carry_over::CarryOver;
 use crate::member::io::{Input, Output};
 use crate::recovery::boot::history;
-use crate::recovery::boot::{BootConfig, BootError, Newcomer, renew_as};
+use crate::recovery::boot::{BootConfig, BootError, Newcomer, open_again, renew_as};
 use crate::recovery::database::index_file;
 use crate::recovery::fence::fence_review::Outcome;
 use crate::recovery::paths::Paths;
 use crate::recovery::repair::{Repair, RepairEvent, RepairStep};
+use crate::recovery::start::{Directory, Unbootable};
 use crate::recovery::wal_loss::loss_record::LossRecord;
 use crate::recovery::wal_loss::lost_wal::{self, Fence, Finding};
 use std::time::Duration;
@@ -30,20 +31,14 @@ impl Runtime {
 
     async fn step(&mut self, cx: &Cx, now: u64) -> Result<(), BootError> {
         match std::mem::replace(&mut self.state, State::Ended) {
-            State::Closing(member, Next::Install) => self.boot_again(cx, member.into_carry_over()).await?,
+            State::Closing(member, Next::Install) => self.install(cx, member.into_carry_over()).await?,
             State::Closing(member, Next::Base(base)) => {
                 let carry_over = member.into_carry_over();
                 base.install(cx, &self.disk, &self.config).await?;
                 self.boot_again(cx, carry_over).await?;
             }
             State::Closing(member, Next::Repair(cause)) => {
-                let carry_over = member.into_carry_over();
-                // Without the index file, a restart during the repair reads every page and detects the corruption again.
-                index_file::forget(&*self.disk, &paths(&self.config));
-                // `--force-new-cluster` counts only at the start of the process.
-                let config = BootConfig { forces_new_cluster: false, ..self.config.clone() };
-                let repair = Repair::open(cx, self.disk.clone(), config, &cause).await?;
-                self.begin_repair(carry_over, repair, cause, true)?;
+                self.open_repair(cx, member.into_carry_over(), cause).await?;
             }
             State::Closing(member, Next::PeersState(index)) => {
                 let carry_over = member.into_carry_over();
@@ -82,6 +77,35 @@ impl Runtime {
             state @ (State::Running(_) | State::Ended) => self.state = state,
         }
         Ok(())
+    }
+
+    /// Boots from the received snapshot. That reads the old backend too, and may be the first to find either corrupt.
+    async fn install(&mut self, cx: &Cx, carry_over: CarryOver) -> Result<(), BootError> {
+        match open_again(cx, self.disk.clone(), self.config.clone(), false, Newcomer::Plain).await {
+            Ok(mut booted) => {
+                booted.member.inherit(carry_over);
+                self.begin(booted, false)
+            }
+            Err(Unbootable { directory: Directory::BackendLost, error }) => {
+                self.withdraw(&error);
+                self.open_repair(cx, carry_over, error).await
+            }
+            Err(rejection) => Err(rejection.into()),
+        }
+    }
+
+    async fn open_repair(
+        &mut self,
+        cx: &Cx,
+        carry_over: CarryOver,
+        cause: BootError,
+    ) -> Result<(), BootError> {
+        // Without the index file, a restart during the repair reads every page and detects the corruption again.
+        index_file::forget(&*self.disk, &paths(&self.config));
+        // `--force-new-cluster` counts only at the start of the process.
+        let config = BootConfig { forces_new_cluster: false, ..self.config.clone() };
+        let repair = Repair::open(cx, self.disk.clone(), config, &cause).await?;
+        self.begin_repair(carry_over, repair, cause, true)
     }
 
     async fn boot_again(&mut self, cx: &Cx, carry_over: CarryOver) -> Result<(), BootError> {
