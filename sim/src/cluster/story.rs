@@ -116,7 +116,9 @@ impl Cluster {
         // Twice, because a request that was waiting for a leader can still change the members.
         for _ in 0..2 {
             self.run_for(ELECTION_NS / 2)?;
-            let span_ns = 60 * SECOND_NS + self.plan.features.hash_rounds_ns();
+            // A successor starts only once the others serve.
+            let starts = 1 + self.rejoining.len() as u64;
+            let span_ns = 60 * SECOND_NS + starts * self.plan.features.hash_rounds_ns();
             self.await_recovery(span_ns, "a member does not recover", |it| {
                 let is_sound = |node: &SimNode| !node.is_impaired() && !node.is_stopping;
                 it.rejoining.is_empty() && it.is_converged() && it.members().all(is_sound)

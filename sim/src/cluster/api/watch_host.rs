@@ -67,6 +67,7 @@ impl WatchHost for SimHost {
             Activity::Counts(counts) => self.watching.watchers.set(counts.watchers),
             // The scrub has met an I/O error, so the member ends its streams and repairs itself.
             Activity::Unreadable(error) if self.is_injected(error) => {
+                self.watching.watchers.set(0);
                 self.watching.failed.set(usize::MAX);
             }
             Activity::Unreadable(error) => self.world.violate(format!("the history is unreadable: {error}")),
