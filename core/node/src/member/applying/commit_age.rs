@@ -32,8 +32,8 @@ impl CommitAge {
 
     /// Call it before Raft's messages are taken.
     pub fn probe(&mut self, replica: &mut Replica, now: u64) {
-        // Nothing is committed without a sole voter.
-        if replica.raft.is_sole_voter() {
+        // Nothing is committed without a sole voter, but a learner may show an entry long before that has applied it.
+        if replica.raft.is_sole_voter() && replica.cluster().members().len() == 1 {
             (self.current_at, self.next) = (Some(now), None);
             return;
         }
