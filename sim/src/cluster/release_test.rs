@@ -110,18 +110,19 @@ fn members_take_the_state_of_the_one_that_has_decided_an_unmarked_entry() {
 /// etcd's own tools, such as the WAL reader of its robustness suite, fail on an entry that Go etcd never writes.
 #[test]
 fn a_leader_appends_a_marker_only_where_the_releases_can_matter() {
-    for (has_alarm, peer_patch, markers) in [(false, 5, 0), (true, 5, 1), (false, 0, 1)] {
+    for (alarm_age, peer_patch, markers) in [(None, 5, 0), (Some(1), 5, 1), (Some(0), 5, 1), (None, 0, 1)] {
         let (mut cluster, leader) = calm();
         cluster.stop_load();
-        if has_alarm {
-            forward(&mut cluster, &raise_alarm()).unwrap();
-        }
         run(&mut cluster, 1);
+        if let Some(seconds) = alarm_age {
+            forward(&mut cluster, &raise_alarm()).unwrap();
+            run(&mut cluster, seconds);
+        }
         believe(&mut cluster, leader, peer_patch);
         let (before, moved) = (cluster.machine(leader).last_index().0, cluster.nodes[0].id);
         forward(&mut cluster, &nested_put("key".into())).unwrap();
         propose(&mut cluster, leader, vec![move_member(moved)]).unwrap();
         let after = cluster.machine(leader).member_mut().status().last.0;
-        assert_eq!(after - before, 2 + markers, "alarm: {has_alarm}, peers: 3.7.{peer_patch}");
+        assert_eq!(after - before, 2 + markers, "alarm: {alarm_age:?}, peers: 3.7.{peer_patch}");
     }
 }

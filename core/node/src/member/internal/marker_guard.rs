@@ -7,6 +7,9 @@ use crate::member::io::Failure;
 use crate::member::replica::Replica;
 use apply::MarkerSpan;
 use membership::PeerRelease;
+use prost::Message;
+use proto::etcdserverpb::InternalRaftRequest;
+use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::raftpb::EntryType;
 use raft::Role;
 use types::{LogIndex, MemberId, Term};
@@ -18,6 +21,8 @@ pub(crate) struct MarkerGuard {
     /// The term that `span` is of.
     term: Term,
     span: MarkerSpan,
+    /// Until this entry is applied, an alarm may be pending that the state does not show.
+    alarm_until: LogIndex,
 }
 
 impl MarkerGuard {
@@ -53,9 +58,13 @@ impl Replica {
         } else if is_new_term || applied == status.last {
             guard.span = MarkerSpan::default();
         }
+        if entries.clone().any(|(kind, data)| kind == EntryType::EntryNormal && raises_alarm(data)) {
+            // A marker may come first.
+            guard.alarm_until = LogIndex(status.last.0 + 1 + entries.clone().count() as u64);
+        }
         let peers = guard.releases.iter().map(|(_, release)| *release);
         if entries.clone().any(|(kind, data)| guard.span.needs_marker_before(kind, data))
-            && self.apply.applier().may_need_markers(peers)
+            && (applied < guard.alarm_until || self.apply.applier().may_need_markers(peers))
         {
             let marker = apply::release_marker(
                 LogIndex(applied.0 + 1),
@@ -68,4 +77,12 @@ impl Replica {
         entries.for_each(|(kind, data)| self.marker_guard.span.push(kind, data));
         Ok(())
     }
+}
+
+/// The first byte of an alarm request.
+const ALARM_TAG: u8 = 10 << 3 | 2;
+
+fn raises_alarm(data: &[u8]) -> bool {
+    let alarm = || InternalRaftRequest::decode(data).ok()?.alarm;
+    data.first() == Some(&ALARM_TAG) && alarm().is_some_and(|it| it.action() == AlarmAction::Activate)
 }
