@@ -213,6 +213,7 @@ impl Archiver {
                     notes.push(Note::Contains { timeline: *name, index: old.end.link.index });
                 }
             }
+            notes.extend(self.note_on_abandoned(head)?);
         }
         if !names.iter().any(|name| Some(*name) == self.origin.map(|it| it.timeline))
             && let Some(lost) = self.origin.filter(|it| self.is_own(it) && it.timeline > head.name)
@@ -234,6 +235,16 @@ impl Archiver {
         host.record(Event::TimelineFound(head.name, head.end));
         self.follow(head.name, host);
         self.send_notes(host)
+    }
+
+    /// A member that was sent a snapshot may begin a timeline, and then find that its peers still write the older `head`. If its own
+    /// has no request yet, no log shows that the two are one history.
+    fn note_on_abandoned(&self, head: Head) -> StoreResult<Option<Note>> {
+        let Some(own) = self.origin.filter(|it| self.is_own(it) && it.timeline > head.name) else {
+            return Ok(None);
+        };
+        let end = Head::list(&*self.store, own.timeline)?.map(|it| it.end.link).filter(|end| end.hash == 0);
+        Ok(end.map(|end| Note::Contains { timeline: own.timeline, index: end.index }))
     }
 
     fn follow(&mut self, timeline: TimelineName, host: &dyn Host) {

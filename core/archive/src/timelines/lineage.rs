@@ -80,10 +80,13 @@ pub(crate) fn is_after_outage(new: &History, old: &History) -> bool {
 }
 
 fn direct(new: &History, old: &History) -> Descent {
-    if new.name() <= old.name() {
-        return Descent::None;
-    }
     let (end, mut ended_at) = (old.end().link.index, None::<u64>);
+    if new.name() <= old.name() {
+        // A member may have begun `old` needlessly, and then found that its cluster still writes `new`.
+        let has_returned =
+            old.end().link.hash == 0 && new.notes.has(Note::Contains { timeline: old.name(), index: end });
+        return if has_returned && new.end().link.index >= end { Descent::Contains } else { Descent::None };
+    }
     for note in &new.notes.0 {
         match *note {
             Note::Contains { timeline, index }
