@@ -285,7 +285,7 @@ impl Archive {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::script::{calm, new_learner, run, steady};
+    use crate::cluster::script::{calm, run, voter_and_learner};
 
     /// Gives the member at `place` a store of its own, as if its peers were Go etcd.
     fn archive_alone(cluster: &mut Cluster, place: usize) -> Arc<Objects> {
@@ -317,27 +317,17 @@ mod tests {
 
     #[test]
     fn the_learner_of_a_sole_voter_does_not_date_what_it_missed_in_a_freeze() {
-        let (calm, _) = calm();
-        let mut cluster = Cluster::with_plan(1, calm.rng, crate::cluster::Plan { members: 1, ..calm.plan });
-        let add = new_learner(2, "http://m2:2380");
-        cluster.begin_calmly().and_then(|()| cluster.request_change(0, add)).unwrap();
-        run(&mut cluster, 1);
-        cluster.follow_membership();
-        run(&mut cluster, 5);
-        check_dating(cluster, 1, |cluster, place| {
+        check_dating(voter_and_learner(|_| {}), 1, |cluster, place| {
             cluster.nodes[place].paused_until = cluster.now + 4 * SECOND_NS
         });
     }
 
     #[test]
     fn a_sole_voter_knows_that_its_learner_is_ahead() {
-        let (mut cluster, _) = steady(|plan| {
-            (plan.members, plan.features.archives) = (1, true);
+        let mut cluster = voter_and_learner(|plan| {
+            (plan.features.archives, plan.freezes) = (true, true);
             (plan.flags.limits.bytes_soft, plan.flags.limits.bytes_hard) = (256, 256);
         });
-        cluster.request_change(0, new_learner(2, "http://m2:2380")).unwrap();
-        (cluster.is_tended, cluster.plan.freezes) = (true, true);
-        run(&mut cluster, 5);
         let (mut pace, before) = (cluster.pace, cluster.machine(0).member().late_until());
         (pace.backend_sync.min_ns, pace.backend_sync.max_ns) = (2 * SECOND_NS, 2 * SECOND_NS);
         cluster.machine(0).set_pace(pace);

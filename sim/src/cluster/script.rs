@@ -36,6 +36,18 @@ pub(super) fn steady(adjust: impl FnOnce(&mut Plan)) -> (Cluster, usize) {
     (cluster, leader)
 }
 
+pub(super) fn voter_and_learner(adjust: fn(&mut Plan)) -> Cluster {
+    let (mut cluster, _) = steady(|plan| {
+        plan.members = 1;
+        adjust(plan);
+    });
+    cluster.request_change(0, new_learner(2, "http://m2:2380")).unwrap();
+    run(&mut cluster, 1);
+    cluster.follow_membership();
+    run(&mut cluster, 5);
+    cluster
+}
+
 /// Returns the requests that got a response.
 pub(super) fn run(cluster: &mut Cluster, seconds: u64) -> u64 {
     let before = cluster.clients.answered;

@@ -212,7 +212,7 @@ fn write_cluster_event(own: MemberId, event: Event) {
         Event::RecoveryTransfer { to } => info!(
             "local-member-id" = %own,
             "transferee-member-id" = %to,
-            "asking for a leadership transfer: this leader does not resend the entries that this member has lost"
+            "asking for a leadership transfer or a new term: this leader does not resend the entries that this member has lost"
         ),
         Event::PriorityTransferPostponed(remaining) => info!(
             "local-member-id" = %own,

@@ -1,6 +1,6 @@
 //! A lost disk meets a membership change or a Go leader, in whole members. `tests/model` searches the same situations in Raft alone.
 
-use crate::cluster::script::{new_learner, run, scripted};
+use crate::cluster::script::{new_learner, run, scripted, voter_and_learner};
 use crate::cluster::{Cluster, SECOND_NS};
 use membership::Change;
 use node::Input;
@@ -85,11 +85,13 @@ fn a_removal_that_leaves_no_quorum_to_recover_from_is_rejected() {
 
 #[test]
 fn a_go_leader_is_asked_for_a_new_term() {
-    let mut cluster = calm(3, true);
-    cluster.empty(1, 0);
-    run(&mut cluster, 6);
-    assert!(cluster.counts.contains_key("new terms for a lost log"));
-    assert_recovers(cluster, 3);
+    let sole = voter_and_learner(|plan| plan.features.has_silent_member = true);
+    for (mut cluster, members) in [(calm(3, true), 3), (sole, 2)] {
+        cluster.empty(1, 0);
+        run(&mut cluster, 6);
+        assert!(cluster.counts.contains_key("new terms for a lost log"));
+        assert_recovers(cluster, members);
+    }
 }
 
 #[test]

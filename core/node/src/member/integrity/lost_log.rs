@@ -141,13 +141,20 @@ impl LostLog {
         let candidates: Vec<_> = connected.filter(is_candidate).collect();
         let pause_ns =
             (RETRY_ELECTIONS * replica.settings.timing.election_ns()) << self.transfers.min(DOUBLINGS_MAX);
-        if !candidates.is_empty() && replica.timers.restart_if_due(Timer::RecoveryTransfer, now, pause_ns) {
-            let next = candidates[self.transfers as usize % candidates.len()];
-            self.transfers = self.transfers.wrapping_add(1);
-            if let Some(to) = arbiter::transfer(replica, Motive::NeedsNewTerm(next)) {
-                replica.events.push(Event::RecoveryTransfer { to });
-            }
+        let is_sole_voter = voters_in(&self.loss.members).iter().eq([leader]);
+        let has_means = is_sole_voter || !candidates.is_empty();
+        if !has_means || !replica.timers.restart_if_due(Timer::RecoveryTransfer, now, pause_ns) {
+            return;
         }
+        let turn = self.transfers as usize;
+        self.transfers = self.transfers.wrapping_add(1);
+        let to = if is_sole_voter {
+            arbiter::renew_term_of(replica, leader);
+            Some(leader)
+        } else {
+            arbiter::transfer(replica, Motive::NeedsNewTerm(candidates[turn % candidates.len()]))
+        };
+        to.into_iter().for_each(|to| replica.events.push(Event::RecoveryTransfer { to }));
     }
 
     /// A voter that is merely down may return, so only those count that have reported the loss of their log. A report holds

@@ -4,6 +4,7 @@
 //! A member that the leader cannot reach serves no client. So a transfer that is optional needs a target that reaches every
 //! voter that the present leader reaches.
 
+use crate::member::io::Output;
 use crate::member::leadership::handover;
 use crate::member::peers::Link;
 use crate::member::replica::Replica;
@@ -98,6 +99,14 @@ pub(crate) fn follow_supervisor(replica: &mut Replica) {
     } else if replica.raft.is_sole_voter() && replica.raft.status().role == Role::Follower {
         replica.raft.campaign();
     }
+}
+
+/// [`Motive::NeedsNewTerm`] for a sole voter, which has nobody to transfer to. A rejection from a later term makes it elect itself again.
+pub(crate) fn renew_term_of(replica: &mut Replica, leader: MemberId) {
+    let (from, term) = (replica.settings.own.0, replica.raft.status().term.0.saturating_add(1));
+    let r#type = MessageType::MsgAppResp.into();
+    let rejection = Message { r#type, from, to: leader.0, term, reject: true, ..Message::default() };
+    replica.outbox.push(Output::Send(vec![rejection]));
 }
 
 /// Steps down if a vote request shows that a later term has had a leader, while a voter recovers its Raft log.
