@@ -102,8 +102,13 @@ impl Checker {
             let (term, index) =
                 (node.seen.led.unwrap_or_default().0, status.commit.max(node.seen.term_start).0);
             let has_it = |voter: MemberId| self.ledger.acknowledged.get(&(term, voter.0)) >= Some(&index);
+            // One of two voters commits an inherited promotion with the learner whose vote it has (decision 27).
+            let mut electors = self.ledger.votes.range((term, id.0, 0)..=(term, id.0, u64::MAX));
+            let promotes = index == node.seen.term_start.0
+                && node.seen.voters.len() == 2
+                && electors.any(|it| raft.conf_state().learners.contains(&it.2) && has_it(MemberId(it.2)));
             let is_stored = is_quorum(&has_it)
-                || is_quorum(&|voter| voter == id || has_it(voter))
+                || (promotes || is_quorum(&|voter| voter == id || has_it(voter)))
                     && node.durable.shows(&node.disk, |wal| wal.holds(index, Some(term)));
             if !is_stored {
                 return Err(format!(

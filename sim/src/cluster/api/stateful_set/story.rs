@@ -228,7 +228,10 @@ impl Release {
         while let Some(needed) = self.await_rest()? {
             let unexplained = || self.explain("the pods are too few for a quorum, and no fault explains it");
             let cause = self.episode.cause.ok_or_else(unexplained)?;
-            if self.replicas_for_quorum() <= self.shared.replicas.get() {
+            // Only an absent pod may know that the last change is committed.
+            let is_known =
+                self.cluster.nodes.iter().any(|it| it.is_up() && it.seen.voters == self.cluster.voters());
+            if is_known && self.replicas_for_quorum() <= self.shared.replicas.get() {
                 return Err(self.explain("the pods have a quorum of the voters, and ask for more replicas"));
             }
             // A pod that was down knows an old member list, and the one that it asks for may know better.
@@ -298,7 +301,7 @@ impl Release {
         let named = reports.filter(|(read, _)| *read == replicas).filter_map(|(_, needed)| needed).max();
         let needed = self.replicas_for_quorum();
         // A pod without a member list can only say that the others have no quorum.
-        if running().next().is_none() && needed > replicas {
+        if running().all(|it| self.cluster.nodes[it.place].seen.voters.is_empty()) && needed > replicas {
             self.shared.world.reach("shortages in which no pod has a member list");
             return Some(needed);
         }
