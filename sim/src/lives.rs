@@ -153,10 +153,8 @@ pub(crate) fn run(seed: u64) -> Result<Counts, String> {
 fn live_counting(seed: u64, planted: Option<Planted>) -> Result<(Summary, Counts), Failed> {
     let mut lives = Lives::new(seed, planted);
     let count = 2 + lives.rng.below(8);
-    for _ in 0..count {
-        guarded(|| lives.live_one()).map_err(|what| lives.failed(what))?;
-    }
-    guarded(|| lives.look_back()).map_err(|what| lives.failed(what))?;
+    let outcome = guarded(|| (0..count).try_for_each(|_| lives.live_one()).and_then(|()| lives.look_back()));
+    outcome.map_err(|what| Failed { seed, planted, life: lives.summary.lives, what })?;
     Ok((lives.summary, lives.counts))
 }
 
@@ -177,10 +175,6 @@ impl Lives {
         let shape = Shape::draw(&mut rng);
         let (disk, history) = (MemDisk::new(), History::default());
         Self { seed, planted, rng, shape, disk, history, summary: Summary::default(), counts: Counts::new() }
-    }
-
-    fn failed(&self, what: String) -> Failed {
-        Failed { seed: self.seed, planted: self.planted, life: self.summary.lives, what }
     }
 
     fn live_one(&mut self) -> Result<(), String> {

@@ -56,12 +56,10 @@ pub struct Summary {
 impl Summary {
     /// Adds another run.
     pub fn add(&mut self, other: Self) {
-        other
-            .succeeded
-            .into_iter()
-            .for_each(|(name, count)| *self.succeeded.entry(name).or_default() += count);
-        other.failed.into_iter().for_each(|(name, count)| *self.failed.entry(name).or_default() += count);
-        other.reached.into_iter().for_each(|(name, count)| *self.reached.entry(name).or_default() += count);
+        let Self { succeeded, failed, reached } = other;
+        succeeded.into_iter().for_each(|(name, count)| *self.succeeded.entry(name).or_default() += count);
+        failed.into_iter().for_each(|(name, count)| *self.failed.entry(name).or_default() += count);
+        reached.into_iter().for_each(|(name, count)| *self.reached.entry(name).or_default() += count);
     }
 }
 

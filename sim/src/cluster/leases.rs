@@ -66,15 +66,9 @@ pub struct Holders {
 
 impl Holders {
     pub fn new(count: usize, seed: u64) -> Self {
-        Self {
-            rng: Prng::new(seed),
-            holders: (0..count).map(|_| Holder::default()).collect(),
-            promises: BTreeMap::new(),
-            seen: BTreeMap::new(),
-            term: Term(0),
-            renewals: 0,
-            expiries: 0,
-        }
+        let (promises, seen, term, renewals, expiries) = Default::default();
+        let holders = (0..count).map(|_| Holder::default()).collect();
+        Self { rng: Prng::new(seed), holders, promises, seen, term, renewals, expiries }
     }
 
     /// When the next holder acts.

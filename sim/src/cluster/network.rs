@@ -3,7 +3,7 @@
 
 use crate::cluster::faults::Moment;
 use crate::cluster::promises::Heard;
-use crate::cluster::{Cluster, SECOND_NS, Text};
+use crate::cluster::{Cluster, SECOND_NS, SimNode, Text};
 use node::{HashRequest, Input, OutgoingSnapshot};
 use proto::raftpb::{Message, MessageType};
 use types::{ETCD_VERSION, MemberId};
@@ -20,14 +20,14 @@ pub struct Process {
     life: u64,
 }
 
+/// Stores the database of the snapshot with this index, and returns whether all of it has arrived.
+type Receive = Box<dyn Fn(&SimNode, u64) -> bool>;
+
 /// What is under way.
 pub enum Parcel {
     /// From the member that sends it, which need not be the one in whose name it speaks.
     Message(Message, Process, Heard),
-    /// A snapshot with its database.
-    Snapshot { message: Message, image: Vec<u8>, from: Process },
-    /// One between oxetcd members, of which only `arrives` bytes may get through.
-    Pages { message: Message, stream: Vec<u8>, arrives: usize, from: Process },
+    Snapshot(Message, Process, Receive),
     /// Word of a member's own transport.
     Word(Process, Input),
     /// The HashKV requests of a member arrive.
@@ -72,14 +72,7 @@ impl Cluster {
         }
         match parcel {
             Parcel::Message(message, from, heard) => self.deliver_message(message, from, heard),
-            Parcel::Snapshot { message, image, from } => {
-                self.deliver_snapshot(message, from, |node, index| node.receive(index, &image))
-            }
-            Parcel::Pages { message, stream, arrives, from } => {
-                self.deliver_snapshot(message, from, |node, index| {
-                    node.receive_pages(index, &stream[..arrives], arrives == stream.len())
-                })
-            }
+            Parcel::Snapshot(message, from, receive) => self.deliver_snapshot(message, from, &receive),
             Parcel::Hashes(of, request) => self.fetch_hashes(of.place, request),
             Parcel::MemberLists(of, sender) => self.fetch_member_lists(of.place, sender),
             Parcel::Word(to, input) => self.tell(to.place, input),
@@ -147,8 +140,7 @@ impl Cluster {
     fn lose(&mut self, message: Message, from: Process) {
         self.summary.lost += 1;
         if self.rng.chance(1, 4) {
-            let unreachable = Input::Unreachable(MemberId(message.to));
-            self.mail(self.now, Parcel::Word(from, unreachable));
+            self.mail(self.now, Parcel::Word(from, Input::Unreachable(MemberId(message.to))));
         }
         if message.r#type() == MessageType::MsgProp && self.rng.chance(3, 4) {
             let at = self.now + self.rng.below(DIAL_NS);
@@ -171,10 +163,10 @@ impl Cluster {
         let at = self.now + 5 * self.plan.delay.draw(&mut self.rng) + self.rng.below(SECOND_NS);
         let (message, from) = (outgoing.message.clone(), self.process(place));
         let parcel = if self.rng.chance(3 * self.plan.lost, 1000) || pieces.is_err() {
-            let to = MemberId(message.to);
-            Parcel::Word(from, Input::SnapshotSent { to, is_delivered: false })
+            Parcel::Word(from, Input::SnapshotSent { to: MemberId(message.to), is_delivered: false })
         } else {
-            Parcel::Snapshot { message, image: pieces.unwrap_or_default().concat(), from }
+            let image = pieces.unwrap_or_default().concat();
+            Parcel::Snapshot(message, from, Box::new(move |node, index| node.receive(index, &image)))
         };
         self.mail(at, parcel);
         Ok(())
@@ -196,23 +188,16 @@ impl Cluster {
         let at = self.now + 5 * self.plan.delay.draw(&mut self.rng) + self.rng.below(SECOND_NS);
         let is_cut = !is_whole || self.rng.chance(lost, 1000);
         let arrives = if is_cut { self.rng.below(stream.len() as u64) as usize } else { stream.len() };
-        let (message, from) = (outgoing.message.clone(), self.process(place));
-        self.mail(at, Parcel::Pages { message, stream, arrives, from });
+        let receive = move |node: &SimNode, index| node.receive_pages(index, &stream[..arrives], !is_cut);
+        self.mail(at, Parcel::Snapshot(outgoing.message.clone(), self.process(place), Box::new(receive)));
     }
 
-    fn deliver_snapshot(
-        &mut self,
-        message: Message,
-        from: Process,
-        receive: impl Fn(&super::SimNode, u64) -> bool,
-    ) -> Result<(), Text> {
+    fn deliver_snapshot(&mut self, message: Message, from: Process, receive: &Receive) -> Result<(), Text> {
         let to = MemberId(message.to);
         let index = message.snapshot.as_ref().map_or(0, |snapshot| snapshot.metadata.index);
         let place = self.place_of(self.nodes[from.place].id, to);
-        let place = place.filter(|place| {
-            let node = &self.nodes[*place];
-            node.paused_until <= self.now && receive(node, index)
-        });
+        let takes = |node: &SimNode| node.paused_until <= self.now && receive(node, index);
+        let place = place.filter(|place| takes(&self.nodes[*place]));
         let at = self.now + self.plan.delay.draw(&mut self.rng);
         let is_delivered = place.is_some();
         self.mail(at, Parcel::Word(from, Input::SnapshotSent { to, is_delivered }));
@@ -280,7 +265,7 @@ impl Cluster {
         let is_doubled = kind != MessageType::MsgProp && self.rng.chance(self.plan.duplicated, 1000);
         assert!(self.wire.len() < 100_000, "messages multiply without bound, such as {message:?}");
         let heard = self.checker.heard_with(&mut self.nodes[place], kind, self.now);
-        let is_slow = |node: &&super::SimNode| node.id.0 == message.to && self.now < node.slow_link.1;
+        let is_slow = |node: &&SimNode| node.id.0 == message.to && self.now < node.slow_link.1;
         let slow_ns = self.fault_at.and(self.nodes.iter().find(is_slow)).map_or(0, |node| node.slow_link.0);
         for message in std::iter::repeat_n(message, 1 + usize::from(is_doubled)) {
             let straggles = self.plan.stragglers > 0 && self.rng.chance(self.plan.stragglers, 1000);

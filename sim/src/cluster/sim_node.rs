@@ -310,11 +310,8 @@ impl SimNode {
 
     /// Ends the process without a word; `disk` is what it leaves.
     pub fn end(&mut self, disk: MemDisk, starts_at: Option<u64>) {
-        self.machine = None;
         (self.recovering, self.recovers_at, self.standing) = (None, None, Standing::Starting);
-        (self.view, self.shown) = Default::default();
-        self.watcher = None;
-        self.backup = None;
+        (self.machine, self.view, self.shown, self.watcher, self.backup) = Default::default();
         (self.has_faults, self.is_stopping, self.may_be_unverified) = (false, false, false);
         self.connected.clear();
         self.durable = Durable::default();

@@ -81,8 +81,7 @@ impl Watcher {
                 return Err(format!("a watcher is told of revision {revision} behind {}", self.told));
             }
             self.told = revision;
-            let text: Vec<u8> = events.iter().flat_map(prost::Message::encode_to_vec).collect();
-            let hash = fnv1a_64(&text);
+            let hash = fnv1a_64(&Vec::from_iter(events.iter().flat_map(prost::Message::encode_to_vec)));
             if *known.entry(revision).or_insert(hash) != hash {
                 return Err(format!("watchers are told different events of revision {revision}"));
             }

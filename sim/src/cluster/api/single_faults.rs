@@ -24,7 +24,7 @@ impl Cluster {
         let any = world.pick(0..self.nodes.len()).expect("a cluster has members");
         let place = self.leader().filter(|_| world.below(4) > 0).unwrap_or(any);
         let Some(host) = self.host(place) else { return Ok(()) };
-        let (victim, until) = (self.nodes[place].id, self.now + FAULT_NS);
+        let (victim, until, hangs_until) = (self.nodes[place].id, self.now + FAULT_NS, self.now + SECOND_NS);
         let kind = world.below(8);
         self.count(NAMES[kind as usize]);
         self.nodes[place].batch_at = (matches!(kind, 2 | 4) && world.below(2) == 0).then_some(until);
@@ -35,12 +35,7 @@ impl Cluster {
             0 => self.crash(place),
             1 => self.stop(place)?,
             // A hung fsync blocks only the WAL.
-            3 => {
-                self.nodes[place]
-                    .machine
-                    .iter_mut()
-                    .for_each(|machine| machine.slow_wal(FAULT_NS, self.now + SECOND_NS));
-            }
+            3 => self.nodes[place].machine.iter_mut().for_each(|it| it.slow_wal(FAULT_NS, hangs_until)),
             // A hung write blocks Raft too.
             2 => self.nodes[place].paused_until = until,
             4 => {
