@@ -3,7 +3,7 @@
 use super::audit::{Audit, Findings};
 use super::{Archiver, Event, Host};
 use crate::archiving::attach::{Head, Relation, relate};
-use crate::archiving::continuity::is_followed_by_peer;
+use crate::archiving::continuity::{descends, is_followed_by_peer};
 use crate::archiving::health::Problem;
 use crate::archiving::log_reader::{LogReader, Seek};
 use crate::archiving::retention::{Births, Now};
@@ -171,7 +171,8 @@ impl Archiver {
         host: &dyn Host,
     ) {
         self.chores.unverified = None;
-        self.chores.audited = Some((timeline, findings.births, findings.gaps));
+        let before = self.chores.audited.replace((timeline, findings.births, findings.gaps));
+        let is_first = before.is_none_or(|(audited, ..)| audited != timeline);
         if let Some(what) = findings.lost {
             self.report_loss(host, what);
         }
@@ -191,6 +192,12 @@ impl Archiver {
                     Some(Ok(Relation::Later) | Err(_)) => {}
                     // The peer notes the link when it moves to this timeline.
                     Some(Ok(Relation::Unknown)) if is_followed_by_peer(name, host) => {}
+                    // A peer that has extended this ancestor may be between the two, and follow neither. The next audit tells.
+                    Some(Ok(Relation::Unknown))
+                        if is_first && descends(&*self.store, timeline, name).unwrap_or(false) =>
+                    {
+                        self.chores.audit_at = self.chores.audit_at.min(host.now() + self.round_ns());
+                    }
                     _ => self.report_other_history(name, host),
                 }
             }
