@@ -36,6 +36,8 @@ excuses! {
         "to a peer that has not applied its client URLs it looks like a founder that starts late, which must be able to vote";
     UNKNOWN_CHANGE: "a disk was lost during a change of the voters",
         "the survivors cannot tell whether the change took effect, so they wait for an operator; some disk has every committed entry";
+    LAST_VOTER: "the last voter has missed the commit of the other's removal",
+        "as with Go etcd it needs the removed member's vote, and that pod waits to rejoin instead; the manual has the remedy";
     GO_DEADLOCK: "only Go etcd knows that a change of the voters is committed",
         "it tells that only as leader, so a voter that has missed the commit can block every election, as among Go members";
     GO_SURVIVOR: "the survivor of two voters is Go etcd, and has a learner",

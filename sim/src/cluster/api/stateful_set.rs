@@ -64,6 +64,7 @@ pub fn run(seed: u64, bug: Option<Bug>) -> Result<Counts, String> {
     let outcome = guarded(|| release.run());
     let (shared, at_ms) = (&release.shared, release.cluster.now / 1_000_000);
     shared.world.shut_down();
+    let outcome = outcome.or_else(|what| release.cluster.excuse.map(|it| it.grant(&mut counts)).ok_or(what));
     outcome.map_err(|Text(what)| format!("StatefulSet seed {seed}, at {at_ms} ms: {what}"))?;
     counts.extend(shared.world.summary.take().reached);
     counts.extend(release.cluster.summary().counts());

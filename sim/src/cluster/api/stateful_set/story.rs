@@ -271,6 +271,12 @@ impl Release {
                 return Ok(Some(needed));
             }
         }
+        let voters = self.cluster.voters();
+        let last = self.cluster.nodes.iter().find(|node| voters == [node.id] && node.is_up());
+        let is_unaware = last.is_some_and(|it| {
+            it.seen.voters.len() == 2 && it.durable.changes.last() > Some(&it.seen.commit.0)
+        });
+        self.cluster.excuse = is_unaware.then_some(crate::excuses::LAST_VOTER);
         Err(self.explain("the voters do not come to equal the pods"))
     }
 
