@@ -107,6 +107,7 @@ fn an_entry_that_comes_again_with_other_data_shows_another_history() {
     let (from, to, term, index) =
         (cluster.nodes[leader].id.0, cluster.nodes[place].id.0, status.term.0, status.last.0);
     cluster.partition(place, [8, 8]).unwrap();
+    let finding = format!("Log {{ index: LogIndex({}) }}", index + 1);
     let outcomes = ["one", "one", "other"].map(|value| {
         if cluster.machine(place).last_index().0 > index {
             cluster.run_for(10 * MS).unwrap();
@@ -116,7 +117,7 @@ fn an_entry_that_comes_again_with_other_data_shows_another_history() {
         let data = Some(super::Clients::put(&"k".into(), &value.into()).encode(types::RequestId(1)));
         let entries = vec![Entry { index: index + 1, term, data, ..Entry::default() }];
         let append = Message { r#type, from, to, term, index, log_term: term, entries, ..Message::default() };
-        cluster.tell(place, Input::Message(Box::new(append))).is_err_and(|it| it.0.contains("PeerDiffers"))
+        cluster.tell(place, Input::Message(Box::new(append))).is_err_and(|it| it.0.contains(&finding))
     });
     assert_eq!(outcomes, [false, false, true]);
 }

@@ -44,11 +44,12 @@ impl Tail {
 
     /// An append repeats one of them with other data if a restored quorum has used that term again. Raft would keep this member's
     /// entry, and acknowledge it as the leader's.
-    pub(super) fn contradiction(&self, raft: &Raft, message: &Message) -> Option<Difference> {
+    pub(super) fn contradiction(&self, message: &Message) -> Option<Difference> {
         let ((last, _), _) = self.0.last_key_value().filter(|_| message.r#type() == MessageType::MsgApp)?;
         let mut held = message.entries.iter().take_while(|entry| entry.index <= *last);
-        held.any(|entry| self.0.get(&(entry.index, entry.term)).is_some_and(|own| *own != hash_of(entry)))
-            .then(|| Difference::Log { index: raft.status().commit })
+        let differs = |it: &&Entry| self.0.get(&(it.index, it.term)).is_some_and(|own| *own != hash_of(it));
+        // The histories may be equal before that entry, and agreement there must not count for either side.
+        held.find(differs).map(|entry| Difference::Log { index: LogIndex(entry.index) })
     }
 }
 

@@ -24,7 +24,7 @@ impl History {
             return admits_stranger(replica, message);
         }
         let of_terms = evidence::contradiction(&replica.raft, &replica.apply.digest, message);
-        if let Some(difference) = of_terms.or_else(|| self.tail.contradiction(&replica.raft, message)) {
+        if let Some(difference) = of_terms.or_else(|| self.tail.contradiction(message)) {
             self.peers.entry(id).or_default().differ(difference);
             self.check_at = 0;
         }
