@@ -58,6 +58,9 @@ impl CommitAge {
             self.late_until = applied;
         }
         let reached = self.next.take_if(|(_, round)| round.reached(replica).is_some());
+        // A sole voter's round ends at its applied index, which may trail its commits.
+        let trails = || replica.raft.is_sole_voter() && applied < replica.raft.status().commit;
+        let reached = reached.filter(|_| !trails());
         self.current_at = reached.map(|(at, _)| at).or(self.current_at);
     }
 
