@@ -108,7 +108,9 @@ impl Cluster {
         self.clients.slow_down(self.now);
         self.hasten_network();
         self.nodes.iter_mut().flat_map(|node| &mut node.machine).for_each(|it| it.hasten(self.now));
-        let elections = if self.nodes.iter().any(SimNode::is_impaired) { 40 } else { 15 };
+        // Without pre-vote, a candidate that cannot win restarts the election timers of the others.
+        let is_slow = !self.plan.timing.has_pre_vote || self.nodes.iter().any(SimNode::is_impaired);
+        let elections = if is_slow { 40 } else { 15 };
         self.await_recovery(elections * ELECTION_NS, "no leader after the last fault", |it| {
             it.leader().is_some()
         })?;
