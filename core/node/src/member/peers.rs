@@ -6,7 +6,7 @@ use crate::member::peer_message::{PeerMessage, PeerStatus};
 use crate::member::replica::Replica;
 use crate::member::timers::Timer;
 use std::collections::BTreeMap;
-use types::{LogIndex, MemberId};
+use types::{LogIndex, MemberId, Voters};
 
 /// Election timeouts after which an announcement is stale, and a peer that has made none is taken to make none.
 const SILENT_ELECTIONS: u64 = 3;
@@ -91,10 +91,11 @@ impl Peers {
         self.status(id).is_some_and(|status| status.is_recovering)
     }
 
-    /// The voters that peers without their Raft log were told of.
-    pub fn reported_voters(&self) -> impl Iterator<Item = MemberId> {
+    /// The voters that each peer without its Raft log was told of.
+    pub fn reported_voters(&self) -> impl Iterator<Item = Voters> {
         let statuses = self.0.values().filter_map(|peer| peer.status.fresh());
-        statuses.flat_map(|status| &status.voters).map(|id| MemberId(*id))
+        let lists = statuses.map(|status| &status.voters).filter(|ids| !ids.is_empty());
+        lists.map(|ids| ids.iter().copied().map(MemberId).collect())
     }
 
     /// The last entry that it is known to have applied.

@@ -113,3 +113,18 @@ fn an_outdated_member_list_is_no_proof_of_a_lost_quorum() {
         assert_recovers(cluster, 5);
     }
 }
+
+#[test]
+fn a_voter_that_has_been_removed_since_is_no_proof_of_a_lost_quorum() {
+    let mut cluster = calm(3, false);
+    add_learner(&mut cluster);
+    let ids: Vec<_> = cluster.nodes.iter().map(|node| node.id).collect();
+    cluster.cut = vec![(ids[0], ids[1]), (ids[0], ids[3])];
+    [1, 3].into_iter().for_each(|place| cluster.empty(place, 0));
+    run(&mut cluster, 2);
+    change(&mut cluster, Change::Remove(ids[1]));
+    cluster.empty(2, 0);
+    cluster.kill(0, Some(8));
+    cluster.cut.clear();
+    assert_recovers(cluster, 3);
+}

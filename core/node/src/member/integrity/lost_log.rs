@@ -25,8 +25,6 @@ const REMINDER_ELECTIONS: u64 = 10;
 const LOST_QUORUM_ELECTIONS: u64 = 3;
 /// How often the pause between two requests for a new term doubles.
 const DOUBLINGS_MAX: u32 = 6;
-/// Bounds the memory that a faulty peer can take by naming ever new voters.
-const REPORTED_VOTERS_MAX: usize = 1024;
 
 /// What the data directory records of the loss.
 #[derive(Clone, Debug)]
@@ -49,8 +47,8 @@ pub(crate) struct LostLog {
     transfers: u32,
     /// The voters whose last report was that they have lost their log too.
     lost_peers: BTreeSet<MemberId>,
-    /// The voters that those have named. They may have lost their log later, and know of more.
-    reported_voters: BTreeSet<MemberId>,
+    /// One of those was told of other voters than this member. Either list may be the outdated one.
+    is_list_disputed: bool,
     quorum_lost_at: Option<u64>,
 }
 
@@ -59,7 +57,7 @@ impl LostLog {
     pub fn begin(replica: &mut Replica, loss: Loss) -> Self {
         replica.supervisor = Supervisor::new(true);
         let rules = LogRecovery::begin(&mut replica.raft);
-        let (commit, lost_peers, reported_voters, quorum_lost_at) = Default::default();
+        let (commit, lost_peers, is_list_disputed, quorum_lost_at) = Default::default();
         let nonce = Bytes::copy_from_slice(&replica.ids.next_id().0.to_be_bytes());
         Self {
             loss,
@@ -69,7 +67,7 @@ impl LostLog {
             commit,
             transfers: 0,
             lost_peers,
-            reported_voters,
+            is_list_disputed,
             quorum_lost_at,
         }
     }
@@ -162,16 +160,15 @@ impl LostLog {
     fn fail_if_quorum_is_lost(&mut self, replica: &mut Replica, now: u64) {
         let peers = &replica.peers;
         self.lost_peers.retain(|id| !peers.announces(*id) && !peers.is_mute(*id));
-        // Voters may have been added since the loss.
-        let room = REPORTED_VOTERS_MAX - self.reported_voters.len();
-        self.reported_voters.extend(peers.reported_voters().take(room));
-        let added = replica.raft.voters().iter().chain(self.reported_voters.iter().copied());
-        let listed = added.fold(voters_in(&self.loss.members), Voters::with);
+        // If the voters have changed, those with data may be a quorum of the new ones.
+        let (listed, applied) = (voters_in(&self.loss.members), replica.raft.voters());
+        self.is_list_disputed |= peers.reported_voters().any(|reported| reported != listed);
+        let has_changed = self.is_list_disputed || !applied.is_empty() && !applied.iter().eq(listed.iter());
         self.lost_peers.extend(listed.iter().filter(|id| peers.is_recovering(*id)));
         let listed = listed.abstaining(|id| id == replica.settings.own || self.lost_peers.contains(&id));
         let (voters, lost) = (listed.len(), listed.len() - listed.count(|_| true));
-        self.quorum_lost_at =
-            self.quorum_lost_at.or(Some(now)).filter(|_| lost > 0 && !LogRecovery::is_possible(&listed));
+        let is_lost = !has_changed && lost > 0 && !LogRecovery::is_possible(&listed);
+        self.quorum_lost_at = self.quorum_lost_at.or(Some(now)).filter(|_| is_lost);
         let wait_ns = LOST_QUORUM_ELECTIONS * replica.settings.timing.election_ns();
         if self.quorum_lost_at.is_some_and(|since| now >= since + wait_ns) {
             replica.halt(format!(
