@@ -47,6 +47,8 @@ pub(crate) struct Peer {
     /// Its last report; Go etcd and oxetcd 0.2.0 send none.
     pub report: Option<Report>,
     pub reported_at: u64,
+    /// Where that report has this member's log in conflict with the peer's. This member may not have applied that entry.
+    pub(super) conflict: Option<u64>,
     /// When the next report goes to it.
     pub report_at: u64,
     /// A point of it that this member has yet to reach.
@@ -145,7 +147,7 @@ impl Peer {
         let (head, points) = (report.head, report.points.clone());
         // The same process is still there.
         self.lapses_at = self.lapses_at.filter(|_| self.report.is_none());
-        (self.report, self.reported_at) = (Some(report), now);
+        (self.report, self.reported_at, self.conflict) = (Some(report), now, conflict);
         // First, so that equal digests overrule it.
         if let Some(index) = conflict {
             self.differ(Difference::Log { index: LogIndex(index.min(digest.head().index)) });

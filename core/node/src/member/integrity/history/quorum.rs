@@ -109,6 +109,7 @@ fn sides_with(
 ) -> bool {
     // Agreement before the histories parted says nothing.
     let index = difference.index().0.max(other.difference().map_or(0, |it| it.index().0));
+    let index = index.max(opponent.conflict.max(other.conflict).unwrap_or(0));
     let is_vouched_for = opponent.vouches_for(other_id, index);
     let sends_reports = other.report.is_some();
 
@@ -126,7 +127,7 @@ fn sides_with(
 
 #[cfg(test)]
 mod tests {
-    use super::super::digest::Point;
+    use super::super::digest::{Digest, Lineage, Point};
     use super::super::peer::Relation;
     use super::super::report::{Agreement, Report};
     use super::*;
@@ -223,6 +224,18 @@ mod tests {
         let difference = Difference::Log { index: LogIndex(12) };
         let [one, other] = [3, 2].map(|other| peer(Relation::Differs(difference), 2, &[(other, 9)]));
         assert!(!sides_with((MemberId(2), &one), difference, (MemberId(3), &other)));
+    }
+
+    #[test]
+    fn agreement_before_a_conflict_that_is_not_applied_here_makes_no_quorum() {
+        let digest = Digest::new(Lineage::default(), Point { index: 9, ..Point::default() });
+        for (conflict, is_quorum) in [(9, true), (10, false)] {
+            let [mut one, other] = [3, 2].map(|other| peer(Relation::Unknown, 2, &[(other, 9)]));
+            let report = one.report.clone().unwrap();
+            one.take_report(&digest, report, Some(conflict), 0);
+            let difference = one.difference().unwrap();
+            assert_eq!(sides_with((MemberId(2), &one), difference, (MemberId(3), &other)), is_quorum);
+        }
     }
 
     #[test]
