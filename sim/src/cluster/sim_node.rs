@@ -236,7 +236,9 @@ impl SimNode {
             (self.is_gone, self.starts_at) = (true, None);
             return Ok(());
         }
-        if self.is_fenced && matches!(rejected, Some(Directory::Fenced | Directory::WalLost)) {
+        if (self.is_fenced || self.is_gone)
+            && matches!(rejected, Some(Directory::Fenced | Directory::WalLost))
+        {
             self.starts_at = None;
             return Ok(());
         }
