@@ -39,9 +39,7 @@ impl Cluster {
         let change = match (self.rng.below(8), learner) {
             // A member that has lost its WAL finds its place by its URL.
             (0, _) if !self.plan.damages_disks() => Change::Update { id: learner.unwrap_or(any), peer_urls },
-            (1, _) if voters.len() == 2 && !self.plan.features.auto_rejoin && !self.plan.damages_disks() => {
-                Change::Remove(any)
-            }
+            (1, _) if voters.len() == 2 && !self.plan.damages_disks() => Change::Remove(any),
             (1 | 2, _) if voters.len() > 2 => Change::Remove(any),
             (3, Some(id)) => Change::Remove(id),
             (_, Some(id)) => Change::Promote(id),
