@@ -75,12 +75,9 @@ impl Sweep {
     /// # Errors
     /// If it is too large.
     pub fn check(&self) -> Result<(), String> {
-        if self.seeds > 1 && 100 * self.excused.len() as u64 > excuses::PERCENT_MAX * self.seeds {
-            return Err(format!(
-                "over {}% of the seeds are excused: {:?}",
-                excuses::PERCENT_MAX,
-                self.excused
-            ));
+        let (percent, excused) = (excuses::PERCENT_MAX, &self.excused);
+        if self.seeds > 1 && 100 * excused.len() as u64 > percent * self.seeds {
+            return Err(format!("over {percent}% of the seeds are excused: {excused:?}"));
         }
         Ok(())
     }

@@ -44,6 +44,11 @@ struct Watcher {
     is_ended: bool,
 }
 
+pub(crate) fn everything_from(start_revision: i64) -> Spec {
+    let (range, wants) = (KeyRange::all(), Wants::default());
+    Spec { watch_id: 0, range, start_revision, wants, takes_fragments: false, wants_progress: false }
+}
+
 impl Watching {
     /// Nobody watches `view` yet.
     pub fn new(view: &View, rng: Prng, planted: Option<Planted>) -> Self {
@@ -131,14 +136,8 @@ impl Watching {
             no_deletes: self.rng.chance(1, 5),
             previous: self.rng.chance(1, 2),
         };
-        let spec = Spec {
-            watch_id: 0,
-            range: range.clone(),
-            start_revision,
-            wants,
-            takes_fragments: false,
-            wants_progress: self.rng.chance(1, 2),
-        };
+        let wants_progress = self.rng.chance(1, 2);
+        let spec = Spec { range: range.clone(), wants, wants_progress, ..everything_from(start_revision) };
         let watch_id = self.hub.create(stream, spec).expect("an id that the hub chooses is free");
         let told = if start_revision == 0 { newest } else { start_revision - 1 };
         self.clients.watchers.insert((stream, watch_id), Watcher { range, wants, told, is_ended: false });

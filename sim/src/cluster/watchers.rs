@@ -4,12 +4,12 @@
 //! one before has ended, unless that is compacted.
 
 use crate::cluster::{Cluster, Text};
-use mvcc::{KeyRange, View};
+use mvcc::View;
 use prost::Message as _;
 use proto::etcdserverpb::WatchResponse;
 use std::collections::BTreeMap;
 use stdx::fnv::fnv1a_64;
-use watch::{Content, Hub, Message, Room, Spec, StreamId, Wants};
+use watch::{Content, Hub, Message, Room, StreamId};
 
 /// The watcher of one member.
 pub struct Watcher {
@@ -32,14 +32,7 @@ impl Watcher {
     }
 
     fn watch_from(&mut self, start_revision: i64) {
-        let spec = Spec {
-            watch_id: 0,
-            range: KeyRange::all(),
-            start_revision,
-            wants: Wants::default(),
-            takes_fragments: false,
-            wants_progress: false,
-        };
+        let spec = crate::watching::everything_from(start_revision);
         self.hub.create(self.stream, spec).expect("an id that the hub chooses is free");
     }
 

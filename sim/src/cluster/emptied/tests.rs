@@ -15,10 +15,8 @@ fn with_emptied(followers: usize) -> (Cluster, usize) {
 fn emptied_members_return_and_no_write_is_lost() {
     let total = ci_sweep("--emptied");
     assert_occurred(&total, ["leaders emptied", "followers emptied", "new terms for a lost log"]);
-    assert_occurred(
-        &total,
-        ["founders that start over", "missing WALs", "corrupt WALs", "old copies of WALs"],
-    );
+    assert_occurred(&total, ["founders that start over"]);
+    assert_occurred(&total, ["missing WALs", "corrupt WALs", "old copies of WALs"]);
 }
 
 #[test]
@@ -38,10 +36,8 @@ fn an_emptied_member_completes_no_quorum_until_the_third_is_back() {
     run_for(&mut cluster, 1);
     let committed = cluster.checker.last_committed();
     run_for(&mut cluster, 28);
-    assert_eq!(
-        (cluster.checker.last_committed(), cluster.nodes[emptied].standing),
-        (committed, Standing::Starting)
-    );
+    assert_eq!(cluster.checker.last_committed(), committed);
+    assert_eq!(cluster.nodes[emptied].standing, Standing::Starting);
     run_for(&mut cluster, 10);
     assert!(cluster.nodes.iter().all(|node| node.serves()));
 }
@@ -50,8 +46,6 @@ fn an_emptied_member_completes_no_quorum_until_the_third_is_back() {
 fn an_emptied_quorum_exits_with_the_way_out() {
     let (mut cluster, _) = with_emptied(2);
     let Text(error) = cluster.run_for(10 * SECOND_NS).expect_err("a member exits");
-    assert!(
-        error.contains("2 of 3 voters have lost their data") && error.contains("--force-new-cluster"),
-        "{error}"
-    );
+    assert!(error.contains("2 of 3 voters have lost their data"), "{error}");
+    assert!(error.contains("--force-new-cluster"), "{error}");
 }
