@@ -258,6 +258,46 @@ fn a_timeline_that_ends_in_the_archived_log_is_no_other_history_when_the_wal_is_
 }
 
 #[test]
+fn an_extended_ancestor_is_another_history_only_at_the_second_audit() {
+    let (mut world, _) = pair();
+    let (short, disk) = (world.store.objects.lock().clone(), world.disk());
+    world.write_for(130);
+    let extended = std::mem::replace(&mut *world.store.objects.lock(), short);
+    outage(&mut world, |world| world.boot(disk));
+    resume(&mut world);
+    world.write_for(130);
+    world.store.objects.lock().extend(extended);
+    world.restart();
+    world.pass(2);
+    assert_eq!(world.status(0).other_histories, 0);
+    world.pass(70);
+    assert_eq!(world.status(0).other_histories, 1);
+}
+
+#[test]
+fn a_timeline_without_a_request_that_is_left_for_an_older_one_is_no_other_history() {
+    let mut world = World::new(|_| {});
+    world.write_for(10);
+    world.pass(6);
+    // As after a snapshot, the end of the WAL has no request that would identify the history.
+    world.add_learner();
+    for port in 1..100 {
+        let peer_urls = vec![format!("http://learner:{port}")];
+        world.node.machine.get_mut().change(Change::Update { id: MemberId(u64::MAX), peer_urls }).unwrap();
+    }
+    world.applied();
+    let older = std::mem::take(&mut *world.store.objects.lock());
+    world.archivers = vec![world.archiver(0)];
+    world.pass(10);
+    world.store.objects.lock().extend(older);
+    world.archivers = vec![world.archiver(0)];
+    resume(&mut world);
+    let ends = world.store.timelines().into_iter().map(|it| it.segments.last().unwrap().to.link.hash == 0);
+    assert_eq!(Vec::from_iter(ends), [false, true]);
+    assert_eq!(world.store.restore(Target::Latest), Ok(world.content()));
+}
+
+#[test]
 fn a_standby_follows_its_primary_to_a_new_url() {
     for (has_gap, is_replaced) in [(false, false), (true, false), (true, true)] {
         let (mut world, mut second) = pair();
