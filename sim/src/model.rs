@@ -192,6 +192,12 @@ impl Model {
         })
     }
 
+    /// As in Go etcd, a compaction removes a put of its own revision that the same transaction has deleted or overwritten.
+    pub(crate) fn keeps(&self, event: &Event) -> bool {
+        let put = event.kv.as_ref().filter(|kv| kv.version > 0 && kv.mod_revision == self.compact_revision);
+        put.is_none_or(|kv| self.find(&kv.key, kv.mod_revision).is_some_and(|record| record.pair == *kv))
+    }
+
     /// Everything that is left in the `key` bucket when the last compaction has done its work.
     pub fn left_in_file(&self) -> Vec<(Bytes, Bytes)> {
         let kept = self.kept_by_compaction(self.compact_revision);

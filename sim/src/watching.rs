@@ -105,7 +105,7 @@ impl Watching {
         // Whoever heard nothing at the end has to be told nothing.
         let newest = model.revision();
         for (id, watcher) in &self.clients.watchers {
-            let missing = watcher.events(model, newest).count();
+            let missing = watcher.events(model, newest).filter(|event| model.keeps(event)).count();
             if missing > 0 && !watcher.is_ended {
                 return Err(format!("{id:?} was not told of {missing} events up to {newest}: {watcher:?}"));
             }
@@ -187,7 +187,8 @@ impl Watcher {
                 response.map_err(|error| format!("got a message that does not decode: {error}"))?.events
             }
         };
-        let expected: Vec<Event> = self.events(model, message.revision).collect();
+        let is_due = |event: &Event| model.keeps(event) || told.iter().any(|it| it.kv == event.kv);
+        let expected: Vec<Event> = self.events(model, message.revision).filter(is_due).collect();
         let is_same = |told: &Event, expected: &Event| {
             // A compaction may have removed the previous KV.
             let is_compacted = told.kv.as_ref().is_some_and(|kv| kv.mod_revision <= model.compact_revision());
