@@ -79,14 +79,12 @@ impl Watching {
             3 => self.hub.ask_progress(stream),
             4 => self.hub.tick(stream),
             5..8 => {
-                let room = 1 + self.rng.below(8);
-                self.clients.room.insert(stream, room);
+                self.clients.room.insert(stream, 1 + self.rng.below(8));
                 self.hub.resume(stream);
             }
             _ => {}
         }
-        let steps = self.rng.below(4);
-        for _ in 0..steps {
+        for _ in 0..self.rng.below(4) {
             self.step(model)?;
         }
         Ok(())

@@ -4,20 +4,15 @@
 //! received snapshots.
 
 use proto::authpb::Permission;
-use proto::etcdserverpb::{
-    AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
-    AuthUserChangePasswordRequest, AuthUserDeleteRequest, AuthUserGrantRoleRequest,
-    AuthUserRevokeRoleRequest, InternalRaftRequest,
-};
+use proto::etcdserverpb::*;
 use stdx::prng::Prng;
 
 /// Some change; many are refused, because names are few.
 pub fn draw(rng: &mut Prng) -> InternalRaftRequest {
     let mut any = |of: &str| format!("{of}{}", rng.below(3));
     let (user, role, key) = (any("user"), any("role"), any("key"));
-    let kind = rng.below(8);
     let mut request = InternalRaftRequest::default();
-    match kind {
+    match rng.below(8) {
         // Stored forms that no password has: nobody logs in.
         0 => {
             let hashed_password = "c2VjcmV0".to_owned();
@@ -26,9 +21,8 @@ pub fn draw(rng: &mut Prng) -> InternalRaftRequest {
         }
         1 => request.auth_user_delete = Some(AuthUserDeleteRequest { name: user }),
         2 => {
-            let hashed_password = "b3RoZXI=".to_owned();
-            let change =
-                AuthUserChangePasswordRequest { name: user, hashed_password, password: String::new() };
+            let (hashed_password, password) = ("b3RoZXI=".to_owned(), String::new());
+            let change = AuthUserChangePasswordRequest { name: user, hashed_password, password };
             request.auth_user_change_password = Some(change);
         }
         3 => request.auth_user_grant_role = Some(AuthUserGrantRoleRequest { user, role }),
