@@ -174,6 +174,11 @@ impl Schedule {
         (1..FAILURES_MAX).contains(&self.failures) || !self.has_no_finding()
     }
 
+    /// Whether a starting member still needs a hash from it. Asking a peer again whose hash was equal would waste a round.
+    fn is_awaited(&self, has_link: bool) -> bool {
+        has_link && !self.was_equal() || (1..FAILURES_MAX).contains(&self.failures)
+    }
+
     /// Whether no hash or revision so far suggests a difference.
     pub fn has_no_finding(&self) -> bool {
         !self.is_suspect && self.ahead.is_none()
@@ -260,8 +265,8 @@ impl Round {
             // A round asks only some peers, but without this member's own hash it would have failed with any of them. Counting it
             // for all keeps the wait of a starting member from growing with the size of the cluster.
             for (_, peer) in peers.iter_mut().filter(|(id, _)| !self.request.peers.contains(id)) {
-                let is_awaited = peer.link.is_some() || (1..FAILURES_MAX).contains(&peer.hashes.failures);
-                if is_awaited && !peer.shares_lineage(&replica.apply.digest) {
+                if peer.hashes.is_awaited(peer.link.is_some()) && !peer.shares_lineage(&replica.apply.digest)
+                {
                     peer.hashes.fail(false, now, took, tick_ns);
                 }
             }
@@ -339,4 +344,19 @@ fn is_empty_at(replica: &Replica, revision: i64) -> bool {
     let mut first = Vec::new();
     replica.apply.applier().index().range(&KeyRange::all(), revision, 1, &mut first);
     first.is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_with_an_equal_hash_is_not_awaited() {
+        let mut schedule = Schedule::default();
+        assert!(schedule.is_awaited(true) && !schedule.is_awaited(false));
+        schedule.last = Some(HashAnswer { hash: 7, hash_revision: 2, compact_revision: -1 });
+        assert!(!schedule.is_awaited(true));
+        schedule.fail(false, 0, 0, 1);
+        assert!(schedule.is_awaited(false));
+    }
 }
