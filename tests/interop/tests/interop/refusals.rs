@@ -2,7 +2,6 @@
 
 use interop::{Outcome, Place, Programs, Server, contents, ours, skip};
 use std::net::TcpListener;
-use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
@@ -79,19 +78,12 @@ fn a_directory_without_permission_is_refused() {
         (place.path().join("locked/data"), std::os::unix::fs::PermissionsExt::from_mode(0o500));
     std::fs::create_dir(place.path().join("locked")).expect("a directory can be made");
     std::fs::set_permissions(place.path().join("locked"), mode).expect("its mode can be set");
-    let program = place.path().join("etcd");
-    std::fs::copy(ours("etcd"), &program).expect("the program can be copied");
-    let mut command = place.command_on(&program, &data, &[]);
-    command.current_dir("/");
+    let mut command = place.command_on(&ours("etcd"), &data, &[]);
     if rustix::process::getuid().is_root() {
-        // For this user no mode is a barrier: be somebody else, where the way to the files is open for that.
-        const NOBODY: u32 = 65534;
-        let mut probe = Command::new(&program);
-        probe.arg("--version").current_dir("/").uid(NOBODY).gid(NOBODY);
-        if !probe.output().is_ok_and(|output| output.status.success()) {
-            return skip("another user has no way to the files of this test");
-        }
-        command.uid(NOBODY).gid(NOBODY);
+        // Without this capability, file modes apply to root too.
+        let server = std::mem::replace(&mut command, Command::new("setpriv"));
+        command.args(["--bounding-set=-dac_override", "--inh-caps=-dac_override"]);
+        command.arg(server.get_program()).args(server.get_args());
     }
     check_refused(&programs, command, &["locked", "ermission denied"]);
 }
