@@ -1,15 +1,19 @@
 //! The same calls to our server and to Go's: the answers must not differ.
 
-use crate::json_gateway::with_old_error_fields;
+use crate::json_gateway::{usual_transcript, with_old_error_fields};
 use interop::{Place, Programs, ours};
 use std::path::Path;
 
-/// The answers under their headings.
-fn transcript(programs: &Programs, server: &Path, question: &str) -> Vec<(String, String)> {
+fn transcript(programs: &Programs, server: &Path, question: &str) -> String {
     let place = Place::new("transcript");
     let server = place.start(server, &[]);
     let output = programs.probe(&[question, "--endpoint", &place.endpoint(), "--peer", &place.peer()]);
     server.stop();
+    output
+}
+
+/// The responses under their headings.
+fn sections(output: &str) -> Vec<(String, String)> {
     let sections = output.split("== ").skip(1);
     sections
         .filter_map(|section| section.split_once('\n'))
@@ -19,8 +23,8 @@ fn transcript(programs: &Programs, server: &Path, question: &str) -> Vec<(String
 
 fn compare(question: &str) {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "probe"]) else { return };
-    let theirs = transcript(&programs, &programs.path("etcd-3.7"), question);
-    let own = transcript(&programs, &ours("etcd"), question);
+    let theirs = sections(&usual_transcript(|| transcript(&programs, &programs.path("etcd-3.7"), question)));
+    let own = sections(&transcript(&programs, &ours("etcd"), question));
     assert!(theirs.len() > 5, "the transcript is empty");
     assert_eq!(own.len(), theirs.len());
     let mut differences = String::new();

@@ -37,6 +37,16 @@ pub(crate) fn with_old_error_fields(text: &str, order: fn(&mut Value)) -> String
     lines.join("\n")
 }
 
+/// Repeats `probe` on new Go members until no deadline has the unusual error that [`Member::ask_go`] explains.
+pub(crate) fn usual_transcript(probe: impl Fn() -> String) -> String {
+    let is_usual = |section: &str| {
+        !section.contains("[Grpc-Timeout: 200m]")
+            || section.contains(r#""code":4,"#) && section.contains(r#""context deadline exceeded""#)
+    };
+    let mut transcripts = (0..10).map(|_| probe());
+    transcripts.find(|text| text.split("\n== ").all(is_usual)).expect("the gateway's timer fires first")
+}
+
 struct Member {
     _server: Server,
     place: Place,
@@ -296,10 +306,11 @@ const UNLIKE_3_5: &[&str] = &[
 #[test]
 fn routes_streams_and_websockets_respond_as_3_5_does_at_its_cluster_version() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.5", "probe"]) else { return };
-    let [theirs, own] = ["etcd-3.5", "etcd"].map(|program| {
+    let transcript = |program| {
         let member = Member::start(&programs, "routes", program, "3.5");
         programs.probe(&["gateway", "--endpoint", &member.place.endpoint()])
-    });
+    };
+    let (theirs, own) = (usual_transcript(|| transcript("etcd-3.5")), transcript("etcd"));
     let [theirs, own] = [&theirs, &own].map(|text| text.split("\n== ").collect::<Vec<_>>());
     assert!(theirs.len() > 100, "the transcript is short");
     assert_eq!(own.len(), theirs.len());
