@@ -360,10 +360,12 @@ impl History {
         let linked = linkable.min_by_key(|(link, id, _)| (link.lineage, leader == Some(*id)));
         let extent = Extent::of(replica.apply.applier());
         let older = if is_urgent { digest.at(needed) } else { Some(self.settled[0]) };
+        let inherited = self.inherited_revision(digest, needed);
+        let is_telling = |point: &Point| point.revision > inherited || extent.revision == inherited;
         let point = match linked {
             Some((link, ..)) => Point { index: link.index, revision: link.revision, ..Point::default() },
             None => older
-                .filter(|it| it.index >= needed && it.revision > extent.compacted.max(0))
+                .filter(|it| it.index >= needed && it.revision > extent.compacted.max(0) && is_telling(it))
                 .unwrap_or(digest.head()),
         };
         let voters = replica.voters();
@@ -385,6 +387,7 @@ impl History {
         });
         chosen.extend(opponents.collect::<Vec<_>>());
         let mut round = Round::new(replica.ids.next_id().0, point, extent, digest, &chosen, now);
+        round.is_inherited = point.revision <= inherited;
         if self.trust == Trust::Pending && disputed.is_none() {
             round.request.set_sufficient(replica.settings.own, leader, voters);
         }
@@ -394,6 +397,13 @@ impl History {
             self.results = Some(round.request.results(None, Vec::new()));
         }
         self.round = Some(round);
+    }
+
+    /// The last revision that may stem from the Raft log which this member has booted with, or 0 if that is long past. The log's
+    /// uncommitted end may have been dropped, so entries after `needed` count as new.
+    fn inherited_revision(&self, digest: &digest::Digest, needed: u64) -> i64 {
+        let index = self.tail.last_index.min(needed).min(digest.head().index);
+        digest.at(index).map_or(0, |point| point.revision)
     }
 
     fn end_round(&mut self, replica: &mut Replica) {

@@ -32,22 +32,29 @@ pub(super) fn contradiction(raft: &Raft, digest: &Digest, message: &Message) -> 
     Some(Difference::Log { index: LogIndex(index) })
 }
 
-/// The hashes of the uncommitted entries that a member has booted with, by index and term.
+/// The end of the Raft log that a member has booted with.
 #[derive(Debug, Default)]
-pub(crate) struct Tail(BTreeMap<(u64, u64), u64>);
+pub(crate) struct Tail {
+    /// The hashes of its uncommitted entries, by index and term.
+    hashes: BTreeMap<(u64, u64), u64>,
+    pub(super) last_index: u64,
+}
 
 impl Tail {
     pub fn of(entries: &[Entry], commit: u64) -> Self {
         let uncommitted = entries.iter().rev().take_while(|entry| entry.index > commit);
-        Self(uncommitted.map(|entry| ((entry.index, entry.term), hash_of(entry))).collect())
+        let hashes = uncommitted.map(|entry| ((entry.index, entry.term), hash_of(entry))).collect();
+        Self { hashes, last_index: entries.last().map_or(commit, |entry| entry.index) }
     }
 
-    /// An append repeats one of them with other data if a restored quorum has used that term again. Raft would keep this member's
+    /// An append repeats an uncommitted entry with other data if a restored quorum has used that term again. Raft would keep this member's
     /// entry, and acknowledge it as the leader's.
     pub(super) fn contradiction(&self, message: &Message) -> Option<Difference> {
-        let ((last, _), _) = self.0.last_key_value().filter(|_| message.r#type() == MessageType::MsgApp)?;
+        let ((last, _), _) =
+            self.hashes.last_key_value().filter(|_| message.r#type() == MessageType::MsgApp)?;
         let mut held = message.entries.iter().take_while(|entry| entry.index <= *last);
-        let differs = |it: &&Entry| self.0.get(&(it.index, it.term)).is_some_and(|own| *own != hash_of(it));
+        let differs =
+            |it: &&Entry| self.hashes.get(&(it.index, it.term)).is_some_and(|own| *own != hash_of(it));
         // The histories may be equal before that entry, and agreement there must not count for either side.
         held.find(differs).map(|entry| Difference::Log { index: LogIndex(entry.index) })
     }

@@ -199,6 +199,8 @@ impl Schedule {
 #[derive(Debug)]
 pub(super) struct Round {
     pub request: HashRequest,
+    /// The revision to compare stems from the Raft log that this member has booted with.
+    pub is_inherited: bool,
     point: Point,
     lineage: Lineage,
     /// This member's when the round began.
@@ -228,6 +230,7 @@ impl Round {
                 is_thorough: chosen.iter().any(|(_, peer)| peer.hashes.failures > 0),
                 sufficient: None,
             },
+            is_inherited: false,
             extent,
             point,
             lineage: digest.lineage(),
@@ -246,6 +249,12 @@ impl Round {
         own.compact_revision == peer.answer.compact_revision
             && own.hash_revision == self.point.revision
             && hashed.unwrap_or(peer.revision) == self.point.revision
+    }
+
+    /// A hash names no index. If a restored quorum has used a term again, the peer may have made its further revisions at indexes
+    /// where this member has other entries. Only a revision that both have made since then would show that.
+    fn may_miss_writes_of(&self, peer: &PeerHash) -> bool {
+        self.is_inherited && peer.revision > self.point.revision
     }
 
     /// Records the results, and adopts the lineage of an equal peer if that is lower. Returns the peers that have been
@@ -285,7 +294,12 @@ impl Round {
                     && is_empty_at(replica, revision)
             };
             let both = results.own.zip(theirs).filter(|(own, theirs)| {
-                self.is_comparable(own, theirs) && !(theirs.differs_from(own) && may_be_compacting())
+                let is_inconclusive = if theirs.differs_from(own) {
+                    may_be_compacting()
+                } else {
+                    boot.is_none() && self.may_miss_writes_of(theirs)
+                };
+                self.is_comparable(own, theirs) && !is_inconclusive
             });
             let difference = match (both, theirs.map(Extent::of_peer)) {
                 (Some((own, theirs)), _) if theirs.differs_from(&own) => Some(Difference::Hash {

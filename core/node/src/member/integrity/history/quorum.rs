@@ -120,8 +120,10 @@ fn sides_with(
     }
     // This member could not compare itself with `other`. The opponent's word counts, if `other` confirms it where it can.
     // Of Go etcd the opponent knows only a hash of the keys, which both Raft logs may have produced.
-    let is_confirmed =
-        if sends_reports { other.vouches_for(opponent_id, index) } else { !difference.is_of_log() };
+    // If the opponent has fewer revisions, a Go member that lags has its hash in either history.
+    let is_hash_ambiguous =
+        difference.is_of_log() || matches!(difference, Difference::Revision { own, peer, .. } if peer < own);
+    let is_confirmed = if sends_reports { other.vouches_for(opponent_id, index) } else { !is_hash_ambiguous };
     is_vouched_for && !other.agrees_at(index) && is_confirmed
 }
 
@@ -216,6 +218,18 @@ mod tests {
                 peers: &peers,
             };
             assert_eq!(electorate.verdict(), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn an_opponent_with_fewer_revisions_does_not_speak_for_go() {
+        for (revision, is_quorum) in [(4, false), (6, true)] {
+            let difference = Difference::Revision { index: LogIndex(9), own: 5, peer: revision };
+            let opponent = peer(Relation::Differs(difference), revision, &[(3, 9)]);
+            assert_eq!(
+                sides_with((MemberId(2), &opponent), difference, (MemberId(3), &Peer::default())),
+                is_quorum
+            );
         }
     }
 
