@@ -263,8 +263,37 @@ impl Cluster {
 
 #[cfg(test)]
 mod tests {
-    use crate::cluster::features::Drawn;
+    use super::{Clients, DeleteRangeRequest, KEY, Request};
+    use crate::cluster::{features::Drawn, script::*};
     use crate::sweep::{assert_occurred, ci_sweep};
+
+    #[test]
+    fn later_writes_do_not_hide_one_that_a_newer_copy_lacks() {
+        let (mut it, _) =
+            steady(|plan| (plan.features.has_silent_member, plan.features.hash_ns) = (true, SECOND_NS));
+        let nothing = Request::Delete(DeleteRangeRequest { key: "none".into(), ..Default::default() });
+        let propose = |it: &mut Cluster, request: &Request, times| {
+            (0..times).try_for_each(|_| it.run_for(30 * MS).and(it.propose_at_leader(request))).unwrap();
+        };
+        it.stop_load();
+        run(&mut it, 9);
+        let old = [0, 1].map(|place| (place, it.nodes[place].disk.kill()));
+        it.move_leader((it.leader().unwrap() + 1) % 3);
+        propose(&mut it, &nothing, 9);
+        it.kill(2, None);
+        it.stop_old_clients();
+        old.iter().for_each(|(place, copy)| it.restore(*place, copy, it.now));
+        run(&mut it, 6);
+        // The same term and indexes again, with one write among them.
+        propose(&mut it, &Clients::put(&KEY, &"first".into()), 1);
+        propose(&mut it, &nothing, 9);
+        it.move_leader(0);
+        it.cut_link(1, 2);
+        (it.oracle().is_judging, it.nodes[2].starts_at) = (true, Some(it.now));
+        run(&mut it, 1);
+        propose(&mut it, &Clients::put(&KEY, &"later".into()), 250);
+        assert_eq!(it.nodes[2].standing, node::Standing::Suspended);
+    }
 
     #[test]
     fn members_restored_to_old_copies_end_in_one_history() {

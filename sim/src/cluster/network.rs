@@ -32,6 +32,8 @@ pub enum Parcel {
     Word(Process, Input),
     /// The HashKV requests of a member arrive.
     Hashes(Process, HashRequest),
+    /// Their responses, which writes may have outdated since.
+    Hashed(Process, node::HashResults),
     /// Its requests for member lists arrive, which a message of this sender has caused.
     MemberLists(Process, MemberId),
     /// An aimed fault strikes the member at this place.
@@ -61,7 +63,11 @@ impl Cluster {
 
     pub(super) fn deliver(&mut self) -> Result<(), Text> {
         let Some((_, parcel)) = self.wire.pop_first() else { return Ok(()) };
-        if let Parcel::Word(to, _) | Parcel::Hashes(to, _) | Parcel::MemberLists(to, _) = parcel {
+        if let Parcel::Word(to, _)
+        | Parcel::Hashes(to, _)
+        | Parcel::Hashed(to, _)
+        | Parcel::MemberLists(to, _) = parcel
+        {
             let node = &self.nodes[to.place];
             if node.life != to.life {
                 return Ok(());
@@ -74,6 +80,7 @@ impl Cluster {
             Parcel::Message(message, from, heard) => self.deliver_message(message, from, heard),
             Parcel::Snapshot(message, from, receive) => self.deliver_snapshot(message, from, &receive),
             Parcel::Hashes(of, request) => self.fetch_hashes(of.place, request),
+            Parcel::Hashed(to, results) => self.take_hashes(to.place, results),
             Parcel::MemberLists(of, sender) => self.fetch_member_lists(of.place, sender),
             Parcel::Word(to, input) => self.tell(to.place, input),
             Parcel::TrialBoot(place) => self.try_boot(place),
@@ -237,7 +244,10 @@ impl Cluster {
     /// Lets the messages in flight arrive now, in their order.
     pub(super) fn hasten_network(&mut self) {
         for ((at, _), parcel) in std::mem::take(&mut self.wire) {
-            self.mail(if matches!(parcel, Parcel::Hashes(..)) { at } else { self.now }, parcel);
+            self.mail(
+                if matches!(parcel, Parcel::Hashes(..) | Parcel::Hashed(..)) { at } else { self.now },
+                parcel,
+            );
         }
     }
 

@@ -57,8 +57,7 @@ impl Cluster {
             self.mail(self.now + self.plan.delay.max_ns, Parcel::MemberLists(self.process(place), sender));
         }
         for request in observed.hash_requests {
-            let at = self.now + 2 * self.plan.delay.draw(&mut self.rng) + self.plan.features.hash_ns;
-            self.mail(at, Parcel::Hashes(self.process(place), request));
+            self.mail_hashes(Parcel::Hashes(self.process(place), request));
         }
         Ok(())
     }
@@ -92,6 +91,16 @@ impl Cluster {
         let unreachable = request.peers.iter().copied().filter(is_cut).collect();
         let results =
             results.with_caught_up(caught_up.map(|node| node.id).collect()).with_unreachable(unreachable);
+        self.mail_hashes(Parcel::Hashed(self.process(place), results));
+        Ok(())
+    }
+
+    fn mail_hashes(&mut self, parcel: Parcel) {
+        let at = self.now + self.plan.delay.draw(&mut self.rng) + self.plan.features.hash_ns / 2;
+        self.mail(at, parcel);
+    }
+
+    pub(super) fn take_hashes(&mut self, place: usize, results: node::HashResults) -> Result<(), Text> {
         self.nodes[place].may_be_unverified = true;
         self.count("comparisons by HashKV");
         if self.plan.features.hash_ns > 0 {
