@@ -99,6 +99,8 @@ pub struct SimNode {
     pub joining: Option<Joining>,
     /// Until it is ready again: its WAL is lost, and no operator has changed its flags.
     pub has_lost_wal: bool,
+    /// With that flag, a removed member may leave a fence.
+    had_auto_rejoin: bool,
     catch_up_entries: u64,
     /// So that members do not take their snapshots in step.
     extra_snapshot_count: u64,
@@ -219,6 +221,7 @@ impl SimNode {
     /// Starts the member at time `now`.
     pub fn start(&mut self, now: u64, shape: &Shape, driving: Driving) -> Result<(), String> {
         self.life += 1;
+        self.had_auto_rejoin |= self.features.auto_rejoin;
         self.features.entropy = self.life;
         // A recovery must not hide a WAL that the member itself has spoilt.
         let needs_wal = || {
@@ -236,9 +239,8 @@ impl SimNode {
             (self.is_gone, self.starts_at) = (true, None);
             return Ok(());
         }
-        if (self.is_fenced || self.is_gone)
-            && matches!(rejected, Some(Directory::Fenced | Directory::WalLost))
-        {
+        let is_fenced = self.is_fenced && matches!(rejected, Some(Directory::Fenced | Directory::WalLost));
+        if is_fenced || self.is_gone && self.had_auto_rejoin && rejected == Some(Directory::Fenced) {
             self.starts_at = None;
             return Ok(());
         }
