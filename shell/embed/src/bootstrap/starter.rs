@@ -227,7 +227,11 @@ impl<'a> Starter<'a> {
                 let server =
                     self.server.take().map_or_else(|| WaitingServer::for_probes(&self.options), Ok)?;
                 if self.server.insert(server).set_reason(REASON) {
-                    tracing::warn!("if-they-are-gone" = node::lost_wal::LOST_QUORUM_REMEDY, "{REASON}");
+                    tracing::warn!(
+                        "if-they-run" = "check that --initial-cluster lists the current members",
+                        "if-they-are-gone" = node::lost_wal::LOST_QUORUM_REMEDY,
+                        "{REASON}"
+                    );
                 }
             }
             _ => unreachable!("{awaited:?} is not in the table"),
