@@ -30,9 +30,14 @@ impl Cluster {
     /// Gathers evidence until the member is to boot, or to try again later. Returns whether it boots.
     pub(super) fn decide_start(&mut self, place: usize) -> Result<bool, Text> {
         self.nodes[place].joining = None;
-        let (disk, config) = (self.nodes[place].disk.kill(), self.nodes[place].config(&self.shape));
+        let (disk, mut config) = (self.nodes[place].disk.kill(), self.nodes[place].config(&self.shape));
         let mut start = Start::new(&[]);
         start.look(&disk, &config);
+        let mut founders = self.nodes.iter().take(self.plan.members as usize);
+        if self.fault_at.is_none() && !start.is_blank() && founders.all(|it| it.is_gone || it.has_lost_log) {
+            // Its flags name no member that can respond. This is the manual's remedy.
+            config.initial_cluster.extend(self.listed().map(|it| (it.name.clone(), it.peer_urls.clone())));
+        }
         loop {
             match start.verdict() {
                 Verdict::Bootstrap => return Ok(true),
