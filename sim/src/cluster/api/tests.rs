@@ -43,7 +43,8 @@ fn check(seed: u64) -> Summary {
 fn every_kind_of_request_keeps_its_promises() {
     let mut total = Summary::default();
     let seeds = MODES.iter().find(|mode| mode.flag == "api").unwrap().ci_seeds;
-    sweep("--api", 1..=seeds, |seed| {
+    // The last seed has a MemberPromote that succeeds.
+    sweep("--api", (1..=seeds).chain([132]), |seed| {
         let summary = run(seed, None)?;
         total.add(summary.clone());
         Ok(summary.reached)

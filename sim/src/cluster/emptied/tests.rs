@@ -1,7 +1,7 @@
 use super::*;
 use crate::cluster::SECOND_NS;
 use crate::cluster::script::{calm, run as run_for};
-use crate::sweep::{assert_occurred, ci_sweep};
+use crate::sweep::{assert_occurred, ci_sweep_with};
 use node::Standing;
 
 /// A calm cluster of three whose followers have been emptied, and its leader.
@@ -13,7 +13,7 @@ fn with_emptied(followers: usize) -> (Cluster, usize) {
 
 #[test]
 fn emptied_members_return_and_no_write_is_lost() {
-    let total = ci_sweep("--emptied");
+    let total = ci_sweep_with("--emptied", &[260]);
     assert_occurred(&total, ["leaders emptied", "followers emptied", "new terms for a lost log"]);
     assert_occurred(&total, ["founders that start over"]);
     assert_occurred(&total, ["missing WALs", "corrupt WALs", "old copies of WALs"]);

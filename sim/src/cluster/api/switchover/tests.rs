@@ -1,6 +1,6 @@
 use super::run;
 use crate::backup::target::Fault;
-use crate::sweep::{assert_occurred, ci_sweep};
+use crate::sweep::{assert_occurred, ci_sweep_with};
 
 const SITUATIONS: [&str; 24] = [
     "aborts",
@@ -31,7 +31,7 @@ const SITUATIONS: [&str; 24] = [
 
 #[test]
 fn a_switchover_loses_no_write_and_only_one_site_serves() {
-    let total = ci_sweep("--switchover");
+    let total = ci_sweep_with("--switchover", &[53, 64]);
     assert_occurred(&total, [Fault::Down, Fault::Flaky, Fault::LosesResponses].map(Fault::name));
     assert_occurred(&total, SITUATIONS);
 }
