@@ -12,7 +12,7 @@ const MODES: [(&str, u64); 14] = [
     ("--cluster", 100),
     ("--api", 8),
     ("--rot", 50),
-    ("--history", 50),
+    ("--history", 100),
     ("--rejoin", 50),
     ("--emptied", 200),
     ("--liveness", 50),
