@@ -4,6 +4,9 @@
 # DIRECTORY has bin/ with the programs, cni/ with the network plugins, and oxetcd.tar; logs and data are added to it.
 # The control plane stores its state in kubeadm's static pod, with Go etcd. There is no route to the outside, and no
 # kube-proxy: of the Services' addresses, only that of the API server works.
+#
+# A pod's name can lead to another pod: DNS answers are cached for 30 s, and ipam.sh gives each new pod an address that
+# another has just freed. log/addresses.log lists who had which.
 set -euo pipefail
 here=$(dirname "$(realpath "$0")")
 work=$(realpath "$1")
@@ -116,8 +119,9 @@ END
 }
 
 start_containerd() {
-    mkdir -p /etc/containerd /etc/cni/net.d
-    sed "s|@WORK@|$work|" "$here/containerd.toml" >/etc/containerd/config.toml
+    mkdir -p /etc/containerd /etc/cni/net.d /run/cni-plugins
+    ln -s "$work"/cni/{bridge,loopback} "$here/ipam.sh" /run/cni-plugins/
+    cp "$here/containerd.toml" /etc/containerd/config.toml
     cp "$here/network.conflist" /etc/cni/net.d/
     daemon containerd
     await ctr version
@@ -154,7 +158,10 @@ start_control_plane() {
     bind $address
     kubernetes cluster.local in-addr.arpa {
         kubeconfig $KUBECONFIG
+        ttl 30
     }
+    cache 30
+    loadbalance
 }
 END
     daemon coredns -conf /etc/Corefile
