@@ -35,6 +35,7 @@ pub fn ci() -> anyhow::Result<()> {
         check_values_files(&chart)?;
         check_standby(&chart)?;
         check_selectors(&chart)?;
+        check_pod_template(&chart)?;
         chart.check(RENDERED, REJECTED)?;
         parent_of(&chart, &directory)?.check(RENDERED_IN_PARENT, REJECTED_IN_PARENT)?;
         rule_tests.push(release_rule_test(&chart, &directory)?);
@@ -162,6 +163,29 @@ fn check_selectors(chart: &Chart) -> anyhow::Result<()> {
             );
         }
     }
+    Ok(())
+}
+
+/// A copy of the objects in another namespace must not lead to the original, and scaling must restart no pod.
+fn check_pod_template(chart: &Chart) -> anyhow::Result<()> {
+    for values in ["--set=replicas=3", ALL_OPTIONS, STANDBY] {
+        let manifests = chart.template(&["--namespace=original", values])?;
+        for key in ["template", "subjects", "ingress"] {
+            let text = block(&manifests, key);
+            ensure!(!text.contains("original"), "with {values}, `{key}` has the release's namespace: {text}");
+        }
+        let variables = block(&manifests, "env");
+        let (earlier, _) =
+            variables.split_once("name: POD_NAMESPACE\n").context("the pods lack POD_NAMESPACE")?;
+        ensure!(
+            !earlier.contains("$(POD_NAMESPACE)"),
+            "with {values}, POD_NAMESPACE is used before it is set"
+        );
+    }
+    let five = block(&chart.template(&[ALL_OPTIONS])?, "template");
+    let seven = block(&chart.template(&[ALL_OPTIONS, "--set=replicas=7"])?, "template");
+    ensure!(five.contains("volumes:"), "the pod template is incomplete: {five}");
+    ensure!(five == seven, "the pod template depends on replicas");
     Ok(())
 }
 

@@ -84,7 +84,8 @@
   {{- if and (ne (contains "https://0.0.0.0:2380" $running) $.Values.tls.peer.enabled) (not $isSole) -}}
     {{- fail "tls.peer.enabled cannot change, because the member list holds the peer URLs; in three upgrades, set replicas=1, change it, and scale up again, or restore a backup into a new release" -}}
   {{- end -}}
-  {{- if not (contains (print "." (include "oxetcd.domain" $) ":2380") $running) -}}
+  {{- $expanded := regexReplaceAllLiteral "\\$\\((CHART_)?POD_NAMESPACE\\)" $running $.Release.Namespace -}}
+  {{- if not (contains (print "." (include "oxetcd.domain" $) ":2380") $expanded) -}}
     {{- fail (printf "the members' peer URLs do not end in %s:2380; set clusterDomain as it was" (include "oxetcd.domain" $)) -}}
   {{- end -}}
   {{- if and (contains "--hold-cluster-version" $running) (not (or $.Values.holdClusterVersion (include "oxetcd.settings" $ | fromJson).ETCD_HOLD_CLUSTER_VERSION)) -}}

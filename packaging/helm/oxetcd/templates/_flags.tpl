@@ -1,6 +1,6 @@
 {{/* The flags of a member, one per line. Those that must not restart it when they change are in configmap.yaml. */}}
 {{- define "oxetcd.flags" -}}
-{{- $host := print "$(POD_NAME)." (include "oxetcd.domain" .) -}}
+{{- $host := print "$(POD_NAME)." (include "oxetcd.podDomain" .) -}}
 --name=$(POD_NAME)
 --data-dir=/var/lib/etcd/data
 --listen-client-urls={{ include "oxetcd.clientScheme" . }}://0.0.0.0:2379

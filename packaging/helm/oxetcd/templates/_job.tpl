@@ -45,7 +45,9 @@ spec:
             {{- if $root.Values.auth.existingSecret }}
             - --user=root
             {{- end }}
-          env: {{ include "oxetcd.etcdctlEnv" $root | nindent 12 }}
+          env:
+            {{- include "oxetcd.namespaceEnv" $root | nindent 12 }}
+            {{- include "oxetcd.etcdctlEnv" $root | nindent 12 }}
           resources:
             requests: {cpu: 10m, memory: 32Mi}
             limits: {cpu: 500m, memory: 128Mi}

@@ -67,6 +67,17 @@ labels:
 {{ include "oxetcd.name" . }}-headless.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end -}}
 
+{{/* The same for `args` and `env`. A pod that is restored into another namespace must not use the original's host names. */}}
+{{- define "oxetcd.podDomain" -}}
+{{ include "oxetcd.name" . }}-headless.$({{ include "oxetcd.namespaceVariable" . }}).svc.{{ .Values.clusterDomain }}
+{{- end -}}
+
+{{/* The variable with the pod's namespace. A POD_NAMESPACE in extraEnv may have any value, so the chart then takes another name. */}}
+{{- define "oxetcd.namespaceVariable" -}}
+{{- $extra := include "oxetcd.settingsOf" (dict "env" .Values.extraEnv) | fromJson -}}
+{{- hasKey $extra "POD_NAMESPACE" | ternary "CHART_POD_NAMESPACE" "POD_NAMESPACE" -}}
+{{- end -}}
+
 {{- define "oxetcd.clientScheme" }}{{ .Values.tls.client.enabled | ternary "https" "http" }}{{ end -}}
 {{- define "oxetcd.peerScheme" }}{{ .Values.tls.peer.enabled | ternary "https" "http" }}{{ end -}}
 
@@ -76,6 +87,11 @@ labels:
 {{- $pod := printf "%s-%d" (include "oxetcd.name" $) $ordinal -}}
 {{ if $ordinal }},{{ end }}{{ $pod }}={{ include "oxetcd.peerScheme" $ }}://{{ $pod }}.{{ include "oxetcd.domain" $ }}:2380
 {{- end -}}
+{{- end -}}
+
+{{/* The same for `args` and `env`. */}}
+{{- define "oxetcd.podMembers" -}}
+{{- include "oxetcd.members" . | replace (include "oxetcd.domain" .) (include "oxetcd.podDomain" .) -}}
 {{- end -}}
 
 {{/* Empty unless the release is a standby. With --reuse-values, a release of an older chart has no `standby` at all. */}}

@@ -66,6 +66,12 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{- end }}
 {{- end -}}
 
+{{/* It must precede the variables that refer to it. */}}
+{{- define "oxetcd.namespaceEnv" -}}
+- name: {{ include "oxetcd.namespaceVariable" . }}
+  valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+{{- end -}}
+
 {{/* With these, etcdctl needs only --user root. */}}
 {{- define "oxetcd.etcdctlEnv" -}}
 {{- with .Values.tls.client }}

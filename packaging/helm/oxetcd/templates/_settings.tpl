@@ -36,27 +36,35 @@
 {{- $settings := include "oxetcd.settings" . | fromJson }}
 {{- $rejoins := not (has (lower $settings.ETCD_AUTO_REJOIN) (list "false" "f" "0")) }}
 {{- $hasPodName := and (eq $settings.ETCD_NAME "$(POD_NAME)") (contains "://$(POD_NAME)." $settings.ETCD_INITIAL_ADVERTISE_PEER_URLS) }}
-{{- if and $rejoins $hasPodName (not $settings.ETCD_CONFIG_FILE) }}
+{{- $follows := and $rejoins $hasPodName (not $settings.ETCD_CONFIG_FILE) }}
+{{- if $follows }}
 - {name: ETCD_STATEFUL_SET, value: {{ include "oxetcd.name" . | quote }}}
 {{- with include "oxetcd.otherTokenPath" . }}
 - {name: ETCD_STATEFUL_SET_TOKEN_DIR, value: {{ . }}}
 {{- end }}
 {{- end }}
+{{- /* extraArgs and extraEnv may also set or clear --stateful-set itself. */}}
+{{- if dig "ETCD_STATEFUL_SET" $follows $settings }}
+- {name: ETCD_STATEFUL_SET_GRACE_PERIOD, value: {{ include "oxetcd.graceSeconds" . }}s}
+{{- end }}
 {{- if include "oxetcd.standbyUrl" . }}
 {{- /* A standby must name only itself, also if it restarts after an upgrade has put more members into the ConfigMap. */}}
-- {name: ETCD_INITIAL_CLUSTER, value: {{ include "oxetcd.members" . | quote }}}
+- {name: ETCD_INITIAL_CLUSTER, value: {{ include "oxetcd.podMembers" . | quote }}}
 {{- end }}
 {{- if .Values.tls.client.enabled }}
-- {name: ETCDCTL_ENDPOINTS, value: "https://$(POD_NAME).{{ include "oxetcd.domain" . }}:2379"}
+- {name: ETCDCTL_ENDPOINTS, value: "https://$(POD_NAME).{{ include "oxetcd.podDomain" . }}:2379"}
 {{- end }}
 {{- include "oxetcd.etcdctlEnv" . }}
 {{- end -}}
+
+{{- define "oxetcd.graceSeconds" }}{{ .Values.terminationGracePeriodSeconds | default 180 | int }}{{ end -}}
 
 {{/* The `env` of a member. Server-side apply rejects a name that occurs twice. */}}
 {{- define "oxetcd.env" -}}
 {{- $extra := include "oxetcd.settingsOf" (dict "args" .Values.extraArgs "env" .Values.extraEnv) | fromJson -}}
 - name: POD_NAME
   valueFrom: {fieldRef: {fieldPath: metadata.name}}
+{{ include "oxetcd.namespaceEnv" . }}
 {{- range include "oxetcd.variables" . | fromYamlArray }}
 {{- if not (hasKey $extra .name) }}
 - {name: {{ .name }}, value: {{ quote .value }}}

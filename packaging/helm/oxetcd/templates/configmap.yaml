@@ -12,6 +12,7 @@ data:
   {{- end }}
 
 {{- define "oxetcd.startVariables" }}
+{{- /* Kubernetes expands no variable here. In a copy of the namespace, --stateful-set maps these URLs to the pod's own. */}}
 ETCD_INITIAL_CLUSTER: {{ include "oxetcd.members" . | quote }}
 {{- with .Values.recovery.survivor }}
 ETCD_AUTO_REJOIN_SURVIVOR: {{ quote . }}

@@ -17,5 +17,6 @@ metadata:
   {{- include "oxetcd.metadata" (list . "-members") | nindent 2 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-members}
 subjects:
-  - {kind: ServiceAccount, name: {{ quote $name }}, namespace: {{ quote .Release.Namespace }}}
+  {{- /* Without a namespace it is the RoleBinding's, also after a restore into another one. */}}
+  - {kind: ServiceAccount, name: {{ quote $name }}}
 {{- end }}

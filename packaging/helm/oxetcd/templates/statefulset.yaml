@@ -25,7 +25,7 @@ spec:
     spec:
       {{- include "oxetcd.pod" . | nindent 6 }}
       serviceAccountName: {{ $name }}
-      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default 180 | int }}
+      terminationGracePeriodSeconds: {{ include "oxetcd.graceSeconds" . }}
       {{- with .Values.topologySpreadConstraints }}
       topologySpreadConstraints: {{ toJson . }}
       {{- end }}

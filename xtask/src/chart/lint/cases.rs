@@ -90,7 +90,7 @@ pub const RENDERED: &[Rendered] = &[
     Rendered {
         values: "extraArgs={--initial-cluster=a=http://a:2380,--stateful-set=etcd}",
         has: &["--initial-cluster=a", "--stateful-set=etcd"],
-        lacks: &["ETCD_INITIAL_CLUSTER", "ETCD_STATEFUL_SET"],
+        lacks: &["ETCD_INITIAL_CLUSTER", STATEFUL_SET],
     },
     Rendered { values: "extraArgs={--auto-rejoin=false}", has: &[], lacks: &["ETCD_STATEFUL_SET"] },
     Rendered { values: "extraArgs={--config-file=/etcd.yaml}", has: &[], lacks: &["ETCD_STATEFUL_SET"] },
@@ -104,6 +104,23 @@ pub const RENDERED: &[Rendered] = &[
         has: &[STATEFUL_SET, "{fieldPath: metadata.name}"],
         lacks: &["metadata.labels"],
     },
+    Rendered {
+        values: "extraEnv[0].name=POD_NAMESPACE,extraEnv[0].value=other",
+        has: &["name: CHART_POD_NAMESPACE\n", "etcd-headless.$(CHART_POD_NAMESPACE).svc", "value: other"],
+        lacks: &["$(POD_NAMESPACE)"],
+    },
+    Rendered {
+        values: "terminationGracePeriodSeconds=600",
+        has: &["{name: ETCD_STATEFUL_SET_GRACE_PERIOD, value: \"600s\"}"],
+        lacks: &[],
+    },
+    Rendered {
+        values: "terminationGracePeriodSeconds=null,extraArgs={--config-file=/etcd.yaml,--stateful-set=etcd}",
+        has: &["{name: ETCD_STATEFUL_SET_GRACE_PERIOD, value: \"180s\"}"],
+        lacks: &[STATEFUL_SET],
+    },
+    Rendered { values: "extraArgs={--stateful-set-grace-period=1m}", has: &[], lacks: &["GRACE_PERIOD"] },
+    Rendered { values: "extraEnv[0].name=ETCD_STATEFUL_SET", has: &[], lacks: &["GRACE_PERIOD"] },
     // Other charts give these global values other types.
     Rendered { values: "global.imagePullSecrets=x", has: &[], lacks: &["imagePullSecrets"] },
     Rendered {
