@@ -20,7 +20,7 @@ rbac: {create: true}
 terminationGracePeriodSeconds: 600
 legacySelector: true
 global: {imageRegistry: registry.example, imagePullSecrets: [{name: global}], storageClass: slow}
-networkPolicy: {enabled: true}
+networkPolicy: {enabled: true, ingress: [{ports: [{port: 2379}]}], egress: [{ports: [{port: 443}]}]}
 metrics:
   serviceMonitor: {enabled: true, labels: {release: prometheus}}
   prometheusRule: {enabled: true}

@@ -127,6 +127,11 @@ networkPolicy:
   # NetworkPolicyPeers. By default the pods of this namespace are clients, and every pod may read the metrics.
   clientsFrom: [{podSelector: {}}]
   metricsFrom: [{namespaceSelector: {}}]
+  # Further ingress rules. [{ports: [{port: 2379}]}] admits clients from anywhere.
+  ingress: []
+  # Egress rules, to which the chart adds the members and port 53. They must allow the Kubernetes API and the backup's bucket.
+  # [{}] allows everything. Without rules the policy does not cover egress; to return to that, set "none".
+  egress: []
 
 metrics:
   serviceMonitor:

@@ -5,3 +5,9 @@ removeMemberOnContainerTermination: true
 password: s3cret
 # Labels of the claim template, which Kubernetes cannot change.
 claimLabels: {}
+# The NetworkPolicy, if any. "open" is allowExternal and allowExternalEgress. "closed" is neither, with extraIngress and
+# extraEgress. "ingress" does not cover egress.
+policy: ""
+# The closed policy recognizes the members by these too.
+podLabels: {}
+nodeSelector: {}

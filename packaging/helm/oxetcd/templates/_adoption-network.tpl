@@ -36,16 +36,4 @@
     {{- end }}
   {{- end }}
 {{- end }}
-
-{{- /* The old policy matters if it keeps clients out, or lets them past a policy for all pods of the namespace. */}}
-{{- with and (not .values.networkPolicy.enabled) (lookup "networking.k8s.io/v1" "NetworkPolicy" $namespace $name) }}
-  {{- $matters := contains "\"from\"" (toJson .spec.ingress) }}
-  {{- range (lookup "networking.k8s.io/v1" "NetworkPolicy" $namespace "").items }}
-    {{- if not .spec.podSelector }}{{ $matters = true }}{{ end }}
-  {{- end }}
-  {{- $annotations := .metadata.annotations | default dict }}
-  {{- if and $matters (eq (get $annotations "meta.helm.sh/release-name") $.root.Release.Name) }}
-    set networkPolicy.enabled=true and networkPolicy.clientsFrom, to replace the running NetworkPolicy
-  {{- end }}
-{{- end }}
 {{- end -}}

@@ -22,7 +22,7 @@ context and its StatefulSet. Each of the checks below prints one line for each f
 
 {{- $context := dict "root" $root "values" $root.Values "set" $set "container" $container "old" $old -}}
 {{- $findings := list -}}
-{{- range list "StatefulSet" "Volumes" "Settings" "Auth" "Tls" "Secrets" "Network" -}}
+{{- range list "StatefulSet" "Volumes" "Settings" "Auth" "Tls" "Secrets" "Network" "Policies" -}}
   {{- $findings = append $findings (include (print "oxetcd.adopt" .) $context) -}}
 {{- end -}}
 {{- with include "oxetcd.items" (join "\n" $findings) }}{{ fail (print "to adopt this release of Bitnami's chart:" .) }}{{ end -}}

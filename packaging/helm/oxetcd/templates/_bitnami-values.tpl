@@ -97,7 +97,7 @@ initContainers: ""
 metrics.podMonitor.enabled: metrics.serviceMonitor.enabled
 metrics.prometheusRule.rules: ""
 namespaceOverride: ""
-networkPolicy.extraIngress: ""
+networkPolicy.extraIngress: networkPolicy.ingress
 nodeAffinityPreset.type: affinity
 persistence.existingClaim: ""
 persistence.selector: ""

@@ -16,6 +16,9 @@
 {{- if and .Values.tls.certManager.issuerRef (not (or .Values.tls.client.enabled .Values.tls.peer.enabled)) -}}
   {{- fail "tls.certManager has no effect; set tls.client.enabled or tls.peer.enabled" -}}
 {{- end -}}
+{{- if and (include "oxetcd.egress" .) (not .Values.networkPolicy.enabled) -}}
+  {{- fail "networkPolicy.egress has no effect; set networkPolicy.enabled=true, or networkPolicy.egress=none" -}}
+{{- end -}}
 {{- range $url := list .Values.backup.url .Values.restore.url $standby -}}
   {{- $isOnClaim := and $.Values.backup.existingClaim (regexMatch "^file:///backup(/|$)" $url) -}}
   {{- if and (hasPrefix "file:" $url) (not (or $isOnClaim $.Values.extraVolumeMounts)) -}}
@@ -90,6 +93,9 @@
   {{- end -}}
   {{- if and (contains "--hold-cluster-version" $running) (not (or $.Values.holdClusterVersion (include "oxetcd.settings" $ | fromJson).ETCD_HOLD_CLUSTER_VERSION)) -}}
     {{- fail "without holdClusterVersion there is no rollback to Go etcd; set it as it was, or to none" -}}
+  {{- end -}}
+  {{- if and (dig "annotations" "oxetcd/egress-rules" "" .metadata) (not $.Values.networkPolicy.egress) -}}
+    {{- fail "without networkPolicy.egress the members may lose each other, or reach more than now; set networkPolicy as it was, or networkPolicy.egress=none" -}}
   {{- end -}}
   {{- with include "oxetcd.claimValues" (list $ .) -}}
     {{- fail (printf "Kubernetes cannot change a StatefulSet's claim template; set %s, and resize the claims themselves" .) -}}

@@ -16,10 +16,28 @@ command and its flags. Render it only because of a lookup: Argo CD would run it 
 {{- $secrets := pick (include "oxetcd.secrets" $root | fromJson) "auth" "client" -}}
 {{- /* The NetworkPolicy of Bitnami's chart admits pods with the second label. */ -}}
 {{- $labels := dict "app.kubernetes.io/component" $purpose (print $name "-client") "true" -}}
+{{- $metadata := include "oxetcd.metadata" (list $root (print "-" $purpose | trunc (sub 63 (len $name) | int))) -}}
+{{- /* The members' policy does not select the Job's pod, and is applied only after the Job. */ -}}
+{{- with include "oxetcd.egress" $root -}}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  {{- nindent 2 $metadata }}
+  annotations:
+    helm.sh/hook: pre-upgrade
+    helm.sh/hook-weight: "-1"
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  podSelector: {matchLabels: {{ toJson $labels }}}
+  policyTypes: [Egress]
+  egress:
+    {{- nindent 4 . }}
+---
+{{ end -}}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- include "oxetcd.metadata" (list $root (print "-" $purpose | trunc (sub 63 (len $name) | int))) | nindent 2 }}
+  {{- nindent 2 $metadata }}
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded

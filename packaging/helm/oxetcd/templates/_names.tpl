@@ -45,6 +45,10 @@ StatefulSet but accepts the Services, so these select by the labels that the pod
 app.kubernetes.io/component: etcd
 {{- end -}}
 
+{{- define "oxetcd.podLabels" -}}
+{{- merge (include "oxetcd.component" . | fromYaml) (.Values.podLabels | default dict) | toYaml -}}
+{{- end -}}
+
 {{- define "oxetcd.labels" -}}
 {{ include "oxetcd.component" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}

@@ -6,6 +6,10 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   {{- include "oxetcd.metadata" (list . "") | nindent 2 }}
+  {{- /* For the checks of the next upgrade. A lookup of the policy would fail for a user who may not read policies. */}}
+  {{- if include "oxetcd.egress" . }}
+  annotations: {oxetcd/egress-rules: "true"}
+  {{- end }}
 spec:
   replicas: {{ int .Values.replicas }}
   serviceName: {{ $name }}-headless
@@ -18,7 +22,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- merge (include "oxetcd.component" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
+        {{- include "oxetcd.podLabels" . | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations: {{ toJson . }}
       {{- end }}

@@ -44,8 +44,11 @@ spec:
   podManagementPolicy: Parallel
   selector: {matchLabels: {{ $labels }}}
   template:
-    metadata: {labels: {{ $labels }}}
+    metadata: {labels: {{ merge (dict) $selector .Values.podLabels | toJson }}}
     spec:
+      {{- with .Values.nodeSelector }}
+      nodeSelector: {{ toJson . }}
+      {{- end }}
       serviceAccountName: etcd
       securityContext: {fsGroup: 1001, runAsUser: 1001, runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
       containers:

@@ -23,6 +23,10 @@ pub const REJECTED: &[(&str, &str)] = &[
     ("extraEnv[0].name=ETCD_DATA_DIR,extraEnv[0].value=/data", "remove ETCD_DATA_DIR from extraEnv"),
     ("extraArgs={--log-level=warn},extraEnv[0].name=ETCD_LOG_LEVEL", "remove one"),
     ("extraEnv[0].name=POD_NAME,extraEnv[0].value=other", "the chart sets POD_NAME"),
+    ("networkPolicy.egress[0].ports[0].port=443", "set networkPolicy.enabled=true"),
+    ("networkPolicy.enabled=true,networkPolicy.egress=all", "^none$"),
+    // Kubernetes may drop the unknown field, and the empty rule would allow everything.
+    ("networkPolicy.enabled=true,networkPolicy.egress[0].port=443", "'to', 'ports'"),
 ];
 
 /// The same for a subchart, on top of `tests/chart/parent.yaml`.
@@ -33,6 +37,7 @@ pub const REJECTED_IN_PARENT: &[(&str, &str)] = &[
     ("etcd.autoCompactionRetention=5m", "set autoCompaction.retention=5m"),
     ("etcd.quotaBackendBytes=1000000", "move ETCD_QUOTA_BACKEND_BYTES to extraEnv"),
     ("etcd.disasterRecovery.enabled=true", "set backup.url"),
+    ("etcd.networkPolicy.extraIngress[0].ports[0].port=80", "set networkPolicy.ingress"),
     ("etcd.persistence.enabled=false", "always uses volume claims"),
     ("etcd.service.port=4001", "set it to 2379"),
     ("etcd.image.repository=bitnamilegacy/etcd", "is Go etcd"),
@@ -121,6 +126,24 @@ pub const RENDERED: &[Rendered] = &[
     },
     Rendered { values: "extraArgs={--stateful-set-grace-period=1m}", has: &[], lacks: &["GRACE_PERIOD"] },
     Rendered { values: "extraEnv[0].name=ETCD_STATEFUL_SET", has: &[], lacks: &["GRACE_PERIOD"] },
+    // Releases of charts 0.3.0 and 0.4.0 keep their egress, without and with `--reuse-values`.
+    Rendered { values: "networkPolicy.enabled=true", has: &["policyTypes: [Ingress]"], lacks: &["egress"] },
+    Rendered {
+        values: "networkPolicy.enabled=true,networkPolicy.ingress=null,networkPolicy.egress=null",
+        has: &["policyTypes: [Ingress]"],
+        lacks: &["egress"],
+    },
+    Rendered { values: "networkPolicy.enabled=true,networkPolicy.egress=none", has: &[], lacks: &["egress"] },
+    Rendered {
+        values: "networkPolicy.enabled=true,networkPolicy.ingress[0].ports[0].port=80,networkPolicy.egress[0].ports[0].port=443",
+        has: &[
+            "policyTypes: [Ingress, Egress]",
+            "- {\"ports\":[{\"port\":80}]}\n  egress:\n",
+            "{port: 2380}]\n    - ports: [{port: 53, protocol: UDP}, {port: 53}]\n",
+            "- {\"ports\":[{\"port\":443}]}",
+        ],
+        lacks: &[],
+    },
     // Other charts give these global values other types.
     Rendered { values: "global.imagePullSecrets=x", has: &[], lacks: &["imagePullSecrets"] },
     Rendered {
