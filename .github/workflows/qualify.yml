@@ -24,8 +24,6 @@ jobs:
             build: test
           - steps: chart
             build: test
-            # Its kubelet needs cgroup v1, which GitHub's own runners do not have.
-            runner: ${{ vars.CGROUP_V1_RUNNER }}
           - steps: mutants
             build: mutants
           - steps: semver
@@ -40,12 +38,24 @@ jobs:
             build: release
           - steps: cargo-install
             build: none
-    runs-on: ${{ matrix.runner || 'ubuntu-24.04' }}
+    runs-on: ubuntu-24.04
     timeout-minutes: 355
     container:
       image: rust:1.95-bookworm
       options: --privileged --init --cgroupns=host --volume /dev:/dev
+      volumes:
+        - /usr/local/lib/android:/unused/android
+        - /usr/local/.ghcup:/unused/ghcup
+        - /usr/share/dotnet:/unused/dotnet
+        - /usr/share/swift:/unused/swift
     steps:
+      # GitHub promises 14 GB of free disk, and the chart's node needs 15 GB besides the builds.
+      - name: Delete the runner's unused SDKs
+        if: matrix.steps == 'chart' && runner.environment == 'github-hosted'
+        run: find /unused -mindepth 2 -delete && df -h .
+      # On cgroup v2, containerd watches each container with inotify.
+      - if: matrix.steps == 'chart'
+        run: echo 1280 >/proc/sys/fs/inotify/max_user_instances
       - uses: actions/checkout@v5
         with:
           # The semver and runbooks steps read the releases.

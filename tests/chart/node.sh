@@ -16,17 +16,13 @@ address=10.88.0.1
 # The Service `kubernetes`. It is in the pods' subnet, so they need no route to it.
 api_service=10.88.255.1
 
-# The cgroup of this process in each v1 hierarchy, as "CONTROLLERS DIRECTORY".
-hierarchies() {
-    while IFS=: read -r _ controllers path; do
-        [ -z "$controllers" ] || echo "$controllers /sys/fs/cgroup/${controllers#name=}${path%/}"
-    done </proc/self/cgroup
-}
+# shellcheck source=cgroups.sh
+. "$here/cgroups.sh"
 
 if [ -z "${NODE_CGROUPS:-}" ]; then
     [ "$(id -u)" = 0 ] || { echo "a kubelet needs root" >&2 && exit 1; }
-    NODE_CGROUPS=$(hierarchies | sed "s|\$|/oxetcd-node-$$|")
-    [ -n "$NODE_CGROUPS" ] || { echo "this needs cgroup v1; boot with systemd.unified_cgroup_hierarchy=0" >&2 && exit 1; }
+    NODE_CGROUPS=$(cgroup_parents | sed "s|\$|/oxetcd-node-$$|")
+    [ -n "$NODE_CGROUPS" ] || { echo "a kubelet needs cgroups in /sys/fs/cgroup" >&2 && exit 1; }
     export NODE_CGROUPS
     # shellcheck disable=SC2317 # called by the trap
     remove_cgroups() {
@@ -39,18 +35,7 @@ if [ -z "${NODE_CGROUPS:-}" ]; then
         done <<<"$NODE_CGROUPS"
     }
     trap remove_cgroups EXIT
-    (
-        while read -r controllers group; do
-            mkdir "$group"
-            if [ "$controllers" = cpuset ]; then
-                for file in cpuset.cpus cpuset.mems; do cat "$group/../$file" >"$group/$file"; done
-            fi
-            # Other work on the machine must not look like a write stall.
-            [ ! -e "$group/cpu.shares" ] || echo 65536 >"$group/cpu.shares"
-            echo "$BASHPID" >"$group/cgroup.procs"
-        done <<<"$NODE_CGROUPS"
-        exec unshare --net --mount --pid --cgroup --uts --ipc --fork --kill-child --mount-proc "$0" "$work" "$@"
-    ) <&0 &
+    enter_cgroups unshare --net --mount --pid --uts --ipc --fork --kill-child --mount-proc "$0" "$work" "$@" <&0 &
     node=$!
     wait "$node"
     exit
@@ -63,11 +48,7 @@ mkdir -p state/{lib,etc,etc.work,volumes} log
 
 isolate() {
     mount -t sysfs none /sys
-    mount -t tmpfs none /sys/fs/cgroup
-    while read -r controllers _; do
-        mkdir "/sys/fs/cgroup/${controllers#name=}"
-        mount -t cgroup -o "${controllers/#name=/none,name=}" none "/sys/fs/cgroup/${controllers#name=}"
-    done <<<"$NODE_CGROUPS"
+    mount_cgroups
     mount -t tmpfs none /run
     mount --bind state/lib /var/lib
     mount --bind log /var/log
@@ -91,7 +72,7 @@ isolate() {
     unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
 }
 
-# Each thread of these competes with all pods together, and a busy control plane must not look like a write stall.
+# These compete with the pods and the writers, and a busy control plane must not look like a write stall.
 daemon() { nice -n 5 "$@" >"log/$1.log" 2>&1 </dev/null & }
 
 await() {
