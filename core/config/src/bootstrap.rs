@@ -28,7 +28,7 @@ impl Config {
             return String::new();
         }
         if self.name == DEFAULT_NAME || given != default {
-            return given.to_owned();
+            return self.in_own_namespace(given).unwrap_or_else(|| given.to_owned());
         }
         let name = if self.name.is_empty() { DEFAULT_NAME } else { &self.name };
         let pairs = self.initial_advertise_peer_urls.iter().map(|url| format!("{name}={url}"));

@@ -22,6 +22,7 @@ mod go;
 mod help;
 mod limits;
 mod logging;
+mod namespace;
 mod notice;
 mod secrets;
 mod settings;

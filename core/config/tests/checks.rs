@@ -271,3 +271,21 @@ fn the_default_host_replaces_only_defaults() {
     let (mut config, _) = accept("--listen-peer-urls http://127.0.0.1:7", &[]);
     assert!(!config.set_default_host("10.0.0.9"));
 }
+
+#[test]
+fn the_initial_cluster_of_a_restored_namespace_has_its_own_pods() {
+    let list = |domains: [&str; 2]| {
+        format!("e-0=http://e-0.{}.svc:1,e-1=http://e-1.{}.svc:1", domains[0], domains[1])
+    };
+    for (flags, given, expected) in [
+        ("--stateful-set e", ["h.prod"; 2], ["h.drill"; 2]),
+        ("--stateful-set e", ["h.prod", "h.drill"], ["h.prod", "h.drill"]),
+        ("--stateful-set e", ["other.prod"; 2], ["other.prod"; 2]),
+        ("--stateful-set e --initial-cluster-state existing", ["h.prod"; 2], ["h.prod"; 2]),
+        ("--auto-rejoin", ["h.prod"; 2], ["h.prod"; 2]),
+    ] {
+        let own = "--name e-2 --initial-advertise-peer-urls http://e-2.h.drill.svc:1";
+        let line = format!("{own} --initial-cluster {} {flags}", list(given));
+        assert_eq!(accept(&line, &[]).0.initial_cluster(), list(expected), "{line}");
+    }
+}

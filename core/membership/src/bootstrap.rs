@@ -80,6 +80,17 @@ pub fn member_lists(peers: &[Peer]) -> Vec<Vec<Member>> {
     peers.iter().filter_map(list).collect()
 }
 
+/// The members that the peers list. A response that lacks the URL it came from may be an unrelated cluster's, so it counts only if
+/// there is no other: all these URLs may be aliases.
+pub fn known_members(peers: &[Peer]) -> Vec<Member> {
+    let lists_itself = |peer: &&Peer| match &peer.status {
+        Status::Running(members) => members.iter().any(|member| shares_url(&member.peer_urls, &peer.urls)),
+        _ => false,
+    };
+    let identified: Vec<_> = peers.iter().filter(lists_itself).cloned().collect();
+    member_lists(if identified.is_empty() { peers } else { &identified }).concat()
+}
+
 /// The peers that keep the member at `own_urls` from bootstrapping; none if it may.
 pub fn bootstrap_blockers<'a>(own_urls: &[String], peers: &'a [Peer]) -> Vec<&'a Peer> {
     let awaits = |peer: &&Peer| match &peer.status {

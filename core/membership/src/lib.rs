@@ -7,6 +7,7 @@
 //!
 //! Source: `docs/internals/formats/backend.md 1` and `10`, `docs/internals/formats/raft-entries.md 2 to 4`, `docs/internals/formats/snap.md 4`.
 
+pub mod address;
 pub mod bootstrap;
 mod change;
 mod cluster;

@@ -9,6 +9,7 @@ mod tests;
 
 pub use spec::Spec;
 
+use crate::address::Claim;
 use crate::bootstrap::{Status, Waiting};
 use crate::prune::{NoQuorum, Step};
 use crate::shrink::{self, Candidate};
@@ -124,6 +125,39 @@ impl Pods {
     pub fn is_stranger(&self, ordinal: u32, listed: &[Member], known: &Cluster) -> bool {
         let mut at_pod = listed.iter().filter(|member| self.ordinal_at(&member.peer_urls) == Some(ordinal));
         at_pod.any(|member| known.member(member.id).is_none() && !known.is_removed(member.id))
+    }
+
+    /// Whether one of these `members` is the pod with this ordinal.
+    pub fn is_listed(&self, ordinal: u32, members: &[Member]) -> bool {
+        members.iter().any(|member| self.ordinal_at(&member.peer_urls) == Some(ordinal))
+    }
+
+    /// Whether the `status` that was received at a pod's `urls` is that of an unrelated cluster, which has an old IP address of the pod.
+    pub fn is_unrelated(&self, urls: &[String], status: &Status) -> bool {
+        let is_pod = |member: &Member| self.ordinal_at(&member.peer_urls).is_some();
+        self.ordinal_at(urls).is_some()
+            && matches!(status, Status::Running(members) if !members.is_empty() && !members.iter().any(is_pod))
+    }
+
+    /// How far this pod, which runs in `namespace`, may assume that its host name is its own.
+    pub fn claim(&self, namespace: Option<&str>) -> Claim {
+        match (&self.domain.split('.').collect::<Vec<_>>()[..], namespace) {
+            // DNS completes it with the pod's namespace.
+            (["", _service], _) => Claim::Presumed,
+            (["", _, named] | ["", _, named, "svc", ..], Some(own)) if *named == own => Claim::Presumed,
+            (["", _, _, "svc", ..], Some(_)) => Claim::Foreign,
+            _ => Claim::Doubted,
+        }
+    }
+
+    /// Whether these peer URLs have the host name of another pod, of this StatefulSet or in another namespace.
+    pub fn is_other_pod(&self, peer_urls: &[String]) -> bool {
+        let is_elsewhere = |url: &String| {
+            let labels: Vec<_> = split(url).into_iter().flat_map(|(_, host, _)| host.split('.')).collect();
+            matches!(labels[..], [_, _, namespace, "svc", ..] if self.claim(Some(namespace)) == Claim::Foreign)
+        };
+        self.ordinal_at(peer_urls)
+            .map_or_else(|| peer_urls.iter().any(is_elsewhere), |ordinal| ordinal != self.own)
     }
 
     /// Whether a pod can have this name.

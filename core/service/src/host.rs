@@ -8,6 +8,7 @@ use api::{Header, Identity, error};
 use apply::Answer;
 use bytes::Bytes;
 use lease::Lessor;
+use membership::address::Link;
 use membership::{Change, Member};
 use node::{Failure, PeerHash, View};
 use std::net::IpAddr;
@@ -146,6 +147,13 @@ pub trait Host: Clock + Authenticator + Sized + 'static {
     /// Whether the transport has a connection to `peer`.
     fn is_connected(&self, _peer: MemberId) -> bool {
         true
+    }
+
+    /// What the Raft streams have shown about `peer`.
+    fn link(&self, peer: MemberId) -> Link {
+        let (mut link, is_connected) = (Link::default(), self.is_connected(peer));
+        (link.is_dialled, link.has_called) = (is_connected, is_connected);
+        link
     }
 
     /// Asks Raft for a leadership transfer.

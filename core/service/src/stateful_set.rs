@@ -1,30 +1,34 @@
 //! `--stateful-set`: the members keep the membership equal to the pods of their StatefulSet (decision 30).
 //!
-//! The leader removes members whose pods are gone. That alone would come too late for a scale-down that takes the quorum with
+//! Each member removes those whose pods are gone. That alone would come too late for a scale-down that takes the quorum with
 //! it, so a member that is told to stop first takes part in the shrinking. Any number of members may act at once: each step is
 //! decided again from the member list, by [`Pods::next`].
 
 mod growth;
+mod health;
+mod reachability;
 mod siblings;
+mod stopping;
 
 pub use growth::find_learner;
 
 use crate::join::Peers;
-use crate::wait::{all, timeout, unless};
+use crate::wait::{timeout, unless};
 use crate::{Host, propose, read};
 use membership::prune::Step;
 use membership::stateful_set::{Pods, Spec};
 use membership::{Change, Member};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
 use types::MemberId;
 
 /// The interval between reads of the StatefulSet while there is nothing to do.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a member that is not known to be surplus delays its stop without progress. It serves meanwhile, and the
-/// shrinking goes on after its restart.
-const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a surplus pod that is stopping acts on one read. A busy API server may not grant it a second.
+const READ_VALID_FOR: Duration = Duration::from_secs(15);
+/// A longer `Retry-After` could outlast the grace period.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(32);
 
 /// Why the StatefulSet is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -36,6 +40,9 @@ pub enum Unreadable {
     /// The request to the API server failed for another reason.
     #[error("{0}")]
     Failed(String),
+    /// The API server is reachable but overloaded, and asks for this pause.
+    #[error("{0}")]
+    Busy(String, Duration),
 }
 
 /// What a member has seen or done.
@@ -65,6 +72,8 @@ pub enum Report {
     Delayed(String),
     /// The sole member has recorded its pod's peer URLs in place of these.
     Moved(Vec<String>),
+    /// These pods are up, and have not dialled this one yet.
+    NotReached(Vec<u32>),
 }
 
 /// Access to the StatefulSet.
@@ -84,6 +93,12 @@ pub struct Pod<'a, H, P, K> {
     pods: &'a Pods,
     /// The spec from the last successful read.
     spec: Cell<Option<Spec>>,
+    /// When that read ended, and the members from before it began.
+    last_read: RefCell<(u64, Vec<MemberId>)>,
+    /// When the API server last asked for a pause, and its length.
+    pause: Cell<(u64, Duration)>,
+    has_reached_api: Cell<bool>,
+    is_stopping: Cell<bool>,
 }
 
 /// The result of one reconciliation step.
@@ -104,13 +119,28 @@ enum Outcome {
 impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
     /// The member of `host`, which is one of `pods`.
     pub fn new(host: &'a H, peers: &'a P, kubernetes: &'a K, pods: &'a Pods) -> Self {
-        Self { host, peers, kubernetes, pods, spec: Cell::new(None) }
+        Self {
+            host,
+            peers,
+            kubernetes,
+            pods,
+            spec: Cell::new(None),
+            last_read: RefCell::default(),
+            pause: Cell::default(),
+            has_reached_api: Cell::new(false),
+            is_stopping: Cell::new(false),
+        }
     }
 
     /// Follows the StatefulSet for as long as the member runs.
     pub async fn follow(&self) {
         loop {
+            let leader = self.host.leader();
             let has_surplus = self.look().await;
+            // Not only the leader: it may be no pod, or unable to read the StatefulSet.
+            if has_surplus == Ok(true) && leader.is_some() && self.shrink().await == Outcome::Shrunk {
+                continue;
+            }
             self.correct_own_urls().await;
             if let Some(spec) = self.spec.get() {
                 if self.has_missed_own_removal(spec).await {
@@ -119,50 +149,12 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
                     self.kubernetes.report(Report::Rivals(rivals));
                 }
             }
-            if has_surplus == Ok(true) && self.is_in_charge() && self.shrink().await == Outcome::Shrunk {
-                continue;
-            }
             if has_surplus.is_ok() && self.host.leader() == Some(self.host.settings().id) {
                 self.grow().await;
             }
-            self.host.sleep(POLL_INTERVAL).await;
+            // A new leader may be the first step of a scale-down.
+            timeout(self.host, POLL_INTERVAL, self.host.leader_change(leader)).await;
         }
-    }
-
-    /// Completes once the member may stop. A surplus one waits for its removal until the kubelet kills it: without its vote
-    /// the rest may never have a quorum again.
-    pub async fn prepare_to_stop(&self) {
-        let mut progress_at = self.host.now();
-        while !self.has_left(self.host.settings().id) {
-            let outcome = match self.look().await {
-                Ok(true) => self.shrink().await,
-                Ok(false) => Outcome::Settled,
-                Err(outcome) => outcome,
-            };
-            match outcome {
-                Outcome::Settled => return,
-                Outcome::Shrunk => progress_at = self.host.now(),
-                _ if self.is_surplus() => {}
-                // Its restart may be what the cluster needs.
-                Outcome::Blocked | Outcome::Denied => return,
-                // This pod has never reached the API server, as under a NetworkPolicy.
-                Outcome::Unknown if self.spec.get().is_none() => return,
-                Outcome::Underway | Outcome::Unknown if self.host.since(progress_at) >= STOP_TIMEOUT => {
-                    return;
-                }
-                Outcome::Underway | Outcome::Unknown => {}
-            }
-            self.host.sleep(RETRY_INTERVAL).await;
-        }
-    }
-
-    /// Whether this member should remove surplus members. Normally only the leader does. A leader outside the
-    /// StatefulSet does not read it, so then every pod does.
-    fn is_in_charge(&self) -> bool {
-        let leader = self.members().into_iter().find(|member| Some(member.id) == self.host.leader());
-        leader.is_some_and(|leader| {
-            leader.id == self.host.settings().id || self.pods.ordinal_at(&leader.peer_urls).is_none()
-        })
     }
 
     /// Whether the last read has shown that the StatefulSet goes on without this pod.
@@ -183,15 +175,43 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
         self.host.published().is_some_and(|view| view.state.cluster.is_removed(id))
     }
 
+    async fn removal_of(&self, id: MemberId) {
+        while !self.has_left(id) {
+            self.host.sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// The last read, if a stopping pod may still act on it. It would show a pod that has joined since as surplus.
+    fn recent_spec(&self) -> Option<Spec> {
+        let (read_at, listed) = &*self.last_read.borrow();
+        let is_valid = self.host.since(*read_at) < READ_VALID_FOR
+            && self.members().iter().all(|member| listed.contains(&member.id));
+        self.spec.get().filter(|_| self.is_stopping.get() && self.is_surplus() && is_valid)
+    }
+
     async fn read(&self) -> Result<Spec, Outcome> {
+        if let Some(spec) = self.recent_spec() {
+            return Ok(spec);
+        }
+        let (paused_at, pause) = self.pause.get();
+        if let Some(rest) = pause.checked_sub(self.host.since(paused_at)) {
+            self.host.sleep(rest).await;
+        }
+        let listed = self.members().iter().map(|member| member.id).collect();
         match self.kubernetes.read().await {
             Ok(spec) => {
                 self.spec.set(Some(spec));
+                self.last_read.replace((self.host.now(), listed));
+                self.has_reached_api.set(true);
                 let replicas_for_quorum = self.pods.replicas_for_quorum(spec, &self.members());
                 self.kubernetes.report(Report::Read { spec, replicas_for_quorum });
                 Ok(spec)
             }
             Err(error) => {
+                if let Unreadable::Busy(_, pause) = error {
+                    self.pause.set((self.host.now(), pause.min(RETRY_AFTER_MAX)));
+                    self.has_reached_api.set(true);
+                }
                 let is_denied = matches!(error, Unreadable::Denied(_));
                 self.kubernetes.report(Report::Unreadable(error));
                 Err(if is_denied { Outcome::Denied } else { Outcome::Unknown })
@@ -243,30 +263,11 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
         }
     }
 
-    /// The members that belong to this cluster and serve a linearizable read. Go etcd responds to both requests too.
-    async fn healthy(&self, members: &[Member]) -> Vec<MemberId> {
-        let settings = self.host.settings();
-        let check = async |(id, url): (MemberId, &String)| {
-            self.peers.members(url).await.filter(|(cluster, _)| *cluster == settings.cluster)?;
-            self.peers.downgrade_is_enabled(url).await.map(|_| id)
-        };
-        let others = members.iter().filter(|member| member.id != settings.id);
-        let urls = others.flat_map(|member| member.peer_urls.iter().map(|url| (member.id, url)));
-        let checks = all(urls.map(|url| timeout(self.host, settings.request_timeout, check(url)))).await;
-        checks.into_iter().flatten().flatten().chain([settings.id]).collect()
-    }
-
     async fn remove(&self, id: MemberId) -> Outcome {
-        let is_gone = || self.has_left(id);
         // Raft drops the proposal without a reply if another member's is in progress.
-        let others_succeed = async {
-            while !is_gone() {
-                self.host.sleep(RETRY_INTERVAL).await;
-            }
-        };
-        let removal = unless(propose::change(self.host, Change::Remove(id)), others_succeed);
+        let removal = unless(propose::change(self.host, Change::Remove(id)), self.removal_of(id));
         match timeout(self.host, self.host.settings().request_timeout, removal).await.flatten() {
-            _ if is_gone() => {
+            _ if self.has_left(id) => {
                 self.kubernetes.report(Report::Removed(id));
                 Outcome::Shrunk
             }

@@ -70,6 +70,7 @@ impl Default for Config {
 /// A client of one cluster. Clones share its connections, and RPCs may be made concurrently.
 #[derive(Clone, Debug)]
 pub struct Client {
+    pub(crate) may_use_proxy: bool,
     pub(crate) config: Arc<Config>,
     pub(crate) pool: Arc<Pool>,
     /// See [`Client::with_require_leader`].
@@ -99,11 +100,20 @@ impl Client {
     /// # Errors
     /// [`Error::NoEndpoints`], [`Error::Tls`]; [`Error::BadEndpoint`] if all endpoints are malformed.
     pub fn new(config: Config) -> Result<Self> {
+        Self::build(config, true)
+    }
+
+    /// As [`Client::new`], with its errors, but ignores `HTTPS_PROXY`.
+    pub fn without_proxy(config: Config) -> Result<Self> {
+        Self::build(config, false)
+    }
+
+    pub(crate) fn build(config: Config, may_use_proxy: bool) -> Result<Self> {
         let targets = targets(&config, &config.endpoints)?;
         let options = ConnectionOptions {
             report: config.report,
             // grpc-go uses no proxy at all if the first endpoint needs none.
-            uses_proxy: !targets[0].0.is_exempt_from_proxy(),
+            uses_proxy: may_use_proxy && !targets[0].0.is_exempt_from_proxy(),
             // As in Go's client, zero means no timeout.
             dial_timeout: if config.dial_timeout.is_zero() { NO_BOUND } else { config.dial_timeout },
             keepalive: Keepalive {
@@ -113,7 +123,7 @@ impl Client {
             },
         };
         let pool = Arc::new(Pool::new(targets, options));
-        Ok(Self { config: Arc::new(config), pool, requires_leader: None })
+        Ok(Self { config: Arc::new(config), pool, requires_leader: None, may_use_proxy })
     }
 
     /// Calls `reporter` with each endpoint and the cause of its failure when an RPC stops waiting for a connection or

@@ -37,9 +37,10 @@ impl Client {
     ) -> Result<pb::MemberPromoteResponse> {
         let leader = survey.statuses.iter().find(|(_, id, status)| status.leader == id.0);
         let client = match leader {
-            Some((endpoint, ..)) => {
-                Self::new(Config { endpoints: vec![endpoint.clone()], ..(*self.config).clone() })?
-            }
+            Some((endpoint, ..)) => Self::build(
+                Config { endpoints: vec![endpoint.clone()], ..(*self.config).clone() },
+                self.may_use_proxy,
+            )?,
             None => self.clone(),
         };
         client.member_promote(pb::MemberPromoteRequest { id: learner.0 }).await
@@ -55,8 +56,10 @@ impl Client {
         let endpoints: BTreeSet<_> = advertised.chain(&self.config.endpoints).cloned().collect();
         let probe = |endpoint: String| async move {
             let endpoints = vec![endpoint.clone()];
-            let client =
-                Self::new(Config { endpoints, call_timeout: Some(timeout), ..(*self.config).clone() })?;
+            let client = Self::build(
+                Config { endpoints, call_timeout: Some(timeout), ..(*self.config).clone() },
+                self.may_use_proxy,
+            )?;
             client.on_connect_failure(|_, _| {});
             Ok((endpoint, client.status().await?))
         };

@@ -80,6 +80,11 @@ impl Proxies {
         (is_loopback && !self.includes_loopback) || self.no_proxy.split(',').map(str::trim).any(matches)
     }
 
+    /// Whether HTTP requests to `url` go through a proxy.
+    pub fn applies_to(&self, url: &str) -> bool {
+        Address::of_url(url, 0).is_some_and(|to| self.for_http(&to, url.starts_with("https:")).is_some())
+    }
+
     pub(crate) fn for_http(&self, to: &Address, is_tls: bool) -> Option<Proxy> {
         let proxy = if is_tls { &self.https } else { &self.http };
         proxy.clone().filter(|_| !self.is_exempt(to))

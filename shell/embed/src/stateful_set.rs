@@ -8,6 +8,7 @@ pub(crate) use siblings::Search;
 pub(crate) use task::Task;
 
 use config::Config;
+use membership::address::Claim;
 use membership::stateful_set::{Pods, Spec};
 use service::stateful_set::Unreadable;
 use std::path::PathBuf;
@@ -39,7 +40,12 @@ impl StatefulSet {
     }
 
     async fn read(&self) -> Result<Spec, Unreadable> {
-        api::read(&self.token_dir, self.pods.set()).await
+        api::Api::default().read(&self.token_dir, self.pods.set()).await
+    }
+
+    /// See [`Pods::claim`].
+    pub fn claim(&self) -> Claim {
+        self.pods.claim(api::namespace(&self.token_dir).ok().as_deref())
     }
 
     /// Whether the StatefulSet is known to have this pod. It blocks.

@@ -18,6 +18,9 @@ use hyper_util::rt::TokioIo;
 use net::{Body, BodyWriter, Status, WriteTimeout};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
+use types::ClusterId;
+
+use crate::addressee;
 
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
@@ -73,6 +76,7 @@ pub struct Dialing {
 #[derive(Debug)]
 pub struct Client {
     dialing: Dialing,
+    cluster: Option<ClusterId>,
     idle: RefCell<BTreeMap<String, Vec<Idle>>>,
 }
 
@@ -98,7 +102,12 @@ pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 impl Client {
     /// A client without connections.
     pub fn new(dialing: Dialing) -> Rc<Self> {
-        Rc::new(Self { dialing, idle: RefCell::default() })
+        Rc::new(Self { dialing, cluster: None, idle: RefCell::default() })
+    }
+
+    /// A client that takes no response from another cluster.
+    pub fn of_cluster(dialing: Dialing, cluster: ClusterId) -> Rc<Self> {
+        Rc::new(Self { dialing, cluster: Some(cluster), idle: RefCell::default() })
     }
 
     /// A new connection to `url`, a peer URL.
@@ -133,8 +142,32 @@ impl Client {
     /// not left: what the other member may have taken, a proposal above all, must not come to it twice.
     ///
     /// # Errors
-    /// [`Error`]; with [`Error::Dial`] the request has certainly not left.
+    /// [`Error`]; with [`Error::Dial`] the request has certainly not reached the member at `url`.
     pub async fn ask(
+        &self,
+        url: &str,
+        mut request: Request<Bytes>,
+        size_max: usize,
+    ) -> Result<Response<Bytes>, Error> {
+        // Raft's own requests carry the IDs, as in Go etcd.
+        let is_addressed = !crate::serves(request.uri().path());
+        if is_addressed {
+            addressee::add(request.headers_mut(), url, self.cluster);
+        }
+        let response = self.exchange(url, request, size_max).await?;
+        if is_addressed && let Some(reason) = addressee::objection(&response, self.cluster) {
+            self.forget(url);
+            return Err(Error::Dial { url: url.into(), reason, is_deserted: false });
+        }
+        Ok(response)
+    }
+
+    /// Closes the idle connections to `url`, so that the next request resolves it again.
+    pub(crate) fn forget(&self, url: &str) {
+        self.idle.borrow_mut().remove(url);
+    }
+
+    async fn exchange(
         &self,
         url: &str,
         request: Request<Bytes>,

@@ -10,6 +10,7 @@
 //!
 //! Source: etcd's rafthttp, as `docs/internals/formats/peer-protocol.md` has it.
 
+mod addressee;
 mod append_stats;
 #[cfg(test)]
 mod bytes_test;
@@ -32,6 +33,7 @@ mod streams;
 mod transfers_test;
 mod transport;
 
+pub use addressee::reject_misdirected;
 pub use append_stats::{Latency, PeerAppends};
 pub use client::{Client, Dialing, Error};
 pub use headers::{CLUSTER_ID, Identity};

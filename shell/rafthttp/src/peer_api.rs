@@ -72,8 +72,12 @@ impl Client {
         let id = response.headers().get(CLUSTER_ID).and_then(|id| id.to_str().ok());
         let id = id.and_then(|id| u64::from_str_radix(id, 16).ok());
         let id = id.ok_or_else(|| Error::Answer("no cluster ID".into()))?;
-        let members = Member::list_from_json(response.body());
-        Ok((ClusterId(id), members.map_err(|error| Error::Answer(error.to_string()))?))
+        let members =
+            Member::list_from_json(response.body()).map_err(|error| Error::Answer(error.to_string()))?;
+        if membership::address::owner(url, &members).is_none() {
+            self.forget(url);
+        }
+        Ok((ClusterId(id), members))
     }
 
     /// Sends a request with this `query` to `url`, on a path that proxies for Raft pass on.

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::client::{Error, request};
 use crate::frames::MESSAGE_BYTES_MAX;
-use crate::headers::{Sender, foreign_cluster};
+use crate::headers::{Identity, Sender, foreign_cluster};
 use crate::peer::Peer;
 use crate::transport::Transport;
 use net::{HttpRequest, HttpResponse, text_error};
@@ -65,6 +65,7 @@ pub(crate) async fn run(transport: Rc<Transport>, peer: Rc<Peer>) {
         if let Err(error) = post(&transport, &url, &message).await {
             tracing::debug!("remote-peer-id" = %peer.id, %error, "failed to post a message");
             peer.failed(&url);
+            transport.client().forget(&url);
             transport.unreachable(peer.id);
             if matches!(error, Error::Dial { .. }) {
                 transport.was_not_sent(message);
@@ -92,9 +93,10 @@ pub(crate) async fn post(transport: &Transport, url: &str, message: &Message) ->
             transport.count(MemberId(message.to), |peer| peer.sent_bytes.add(message.encoded_len() as u64));
             Ok(())
         }
-        // Nothing else is answered so. What is passed on for somebody else says nothing about this member.
+        // Go etcd also responds so to a message for the member that had its address before, or one passed on for a removed member.
         403 => {
-            if message.from == transport.identity().own.0 {
+            let Identity { own, cluster, .. } = *transport.identity();
+            if message.from == own.0 && transport.client().has_removed(url, cluster, own).await {
                 transport.was_removed();
             }
             Err(Error::Status(403))
@@ -164,6 +166,34 @@ mod tests {
     use membership::Cluster;
     use std::sync::Arc;
     use types::{MemberId, Version};
+
+    #[tokio::test]
+    async fn a_403_means_removal_only_if_a_stream_request_confirms_it() {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+        for (of_stream, is_removed) in [(412, false), (410, true)] {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let url = format!("http://{}", listener.local_addr().unwrap());
+            let peer = async move {
+                let (mut socket, mut bytes) = (listener.accept().await.unwrap().0, [0; 4096]);
+                while socket.read(&mut bytes).await.is_ok_and(|count| count > 0) {
+                    let status = match &bytes[..4] {
+                        b"POST" => 403,
+                        b"GET " => of_stream,
+                        _ => continue,
+                    };
+                    let response = format!("HTTP/1.1 {status} No\r\nContent-Length: 0\r\n\r\n");
+                    socket.write_all(response.as_bytes()).await.unwrap();
+                }
+            };
+            let test = async {
+                tokio::task::spawn_local(peer);
+                let (transport, told) = transport_to(Vec::new());
+                post(&transport, &url, &Message { from: 1, to: 2, ..Message::default() }).await.unwrap_err();
+                assert_eq!(told.borrow().iter().any(|it| matches!(it, node::Input::Removed)), is_removed);
+            };
+            tokio::task::LocalSet::new().run_until(test).await;
+        }
+    }
 
     #[tokio::test]
     async fn only_who_was_removed_is_told_so() {

@@ -1,6 +1,9 @@
 //! What is counted about other members, for operators.
 
+use membership::address::Link;
 use metrics::{Counter, Histogram, Series, doubling};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use types::MemberId;
 
@@ -12,6 +15,7 @@ pub struct PeerStats(
     Series<MemberId, crate::PeerAppends, 64>,
     Series<MemberId, AtomicI64, 64>,
     Series<MemberId, AtomicBool, 64>,
+    Mutex<BTreeMap<MemberId, Link>>,
 );
 
 // Promised by release 0.1.0. A panic stops the member, so no caller sees a half-done operation.
@@ -129,6 +133,16 @@ impl PeerStats {
     /// Whether the last request of peer `id` came from Go etcd.
     pub fn runs_go_etcd(&self, id: MemberId) -> bool {
         self.4.iter().any(|(known, is_go)| *known == id && is_go.load(Ordering::Relaxed))
+    }
+
+    /// What the streams have shown about peer `id`.
+    pub fn link(&self, id: MemberId) -> Link {
+        self.5.lock().get(&id).copied().unwrap_or_default()
+    }
+
+    /// Has an entry for each current peer.
+    pub(crate) fn links(&self) -> parking_lot::MutexGuard<'_, BTreeMap<MemberId, Link>> {
+        self.5.lock()
     }
 
     pub(crate) fn set_runs_go_etcd(&self, id: MemberId, is_go: bool) {

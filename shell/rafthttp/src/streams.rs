@@ -210,6 +210,7 @@ impl<'a> Standing<'a> {
         if peer.stream_begins(os::clock::monotonic_ns()) {
             tracing::info!("peer-id" = %peer.id, "peer became active");
             transport.count(peer.id, |peer| peer.is_active.set(1));
+            transport.update_link(peer.id, |link| link.is_dialled = true);
             transport.tell_connections();
         }
         Self { transport, peer, error: "context canceled".to_owned() }
@@ -231,6 +232,7 @@ impl Drop for Standing<'_> {
                 peer.is_active.set(is_active.into());
                 peer.disconnects.add(1);
             });
+            self.transport.update_link(self.peer.id, |link| link.is_dialled = is_active);
             self.transport.tell_connections();
         }
     }
@@ -284,6 +286,7 @@ pub(crate) fn answer(
         return text_error(412, crate::headers::TO_MISMATCH);
     }
     peer.has_called.notify_waiters();
+    transport.update_link(from, |link| link.has_called = true);
     connection.end_with_client();
     tracing::info!(
         "stream-writer-type" = kind.log_name(),

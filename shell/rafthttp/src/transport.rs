@@ -12,12 +12,13 @@ use std::time::Duration;
 use http::Method;
 use http::header::{ALLOW, HeaderValue};
 use membership::Cluster;
+use membership::address::{Link, is_for_another};
 use net::{HttpConnection, HttpRequest, HttpResponse, text_error};
 use node::{Input, OutgoingSnapshot};
 use prost::Message as _;
 use proto::raftpb::{Message, MessageType};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use types::{MemberId, Version};
+use types::{LogIndex, MemberId, Term, Version};
 use vfs::Disk;
 
 use crate::client::{Client, Dialing};
@@ -122,7 +123,7 @@ impl Transport {
     /// A transport that knows `settings.acquaintances`.
     pub fn new(settings: Settings, deliver: Deliver) -> Rc<Self> {
         let transport = Rc::new(Self {
-            client: Client::new(settings.dialing.clone()),
+            client: Client::of_cluster(settings.dialing.clone(), settings.identity.cluster),
             deliver,
             intake: Arc::new(Semaphore::new(INTAKE_KIB)),
             peers: RefCell::default(),
@@ -205,6 +206,17 @@ impl Transport {
             self.settings.identity.sign(&mut response);
         }
         response
+    }
+
+    /// The response to a request outside Raft, if that was meant for another member.
+    pub fn reject_misdirected(&self, request: &HttpRequest) -> Option<HttpResponse> {
+        let Identity { own, cluster, peer_urls } = self.identity();
+        let is_another = |url: &str| is_for_another(url, *own, peer_urls, self.cluster.borrow().members());
+        crate::reject_misdirected(request.headers(), Some(*cluster), is_another)
+    }
+
+    pub(crate) fn update_link(&self, id: MemberId, update: impl FnOnce(&mut Link)) {
+        self.settings.stats.links().entry(id).and_modify(update);
     }
 
     /// Applies [`PeerTimeouts::write`] to a connection of the peer port.
@@ -308,6 +320,9 @@ impl Transport {
     pub(crate) async fn take(&self, message: Message) {
         if message.r#type == MessageType::MsgApp as i32 {
             self.settings.stats.count_appends(MemberId(message.from), |peer| peer.received.add(1));
+        } else if message.r#type == MessageType::MsgAppResp as i32 && !message.reject {
+            let entry = (Term(message.term), LogIndex(message.index));
+            self.update_link(MemberId(message.from), |link| link.acknowledged = link.acknowledged.max(entry));
         }
         let kib = if message.entries.is_empty() { 0 } else { 1 + message.encoded_len() / 1024 };
         let kib = u32::try_from(kib.min(INTAKE_KIB)).unwrap_or(u32::MAX);
@@ -409,6 +424,7 @@ impl Transport {
         let is_gone = |id: MemberId| cluster.is_removed(id) || (is_there && cluster.member(id).is_none());
         let gone: Vec<MemberId> = self.peers.borrow().keys().copied().filter(|id| is_gone(*id)).collect();
         for id in gone {
+            self.settings.stats.links().remove(&id);
             if let Some(peer) = self.peers.borrow_mut().remove(&id) {
                 tracing::info!(
                     "local-member-id" = %own,
@@ -435,6 +451,7 @@ impl Transport {
             "added remote peer"
         );
         let peer = Peer::new(id, urls);
+        self.settings.stats.links().insert(id, Link::default());
         let tasks = [
             unwind::spawn_local(streams::listen(self.clone(), peer.clone(), Kind::App)),
             unwind::spawn_local(streams::listen(self.clone(), peer.clone(), Kind::Message)),

@@ -8,7 +8,7 @@ pub struct PodStatus {
     pub replicas: Option<u32>,
     /// The remedy, if these pods are too few for a quorum.
     pub shortage: Option<String>,
-    /// Why other pods with the same flags could not connect to this one. The pod is not ready then.
+    /// Why other pods cannot connect to this one. The pod is not ready then.
     pub unreachable: Option<String>,
     /// The names of the pods that serve other data than this one. The pod is not ready while there are any.
     pub rivals: Vec<String>,

@@ -91,6 +91,10 @@ impl Host for Local {
         self.member().stats.peers.iter().any(|(id, stats)| *id == peer && stats.is_active.get() > 0)
     }
 
+    fn link(&self, peer: MemberId) -> membership::address::Link {
+        self.member().stats.peers.link(peer)
+    }
+
     fn transfer_leader(&self, to: MemberId) {
         self.member().proposer.push(ToNode::TransferLeader(to));
     }
@@ -106,6 +110,14 @@ impl Host for Local {
 
     async fn post(&self, url: &str, request: &PeerRequest) -> Result<PeerResponse, PeerError> {
         let _permit = self.forward_limit.acquire(url).await;
+        // Go etcd of another cluster would report every lease as expired. Without a stream to `url`, ask who is there.
+        let peer =
+            self.published().and_then(|view| membership::address::owner(url, view.state.cluster.members()));
+        if peer.is_some_and(|peer| !self.link(peer).is_dialled)
+            && let Err(rafthttp::Error::Dial { .. }) = Box::pin(self.client().members(url)).await
+        {
+            return Err(PeerError::NotSent);
+        }
         let mut post = Request::new(request.body.clone());
         *post.method_mut() = Method::POST;
         *post.uri_mut() = request.route.path().parse().unwrap_or_default();

@@ -57,7 +57,7 @@ impl Local {
     pub fn new(member: Arc<Member>, thread: usize) -> Self {
         let stats = member.stats.add_thread();
         let watch_stats = member.stats.add_watches();
-        let client = Client::new(member.limits.dialing.clone());
+        let client = Client::of_cluster(member.limits.dialing.clone(), member.cluster);
         Self {
             meter: member.attachment::<crate::usage::Usage>().add_meter(member.limits.slow_read),
             settings: settings_of(&member),

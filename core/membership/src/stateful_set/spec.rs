@@ -3,12 +3,14 @@
 use crate::{Error, Result, from_json};
 use serde::Deserialize;
 use std::ops::Range;
+use std::time::Duration;
 
 /// Which pods a StatefulSet is to have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Spec {
     first: u32,
     replicas: u32,
+    grace_period: Duration,
 }
 
 #[derive(Deserialize)]
@@ -28,6 +30,18 @@ struct Metadata {
 struct Fields {
     replicas: u32,
     ordinals: Option<Ordinals>,
+    template: Option<Template>,
+}
+
+#[derive(Deserialize)]
+struct Template {
+    spec: Option<PodSpec>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PodSpec {
+    termination_grace_period_seconds: Option<i64>,
 }
 
 #[derive(Deserialize)]
@@ -37,9 +51,12 @@ struct Ordinals {
 }
 
 impl Spec {
+    /// That of the Helm chart, for a pod that has not read its own.
+    pub const DEFAULT_GRACE_PERIOD: Duration = Duration::from_secs(180);
+
     /// Pods 0 to `replicas - 1`.
     pub fn new(replicas: u32) -> Self {
-        Self { first: 0, replicas }
+        Self { first: 0, replicas, grace_period: Self::DEFAULT_GRACE_PERIOD }
     }
 
     /// Reads a response of the API server. A StatefulSet that is being deleted has no replicas.
@@ -53,7 +70,20 @@ impl Spec {
             return Err(Error::Json { what: WHAT, reason: "it is of another kind".into() });
         }
         let replicas = if metadata.deletion_timestamp.is_some() { 0 } else { spec.replicas };
-        Ok(Self { first: spec.ordinals.map_or(0, |ordinals| ordinals.start), replicas })
+        let seconds =
+            spec.template.and_then(|it| u32::try_from(it.spec?.termination_grace_period_seconds?).ok());
+        let grace_period = seconds.map_or(Self::DEFAULT_GRACE_PERIOD, |it| Duration::from_secs(it.into()));
+        Ok(Self { first: spec.ordinals.map_or(0, |ordinals| ordinals.start), replicas, grace_period })
+    }
+
+    /// The ordinal of the first pod.
+    pub fn first(self) -> u32 {
+        self.first
+    }
+
+    /// The time from a pod's deletion to SIGKILL.
+    pub fn grace_period(self) -> Duration {
+        self.grace_period
     }
 
     /// The number of pods.

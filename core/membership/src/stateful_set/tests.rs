@@ -50,6 +50,8 @@ fn a_response_gives_the_ordinals_or_is_rejected() {
     assert_eq!(read("", r#""replicas":3,"ordinals":{}"#), Ok(Spec::new(3)));
     assert_eq!(read("", r#""replicas":2,"ordinals":{"start":5}"#).unwrap().ordinals(), 5..7);
     assert!(read(r#""deletionTimestamp":"2026-01-01T00:00:00Z""#, r#""replicas":1"#).unwrap().is_stopped());
+    let template = r#""replicas":1,"template":{"spec":{"terminationGracePeriodSeconds":45}}"#;
+    assert_eq!(read("", template).unwrap().grace_period().as_secs(), 45);
     assert!(read("", "").is_err() && read("", r#""replicas":-1"#).is_err());
     assert!(Spec::from_json(br#"{"kind":"Scale","metadata":{},"spec":{"replicas":1}}"#).is_err());
 }
@@ -127,4 +129,20 @@ fn a_pod_is_missing_unless_it_or_a_namesake_is_a_member() {
         ..Member::default()
     });
     assert_eq!(pods(0).missing(Spec::new(5), &members), [2, 4]);
+}
+
+#[test]
+fn a_host_name_belongs_to_the_pod_in_its_namespace() {
+    let claims = [Some("prod"), Some("drill"), None].map(|namespace| pods(0).claim(namespace));
+    assert_eq!(claims, [Claim::Presumed, Claim::Foreign, Claim::Doubted]);
+    let hosts = [
+        "etcd-1.headless.prod.svc",
+        "etcd-0.headless.drill.svc",
+        "etcd-0.headless.prod.svc",
+        "etcd-0.headless",
+    ];
+    assert_eq!(
+        hosts.map(|host| pods(0).is_other_pod(&[format!("http://{host}:2380")])),
+        [true, true, false, false]
+    );
 }

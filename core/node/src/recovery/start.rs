@@ -24,6 +24,7 @@ use crate::recovery::paths::Paths;
 use crate::recovery::recorded;
 use crate::recovery::wal_loss::loss_record;
 use crate::recovery::wal_loss::lost_wal::{self, Fence};
+use membership::address::Claim;
 use membership::bootstrap::{self, Peer, Waiting};
 use membership::{Member, copy};
 use std::collections::BTreeSet;
@@ -38,6 +39,8 @@ pub struct Start {
     peers: Peers,
     /// The driver has found a mismatch of peer URLs, which is not explained yet.
     is_moved: bool,
+    /// Present until the peer URLs are confirmed.
+    claim: Option<Claim>,
     fence: Option<Fence>,
     rejection: Option<BootError>,
     /// The ID that the peers are asked about, and where.
@@ -64,6 +67,7 @@ impl Start {
             flags: flags.iter().copied().filter(counts).collect(),
             peers: Peers::NotAsked,
             is_moved: false,
+            claim: None,
             fence: None,
             rejection: None,
             own: None,
@@ -78,7 +82,28 @@ impl Start {
 
     /// What to do on the evidence so far.
     pub fn verdict(&self) -> Verdict {
-        decide(if self.is_moved { Directory::Moved } else { self.directory }, &self.flags, self.peers)
+        let directory = match self.directory {
+            _ if self.claim.is_some() => Directory::Unclaimed,
+            _ if self.is_moved => Directory::Moved,
+            directory => directory,
+        };
+        decide(directory, &self.flags, self.peers)
+    }
+
+    /// Makes the process confirm its peer URLs before it does anything else.
+    pub fn take_claim(&mut self, claim: Claim) {
+        self.claim = Some(claim);
+    }
+
+    /// Takes the response to [`Question::OwnUrl`]. Returns whether the URLs are confirmed.
+    pub fn take_responder(&mut self, responder: copy::Responder) -> bool {
+        self.claim.take_if(|claim| claim.holds_with(responder));
+        self.peers = match responder {
+            _ if self.claim.is_none() => Peers::NotAsked,
+            copy::Responder::Original => Peers::Original,
+            _ => Peers::Silent,
+        };
+        self.claim.is_none()
     }
 
     /// Reads what the directory shows without a boot. Boot reports what cannot be read.

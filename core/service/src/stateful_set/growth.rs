@@ -78,6 +78,7 @@ pub async fn find_learner(
         // a learner that has since been promoted and has voted.
         if peers.downgrade_is_enabled(url).await.is_some()
             && let Some((cluster, members)) = peers.members(url).await
+            && membership::address::owner(url, &members).is_some()
         {
             let member = members.iter().find(is_own)?.id;
             return Some((Joining { cluster, member }, members));

@@ -34,6 +34,10 @@ impl<H: Host, P: Peers, K: Kubernetes> Pod<'_, H, P, K> {
             let url = self.pods.url(ordinal);
             let response = timeout(self.host, settings.request_timeout, self.peers.members(&url)).await;
             let Some((cluster, members)) = response.flatten() else { return Some(false) };
+            // Any etcd may have the address of a pod that has died.
+            if !self.pods.is_listed(ordinal, &members) {
+                return Some(false);
+            }
             let is_foreign = |view: &node::View| {
                 cluster != settings.cluster || self.pods.is_stranger(ordinal, &members, &view.state.cluster)
             };

@@ -2,4 +2,6 @@
 
 pub(crate) mod joining;
 pub(crate) mod others;
+pub(crate) mod own_url;
+pub(crate) mod probe;
 pub(crate) mod waiting;

@@ -8,6 +8,7 @@ use crate::bootstrap::peers::others::Others;
 use crate::stateful_set::StatefulSet;
 use crate::{Options, StartError};
 use config::{ClusterState, Config};
+use membership::bootstrap::{Peer, known_members};
 use membership::{InitialCluster, Member};
 use node::start::Flag;
 use node::{BootError, lost_wal};
@@ -79,13 +80,14 @@ impl Rejoin {
         listed.unwrap_or_else(|| options.advertise_peer_urls.clone())
     }
 
-    /// Tries to obtain an ID other than the `fenced` one from the `known` members.
+    /// Tries to obtain an ID other than the `fenced` one from the `peers`.
     pub fn replace(
         &self,
         options: &Options,
         fenced: Option<MemberId>,
-        known: &[Member],
+        peers: &[Peer],
     ) -> Result<Attempt, StartError> {
+        let known = &known_members(peers);
         lost_wal::check_replaceable(
             &RealDisk::new(),
             &options.boot.data_dir,

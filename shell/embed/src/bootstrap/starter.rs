@@ -5,6 +5,7 @@ use crate::bootstrap::directory::{fence, removal};
 use crate::bootstrap::founders;
 use crate::bootstrap::peers::joining::{self, JoinInfo};
 use crate::bootstrap::peers::others::Others;
+use crate::bootstrap::peers::own_url::OwnUrl;
 use crate::bootstrap::peers::waiting::WaitingServer;
 use crate::bootstrap::replace::{Attempt, Rejoin, survivor};
 use crate::running::assemble;
@@ -61,7 +62,8 @@ struct Starter<'a> {
     options: Options,
     start: Start,
     others: Others<'a>,
-    /// These two hold ports, which the member needs when it boots.
+    /// These three hold ports, which the member needs when it boots.
+    own_url: Option<OwnUrl>,
     suspect: Option<Suspect>,
     server: Option<WaitingServer>,
     timeout: Duration,
@@ -76,11 +78,13 @@ struct Starter<'a> {
 
 impl<'a> Starter<'a> {
     fn new(options: &'a Options) -> Result<Self, StartError> {
+        let recorded = node::recorded::members(&RealDisk::new(), &options.boot.data_dir);
         let mut starter = Self {
             options: options.clone(),
             start: Start::new(&flags(options)?),
             others: Others::of(options),
-            suspect: Suspect::of(options),
+            own_url: OwnUrl::of(options, &recorded),
+            suspect: Suspect::of(options, recorded),
             server: None,
             timeout: POLL_TIMEOUTS[0],
             statuses: Vec::new(),
@@ -91,9 +95,11 @@ impl<'a> Starter<'a> {
         starter.start.look(&RealDisk::new(), &options.boot);
         if starter.suspect.is_some() {
             starter.start.take_mismatch_of_urls();
-        } else {
-            starter.lift_obsolete_fence()?;
         }
+        if let Some(own_url) = &starter.own_url {
+            starter.start.take_claim(own_url.claim);
+        }
+        starter.lift_obsolete_fence()?;
         Ok(starter)
     }
 
@@ -148,6 +154,13 @@ impl<'a> Starter<'a> {
 
     fn ask(&mut self, question: Question) -> Result<(), StartError> {
         match question {
+            Question::OwnUrl => {
+                let own_url = self.own_url.as_mut().expect("it has raised the question");
+                if self.start.take_responder(own_url.examine(&self.options)?) {
+                    self.own_url = None;
+                    self.lift_obsolete_fence()?;
+                }
+            }
             Question::Address => {
                 let suspect = self.suspect.as_mut().expect("it has raised the question");
                 self.start.take_address(suspect.examine(&self.options)?);
@@ -200,7 +213,11 @@ impl<'a> Starter<'a> {
     }
 
     fn lift_obsolete_fence(&mut self) -> Result<(), StartError> {
-        if self.start.fence().is_some() && fence::review(&self.options, POLL_TIMEOUTS[0])?.is_none() {
+        let is_identified = self.own_url.is_none() && self.suspect.is_none();
+        if is_identified
+            && self.start.fence().is_some()
+            && fence::review(&self.options, POLL_TIMEOUTS[0])?.is_none()
+        {
             self.start.look(&RealDisk::new(), &self.options.boot);
         }
         Ok(())
@@ -208,6 +225,7 @@ impl<'a> Starter<'a> {
 
     fn wait(&mut self, awaited: Awaited) -> Result<(), StartError> {
         match awaited {
+            Awaited::OwnUrl => self.own_url.as_mut().expect("it was examined").report_wait(&self.options)?,
             Awaited::Original => self.suspect.as_mut().expect("it was examined").report_wait(),
             Awaited::Founders => {
                 let members = self.start.blockers().join(", ");
@@ -242,9 +260,8 @@ impl<'a> Starter<'a> {
     }
 
     fn replace(&mut self) -> Result<Option<Running>, StartError> {
-        let (fenced, known) =
-            (self.start.fence().and_then(|fence| fence.own), member_lists(&self.statuses).concat());
-        let error = match self.rejoin().replace(&self.options, fenced, &known)? {
+        let fenced = self.start.fence().and_then(|fence| fence.own);
+        let error = match self.rejoin().replace(&self.options, fenced, &self.statuses)? {
             Attempt::Added(place) => return self.boot(place),
             Attempt::Failed(error) => error,
         };
@@ -271,6 +288,7 @@ impl<'a> Starter<'a> {
     fn explain(&self, reason: Reason) -> StartError {
         let suspect = || self.suspect.as_ref().expect("it was examined");
         match reason {
+            Reason::UrlTaken => StartError::Failed(self.own_url.as_ref().expect("it was examined").reason()),
             Reason::Copy => suspect().error_of_copy(&self.options),
             Reason::Unreachable => suspect().error_of_port(&self.options),
             Reason::Bootstrapped => {

@@ -116,7 +116,9 @@ impl Peers {
 }
 
 async fn answer(mut request: HttpRequest, connection: Rc<HttpConnection>, local: Rc<Local>) -> HttpResponse {
-    if let Some(response) = etcdhttp::normalize_path(&mut request) {
+    if let Some(response) =
+        etcdhttp::normalize_path(&mut request).or_else(|| transport().reject_misdirected(&request))
+    {
         transport().limit_writes(&connection);
         response
     } else if rafthttp::serves(request.uri().path()) {

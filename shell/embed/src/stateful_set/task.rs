@@ -1,6 +1,7 @@
 //! Runs [`service::stateful_set`] on a network thread, and tells the operator what it finds.
 
 use super::StatefulSet;
+use super::api::Api;
 use crate::bootstrap::peers::joining::HttpPeers;
 use crate::running::local;
 use grpc::{Mailbox, MailboxReceiver, NetPool, mailbox};
@@ -20,17 +21,18 @@ pub(crate) struct Task(Mailbox<Sender<()>>);
 impl Task {
     pub fn start(set: StatefulSet, member: &Arc<Member>, net: &NetPool) -> Self {
         let (stops, received) = mailbox::<Sender<()>>();
-        let has_tls = set.pods.url(set.pods.own()).starts_with("https:");
         let mut status = PodStatus::default();
-        status.unreachable = has_tls.then(|| "it has not yet connected to its own peer URL".to_owned());
+        status.unreachable = Some("it has not yet checked that the other pods can reach it".to_owned());
         *member.pod.lock() = Some(status);
-        let shell = Shell {
+        let member = member.clone();
+        let shell = move || Shell {
             set,
-            member: member.clone(),
+            api: Api::default(),
+            member,
             last_read: RefCell::default(),
             last_delay: RefCell::default(),
         };
-        net.run_on(0, move || drop(unwind::spawn_local(run(shell, received))));
+        net.run_on(0, move || drop(unwind::spawn_local(run(shell(), received))));
         Self(stops)
     }
 
@@ -47,8 +49,13 @@ impl Task {
 async fn run(shell: Shell, mut stops: MailboxReceiver<Sender<()>>) {
     let (host, peers) = (local(), HttpPeers::new(shell.member.limits.dialing.clone()));
     let pod = Pod::new(&*host, &peers, &shell, &shell.set.pods);
+    let become_ready = async {
+        shell.dial_itself().await;
+        pod.await_callers().await;
+        shell.show(|status| status.unreachable = None);
+    };
     let work = async {
-        tokio::join!(pod.follow(), shell.dial_itself());
+        tokio::join!(pod.follow(), become_ready);
     };
     if let Some(Some(_waiting)) = service::wait::unless(stops.next_batch(), work).await {
         pod.prepare_to_stop().await;
@@ -57,6 +64,7 @@ async fn run(shell: Shell, mut stops: MailboxReceiver<Sender<()>>) {
 
 struct Shell {
     set: StatefulSet,
+    api: Api,
     member: Arc<Member>,
     /// What was last logged about the StatefulSet.
     last_read: RefCell<String>,
@@ -85,12 +93,15 @@ impl Shell {
         while url.starts_with("https:") && !is_alone() {
             let Err(error) = client.members(&url).await else { break };
             let reason = format!(
-                "it cannot connect to its own peer URL: {error}; check the peer certificate and flags"
+                "it cannot connect to its own peer URL: {error}; if that outlasts the DNS cache, check the peer certificate and flags"
             );
             self.show(|status| status.unreachable = Some(reason));
             tokio::time::sleep(SELF_DIAL_INTERVAL).await;
         }
-        self.show(|status| status.unreachable = None);
+    }
+
+    fn names(&self, ordinals: &[u32]) -> Vec<String> {
+        ordinals.iter().map(|ordinal| format!("{}-{ordinal}", self.set.pods.set())).collect()
     }
 
     fn has_leader(&self) -> bool {
@@ -117,7 +128,7 @@ impl Shell {
 
 impl Kubernetes for Shell {
     async fn read(&self) -> Result<Spec, Unreadable> {
-        self.set.read().await
+        self.api.read(&self.set.token_dir, self.set.pods.set()).await
     }
 
     fn report(&self, report: Report) {
@@ -149,8 +160,7 @@ impl Kubernetes for Shell {
                 self.member.proposer.push(ToNode::FromPeers(node::Input::Removed, None));
             }
             Report::Rivals(ordinals) => self.show(|status| {
-                let rivals: Vec<_> =
-                    ordinals.iter().map(|it| format!("{}-{it}", self.set.pods.set())).collect();
+                let rivals = self.names(&ordinals);
                 if std::mem::replace(&mut status.rivals, rivals) != status.rivals && !ordinals.is_empty() {
                     tracing::error!(
                         reason = status.problem(),
@@ -158,6 +168,13 @@ impl Kubernetes for Shell {
                     );
                 }
             }),
+            Report::NotReached(ordinals) => {
+                let reason = format!(
+                    "{} cannot reach this pod yet; if that outlasts the DNS cache, see the server log there",
+                    self.names(&ordinals).join(", ")
+                );
+                self.show(|status| status.unreachable = Some(reason));
+            }
             Report::Delayed(reason) if is_news(&self.last_delay, &reason) => {
                 tracing::warn!(
                     reason,

@@ -53,3 +53,8 @@ fn the_leader_admits_a_pod_that_cannot_call_the_cluster_api() {
 fn pods_on_old_or_misplaced_volumes_are_not_ready_and_cost_no_data() {
     scenario("old_volumes");
 }
+
+#[test]
+fn no_process_is_taken_for_the_one_whose_name_or_address_it_has() {
+    scenario("stale_names");
+}

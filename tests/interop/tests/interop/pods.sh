@@ -197,5 +197,64 @@ growing() {
     [ "$(ctl 1 --user root:secret get k --print-value-only)" = v ]
 }
 
+# ADDRESSES...: the last digits of those that DNS has for the pods.
+resolve() { printf '127.0.1.1%s etcd-0.headless.test\n127.0.1.1%s etcd-1.headless.test\n127.0.1.1%s etcd-2.headless.test\n' "$@" >/etc/hosts; }
+
+stale_names() {
+    "$etcd" --data-dir data9 --listen-client-urls http://127.0.1.19:2379 --advertise-client-urls http://127.0.1.19:2379 \
+        --listen-peer-urls http://127.0.1.19:2380 >log.9 2>&1 &
+    eventually ctl 9 put k unrelated
+
+    # Pod 2 may have data, whoever responds at its address.
+    resolve 0 1 1
+    scale 3
+    for n in 0 1; do start $n; done
+    eventually shows 0 /readyz 'waits for etcd-2$'
+    resolve 0 1 9
+    stop 0
+    start 0
+    eventually grep -q 'etcd-2: a member of an unrelated cluster' log.0
+    resolve 0 1 2
+    start 2
+    for n in 0 1 2; do eventually shows $n /readyz '^ok$'; done
+    ctl 0 put k v
+
+    # The streams stay, but a pod that lost its volume finds the stranger. The proxy is for a backup.
+    stop 2
+    rm -r data2
+    resolve 9 1 2
+    HTTPS_PROXY=http://127.0.0.1:1 start 2
+    eventually grep -q 'rejoining as a learner' log.2
+    resolve 0 1 2
+    eventually shows 2 /readyz '^ok$'
+    [ "$(ctl 9 member list | wc -l)" = 1 ]
+
+    stop 2
+    resolve 0 1 9
+    start 2
+    eventually shows 2 /readyz 'cannot reach this pod yet'
+    has_key 2
+    resolve 0 1 2
+    eventually shows 2 /readyz '^ok$'
+
+    # A member rejects requests for a peer, and for another cluster.
+    for header in 'To-Url: http://etcd-1.headless.test:2380' 'To-Cluster: 1'; do
+        curl -si -H "X-Oxetcd-$header" -H 'X-Oxetcd-To-Url: alias' http://127.0.1.10:2380/version | grep -q '^HTTP/1.1 421'
+    done
+
+    # A copy with the original's flags, outside Kubernetes, waits until the URL leads to it.
+    stop 2
+    cp -a data2 data3
+    start 2
+    eventually has_key 2
+    start 3 --name etcd-2 --initial-advertise-peer-urls http://etcd-2.headless.test:2380 --stateful-set ''
+    eventually shows 3 /readyz 'another process has responded'
+    stop 2
+    sleep 2
+    shows 3 /readyz 'another process has responded'
+    resolve 0 1 3
+    eventually grep -q 'established TCP streaming' log.3
+}
+
 "$0"
 trap - EXIT

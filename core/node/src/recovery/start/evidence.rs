@@ -36,6 +36,8 @@ pub enum Directory {
     Restored,
     /// Anything else that boot rejects, such as a lock, an I/O error or a later version.
     Rejected,
+    /// Any of these, until the process knows that its peer URLs are not another's.
+    Unclaimed,
 }
 
 /// What the operator has asked for.

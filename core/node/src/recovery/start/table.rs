@@ -2,7 +2,7 @@
 
 use super::evidence::Directory::{
     self, BackendLost, Cleared, Data, Dismissed, Disputed, Empty, Fenced, FencedAlone, Moved, Removed,
-    Restored, Unused, Upheld, WalDirEmpty, WalLost,
+    Restored, Unclaimed, Unused, Upheld, WalDirEmpty, WalLost,
 };
 use super::evidence::Flag::{
     self, Backup, Embedded, Existing, Force, Pod, Rejoin, RejoinRemoved, Sole, Standby, Survivor,
@@ -11,7 +11,7 @@ use super::evidence::Peers::{
     self, Absent, Added, AllEmpty, Emptied, HasRun, NeverRan, NotAsked, Original, OtherPort, Partner, Quorum,
     QuorumLost, Silent, Stalled, Unconfirmed,
 };
-use Question::{Address, Lists, Place, QuorumLoss, Statuses};
+use Question::{Address, Lists, OwnUrl, Place, QuorumLoss, Statuses};
 use Verdict::{
     Ask, Bootstrap, ContinueAlone, FoundAlone, Join, Recover, Refuse, Repair, Replace, Restore, Review,
     Serve, Wait,
@@ -63,6 +63,8 @@ pub enum Question {
     Statuses,
     /// Has a quorum lost its data? See [`super::Start::take_quorum_loss`].
     QuorumLoss,
+    /// Who responds at the advertised peer URLs? See [`super::Start::take_responder`].
+    OwnUrl,
 }
 
 /// What a member waits for.
@@ -75,6 +77,8 @@ pub enum Awaited {
     Founders,
     /// Voters to recover its Raft log from.
     Quorum,
+    /// Its peer URLs to lead to this process.
+    OwnUrl,
 }
 
 /// Why a member does not start.
@@ -99,6 +103,8 @@ pub enum Reason {
     StandbyJoins,
     /// Several members would each restore the backup.
     SeveralRestore,
+    /// Another process runs at its peer URLs.
+    UrlTaken,
 }
 
 /// A row applies to any of its directories, with all of its flags, and any of its responses.
@@ -111,6 +117,10 @@ const MUST_NOT_VOTE: &[Directory] = &[WalLost, WalDirEmpty, FencedAlone, Upheld,
 
 /// The first row that applies counts.
 pub(super) const TABLE: &[Row] = &[
+    // A process with copied flags would take the place of the original, whatever its directory holds.
+    (&[Unclaimed], &[], &[NotAsked], Ask(OwnUrl)),
+    (&[Unclaimed], &[Embedded], &[Original], Refuse(Reason::UrlTaken)),
+    (&[Unclaimed], &[], ANY, Wait(Awaited::OwnUrl)),
     // A copy must not dial the cluster that it came from, unless it drops all its peers.
     (&[Moved], &[Force], ANY, Serve),
     (&[Moved], &[], &[NotAsked], Ask(Address)),

@@ -4,7 +4,7 @@ use membership::Member;
 use std::collections::BTreeSet;
 use types::{ClusterId, MemberId};
 
-const DIRECTORIES: [D; 16] = [
+const DIRECTORIES: [D; 17] = [
     D::Empty,
     D::Cleared,
     D::Unused,
@@ -21,6 +21,7 @@ const DIRECTORIES: [D; 16] = [
     D::Fenced,
     D::Restored,
     D::Rejected,
+    D::Unclaimed,
 ];
 const FLAGS: [F; 10] = [
     F::Force,
@@ -75,6 +76,7 @@ fn each_verdict_has_the_evidence_that_makes_it_safe() {
             (V::Ask(_) | V::Wait(_) | V::Refuse(_), _)
             | (V::Repair, D::BackendLost)
             | (V::Review, D::Disputed) => true,
+            (_, D::Unclaimed) => false,
             // Boot checks these again, fences included.
             (V::Serve, D::Data | D::Dismissed | D::FencedAlone | D::Upheld) => true,
             (V::Serve, D::Moved) => has(F::Force),
@@ -124,8 +126,10 @@ fn no_question_is_asked_twice_without_a_wait() {
 #[test]
 fn only_a_directory_that_boot_has_rejected_is_refused_with_its_error() {
     for_all(|directory, flags, peers| {
-        let is_unchecked =
-            matches!(directory, D::Empty | D::Cleared | D::Data | D::Moved | D::Dismissed | D::FencedAlone);
+        let is_unchecked = matches!(
+            directory,
+            D::Empty | D::Cleared | D::Data | D::Moved | D::Dismissed | D::FencedAlone | D::Unclaimed
+        );
         let has_error = matches!(
             decide(directory, flags, peers),
             V::Refuse(super::Reason::Unbootable | super::Reason::Removed)

@@ -2,18 +2,13 @@
 
 use crate::bootstrap::directory::removal;
 use crate::bootstrap::peers::joining;
+use crate::bootstrap::peers::probe::Probe;
 use crate::bootstrap::peers::waiting::WaitingServer;
-use crate::configure::descriptors;
-use crate::running::{bind, http_only};
 use crate::{Options, StartError};
 use futures_util::future::join_all;
-use grpc::{Listener, NetPool, Services, SocketFile, SocketOptions, text_error};
 use membership::Member;
 use membership::copy::{self, Observation, Responder, Verdict};
 use os::RealDisk;
-use std::num::NonZeroUsize;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::runtime::{Builder, LocalOptions};
 use types::{ClusterId, MemberId};
 
@@ -35,9 +30,8 @@ pub(crate) struct Suspect {
 }
 
 impl Suspect {
-    pub fn of(options: &Options) -> Option<Self> {
+    pub fn of(options: &Options, members: Vec<Member>) -> Option<Self> {
         let (disk, boot) = (RealDisk::new(), &options.boot);
-        let members = node::recorded::members(&disk, &boot.data_dir);
         let is_of_other_pod = is_of_other_pod(options, &members);
         if !is_of_other_pod && !copy::is_suspect(&options.advertise_peer_urls, &members) {
             return None;
@@ -131,20 +125,21 @@ fn observe(
     let list_at = async |url: &String| client.members(url).await.ok().filter(|(found, _)| *found == cluster);
     // The requests run concurrently, so that an address that drops packets costs only one timeout.
     let look_at = async |url: &String| {
-        let (_, list) = tokio::join!(client.ping(url, &probe.query), list_at(url));
+        let (_, list) = tokio::join!(client.ping(url, probe.query()), list_at(url));
         let is_original = list.is_some() && !client.is_other_member(url, cluster, id).await;
         (list, is_original)
     };
     let (at_own, originals): (Vec<_>, Vec<_>) =
         runtime.block_on(join_all(urls_of(true).map(look_at))).into_iter().unzip();
     let (mut responder, mut lists) = (Responder::Itself, Vec::new());
-    if !probe.was_reached.load(Ordering::SeqCst) {
+    let pods = options.extensions.settings.stateful_set.as_ref().map(|set| &set.pods);
+    let recorded: Vec<_> = urls_of(true).cloned().collect();
+    // The host name of another pod leads here only while DNS has its old address.
+    if !probe.was_reached() || pods.is_some_and(|pods| pods.is_other_pod(&recorded)) {
         let at_peers = runtime.block_on(join_all(urls_of(false).map(&list_at)));
         responder = if originals.contains(&true) { Responder::Original } else { Responder::Nobody };
         lists.extend(at_own.into_iter().chain(at_peers).flatten().flat_map(|(_, list)| list));
     }
-    let pods = options.extensions.settings.stateful_set.as_ref().map(|set| &set.pods);
-    let recorded: Vec<_> = urls_of(true).cloned().collect();
     let is_recorded_at_pod = pods.map(|pods| pods.ordinal_at(&recorded) == Some(pods.own()));
     let mut is_removed = false;
     if let Some(pods) = pods.filter(|_| is_recorded_at_pod == Some(true)) {
@@ -173,50 +168,4 @@ fn observe(
         is_recorded_at_pod,
         is_removed,
     }))
-}
-
-/// Detects whether a peer URL leads to this process: it listens on the peer ports, until dropped, for a request with a random query.
-struct Probe {
-    query: String,
-    was_reached: Arc<AtomicBool>,
-    pool: NetPool,
-    socket_files: Vec<SocketFile>,
-}
-
-impl Probe {
-    fn start(options: &Options) -> Result<Self, StartError> {
-        let mut nonce = [0; 8];
-        os::entropy::fill(&mut nonce)?;
-        let (budget, tls) =
-            (descriptors::Budget::new(os::process::fd_limit()), options.security.peers.as_ref());
-        let listeners = bind(
-            &options.peer_addresses,
-            tls,
-            &budget.peers,
-            SocketOptions { reuse_port: options.reuse_port },
-        )?;
-        let probe = Self {
-            query: format!("oxetcd-probe={:016x}", u64::from_be_bytes(nonce)),
-            was_reached: Arc::default(),
-            pool: NetPool::start(NonZeroUsize::MIN, "probe")?,
-            socket_files: listeners.iter().filter_map(Listener::socket_file).collect(),
-        };
-        let (query, was_reached) = (probe.query.clone(), probe.was_reached.clone());
-        probe.pool.serve(listeners, http_only(), move |_| {
-            let (query, was_reached, mut services) = (query.clone(), was_reached.clone(), Services::new());
-            services.http(move |request, _| {
-                was_reached.fetch_or(request.uri().query() == Some(&query), Ordering::SeqCst);
-                std::future::ready(text_error(503, "this member is starting"))
-            });
-            services
-        })?;
-        Ok(probe)
-    }
-}
-
-impl Drop for Probe {
-    fn drop(&mut self) {
-        self.pool.stop();
-        self.socket_files.iter().for_each(SocketFile::remove);
-    }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// As [`start`], but waits while the backend is locked. As in Go etcd, an address that is in use still fails at once.
 pub(crate) fn start_when_unlocked(options: &Options) -> Result<Running, NotStarted> {
-    let backend = options.boot.data_dir.join("member/snap/db");
+    let backend = options.boot.data_dir.join(BACKEND);
     let mut wal_retries = 0..WAL_RETRIES_MAX;
     loop {
         match start(options) {
@@ -22,18 +22,19 @@ pub(crate) fn start_when_unlocked(options: &Options) -> Result<Running, NotStart
             outcome => return outcome,
         }
         std::thread::sleep(POLL_INTERVAL);
-        while is_locked(&backend) {
+        while is_in_use(&options.boot.data_dir) {
             std::thread::sleep(POLL_INTERVAL);
         }
     }
 }
 
-/// The next start reports any other error.
-fn is_locked(path: &Path) -> bool {
-    let file = File::options().write(true).open(path);
+/// Whether a process has locked the backend. Boot reports any other error.
+pub(crate) fn is_in_use(data_dir: &Path) -> bool {
+    let file = File::options().write(true).open(data_dir.join(BACKEND));
     file.is_ok_and(|file| matches!(file.try_lock(), Err(TryLockError::WouldBlock)))
 }
 
+const BACKEND: &str = "member/snap/db";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A member that shuts down releases its WAL shortly after its backend. A lock that lasts is another member's.
 const WAL_RETRIES_MAX: usize = 10;

@@ -36,7 +36,14 @@ impl<'a> Others<'a> {
     /// Polls the status of each peer. Also returns the errors of those that did not respond.
     pub fn poll(&mut self, timeout: Duration) -> Result<(Vec<Peer>, Vec<String>), StartError> {
         self.find_siblings()?;
-        let (mut peers, failures) = waiting::poll(self.options, &self.members, timeout)?;
+        let (mut peers, mut failures) = waiting::poll(self.options, &self.members, timeout)?;
+        if let Some(set) = &self.options.extensions.settings.stateful_set {
+            for peer in peers.iter_mut().filter(|peer| set.pods.is_unrelated(&peer.urls, &peer.status)) {
+                peer.status = Status::Silent;
+                failures
+                    .push(format!("{}: a member of an unrelated cluster responds at its address", peer.name));
+            }
+        }
         peers.retain(|peer| {
             self.search.siblings.iter().all(|it| it.name != peer.name || it.counts(&peer.status))
         });

@@ -4,7 +4,7 @@ use crate::configure::descriptors;
 use crate::running::{bind, http_only};
 use crate::{Options, StartError};
 use futures_util::future::join_all;
-use grpc::{HttpResponse, Listener, NetPool, Services, SocketFile, SocketOptions, text_error};
+use grpc::{HttpRequest, HttpResponse, Listener, NetPool, Services, SocketFile, SocketOptions, text_error};
 use membership::bootstrap::{Peer, Status, Waiting};
 use parking_lot::Mutex;
 use std::num::NonZeroUsize;
@@ -41,6 +41,8 @@ pub(crate) fn poll(
 }
 
 struct State {
+    /// The peer URLs that the flags give this member.
+    urls: Vec<String>,
     waiting: Waiting,
     reason: String,
 }
@@ -60,8 +62,10 @@ impl WaitingServer {
         let peers = bind(&options.peer_addresses, options.security.peers.as_ref(), &budget.peers, socket)?;
         let tls = options.security.clients.as_ref().map(|tls| Arc::new(tls.for_metrics()));
         let monitoring = bind(&options.monitoring_addresses, tls.as_ref(), &budget.metrics, socket)?;
+        let listed = options.extensions.settings.listed.iter().filter(|(name, _)| *name == options.boot.name);
+        let urls = listed.flat_map(|(_, urls)| urls).chain(&options.advertise_peer_urls).cloned().collect();
         let server = Self {
-            state: Arc::new(Mutex::new(State { waiting, reason: "polling the other members".into() })),
+            state: Arc::new(Mutex::new(State { urls, waiting, reason: "polling the other members".into() })),
             logged: None,
             pool: NetPool::start(NonZeroUsize::MIN, "waiting")?,
             socket_files: peers.iter().chain(&monitoring).filter_map(Listener::socket_file).collect(),
@@ -81,12 +85,12 @@ impl WaitingServer {
     fn serve(
         &self,
         listeners: Vec<Listener>,
-        respond: fn(&State, &str) -> HttpResponse,
+        respond: fn(&State, &HttpRequest) -> HttpResponse,
     ) -> Result<(), StartError> {
         let state = self.state.clone();
         self.pool.serve(listeners, http_only(), move |_| {
             let (state, mut services) = (state.clone(), Services::new());
-            services.http(move |request, _| std::future::ready(respond(&state.lock(), request.uri().path())));
+            services.http(move |request, _| std::future::ready(respond(&state.lock(), &request)));
             services
         })?;
         Ok(())
@@ -115,16 +119,21 @@ impl Drop for WaitingServer {
     }
 }
 
-fn respond_to_peer(state: &State, _path: &str) -> HttpResponse {
+fn respond_to_peer(state: &State, request: &HttpRequest) -> HttpResponse {
+    // The caller would conclude that the member it has dialled is empty.
+    let is_another = |url: &str| !state.urls.iter().any(|own| own == url);
+    if let Some(rejection) = rafthttp::reject_misdirected(request.headers(), None, is_another) {
+        return rejection;
+    }
     let mut response = text_error(503, "this member has no data yet");
     response.headers_mut().insert(rafthttp::WAITING, http::HeaderValue::from_static(state.waiting.name()));
     response
 }
 
-fn respond_to_probe(state: &State, path: &str) -> HttpResponse {
+fn respond_to_probe(state: &State, request: &HttpRequest) -> HttpResponse {
     // Only peers need to tell these two apart.
     let waiting = if state.waiting == Waiting::ToFound { Waiting::ToBootstrap } else { state.waiting };
-    match path {
+    match request.uri().path() {
         "/livez" => text_error(200, "ok"),
         "/metrics" => text_error(
             200,

@@ -3,11 +3,13 @@
 use crate::bootstrap::peers::joining::JoinInfo;
 use crate::bootstrap::replace::Rejoin;
 use client::{Client, Credentials, PasswordFile};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use gostd::arg::to_path;
 use membership::Member;
 use membership::replace::{Observation, Replacement, Step};
 use node::Joining;
 use proto::etcdserverpb as pb;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use types::{ClusterId, MemberId};
@@ -25,6 +27,10 @@ pub(crate) enum RejoinError {
          be copies of it. If it is the right cluster, put the peer URLs of etcdctl member list into --initial-cluster"
     )]
     OtherCluster,
+    #[error(
+        "an unrelated cluster responds at a client URL, and no member does at the others; DNS may be stale"
+    )]
+    Unrelated,
     #[error("{0}")]
     Flags(String),
     #[error(transparent)]
@@ -66,9 +72,10 @@ impl Rejoin {
         fenced: Option<MemberId>,
         known: &[Member],
     ) -> Result<JoinInfo, RejoinError> {
-        let client = self.client(known.iter())?;
+        let client = self.connect(known).await?;
         loop {
             let survey = client.survey(PROBE_TIMEOUT).await?;
+            check_cluster(&survey.list, known)?;
             let members = &survey.list.members;
             let replacement = Replacement::of_self(urls, fenced, members);
             if replacement.old.is_none()
@@ -123,8 +130,9 @@ impl Rejoin {
     }
 
     async fn try_promote(&self, own: &Member, known: &[Member]) -> Result<(), RejoinError> {
-        let client = self.client(known.iter())?;
+        let client = self.connect(known).await?;
         let survey = client.survey(PROBE_TIMEOUT).await?;
+        check_cluster(&survey.list, known)?;
         let members = &survey.list.members;
         let replacement = Replacement { old: None, peer_urls: own.peer_urls.clone(), is_forced: false };
         if let Step::Promote(id) = replacement.next(Observation { members, healthy: &[own.id] })? {
@@ -134,16 +142,32 @@ impl Rejoin {
         Ok(())
     }
 
-    /// A client of the voters among `known`.
-    fn client<'a>(&self, known: impl Iterator<Item = &'a Member>) -> Result<Client, RejoinError> {
-        let voters = known.filter(|member| !member.is_learner);
-        let mut endpoints: Vec<_> = voters.flat_map(|voter| voter.client_urls.clone()).collect();
-        endpoints.sort_unstable();
-        endpoints.dedup();
-        if endpoints.is_empty() {
-            return Err(RejoinError::NoPeer);
+    /// A client of the first voter among `known` that responds for their cluster. With several endpoints, one request could check the
+    /// cluster and the next change another.
+    async fn connect(&self, known: &[Member]) -> Result<Client, RejoinError> {
+        let config = self.client_config().map_err(RejoinError::Flags)?;
+        let attempt = async |(endpoint, is_proxied): (&String, bool)| {
+            let config = client::Config { endpoints: vec![endpoint.clone()], ..config.clone() };
+            let client = if is_proxied { Client::new(config) } else { Client::without_proxy(config) }?;
+            check_cluster(&client.member_list(pb::MemberListRequest { linearizable: true }).await?, known)?;
+            Ok(client)
+        };
+        let mut endpoints = BTreeSet::new();
+        for voter in known.iter().filter(|member| !member.is_learner) {
+            // gRPC takes HTTPS_PROXY even without TLS. If Raft does without a proxy, it is meant for something else, such as the backup.
+            let is_proxied = voter.peer_urls.iter().all(|url| dial::Proxies::from_env().applies_to(url));
+            endpoints.extend(voter.client_urls.iter().map(|url| (url, is_proxied)));
         }
-        Ok(Client::new(client::Config { endpoints, ..self.client_config().map_err(RejoinError::Flags)? })?)
+        let mut attempts: FuturesUnordered<_> = endpoints.into_iter().map(&attempt).collect();
+        let mut errors = Vec::new();
+        while let Some(outcome) = attempts.next().await {
+            match outcome {
+                Ok(client) => return Ok(client),
+                Err(error) => errors.push(error),
+            }
+        }
+        // A rejection arrives before the timeout of a member that is down, and says more.
+        Err(errors.into_iter().next().unwrap_or(RejoinError::NoPeer))
     }
 
     /// Builds the client configuration. It reads the files on each call, so that rotated secrets take effect.
@@ -199,4 +223,12 @@ impl Rejoin {
             Cause::Other => setback.to_string(),
         }
     }
+}
+
+/// Checks that `list` is from the cluster of the `known` members.
+fn check_cluster(list: &pb::MemberListResponse, known: &[Member]) -> Result<(), RejoinError> {
+    let is_known = |member: &pb::Member| {
+        known.iter().any(|it| it.id.0 == member.id && it.peer_urls == member.peer_ur_ls)
+    };
+    if list.members.iter().any(is_known) { Ok(()) } else { Err(RejoinError::Unrelated) }
 }

@@ -1,0 +1,50 @@
+//! A new pod is ready only once the other pods can reach it.
+//!
+//! Raft works if either of two members can dial the other, so a pod serves although DNS still has its old address. But two such
+//! pods have no connection, and a rollout that went on would cost the quorum.
+
+use super::{Kubernetes, Pod, RETRY_INTERVAL, Report};
+use crate::join::Peers;
+use crate::wait::{all, timeout};
+use crate::{Host, read};
+use membership::Member;
+
+impl<H: Host, P: Peers, K: Kubernetes> Pod<'_, H, P, K> {
+    /// Completes once each voting pod that is up has dialled this process. That stays true whatever happens to them later.
+    pub async fn await_callers(&self) {
+        loop {
+            match self.awaited_callers().await {
+                Some(awaited) if awaited.is_empty() => return,
+                Some(awaited) => self.kubernetes.report(Report::NotReached(awaited)),
+                None => {}
+            }
+            self.host.sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// The pods that are up and have not dialled this one. `None` unless this is a voter with a current member list.
+    async fn awaited_callers(&self) -> Option<Vec<u32>> {
+        let own = self.own().filter(|own| !own.is_learner)?;
+        if self.members().len() > 1 {
+            read::linearizable_view(self.host).await.ok()?;
+        }
+        let members = self.members();
+        let awaited = async |voter: &Member| {
+            let ordinal = self.pods.ordinal_at(&voter.peer_urls)?;
+            (!self.host.link(voter.id).has_called && self.is_up(voter, ordinal).await).then_some(ordinal)
+        };
+        let voters = members.iter().filter(|member| !member.is_learner && member.id != own.id);
+        Some(all(voters.map(&awaited)).await.into_iter().flatten().collect())
+    }
+
+    /// Also sends a request, because this member may not have opened its streams yet.
+    async fn is_up(&self, voter: &Member, ordinal: u32) -> bool {
+        if self.host.link(voter.id).is_dialled {
+            return true;
+        }
+        let (settings, url) = (self.host.settings(), self.pods.url(ordinal));
+        let response = timeout(self.host, settings.request_timeout, self.peers.members(&url)).await;
+        response.flatten().is_some_and(|(cluster, _)| cluster == settings.cluster)
+            || self.host.link(voter.id).is_dialled
+    }
+}
