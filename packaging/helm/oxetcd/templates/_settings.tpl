@@ -36,16 +36,11 @@
 {{- $settings := include "oxetcd.settings" . | fromJson }}
 {{- $rejoins := not (has (lower $settings.ETCD_AUTO_REJOIN) (list "false" "f" "0")) }}
 {{- $hasPodName := and (eq $settings.ETCD_NAME "$(POD_NAME)") (contains "://$(POD_NAME)." $settings.ETCD_INITIAL_ADVERTISE_PEER_URLS) }}
-{{- $follows := and $rejoins $hasPodName (not $settings.ETCD_CONFIG_FILE) }}
-{{- if $follows }}
+{{- if and $rejoins $hasPodName (not $settings.ETCD_CONFIG_FILE) }}
 - {name: ETCD_STATEFUL_SET, value: {{ include "oxetcd.name" . | quote }}}
 {{- with include "oxetcd.otherTokenPath" . }}
 - {name: ETCD_STATEFUL_SET_TOKEN_DIR, value: {{ . }}}
 {{- end }}
-{{- end }}
-{{- /* extraArgs and extraEnv may also set or clear --stateful-set itself. */}}
-{{- if dig "ETCD_STATEFUL_SET" $follows $settings }}
-- {name: ETCD_STATEFUL_SET_GRACE_PERIOD, value: {{ include "oxetcd.graceSeconds" . }}s}
 {{- end }}
 {{- if include "oxetcd.standbyUrl" . }}
 {{- /* A standby must name only itself, also if it restarts after an upgrade has put more members into the ConfigMap. */}}
@@ -56,8 +51,6 @@
 {{- end }}
 {{- include "oxetcd.etcdctlEnv" . }}
 {{- end -}}
-
-{{- define "oxetcd.graceSeconds" }}{{ .Values.terminationGracePeriodSeconds | default 180 | int }}{{ end -}}
 
 {{/* The `env` of a member. Server-side apply rejects a name that occurs twice. */}}
 {{- define "oxetcd.env" -}}

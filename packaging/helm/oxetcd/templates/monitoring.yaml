@@ -27,7 +27,7 @@ spec:
   {{- range (first $alerts.groups).rules }}
     {{- if eq .alert "EtcdClusterHasNoPods" }}{{ $_ := set . "expr" (printf "absent(up{%s})" $members) }}{{ end }}
     {{- /* Its members must all read the StatefulSet. An old image, under whatever tag, does not try and lacks the metric. */}}
-    {{- if and (eq .alert "EtcdStatefulSetIsUnreadable") (contains "ETCD_STATEFUL_SET," (include "oxetcd.variables" $)) }}
+    {{- if and (eq .alert "EtcdStatefulSetIsUnreadable") (contains "ETCD_STATEFUL_SET" (include "oxetcd.variables" $)) }}
       {{- $_ := set . "expr" (printf "%s or (etcd_server_id{%s} unless on (instance) oxetcd_stateful_set_readable{%s})" .expr $members $members) }}
     {{- end }}
   {{- end }}

@@ -29,7 +29,7 @@ spec:
     spec:
       {{- include "oxetcd.pod" . | nindent 6 }}
       serviceAccountName: {{ $name }}
-      terminationGracePeriodSeconds: {{ include "oxetcd.graceSeconds" . }}
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default 180 | int }}
       {{- with .Values.topologySpreadConstraints }}
       topologySpreadConstraints: {{ toJson . }}
       {{- end }}

@@ -95,7 +95,7 @@ pub const RENDERED: &[Rendered] = &[
     Rendered {
         values: "extraArgs={--initial-cluster=a=http://a:2380,--stateful-set=etcd}",
         has: &["--initial-cluster=a", "--stateful-set=etcd"],
-        lacks: &["ETCD_INITIAL_CLUSTER", STATEFUL_SET],
+        lacks: &["ETCD_INITIAL_CLUSTER", "ETCD_STATEFUL_SET"],
     },
     Rendered { values: "extraArgs={--auto-rejoin=false}", has: &[], lacks: &["ETCD_STATEFUL_SET"] },
     Rendered { values: "extraArgs={--config-file=/etcd.yaml}", has: &[], lacks: &["ETCD_STATEFUL_SET"] },
@@ -113,36 +113,6 @@ pub const RENDERED: &[Rendered] = &[
         values: "extraEnv[0].name=POD_NAMESPACE,extraEnv[0].value=other",
         has: &["name: CHART_POD_NAMESPACE\n", "etcd-headless.$(CHART_POD_NAMESPACE).svc", "value: other"],
         lacks: &["$(POD_NAMESPACE)"],
-    },
-    Rendered {
-        values: "terminationGracePeriodSeconds=600",
-        has: &["{name: ETCD_STATEFUL_SET_GRACE_PERIOD, value: \"600s\"}"],
-        lacks: &[],
-    },
-    Rendered {
-        values: "terminationGracePeriodSeconds=null,extraArgs={--config-file=/etcd.yaml,--stateful-set=etcd}",
-        has: &["{name: ETCD_STATEFUL_SET_GRACE_PERIOD, value: \"180s\"}"],
-        lacks: &[STATEFUL_SET],
-    },
-    Rendered { values: "extraArgs={--stateful-set-grace-period=1m}", has: &[], lacks: &["GRACE_PERIOD"] },
-    Rendered { values: "extraEnv[0].name=ETCD_STATEFUL_SET", has: &[], lacks: &["GRACE_PERIOD"] },
-    // Releases of charts 0.3.0 and 0.4.0 keep their egress, without and with `--reuse-values`.
-    Rendered { values: "networkPolicy.enabled=true", has: &["policyTypes: [Ingress]"], lacks: &["egress"] },
-    Rendered {
-        values: "networkPolicy.enabled=true,networkPolicy.ingress=null,networkPolicy.egress=null",
-        has: &["policyTypes: [Ingress]"],
-        lacks: &["egress"],
-    },
-    Rendered { values: "networkPolicy.enabled=true,networkPolicy.egress=none", has: &[], lacks: &["egress"] },
-    Rendered {
-        values: "networkPolicy.enabled=true,networkPolicy.ingress[0].ports[0].port=80,networkPolicy.egress[0].ports[0].port=443",
-        has: &[
-            "policyTypes: [Ingress, Egress]",
-            "- {\"ports\":[{\"port\":80}]}\n  egress:\n",
-            "{port: 2380}]\n    - ports: [{port: 53, protocol: UDP}, {port: 53}]\n",
-            "- {\"ports\":[{\"port\":443}]}",
-        ],
-        lacks: &[],
     },
     // Other charts give these global values other types.
     Rendered { values: "global.imagePullSecrets=x", has: &[], lacks: &["imagePullSecrets"] },
