@@ -19,7 +19,7 @@ pub struct Options {
     #[arg(long)]
     image: Option<PathBuf>,
     /// How many scenarios run at a time; half as many of those that limit write stalls.
-    #[arg(long, default_value_t = 5)]
+    #[arg(long, default_value_t = 8)]
     jobs: u8,
     /// Opens a shell on the node instead, with kubectl and helm.
     #[arg(long, conflicts_with = "scenarios")]

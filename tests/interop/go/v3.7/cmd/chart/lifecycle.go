@@ -14,7 +14,7 @@ func lifecycle(r *release) {
 	r.start(3, backupValues...)
 	r.kubectl("exec", "etcd-0", "--", "etcdctl", "endpoint", "health", "--cluster")
 
-	r.step("rolling upgrade", 3, func() {
+	r.roll("rolling upgrade", func() {
 		run("ctr", "-n", "k8s.io", "images", "tag", *image, "localhost/oxetcd:next")
 		r.upgrade("image.tag=next")
 	})

@@ -86,7 +86,9 @@ func (l *load) write() {
 		if err == nil {
 			l.acknowledged[key], last = response.Header.Revision, time.Now()
 		} else {
-			l.failed++
+			if l.failed++; l.failed <= writers {
+				say("a write fails at %s: %v", time.Now().Format("15:04:05.000"), err)
+			}
 		}
 		l.mutex.Unlock()
 	}

@@ -16,7 +16,7 @@ var (
 	root        = flag.String("root", ".", "the repository")
 	image       = flag.String("image", "", "oxetcd's image, with the tag that begins with the etcd version")
 	lastRelease = flag.String("last-release", "", "the commit of the last release")
-	jobs        = flag.Int("jobs", 5, "how many scenarios run at a time")
+	jobs        = flag.Int("jobs", 8, "how many scenarios run at a time")
 	awaitMax    = flag.Duration("timeout", 4*time.Minute, "how long a scenario waits for a condition")
 	childName   = flag.String("child", "", "internal: the one scenario that this process runs")
 	began       = time.Now()
@@ -55,6 +55,7 @@ var untimed = slices.Concat(
 	both("peer-tls", peerTLS),
 	both("snapshot", snapshot),
 	[]scenario{{"standby/helm", busy(standby)}, {"first-sync/rendered", firstSync}},
+	[]scenario{{"restored-namespace/rendered", restoredNamespace}, {"adoption-policies/helm", adoptionPolicies}},
 )
 
 // These stop the API server.

@@ -16,7 +16,7 @@ func oldChart(r *release) {
 
 	members := r.memberIDs()
 	r.chart = currentChart()
-	r.step("upgrade in place", 3, func() { r.upgrade() })
+	r.roll("upgrade in place", func() { r.upgrade() })
 	check(r.hasMembers(members))
 	r.expectAlertMetrics(3)
 	r.moveLeader(2)

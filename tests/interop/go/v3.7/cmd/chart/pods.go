@@ -1,9 +1,11 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -43,7 +45,8 @@ func podName(ordinal int) string { return fmt.Sprint("etcd-", ordinal) }
 
 // httpGet returns the status code and the body.
 func httpGet(url string, limit time.Duration) (int, string, error) {
-	response, err := (&http.Client{Timeout: limit}).Get(url)
+	dial := func(ctx context.Context, _, endpoint string) (net.Conn, error) { return dialPod(ctx, endpoint) }
+	response, err := (&http.Client{Timeout: limit, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}).Get(url)
 	if err != nil {
 		return 0, "", err
 	}

@@ -131,6 +131,7 @@ func (r *release) clientConfig(endpoints []string) clientv3.Config {
 	// A new pod has a new address.
 	redial := backoff.Config{BaseDelay: 200 * time.Millisecond, Multiplier: 1, MaxDelay: time.Second}
 	config.DialOptions = []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{Backoff: redial, MinConnectTimeout: 2 * time.Second})}
+	config.DialOptions = append(config.DialOptions, grpc.WithContextDialer(dialPod))
 	if r.password != "" {
 		config.Username, config.Password = "root", r.password
 	}

@@ -6,6 +6,13 @@ import (
 	"slices"
 )
 
+// roll is a step that restarts three pods, which must not stall writes.
+func (r *release) roll(name string, change func()) {
+	if stall := r.step(name, 3, change); stall > stallMax {
+		fail("%s stalled writes for %v", name, stall)
+	}
+}
+
 // peerTLS turns peer TLS on in one step, which cannot work. Only Helm can reject that beforehand.
 func peerTLS(r *release) {
 	r.createCertificate("peer")

@@ -4,7 +4,8 @@ import "strings"
 
 // surplus scales from 5 to 3 pods while the surplus members cannot leave by themselves.
 func surplus(r *release) {
-	r.start(5)
+	// A pod that cannot read the StatefulSet uses up its grace period.
+	r.start(5, "terminationGracePeriodSeconds=45")
 	r.moveLeader(4)
 	r.step("surplus pods force-deleted", 3, func() {
 		r.scaleByUpgrade(3)
