@@ -116,6 +116,8 @@ struct Cluster {
     wire_count: u64,
     /// Who does not reach whom.
     cut: Vec<(MemberId, MemberId)>,
+    /// The same for pods that each have a stale DNS record of the other.
+    unresolved: Vec<(MemberId, MemberId)>,
     /// After this time, the next fault ends the partitions.
     cut_until: u64,
     fault_at: Option<u64>,
@@ -178,6 +180,7 @@ impl Cluster {
             wire: BTreeMap::new(),
             wire_count: 0,
             cut: Vec::new(),
+            unresolved: Vec::new(),
             checker: Checker::default(),
             told: watchers::Told::new(),
             cut_until: 0,

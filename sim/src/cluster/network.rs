@@ -129,7 +129,7 @@ impl Cluster {
     /// Where a member runs, if `from` reaches it.
     pub(super) fn place_of(&self, from: MemberId, to: MemberId) -> Option<usize> {
         let place = self.nodes.iter().position(|node| node.id == to && node.is_up());
-        place.filter(|_| !self.cut.contains(&(from, to)))
+        place.filter(|_| !self.cut.contains(&(from, to)) && !self.unresolved.contains(&(from, to)))
     }
 
     /// The same, if the link works in both directions.

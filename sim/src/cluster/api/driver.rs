@@ -91,6 +91,9 @@ impl Cluster {
             }
             if let Some(machine) = &mut node.machine {
                 host.note_leader(machine.member());
+                if self.stateful_set.is_some() {
+                    host.note_acknowledgements(machine.member());
+                }
                 host.withdrawn.take().into_iter().for_each(|id| machine.complete(Completion::Withdrawn(id)));
             }
             if let Some(machine) = node.awake(self.now)

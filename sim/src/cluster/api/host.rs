@@ -10,6 +10,7 @@ use apply::Answer;
 use auth::Tokens;
 use bytes::Bytes;
 use lease::Lessor;
+use membership::address::Link;
 use node::{Failure, Input, PeerHash, View};
 use service::peer::{PeerError, PeerRequest, PeerResponse};
 use service::switchover::Support;
@@ -22,7 +23,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
-use types::{ClusterId, MemberId, RequestId};
+use types::{ClusterId, LogIndex, MemberId, RequestId};
 
 /// The quota of the request path; no run fills it.
 pub const QUOTA_BYTES: usize = 64 << 20;
@@ -52,8 +53,10 @@ pub struct SimHost {
     /// The tasks that wait for anything here.
     waiting: RefCell<BTreeSet<TaskId>>,
     pub serves_clients: Cell<bool>,
-    /// How often it has asked a peer for the member list, with which a health check begins.
-    pub member_list_requests: Cell<u64>,
+    /// How often it has asked a peer for the member list or looked at a link, as a health check does.
+    pub health_checks: Cell<u64>,
+    /// Only pods have these.
+    pub links: RefCell<BTreeMap<MemberId, Link>>,
     pub is_installing: Cell<bool>,
     pub install_began_at: Cell<u64>,
     /// The whole process is paused, not only the thread of the member.
@@ -110,7 +113,8 @@ impl SimHost {
             replies: RefCell::default(),
             waiting: RefCell::default(),
             serves_clients: Cell::default(),
-            member_list_requests: Cell::default(),
+            health_checks: Cell::default(),
+            links: RefCell::default(),
             install_began_at: Cell::default(),
             is_installing: Cell::default(),
             frozen_until: Cell::default(),
@@ -141,6 +145,19 @@ impl SimHost {
     pub fn note_leader(&self, member: &node::Member) {
         if member.status().leader.is_some() {
             self.parked.borrow_mut().clear();
+        }
+    }
+
+    pub fn note_acknowledgements(&self, member: &node::Member) {
+        let status = member.raft().status();
+        for peer in member
+            .raft()
+            .progress()
+            .iter()
+            .filter(|it| it.matched > 0 && status.leader == Some(self.settings.id))
+        {
+            self.links.borrow_mut().entry(MemberId(peer.id)).or_default().acknowledged =
+                (status.term, LogIndex(peer.matched));
         }
     }
 
@@ -306,6 +323,11 @@ impl Host for SimHost {
 
     fn withdraw(&self, id: RequestId) {
         self.withdrawn.borrow_mut().push(id);
+    }
+
+    fn link(&self, peer: MemberId) -> Link {
+        self.health_checks.update(|count| count + 1);
+        self.links.borrow().get(&peer).copied().unwrap_or_default()
     }
 
     fn transfer_leader(&self, to: MemberId) {

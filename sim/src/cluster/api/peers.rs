@@ -9,7 +9,20 @@ use std::rc::Rc;
 use std::time::Duration;
 use types::{ClusterId, MemberId, Version};
 
+/// Where a peer URL leads instead. As in Go etcd, whoever is there responds.
+#[derive(Clone, Copy)]
+pub enum Detour {
+    Nowhere,
+    Member(MemberId),
+    /// A healthy cluster with these members.
+    OtherCluster(fn() -> Vec<Member>),
+}
+
 impl SimHost {
+    fn detour(&self, url: &str) -> Option<Detour> {
+        self.world.detours.borrow().get(&(self.settings().id, url.to_owned())).copied()
+    }
+
     /// Runs `handler` in the process at `url`. A partition or a paused peer gives no error, only silence.
     pub async fn ask_peer<T>(
         &self,
@@ -29,7 +42,11 @@ impl SimHost {
             let is_at_url = |member: &&Member| member.peer_urls.iter().any(|own| own == url);
             Some(self.published()?.state.cluster.members().find(is_at_url)?.id)
         };
-        let id = self.world.addresses.borrow().get(url).copied().or_else(listed)?;
+        let id = match self.detour(url) {
+            Some(Detour::Member(id)) => id,
+            Some(_) => return None,
+            None => self.world.addresses.borrow().get(url).copied().or_else(listed)?,
+        };
         self.world.hosts.borrow().values().find(|host| host.settings().id == id).cloned()
     }
 
@@ -47,12 +64,18 @@ impl SimHost {
 /// For a new member on the same side of any partition.
 impl Peers for SimHost {
     async fn members(&self, url: &str) -> Option<(ClusterId, Vec<Member>)> {
-        self.member_list_requests.update(|count| count + 1);
+        self.health_checks.update(|count| count + 1);
+        if let Some(Detour::OtherCluster(members)) = self.detour(url) {
+            return Some((ClusterId(!self.settings().cluster.0), members()));
+        }
         let view = self.ask_peer(url, async |peer| peer.published()).await.ok()??;
         Some((self.settings().cluster, view.state.cluster.members().cloned().collect()))
     }
 
     async fn downgrade_is_enabled(&self, url: &str) -> Option<bool> {
+        if let Some(Detour::OtherCluster(_)) = self.detour(url) {
+            return Some(false);
+        }
         let view = self.ask_peer(url, async |peer| read::linearizable_view(peer).await).await.ok()?.ok()?;
         Some(view.state.cluster.downgrade_is_enabled())
     }
@@ -63,7 +86,8 @@ impl Peers for SimHost {
     }
 
     async fn waits_to_join(&self, url: &str) -> bool {
-        self.world.waiting.borrow().get(url).is_some_and(|until| self.world.now() <= *until)
+        self.detour(url).is_none()
+            && self.world.waiting.borrow().get(url).is_some_and(|until| self.world.now() <= *until)
     }
 
     async fn cluster_version(&self, peer: &Member) -> Option<Version> {

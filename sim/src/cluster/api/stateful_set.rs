@@ -1,12 +1,13 @@
 //! The members are the pods of a StatefulSet, and follow it with [`service::stateful_set`] while clients write.
 //!
 //! `story.rs` has the course of a run and its faults, `kubelet.rs` the life of a pod, `process.rs` a member's part and the API
-//! server, and `checks.rs` the invariants. `founding.rs` is a model of its own, without Raft, of pods that start empty.
+//! server, `names.rs` DNS, and `checks.rs` the invariants. `founding.rs` is a model of its own, without Raft, of pods that start empty.
 
 mod checks;
 mod founding;
 mod joining;
 mod kubelet;
+mod names;
 mod process;
 mod story;
 #[cfg(test)]
@@ -83,6 +84,8 @@ pub(in crate::cluster) struct Shared {
     api_faults: [Cell<Option<ApiFault>>; REPLICAS_MAX as usize],
     /// The leader may change only by a transfer.
     forbids_elections: Cell<bool>,
+    /// From its SIGTERM on, a pod has only its Raft streams.
+    has_sidecars: Cell<bool>,
     /// New pods cannot call the Cluster API, so only the leader can add and promote them.
     lacks_credentials: bool,
 }
@@ -101,6 +104,7 @@ struct Release {
     /// One for each ordinal, and maybe one for the outsider.
     slots: Vec<Slot>,
     episode: story::Episode,
+    caches: names::Caches,
     /// When the cluster was last seen to have a leader.
     led_at: u64,
 }
@@ -119,6 +123,7 @@ impl Release {
             replicas: Cell::new(replicas),
             api_faults: Default::default(),
             forbids_elections: Cell::default(),
+            has_sidecars: Cell::default(),
             lacks_credentials: outsider.is_none() && seed % 4 == 1,
         });
         outsider.inspect(|_| shared.world.reach("runs with an outsider"));
@@ -130,7 +135,14 @@ impl Release {
             |ordinal| Slot { ordinal, volume: founders.iter().position(|it| *it == ordinal), pod: None };
         let slots = (0..REPLICAS_MAX).chain(outsider).map(slot).collect();
         cluster.trace(|| format!("founders {founders:?} at slowness {slowness}, {:?}", cluster.plan));
-        let mut release = Self { cluster, shared, slots, episode: story::Episode::default(), led_at: 0 };
+        let mut release = Self {
+            cluster,
+            shared,
+            slots,
+            episode: story::Episode::default(),
+            caches: names::Caches::new(seed),
+            led_at: 0,
+        };
         release.heal();
         release
     }
@@ -174,6 +186,7 @@ impl Release {
             self.led_at = until;
         }
         (0..self.slots.len()).try_for_each(|slot| self.reconcile(slot))?;
+        self.route();
         self.check_undisturbed()
     }
 

@@ -54,6 +54,8 @@ pub struct World {
     pub links: RefCell<Links>,
     /// The member that started last at a peer URL, in runs in which several use the same one.
     pub addresses: RefCell<BTreeMap<String, MemberId>>,
+    /// The peer URLs that do not lead a member's new connections to that one.
+    pub detours: RefCell<BTreeMap<(MemberId, String), super::peers::Detour>>,
     pub rpcs: RefCell<BTreeMap<TaskId, Rpc>>,
     pub history: RefCell<Clients>,
     pub invariants: RefCell<Invariants>,
@@ -84,6 +86,7 @@ impl World {
             hosts: RefCell::default(),
             links: RefCell::new(Links { cut: Vec::new(), delay: Plan::good_network(), lost: 0 }),
             addresses: RefCell::default(),
+            detours: RefCell::default(),
             rpcs: RefCell::default(),
             history: RefCell::new(Clients::new(1, Default::default())),
             invariants: RefCell::default(),

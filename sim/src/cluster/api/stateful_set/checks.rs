@@ -8,9 +8,13 @@ use bytes::Bytes;
 use membership::Member;
 use proto::raftpb::{Message, MessageType};
 
-/// The longest that a pod that stays may delay its stop without progress: 30 s, and a last round of two reads and three
+/// The longest that a pod that stays may delay its stop without progress: 30 s, and a last round of one read and three
 /// requests that all time out.
 const DELAY_NS_MAX: u64 = 113 * SECOND_NS;
+/// The same for one that cannot tell whether it stays. It must not be killed.
+const UNINFORMED_DELAY_NS_MAX: u64 = DELAY_NS_MAX;
+/// For so long a stopping surplus pod may remove the members that it listed before a read.
+const READ_VALID_NS: u64 = 0;
 
 impl Shared {
     /// Takes an output of a member.
@@ -29,9 +33,14 @@ impl Shared {
 
 impl Process {
     /// It proposes to remove `member`. Its latest read must justify that.
-    pub fn check_removal(&self, member: &Member) -> Result<(), String> {
+    pub fn check_removal(&self, member: &Member, now: u64) -> Result<(), String> {
         let (ordinal, own) = (ordinal_of(member), self.ordinal);
-        let objection = match self.last_read.get() {
+        let earlier = self.last_success.borrow();
+        let may_reuse = self.is_signalled.get() && self.is_surplus.get();
+        let earlier = earlier
+            .as_ref()
+            .filter(|it| may_reuse && now - it.ended_at <= READ_VALID_NS && it.listed.contains(&member.id));
+        let objection = match self.last_read.get().or(earlier.map(|it| it.replicas)) {
             _ if ordinal == OUTSIDER => "it is the outsider".to_owned(),
             None => "it has not read the StatefulSet since its health checks".to_owned(),
             Some(replicas) if replicas == 0 || ordinal < replicas => {
@@ -76,7 +85,9 @@ impl Release {
     /// `process` runs the member at `place`.
     pub fn check_process(&self, process: &Process, place: usize, is_signalled: bool) -> Result<(), Text> {
         let (node, may_stop) = (&self.cluster.nodes[place], process.may_stop.get());
-        let is_late = is_signalled && self.cluster.now - process.progress_at.get() > DELAY_NS_MAX;
+        let may_be_surplus = process.ordinal > 0 && process.is_uninformed.get();
+        let limit = if may_be_surplus { UNINFORMED_DELAY_NS_MAX } else { DELAY_NS_MAX };
+        let is_late = is_signalled && self.cluster.now - process.progress_at.get() > limit;
         let broken = if process.has_found_removal.get() && !self.cluster.is_removed(node.id) {
             "wrongly believes that its member was removed"
         } else if is_late && !process.is_surplus.get() && !may_stop {

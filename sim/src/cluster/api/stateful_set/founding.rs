@@ -3,10 +3,13 @@
 //! They decide with [`Pods::siblings`](membership::stateful_set::Pods::siblings) and [`Start`]. There is no Raft: a volume
 //! only records the cluster that it belongs to.
 
+use super::names::{Heir, strangers};
 use super::{REPLICAS_MAX, name_of, pods_of, urls_of};
 use crate::cluster::rot::Counts;
 use membership::Member;
+use membership::address::Claim;
 use membership::bootstrap::{Peer, Status};
+use membership::copy::Responder;
 use membership::stateful_set::{Sibling, Spec};
 use node::start::{Flag, Start, Verdict};
 use stdx::prng::Prng;
@@ -22,6 +25,8 @@ struct Slot {
     cluster: Option<usize>,
     is_running: bool,
     has_dns_record: bool,
+    /// Who has the address in that record, while it is stale.
+    heir: Option<Heir>,
     /// The process, while it runs without data.
     empty: Option<EmptyPod>,
 }
@@ -86,9 +91,13 @@ impl Install<'_> {
         let slot = &mut self.slots[ordinal as usize];
         match self.rng.below(40) {
             0 => self.replicas = self.rng.below(u64::from(REPLICAS_MAX) + 1) as u32,
-            1 | 2 => (slot.is_running, slot.empty) = (false, None),
+            1 | 2 => {
+                (slot.is_running, slot.empty) = (false, None);
+                slot.heir = Some(Heir::draw(self.rng, ordinal, self.replicas));
+            }
             // A pod has its address before its process runs.
             3..12 => {
+                slot.heir = None;
                 slot.has_dns_record = slot.is_running || ordinal < self.replicas && self.rng.chance(1, 2)
             }
             12..20 => {
@@ -97,6 +106,7 @@ impl Install<'_> {
                 self.start(ordinal, listed);
             }
             20..26 => self.search(ordinal),
+            26 => return self.start_twin(ordinal),
             _ => return self.poll(ordinal),
         }
         Ok(())
@@ -109,6 +119,7 @@ impl Install<'_> {
         for ordinal in 0..self.replicas {
             self.start(ordinal, self.replicas);
             self.slots[ordinal as usize].has_dns_record = true;
+            self.slots[ordinal as usize].heir = None;
         }
         for ordinal in (0..self.replicas).chain(0..self.replicas) {
             self.search(ordinal);
@@ -126,6 +137,26 @@ impl Install<'_> {
         {
             slot.empty =
                 Some(EmptyPod { start: Start::new(&[Flag::Rejoin, Flag::Pod]), listed, search: None });
+        }
+    }
+
+    /// A pod with the flags of this one starts in a restored namespace, which it may be unable to name.
+    fn start_twin(&mut self, ordinal: u32) -> Result<(), String> {
+        let claim = pods_of(ordinal).claim(self.rng.chance(1, 2).then_some("drill"));
+        let responder = match self.slots[ordinal as usize].heir {
+            Some(Heir::Stranger) if claim != Claim::Doubted => Responder::Itself,
+            None if self.status(ordinal) != Status::Silent => Responder::Original,
+            _ => Responder::Nobody,
+        };
+        let mut start = Start::new(&[Flag::Rejoin, Flag::Pod]);
+        start.take_claim(claim);
+        start.take_responder(responder);
+        self.count("pods of a restored namespace");
+        match start.verdict() {
+            Verdict::Wait(_) => Ok(()),
+            verdict => {
+                Err(format!("a copy of pod {ordinal} finds {responder:?}, and decides on {verdict:?}"))
+            }
         }
     }
 
@@ -154,8 +185,10 @@ impl Install<'_> {
     }
 
     fn status(&self, ordinal: u32) -> Status {
-        let Some(slot) =
-            self.slots.get(ordinal as usize).filter(|slot| slot.is_running && slot.has_dns_record)
+        let Some(slot) = self
+            .slots
+            .get(ordinal as usize)
+            .filter(|slot| slot.is_running && slot.has_dns_record && slot.heir.is_none())
         else {
             return Status::Silent;
         };
@@ -179,6 +212,15 @@ impl Install<'_> {
             if matches!(status, Status::Running(_)) {
                 found = self.slots[ordinal as usize].cluster;
             }
+            // A sibling rejects a request for another pod, but the other release may run Go etcd.
+            let stranger = Status::Running(strangers());
+            let is_misled =
+                matches!(self.slots.get(ordinal as usize), Some(Slot { heir: Some(Heir::Stranger), .. }));
+            let status = if is_misled && !pods_of(own).is_unrelated(&sibling.urls, &stranger) {
+                stranger
+            } else {
+                status
+            };
             if sibling.counts(&status) {
                 peers.push(Peer::new(&name_of(ordinal), &urls_of(ordinal), status));
             }

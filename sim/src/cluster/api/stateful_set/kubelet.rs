@@ -66,6 +66,11 @@ impl Slot {
         }
     }
 
+    pub fn is_ready(&self) -> bool {
+        !self.is_terminating()
+            && self.running().is_some_and(|it| it.has_served && it.process.is_reachable.get())
+    }
+
     pub fn is_terminating(&self) -> bool {
         self.pod.as_ref().is_some_and(|pod| pod.deletion.is_some())
     }
@@ -109,6 +114,7 @@ impl Release {
         }
         let Some(KubePod { container, deletion }) = self.slots[slot].pod.take() else {
             if self.is_wanted(ordinal) {
+                self.assign_address(ordinal);
                 let container = Container::Waiting { until: now + self.draw_pending_ns(ordinal) };
                 self.slots[slot].pod = Some(KubePod { container, deletion: None });
             }
@@ -194,6 +200,7 @@ impl Release {
             && let Some(host) = self.cluster.host(place)
         {
             running.has_task = true;
+            self.shared.world.executor.spawn(running.process.clone().become_ready(host.clone()));
             self.shared.world.executor.spawn(running.process.clone().run(host));
         }
         running.has_served |= self.cluster.nodes[place].serves();

@@ -1,6 +1,6 @@
 //! The task that runs [`Pod`] in a member's process, as `shell/embed` does, and the API server that it reads.
 
-use super::{Shared, pods_of};
+use super::{OUTSIDER, Shared, pods_of};
 use crate::cluster::SECOND_NS;
 use crate::cluster::api::executor::TaskId;
 use crate::cluster::api::host::SimHost;
@@ -10,15 +10,17 @@ use node::Input;
 use service::stateful_set::{Kubernetes, Pod, Report, Unreadable};
 use service::wait::{timeout, unless};
 use service::{Clock, Host};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::future::{pending, poll_fn};
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
+use types::MemberId;
 
 /// As in `shell/embed/src/stateful_set/api.rs`.
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_AFTER_NS: u64 = 8 * SECOND_NS;
 
 /// What the API server does to the reads of one pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +32,18 @@ pub enum ApiFault {
     /// No response arrives.
     Silent,
     Denies,
+    /// Status 429 until this time.
+    Busy(u64),
+    /// Each response takes most of a minute.
+    Crawls,
+}
+
+/// A read of the StatefulSet.
+pub struct Success {
+    pub ended_at: u64,
+    pub replicas: u32,
+    /// The members when it began.
+    pub listed: Vec<MemberId>,
 }
 
 /// What the kubelet and the checks know of one process.
@@ -37,7 +51,16 @@ pub struct Process {
     shared: Rc<Shared>,
     pub ordinal: u32,
     task: Cell<Option<TaskId>>,
-    is_signalled: Cell<bool>,
+    pub is_signalled: Cell<bool>,
+    /// It knows that the other pods reach it.
+    pub is_reachable: Cell<bool>,
+    /// No read has succeeded since its SIGTERM.
+    pub is_uninformed: Cell<bool>,
+    /// The API server has asked it to wait until then.
+    retry_at: Cell<u64>,
+    /// The members that it lists now.
+    listed: RefCell<Vec<MemberId>>,
+    pub last_success: RefCell<Option<Success>>,
     /// It has prepared for its stop.
     pub may_stop: Cell<bool>,
     /// It has reported [`Report::OwnRemoval`].
@@ -59,6 +82,11 @@ impl Process {
             ordinal,
             task: Cell::default(),
             is_signalled: Cell::default(),
+            is_reachable: Cell::new(ordinal == OUTSIDER),
+            is_uninformed: Cell::default(),
+            retry_at: Cell::default(),
+            listed: RefCell::default(),
+            last_success: RefCell::default(),
             may_stop: Cell::default(),
             has_found_removal: Cell::default(),
             last_read: Cell::default(),
@@ -72,9 +100,20 @@ impl Process {
     pub fn signal(&self) {
         let world = &self.shared.world;
         if !self.is_signalled.replace(true) {
+            self.is_uninformed.set(true);
             self.progress_at.set(world.now());
             self.task.get().inspect(|task| world.executor.wake_at(world.now(), *task));
         }
+    }
+
+    pub fn is_behind_closed_sidecar(&self) -> bool {
+        self.shared.has_sidecars.get() && self.is_signalled.get()
+    }
+
+    pub async fn become_ready(self: Rc<Self>, host: Rc<SimHost>) {
+        let pods = pods_of(self.ordinal);
+        let pod = Pod::new(&*host, &*host, &*self, &pods);
+        self.is_reachable.set(host.run(Box::pin(pod.await_callers())).await.is_some());
     }
 
     /// Runs until the member may stop or its process ends, and checks each removal that it proposes.
@@ -83,9 +122,12 @@ impl Process {
         let mut work = pin!(host.run(Box::pin(self.follow(&host))));
         let mut checked_under = None;
         poll_fn(|cx| {
-            let (queued, requests) = (host.queue.borrow().len(), host.member_list_requests.get());
+            let (queued, requests) = (host.queue.borrow().len(), host.health_checks.get());
+            self.listed.replace(
+                host.published().iter().flat_map(|it| it.state.cluster.members()).map(|it| it.id).collect(),
+            );
             let poll = work.as_mut().poll(cx);
-            if host.member_list_requests.get() > requests {
+            if host.health_checks.get() > requests {
                 // A read from before the member list would show a pod that has just joined as surplus.
                 self.last_read.set(None);
                 checked_under = host.leader();
@@ -96,7 +138,8 @@ impl Process {
                     && let Some(view) = host.published()
                 {
                     let member = view.state.cluster.member(id).expect("it removes a member that it lists");
-                    self.check_removal(member).unwrap_or_else(|what| host.world.violate(what));
+                    self.check_removal(member, host.world.now())
+                        .unwrap_or_else(|what| host.world.violate(what));
                     if checked_under != host.leader() {
                         host.world
                             .violate(format!("{id} is removed after health checks under another leader"));
@@ -122,10 +165,18 @@ impl Process {
         let (shared, world) = (&self.shared, &self.shared.world);
         let fault = shared.api_faults[self.ordinal as usize].get();
         let travel = |extra_ns| world.executor.sleep(Duration::from_nanos(shared.draw_ns(50) + extra_ns));
-        travel(0).await;
+        if world.now() < self.retry_at.get() {
+            world.violate(format!("pod {} ignores Retry-After", self.ordinal));
+        }
+        travel(if fault == Some(ApiFault::Crawls) { 50 * SECOND_NS } else { 0 }).await;
         let replicas = shared.replicas.get();
         travel(if fault == Some(ApiFault::Slow) { world.below(6 * SECOND_NS) } else { 0 }).await;
         match fault {
+            _ if self.is_behind_closed_sidecar() => Err(Unreadable::Failed("connection refused".into())),
+            Some(ApiFault::Busy(until)) if world.now() < until => {
+                self.retry_at.set(world.now() + RETRY_AFTER_NS);
+                Err(Unreadable::Busy("429".into(), Duration::from_nanos(RETRY_AFTER_NS)))
+            }
             Some(ApiFault::Silent) => pending().await,
             Some(ApiFault::Denies) => Err(Unreadable::Denied("403 Forbidden".into())),
             Some(ApiFault::Flaky) if world.below(2) == 0 => Err(Unreadable::Failed("500".into())),
@@ -137,13 +188,16 @@ impl Process {
 impl Kubernetes for Process {
     async fn read(&self) -> Result<Spec, Unreadable> {
         let world = &self.shared.world;
+        let listed = self.listed.borrow().clone();
         let response = timeout(&world.executor, READ_TIMEOUT, self.get()).await;
-        let response = response.unwrap_or_else(|| Err(Unreadable::Failed("timeout".into())));
+        let response = response.unwrap_or_else(|| Err(Unreadable::Busy("timeout".into(), Duration::ZERO)));
         self.last_read.set(response.as_ref().ok().copied());
-        if let Ok(replicas) = response
-            && self.is_surplus.replace((1..=self.ordinal).contains(&replicas))
-        {
-            self.progress_at.set(world.now());
+        if let Ok(replicas) = response {
+            self.last_success.replace(Some(Success { ended_at: world.now(), replicas, listed }));
+            let was_surplus = self.is_surplus.replace((1..=self.ordinal).contains(&replicas));
+            if self.is_uninformed.take() || was_surplus {
+                self.progress_at.set(world.now());
+            }
         }
         response.map(Spec::new)
     }
@@ -164,6 +218,7 @@ impl Kubernetes for Process {
             Report::Rivals(rivals) if !rivals.is_empty() => {
                 world.violate(format!("pod {} takes {rivals:?} for another cluster", self.ordinal));
             }
+            Report::NotReached(_) => world.reach("waits for the other pods to dial"),
             Report::OwnRemoval => self.has_found_removal.set(true),
             Report::Moved(urls) => world.violate(format!("pod {} moves from {urls:?}", self.ordinal)),
             _ => {}

@@ -40,9 +40,10 @@ impl Release {
             let signal_spread_ns = (world.below(3) == 0).then_some(self.shared.slowness * SECOND_NS / 5);
             self.episode =
                 Episode { signal_spread_ns, has_pending_pods: world.below(3) == 0, ..Episode::default() };
-            match world.below(5) {
+            match world.below(6) {
                 0 | 1 => self.scale_once()?,
                 2 => self.scale_repeatedly(false)?,
+                3 => self.roll_out()?,
                 _ => self.scale_repeatedly(true)?,
             }
             self.settle()?;
@@ -100,6 +101,39 @@ impl Release {
         }
     }
 
+    /// Replaces each pod as soon as the one before is ready, as a rollout or a series of drains does.
+    fn roll_out(&mut self) -> Result<(), Text> {
+        self.episode.is_plain = true;
+        for ordinal in (0..self.shared.replicas.get()).rev() {
+            self.note("steps of a rollout", ordinal);
+            self.delete(ordinal as usize, GRACE_NS);
+            let has_ended =
+                |it: &Self| it.slots[ordinal as usize].is_ready() || !it.cluster.unresolved.is_empty();
+            self.await_state(TIMEOUT_NS, "a new pod does not become ready", has_ended)?;
+            if !self.cluster.unresolved.is_empty() {
+                return Err(self.explain("a rollout leaves two pods without a connection"));
+            }
+        }
+        Ok(())
+    }
+
+    /// What must not keep a scale-down from ending within the grace period.
+    fn hinder(&mut self) {
+        let world = self.shared.world.clone();
+        let (what, fault) = match world.below(5) {
+            0 => ("scale-downs under 429", ApiFault::Busy(self.cluster.now + world.below(120 * SECOND_NS))),
+            1 => ("scale-downs under a crawling API", ApiFault::Crawls),
+            // Only a leader can see that a pod behind a closed sidecar is healthy, and the outsider removes nobody.
+            2 if self.slots.iter().all(|slot| slot.ordinal != OUTSIDER) => {
+                self.shared.has_sidecars.set(true);
+                return self.note("scale-downs behind sidecars", 0);
+            }
+            _ => return,
+        };
+        self.shared.api_faults.iter().for_each(|it| it.set(Some(fault)));
+        self.note(what, 0);
+    }
+
     /// One change without faults, mostly downward.
     fn scale_once(&mut self) -> Result<(), Text> {
         let (world, old) = (self.shared.world.clone(), self.shared.replicas.get());
@@ -117,7 +151,11 @@ impl Release {
         // One or two voters have no quorum during any restart.
         let voters = self.slots.iter().filter(|slot| self.is_wanted(slot.ordinal)).count();
         self.shared.forbids_elections.set(!rolls || voters >= 3);
-        self.await_state(GRACE_NS, "a surplus member outlasts its grace period", Self::has_no_surplus)
+        self.hinder();
+        self.await_state(GRACE_NS, "a surplus member outlasts its grace period", Self::has_no_surplus)?;
+        self.shared.has_sidecars.set(false);
+        self.shared.api_faults.iter().for_each(|fault| fault.set(None));
+        Ok(())
     }
 
     fn has_no_surplus(&self) -> bool {
@@ -214,7 +252,7 @@ impl Release {
         affected.for_each(|(_, it)| it.set(Some(fault)));
         self.blame(FAULT);
         let name = match fault {
-            ApiFault::Slow => "slow APIs",
+            ApiFault::Slow | ApiFault::Crawls | ApiFault::Busy(_) => "slow APIs",
             ApiFault::Flaky => "flaky APIs",
             ApiFault::Silent => "silent APIs",
             ApiFault::Denies => "APIs that deny",
@@ -258,7 +296,10 @@ impl Release {
             if !self.is_settled() {
                 unsettled_at = now;
             }
-            if self.led_at == now || !self.slots.iter().all(|slot| self.is_steady(slot)) {
+            if self.led_at == now
+                || !self.caches.are_current()
+                || !self.slots.iter().all(|slot| self.is_steady(slot))
+            {
                 busy_at = now;
             }
             // A change that is still in flight shows within this time.
@@ -292,9 +333,11 @@ impl Release {
         let voters = self.cluster.voters();
         let votes = |slot: &Slot| {
             let node = slot.running().map(|running| &self.cluster.nodes[running.place]);
-            node.is_some_and(|node| node.serves() && !node.is_stopping && voters.contains(&node.id))
+            slot.is_ready()
+                && node.is_some_and(|node| node.serves() && !node.is_stopping && voters.contains(&node.id))
         };
         self.led_at == self.cluster.now
+            && self.caches.are_current()
             && self.has_no_surplus()
             && self.slots.iter().all(|slot| self.is_steady(slot) && (slot.pod.is_none() || votes(slot)))
     }

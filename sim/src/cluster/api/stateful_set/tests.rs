@@ -4,7 +4,16 @@ use crate::machine::{Delay, Pace};
 use crate::sweep::{assert_occurred, ci_sweep};
 use membership::Change;
 
-const SITUATIONS: [&str; 27] = [
+const SITUATIONS: [&str; 36] = [
+    "addresses reused by a sibling",
+    "addresses reused by another release",
+    "pods of a restored namespace",
+    "scale-downs behind sidecars",
+    "scale-downs under 429",
+    "scale-downs under a crawling API",
+    "stale DNS records",
+    "steps of a rollout",
+    "waits for the other pods to dial",
     "APIs that deny",
     "Pending pods",
     "SIGKILLs",
