@@ -1,5 +1,6 @@
 //! What must hold while the members follow their StatefulSet, besides the invariants of every cluster.
 
+use super::kubelet::GRACE_NS;
 use super::process::Process;
 use super::{OUTSIDER, Release, Shared, ordinal_of};
 use crate::cluster::{ELECTION_NS, SECOND_NS, Text};
@@ -12,9 +13,9 @@ use proto::raftpb::{Message, MessageType};
 /// requests that all time out.
 const DELAY_NS_MAX: u64 = 113 * SECOND_NS;
 /// The same for one that cannot tell whether it stays. It must not be killed.
-const UNINFORMED_DELAY_NS_MAX: u64 = DELAY_NS_MAX;
+const UNINFORMED_DELAY_NS_MAX: u64 = GRACE_NS - 10 * SECOND_NS;
 /// For so long a stopping surplus pod may remove the members that it listed before a read.
-const READ_VALID_NS: u64 = 0;
+const READ_VALID_NS: u64 = 15 * SECOND_NS;
 
 impl Shared {
     /// Takes an output of a member.
