@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use stdx::prng::Prng;
 use types::MemberId;
 
-/// As kubeadm configures CoreDNS.
+/// A common setting of CoreDNS.
 const TTL_NS: u64 = 30 * SECOND_NS;
 
 /// Who has an old address.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -23,16 +24,18 @@ func (r *release) task(ordinal int, words ...string) {
 	run(append(append([]string{"ctr", "-n", "k8s.io", "tasks"}, words...), r.pod(ordinal).container().ContainerID)...)
 }
 
-// cutAPI drops the API server's packets to the pods that exist now, until the returned function is called.
+// cutAPI drops the packets from the pods that exist now to the API server, until the returned function is called. It acts inside
+// the pods, because their addresses may go to another scenario.
 func (r *release) cutAPI() func() {
-	pods := r.pods()
-	rules := func(verb string) {
-		for _, p := range pods {
-			run("ip", "rule", verb, "from", apiService, "to", p.Status.PodIP, "blackhole")
+	neighbor := func(words ...string) {
+		tasks := strings.Fields(run("ctr", "-n", "k8s.io", "tasks", "list"))
+		for _, p := range r.pods() {
+			pid := tasks[slices.Index(tasks, p.container().ContainerID)+1]
+			run(append([]string{"nsenter", "--net", "--target", pid, "ip", "neighbor"}, words...)...)
 		}
 	}
-	rules("add")
-	return func() { rules("delete") }
+	neighbor("replace", apiService, "dev", "eth0", "lladdr", "02:00:00:00:00:02")
+	return func() { neighbor("delete", apiService, "dev", "eth0") }
 }
 
 // keepPending keeps new pods with these ordinals off the node, until the returned function is called. Unlike a cordon, the
