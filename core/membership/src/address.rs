@@ -13,8 +13,8 @@ use types::{LogIndex, MemberId, Term};
 pub struct Link {
     /// A stream that this process has opened to the peer's URL is up.
     pub is_dialled: bool,
-    /// The peer has opened a stream to this process.
-    pub has_called: bool,
+    /// So is one that the peer has opened to this process.
+    pub is_calling: bool,
     /// The last entry that the peer has acknowledged to this member as its leader, and in which term.
     pub acknowledged: (Term, LogIndex),
 }

@@ -152,7 +152,7 @@ pub trait Host: Clock + Authenticator + Sized + 'static {
     /// What the Raft streams have shown about `peer`.
     fn link(&self, peer: MemberId) -> Link {
         let (mut link, is_connected) = (Link::default(), self.is_connected(peer));
-        (link.is_dialled, link.has_called) = (is_connected, is_connected);
+        (link.is_dialled, link.is_calling) = (is_connected, is_connected);
         link
     }
 

@@ -72,7 +72,7 @@ pub enum Report {
     Delayed(String),
     /// The sole member has recorded its pod's peer URLs in place of these.
     Moved(Vec<String>),
-    /// These pods are up, and have not dialled this one yet.
+    /// These pods are up, and not yet connected with this one in both directions.
     NotReached(Vec<u32>),
 }
 

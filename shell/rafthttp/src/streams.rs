@@ -286,7 +286,7 @@ pub(crate) fn answer(
         return text_error(412, crate::headers::TO_MISMATCH);
     }
     peer.has_called.notify_waiters();
-    transport.update_link(from, |link| link.has_called = true);
+    transport.update_link(from, |link| link.is_calling = true);
     connection.end_with_client();
     tracing::info!(
         "stream-writer-type" = kind.log_name(),
@@ -305,6 +305,8 @@ pub(crate) fn answer(
                 "remote-peer-id" = %from,
                 "lost TCP streaming connection with remote peer"
             );
+            let is_calling = transport.peer(from).is_some_and(|it| it.app.is_read() || it.message.is_read());
+            transport.update_link(from, |link| link.is_calling = is_calling);
             transport.unreachable(from);
             waiting.into_iter().for_each(|message| transport.was_not_sent(message));
         }

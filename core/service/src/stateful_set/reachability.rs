@@ -1,7 +1,8 @@
 //! A new pod is ready only once the other pods can reach it.
 //!
 //! Raft works if either of two members can dial the other, so a pod serves although DNS still has its old address. But two such
-//! pods have no connection, and a rollout that went on would cost the quorum.
+//! pods have no connection, and a rollout that went on would cost the quorum. The same holds in the other direction: with peer TLS,
+//! the others reject a new address until DNS has a name for it.
 
 use super::{Kubernetes, Pod, RETRY_INTERVAL, Report};
 use crate::join::Peers;
@@ -10,7 +11,7 @@ use crate::{Host, read};
 use membership::Member;
 
 impl<H: Host, P: Peers, K: Kubernetes> Pod<'_, H, P, K> {
-    /// Completes once each voting pod that is up has dialled this process. That stays true whatever happens to them later.
+    /// Completes once each voting pod that is up has streams to and from this process.
     pub async fn await_callers(&self) {
         loop {
             match self.awaited_callers().await {
@@ -22,7 +23,7 @@ impl<H: Host, P: Peers, K: Kubernetes> Pod<'_, H, P, K> {
         }
     }
 
-    /// The pods that are up and have not dialled this one. `None` unless this is a voter with a current member list.
+    /// The pods that are up, and lack a stream to or from this one. `None` unless this is a voter with a current member list.
     async fn awaited_callers(&self) -> Option<Vec<u32>> {
         let own = self.own().filter(|own| !own.is_learner)?;
         if self.members().len() > 1 {
@@ -31,20 +32,21 @@ impl<H: Host, P: Peers, K: Kubernetes> Pod<'_, H, P, K> {
         let members = self.members();
         let awaited = async |voter: &Member| {
             let ordinal = self.pods.ordinal_at(&voter.peer_urls)?;
-            (!self.host.link(voter.id).has_called && self.is_up(voter, ordinal).await).then_some(ordinal)
+            self.is_awaited(voter, ordinal).await.then_some(ordinal)
         };
         let voters = members.iter().filter(|member| !member.is_learner && member.id != own.id);
         Some(all(voters.map(&awaited)).await.into_iter().flatten().collect())
     }
 
-    /// Also sends a request, because this member may not have opened its streams yet.
-    async fn is_up(&self, voter: &Member, ordinal: u32) -> bool {
-        if self.host.link(voter.id).is_dialled {
-            return true;
-        }
+    async fn is_awaited(&self, voter: &Member, ordinal: u32) -> bool {
         let (settings, url) = (self.host.settings(), self.pods.url(ordinal));
+        let link = self.host.link(voter.id);
+        if link.is_dialled || link.is_calling {
+            return link.is_dialled != link.is_calling;
+        }
+        // It may be up although no stream is yet.
         let response = timeout(self.host, settings.request_timeout, self.peers.members(&url)).await;
         response.flatten().is_some_and(|(cluster, _)| cluster == settings.cluster)
-            || self.host.link(voter.id).is_dialled
+            || self.host.link(voter.id) != link
     }
 }

@@ -170,7 +170,7 @@ impl Kubernetes for Shell {
             }),
             Report::NotReached(ordinals) => {
                 let reason = format!(
-                    "{} cannot reach this pod yet; if that outlasts the DNS cache, see the server log there",
+                    "this pod and {} cannot both dial each other yet; if that outlasts the DNS cache, see their server logs",
                     self.names(&ordinals).join(", ")
                 );
                 self.show(|status| status.unreachable = Some(reason));

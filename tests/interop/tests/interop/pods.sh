@@ -232,7 +232,7 @@ stale_names() {
     stop 2
     resolve 0 1 9
     start 2
-    eventually shows 2 /readyz 'cannot reach this pod yet'
+    eventually shows 2 /readyz 'cannot both dial each other yet'
     has_key 2
     resolve 0 1 2
     eventually shows 2 /readyz '^ok$'

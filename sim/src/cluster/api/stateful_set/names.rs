@@ -64,11 +64,15 @@ impl Release {
         let Some(rng) = self.caches.rng.as_mut().filter(|_| self.led_at > 0) else { return };
         let heir = Heir::draw(rng, ordinal, self.shared.replicas.get());
         let shared_ns = rng.chance(1, 2).then(|| rng.below(TTL_NS));
+        // With peer TLS, the others may instead reject the new pod, until they find a name for its address.
+        let is_rejected = matches!(heir, Heir::Nobody) && rng.chance(1, 2);
         for slot in &self.slots {
             let until = self.cluster.now + shared_ns.unwrap_or_else(|| rng.below(TTL_NS));
-            self.caches.stale.insert((slot.ordinal, ordinal), (heir, until));
+            let pair = if is_rejected { (ordinal, slot.ordinal) } else { (slot.ordinal, ordinal) };
+            self.caches.stale.insert(pair, (heir, until));
         }
         let what = match heir {
+            Heir::Nobody if is_rejected => "stale reverse records",
             Heir::Nobody => "stale DNS records",
             Heir::Sibling(_) => "addresses reused by a sibling",
             Heir::Stranger => "addresses reused by another release",
@@ -104,8 +108,12 @@ impl Release {
         self.cluster.unresolved.clear();
         for (from, (own, running)) in &pods {
             let host = self.cluster.host(running.place);
-            host.iter()
-                .for_each(|host| host.links.borrow_mut().values_mut().for_each(|it| it.is_dialled = false));
+            host.iter().for_each(|host| {
+                host.links
+                    .borrow_mut()
+                    .values_mut()
+                    .for_each(|it| (it.is_dialled, it.is_calling) = (false, false))
+            });
             for (to, (peer, _)) in pods.iter().filter(|(to, _)| *to != from) {
                 // One direction carries Raft's messages both ways.
                 if !resolves(from, to) && !resolves(to, from) {
@@ -114,7 +122,7 @@ impl Release {
                     let mut links = host.links.borrow_mut();
                     let link = links.entry(*peer).or_default();
                     link.is_dialled = resolves(from, to);
-                    link.has_called |= resolves(to, from);
+                    link.is_calling = resolves(to, from);
                 }
             }
         }

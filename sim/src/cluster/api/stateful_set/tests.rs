@@ -4,7 +4,7 @@ use crate::machine::{Delay, Pace};
 use crate::sweep::{assert_occurred, ci_sweep};
 use membership::Change;
 
-const SITUATIONS: [&str; 36] = [
+const SITUATIONS: [&str; 37] = [
     "addresses reused by a sibling",
     "addresses reused by another release",
     "pods of a restored namespace",
@@ -12,6 +12,7 @@ const SITUATIONS: [&str; 36] = [
     "scale-downs under 429",
     "scale-downs under a crawling API",
     "stale DNS records",
+    "stale reverse records",
     "steps of a rollout",
     "waits for the other pods to dial",
     "APIs that deny",
