@@ -81,7 +81,8 @@ spec:
             - name: ETCD_INITIAL_CLUSTER
               value: "{{ range until 3 }}{{ if . }},{{ end }}etcd-{{ . }}=http://etcd-{{ . }}.{{ $domain }}:2380{{ end }}"
           resources: {requests: {cpu: 50m}}
-          readinessProbe: {httpGet: {path: /readyz, port: 2379}, periodSeconds: 2}
+          {{- /* As in Bitnami's chart, the delay outlasts the DNS cache. */}}
+          readinessProbe: {httpGet: {path: /readyz, port: 2379}, periodSeconds: 2, initialDelaySeconds: 32}
           volumeMounts: [{name: data, mountPath: /bitnami/etcd}, {name: token, mountPath: /token}]
       volumes: [{name: token, secret: {secretName: etcd-jwt-token}}]
   volumeClaimTemplates:

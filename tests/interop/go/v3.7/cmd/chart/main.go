@@ -17,7 +17,7 @@ var (
 	image       = flag.String("image", "", "oxetcd's image, with the tag that begins with the etcd version")
 	lastRelease = flag.String("last-release", "", "the commit of the last release")
 	jobs        = flag.Int("jobs", 8, "how many scenarios run at a time")
-	awaitMax    = flag.Duration("timeout", 4*time.Minute, "how long a scenario waits for a condition")
+	awaitMax    = flag.Duration("timeout", 6*time.Minute, "how long a scenario waits for a condition")
 	childName   = flag.String("child", "", "internal: the one scenario that this process runs")
 	began       = time.Now()
 )
