@@ -154,7 +154,8 @@ impl Pods {
     pub fn is_other_pod(&self, peer_urls: &[String]) -> bool {
         let is_elsewhere = |url: &String| {
             let labels: Vec<_> = split(url).into_iter().flat_map(|(_, host, _)| host.split('.')).collect();
-            matches!(labels[..], [_, _, namespace, "svc", ..] if self.claim(Some(namespace)) == Claim::Foreign)
+            !self.own_urls.contains(url)
+                && matches!(labels[..], [_, _, namespace, "svc", ..] if self.claim(Some(namespace)) == Claim::Foreign)
         };
         self.ordinal_at(peer_urls)
             .map_or_else(|| peer_urls.iter().any(is_elsewhere), |ordinal| ordinal != self.own)

@@ -1,4 +1,4 @@
-//! Requests outside Raft say whom they are for, because a stale DNS record may lead them to another process. Go etcd ignores that.
+//! Requests say whom they are for, because a stale DNS record may lead them to another process. Go etcd ignores that.
 
 use crate::headers::{CLUSTER_ID, CLUSTER_MISMATCH};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
@@ -8,8 +8,20 @@ use types::ClusterId;
 const TO_URL: HeaderName = HeaderName::from_static("x-oxetcd-to-url");
 const TO_CLUSTER: HeaderName = HeaderName::from_static("x-oxetcd-to-cluster");
 
-pub(crate) fn add(headers: &mut HeaderMap, url: &str, cluster: Option<ClusterId>) {
+pub(crate) fn add_url(headers: &mut HeaderMap, url: &str) {
     headers.extend(HeaderValue::from_str(url).ok().map(|url| (TO_URL, url)));
+}
+
+/// Marks `response` as that of the member which the request with these `headers` was for.
+pub fn confirm_addressee(headers: &HeaderMap, response: &mut HttpResponse) {
+    response.headers_mut().extend(headers.get(TO_URL).map(|url| (TO_URL, url.clone())));
+}
+
+pub(crate) fn is_confirmed<B>(response: &Response<B>) -> bool {
+    response.headers().contains_key(TO_URL)
+}
+
+pub(crate) fn add_cluster(headers: &mut HeaderMap, cluster: Option<ClusterId>) {
     headers.extend(cluster.and_then(|id| id.to_string().parse().ok()).map(|id| (TO_CLUSTER, id)));
 }
 
@@ -36,4 +48,37 @@ pub(crate) fn objection<B>(response: &Response<B>, cluster: Option<ClusterId>) -
 
 fn differs(header: Option<&HeaderValue>, cluster: Option<ClusterId>) -> bool {
     header.zip(cluster).is_some_and(|(header, cluster)| *header != cluster.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Client, Dialing};
+    use std::time::Duration;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    #[tokio::test]
+    async fn an_empty_member_counts_only_if_it_confirms_the_url_and_is_of_no_other_cluster() {
+        for (headers, counts) in [
+            ("Via: 1", false),
+            ("X-Oxetcd-To-Url: u", true),
+            ("X-Oxetcd-To-Url: u\r\nX-Etcd-Cluster-ID: 8", false),
+        ] {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let url = format!("http://{}", listener.local_addr().unwrap());
+            let peer = async {
+                let mut socket = listener.accept().await.unwrap().0;
+                socket.read_u8().await.unwrap();
+                let head = format!(
+                    "HTTP/1.1 503 No\r\nX-Oxetcd-Waiting: rejoin\r\n{headers}\r\nContent-Length: 0\r\n\r\n"
+                );
+                socket.write_all(head.as_bytes()).await.unwrap();
+                socket
+            };
+            let dialing = Dialing { timeout: Duration::from_secs(5), source: None, tls: None };
+            let (client, tasks) =
+                (Client::of_cluster(dialing, types::ClusterId(9)), tokio::task::LocalSet::new());
+            let (status, _socket) = tokio::join!(tasks.run_until(client.confirmed_status(&url)), peer);
+            assert_eq!(status.is_ok(), counts, "{headers}");
+        }
+    }
 }

@@ -152,7 +152,7 @@ impl Client {
         // Raft's own requests carry the IDs, as in Go etcd.
         let is_addressed = !crate::serves(request.uri().path());
         if is_addressed {
-            addressee::add(request.headers_mut(), url, self.cluster);
+            addressee::add_cluster(request.headers_mut(), self.cluster);
         }
         let response = self.exchange(url, request, size_max).await?;
         if is_addressed && let Some(reason) = addressee::objection(&response, self.cluster) {
@@ -241,6 +241,7 @@ pub(crate) async fn send<B: Into<Body>>(
 ) -> Result<Response<Incoming>, Error> {
     let mut request = request.map(Into::into);
     let may_be_intercepted = sender.target.is_forwarded() && request.uri().path().starts_with("/raft");
+    addressee::add_url(request.headers_mut(), url);
     sender.target.apply(&mut request);
     let response = sender.requests.send_request(request).await?;
     // From a peer, 403 and 410 mean that this member was removed, and stop it. A proxy's access rules must not.

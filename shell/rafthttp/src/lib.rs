@@ -33,7 +33,7 @@ mod streams;
 mod transfers_test;
 mod transport;
 
-pub use addressee::reject_misdirected;
+pub use addressee::{confirm_addressee, reject_misdirected};
 pub use append_stats::{Latency, PeerAppends};
 pub use client::{Client, Dialing, Error};
 pub use headers::{CLUSTER_ID, Identity};

@@ -116,7 +116,21 @@ impl Client {
     /// # Errors
     /// [`Error`].
     pub async fn status(&self, url: &str) -> Result<Status, Error> {
+        Self::status_in(&self.get(url, "/members").await?)
+    }
+
+    /// As [`Client::status`], with its errors, but a member that waits must confirm that `url` is its own.
+    pub async fn confirmed_status(&self, url: &str) -> Result<Status, Error> {
         let response = self.get(url, "/members").await?;
+        if response.headers().contains_key(WAITING) && !crate::addressee::is_confirmed(&response) {
+            return Err(Error::Refused(
+                "an empty member of a release before 0.5.0 responds, which may be of another cluster; run the same release on all".into(),
+            ));
+        }
+        Self::status_in(&response)
+    }
+
+    fn status_in(response: &Response<Bytes>) -> Result<Status, Error> {
         if let Some(waiting) =
             response.headers().get(WAITING).and_then(|name| Waiting::parse(name.as_bytes()))
         {

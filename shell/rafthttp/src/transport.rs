@@ -13,6 +13,7 @@ use http::Method;
 use http::header::{ALLOW, HeaderValue};
 use membership::Cluster;
 use membership::address::{Link, is_for_another};
+use membership::stateful_set::Pods;
 use net::{HttpConnection, HttpRequest, HttpResponse, text_error};
 use node::{Input, OutgoingSnapshot};
 use prost::Message as _;
@@ -208,10 +209,15 @@ impl Transport {
         response
     }
 
-    /// The response to a request outside Raft, if that was meant for another member.
-    pub fn reject_misdirected(&self, request: &HttpRequest) -> Option<HttpResponse> {
+    /// The response to a request that was meant for another member. `pods` are those of `--stateful-set`.
+    pub fn reject_misdirected(&self, request: &HttpRequest, pods: Option<&Pods>) -> Option<HttpResponse> {
         let Identity { own, cluster, peer_urls } = self.identity();
-        let is_another = |url: &str| is_for_another(url, *own, peer_urls, self.cluster.borrow().members());
+        let is_another = |url: &str| {
+            // Raft's requests carry the IDs, but a copy of a sole member in another namespace has the same ones.
+            pods.is_some_and(|pods| pods.is_other_pod(&[url.to_owned()]))
+                || !serves(request.uri().path())
+                    && is_for_another(url, *own, peer_urls, self.cluster.borrow().members())
+        };
         crate::reject_misdirected(request.headers(), Some(*cluster), is_another)
     }
 

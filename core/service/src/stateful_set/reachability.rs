@@ -9,18 +9,35 @@ use crate::join::Peers;
 use crate::wait::{all, timeout};
 use crate::{Host, read};
 use membership::Member;
+use std::time::Duration;
+
+/// Longer than two DNS caches in a row keep a record. A minority that is still missing then is probably at fault itself, and must
+/// not keep the healthy pods out of the client Service.
+const MINORITY_TIMEOUT: Duration = Duration::from_secs(65);
 
 impl<H: Host, P: Peers, K: Kubernetes> Pod<'_, H, P, K> {
     /// Completes once each voting pod that is up has streams to and from this process.
     pub async fn await_callers(&self) {
+        let began = self.host.now();
         loop {
             match self.awaited_callers().await {
                 Some(awaited) if awaited.is_empty() => return,
+                Some(_) if self.host.since(began) >= MINORITY_TIMEOUT && self.is_linked_with_quorum() => {
+                    return;
+                }
                 Some(awaited) => self.kubernetes.report(Report::NotReached(awaited)),
                 None => {}
             }
             self.host.sleep(RETRY_INTERVAL).await;
         }
+    }
+
+    fn is_linked_with_quorum(&self) -> bool {
+        let is_linked = |id| {
+            let link = self.host.link(id);
+            id == self.host.settings().id || link.is_dialled && link.is_calling
+        };
+        self.host.published().is_some_and(|view| view.state.cluster.voter_set().is_quorum(is_linked))
     }
 
     /// The pods that are up, and lack a stream to or from this one. `None` unless this is a voter with a current member list.

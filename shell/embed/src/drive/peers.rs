@@ -25,6 +25,7 @@ const UNSETTLED_PAUSE: Duration = Duration::from_millis(200);
 const LOOK_PAUSE: Duration = Duration::from_millis(250);
 
 thread_local! {
+    static PODS: RefCell<Option<membership::stateful_set::Pods>> = const { RefCell::new(None) };
     static TRANSPORT: RefCell<Option<Rc<Transport>>> = const { RefCell::new(None) };
     static RELEASES: RefCell<PeerReleases> = RefCell::default();
     /// `--hold-cluster-version`, for the leader to respect.
@@ -77,7 +78,9 @@ impl Peers {
         let hold = options.boot.hold.and_then(|version| version.to_string().try_into().ok());
         let snapshot_rate = options.extensions.settings.snapshot_bytes_per_second;
         let index_file = options.extensions.settings.features.index_file;
+        let pods = options.extensions.settings.stateful_set.as_ref().map(|set| set.pods.clone());
         pool.run_on(0, move || {
+            PODS.set(pods);
             HOLD.set(hold);
             let queue = member.clone();
             let deliver = move |input, permit| queue.proposer.push(ToNode::FromPeers(input, permit));
@@ -116,8 +119,8 @@ impl Peers {
 }
 
 async fn answer(mut request: HttpRequest, connection: Rc<HttpConnection>, local: Rc<Local>) -> HttpResponse {
-    if let Some(response) =
-        etcdhttp::normalize_path(&mut request).or_else(|| transport().reject_misdirected(&request))
+    if let Some(response) = etcdhttp::normalize_path(&mut request)
+        .or_else(|| PODS.with_borrow(|pods| transport().reject_misdirected(&request, pods.as_ref())))
     {
         transport().limit_writes(&connection);
         response

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
+const STOP_LOG_INTERVAL: Duration = Duration::from_secs(5);
 const SELF_DIAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The handle of the task. A message asks it to prepare for a stop, and is dropped when it has.
@@ -58,7 +59,13 @@ async fn run(shell: Shell, mut stops: MailboxReceiver<Sender<()>>) {
         tokio::join!(pod.follow(), become_ready);
     };
     if let Some(Some(_waiting)) = service::wait::unless(stops.next_batch(), work).await {
-        pod.prepare_to_stop().await;
+        let mut preparation = std::pin::pin!(pod.prepare_to_stop());
+        while tokio::time::timeout(STOP_LOG_INTERVAL, &mut preparation).await.is_err() {
+            tracing::warn!(
+                "still serving: the shutdown waits until the StatefulSet is read and any surplus members are removed, or the \
+                 pod's grace period ends"
+            );
+        }
     }
 }
 

@@ -241,6 +241,7 @@ stale_names() {
     for header in 'To-Url: http://etcd-1.headless.test:2380' 'To-Cluster: 1'; do
         curl -si -H "X-Oxetcd-$header" -H 'X-Oxetcd-To-Url: alias' http://127.0.1.10:2380/version | grep -q '^HTTP/1.1 421'
     done
+    curl -si -H 'X-Oxetcd-To-Url: http://etcd-7.headless.test:2380' http://127.0.1.10:2380/raft/stream/message/1 | grep -q '^HTTP/1.1 421'
 
     # A copy with the original's flags, outside Kubernetes, waits until the URL leads to it.
     stop 2

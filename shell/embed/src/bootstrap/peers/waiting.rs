@@ -25,7 +25,11 @@ pub(crate) fn poll(
     Ok(runtime.block_on(async {
         let client = &rafthttp::Client::new(options.limits.dialing.clone());
         let ask = async |url: &String| {
-            tokio::time::timeout(timeout, client.status(url)).await.unwrap_or(Err(rafthttp::Error::Timeout))
+            // Pods take over each other's addresses.
+            let is_pod = options.extensions.settings.stateful_set.is_some();
+            let status =
+                async { if is_pod { client.confirmed_status(url).await } else { client.status(url).await } };
+            tokio::time::timeout(timeout, status).await.unwrap_or(Err(rafthttp::Error::Timeout))
         };
         let responses = join_all(members.iter().map(|(_, urls)| join_all(urls.iter().map(&ask)))).await;
         let (mut peers, mut failures) = (Vec::new(), Vec::new());
@@ -126,6 +130,7 @@ fn respond_to_peer(state: &State, request: &HttpRequest) -> HttpResponse {
         return rejection;
     }
     let mut response = text_error(503, "this member has no data yet");
+    rafthttp::confirm_addressee(request.headers(), &mut response);
     response.headers_mut().insert(rafthttp::WAITING, http::HeaderValue::from_static(state.waiting.name()));
     response
 }

@@ -53,6 +53,12 @@ impl Caches {
         Self { rng: (!seed.is_multiple_of(3)).then(|| Prng::new(seed ^ 0xd5)), stale: BTreeMap::new() }
     }
 
+    #[cfg(test)]
+    pub fn break_lookup(&mut self, from: u32, to: u32) {
+        self.rng = None;
+        self.stale.insert((from, to), (Heir::Nobody, u64::MAX));
+    }
+
     pub fn are_current(&self) -> bool {
         self.stale.is_empty()
     }

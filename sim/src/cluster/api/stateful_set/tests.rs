@@ -107,3 +107,19 @@ fn the_last_voter_remembers_the_removal_of_the_other() {
         });
     }
 }
+
+#[test]
+fn a_minority_that_never_reaches_a_pod_only_delays_its_readiness() {
+    for (blind, becomes_ready) in [(0..1, true), (0..2, false)] {
+        let has_three = |it: &Release| it.cluster.nodes.len() == 3 && it.shared.replicas.get() == 3;
+        let mut release = (1..).map(Release::new).find(has_three).unwrap();
+        let is_ready_after = |release: &mut Release, seconds| {
+            release.run_for(seconds * SECOND_NS).map_err(|Text(what)| what).unwrap();
+            release.slots[2].is_ready()
+        };
+        blind.for_each(|from| release.caches.break_lookup(from, 2));
+        assert!(!is_ready_after(&mut release, 60));
+        assert_eq!(is_ready_after(&mut release, 30), becomes_ready);
+        release.shared.world.shut_down();
+    }
+}
