@@ -50,6 +50,12 @@ pub fn main() -> ExitCode {
         version::print_all();
         return ExitCode::SUCCESS;
     }
+    if let [first, variable] = args.as_slice()
+        && first == os::Watchdog::ARGUMENT.as_bytes()
+    {
+        os::Watchdog::run(variable);
+        return ExitCode::SUCCESS;
+    }
     if std::env::var_os(legacy::API_VARIABLE).is_some_and(|api| api == "2")
         && let Some(resolved) = v2_backup::resolve(&args)
     {

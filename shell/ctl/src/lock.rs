@@ -37,6 +37,7 @@ keeps running. With --stop-on-loss, the command and its child processes get SIGT
 The next holder can start while they are still exiting, so fence writes with ETCD_LOCK_KEY and ETCD_LOCK_REV.
 
 With --stop-on-loss, a SIGTERM, SIGHUP or SIGQUIT to etcdctl stops the command in the same way, and then releases the lock.
+A SIGKILL to etcdctl also kills the command and its child processes.
 
 If the lock cannot be released within 15 seconds, or within --command-timeout if that is longer, the exit code is 1,
 unless the command has failed with its own.",
@@ -140,7 +141,10 @@ impl Held<'_> {
             ("ETCD_LOCK_REV", revision.to_string().into_bytes()),
         ];
         let is_init = std::process::id() == 1;
+        // The kernel kills all processes of a PID namespace with its first one.
+        let mut watchdog = (self.stops_on_loss && !is_init).then(|| self.start_watchdog()).flatten();
         let mut job = Job::start(words, exec::command(words, variables), self.stops_on_loss || is_init);
+        watchdog.iter_mut().for_each(|watchdog| job.show_to(watchdog));
         let (mut lost, mut is_lost) = (pin!(self.lost()), false);
         let exited = loop {
             tokio::select! {
@@ -162,6 +166,13 @@ impl Held<'_> {
             self.handle_loss(KEY_DELETED, &job, interrupt).await?;
         }
         exited.map_err(|failure| Failure { code: failure.code, message: failure.text })
+    }
+
+    fn start_watchdog(&self) -> Option<os::Watchdog> {
+        let warn = |error: &std::io::Error| {
+            output::warning(&format!("the command would survive a SIGKILL to etcdctl: {}", os::words(error)));
+        };
+        os::Watchdog::spawn(&[b"ETCD_LOCK_KEY=", &self.lock.key()[..]].concat()).inspect_err(warn).ok()
     }
 
     /// Waits until the lock is lost, and returns the cause.

@@ -3,6 +3,10 @@
 //! They are found as descendants of this process. A process group would take the command away from its terminal, and would
 //! miss programs that make their own, such as `timeout`.
 
+mod watchdog;
+
+pub use watchdog::Watchdog;
+
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, wait};
 use std::collections::BTreeMap;
@@ -93,13 +97,17 @@ impl Job {
         let mut children = children()?;
         let mut found = children.remove(&getpid().as_raw_pid()).unwrap_or_default();
         found.retain(|child| !self.bystanders.contains(child));
-        let mut visited = 0;
-        while let Some(parent) = found.get(visited) {
-            found.extend(children.remove(&parent.as_raw_pid()).unwrap_or_default());
-            visited += 1;
-        }
-        Some(found)
+        Some(with_descendants(found, children))
     }
+}
+
+fn with_descendants(mut found: Vec<Pid>, mut children: BTreeMap<i32, Vec<Pid>>) -> Vec<Pid> {
+    let mut visited = 0;
+    while let Some(parent) = found.get(visited) {
+        found.extend(children.remove(&parent.as_raw_pid()).unwrap_or_default());
+        visited += 1;
+    }
+    found
 }
 
 /// All processes, by the PID of their parent. `None` if /proc is missing or numbers them for another PID namespace.

@@ -37,7 +37,7 @@ mod write_back;
 pub use dial::{Service, services_of_response as services_of_answer};
 pub use disk::RealDisk;
 pub use errno::words;
-pub use job::Job;
+pub use job::{Job, Watchdog};
 pub use names::{addresses, name_of, own_address, resolve, services};
 pub use purge::purge_heap;
 pub use sampler::{Sample, Sampler};

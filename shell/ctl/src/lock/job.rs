@@ -33,6 +33,10 @@ impl<'a> Job<'a> {
         Self { words, processes, waiter }
     }
 
+    pub(super) fn show_to(&self, watchdog: &mut os::Watchdog) {
+        self.processes.iter().for_each(|processes| watchdog.watch(processes));
+    }
+
     /// Waits until the command has exited. May be dropped while it waits, but completes only once.
     pub(super) async fn exited(&mut self) -> Result<(), CommandFailure> {
         exec::outcome(self.words, (&mut self.waiter).await)

@@ -396,6 +396,35 @@ fn blocked_output_does_not_keep_a_command_running_without_its_lock() {
 }
 
 #[test]
+fn a_killed_etcdctl_takes_its_command_with_it_and_one_that_exits_leaves_a_daemon() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let place = Place::new("killed-lock");
+    let _server = place.start(&ours("etcd"), &[]);
+    let spawn = |name: &str, script: &str| {
+        let line = format!("lock {name} --stop-on-loss --ttl=600 -- sh -c '{script}'");
+        let mut command = Ctl(&programs, place.endpoint()).command(&line);
+        command.current_dir(place.path());
+        Server::spawn(command, place.path())
+    };
+    let read = |name: &str| std::fs::read_to_string(place.path().join(name)).expect("the command wrote it");
+    // A zombie has no executable.
+    let runs = |name: &str| std::fs::read_link(format!("/proc/{}/exe", read(name).trim())).is_ok();
+    assert_eq!(spawn("a", "setsid sleep 300 >/dev/null 2>&1 & echo $! >daemon").wait().code(), Some(0));
+
+    let script = "trap \"\" TERM; echo $$ >command; (setsid sleep 300 & echo $! >orphan); env -i sleep 300 & echo $! >bare; \
+                  echo started; wait";
+    let mut holder = spawn("b", script);
+    holder.wait_for("started");
+    assert!(["command", "orphan", "bare"].into_iter().all(runs));
+    rustix::process::kill_process(pid(&holder.id().to_string()), Signal::KILL).expect("it runs");
+    for name in ["command", "orphan", "bare"] {
+        until(name, || (!runs(name)).then_some(()));
+    }
+    assert!(runs("daemon"));
+    rustix::process::kill_process(pid(&read("daemon")), Signal::KILL).expect("it runs");
+}
+
+#[test]
 fn a_failed_release_is_an_error_and_a_slow_one_is_not() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
     let place = Place::new("release");
