@@ -41,8 +41,8 @@ pub use member::requests::early_reads::EarlyReads;
 pub use member::supervisor::Condition;
 pub use offline::backup::{BackupConfig, backup, lacks_v2_store};
 pub use offline::from_snapshot::{
-    Copied, RestoreConfig, RestoreError, Restored, RestoredFile, SnapshotFile, restore_database,
-    restore_file, restore_point, restore_snapshot,
+    Copied, RestoreConfig, RestoreError, Restored, RestoredFile, SnapshotFile, is_sealed_database,
+    restore_database, restore_file, restore_point, restore_snapshot,
 };
 pub use offline::migrate::{
     MigrateError, STORAGE_VERSION_MIN, STORAGE_VERSION_STORED, migrate, set_storage_version,

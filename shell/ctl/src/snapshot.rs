@@ -48,6 +48,7 @@ fn save(invocation: &Invocation) -> Result<(), Failure> {
             None => saved.await,
         }
     })??;
+    utl::warn_if_sealed(&path);
     print([b"Snapshot saved at ", path.as_os_str().as_bytes(), b"\n"].concat());
     if !version.is_empty() {
         print(format!("Server version {version}\n"));

@@ -16,6 +16,7 @@ pub(crate) fn open(path: &Path, lock_timeout: Duration) -> Result<Root, Failure>
     let disk = RealDisk::new();
     check_exists(&disk, path)?;
     unlocked(path, lock_timeout, || Root::open_read_only(&disk, path))
+        .inspect(|_| crate::warn_if_sealed(path))
 }
 
 /// Verifies the checksums of `root`, which was opened from `path`, if oxetcd wrote that file last.

@@ -97,6 +97,7 @@ fn open(path: &Path, flags: &Flags) -> Result<StoredKeys, Failure> {
     if !kind.is_file() {
         return Err(Failure::error(format!("{shown} is not a regular file; save the snapshot to one first")));
     }
+    crate::warn_if_sealed(&file);
     let data_dir = data_dir_of(&file);
     let wal_dir = Some(flags.path("wal-dir")).filter(|dir| !dir.as_os_str().is_empty());
     if wal_dir.is_some() && data_dir.is_none() {

@@ -28,6 +28,7 @@ mod restore;
 mod salvage;
 #[cfg(test)]
 mod sample;
+mod sealed;
 mod security;
 mod status;
 mod tree;
@@ -39,6 +40,8 @@ pub use cli::{self, format};
 pub use defrag::defragment_directory;
 pub use login::credentials;
 pub use restore::{FLAGS as SNAPSHOT_RESTORE_FLAGS, restore as snapshot_restore};
+#[doc(hidden)]
+pub use sealed::warn_if_sealed;
 pub use security::Security;
 pub use status::status as snapshot_status;
 

@@ -58,6 +58,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     };
     drop(phase);
     print(show(&checks));
+    crate::warn_if_sealed(&db);
     match worst(&checks) {
         Verdict::Verified | Verdict::Partial => Ok(()),
         Verdict::Failed => Err(Failure::error(format!("{shown} could not be verified"))),

@@ -364,7 +364,6 @@ async fn make(
     // As in etcd, a snapshot keeps its alarms. A seal concerns only the cluster that was sealed.
     let name = Bucket::Alarm.name().as_bytes();
     let alarms = alarm_keys(&db.root()).map_err(BootError::from)?;
-    let is_seal = |key: &Bytes| apply::Alarm::from_key(key).is_some_and(|it| it.is_seal());
     let was_sealed = alarms.iter().any(is_seal);
     for key in alarms.into_iter().filter(|key| additions.point.is_some() || is_seal(key)) {
         batch.delete(name, key);
@@ -443,6 +442,15 @@ fn check_content(root: &bolt::Root, scan: &Scan) -> Option<String> {
     let missing = [Bucket::Key, Bucket::Meta].into_iter().find(is_missing);
     let missing = missing.map(|bucket| format!("it has no bucket {}", bucket.name()));
     missing.or_else(|| scan.bad.clone()).or_else(|| check_versions(scan))
+}
+
+/// Whether a switchover had sealed the cluster of this database. False if its alarms cannot be read.
+pub fn is_sealed_database(root: &bolt::Root) -> bool {
+    alarm_keys(root).is_ok_and(|alarms| alarms.iter().any(is_seal))
+}
+
+fn is_seal(alarm_key: &Bytes) -> bool {
+    apply::Alarm::from_key(alarm_key).is_some_and(|alarm| alarm.is_seal())
 }
 
 fn alarm_keys(root: &bolt::Root) -> bolt::Result<Vec<Bytes>> {
