@@ -30,6 +30,7 @@ pub use format::note::is_note;
 pub use format::segment::{Mark, Segment};
 pub use restore::{Cause, Change, Changed, Error, Recovery, Report, Restoration};
 pub use standby::{Follower, FollowerEvent, FollowerHost, FollowerSettings};
+pub use store::check::check_target;
 pub use store::retrying::{Retrying, Waiter};
 pub use store::{Store, StoreError, StoreResult};
 pub use timelines::catalog::{Range, Timeline, timelines};

@@ -1,5 +1,6 @@
 //! Where an archive is kept.
 
+pub(crate) mod check;
 pub(crate) mod retrying;
 
 use bytes::Bytes;

@@ -64,7 +64,7 @@ pub async fn authenticate(caller: &Caller<impl Host>, request: AuthenticateReque
             }
             TokenKind::None => return Err(error::AUTHENTICATION_FAILED.into()),
             TokenKind::Simple => {
-                let simple_token = caller.new_token_prefix()?;
+                let simple_token = crate::seal::mark_token(&*caller.view()?, caller.new_token_prefix()?);
                 let login =
                     InternalAuthenticateRequest { name: name.clone(), password: String::new(), simple_token };
                 propose::internal(caller.host(), Command::Authenticate, &login).await?

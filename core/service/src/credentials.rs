@@ -1,6 +1,6 @@
 //! Authentication of a request: from a token or a client certificate to a user.
 
-use crate::wait::timeout;
+use crate::wait::{timeout, unless};
 use crate::{Detail, Event, Host, Result, TokenKind};
 use api::{Identity, error};
 use node::View;
@@ -9,6 +9,9 @@ use std::time::Duration;
 
 /// The first pause while a member waits for the login of a token. It doubles, since a client can invent tokens.
 const TOKEN_POLL: Duration = Duration::from_millis(5);
+
+/// How long a member waits for the login of a token before it asks the leader whether that login can exist.
+const TOKEN_DOUBT_DELAY: Duration = Duration::from_millis(200);
 
 /// What a request says about its sender.
 #[derive(Clone, Debug)]
@@ -67,7 +70,19 @@ async fn user_of(host: &impl Host, token: &str) -> Option<String> {
         return Some(user);
     }
     // Boxed, so that every request does not reserve room for this rare wait.
-    Box::pin(timeout(host, host.settings().request_timeout, await_login(host, prefix, index))).await?
+    let waiting = Box::pin(unless(await_login(host, prefix, index), await_all_logins(host)));
+    Box::pin(timeout(host, host.settings().request_timeout, waiting))
+        .await?
+        .unwrap_or_else(|| host.token_user(prefix))
+}
+
+/// Completes once every login that a client can know of is applied. A token from before a switchover or a restore names an index
+/// that may never come, and its client logs in again only if it gets the error before its deadline.
+async fn await_all_logins(host: &impl Host) {
+    host.sleep(TOKEN_DOUBT_DELAY).await;
+    if crate::read::linearizable_view(host).await.is_err() {
+        std::future::pending::<()>().await;
+    }
 }
 
 async fn await_login(host: &impl Host, prefix: &str, index: u64) -> Option<String> {

@@ -229,6 +229,11 @@ pub trait Host: Clock + Authenticator + Sized + 'static {
         std::future::ready(crate::switchover::Support::Unknown)
     }
 
+    /// Writes to this member's `--backup-url`. The error is in words.
+    fn check_backup_target(&self) -> impl Future<Output = std::result::Result<(), String>> {
+        std::future::ready(Ok(()))
+    }
+
     /// What is wrong with this member's continuous backup, by its name in the metrics.
     fn backup_problem(&self) -> Option<&'static str> {
         None

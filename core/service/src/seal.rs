@@ -2,7 +2,7 @@
 //!
 //! Apply rejects the changes of keys and leases that follow a seal. These checks tell clients why, and cover the rest.
 
-use crate::{Error, Host, Result, read};
+use crate::{Credentials, Error, Host, Result, read};
 use api::{Code, error};
 use apply::seal::{handed_to, is_sealed};
 use node::View;
@@ -17,7 +17,9 @@ const SEALED: &str = "etcdserver: this cluster is sealed for a switchover; run e
 const HANDED_OVER: &str =
     "etcdserver: this cluster is sealed for good, and its standby takes over; use the other site";
 
-fn is_handed_over(view: &View) -> bool {
+/// Whether the seal is final.
+#[inline]
+pub fn is_handed_over(view: &View) -> bool {
     handed_to(&view.state.alarms).is_some()
 }
 
@@ -36,6 +38,28 @@ pub(crate) fn check_handover(view: &View) -> Result<()> {
 /// For watch and keep-alive streams, which clients resume only after UNAVAILABLE.
 pub(crate) fn for_stream(error: Error) -> Error {
     Error { code: Code::Unavailable, ..error }
+}
+
+/// Begins the simple tokens that a sealed cluster issues, so that the other site can recognize them.
+const TOKEN_MARK: &str = "sealed-";
+
+/// The random part of a new simple token, marked if the cluster is sealed.
+pub(crate) fn mark_token(view: &View, prefix: String) -> String {
+    if is_sealed(&view.state.alarms) { format!("{TOKEN_MARK}{prefix}") } else { prefix }
+}
+
+/// Checks a new watch stream of Go's client. That logs in before each stream, and gives its watchers up if the token is invalid.
+/// During a switchover, the login may reach the old primary and the stream the new one.
+///
+/// # Errors
+/// UNAVAILABLE for a token of the other site, on which the client logs in again.
+pub fn check_go_watch(host: &impl Host, credentials: &Credentials) -> Result<()> {
+    let is_marked = matches!(credentials, Credentials::Token(token) if token.starts_with(TOKEN_MARK));
+    let has_auth = || host.published().is_some_and(|view| view.state.auth.is_enabled());
+    if is_marked && has_auth() && credentials.known_user(host).is_none() {
+        return Err(for_stream(error::INVALID_AUTH_TOKEN.into()));
+    }
+    Ok(())
 }
 
 /// Admits a write. A seal may have been lifted through another member, so a read index comes before a rejection.

@@ -45,10 +45,12 @@ pub async fn serve(caller: &Caller<impl Host>, request: Request) -> Result<Repor
         Request::Unseal => lift_seals(host).await?,
         Request::Promote { seals, revision } => take_over(host, &seals, revision).await?,
         Request::Complete => complete(host).await?,
+        Request::CheckBackup => host.check_backup_target().await.map_err(refusal)?,
         _ => return Err(error::UNKNOWN_METHOD.into()),
     }
     let mut report = report(host)?;
-    if report.is_standby && !archives(host).await? {
+    report.can_check_backup = report.is_standby && archives(host).await?;
+    if report.is_standby && !report.can_check_backup {
         report
             .warnings
             .push("the standby runs without --backup-url, so the new primary will have no backup".into());

@@ -33,6 +33,8 @@ pub enum Request {
     },
     /// To a primary that was handed over: records that its standby is promoted.
     Complete,
+    /// To a standby with [`Report::can_check_backup`]: fails unless it can write to its own `--backup-url`.
+    CheckBackup,
 }
 
 /// The state of a site after a request.
@@ -62,6 +64,8 @@ pub struct Report {
     pub is_complete: bool,
     /// Why a standby cannot take over now, with the remedy.
     pub obstacle: Option<String>,
+    /// Whether it is a standby that has a `--backup-url` and knows [`Request::CheckBackup`].
+    pub can_check_backup: bool,
     /// What the operator should know.
     pub warnings: Vec<String>,
 }

@@ -32,6 +32,8 @@ pub enum Step {
     Promoting,
     /// It lifts the seal.
     Unsealing,
+    /// It has the standby write to its own backup target. The primary still serves.
+    CheckingBackup,
 }
 
 /// How a switchover reaches the sites and the operator.
@@ -156,6 +158,7 @@ pub async fn run(sites: &impl Sites) -> Result<Outcome, Error> {
         }
         standby.warnings.iter().for_each(|text| sites.warn(text));
         if primary.seals.is_empty() {
+            check_backup(sites, &standby).await.map_err(leaving(Primary::Unchanged))?;
             catch_up(sites).await.map_err(leaving(Primary::Unchanged))?;
         }
         primary = seal_and_hand_over(sites, standby.tag).await?;
@@ -222,6 +225,20 @@ const OTHER_HISTORY: &str = "the standby follows another history than this prima
 
 const PROMOTED_APART: &str = "the standby was promoted without a handover, and accepts writes; keep one of the two \
                               sites, and stop the other";
+
+/// The handover is final, and a failback needs the new primary's backup.
+async fn check_backup(sites: &impl Sites, standby: &Report) -> Result<(), String> {
+    if !standby.can_check_backup {
+        return Ok(());
+    }
+    sites.begin(Step::CheckingBackup);
+    sites.request(Site::Standby, Request::CheckBackup).await.map(drop).map_err(|cause| {
+        format!(
+            "the check of the standby's --backup-url has failed: {cause}; fix that target, or restart the standby without \
+             the flag to go on without a backup"
+        )
+    })
+}
 
 /// Shows that entries reach the standby, and lets it work off its backlog, while the primary still serves.
 async fn catch_up(sites: &impl Sites) -> Result<(), String> {

@@ -179,6 +179,7 @@ pub(crate) fn assemble(
         .map_or(introduction.members, |peers| peers.map(|it| (it.id, it.peer_urls.clone())).collect());
     let mut member = new_member(&options, &runtime)?;
     member.backup = backup.as_ref().map(|backup| backup.feed.clone());
+    member.backup_target = backup.as_ref().map(|backup| backup.store.clone());
     member.overload = overload;
     member.stats.log = log_stats;
     member.stats.disk = disk.in_flight();

@@ -138,6 +138,14 @@ async fn scrape_within_budget(
     response
 }
 
+/// Closes an HTTP/1 connection after `response`.
+async fn as_last_response(response: LocalFuture<HttpResponse>) -> HttpResponse {
+    let mut response = response.await;
+    // An upgrade has this header already.
+    response.headers_mut().entry(http::header::CONNECTION).or_insert(http::HeaderValue::from_static("close"));
+    response
+}
+
 /// Serves `connection` if the listener offers its protocol.
 async fn serve_protocol(
     connection: Connection,
@@ -189,6 +197,8 @@ async fn serve_protocol(
                         services.clone(),
                         socket_account.clone(),
                     ))
+                } else if (services.has_moved)() {
+                    Box::pin(as_last_response(services.answer_http(request, http.clone())))
                 } else {
                     services.answer_http(request, http.clone())
                 }

@@ -53,6 +53,7 @@ pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
     };
     let mut driver = Driver {
         keepalive: None,
+        predates_move: !(services.has_moved)(),
         frame_slots: Reservation::intake(activity.accounts.anonymous()),
         stall: Stall::new(limits.keepalive_timeout),
         ended: None,
@@ -154,6 +155,8 @@ struct Driver<IO> {
     streams: Drain,
     /// Whether the graceful shutdown with GOAWAY has begun.
     is_told: bool,
+    /// Whether it was opened before the service moved; see [`Services::close_connections_when`].
+    predates_move: bool,
     /// Whether the stream window fits the largest request.
     is_widened: bool,
     keepalive: Option<Keepalive>,
@@ -242,7 +245,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         for _ in 0..CALLS_PER_POLL_MAX {
             match self.connection.poll_accept(cx) {
                 Poll::Pending => return Machine::Rests,
-                Poll::Ready(Some(Ok((request, stream)))) => self.start(request, stream),
+                Poll::Ready(Some(Ok((request, stream)))) => self.accept(request, stream),
                 Poll::Ready(ended) => {
                     self.ended = Some(ended.transpose().map(drop));
                     return Machine::Rests;
@@ -252,6 +255,18 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         // More are waiting; other connections of this thread come first.
         cx.waker().wake_by_ref();
         Machine::IsBusy
+    }
+
+    fn accept(&mut self, request: http::Request<RecvStream>, mut stream: SendResponse<Outgoing>) {
+        // The gateway's connection is internal.
+        if (self.services.has_moved)() && !self.activity.accounts.anonymous().is_translated() {
+            self.connection.graceful_shutdown();
+            if self.predates_move {
+                // gRPC clients repeat a refused request on a new connection, even a write.
+                return stream.send_reset(h2::Reason::REFUSED_STREAM);
+            }
+        }
+        self.start(request, stream);
     }
 
     /// Validates an RPC in grpc-go's order, admits it and runs it.

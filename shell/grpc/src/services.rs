@@ -33,6 +33,7 @@ pub struct Services {
     http: HttpHandler,
     pub(crate) admission: Option<Rc<dyn Admission>>,
     pub(crate) socket_account: Option<OpenAccount>,
+    pub(crate) has_moved: Box<dyn Fn() -> bool>,
 }
 
 type OpenAccount = Box<dyn Fn(&Peer) -> Rc<Account>>;
@@ -50,6 +51,7 @@ impl Services {
             http,
             admission: None,
             socket_account: None,
+            has_moved: Box::new(|| false),
         }
     }
 
@@ -73,6 +75,12 @@ impl Services {
     /// [`Services::admit_with`].
     pub fn charge_sockets_to(&mut self, open: impl Fn(&Peer) -> Rc<Account> + 'static) {
         self.socket_account = Some(Box::new(open));
+    }
+
+    /// Once the service `has_moved`, each request makes its connection close gracefully. A client behind a load balancer or a DNS
+    /// name then reaches the new place. A new connection is still served, so that an operator can inspect this server.
+    pub fn close_connections_when(&mut self, has_moved: impl Fn() -> bool + 'static) {
+        self.has_moved = Box::new(has_moved);
     }
 
     /// Adds a unary method: `/service/method` decodes a `Q`, calls `handler`, and sends its result.

@@ -90,6 +90,8 @@ pub struct Member {
     pub v2: Arc<apply::v2::Shared>,
     /// The feed of the continuous backup, with `--backup-url`.
     pub backup: Option<Arc<archive::Feed>>,
+    /// The target of that backup.
+    pub backup_target: Option<Arc<dyn archive::Store>>,
     /// The standby state of a member with `--standby-url`, even after its promotion.
     pub standby: Option<Arc<node::standby::Standby>>,
     /// The limits of its clients, and what they hold.
@@ -137,6 +139,7 @@ impl Member {
             stats: Stats::default(),
             v2: memory.0.v2.clone(),
             backup: None,
+            backup_target: None,
             standby: None,
             overload: service::overload::Overload::default(),
             v2_capabilities: service::v2::Capabilities::default(),
@@ -192,6 +195,25 @@ impl Member {
     /// Its continuous backup, which a standby begins with its promotion.
     pub fn active_backup(&self) -> Option<&archive::Feed> {
         self.backup.as_deref().filter(|_| !self.is_standby())
+    }
+
+    /// See [`archive::check_target`].
+    ///
+    /// # Errors
+    /// In words.
+    pub async fn check_backup_target(&self) -> Result<(), String> {
+        let target = self.backup_target.clone().ok_or("the member runs without --backup-url")?;
+        let (done, outcome) = tokio::sync::oneshot::channel();
+        // A detached thread, so that a target that hangs does not delay the shutdown.
+        let check = move || drop(done.send(archive::check_target(&*target, os::clock::wall_ns())));
+        unwind::spawn_thread("archive-check", check).map_err(|error| error.to_string())?;
+        outcome.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+    }
+
+    /// Whether a switchover has handed its cluster over, so that its clients belong in the other site.
+    #[inline]
+    pub fn is_handed_over(&self) -> bool {
+        self.view.load().as_deref().is_some_and(service::seal::is_handed_over) && !self.is_standby()
     }
 
     /// Records whether the member may serve clients, as the runtime has decided.

@@ -191,6 +191,10 @@ impl Host for Local {
         crate::standby::seal_support(self, member)
     }
 
+    fn check_backup_target(&self) -> impl Future<Output = std::result::Result<(), String>> {
+        self.member().check_backup_target()
+    }
+
     fn backup_problem(&self) -> Option<&'static str> {
         Some(self.member().active_backup()?.status(os::clock::monotonic_ns()).problem?.name())
     }

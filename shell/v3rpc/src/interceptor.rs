@@ -19,6 +19,19 @@ pub(crate) fn pass(context: &Context, local: &Local, kind: CallKind, method: &st
     Ok(())
 }
 
+/// See [`service::seal::check_go_watch`]. Other clients would retry with the same token.
+pub(crate) fn check_go_watch(
+    context: &Context,
+    caller: &crate::caller::Caller,
+    method: &str,
+) -> Result<(), Status> {
+    let agent = context.header("user-agent").and_then(|value| value.to_str().ok());
+    if method == "Watch" && agent.is_some_and(|agent| agent.contains("grpc-go/")) {
+        service::seal::check_go_watch(caller.host(), &caller.credentials).map_err(status)?;
+    }
+    Ok(())
+}
+
 /// See [`service::interceptor::require_leader`].
 pub(crate) async fn require_leader(local: &Local) -> Result<(), Status> {
     service::interceptor::require_leader(local).await.map_err(status)

@@ -72,6 +72,7 @@ macro_rules! add_stream {
             let passed = interceptor::pass(&context, &local, kind_of($method), $method);
             // The handler's future is boxed, because the async block below would hold it three times.
             let caller = caller_of(&local, &context, replies.account().clone());
+            let passed = passed.and_then(|()| interceptor::check_go_watch(&context, &caller, $method));
             crate::accounting::count_stream(&caller, $method);
             let waiting = (kind_of($method) == CallKind::Unary)
                 .then(|| Waiting::begin(&caller, concat!("/", $service, "/", $method)));
@@ -163,6 +164,8 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
     stream!(stream, "grpc.health.v1.Health", "Watch", health::watch);
     services.exempt(service::overload::is_essential);
     services.admit_with(Rc::new(Policy(local.clone())));
+    let member = local.member().clone();
+    services.close_connections_when(move || member.is_handed_over());
     crate::usage::register(services, local);
     crate::standby::register(services, local);
 }

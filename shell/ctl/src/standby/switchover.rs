@@ -33,6 +33,9 @@ const POLL: Duration = Duration::from_millis(20);
 /// These only end the wait for a member that is down. One that runs has timeouts of its own.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a request may take beyond `--command-timeout`, so that the seal can be lifted.
+const READ_GRACE: Duration = Duration::from_secs(1);
+const WRITE_GRACE: Duration = Duration::from_secs(5);
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let standby = invocation.flags.text("standby");
@@ -96,8 +99,8 @@ struct Connections<'a> {
     standby: Client,
     /// Taken while it is awaited.
     interrupt: Cell<Option<Interrupt>>,
-    /// When `--command-timeout` ends, if it is given and has not ended.
-    deadline: Cell<Option<Instant>>,
+    /// When `--command-timeout` ends, if it is given.
+    deadline: Option<Instant>,
     /// Why the operator wants to stop, until that has ended a wait.
     stop: Cell<Option<&'static str>>,
     /// Whether the operator has asked to stop, and whether again after that.
@@ -123,7 +126,7 @@ impl<'a> Connections<'a> {
             primary: session.new_client()?,
             standby: reporting_client(client::Config { credentials, ..config }).map_err(Failure::error)?,
             interrupt: Cell::new(Some(interrupt)),
-            deadline: Cell::new(limit.and_then(|limit| Instant::now().checked_add(limit))),
+            deadline: limit.and_then(|limit| Instant::now().checked_add(limit)),
             stop: Cell::new(None),
             is_stopping: Cell::new(false),
             is_abandoned: Cell::new(false),
@@ -153,7 +156,6 @@ impl<'a> Connections<'a> {
                 Err(_) if self.is_stopping.replace(true) => self.is_abandoned.set(true),
                 Err(reason) => {
                     self.stop.set(Some(reason));
-                    self.deadline.set(None);
                     if !is_stoppable {
                         say("Waiting for the outcome of this step. Interrupt to exit without it.");
                     }
@@ -167,7 +169,7 @@ impl<'a> Connections<'a> {
         let signal = async {
             if self.is_stopping.get() { interrupt.wait_for_another().await } else { interrupt.wait().await }
         };
-        let deadline = self.deadline.get();
+        let deadline = self.deadline.filter(|_| !self.is_stopping.get());
         let outcome = tokio::select! {
             output = work => Ok(output),
             () = signal => Err("interrupted"),
@@ -177,6 +179,16 @@ impl<'a> Connections<'a> {
         };
         self.interrupt.set(Some(interrupt));
         outcome
+    }
+
+    fn timeout_of_request(&self, is_read: bool) -> Duration {
+        let (usual, grace) = if is_read { (READ_TIMEOUT, READ_GRACE) } else { (WRITE_TIMEOUT, WRITE_GRACE) };
+        let Some(deadline) = self.deadline else { return usual };
+        let allowed = deadline.saturating_duration_since(Instant::now()).saturating_add(grace);
+        // No site accepts writes while the primary is sealed, so a long timeout must not prolong the wait for a dead standby.
+        let may_be_sealed = self.session.flags.bool("abort")
+            || !matches!(self.step.get(), None | Some(Step::CheckingBackup | Step::CatchingUp));
+        if is_read && may_be_sealed { allowed.min(usual) } else { allowed }
     }
 
     fn explain(&self, error: &client::Error) -> String {
@@ -194,15 +206,16 @@ impl Sites for Connections<'_> {
     async fn request(&self, site: Site, request: Request) -> Result<Report, String> {
         let client = if site == Site::Primary { &self.primary } else { &self.standby };
         let is_read = matches!(request, Request::Inspect | Request::Poll);
-        let limit = if is_read { READ_TIMEOUT } else { WRITE_TIMEOUT };
+        let limit = self.timeout_of_request(is_read);
         let json = serde_json::to_vec(&request).map_err(|error| error.to_string())?;
         let response = tokio::time::timeout(limit, client.standby_switchover(json.into()));
         // The outcome of a change is awaited, so that the command can tell what state it leaves.
-        let is_stoppable =
-            request == Request::Probe || is_read && !(site == Site::Primary && self.step.get().is_some());
+        let is_stoppable = matches!(request, Request::Probe | Request::CheckBackup)
+            || is_read && !(site == Site::Primary && self.step.get().is_some());
         let response = self.await_unless_stopped(is_stoppable, response).await?;
-        let json =
-            response.map_err(|_| format!("no response within {limit:?}"))?.map_err(|it| self.explain(&it))?;
+        let json = response
+            .map_err(|_| format!("no response within {limit:.0?}"))?
+            .map_err(|it| self.explain(&it))?;
         serde_json::from_slice(&json).map_err(|error| format!("a malformed response: {error}"))
     }
 
@@ -219,6 +232,7 @@ impl Sites for Connections<'_> {
         self.step.set(Some(step));
         *self.progress.borrow_mut() = (Progress::new("applying the archive on the standby"), 0);
         say(match step {
+            Step::CheckingBackup => "Checking the standby's own backup target.",
             Step::CatchingUp => "Waiting for the standby to catch up. The primary still serves.",
             Step::Sealing => "Sealing the primary.",
             Step::AwaitingSeal => "Waiting for the standby to apply the seal.",

@@ -66,7 +66,7 @@ impl BackupFlags {
 /// A backup that waits for its member to be ready.
 pub(crate) struct OpenedBackup {
     flags: BackupFlags,
-    store: Arc<dyn archive::Store>,
+    pub store: Arc<dyn archive::Store>,
     pub feed: Arc<Feed>,
 }
 
