@@ -51,6 +51,8 @@ pub struct Operator {
     /// For the primary and the standby, after a login.
     tokens: Rc<[RefCell<Option<Credentials>>; 2]>,
     is_dead: Cell<bool>,
+    /// Whether the standby has written to its own backup target in this run.
+    has_checked_backup: Cell<bool>,
 }
 
 /// Starts a command whose outcome only has to be truthful.
@@ -76,13 +78,14 @@ pub fn launch(
 
 impl Operator {
     pub fn new(shared: &Rc<Shared>, standby: usize) -> Self {
-        let (rival, tokens, is_dead) = Default::default();
-        Self { shared: shared.clone(), standby, rival, tokens, is_dead }
+        let (rival, tokens, is_dead, has_checked_backup) = Default::default();
+        Self { shared: shared.clone(), standby, rival, tokens, is_dead, has_checked_backup }
     }
 
     /// Runs a command, and compares what it reports with the truth.
     pub async fn perform(&self, action: Action) -> Result<(), String> {
         let world = &self.shared.world;
+        self.has_checked_backup.set(false);
         let was_handed_over = self.shared.checks.borrow().handed_to.is_some();
         let result = match action {
             Action::Switchover => switchover::run(self).await.map(|outcome| !outcome.was_complete),
@@ -116,7 +119,7 @@ impl Operator {
         let one_in = match request {
             Request::Inspect => 400,
             Request::Poll => 60,
-            Request::Probe => 20,
+            Request::Probe | Request::CheckBackup => 20,
             _ => 3,
         };
         let shared = self.shared.clone();
@@ -256,7 +259,15 @@ impl Sites for Operator {
         if is_critical && self.shared.has_faults.get() && self.shared.world.below(4) == 0 {
             return self.die().await;
         }
-        self.send(site, request).await
+        if request == Request::Probe && !self.has_checked_backup.get() {
+            self.shared
+                .world
+                .violate("a switchover goes on although the standby may be unable to archive".to_owned());
+        }
+        let is_check = request == Request::CheckBackup;
+        let response = self.send(site, request).await;
+        self.has_checked_backup.update(|before| before || (is_check && response.is_ok()));
+        response
     }
 
     async fn pause(&self, _: u64) -> Result<(), String> {
@@ -266,7 +277,7 @@ impl Sites for Operator {
     }
 
     fn begin(&self, step: Step) {
-        if step != Step::Sealing {
+        if !matches!(step, Step::Sealing | Step::CheckingBackup) {
             self.enter(step);
         }
     }
