@@ -78,6 +78,12 @@ impl Credentials {
         }
     }
 
+    /// The token of the last login, as credentials that never log in again. `None` before a login, or if auth was disabled.
+    pub fn current_token(&self) -> Option<Self> {
+        let token = self.newest().filter(|token| token.value.is_some())?;
+        Some(Self::new(Source::Issued, Some(token)))
+    }
+
     fn new(source: Source, token: Option<Token>) -> Self {
         let newest = Mutex::new(Newest { token, count: 0 });
         Self { shared: Arc::new(Shared { source, newest, logging_in: tokio::sync::Mutex::default() }) }

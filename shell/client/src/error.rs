@@ -92,6 +92,11 @@ impl Error {
         *code != Code::Unavailable && causes.iter().any(|cause| message.contains(cause))
     }
 
+    /// Whether the server does not accept the auth token.
+    pub fn is_invalid_token(&self) -> bool {
+        self.says("etcdserver: invalid auth token")
+    }
+
     /// Whether this is a gRPC status with exactly this message.
     pub fn is_message(&self, text: &str) -> bool {
         matches!(self, Self::Status { message, .. } if message == text)

@@ -186,8 +186,7 @@ pub(crate) fn assemble(
     member.stats.debugging.snapshot_saves = disk.snapshot_saves();
     let member = Arc::new(member);
     halt_on_panic(&member);
-    crate::drive::heap_thread::spawn(&member, &options)?;
-    let net = NetPool::start(options.net_threads, "net")?;
+    let net = start_threads(&options, &member)?;
     let peers = Peers::start(&options, &member, disk.clone(), acquaintances)?;
     let (notices, received) = channel();
     let mut mailboxes = open_mailboxes(&net, &member, 0);
@@ -252,6 +251,15 @@ pub(crate) fn assemble(
         backup: Arc::default(),
         spans: Mutex::new(spans),
     }))
+}
+
+/// Starts the network threads, and the work that needs neither peers nor clients.
+fn start_threads(options: &Options, member: &Arc<Member>) -> Result<NetPool, StartError> {
+    crate::drive::heap_thread::spawn(member, options)?;
+    let net = NetPool::start(options.net_threads, "net")?;
+    let checker = crate::tasks::self_check::Checker::new(options, member);
+    net.run_on(0, move || drop(unwind::spawn_local(checker.run())));
+    Ok(net)
 }
 
 fn real_disk(options: &Options) -> RealDisk {

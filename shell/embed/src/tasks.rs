@@ -6,6 +6,7 @@ pub(crate) mod defragment;
 pub(crate) mod history;
 pub(crate) mod member_lists;
 pub(crate) mod root_user;
+pub(crate) mod self_check;
 pub(crate) mod standby;
 pub(crate) mod v2_tasks;
 pub(crate) mod writers;

@@ -12,6 +12,7 @@ mod overload;
 mod process;
 mod runtime;
 mod scrub;
+mod self_check;
 mod server;
 mod standby;
 mod store;
@@ -82,6 +83,7 @@ fn page(member: &Member, site: &Site) -> Page {
     backup::write(&mut page, &sources);
     standby::write(&mut page, &sources);
     scrub::write(&mut page, &sources);
+    self_check::write(&mut page, &sources);
     network::write(&mut page, &sources);
     calls::write(&mut page, &sources.methods);
     debugging::write(&mut page, &sources);

@@ -102,6 +102,12 @@ impl Tokens {
         Ok(token)
     }
 
+    /// Equal for members that accept each other's tokens. `None` for a shared secret, which a fingerprint would help to guess.
+    pub fn public_fingerprint(&self) -> Option<String> {
+        let Key::Pair(_, accepting) = &self.key else { return None };
+        Some(format!("{}:{:016x}", self.method.name, stdx::fnv::fnv1a_64(accepting.first()?.as_ref())))
+    }
+
     /// Checks `token`, which anybody may have written. `now` is the time since the beginning of 1970.
     ///
     /// # Errors

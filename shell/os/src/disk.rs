@@ -114,6 +114,16 @@ fn free_bytes(dir: &Path, blocks: impl Fn(&StatVfs) -> u64) -> Result<u64> {
     }
 }
 
+/// The bytes that new files can take on the volume of `path`: none if it is read-only or has no free inode, and `u64::MAX` if it
+/// reports no size. Blocks that are reserved for root do not count.
+pub fn usable_bytes(path: &Path) -> Option<u64> {
+    let blocks = |stat: &StatVfs| {
+        let is_read_only = stat.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY);
+        if is_read_only || (stat.f_files > 0 && stat.f_favail == 0) { 0 } else { stat.f_bavail }
+    };
+    free_bytes(path, blocks).ok()
+}
+
 /// ext4 keeps 5% for root. Its free blocks also include 2%, at most 4,096, that only its own metadata may take.
 fn blocks_for_root(stat: &StatVfs) -> u64 {
     stat.f_bfree.saturating_sub((stat.f_blocks / 50).min(4096)).max(stat.f_bavail)

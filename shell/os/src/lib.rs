@@ -35,7 +35,7 @@ mod workers;
 mod write_back;
 
 pub use dial::{Service, services_of_response as services_of_answer};
-pub use disk::RealDisk;
+pub use disk::{RealDisk, usable_bytes};
 pub use errno::words;
 pub use job::{Job, Watchdog};
 pub use names::{addresses, name_of, own_address, resolve, services};

@@ -113,7 +113,12 @@ fn memory() -> Option<[u64; 2]> {
 }
 
 fn started_wall_ms() -> Option<u64> {
-    let stat = fs::read_to_string("/proc/self/stat").ok()?;
+    started_wall_ms_of(std::path::Path::new("/proc/self"))
+}
+
+/// When the process with this directory in /proc has started, in Unix milliseconds.
+pub fn started_wall_ms_of(directory: &std::path::Path) -> Option<u64> {
+    let stat = fs::read_to_string(directory.join("stat")).ok()?;
     // The second field is the name in parentheses, which may hold anything; the start time is the 22nd.
     let (_, fields) = stat.rsplit_once(')')?;
     let ticks: u64 = fields.split_ascii_whitespace().nth(19)?.parse().ok()?;

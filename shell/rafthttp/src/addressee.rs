@@ -46,7 +46,7 @@ pub(crate) fn objection<B>(response: &Response<B>, cluster: Option<ClusterId>) -
     (response.status() == StatusCode::MISDIRECTED_REQUEST).then(|| STALE.to_owned())
 }
 
-fn differs(header: Option<&HeaderValue>, cluster: Option<ClusterId>) -> bool {
+pub(crate) fn differs(header: Option<&HeaderValue>, cluster: Option<ClusterId>) -> bool {
     header.zip(cluster).is_some_and(|(header, cluster)| *header != cluster.to_string())
 }
 

@@ -1,4 +1,4 @@
-//! Probes of a peer: round-trip time, reachability and clock drift.
+//! Probes of a peer: round-trip time, reachability and clock drift. Each opens a new connection, as a restart would.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::client::{Error, request};
+use crate::client::{Error, read, request, send};
 use crate::peer::Peer;
 use crate::transport::Transport;
 
@@ -16,6 +16,8 @@ use crate::transport::Transport;
 const INTERVAL: Duration = Duration::from_secs(4);
 const DRIFT_MAX: Duration = Duration::from_secs(1);
 const DRIFT_WARNING_INTERVAL: Duration = Duration::from_secs(30);
+/// Long enough for the streams of a peer that is stopping to end.
+const REDIAL_PAUSE: Duration = Duration::from_millis(250);
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 const ROUND_TRIPPER: &str = "ROUND_TRIPPER_RAFT_MESSAGE";
 
@@ -23,10 +25,9 @@ const ROUND_TRIPPER: &str = "ROUND_TRIPPER_RAFT_MESSAGE";
 pub(crate) async fn run(transport: Rc<Transport>, peer: Rc<Peer>) {
     let (mut rtt, mut warns_from) = (Duration::ZERO, Instant::now());
     loop {
-        sleep(INTERVAL).await;
-        let (began, sent_at) = (Instant::now(), OffsetDateTime::now_utc());
-        match probe(&transport, &peer.url()).await {
-            Ok(body) => {
+        let _is_due = timeout(INTERVAL, transport.settings.stats.probe_wanted()).await;
+        match probe_and_judge(&transport, &peer).await {
+            Ok(Probed { began, sent_at, body }) => {
                 rtt = began.elapsed();
                 let rtt_ns = u64::try_from(rtt.as_nanos()).unwrap_or(u64::MAX);
                 transport.count(peer.id, |peer| peer.round_trips.observe(rtt_ns));
@@ -59,14 +60,56 @@ pub(crate) async fn run(transport: Rc<Transport>, peer: Rc<Peer>) {
     }
 }
 
-async fn probe(transport: &Transport, url: &str) -> Result<bytes::Bytes, Error> {
-    let request = request(Method::GET, "/raft/probing", HeaderMap::new(), bytes::Bytes::new());
-    let asked = transport.client().ask(url, request, RESPONSE_BYTES_MAX);
-    let response = timeout(transport.timeouts().read, asked).await.unwrap_or(Err(Error::Timeout))?;
-    match response.status().as_u16() {
-        200 => Ok(response.into_body()),
-        status => Err(Error::Status(status)),
+/// A response. The times are those of its request, which follows the handshake.
+struct Probed {
+    began: Instant,
+    sent_at: OffsetDateTime,
+    body: bytes::Bytes,
+}
+
+/// Probes `peer`, and records whether new connections fail while its streams stay open.
+async fn probe_and_judge(transport: &Transport, peer: &Peer) -> Result<Probed, Error> {
+    let connected_since = peer.connected_since();
+    let shows_failure = |outcome: &Result<Probed, Error>| {
+        let has_stayed_connected = connected_since.is_some() && peer.connected_since() == connected_since;
+        has_stayed_connected && matches!(outcome, Err(Error::Dial { .. } | Error::Http(_)))
+    };
+    let mut outcome = probe(transport, &peer.url()).await;
+    if shows_failure(&outcome) {
+        sleep(REDIAL_PAUSE).await;
+        outcome = probe(transport, &peer.url()).await;
     }
+    let is_failing = shows_failure(&outcome);
+    if transport.settings.stats.set_redial_failing(peer.id, is_failing)
+        && let (true, Err(error)) = (is_failing, &outcome)
+    {
+        tracing::warn!(
+            "remote-peer-id" = %peer.id,
+            %error,
+            "new connections to a connected peer are rejected or fail; check the certificates and the peer URL before any \
+             member restarts"
+        );
+    }
+    outcome
+}
+
+async fn probe(transport: &Transport, url: &str) -> Result<Probed, Error> {
+    let probing = async {
+        let mut connection = transport.client().connect(url).await?;
+        let (began, sent_at) = (Instant::now(), OffsetDateTime::now_utc());
+        let mut request = request(Method::GET, "/raft/probing", HeaderMap::new(), bytes::Bytes::new());
+        let cluster = Some(transport.identity().cluster);
+        crate::addressee::add_cluster(request.headers_mut(), cluster);
+        let response = read(send(&mut connection, url, request).await?, RESPONSE_BYTES_MAX).await?;
+        if let Some(reason) = crate::addressee::objection(&response, cluster) {
+            return Err(Error::Dial { url: url.into(), reason, is_deserted: false });
+        }
+        match response.status().as_u16() {
+            200 => Ok(Probed { began, sent_at, body: response.into_body() }),
+            status => Err(Error::Status(status)),
+        }
+    };
+    timeout(transport.timeouts().read, probing).await.unwrap_or(Err(Error::Timeout))
 }
 
 fn time_of(body: &[u8]) -> Option<OffsetDateTime> {

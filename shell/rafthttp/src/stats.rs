@@ -3,7 +3,7 @@
 use membership::address::Link;
 use metrics::{Counter, Histogram, Series, doubling};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use types::MemberId;
 
@@ -16,7 +16,17 @@ pub struct PeerStats(
     Series<MemberId, AtomicI64, 64>,
     Series<MemberId, AtomicBool, 64>,
     Mutex<BTreeMap<MemberId, Link>>,
+    Dialling,
 );
+
+/// What new connections show, in both directions.
+#[derive(Debug, Default)]
+struct Dialling {
+    /// The peers that are connected, and cannot be dialled again.
+    failing: Mutex<BTreeSet<MemberId>>,
+    probe_wanted: tokio::sync::Notify,
+    foreign_requests: Counter,
+}
 
 // Promised by release 0.1.0. A panic stops the member, so no caller sees a half-done operation.
 impl std::panic::RefUnwindSafe for PeerStats {}
@@ -138,6 +148,35 @@ impl PeerStats {
     /// What the streams have shown about peer `id`.
     pub fn link(&self, id: MemberId) -> Link {
         self.5.lock().get(&id).copied().unwrap_or_default()
+    }
+
+    /// Whether only the connections to peer `id` that are already open work, as after a wrong certificate was installed.
+    pub fn is_redial_failing(&self, id: MemberId) -> bool {
+        self.6.failing.lock().contains(&id)
+    }
+
+    /// Returns whether that is a change.
+    pub(crate) fn set_redial_failing(&self, id: MemberId, is_failing: bool) -> bool {
+        let mut failing = self.6.failing.lock();
+        if is_failing { failing.insert(id) } else { failing.remove(&id) }
+    }
+
+    /// Has all peers probed without the usual pause.
+    pub fn probe_now(&self) {
+        self.6.probe_wanted.notify_waiters();
+    }
+
+    pub(crate) async fn probe_wanted(&self) {
+        self.6.probe_wanted.notified().await;
+    }
+
+    /// The Raft requests that came with another cluster's ID.
+    pub fn foreign_requests(&self) -> u64 {
+        self.6.foreign_requests.get()
+    }
+
+    pub(crate) fn count_foreign_request(&self) {
+        self.6.foreign_requests.add(1);
     }
 
     /// Has an entry for each current peer.

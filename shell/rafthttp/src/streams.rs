@@ -225,6 +225,7 @@ impl Drop for Standing<'_> {
                 error = self.error,
                 "peer became inactive (message send to peer failed)"
             );
+            self.transport.settings.stats.set_redial_failing(self.peer.id, false);
             // The peer may have been removed and added again meanwhile.
             let is_active =
                 self.transport.peer(self.peer.id).is_some_and(|peer| peer.connected_since().is_some());

@@ -183,6 +183,12 @@ impl Transport {
             response.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
             response
         } else {
+            if crate::addressee::differs(
+                request.headers().get(crate::CLUSTER_ID),
+                Some(self.identity().cluster),
+            ) {
+                self.settings.stats.count_foreign_request();
+            }
             let checked = self.settings.identity.check(request.headers());
             if let Ok(sender) = &checked
                 && let Some(peer) = sender.id.and_then(|id| self.peer(id))

@@ -6,9 +6,11 @@ mod logins;
 mod member;
 mod pod;
 mod proposer;
+mod self_check;
 pub mod stats;
 
 pub use logins::{Abandoned, LoginSettings, Logins, TokenKind};
 pub use member::{Clock, Limits, Member, Memory};
 pub use pod::PodStatus;
 pub use proposer::{Proposer, ToNode};
+pub use self_check::{SelfCheck, TlsFiles};

@@ -100,6 +100,8 @@ pub struct Member {
     pub v2_capabilities: service::v2::Capabilities,
     /// The pod's status, with `--stateful-set`.
     pub pod: Mutex<Option<crate::PodStatus>>,
+    /// What it has last found on its host.
+    pub self_check: Mutex<crate::SelfCheck>,
     attachment: OnceLock<Box<dyn Any + Send + Sync>>,
     /// When the member started, and when its leader last changed, on `clock`.
     started_at: u64,
@@ -144,6 +146,7 @@ impl Member {
             overload: service::overload::Overload::default(),
             v2_capabilities: service::v2::Capabilities::default(),
             pod: Mutex::default(),
+            self_check: Mutex::default(),
             attachment: OnceLock::new(),
             started_at: memory.1(),
             leader_changed_at: AtomicU64::new(memory.1()),

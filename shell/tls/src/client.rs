@@ -19,6 +19,7 @@ use crate::error_text::words;
 use crate::files::Identity;
 use crate::parameters::Parameters;
 use crate::reloading::{Load, Reloading};
+use crate::validity::{Loaded, Validity};
 use crate::verify::{AnyServer, Verifier};
 use crate::x509::path::TrustStore;
 
@@ -63,6 +64,7 @@ pub struct Client {
 struct Configs {
     usual: Arc<ClientConfig>,
     verifier: Option<Verifier>,
+    certificate: Option<Validity>,
 }
 
 impl Client {
@@ -76,6 +78,11 @@ impl Client {
             paths.push(path.clone());
         }
         Ok(Client { config: Reloading::new(paths, move |load| config(&options, load))?, server_name: None })
+    }
+
+    /// Reloads the files that have changed, as a handshake would, and describes them.
+    pub fn loaded(&self) -> Loaded {
+        self.config.loaded(|configs| configs.certificate.clone())
     }
 
     /// Expects every server to be `name`, whichever host is dialled. An empty name changes nothing.
@@ -139,11 +146,12 @@ fn config(options: &ClientOptions, load: Load) -> Result<Configs, Error> {
         .expect("there are suites for each version that is left")
         .dangerous()
         .with_custom_certificate_verifier(installed);
-    let mut config = match &options.identity {
-        Some(identity) => builder.with_client_cert_resolver(Arc::new(identity.load(provider)?)),
+    let (identity, certificate) = options.identity.as_ref().map(|it| it.load(provider)).transpose()?.unzip();
+    let mut config = match identity {
+        Some(identity) => builder.with_client_cert_resolver(Arc::new(identity)),
         None => builder.with_no_client_auth(),
     };
     config.alpn_protocols = options.protocol.iter().map(|protocol| protocol.name()).collect();
     config.resumption = Resumption::disabled();
-    Ok(Configs { usual: Arc::new(config), verifier })
+    Ok(Configs { usual: Arc::new(config), verifier, certificate: certificate.flatten() })
 }

@@ -11,6 +11,7 @@ use crate::certificate::Certificate;
 use crate::error::Error;
 use crate::pem::Pem;
 use crate::private_key;
+use crate::validity::Validity;
 use crate::x509::signature;
 
 /// Files with a certificate, the ones that vouch for it behind it, and its key; both PEM.
@@ -62,7 +63,10 @@ impl Identity {
     }
 
     /// Reads the pair for handshakes. rustls's own check that the two match would reject an X.509 v1 certificate.
-    pub(crate) fn load(&self, provider: &CryptoProvider) -> Result<SingleCertAndKey, Error> {
+    pub(crate) fn load(
+        &self,
+        provider: &CryptoProvider,
+    ) -> Result<(SingleCertAndKey, Option<Validity>), Error> {
         let (certificates, key) = self.read()?;
         let unusable = |error| Error::certificate(&self.certificate, &error);
         let leaf = Certificate::read(&certificates[0]).map_err(unusable)?;
@@ -78,7 +82,8 @@ impl Identity {
             );
             return Err(Error::content(&self.key, reason));
         }
-        Ok(CertifiedKey::new(certificates, key).into())
+        let validity = Validity::of_der(&certificates[0]);
+        Ok((CertifiedKey::new(certificates, key).into(), validity))
     }
 }
 

@@ -61,7 +61,7 @@ pub use handshaker::Handshaker;
 pub use parameters::Parameters;
 pub use pem::first_pem_block;
 pub use server::{Accepted, ClientAuthentication, Role, Server, ServerOptions, ServerStream};
-pub use validity::Validity;
+pub use validity::{Loaded, Validity};
 #[doc(hidden)]
 pub use x509::path::fuzz_certificate;
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::error::Error;
+use crate::validity::{Loaded, Validity};
 
 /// Whether there is an earlier value to fall back on.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -32,6 +33,7 @@ struct State<T> {
     stamps: Vec<Stamp>,
     /// Why the newest files cannot be used, if they cannot.
     complaint: Option<Error>,
+    reloads: u64,
 }
 
 /// What tells one content of a file from the next; `None` if there is no file.
@@ -45,7 +47,7 @@ impl<T> Reloading<T> {
     ) -> Result<Reloading<T>, Error> {
         // Before the files are read: a change in between is seen the next time.
         let stamps = stamps(&paths);
-        let state = State { value: Arc::new(make(Load::First)?), stamps, complaint: None };
+        let state = State { value: Arc::new(make(Load::First)?), stamps, complaint: None, reloads: 0 };
         Ok(Reloading { paths, make: Box::new(make), state: Mutex::new(state) })
     }
 
@@ -68,13 +70,22 @@ impl<T> Reloading<T> {
         state.complaint.clone().map_or_else(|| Ok(state.value.clone()), Err)
     }
 
+    /// Reloads the files if they have changed, and describes them.
+    pub(crate) fn loaded(&self, certificate: impl FnOnce(&T) -> Option<Validity>) -> Loaded {
+        let certificate = certificate(&self.newest_usable());
+        let state = self.state.lock();
+        Loaded { certificate, are_files_usable: state.complaint.is_none(), reloads: state.reloads }
+    }
+
     fn refresh(&self, state: &mut State<T>) {
         let stamps = stamps(&self.paths);
         if state.stamps == stamps && state.complaint.is_none() {
             return;
         }
         match (self.make)(Load::Again) {
-            Ok(value) => *state = State { value: Arc::new(value), stamps, complaint: None },
+            Ok(value) => {
+                *state = State { value: Arc::new(value), stamps, complaint: None, reloads: state.reloads + 1 }
+            }
             Err(error) => state.complaint = Some(error),
         }
     }

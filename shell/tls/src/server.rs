@@ -25,6 +25,7 @@ use crate::parameters::Parameters;
 use crate::reloading::{Load, Reloading};
 use crate::revoked::Revoked;
 use crate::sni;
+use crate::validity::{Loaded, Validity};
 use crate::verify::Verifier;
 use crate::x509::path::TrustStore;
 
@@ -134,6 +135,11 @@ impl Server {
     #[must_use]
     pub fn with_address_check_for_metrics(self) -> Server {
         Server { metrics_check_address: true, ..self }
+    }
+
+    /// Reloads the files that have changed, as a handshake would, and describes them.
+    pub fn loaded(&self) -> Loaded {
+        self.config.loaded(|configs| configs.certificate.clone())
     }
 
     /// The server for metrics listeners, with the same files.
@@ -252,6 +258,7 @@ struct Configs {
     usual: Arc<ServerConfig>,
     /// For clients whose server name has to be masked.
     unmasking: Arc<ServerConfig>,
+    certificate: Option<Validity>,
 }
 
 fn configs(options: &ServerOptions, load: Load) -> Result<Configs, Error> {
@@ -262,11 +269,13 @@ fn configs(options: &ServerOptions, load: Load) -> Result<Configs, Error> {
     };
     let verifier = trusted.map(|trusted| Verifier::new(trusted, &options.allowed));
     let provider = &options.parameters.provider;
-    let identity = Arc::new(options.identity.load(provider)?);
+    let (identity, certificate) = options.identity.load(provider)?;
+    let identity = Arc::new(identity);
     let unmasking = verifier.as_ref().map(Verifier::unmasking);
     Ok(Configs {
         usual: config(options, provider.clone(), verifier, identity.clone()),
         unmasking: config(options, Arc::new(sni::unmasking(provider)), unmasking, identity),
+        certificate,
     })
 }
 

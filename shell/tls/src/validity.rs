@@ -7,7 +7,9 @@ use parking_lot::Mutex;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::Client;
+use crate::certificate::{Certificate, Purpose};
 use crate::pem::Pem;
+use crate::x509::hostname;
 
 /// The names and the validity period of a certificate. Nothing in it is verified or escaped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,6 +23,19 @@ pub struct Validity {
     pub not_before: i64,
     /// In Unix seconds.
     pub not_after: i64,
+    der: Vec<u8>,
+}
+
+/// The TLS files of a server or client, after it has reloaded those that changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Loaded {
+    /// The certificate that it presents.
+    pub certificate: Option<Validity>,
+    /// False while it keeps earlier files because the present ones cannot be loaded.
+    pub are_files_usable: bool,
+    /// How often it has reloaded them.
+    pub reloads: u64,
 }
 
 impl Validity {
@@ -33,13 +48,31 @@ impl Validity {
         Ok(blocks.iter().filter_map(|block| Self::of_der(&block.der)).collect())
     }
 
-    fn of_der(der: &[u8]) -> Option<Self> {
+    /// Why a client that dials `host` would reject the certificate, whatever the time and its CA.
+    pub fn defect_as_server(&self, host: &str) -> Option<String> {
+        let der = self.der.as_slice().into();
+        let certificate = Certificate::read(&der).ok()?;
+        if certificate.check_purpose(Purpose::Server).is_err() {
+            return Some("its extended key usage lacks serverAuth".to_owned());
+        }
+        let host = host.split_once('%').map_or(host, |(address, _zone)| address);
+        (!hostname::covers(&certificate, host)).then(|| format!("it has no SAN for {host}"))
+    }
+
+    /// Whether its extended key usage rules out its use as a client certificate.
+    pub fn lacks_client_auth(&self) -> bool {
+        let der = self.der.as_slice().into();
+        Certificate::read(&der).is_ok_and(|certificate| certificate.check_purpose(Purpose::Client).is_err())
+    }
+
+    pub(crate) fn of_der(der: &[u8]) -> Option<Self> {
         let (_, certificate) = X509Certificate::from_der(der).ok()?;
         Some(Self {
             subject: certificate.subject().to_string(),
             issuer: certificate.issuer().to_string(),
             not_before: certificate.validity().not_before.timestamp(),
             not_after: certificate.validity().not_after.timestamp(),
+            der: der.to_vec(),
         })
     }
 }

@@ -38,6 +38,8 @@ pub(crate) struct Settings {
     /// `--enable-dashboard`.
     pub enables_dashboard: bool,
     pub v2: V2Api,
+    /// See [`crate::examined_settings`].
+    pub examined: Vec<(&'static str, String)>,
 }
 
 /// What serves the v2 API.
@@ -86,6 +88,7 @@ impl Settings {
             standby: StandbyFlags::of(config)?,
             url_discovery: v2discovery::Discovery::of(config),
             client_limits,
+            examined: crate::examined_settings(config),
             snapshot_bytes_per_second: flags.uint("snapshot-bytes-per-second"),
             enables_dashboard: flags.bool("enable-dashboard"),
             v2: match flags.bool("enable-v2") {

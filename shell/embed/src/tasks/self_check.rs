@@ -1,0 +1,140 @@
+//! Looks at the member's volumes and TLS files every second. Open connections and allocated files hide their faults, often until the
+//! next restart.
+
+use crate::configure::options::Options;
+use config::Config;
+use shared::{Member, SelfCheck, TlsFiles, TokenKind};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tls::{Loaded, Validity};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The settings that `etcdctl doctor` judges, by name. None of them is secret.
+#[doc(hidden)]
+pub fn examined_settings(config: &Config) -> Vec<(&'static str, String)> {
+    let flags = &config.settings;
+    let is_set = |name| !flags.text(name).is_empty();
+    let has_auto_tls = config.peer_auto_tls && !is_set("peer-cert-file");
+    let verifies_peers = !has_auto_tls && !flags.bool("peer-insecure-skip-verify");
+    let switches = [
+        ("force-new-cluster", flags.bool("force-new-cluster")),
+        ("unsafe-no-fsync", config.unsafe_no_fsync),
+        ("verifies-peer-host", verifies_peers && !is_set("peer-server-name") && !is_set("discovery-srv")),
+        ("requires-peer-certificate", flags.bool("peer-client-cert-auth") || is_set("peer-trusted-ca-file")),
+        ("has-peer-client-certificate", is_set("peer-client-cert-file")),
+    ];
+    let mut settings: Vec<_> = switches.iter().map(|(name, is_on)| (*name, is_on.to_string())).collect();
+    settings.push(("auth-token", flags.text("auth-token").split(',').next().unwrap_or_default().to_owned()));
+    if flags.is_given("initial-advertise-peer-urls") {
+        let urls = config.initial_advertise_peer_urls.iter().map(|url| gostd::redact_urls(url.as_str()));
+        settings.extend(urls.map(|url| ("peer-url", url.to_string())));
+    }
+    // Equal series would make the metrics page invalid.
+    settings.sort();
+    settings.dedup();
+    settings
+}
+
+pub(crate) struct Checker {
+    member: Arc<Member>,
+    settings: Vec<(&'static str, String)>,
+    directories: [(&'static str, PathBuf); 2],
+    clients: Option<Arc<tls::Server>>,
+    peers: Option<Arc<tls::Server>>,
+    /// As of the last check, by [`USES`].
+    loaded: [Option<Loaded>; 3],
+}
+
+const USES: [&str; 3] = ["client", "peer", "peer_client"];
+
+impl Checker {
+    /// Makes the first check.
+    pub fn new(options: &Options, member: &Arc<Member>) -> Self {
+        let mut settings = options.extensions.settings.examined.clone();
+        if let TokenKind::Jwt(tokens) = &options.logins.tokens {
+            settings.extend(tokens.public_fingerprint().map(|it| ("jwt-public-key", it)));
+        }
+        let data_dir = &options.boot.data_dir;
+        let wal_dir = options.boot.wal_dir.clone().unwrap_or_else(|| data_dir.join("member/wal"));
+        let checker = Self {
+            member: member.clone(),
+            settings,
+            directories: [("database", data_dir.join("member/snap")), ("wal", wal_dir)],
+            clients: options.security.clients.clone(),
+            peers: options.security.peers.clone(),
+            loaded: Default::default(),
+        };
+        checker.check()
+    }
+
+    /// Runs until the network thread stops. A volume that hangs must not block that thread.
+    pub async fn run(mut self) {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            let Ok(checked) = unwind::spawn_blocking(move || self.check()).await else { return };
+            self = checked;
+        }
+    }
+
+    fn check(mut self) -> Self {
+        let loaded = [
+            self.clients.as_ref().map(|server| server.loaded()),
+            self.peers.as_ref().map(|server| server.loaded()),
+            self.member.limits.dialing.tls.as_ref().map(|client| client.loaded()),
+        ];
+        self.review_reloads(&loaded);
+        let mut found = SelfCheck::default();
+        found.settings.clone_from(&self.settings);
+        for (name, directory) in &self.directories {
+            found.free_bytes.extend(os::usable_bytes(directory).map(|bytes| (*name, bytes)));
+        }
+        for (name, loaded) in USES.into_iter().zip(&loaded) {
+            let Some(loaded) = loaded else { continue };
+            let mut files = TlsFiles::default();
+            files.are_usable = loaded.are_files_usable;
+            files.validity = loaded.certificate.as_ref().map(|it| (it.not_before, it.not_after));
+            found.tls_files.push((name, files));
+        }
+        *self.member.self_check.lock() = found;
+        self.loaded = loaded;
+        self
+    }
+
+    fn review_reloads(&self, [clients, peers, to_peers]: &[Option<Loaded>; 3]) {
+        let [old_clients, old_peers, old_to_peers] = &self.loaded;
+        // Only the peers know which client certificates they accept.
+        if old_to_peers.is_some() && old_to_peers != to_peers {
+            self.member.stats.peers.probe_now();
+        }
+        let Some(view) = self.member.view() else { return };
+        let Some(own) = view.state.cluster.member(self.member.id) else { return };
+        for (callers, old, new, urls) in
+            [("clients", old_clients, clients, &own.client_urls), ("peers", old_peers, peers, &own.peer_urls)]
+        {
+            if let (Some(Loaded { certificate: Some(old), .. }), Some(Loaded { certificate: Some(new), .. })) =
+                (old, new)
+                && old != new
+                && let Some(error) = new_defect(old, new, urls)
+            {
+                tracing::warn!(
+                    error,
+                    "reloaded a certificate that {callers} will reject; open connections keep working, so replace it before \
+                     any of them restarts"
+                );
+            }
+        }
+    }
+}
+
+/// Why `new` fails at one of `urls`. A URL at which `old` failed too is evidently not verified.
+fn new_defect(old: &Validity, new: &Validity, urls: &[String]) -> Option<String> {
+    let now = (os::clock::wall_ms() / 1000).cast_signed();
+    if !(new.not_before..=new.not_after).contains(&now) {
+        return Some("it has expired or is not yet valid".to_owned());
+    }
+    let mut addresses = urls.iter().filter_map(|url| dial::Address::of_url(url, 443));
+    addresses
+        .find_map(|it| new.defect_as_server(it.host()).filter(|_| old.defect_as_server(it.host()).is_none()))
+}

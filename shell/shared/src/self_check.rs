@@ -1,0 +1,23 @@
+//! What a member knows about its host and its configuration, for its metrics and through them for `etcdctl doctor`.
+
+/// The result of the member's last look at its files.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct SelfCheck {
+    /// The settings that `etcdctl doctor` judges, by name. A list has one entry for each value.
+    pub settings: Vec<(&'static str, String)>,
+    /// The usable bytes on the volumes of the `database` and the `wal`, where they could be measured.
+    pub free_bytes: Vec<(&'static str, u64)>,
+    /// The TLS files that are configured, by their use: `client`, `peer` or `peer_client`.
+    pub tls_files: Vec<(&'static str, TlsFiles)>,
+}
+
+/// The state of one certificate with its key and CA.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct TlsFiles {
+    /// Whether a start could load the files as they are now.
+    pub are_usable: bool,
+    /// The validity period of the certificate, in Unix seconds.
+    pub validity: Option<(i64, i64)>,
+}
