@@ -1,6 +1,7 @@
 //! `doctor`: what is wrong with a cluster, and which command fixes it.
 //!
-//! I/O: `collect` repeats a `visit` to every endpoint, and then gets `hashes` and certificates. The results are `facts`.
+//! I/O: `collect` repeats a `visit` to every endpoint, and then gets `hashes`, the `order` of revisions, `tokens`, each
+//! `host` and the certificates. The results are `facts`.
 //! Decisions: `cluster` sorts the facts by member, and `checks` makes a `report` of that, which `output` prints.
 
 mod checks;
@@ -11,9 +12,12 @@ mod facts;
 #[cfg(test)]
 mod fixtures;
 mod hashes;
+mod host;
 mod metrics;
+mod order;
 mod output;
 mod report;
+mod tokens;
 mod urls;
 mod visit;
 
@@ -21,6 +25,7 @@ use crate::print::Format;
 use crate::session::{Session, block_on};
 use cli::{Arguments, Command, Failure, Flag, Invocation, Progress, print};
 use commands::Etcdctl;
+use report::Check;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
@@ -30,10 +35,14 @@ pub(crate) const COMMAND: Command = Command {
     details: "Says what is wrong with a cluster, and which command fixes it. It changes nothing and shows no keys or values.
 
 It examines the given endpoints and all members that they list, also without a quorum, and says what it could not check.
-With authentication enabled, comparing hashes needs the root role.
+The verdict is healthy only if every check has passed. With authentication enabled, comparing hashes needs the root role.
 
-Exit codes: 0 healthy, 1 could not examine the cluster or a part of it, 2 warnings, 3 critical findings.",
+Exit codes: 0 healthy, 1 a check could not be made, 2 warnings, 3 critical findings.",
     flags: &[
+        Flag {
+            kind: cli::Kind::List,
+            ..Flag::text("allow-unchecked", "comma-separated checks that may be NOT CHECKED in a healthy cluster; their findings still count")
+        },
         Flag::switch("hash", "compare the members' hashes even if a database has more than 256 MB in use"),
         Flag::duration("timeout", "10s", "time limit of the whole examination; replaces --command-timeout"),
     ],
@@ -47,20 +56,32 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     if timeout < TIMEOUT_MIN {
         return Err(Failure::arguments(format!("--timeout must be at least {TIMEOUT_MIN:?}")));
     }
+    let allowed = allowed_gaps(&invocation.flags.list("allow-unchecked"))?;
     let (session, spent) = session_within(invocation, timeout / 2)?;
     let access = visit::Access::new(&session, timeout)?;
     let etcdctl = Etcdctl::new(&invocation.flags, std::env::var_os("ETCDCTL_ENDPOINTS").is_some());
     let collecting = collect::collect(access, timeout.saturating_sub(spent), &session.flags);
     let facts = Progress::during("Examining the cluster", || block_on(collecting))?;
-    let report = checks::diagnose(&facts, &etcdctl);
+    let report = checks::diagnose(&facts::Facts { allowed_gaps: allowed, ..facts }, &etcdctl);
     match session.style.format {
         Format::Json => print(serde_json::to_string(&report).map_err(Failure::error)? + "\n"),
-        _ => print(output::text(&report)),
+        _ => print(output::text(&report, output::Colors::of_stdout())),
     }
     match report.verdict.exit_code() {
         0 => Ok(()),
         code => Err(Failure { code, message: String::new() }),
     }
+}
+
+fn allowed_gaps(names: &[String]) -> Result<Vec<Check>, Failure> {
+    let known = Check::ALL.map(<&str>::from);
+    let parse = |name: &String| match known.iter().position(|it| it == name) {
+        Some(at) => Ok(Check::ALL[at]),
+        None => {
+            Err(Failure::arguments(format!("--allow-unchecked: {name:?} is not one of {}", known.join(", "))))
+        }
+    };
+    names.iter().filter(|name| !name.is_empty()).map(parse).collect()
 }
 
 /// Reads the flags, which may take an SRV lookup, and returns the time that counts against `--timeout`.

@@ -1,17 +1,23 @@
 //! The diagnosis: pure functions from the facts to findings and gaps. docs/internals/doctor.md lists the codes.
 
 mod certificates;
+mod choice;
 mod consistency;
 mod coverage;
+mod disks;
+mod links;
 mod membership;
+mod peer_tls;
 mod permissions;
 mod quorum;
 mod services;
-mod speed;
+mod settings;
+mod splits;
 mod stalls;
 mod storage;
 #[cfg(test)]
 mod tests;
+mod volumes;
 
 use super::cluster::{Cluster, Member, Presence};
 use super::commands::Etcdctl;
@@ -27,10 +33,13 @@ struct Exam<'a> {
     not_applicable: Vec<Check>,
     /// Checks that have not passed, although the finding belongs to another one.
     covered: Vec<Check>,
+    /// Members hold different data, so only the finding about that may advise to give any up.
+    has_open_choice: bool,
 }
 
 pub(super) fn diagnose(facts: &Facts, etcdctl: &Etcdctl) -> Report {
     let cluster = &Cluster::of(facts);
+    let is_split = splits::groups(cluster).len() > 1;
     let mut exam = Exam {
         cluster,
         etcdctl,
@@ -38,17 +47,26 @@ pub(super) fn diagnose(facts: &Facts, etcdctl: &Etcdctl) -> Report {
         gaps: Vec::new(),
         not_applicable: Vec::new(),
         covered: Vec::new(),
+        has_open_choice: is_split || consistency::divergence(cluster).is_some(),
     };
+    splits::check(&mut exam);
     coverage::check(&mut exam);
     services::check_waiting(&mut exam);
     certificates::check(&mut exam);
     if !cluster.members.is_empty() {
+        // Causes come before their symptoms.
+        if !is_split {
+            consistency::check(&mut exam);
+        }
+        settings::check(&mut exam);
+        peer_tls::check(&mut exam);
+        volumes::check(&mut exam);
         quorum::check(&mut exam);
         membership::check(&mut exam);
         storage::check(&mut exam);
-        speed::check(&mut exam);
+        disks::check(&mut exam);
+        links::check(&mut exam);
         stalls::check(&mut exam);
-        consistency::check(&mut exam);
         services::check(&mut exam);
     }
     permissions::annotate(&mut exam);
@@ -69,7 +87,7 @@ pub(super) fn passing_symptoms(facts: &Facts) -> Vec<(&'static str, Vec<String>)
     symptoms
 }
 
-/// Whether a disk may hang, and more rounds can tell.
+/// Whether a disk may hang or be slow, and more rounds can tell.
 pub(super) fn awaits_disk(facts: &Facts) -> bool {
     stalls::is_open(&Cluster::of(facts))
 }
@@ -89,32 +107,17 @@ impl Exam<'_> {
         self.etcdctl.at(&endpoints, command)
     }
 
-    /// Adds the step that replaces `member`, a running one, or else restores the cluster if the others have no quorum.
-    fn with_replacement(&self, finding: Finding, member: &Member) -> Finding {
-        if self.cluster.voter_set().is_sole(types::MemberId(member.id)) {
-            let restore = "etcdutl snapshot restore BACKUP --data-dir NEW_DIR".to_owned();
-            finding.run("No other member has the data. Stop it, and restore a backup", [restore])
-        } else if self.cluster.is_quorum(|other| other.id != member.id && other.is_working()) {
-            let replace = self.command_without(member, &format!("member replace {:x} --force", member.id));
-            finding
-                .run(format!("Stop {}, move its data directory away, and replace it", member.name), [replace])
-        } else {
-            finding.advise(format!(
-                "The others have no quorum without {}. Bring all members up before you replace it, or restart an intact one \
-                 alone with --force-new-cluster",
-                member.name
-            ))
-        }
-    }
-
     /// Adds a cause to the advice for a member that may be unable to connect to its peers.
     fn with_peer_certificates(&self, finding: Finding) -> Finding {
         if self.cluster.has_peer_tls() { finding.advise(certificates::PEER_ADVICE) } else { finding }
     }
 
     fn into_report(self) -> Report {
-        let Self { cluster, mut findings, gaps, mut not_applicable, covered, .. } = self;
+        let Self { cluster, mut findings, mut gaps, mut not_applicable, covered, .. } = self;
         findings.sort_by_key(|finding| finding.severity);
+        for gap in &mut gaps {
+            gap.essential = !gap.checks.iter().all(|check| cluster.facts.allowed_gaps.contains(check));
+        }
         let is_mentioned = |check: &Check| {
             covered.contains(check)
                 || findings.iter().any(|it| it.check == *check)

@@ -1,6 +1,6 @@
 //! The facts, sorted by member. Each response counts for the member that it names, whichever URL it came from.
 
-use super::facts::{Facts, Fault, Read, Visit};
+use super::facts::{Facts, Fault, Host, Read, Visit};
 use super::metrics::Metrics;
 use super::urls;
 use proto::etcdserverpb as pb;
@@ -45,6 +45,7 @@ pub(super) struct Member<'a> {
     pub earlier_vitals: Option<Vitals>,
     /// By the clock of this machine.
     pub uptime_seconds: Option<f64>,
+    pub host: Host,
 }
 
 /// What is known about whether a member runs.
@@ -74,8 +75,7 @@ impl<'a> Cluster<'a> {
         let (visits, earlier) = (own(&facts.visits), own(&facts.earlier));
         let list = newest_list(&visits);
         let listed = list.map_or_else(|| mentioned(&visits), |list| list.members.clone());
-        let mut members: Vec<_> =
-            listed.iter().map(|it| Member::new(it, &visits, &earlier, facts.now)).collect();
+        let mut members: Vec<_> = listed.iter().map(|it| Member::new(it, &visits, &earlier, facts)).collect();
         let witnesses: Vec<_> = members.iter().filter_map(|member| member.metrics).collect();
         for member in members.iter_mut().filter(|member| member.presence != Presence::Examined) {
             let is_silent = member.attempts(facts).any(|visit| visit.fault() == Some(&Fault::Silent));
@@ -111,6 +111,11 @@ impl<'a> Cluster<'a> {
     pub(super) fn voter_set(&self) -> Voters {
         let voters: Voters = self.voters().map(|voter| MemberId(voter.id)).collect();
         voters.abstaining(|id| self.member(id.0).is_some_and(|member| member.state == Some("recovering")))
+    }
+
+    /// The other voters that are not up.
+    pub(super) fn absent_voters_besides(&self, member: &Member) -> Vec<&Member<'a>> {
+        self.voters().filter(|it| it.id != member.id && !it.is_up()).collect()
     }
 
     /// Whether the members that satisfy `test` are a quorum.
@@ -166,7 +171,7 @@ impl<'a> Cluster<'a> {
 }
 
 impl<'a> Member<'a> {
-    fn new(listed: &pb::Member, visits: &[&'a Visit], earlier: &[&'a Visit], now: i64) -> Self {
+    fn new(listed: &pb::Member, visits: &[&'a Visit], earlier: &[&'a Visit], facts: &Facts) -> Self {
         let id = listed.id;
         let client_urls: Vec<_> = listed.client_ur_ls.iter().map(|url| urls::normalize(url, false)).collect();
         let best = |visits: &[&'a Visit]| {
@@ -202,13 +207,37 @@ impl<'a> Member<'a> {
             earlier_vitals: vitals(status_in(earlier), metrics_in(earlier)),
             uptime_seconds: metrics
                 .and_then(|it| it.value("process_start_time_seconds"))
-                .map(|at| now as f64 - at),
+                .map(|at| facts.now as f64 - at),
+            host: metrics
+                .and_then(Host::of_metrics)
+                .or_else(|| facts.hosts.get(&id).cloned())
+                .unwrap_or_default(),
             client_urls,
         }
     }
 
     pub(super) fn url(&self) -> Option<&'a str> {
         self.visit.map(|visit| &*visit.url)
+    }
+
+    /// Its identity in the member list.
+    pub(super) fn entry(&self) -> pb::Member {
+        pb::Member {
+            id: self.id,
+            name: self.name.clone(),
+            peer_ur_ls: self.peer_urls.clone(),
+            ..Default::default()
+        }
+    }
+
+    /// Its `--initial-advertise-peer-urls`, if known.
+    pub(super) fn advertised_peer_urls(&self) -> Vec<String> {
+        self.host.values("peer-url").take(MEMBERS_MAX).map(|url| urls::normalize(url, false)).collect()
+    }
+
+    /// Whether its metrics describe its host, its TLS files and its attempts to dial its peers, as those of oxetcd 0.5.0 do.
+    pub(super) fn reports_host(&self) -> bool {
+        self.metric("oxetcd_setting_info").is_some()
     }
 
     /// The visits to its advertised client URLs.

@@ -2,9 +2,10 @@
 
 use super::checks::{awaits_disk, passing_symptoms};
 use super::cluster::{Cluster, MEMBERS_MAX, Presence};
-use super::facts::{Chain, Facts, Fault, Origin, Relayed, Visit};
+use super::facts::{Chain, Facts, Fault, Host, Origin, Relayed, Visit};
+use super::host::Signature;
 use super::visit::{Access, Caller};
-use super::{hashes, urls};
+use super::{hashes, order, tokens, urls};
 use cli::Flags;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,13 +23,18 @@ pub(super) type Callers = BTreeMap<String, Caller>;
 pub(super) async fn collect(access: Access, timeout: Duration, flags: &Flags) -> Facts {
     let (access, end) = (Arc::new(access), Instant::now() + timeout.saturating_sub(EXIT_MARGIN));
     let (mut facts, callers) = observe(&access, end).await;
-    facts.is_hash_required = flags.bool("hash");
+    // Before any connection to a peer port, which would look like a caller's.
+    facts.hosts = hosts(&access, &Cluster::of(&facts), end.min(Instant::now() + access.step / 2)).await;
     let cluster = Cluster::of(&facts);
-    let (hashes, mut chains, relayed) = tokio::join!(
-        hashes::collect(&cluster, &callers, facts.is_hash_required, end),
+    let (hashes, mut chains, relayed, lacks, tokens, peer_ports) = tokio::join!(
+        hashes::collect(&cluster, &callers, flags.bool("hash"), end),
         server_chains(&access, &cluster, end),
         relayed(&cluster, &callers, access.step, end),
+        timeout_at(end, order::collect(&cluster, &callers, access.step)),
+        timeout_at(end, tokens::collect(&access, &cluster, &callers)),
+        peer_ports(&access, &cluster, end),
     );
+    let (lacks, tokens) = (lacks.unwrap_or_default(), tokens.unwrap_or_default());
     for (flag, origin) in [("cert", Origin::CertFile as fn(String) -> Origin), ("cacert", Origin::CaFile)] {
         // A pipe has been read already, and would block.
         if flags.path(flag).is_file() {
@@ -37,7 +43,7 @@ pub(super) async fn collect(access: Access, timeout: Duration, flags: &Flags) ->
             chains.push(Chain { origin: origin(flags.text(flag)), certificates });
         }
     }
-    Facts { hashes, chains, relayed, ..facts }
+    Facts { hashes, chains, relayed, lacks, tokens, peer_ports, ..facts }
 }
 
 /// Visits all members at least twice, to get rates. Symptoms that an election or a restart also has must outlast
@@ -108,6 +114,45 @@ fn discover(visit: &Visit, expected: &[u64], targets: &mut Targets) {
             targets.push((url, listed.clone()));
         }
     }
+}
+
+/// The hosts of the members whose metrics do not describe them.
+async fn hosts(access: &Arc<Access>, cluster: &Cluster<'_>, end: Instant) -> BTreeMap<u64, Host> {
+    let mut tasks = JoinSet::new();
+    for member in cluster.examined().filter(|member| !member.reports_host()) {
+        let (Some(url), Some(started)) = (member.url(), member.metric("process_start_time_seconds")) else {
+            continue;
+        };
+        let (access, id, name, url) = (access.clone(), member.id, member.name.clone(), url.to_owned());
+        tasks.spawn(timeout_at(end, async move {
+            let signature = Signature { name, command_line: access.command_line(&url, id).await?, started };
+            let (sender, host) = tokio::sync::oneshot::channel();
+            // The exit does not wait for this thread, which a hanging volume may block.
+            std::thread::Builder::new()
+                .spawn(move || drop(sender.send(Host::of_process(&signature))))
+                .ok()?;
+            Some((id, host.await.ok()?))
+        }));
+    }
+    tasks.join_all().await.into_iter().flatten().flatten().collect()
+}
+
+async fn peer_ports(
+    access: &Arc<Access>,
+    cluster: &Cluster<'_>,
+    end: Instant,
+) -> BTreeMap<String, Result<(), Fault>> {
+    let all: BTreeSet<_> = cluster
+        .examined()
+        .flat_map(|it| [it.peer_urls.clone(), it.advertised_peer_urls()].concat())
+        .collect();
+    let is_here = access.config.endpoints.iter().any(|url| urls::is_local(url));
+    let mut tasks = JoinSet::new();
+    for url in all.into_iter().filter(|url| is_here || !urls::is_local(url)).take(2 * TARGETS_MAX) {
+        let access = access.clone();
+        tasks.spawn(timeout_at(end, async move { (url.clone(), access.knock(&url).await) }));
+    }
+    tasks.join_all().await.into_iter().flatten().collect()
 }
 
 /// The certificates at the client and peer URLs that have TLS.

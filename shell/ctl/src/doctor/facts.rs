@@ -19,11 +19,50 @@ pub(super) struct Facts {
     /// The time between the starts of these two rounds.
     pub observed: Duration,
     pub hashes: Hashes,
-    /// `--hash`.
-    pub is_hash_required: bool,
+    pub lacks: Vec<Lack>,
+    pub tokens: Tokens,
+    /// By member ID, for those whose metrics do not tell.
+    pub hosts: BTreeMap<u64, Host>,
+    /// By listed or advertised peer URL: whether it accepts a connection from here.
+    pub peer_ports: BTreeMap<String, Result<(), Fault>>,
+    /// `--allow-unchecked`.
+    pub allowed_gaps: Vec<super::report::Check>,
     pub chains: Vec<Chain>,
     /// By member ID: what an oxetcd member has heard from peers that could not be visited.
     pub relayed: BTreeMap<u64, Relayed>,
+}
+
+/// What is known of a member's process and machine.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Host {
+    /// See [`embed::examined_settings`].
+    pub settings: Vec<(String, String)>,
+    /// Otherwise only the command line is known, and variables may set more.
+    pub has_all_settings: bool,
+    /// Under the database and the WAL.
+    pub free_bytes: [Option<u64>; 2],
+    /// These two are known only for a process on this machine.
+    pub peer_client_certificate: Option<Validity>,
+    pub has_peer_connections: bool,
+}
+
+/// A linearizable read on the member `behind` has lacked `what` the member `ahead` had shown before.
+#[derive(Clone, Debug)]
+pub(super) struct Lack {
+    pub ahead: u64,
+    pub behind: u64,
+    pub what: String,
+}
+
+/// Whether the members accept each other's auth tokens.
+#[derive(Clone, Debug, Default)]
+pub(super) enum Tokens {
+    #[default]
+    Untried,
+    /// Auth is disabled.
+    Unused,
+    /// By member ID: whether it has accepted one and the same token.
+    Tried(BTreeMap<u64, bool>),
 }
 
 /// What a member has told a peer about itself.
@@ -108,6 +147,8 @@ pub(super) struct Chain {
 pub(super) enum Origin {
     ClientUrl(String),
     PeerUrl(String),
+    /// A flag of the member with this name.
+    MemberFile(String, &'static str),
     /// `--cert`.
     CertFile(String),
     /// `--cacert`.
@@ -135,6 +176,11 @@ impl Visit {
     /// The member that responded.
     pub(super) fn member_id(&self) -> Option<u64> {
         self.header().map(|header| header.member_id).or_else(|| self.metrics.as_ref().ok()?.member_id())
+    }
+
+    /// Its member list, if it has given one.
+    pub(super) fn listed(&self) -> &[pb::Member] {
+        self.list.as_ref().map_or(&[], |list| &list.members)
     }
 
     pub(super) fn cluster_id(&self) -> Option<u64> {

@@ -99,6 +99,6 @@ impl Hash {
 
 /// A hash reads the whole database.
 const UNASKED_BYTES_MAX: u64 = 256_000_000;
-const ATTEMPTS_MAX: usize = 4;
+const ATTEMPTS_MAX: usize = 10;
 const PAUSE: Duration = Duration::from_millis(200);
 const UNCONFIRMED: &str = "the hashes differed once, and there was no time to confirm it";

@@ -36,6 +36,23 @@ impl Metrics {
         self.named(name).find(|sample| sample.value == 1.0)?.label(label)
     }
 
+    /// The series of `name` whose `label` has `value`.
+    pub(super) fn labelled(&self, name: &str, label: &str, value: &str) -> Option<f64> {
+        self.named(name).find(|sample| sample.label(label) == Some(value)).map(|sample| sample.value)
+    }
+
+    /// The values of two labels, for each series of `name`.
+    pub(super) fn pairs(&self, name: &str, [first, second]: [&str; 2]) -> Vec<(String, String)> {
+        self.named(name)
+            .filter_map(|it| Some((it.label(first)?.to_owned(), it.label(second)?.to_owned())))
+            .collect()
+    }
+
+    /// The connected peers to which an oxetcd member cannot open a new connection.
+    pub(super) fn undiallable_peers(&self) -> Vec<u64> {
+        self.peers("oxetcd_peer_redial_failing")
+    }
+
     pub(super) fn member_id(&self) -> Option<u64> {
         u64::from_str_radix(self.active("etcd_server_id", "server_id")?, 16).ok()
     }

@@ -5,20 +5,48 @@ use super::report::{Check, Finding, MemberRow, Report, Severity, Verdict};
 use cli::format::size_text;
 use ratatui::text::Span;
 
+/// Whether verdicts are coloured.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Colors {
+    Off,
+    On,
+}
+
+impl Colors {
+    pub(super) fn of_stdout() -> Self {
+        let is_refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
+            || std::env::var_os("TERM").is_some_and(|name| name == "dumb");
+        if std::io::IsTerminal::is_terminal(&std::io::stdout()) && !is_refused { Self::On } else { Self::Off }
+    }
+
+    fn paint(self, verdict: Verdict, text: &str) -> String {
+        let color = match verdict {
+            Verdict::Healthy => 32,
+            Verdict::Incomplete => 36,
+            Verdict::Warning => 33,
+            Verdict::Critical => 31,
+        };
+        if self == Self::On { format!("\x1b[1;{color}m{text}\x1b[0m") } else { text.to_owned() }
+    }
+}
+
 /// Members, findings, gaps and the verdict, as paragraphs.
-pub(super) fn text(report: &Report) -> String {
+pub(super) fn text(report: &Report, colors: Colors) -> String {
     let mut paragraphs = Vec::new();
     if !report.members.is_empty() {
         paragraphs.push(members(&report.members));
     }
-    paragraphs.extend(report.findings.iter().map(finding));
-    let gap = |gap: &super::report::Gap| format!("NOT CHECKED {}: {}\n", names(&gap.checks), gap.reason);
+    paragraphs.extend(report.findings.iter().map(|it| finding(it, colors)));
+    let title = colors.paint(Verdict::Incomplete, "NOT CHECKED");
+    let gap = |gap: &super::report::Gap| format!("{title} {}: {}\n", names(&gap.checks), gap.reason);
     paragraphs.push(report.not_checked.iter().map(gap).collect());
     let list = |title, checks: &[Check]| {
         if checks.is_empty() { String::new() } else { format!("{title}: {}\n", names(checks)) }
     };
     paragraphs.push(
-        list("Passed", &report.passed) + &list("Not applicable", &report.not_applicable) + &verdict(report),
+        list("Passed", &report.passed)
+            + &list("Not applicable", &report.not_applicable)
+            + &verdict(report, colors),
     );
     paragraphs.retain(|paragraph| !paragraph.is_empty());
     paragraphs.join("\n")
@@ -58,17 +86,34 @@ fn members(members: &[MemberRow]) -> String {
         .collect()
 }
 
-fn finding(finding: &Finding) -> String {
-    let severity = if finding.severity == Severity::Critical { "CRITICAL" } else { "WARNING" };
+fn finding(finding: &Finding, colors: Colors) -> String {
+    let severity = match finding.severity {
+        Severity::Critical => colors.paint(Verdict::Critical, "CRITICAL"),
+        Severity::Warning => colors.paint(Verdict::Warning, "WARNING"),
+    };
     let mut text = format!("{severity} {}: {}\n", finding.code, finding.message);
-    for step in &finding.fix {
-        text += &format!("  {}{}\n", step.text, if step.commands.is_empty() { "." } else { ":" });
-        text.extend(step.commands.iter().map(|command| format!("    {command}\n")));
+    let choices: Vec<_> = finding.fix.chunk_by(|a, b| a.keeps == b.keeps).collect();
+    let has_alternatives = choices.iter().filter(|steps| !steps[0].keeps.is_empty()).count() > 1;
+    let mut title = "EITHER";
+    for steps in choices {
+        let is_alternative = has_alternatives && !steps[0].keeps.is_empty();
+        if is_alternative {
+            text += &format!(
+                "  {} keep the data of {}:\n",
+                std::mem::replace(&mut title, "OR"),
+                steps[0].keeps.join(", ")
+            );
+        }
+        let indent = if is_alternative { "    " } else { "  " };
+        for step in steps {
+            text += &format!("{indent}{}{}\n", step.text, if step.commands.is_empty() { "." } else { ":" });
+            text.extend(step.commands.iter().map(|command| format!("{indent}  {command}\n")));
+        }
     }
     text
 }
 
-fn verdict(report: &Report) -> String {
+fn verdict(report: &Report, colors: Colors) -> String {
     let count = |severity| report.findings.iter().filter(|finding| finding.severity == severity).count();
     let (critical, warnings) = (count(Severity::Critical), count(Severity::Warning));
     let warnings = format!("{warnings} warning{}", if warnings == 1 { "" } else { "s" });
@@ -83,7 +128,7 @@ fn verdict(report: &Report) -> String {
         Verdict::Warning => warnings,
         Verdict::Critical => format!("{critical} critical, {warnings}"),
     };
-    format!("Result: {result}\n")
+    format!("Result: {}\n", colors.paint(report.verdict, &result))
 }
 
 fn names(checks: &[Check]) -> String {

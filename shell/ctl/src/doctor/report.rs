@@ -22,7 +22,7 @@ pub(super) struct Report {
 #[serde(rename_all = "snake_case")]
 pub(super) enum Verdict {
     Healthy,
-    /// Nothing was found, but an essential check could not be made. Or there are warnings, and the quorum is unknown.
+    /// Nothing was found, but a check could not be made. Or there are warnings, and the quorum is unknown.
     Incomplete,
     Warning,
     Critical,
@@ -58,6 +58,8 @@ pub(super) enum Check {
     State,
     Backup,
     Standby,
+    Volumes,
+    Settings,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -88,6 +90,42 @@ pub(super) struct Finding {
 pub(super) struct Step {
     pub text: String,
     pub commands: Vec<String>,
+    /// The members whose data it keeps. Steps with the same ones are one choice, and the operator takes at most one choice.
+    pub keeps: Vec<String>,
+    /// What the operator does beyond running the commands, and to which members: names, or else URLs.
+    pub action: Option<Action>,
+    pub members: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Action {
+    Start,
+    Stop,
+    Restart,
+    /// Stop them, and run the commands on the host of each.
+    OnHost,
+    RepairNetwork,
+    /// Run the commands only to do without the member.
+    Retire,
+    /// Start it with the flag, and restart it without.
+    ForceNewCluster,
+    RemoveForceFlag,
+    /// Run the commands, and start it with the settings that they print.
+    Join,
+    /// The whole recovery from a lost quorum, with one of them as the survivor.
+    ContinueFromOne,
+}
+
+impl Step {
+    pub(super) fn new(text: impl AsRef<str>, commands: impl IntoIterator<Item = String>) -> Self {
+        let commands = commands.into_iter().map(safe).collect();
+        Self { text: safe(text), commands, keeps: Vec::new(), action: None, members: Vec::new() }
+    }
+
+    pub(super) fn on(self, action: Action, members: &[String]) -> Self {
+        Self { action: Some(action), members: members.iter().map(safe).collect(), ..self }
+    }
 }
 
 /// Checks that could not be made, or not on all members.
@@ -95,7 +133,7 @@ pub(super) struct Step {
 pub(super) struct Gap {
     pub checks: Vec<Check>,
     pub reason: String,
-    /// Whether it rules out the verdict `healthy`.
+    /// Whether it rules out the verdict `healthy`, as it does unless `--allow-unchecked` names its checks.
     pub essential: bool,
 }
 
@@ -112,7 +150,7 @@ impl Verdict {
 }
 
 impl Check {
-    pub(super) const ALL: [Self; 13] = [
+    pub(super) const ALL: [Self; 15] = [
         Self::Quorum,
         Self::Members,
         Self::Alarms,
@@ -126,6 +164,8 @@ impl Check {
         Self::State,
         Self::Backup,
         Self::Standby,
+        Self::Volumes,
+        Self::Settings,
     ];
 }
 
@@ -145,6 +185,8 @@ impl From<Check> for &'static str {
             Check::State => "state",
             Check::Backup => "backup",
             Check::Standby => "standby",
+            Check::Volumes => "volumes",
+            Check::Settings => "settings",
         }
     }
 }
@@ -178,8 +220,25 @@ impl Finding {
     }
 
     /// Adds a step.
-    pub(super) fn run(mut self, text: impl AsRef<str>, commands: impl IntoIterator<Item = String>) -> Self {
-        self.fix.push(Step { text: safe(text), commands: commands.into_iter().map(safe).collect() });
+    pub(super) fn run(self, text: impl AsRef<str>, commands: impl IntoIterator<Item = String>) -> Self {
+        self.step(Step::new(text, commands))
+    }
+
+    /// Adds a step that the operator takes on the hosts of `members`.
+    pub(super) fn act(self, text: impl AsRef<str>, action: Action, members: &[&Member]) -> Self {
+        let names: Vec<_> = members.iter().map(|member| member.name.clone()).collect();
+        self.step(Step::new(text, []).on(action, &names))
+    }
+
+    pub(super) fn step(mut self, step: Step) -> Self {
+        self.fix.push(step);
+        self
+    }
+
+    /// Adds the steps that keep the data of the members `keeps`, and give up that of others.
+    pub(super) fn choice(mut self, keeps: &[String], steps: impl IntoIterator<Item = Step>) -> Self {
+        self.fix
+            .extend(steps.into_iter().map(|step| Step { keeps: keeps.iter().map(safe).collect(), ..step }));
         self
     }
 
@@ -190,12 +249,8 @@ impl Finding {
 }
 
 impl Gap {
-    pub(super) fn essential(checks: &[Check], reason: impl AsRef<str>) -> Self {
+    pub(super) fn new(checks: &[Check], reason: impl AsRef<str>) -> Self {
         Self { checks: checks.to_vec(), reason: safe(reason), essential: true }
-    }
-
-    pub(super) fn minor(checks: &[Check], reason: impl AsRef<str>) -> Self {
-        Self { essential: false, ..Self::essential(checks, reason) }
     }
 }
 

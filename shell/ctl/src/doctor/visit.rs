@@ -91,6 +91,27 @@ impl Access {
         timeout(self.step, shaking).await.map_err(|_| Fault::Silent)?.map_err(failed)
     }
 
+    /// Opens a connection to `url` and closes it, without a TLS handshake.
+    pub(super) async fn knock(&self, url: &str) -> Result<(), Fault> {
+        let plain = url.replacen("https:", "http:", 1).replacen("unixs:", "unix:", 1);
+        let connecting = async {
+            let route = Endpoint::parse(&plain)
+                .map_err(std::io::Error::other)?
+                .http_route(false, Proxies::from_env())
+                .await?;
+            route.connect(SocketOptions::default(), &tls::Handshaker(None)).await.map(drop)
+        };
+        timeout(self.step / 2, connecting).await.map_err(|_| Fault::Silent)?.map_err(failed)
+    }
+
+    /// The command line of member `id`. A proxy may send the request to another one.
+    pub(super) async fn command_line(&self, url: &str, id: u64) -> Option<Vec<String>> {
+        let mut variables: serde_json::Value =
+            serde_json::from_str(&self.page(url, "/debug/vars").await.ok()?.1).ok()?;
+        let is_own = variables["raft.status"]["id"] == format!("{id:x}");
+        serde_json::from_value(variables.get_mut("cmdline")?.take()).ok().filter(|_| is_own)
+    }
+
     async fn try_visit(&self, url: &str, listed: &[u64]) -> Result<(Visit, Caller), Fault> {
         let anonymous = self.client(url, None)?;
         let (metrics, status) = self.first_contact(url, &anonymous).await?;
@@ -210,14 +231,25 @@ impl Access {
                     Reading { quorum_delay: Some(took.saturating_sub(took_locally)), ..untimed(Read::Served) }
                 }
                 Ok(Err(error)) if error.is_access_denied() => {
-                    Reading { is_denied: true, ..untimed(self.read_by_health_check(visit).await) }
+                    Reading { is_denied: true, ..self.timed_health_check(visit).await }
                 }
                 Ok(Err(error)) if is_rejected_by_role(&error) => untimed(Read::Unknown),
                 Ok(Err(_)) | Err(_) => untimed(Read::Failed),
             }
         } else {
-            untimed(self.read_by_health_check(visit).await)
+            self.timed_health_check(visit).await
         }
+    }
+
+    /// `/version` costs the same handshake, and needs no other member.
+    async fn timed_health_check(&self, visit: &Visit) -> Reading {
+        let start = Instant::now();
+        let ((read, took), took_locally) =
+            tokio::join!(async { (self.read_by_health_check(visit).await, start.elapsed()) }, async {
+                self.page(&visit.url, "/version").await.ok().map(|_| start.elapsed())
+            },);
+        let quorum_delay = took_locally.filter(|_| read == Read::Served).map(|it| took.saturating_sub(it));
+        Reading { read, quorum_delay, is_denied: false }
     }
 
     async fn read_by_health_check(&self, visit: &Visit) -> Read {
@@ -282,13 +314,21 @@ impl Access {
         endpoint.http_route(self.config.has_tls_by_default, Proxies::from_env()).await
     }
 
-    fn client(&self, url: &str, credentials: Option<client::Credentials>) -> Result<Client, Fault> {
+    pub(super) fn client(
+        &self,
+        url: &str,
+        credentials: Option<client::Credentials>,
+    ) -> Result<Client, Fault> {
         let config = Config { endpoints: vec![url.to_owned()], credentials, ..self.config.clone() };
         Client::new(config).inspect(|client| client.on_connect_failure(|_, _| {})).map_err(failed)
     }
 }
 
 impl Caller {
+    pub(super) fn has_credentials(&self) -> bool {
+        self.authenticated.is_ok()
+    }
+
     /// Makes an RPC without credentials, and with them if that is denied. Each attempt has the timeout `limit`.
     pub(super) async fn call<T, F>(&self, limit: Duration, rpc: impl Fn(Client) -> F) -> Result<T, Fault>
     where
@@ -304,7 +344,10 @@ impl Caller {
     }
 }
 
-async fn within<T>(limit: Duration, rpc: impl Future<Output = client::Result<T>>) -> Result<T, Fault> {
+pub(super) async fn within<T>(
+    limit: Duration,
+    rpc: impl Future<Output = client::Result<T>>,
+) -> Result<T, Fault> {
     match timeout(limit, rpc).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(error)) if error.is_access_denied() => Err(Fault::Denied(error.to_string())),

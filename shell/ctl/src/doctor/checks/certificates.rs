@@ -1,5 +1,6 @@
 //! Certificates that have expired, or will soon.
 
+use super::super::cluster::Member;
 use super::super::facts::{Chain, Facts, Origin};
 use super::super::report::{Check, Finding, Gap, Severity};
 use super::Exam;
@@ -16,6 +17,9 @@ pub(super) fn check(exam: &mut Exam) {
     for chain in &facts.chains {
         match &chain.certificates {
             Ok(_) => exam.findings.extend(first_expiry(chain, facts)),
+            Err(_) if exam.cluster.examined().any(|it| it.reports_host() && is_at(it, &chain.origin)) => {}
+            // It has responded at another URL, with the same certificate.
+            Err(_) if exam.cluster.examined().any(|it| is_spare_url(it, &chain.origin)) => {}
             Err(fault) => unread.push(format!("{} ({fault})", place(&chain.origin))),
         }
     }
@@ -23,24 +27,54 @@ pub(super) fn check(exam: &mut Exam) {
         return;
     }
     if !unread.is_empty() {
-        exam.gaps.push(Gap::minor(&[Check::Certificates], unread.join(", ")));
+        exam.gaps.push(Gap::new(&[Check::Certificates], unread.join(", ")));
     }
     if !exam.cluster.is_listed {
-        exam.gaps.push(Gap::minor(&[Check::Certificates], "the peer URLs are unknown"));
+        exam.gaps.push(Gap::new(&[Check::Certificates], "the peer URLs are unknown"));
     }
-    // A member presents it only to the peers that it dials, and no metric has its expiry.
-    if exam.cluster.has_peer_tls() {
-        let reason = "a --peer-client-cert-file, if the members have one, cannot be read from here. On each host, run \
-                      openssl x509 -noout -enddate -in FILE";
-        exam.gaps.push(Gap::minor(&[Check::Certificates], reason));
+    for member in exam.cluster.examined() {
+        exam.findings.extend(unseen_expiries(member, facts));
     }
+}
+
+fn is_at(member: &Member, origin: &Origin) -> bool {
+    matches!(origin, Origin::PeerUrl(url) if member.peer_urls.contains(url))
+}
+
+fn is_spare_url(member: &Member, origin: &Origin) -> bool {
+    let Origin::ClientUrl(url) = origin else { return false };
+    member.client_urls.contains(url)
+        && member.url().is_some_and(|used| used != url && super::super::urls::has_tls(used))
+}
+
+/// For the certificates that no handshake from here has shown.
+fn unseen_expiries(member: &Member, facts: &Facts) -> Vec<Finding> {
+    let reported = |name| {
+        let time = |metric| Some(member.metrics?.labelled(metric, "use", name)? as i64);
+        let mut it = Validity::default();
+        (it.not_before, it.not_after) =
+            (time("oxetcd_tls_not_before_seconds")?, time("oxetcd_tls_not_after_seconds")?);
+        Some(it)
+    };
+    let is_unread =
+        facts.chains.iter().any(|chain| is_at(member, &chain.origin) && chain.certificates.is_err());
+    let as_client =
+        reported("peer_client").filter(|_| member.host.has("has-peer-client-certificate", "true"));
+    let files = [
+        ("--peer-cert-file", reported("peer").filter(|_| is_unread)),
+        ("--peer-client-cert-file", as_client.or_else(|| member.host.peer_client_certificate.clone())),
+    ];
+    let check = |(flag, it): (_, Option<Validity>)| {
+        expiry(&it?, &Origin::MemberFile(member.name.clone(), flag), facts.now)
+    };
+    files.into_iter().filter_map(check).collect()
 }
 
 /// Whether there is a finding that a certificate of the handshake with the client URL `url` is not valid now.
 pub(super) fn is_invalid_at(facts: &Facts, url: &str) -> bool {
     let is_involved = |chain: &&Chain| match &chain.origin {
         Origin::ClientUrl(own) => own == url,
-        Origin::PeerUrl(_) => false,
+        Origin::PeerUrl(_) | Origin::MemberFile(..) => false,
         Origin::CertFile(_) | Origin::CaFile(_) => true,
     };
     let mut findings = facts.chains.iter().filter(is_involved).filter_map(|chain| first_expiry(chain, facts));
@@ -70,7 +104,8 @@ fn is_in_use(certificate: &Validity, own: &Chain, all: &[Chain]) -> bool {
 
 fn expiry(certificate: &Validity, origin: &Origin, now: i64) -> Option<Finding> {
     let Validity { subject, issuer, not_before, not_after, .. } = certificate;
-    let what = format!("the certificate \"{subject}\" of {}", place(origin));
+    let name = if subject.is_empty() { String::new() } else { format!(" \"{subject}\"") };
+    let what = format!("the certificate{name} of {}", place(origin));
     let left = not_after.saturating_sub(now);
     // Short-lived certificates are renewed automatically, usually with a third of their lifetime left.
     let notice = NOTICE_SECONDS.min(not_after.saturating_sub(*not_before) / 5);
@@ -100,6 +135,7 @@ fn expiry(certificate: &Validity, origin: &Origin, now: i64) -> Option<Finding> 
         Origin::PeerUrl(_) => {
             "Renew it, and overwrite that member's --peer-cert-file and --peer-key-file. No restart is needed"
         }
+        Origin::MemberFile(..) => "Renew it, and overwrite that file and its key. No restart is needed",
         Origin::CertFile(_) => "Renew it, here and on the clients that share it",
         Origin::CaFile(_) => "Renew the CA, and distribute it to all members and clients. Go etcd must be restarted to load it",
     }))
@@ -109,6 +145,7 @@ fn place(origin: &Origin) -> String {
     match origin {
         Origin::ClientUrl(url) => format!("the client URL {url}"),
         Origin::PeerUrl(url) => format!("the peer URL {url}"),
+        Origin::MemberFile(name, flag) => format!("{name}'s {flag}"),
         Origin::CertFile(path) => format!("--cert {path}"),
         Origin::CaFile(path) => format!("--cacert {path}"),
     }

@@ -3,18 +3,21 @@
 use super::super::cluster::{Cluster, Member, Presence};
 use super::super::facts::{Fault, Hash, Hashes};
 use super::super::report::{Check, Finding, Gap};
+use super::choice::{self, Holder, Side};
 use super::{Exam, names};
 use cli::format::size_text;
 use std::collections::BTreeMap;
 
 /// Members that should hold the same data, and do not.
 pub(super) struct Divergence<'a> {
-    /// Whether a quorum agrees, which makes the first side the right one.
-    pub is_decided: bool,
-    /// The members that agree with each other, the largest group first.
+    /// Groups within which no difference is known.
     sides: Vec<Vec<&'a Member<'a>>>,
+    difference: Difference,
+}
+
+struct Difference {
     evidence: String,
-    /// The evidence was not confirmed by a second request.
+    /// It was not confirmed by a second request.
     may_pass: bool,
 }
 
@@ -24,6 +27,7 @@ pub(super) fn check(exam: &mut Exam) {
         exam.not_applicable.push(Check::Hashes);
         return;
     }
+    let hashes = hashes(cluster);
     let mut reasons = match &cluster.facts.hashes {
         Hashes::NotAsked => {
             let reason = cluster.examined().find_map(missing_login);
@@ -35,22 +39,35 @@ pub(super) fn check(exam: &mut Exam) {
         )],
         Hashes::Asked(responses) => uncompared(exam, responses),
     };
-    if differing_hashes(cluster).is_some() && is_empty(cluster) {
+    if is_empty(cluster) && hashes.iter().any(|(_, a)| hashes.iter().any(|(_, b)| a.contradicts(b))) {
         reasons
             .push("the hashes differ, but no member has a key; a compaction may be in progress".to_owned());
     }
     exam.findings.extend(divergence(cluster).map(|it| data_differs(exam, &it)));
-    let gap = if cluster.facts.is_hash_required { Gap::essential } else { Gap::minor };
-    exam.gaps.extend(reasons.into_iter().map(|reason: String| gap(&[Check::Hashes], reason)));
+    exam.gaps.extend(reasons.into_iter().map(|reason: String| Gap::new(&[Check::Hashes], reason)));
     let learners: Vec<_> = cluster.examined().filter(|member| member.is_learner).collect();
     if !learners.is_empty() {
         exam.gaps
-            .push(Gap::minor(&[Check::Hashes], format!("on {}: a learner gives no hash", names(&learners))));
+            .push(Gap::new(&[Check::Hashes], format!("on {}: a learner gives no hash", names(&learners))));
     }
 }
 
 pub(super) fn divergence<'a>(cluster: &'a Cluster<'a>) -> Option<Divergence<'a>> {
-    differing_hashes(cluster).filter(|_| !is_empty(cluster)).or_else(|| differing_revisions(cluster))
+    let (mut sides, mut first) = (Vec::<Vec<&Member>>::new(), None);
+    for member in cluster.examined() {
+        let Some(found) = cluster.examined().find_map(|other| difference(cluster, member, other)) else {
+            continue;
+        };
+        first.get_or_insert(found);
+        match sides
+            .iter_mut()
+            .find(|side| side.iter().all(|other| difference(cluster, member, other).is_none()))
+        {
+            Some(side) => side.push(member),
+            None => sides.push(vec![member]),
+        }
+    }
+    Some(Divergence { sides, difference: first? })
 }
 
 /// Whether every voter has given the same hash.
@@ -72,77 +89,78 @@ fn is_empty(cluster: &Cluster) -> bool {
     cluster.examined().all(|member| member.metric("etcd_debugging_mvcc_keys_total") == Some(0.0))
 }
 
-fn differing_hashes<'a>(cluster: &'a Cluster<'a>) -> Option<Divergence<'a>> {
-    let hashes = hashes(cluster);
-    let (_, first) = hashes.iter().find(|(_, a)| hashes.iter().any(|(_, b)| a.contradicts(b)))?;
-    let comparable = hashes.iter().filter(|(_, hash)| hash.is_comparable(first));
-    let evidence = format!("their hashes of revision {} differ", first.revision);
-    Some(split(cluster, evidence, comparable.map(|(member, hash)| (*member, i64::from(hash.value)))))
+/// What shows that two members hold different data.
+fn difference(cluster: &Cluster, a: &Member, b: &Member) -> Option<Difference> {
+    let proven = differing_hashes(cluster, a, b).or_else(|| missed_change(cluster, a, b));
+    let may_pass = proven.is_none();
+    let evidence = proven.or_else(|| differing_revisions(a, b)).or_else(|| differing_auth(a, b))?;
+    Some(Difference { evidence, may_pass })
+}
+
+fn differing_hashes(cluster: &Cluster, a: &Member, b: &Member) -> Option<String> {
+    let Hashes::Asked(responses) = &cluster.facts.hashes else { return None };
+    let (a, b) = (responses.get(&a.id)?.as_ref().ok()?, responses.get(&b.id)?.as_ref().ok()?);
+    (a.contradicts(b) && !is_empty(cluster))
+        .then(|| format!("their hashes of revision {} differ", a.revision))
+}
+
+fn missed_change(cluster: &Cluster, a: &Member, b: &Member) -> Option<String> {
+    let lack = cluster
+        .facts
+        .lacks
+        .iter()
+        .find(|it| [(a.id, b.id), (b.id, a.id)].contains(&(it.ahead, it.behind)))?;
+    Some(format!("a linearizable read on {} lacks {}", cluster.member(lack.behind)?.name, lack.what))
 }
 
 /// The same entries must lead to the same revision. A status is not atomic, so only members that stood still count.
-fn differing_revisions<'a>(cluster: &'a Cluster<'a>) -> Option<Divergence<'a>> {
+fn differing_revisions(a: &Member, b: &Member) -> Option<String> {
     let idle = |member: &Member| {
         let (now, then) = (member.vitals.as_ref()?, member.earlier_vitals.as_ref()?);
         let position = (now.applied_index, now.revision);
         (member.is_working() && position == (then.applied_index, then.revision)).then_some(position)
     };
-    let positions: Vec<_> = cluster.examined().filter_map(|member| Some((member, idle(member)?))).collect();
-    let (_, (index, _)) =
-        positions.iter().find(|(_, a)| positions.iter().any(|(_, b)| a.0 == b.0 && a.1 != b.1))?;
-    let revisions = positions.iter().filter(|(_, it)| it.0 == *index).map(|(member, it)| (*member, it.1));
-    let evidence = format!("their revisions after entry {index} differ");
-    Some(Divergence { may_pass: true, ..split(cluster, evidence, revisions) })
+    let (a, b) = (idle(a)?, idle(b)?);
+    (a.0 == b.0 && a.1 != b.1).then(|| format!("their revisions after entry {} differ", a.0))
 }
 
-/// Groups members by `values` that should be equal.
-fn split<'a>(
-    cluster: &Cluster,
-    evidence: String,
-    values: impl Iterator<Item = (&'a Member<'a>, i64)>,
-) -> Divergence<'a> {
-    let mut sides = BTreeMap::<i64, Vec<&Member>>::new();
-    values.for_each(|(member, value)| sides.entry(value).or_default().push(member));
-    let mut sides: Vec<_> = sides.into_values().collect();
-    let is_quorum =
-        |side: &[&Member]| cluster.is_quorum(|voter| side.iter().any(|member| member.id == voter.id));
-    sides.sort_by_key(|side| std::cmp::Reverse((is_quorum(side), side.len())));
-    let is_decided = is_quorum(&sides[0]);
-    Divergence { is_decided, sides, evidence, may_pass: false }
+/// A hash does not cover users and roles.
+fn differing_auth(a: &Member, b: &Member) -> Option<String> {
+    const REVISION: &str = "etcd_debugging_auth_revision";
+    let settled = |member: &Member, other: &Member| {
+        let has_caught_up =
+            member.vitals.as_ref()?.applied_index >= other.earlier_vitals.as_ref()?.commit_index;
+        let revision =
+            member.earlier_metrics?.value(REVISION).filter(|it| Some(*it) == member.metric(REVISION))?;
+        (has_caught_up && member.is_working()).then_some(revision as u64)
+    };
+    (settled(a, b)? != settled(b, a)?).then(|| "the revisions of their users and roles differ".to_owned())
 }
 
-fn data_differs(exam: &Exam, divergence: &Divergence) -> Finding {
-    let Divergence { is_decided, sides, evidence, may_pass } = divergence;
+fn data_differs(exam: &Exam, Divergence { sides, difference }: &Divergence) -> Finding {
     let parts: Vec<_> = sides.iter().map(|side| names(side)).collect();
-    let message = format!("members hold different data, as {evidence}: {}", parts.join(" against "));
-    let finding =
-        Finding { may_pass: *may_pass, ..Finding::critical(Check::Hashes, "data-differs", message) };
-    if !is_decided {
-        return with_choice_of_side(exam, finding.about(&sides.concat()), sides);
-    }
-    let outvoted = sides[1..].concat();
-    outvoted.iter().fold(finding.about(&outvoted), |finding, member| exam.with_replacement(finding, member))
-}
-
-/// The steps if no quorum agrees. A voter that was not examined may still complete one.
-fn with_choice_of_side(exam: &Exam, mut finding: Finding, sides: &[Vec<&Member>]) -> Finding {
+    let message =
+        format!("members hold different data, as {}: {}", difference.evidence, parts.join(" against "));
+    let mut finding = Finding {
+        may_pass: difference.may_pass,
+        ..Finding::critical(Check::Hashes, "data-differs", message)
+    };
     let is_missing = |member: &&Member| ![Presence::Examined, Presence::Unstarted].contains(&member.presence);
     let missing: Vec<_> = exam.cluster.voters().filter(is_missing).collect();
-    let mut text = "No quorum agrees. Save the data of each side";
     if !missing.is_empty() {
-        let remedy = if missing.iter().all(|member| member.is_up()) { "Add to --endpoints" } else { "Start" };
+        let remedy = if missing.iter().all(|member| member.is_up()) {
+            "Add to --endpoints"
+        } else {
+            "Copy the data directories. Start"
+        };
         finding = finding.advise(format!(
-            "{remedy} {}, and run doctor again: that can show which side is right",
+            "{remedy} {}, and run doctor again, to see all the data before you choose",
             names(&missing)
         ));
-        text = "Only if that is impossible, or still no quorum agrees, save the data of each side";
     }
-    let save = |member: &&Member| {
-        Some(exam.etcdctl.at(&[member.url()?], &format!("snapshot save {:x}.db", member.id)))
-    };
-    finding
-        .run(text, sides.iter().filter_map(|side| side.iter().find_map(save)))
-        .advise("Then stop all members, start the one to keep with --force-new-cluster, and add the others again, empty")
+    let holders: Vec<Side> =
+        sides.iter().map(|side| side.iter().copied().map(Holder::of_member).collect()).collect();
+    choice::between(exam, finding.about(&sides.concat()), &holders)
 }
 
 /// The reason, if `member` was not asked for a hash because it denied its status.

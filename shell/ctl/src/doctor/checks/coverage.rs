@@ -2,26 +2,33 @@
 
 use super::super::cluster::{Member, Presence};
 use super::super::facts::{Fault, Visit};
-use super::super::report::{Check, Finding, Gap};
+use super::super::report::{Action, Check, Finding, Gap, Step};
 use super::super::urls;
-use super::{Exam, certificates, names, why_unreached};
-use std::collections::BTreeMap;
+use super::{Exam, certificates, choice, names, why_unreached};
 
 /// The checks that need a member's `/metrics`.
-const FROM_METRICS: [Check; 6] =
-    [Check::Compaction, Check::Disks, Check::Links, Check::State, Check::Backup, Check::Standby];
+const FROM_METRICS: [Check; 8] = [
+    Check::Compaction,
+    Check::Disks,
+    Check::Links,
+    Check::State,
+    Check::Backup,
+    Check::Standby,
+    Check::Volumes,
+    Check::Settings,
+];
 
 pub(super) fn check(exam: &mut Exam) {
     let given: Vec<_> = exam.cluster.facts.visits.iter().filter(|visit| visit.is_given).collect();
     if exam.cluster.members.is_empty() {
-        exam.gaps.push(Gap::essential(&Check::ALL, "no member has responded"));
+        exam.gaps.push(Gap::new(&Check::ALL, "no member has responded"));
     } else {
         member_list(exam, &given);
         unexamined_members(exam);
         missing_metrics(exam);
+        unseen_hosts(exam);
     }
-    other_clusters(exam, &given);
-    given.iter().for_each(|visit| failed_endpoint(exam, visit));
+    given.iter().for_each(|visit| failed_endpoint(exam, visit, &given));
 }
 
 fn member_list(exam: &mut Exam, given: &[&Visit]) {
@@ -40,7 +47,7 @@ fn member_list(exam: &mut Exam, given: &[&Visit]) {
     // One member of a quorum knows the alarms of all. The certificates have a gap of their own.
     let checks: Vec<_> =
         Check::ALL.into_iter().filter(|it| ![Check::Alarms, Check::Certificates].contains(it)).collect();
-    exam.gaps.push(Gap::essential(
+    exam.gaps.push(Gap::new(
         &checks,
         format!("the member list is unknown, so members may be missing from this report: {cause}"),
     ));
@@ -68,7 +75,7 @@ fn unexamined_members(exam: &mut Exam) {
             _ => format!("on {}: no response", names(&members)),
         };
         checks.sort_by_key(|check| *check as u8);
-        exam.gaps.push(Gap::essential(&checks, reason));
+        exam.gaps.push(Gap::new(&checks, reason));
     }
 }
 
@@ -91,34 +98,33 @@ fn missing_metrics(exam: &mut Exam) {
         "no metrics of {} ({cause}). Add the URLs that serve /metrics to --endpoints",
         names(&lacking)
     );
-    exam.gaps.push(Gap::essential(&checks, reason));
+    exam.gaps.push(Gap::new(&checks, reason));
 }
 
-fn other_clusters(exam: &mut Exam, given: &[&Visit]) {
-    let mut clusters = BTreeMap::<u64, Vec<&str>>::new();
-    for visit in given {
-        if let Some(id) = visit.cluster_id() {
-            clusters.entry(id).or_default().push(&visit.url);
-        }
+fn unseen_hosts(exam: &mut Exam) {
+    let with_metrics = || exam.cluster.examined().filter(|member| member.metrics.is_some());
+    let unseen: Vec<_> = with_metrics().filter(|member| !member.host.has_all_settings).collect();
+    let unmeasured: Vec<_> =
+        with_metrics().filter(|it| it.host.has_all_settings && it.host.free_bytes.contains(&None)).collect();
+    if !unseen.is_empty() {
+        let reason = format!(
+            "on {}: Go etcd and oxetcd before 0.5.0 show their free disk space and their environment only to root on their own host. \
+             If you monitor those otherwise, add --allow-unchecked=volumes,settings",
+            names(&unseen)
+        );
+        exam.gaps.push(Gap::new(&[Check::Volumes, Check::Settings], reason));
     }
-    if clusters.len() < 2 {
-        return;
+    if !unmeasured.is_empty() {
+        let reason = format!(
+            "on {}: the database or the WAL is not at its path, or its volume reports an error",
+            names(&unmeasured)
+        );
+        exam.gaps.push(Gap::new(&[Check::Volumes], reason));
     }
-    let parts: Vec<_> = clusters.iter().map(|(id, urls)| format!("{id:x} at {}", urls.join(", "))).collect();
-    let message = format!(
-        "the endpoints belong to {} clusters, so clients that use them all see different data: {}. This report is about {:x}",
-        clusters.len(),
-        parts.join("; "),
-        exam.cluster.id.unwrap_or(0)
-    );
-    let commands = clusters.values().map(|urls| exam.etcdctl.at(urls, "doctor"));
-    let finding = Finding::critical(Check::Members, "several-clusters", message)
-        .run("Give clients the endpoints of one cluster only. To examine each", commands);
-    exam.findings.push(finding);
 }
 
 /// An endpoint of a member that is down is covered by the finding about that member.
-fn failed_endpoint(exam: &mut Exam, visit: &Visit) {
+fn failed_endpoint(exam: &mut Exam, visit: &Visit, given: &[&Visit]) {
     let Some(fault) = visit.fault() else { return };
     let is_covered = |member: &Member| {
         member.client_urls.contains(&visit.url)
@@ -132,6 +138,7 @@ fn failed_endpoint(exam: &mut Exam, visit: &Visit) {
     if has_expired && certificates::is_invalid_at(exam.cluster.facts, &visit.url) {
         return;
     }
+    let is_closed = cause.contains("refused") || cause.contains("dial ") || cause.contains("DNS");
     let advice = match fault {
         Fault::Silent => {
             "It accepts connections, so it is frozen or starting. A member does not respond until it has reached a quorum: start the \
@@ -146,19 +153,29 @@ fn failed_endpoint(exam: &mut Exam, visit: &Visit) {
         _ if cause.contains("certificate") => {
             "Give a client certificate that the server accepts, with --cert and --key"
         }
-        _ if cause.contains("refused") || cause.contains("dial ") || cause.contains("DNS") => {
-            "Start the member there, or correct --endpoints"
-        }
+        _ if is_closed => "Start the member there, or correct --endpoints",
         _ if urls::has_tls(&visit.url) => "Check that this is a client URL with TLS; otherwise use http://",
         _ => "Check that this is a client URL. If it has TLS, use https:// and --cacert",
     };
     let finding = Finding::warning(Check::Members, "endpoint-unreachable", format!("{}: {cause}", visit.url));
-    let mut finding = finding.advise(advice).if_it_lasts();
+    let step = Step::new(advice, []);
+    let step = if is_closed { step.on(Action::Start, std::slice::from_ref(&visit.url)) } else { step };
+    let mut finding = finding.step(step).if_it_lasts();
+    if exam.cluster.is_listed && exam.cluster.members.iter().all(|it| !it.client_urls.contains(&visit.url)) {
+        finding = finding.advise("No member advertises this URL. If a former member is there, its data may have writes that the cluster lacks");
+    }
     // Without the member list, only the client URL suggests that the peers use TLS.
     if *fault == Fault::Silent
         && (exam.cluster.has_peer_tls() || (!exam.cluster.is_listed && urls::has_tls(&visit.url)))
     {
         finding = finding.advise(certificates::PEER_ADVICE);
+    }
+    // A survivor that was restarted looks like this.
+    let is_last_silent =
+        given.iter().rfind(|it| it.fault() == Some(&Fault::Silent)).is_some_and(|it| it.url == visit.url);
+    if exam.cluster.members.is_empty() && is_last_silent {
+        finding =
+            choice::of_unseen_survivor(finding, &given.iter().map(|it| it.url.clone()).collect::<Vec<_>>());
     }
     exam.findings.push(finding);
 }

@@ -1,16 +1,13 @@
-//! Slow disks, and slow or broken links between members. One slow fsync or probe is normal, so the rules use medians.
+//! Slow or broken links between members. One slow probe is normal, so the rules use medians.
 
 use super::super::cluster::Member;
 use super::super::metrics::Histogram;
-use super::super::report::{Check, Finding, Gap};
+use super::super::report::{Action, Check, Finding, Gap};
 use super::{Exam, names};
 use std::time::Duration;
 
 pub(super) fn check(exam: &mut Exam) {
     let cluster = exam.cluster;
-    for member in cluster.examined() {
-        exam.findings.extend(slow_disk(exam, member));
-    }
     if cluster.members.len() == 1 {
         exam.not_applicable.push(Check::Links);
     }
@@ -18,7 +15,7 @@ pub(super) fn check(exam: &mut Exam) {
     let (held_back, running): (Vec<_>, Vec<_>) =
         cluster.members.iter().filter(|it| it.is_up()).partition(|it| it.is_held_back());
     if !held_back.is_empty() {
-        exam.gaps.push(Gap::minor(&[Check::Links], format!("on {}: not serving", names(&held_back))));
+        exam.gaps.push(Gap::new(&[Check::Links], format!("on {}: not serving", names(&held_back))));
     }
     let (mut broken, mut slow, mut is_unmeasured) = (Vec::new(), Vec::new(), false);
     for (at, a) in running.iter().enumerate() {
@@ -38,7 +35,7 @@ pub(super) fn check(exam: &mut Exam) {
         exam.findings.extend(slow_reads(exam));
     }
     if is_unmeasured {
-        exam.gaps.push(Gap::minor(
+        exam.gaps.push(Gap::new(
             &[Check::Links],
             "members that have just started have not measured round trips yet",
         ));
@@ -59,42 +56,6 @@ fn slow_reads(exam: &Exam) -> Option<Finding> {
     let text = "Check the network to the leader, and the CPU and disk load of the members. To see the load";
     let finding = Finding::warning(Check::Links, "slow-reads", message).about(&members);
     Some(finding.run(text, [exam.command("top --cluster")]).if_it_lasts())
-}
-
-fn slow_disk(exam: &Exam, member: &Member) -> Option<Finding> {
-    let total = member.metrics?.histogram(FSYNC, None);
-    let recent = member.earlier_metrics.map(|it| total.since(&it.histogram(FSYNC, None))).unwrap_or_default();
-    let (evidence, is_recent) = match slowness(&recent, 5.0, 2.0) {
-        Some(evidence) => (format!("{evidence} just now"), true),
-        None => (format!("{} since its start", slowness(&total, 20.0, 5.0)?), false),
-    };
-    let message = format!("the disk of {} is slow: {evidence}", member.name);
-    let mut finding = Finding::warning(Check::Disks, "slow-disk", message)
-        .about(&[member])
-        .advise("Stop other I/O on that disk, or move the data directory or --wal-dir to an SSD");
-    let is_fast = |other: &&Member| {
-        other.id != member.id
-            && other.is_working()
-            && other.metrics.is_some_and(|it| slowness(&it.histogram(FSYNC, None), 1.0, 1.0).is_none())
-    };
-    if exam.cluster.leader().is_some_and(|leader| leader.id == member.id)
-        && let (Some(url), Some(target)) = (member.url(), exam.cluster.voters().find(is_fast))
-    {
-        let command = exam.etcdctl.at(&[url], &format!("move-leader {:x}", target.id));
-        finding = finding.run(format!("Until then, let {} lead", target.name), [command]);
-    }
-    Some(if is_recent { finding.if_it_lasts() } else { finding })
-}
-
-/// Describes `fsyncs` if half of at least `count_min` are slow, or if over 1% and at least `stalls_min` are stalls.
-fn slowness(fsyncs: &Histogram, count_min: f64, stalls_min: f64) -> Option<String> {
-    let (count, median, stalls) =
-        (fsyncs.count(), fsyncs.median_exceeds(), fsyncs.count_above(STALL_SECONDS));
-    if count >= count_min && median >= SLOW_FSYNC_SECONDS {
-        return Some(format!("the median of {count} WAL fsyncs took over {:.0} ms", median * 1e3));
-    }
-    (stalls >= stalls_min && stalls > count / 100.0)
-        .then(|| format!("{stalls} of {count} WAL fsyncs took over {:.0} ms", STALL_SECONDS * 1e3))
 }
 
 enum Link {
@@ -124,6 +85,13 @@ fn link(a: &Member, b: &Member) -> Link {
     match measured.map(Histogram::median_exceeds).reduce(f64::min) {
         Some(seconds) if seconds < SLOW_ROUND_TRIP_SECONDS => Link::Fine,
         Some(seconds) if probes.iter().all(|probes| probes.count() >= count_min) => Link::Slow(seconds),
+        // A linearizable read takes a round trip too.
+        _ if [a, b]
+            .iter()
+            .all(|it| it.visit.and_then(|it| it.quorum_delay).is_some_and(|it| it < SLOW_READ)) =>
+        {
+            Link::Fine
+        }
         _ => Link::Unmeasured,
     }
 }
@@ -141,7 +109,10 @@ fn broken_links(links: &[[&Member; 2]]) -> Option<Finding> {
         names(&ends)
     );
     (!links.is_empty()).then(|| {
-        Finding::warning(Check::Links, "link-down", message).about(&ends).advise(advice).if_it_lasts()
+        Finding::warning(Check::Links, "link-down", message)
+            .about(&ends)
+            .act(advice, Action::RepairNetwork, &ends)
+            .if_it_lasts()
     })
 }
 
@@ -154,10 +125,7 @@ fn slow_link([a, b]: [&Member; 2], seconds: f64) -> Finding {
     )
 }
 
-pub(super) const FSYNC: &str = "etcd_disk_wal_fsync_duration_seconds";
 const ROUND_TRIP: &str = "etcd_network_peer_round_trip_time_seconds";
 const SLOW_READ: Duration = Duration::from_millis(200);
-// Each is just below or at a bucket bound of its histogram.
-const SLOW_FSYNC_SECONDS: f64 = 0.03;
-const STALL_SECONDS: f64 = 0.512;
+/// Just below a bucket bound of its histogram.
 const SLOW_ROUND_TRIP_SECONDS: f64 = 0.1;

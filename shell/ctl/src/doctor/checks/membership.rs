@@ -3,8 +3,8 @@
 use super::super::cluster::{Member, Presence};
 use super::super::commands::quoted;
 use super::super::facts::Read;
-use super::super::report::{Check, Finding};
-use super::{Exam, consistency, names, why_unreached};
+use super::super::report::{Action, Check, Finding, Step};
+use super::{Exam, choice, names, why_unreached};
 use std::collections::BTreeMap;
 use types::Version;
 
@@ -27,34 +27,47 @@ pub(super) fn check(exam: &mut Exam) {
 fn down(exam: &Exam, member: &Member) -> Finding {
     let (name, cause) = (&member.name, why_unreached(exam.cluster, member));
     let message = format!("{name} is down or cut off: no peer is connected to it, and {cause}");
-    let finding = Finding::warning(Check::Members, "member-down", message)
-        .advise(format!("Start {name}. If it exits, its server log says why"));
-    let finding = exam.with_peer_certificates(finding);
-    if consistency::divergence(exam.cluster).is_some_and(|it| !it.is_decided) && !member.is_learner {
-        return finding.advise("Keep its data: it can show which of the others is right");
+    let finding = Finding::warning(Check::Members, "member-down", message);
+    if exam.has_open_choice {
+        return choice::for_absent(exam, finding, member, "");
     }
+    let text =
+        format!("Start {name}, unless its data is lost. {COPY_FIRST}. If it exits, its server log says why");
+    let finding = exam.with_peer_certificates(finding.act(text, Action::Start, &[member]));
     // Membership changes need a quorum.
     if exam.cluster.has_quorum() != Some(true) {
         return finding;
     }
-    finding
-        .run("If its data is lost", [exam.command(&format!("member replace {:x}", member.id))])
-        .run("If it is no longer needed", [exam.command(&format!("member remove {:x}", member.id))])
+    let remove = exam.command(&format!("member remove {:x}", member.id));
+    choice::for_absent(exam, with_move(exam, finding, member), member, "If it does not come back").step(
+        Step::new("If it is no longer needed, remove it. That leaves its files", [remove])
+            .on(Action::Retire, std::slice::from_ref(name)),
+    )
+}
+
+/// A leader overwrites the Raft log of a member that returns.
+pub(super) const COPY_FIRST: &str =
+    "If any member was restored or wiped since, copy all data directories first";
+
+fn with_move(exam: &Exam, finding: Finding, member: &Member) -> Finding {
+    let update = exam.command(&format!("member update {:x} --peer-urls=PEER_URL", member.id));
+    finding.run(format!("If it has moved away from the peer URL {}", member.peer_urls.join(",")), [update])
 }
 
 fn silent(exam: &Exam, member: &Member) -> Finding {
     let name = &member.name;
     let message =
         format!("{name} accepts connections at {} but does not respond", member.client_urls.join(", "));
-    let advice = match exam.cluster.has_quorum() {
-        Some(true) => {
-            "It is starting, frozen or overloaded. Read its server log, and restart it if that shows no progress"
-        }
-        _ => "A member does not respond until it has reached a quorum after its start. Start the others",
-    };
-    exam.with_peer_certificates(
-        Finding::warning(Check::Members, "member-not-responding", message).advise(advice),
-    )
+    let finding = Finding::warning(Check::Members, "member-not-responding", message);
+    if exam.cluster.has_quorum() != Some(true) {
+        let advice =
+            "A member does not respond until it has reached a quorum after its start. Start the others";
+        return exam.with_peer_certificates(finding.advise(advice));
+    }
+    let advice =
+        "It is starting, frozen or overloaded. Read its server log, and restart it if that shows no progress";
+    let finding = exam.with_peer_certificates(finding.act(advice, Action::Restart, &[member]));
+    choice::for_absent(exam, with_move(exam, finding, member), member, "If it still does not serve")
 }
 
 fn unstarted(exam: &Exam, member: &Member) -> Finding {
@@ -72,11 +85,15 @@ fn unstarted(exam: &Exam, member: &Member) -> Finding {
         quoted(&initial.join(","))
     );
     let finding = Finding::warning(Check::Members, "member-never-started", message)
-        .run("Start it on an empty data directory, under a name of your choice", [start]);
+        .run("Start it on a new data directory, under a name of your choice", [start]);
     if exam.cluster.has_quorum() != Some(true) {
         return finding;
     }
-    finding.run("If it was added by mistake", [exam.command(&format!("member remove {:x}", member.id))])
+    let remove = exam.command(&format!("member remove {:x}", member.id));
+    finding.step(
+        Step::new("If it was added by mistake", [remove])
+            .on(Action::Retire, std::slice::from_ref(&member.name)),
+    )
 }
 
 /// A member that does not serve while others do. The state of an oxetcd member may give the reason instead.
@@ -90,11 +107,12 @@ fn cut_off(exam: &Exam, member: &Member) -> Option<Finding> {
         "Check its disk, and the network between its peer URL {urls} and those of the others, in both directions. Until \
          then, take it out of the clients' endpoints"
     );
-    Some(
-        exam.with_peer_certificates(
-            Finding::critical(Check::Members, "member-cut-off", message).advise(advice),
-        ),
-    )
+    let finding = Finding::critical(Check::Members, "member-cut-off", message).act(
+        advice,
+        Action::RepairNetwork,
+        &[member],
+    );
+    Some(choice::for_absent(exam, exam.with_peer_certificates(finding), member, "If disk and network work"))
 }
 
 /// Compares with the commit index of the first round, so that entries in flight do not count.

@@ -11,8 +11,10 @@ pub(super) fn annotate(exam: &mut Exam) {
     }
     for finding in &mut exam.findings {
         if let Some(at) = finding.fix.iter().position(|step| step.commands.iter().any(|it| needs_root(it))) {
+            // It holds for all choices.
+            let at = finding.fix[..at].iter().position(|step| !step.keeps.is_empty()).unwrap_or(at);
             let text = "Auth is enabled: run the etcdctl commands below as a user with the root role, with --user or --cert";
-            finding.fix.insert(at, Step { text: text.to_owned(), commands: Vec::new() });
+            finding.fix.insert(at, Step::new(text, []));
         }
     }
 }

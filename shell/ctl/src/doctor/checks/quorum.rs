@@ -1,9 +1,10 @@
 //! Whether the cluster can commit, and how many more failures it survives.
 
 use super::super::cluster::{Member, Presence};
-use super::super::facts::{Read, Visit};
-use super::super::report::{Check, Finding, Gap};
-use super::{Exam, consistency, names};
+use super::super::facts::Read;
+use super::super::report::{Action, Check, Finding, Gap};
+use super::membership::COPY_FIRST;
+use super::{Exam, choice, names};
 use types::MemberId;
 
 pub(super) fn check(exam: &mut Exam) {
@@ -14,13 +15,10 @@ pub(super) fn check(exam: &mut Exam) {
     }
     match cluster.has_quorum() {
         Some(false) => exam.findings.push(no_quorum(exam)),
-        Some(true) => {
-            exam.findings.extend(split_brain(exam));
-            exam.findings.extend(failure_tolerance(exam));
+        Some(true) => exam.findings.extend(failure_tolerance(exam)),
+        None => {
+            exam.gaps.push(Gap::new(&[Check::Quorum], "no member could be asked for a linearizable read"))
         }
-        None => exam
-            .gaps
-            .push(Gap::essential(&[Check::Quorum], "no member could be asked for a linearizable read")),
     }
     exam.findings.extend(cluster.examined().filter_map(frequent_elections).take(1));
 }
@@ -44,54 +42,47 @@ fn no_quorum(exam: &Exam) -> Finding {
     }
     if cluster.is_quorum(Member::is_up) {
         let urls: Vec<_> = up.iter().flat_map(|member| &member.peer_urls).map(String::as_str).collect();
-        let finding = finding(format!("{} of {voters} voters are up, but no leader serves them", up.len())).advise(format!(
+        let finding = finding(format!("{} of {voters} voters are up, but no leader serves them", up.len())).act(format!(
             "Fix the other findings first. Then check the disks, and that the members reach each other at {}. Their \
              server logs say why a connection fails",
             urls.join(", ")
-        ));
-        return exam.with_peer_certificates(finding);
+        ), Action::RepairNetwork, &up);
+        return with_last_resort(exam, exam.with_peer_certificates(finding), &up);
     }
-    let finding = finding(format!("{} of {voters} voters are available, and {needed} are needed", up.len()))
-        .about(&missing)
-        .advise(format!(
-            "Bring back {}: start what is down, or restore the network. That loses no data",
-            names(&missing)
+    let mut finding =
+        finding(format!("{} of {voters} voters are available, and {needed} are needed", up.len()))
+            .about(&missing);
+    let (with_data, emptied): (Vec<_>, Vec<_>) =
+        missing.into_iter().partition(|it| all.may_vote(MemberId(it.id)));
+    if !emptied.is_empty() {
+        finding = finding.advise(format!(
+            "{} cannot vote until a quorum of the others has restored the lost Raft log",
+            names(&emptied)
         ));
+    }
+    if !with_data.is_empty() {
+        let text = format!(
+            "Bring back {}: start what is down, but not on an empty data directory, or restore the network. {COPY_FIRST}",
+            names(&with_data)
+        );
+        finding = finding.act(text, Action::Start, &with_data);
+    }
     with_last_resort(exam, finding, &up)
 }
 
 /// Membership changes need a quorum, so only a forced new cluster helps if the others do not return.
 fn with_last_resort(exam: &Exam, finding: Finding, up: &[&Member]) -> Finding {
-    if consistency::divergence(exam.cluster).is_some() {
-        return finding.advise(
-            "The survivors hold different data, and doctor cannot tell which is right. If the others are lost for good, see \
-             data-differs",
-        );
+    if exam.has_open_choice {
+        return finding.advise("The survivors hold different data. If the others are lost for good, choose as the finding above says");
     }
     let known = up.iter().filter_map(|member| Some((member.vitals.as_ref()?.commit_index, member)));
-    let Some((_, newest)) = known.max_by_key(|(index, _)| *index) else { return finding };
-    let text = format!(
-        "Only if the others are lost for good, and are not running elsewhere: stop all members, and start {} once as below. \
-         Writes that its disk lacks are lost, even if it was the leader",
-        newest.name
-    );
-    finding.run(text, ["etcd ITS_USUAL_FLAGS --force-new-cluster".to_owned()])
-}
-
-/// Two members that both lead and serve reads under one cluster ID, as after `--force-new-cluster` on a live member.
-fn split_brain(exam: &Exam) -> Option<Finding> {
-    let leads = |visit: &&Visit| {
-        visit.cluster_id() == exam.cluster.id
-            && visit.read == Read::Served
-            && visit.status.as_ref().is_ok_and(|status| Some(status.leader) == visit.member_id())
-    };
-    let leaders: Vec<_> = exam.cluster.facts.visits.iter().filter(leads).collect();
-    let first = leaders.first()?;
-    let second = leaders.iter().find(|other| other.member_id() != first.member_id())?;
-    let message = format!("{} and {} both lead, and accept different writes", first.url, second.url);
-    let lists = [first, second].map(|visit| exam.etcdctl.at(&[&visit.url], "member list"));
-    let text = "Choose the side to keep. Stop the members of the other, and add them again with empty data directories. To see the sides";
-    Some(Finding::critical(Check::Quorum, "split-brain", message).run(text, lists).if_it_lasts())
+    match known.max_by_key(|(index, _)| *index) {
+        Some((_, newest)) if exam.cluster.is_listed => choice::of_survivor(exam, finding, newest),
+        _ => choice::of_unseen_survivor(
+            finding,
+            &exam.cluster.members.iter().map(|it| it.name.clone()).collect::<Vec<_>>(),
+        ),
+    }
 }
 
 fn failure_tolerance(exam: &Exam) -> Option<Finding> {
@@ -100,7 +91,7 @@ fn failure_tolerance(exam: &Exam) -> Option<Finding> {
     let (voters, needed) = (all.len(), all.quorum());
     let failed: Vec<_> =
         cluster.voters().filter(|it| !it.is_working() && it.presence != Presence::Unknown).collect();
-    if !cluster.is_listed {
+    if !cluster.is_listed || exam.has_open_choice {
         return None;
     }
     if failed.is_empty() {

@@ -1,8 +1,8 @@
 //! What a member says about itself: liveness, resources, and for oxetcd its supervisor's state, backup and standby.
 
 use super::super::cluster::{Cluster, Member};
-use super::super::report::{Check, Finding};
-use super::Exam;
+use super::super::report::{Action, Check, Finding};
+use super::{Exam, choice, names};
 
 pub(super) fn check(exam: &mut Exam) {
     let cluster = exam.cluster;
@@ -87,33 +87,68 @@ fn state(exam: &Exam, member: &Member) -> Option<Finding> {
     let finding = match member.state? {
         "serving" => return None,
         "starting" => {
-            warning("member-starting", "is starting: it catches up and compares its history before it serves")
-                .advise("Wait. If the others have no quorum, start them")
+            let finding = warning(
+                "member-starting",
+                "is starting: it catches up and compares its history before it serves",
+            )
+            .advise("Wait. If the others have no quorum, start them");
+            choice::for_absent(exam, finding, member, "If its server log shows no progress")
         }
         "unverified" => warning("member-unverified", "serves, but could not compare its history with a peer")
             .advise("Make /members/hashkv reachable at the peer URLs of the others. It keeps trying"),
-        "recovering" => warning("member-recovering", "has lost its Raft log, and does not vote or serve yet")
-            .advise(
-                "Keep all other members running. It recovers once they have committed a write without it",
-            ),
+        "recovering" => recovering(
+            exam,
+            warning("member-recovering", "has lost its Raft log, and does not vote or serve yet"),
+            member,
+        ),
         "repairing" => warning("member-repairing", "is repairing its corrupt database, and does not serve")
             .advise("Keep the other members running, and leave room on its disk for a second database"),
-        "suspended" => critical(
-            "member-suspended",
-            "serves no keys, because no quorum agrees with its history",
-        )
-        .advise(
-            "Start the members that are down. If all run, stop them, start the one whose data you keep with \
-             --force-new-cluster, and add the others again with empty data directories",
-        ),
-        "fenced" => exam.with_replacement(
+        "suspended" => {
+            let finding =
+                critical("member-suspended", "serves no keys, because no quorum agrees with its history");
+            choice::for_absent(exam, finding.advise("Start the members that are down"), member, "If all run")
+        }
+        "fenced" => choice::for_absent(
+            exam,
             critical("member-fenced", "has lost its WAL, or holds another history"),
             member,
+            "To go on",
         ),
         other => warning("member-not-serving", &format!("is {other}"))
             .advise("Its server log has the reason, as \"member state changed\""),
     };
     Some(finding.if_it_lasts())
+}
+
+/// It needs a quorum of the other voters, and a connection to each of those.
+fn recovering(exam: &Exam, finding: Finding, member: &Member) -> Finding {
+    let (cluster, name) = (exam.cluster, &member.name);
+    let absent = cluster.absent_voters_besides(member);
+    if cluster.has_quorum() != Some(true) {
+        let step = if absent.is_empty() {
+            "Follow".to_owned()
+        } else {
+            format!("Start {}. If that is impossible, follow", names(&absent))
+        };
+        return finding.advise(format!(
+            "It recovers only from a quorum of the others. {step} no-quorum, and continue from a member that has data, not from {name}"
+        ));
+    }
+    let is_apart = |peer: &&Member| {
+        peer.id != member.id && peer.metrics.is_some_and(|it| !it.connected_peers().contains(&member.id))
+    };
+    let apart: Vec<_> = cluster.voters().filter(is_apart).collect();
+    let finding = if apart.is_empty() {
+        finding
+            .advise("Wait, and keep all other members running. It recovers once it has received their data")
+    } else {
+        finding.act(
+            format!("Restore the network between {name} and {}", names(&apart)),
+            Action::RepairNetwork,
+            &apart,
+        )
+    };
+    choice::for_absent(exam, finding, member, "If its server log shows no progress")
 }
 
 fn corruption(member: &Member) -> Option<Finding> {
@@ -190,7 +225,7 @@ fn ambiguous_backup(member: &Member) -> Option<Finding> {
         "another cluster has written to the --backup-url of {}, so a restore is ambiguous",
         member.name
     );
-    let text = "If this cluster was started empty by mistake, restore it. If two clusters use the URL, give one of them \
+    let text = "If this cluster was started empty by mistake, save a snapshot of it and restore the older timeline. If two clusters use the URL, give one of them \
                 another. To list the timelines";
     Some(
         Finding::warning(Check::Backup, "backup-ambiguous", message)
@@ -213,14 +248,14 @@ fn standby(exam: &Exam, member: &Member) -> Option<Finding> {
             Finding::warning(Check::Standby, "standby-bootstrapping", message("has no base snapshot yet")),
             "Wait while it reads one. Otherwise check that --standby-url is the primary's --backup-url",
         ),
-        "forked" => (
-            Finding::critical(
-                Check::Standby,
-                "standby-forked",
-                message("has stopped at a fork of the primary's history"),
-            ),
-            "To follow the new history, restart it on an empty data directory",
-        ),
+        "forked" => {
+            let message = message("has stopped at a fork of the primary's history");
+            return Some(choice::for_forked_standby(
+                exam,
+                Finding::critical(Check::Standby, "standby-forked", message),
+                member,
+            ));
+        }
         _ => (
             Finding::warning(Check::Standby, "standby-stalled", message("cannot follow the archive")),
             "Fix its access to --standby-url. It then continues by itself",

@@ -5,7 +5,7 @@
 use super::super::cluster::{Cluster, Member};
 use super::super::facts::{Fault, Read};
 use super::super::report::{Check, Gap};
-use super::speed::FSYNC;
+use super::disks::{self, FSYNC};
 use super::{Exam, names};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,15 +38,17 @@ pub(super) fn check(exam: &mut Exam) {
                 "no fsync finished, and the time was too short to rule out one that hangs. Raise --timeout"
             }
         };
-        let gap = if doubt == Doubt::NoProgress { Gap::essential } else { Gap::minor };
-        exam.gaps.push(gap(&[Check::Disks], format!("on {}: {reason}", names(&members))));
+        exam.gaps.push(Gap::new(&[Check::Disks], format!("on {}: {reason}", names(&members))));
     }
 }
 
 /// Whether more rounds can settle a doubt.
 pub(super) fn is_open(cluster: &Cluster) -> bool {
     cluster.facts.observed < OBSERVATION_TIME
-        && cluster.examined().any(|it| matches!(doubt(cluster, it), Some(Doubt::NoProgress | Doubt::Hint)))
+        && (disks::is_open(cluster)
+            || cluster
+                .examined()
+                .any(|it| matches!(doubt(cluster, it), Some(Doubt::NoProgress | Doubt::Hint))))
 }
 
 fn doubt(cluster: &Cluster, member: &Member) -> Option<Doubt> {

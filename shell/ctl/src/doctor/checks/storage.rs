@@ -2,6 +2,7 @@
 
 use super::super::cluster::{Member, Presence};
 use super::super::report::{Check, Finding, Gap};
+use super::choice::{self, Holder};
 use super::{Exam, consistency, names};
 use cli::format::size_text;
 use std::collections::BTreeSet;
@@ -29,8 +30,8 @@ pub(super) fn check(exam: &mut Exam) {
     };
     // A second compaction at the same revision would fail.
     if !exam.findings.iter().any(|it| ["alarm-nospace", "quota-nearly-full"].contains(&it.code)) {
-        finding =
-            finding.run("Drop the history; watchers that are behind must then list again", compact(exam));
+        finding = with_copy(exam, finding)
+            .run("Drop the history; watchers that are behind must then list again", compact(exam));
     }
     let advice = "Unless a client such as kube-apiserver should compact, give all members --auto-compaction-retention=1h";
     exam.findings.push(finding.advise(advice));
@@ -42,7 +43,7 @@ fn alarms(exam: &mut Exam) -> BTreeSet<(String, u64)> {
     let is_complete = cluster.is_listed && cluster.voters().all(|it| it.presence == Presence::Examined);
     if cluster.has_quorum() != Some(true) && !is_complete {
         let reason = "no member is known to have a quorum, so the others may have newer ones";
-        exam.gaps.push(Gap::minor(&[Check::Alarms], reason));
+        exam.gaps.push(Gap::new(&[Check::Alarms], reason));
     }
     let informed =
         || cluster.examined().filter(|member| member.is_working() || cluster.has_quorum() != Some(true));
@@ -58,10 +59,7 @@ fn alarms(exam: &mut Exam) -> BTreeSet<(String, u64)> {
     let named = reasons.iter().filter_map(|reason| reason.strip_prefix("ALARM "));
     let alarms: BTreeSet<_> = named.map(|name| (name.to_owned(), 0)).collect();
     if alarms.is_empty() && !reasons.contains(&"") {
-        exam.gaps.push(Gap::essential(
-            &[Check::Alarms],
-            "neither the status nor /health of any member tells them",
-        ));
+        exam.gaps.push(Gap::new(&[Check::Alarms], "neither the status nor /health of any member tells them"));
     }
     alarms
 }
@@ -83,8 +81,11 @@ fn corrupt_alarm(exam: &Exam, members: &[&Member]) -> Finding {
         [exam.command("endpoint hashkv --cluster")],
     );
     let finding = match members {
-        [member] => exam.with_replacement(finding, member),
-        _ => finding.run("Only if one does, replace it", [exam.command("member replace ID --force")]),
+        [member] => choice::for_absent(exam, finding, member, "If one does"),
+        _ => finding.run(
+            "If one does, this shows the sides and how to keep either",
+            [exam.command("doctor --hash --timeout=10m")],
+        ),
     };
     finding.run("Then", [disarm])
 }
@@ -107,7 +108,8 @@ fn nospace_alarm(exam: &Exam, members: &[&Member]) -> Finding {
     }
     let all: Vec<_> = sized.iter().map(|(member, _)| *member).collect();
     let commands = compact(exam).into_iter().chain(defragment(exam, &all)).chain([disarm.clone()]);
-    let finding = finding.run("Drop the key history, return the free space, and disarm", commands);
+    let finding =
+        with_copy(exam, finding).run("Drop the key history, return the free space, and disarm", commands);
     let steps = finding.fix.len();
     let mut finding = with_unmeasured_members(exam, with_other_defragmentations(finding, &full));
     if finding.fix.len() > steps {
@@ -121,8 +123,8 @@ fn near_quota(exam: &Exam) -> Option<Finding> {
     let message = format!("writes stop at the quota, and {parts}");
     let commands = compact(exam).into_iter().chain(defragment(exam, &members));
     let finding =
-        after_quorum(exam, Finding::warning(Check::Space, "quota-nearly-full", message).about(&members))
-            .run("Drop the key history, and return the free space", commands);
+        after_quorum(exam, Finding::warning(Check::Space, "quota-nearly-full", message).about(&members));
+    let finding = with_copy(exam, finding).run("Drop the key history, and return the free space", commands);
     let finding = with_unmeasured_members(exam, with_other_defragmentations(finding, &members));
     Some(with_unknown_members(exam, finding).advise(IF_STILL_FULL))
 }
@@ -168,6 +170,15 @@ fn missing_compaction(exam: &Exam, member: &Member) -> Option<Finding> {
         let message = format!("the key history {when}: {revisions} revisions of {keys} take {size}");
         Finding::warning(Check::Compaction, "no-compaction", message)
     })
+}
+
+/// Adds the step that keeps the old revisions, before one that compacts them.
+fn with_copy(exam: &Exam, finding: Finding) -> Finding {
+    let all: Vec<_> = exam.cluster.examined().map(Holder::of_member).collect();
+    match choice::save(exam, &all).filter(|_| compact(exam).is_some()) {
+        Some(save) => finding.run("Save the key history, on another volume than the member's", [save]),
+        None => finding,
+    }
 }
 
 /// `None` if the newest revision is compacted already, because the command would fail.
@@ -276,4 +287,4 @@ const HOUR: f64 = 3600.0;
 /// The default of 5 s is too short for a large database.
 const LONG_TIMEOUT: &str = "--command-timeout=10m";
 const OFFLINE_DEFRAG: &str = "etcdutl defrag --data-dir DIR";
-const IF_STILL_FULL: &str = "If that frees too little, delete keys and repeat it, or restart the members with a larger --quota-backend-bytes";
+const IF_STILL_FULL: &str = "To keep the history instead, or if that frees too little, restart the members with a larger --quota-backend-bytes";
