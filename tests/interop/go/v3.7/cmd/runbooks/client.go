@@ -53,6 +53,7 @@ func (r *run) set(m *member, key, value string) (err error) {
 		_, err = call(r, requestTimeout, m.kv.Put, &pb.PutRequest{Key: []byte(key), Value: []byte(value)})
 	}
 	r.model.record(key, value, err == nil)
+	r.acknowledged[key+"="+value] = err == nil && value != absent
 	r.does("write %s=%q through %v: error %v", key, value, m, err)
 	return err
 }
@@ -67,6 +68,7 @@ func (r *run) read(m *member, timeout time.Duration) error {
 	for _, kv := range response.Kvs {
 		served[string(kv.Key)] = string(kv.Value)
 	}
+	delete(served, beatKey)
 	if err = r.model.check(served); err != nil {
 		r.violate(fmt.Errorf("%s serves wrong data: %w", m.name, err))
 	}

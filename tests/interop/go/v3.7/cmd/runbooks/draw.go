@@ -47,6 +47,7 @@ func draw(seed uint64) plan {
 	for {
 		p := drawAny(random)
 		if p.seed = seed; themes[seed%uint64(len(themes))](p) {
+			p.accident = drawAccident(random)
 			return p
 		}
 	}

@@ -36,6 +36,7 @@ func (r *run) breakLink(s step) {
 
 func (r *run) cut(a, b *member) {
 	if r.does("break the link between %v and %v", a, b) {
+		r.isCut = true
 		r.abort(a.host.dropPackets(b.address))
 		r.abort(b.host.dropPackets(a.address))
 	}

@@ -88,11 +88,11 @@ func compare(ctx context.Context, p plan, reference, tested lineup, results *rep
 	if err := os.RemoveAll(logs); err != nil {
 		return err
 	}
-	theirs, err := execute(ctx, p, reference, referenceTimeout, filepath.Join(logs, "go"))
+	theirs, err := execute(ctx, p, reference, tested[current], referenceTimeout, filepath.Join(logs, "go"))
 	if err != nil {
 		return err
 	}
-	ours, err := execute(ctx, p, tested, testedTimeout, filepath.Join(logs, "oxetcd"))
+	ours, err := execute(ctx, p, tested, tested[current], testedTimeout, filepath.Join(logs, "oxetcd"))
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -30,8 +31,10 @@ type member struct {
 
 	release release
 	// For --initial-cluster.
-	peers                             []*member
-	isExisting, isForced, hasPriority bool
+	peers                                       []*member
+	isExisting, isForced, hasPriority, hasMoved bool
+	// The --initial-cluster that etcdctl has printed for it, which replaces `peers`.
+	printedCluster string
 	// Nil while the operator keeps it stopped.
 	supervisor *supervisor
 
@@ -74,8 +77,16 @@ func (m *member) close() {
 }
 
 func (m *member) String() string    { return m.name + "@" + m.address }
-func (m *member) peerURL() string   { return "http://" + m.address + ":2380" }
 func (m *member) clientURL() string { return "http://" + m.address + ":2379" }
+
+const movedPort = ":2381"
+
+func (m *member) peerURL() string {
+	if m.hasMoved {
+		return "http://" + m.address + movedPort
+	}
+	return "http://" + m.address + ":2380"
+}
 
 // identity gives the flags that the server and `etcdutl snapshot restore` share.
 func (r *run) identity(m *member) []string {
@@ -84,7 +95,7 @@ func (r *run) identity(m *member) []string {
 		peers = append(peers, peer.name+"="+peer.peerURL())
 	}
 	return []string{"--name=" + m.name, "--data-dir=" + m.volume, "--initial-advertise-peer-urls=" + m.peerURL(),
-		"--initial-cluster=" + strings.Join(peers, ","), fmt.Sprint("--initial-cluster-token=token-", r.token)}
+		"--initial-cluster=" + cmp.Or(m.printedCluster, strings.Join(peers, ",")), fmt.Sprint("--initial-cluster-token=token-", r.token)}
 }
 
 func (r *run) command(m *member) []string {
@@ -129,7 +140,7 @@ func (r *run) empty(members ...*member) {
 	for _, m := range members {
 		if r.does("wipe %v", m) {
 			r.abort(os.RemoveAll(m.volume))
-			m.release = current
+			m.release, m.printedCluster = current, ""
 		}
 	}
 }

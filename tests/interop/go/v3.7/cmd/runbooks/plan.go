@@ -15,7 +15,8 @@ type plan struct {
 	// The tested oxetcd has the Helm chart's --auto-rejoin flags.
 	hasAutoRejoin bool
 	// The first one creates the cluster.
-	steps []step
+	steps    []step
+	accident accident
 }
 
 // A step is one runbook or one fault. After it, all members that are up must serve.
@@ -99,5 +100,5 @@ func (p plan) String() string {
 	for i, s := range p.steps {
 		text += fmt.Sprintf("\n  %d. %v", i+1, s)
 	}
-	return text
+	return text + fmt.Sprint("\n  accident: ", p.accident)
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 )
@@ -14,12 +15,27 @@ type report struct {
 	sync.Mutex
 	seeds, goRight int
 	failed         []uint64
+	// For Go etcd and for oxetcd.
+	tallies [2]tally
 }
+
+// A tally counts doctor's verdicts and advice, by a description.
+type tally map[string]int
+
+func (t tally) count(what string) { t[what]++ }
 
 func (r *report) add(p plan, theirs, ours outcome, logs string) {
 	r.Lock()
 	defer r.Unlock()
 	r.seeds++
+	for n, o := range []outcome{theirs, ours} {
+		if r.tallies[n] == nil {
+			r.tallies[n] = tally{}
+		}
+		for what, count := range o.tally {
+			r.tallies[n][what] += count
+		}
+	}
 	if theirs.isRight() {
 		r.goRight++
 	}
@@ -35,7 +51,12 @@ func (r *report) add(p plan, theirs, ours outcome, logs string) {
 }
 
 func (r *report) String() string {
-	return fmt.Sprintf("%d seeds, %d failed; Go etcd ended right in %d", r.seeds, len(r.failed), r.goRight)
+	text := "Go etcd  oxetcd\n"
+	both := slices.AppendSeq(slices.Collect(maps.Keys(r.tallies[0])), maps.Keys(r.tallies[1]))
+	for _, what := range slices.Compact(slices.Sorted(slices.Values(both))) {
+		text += fmt.Sprintf("%7d %7d  %s\n", r.tallies[0][what], r.tallies[1][what], what)
+	}
+	return text + fmt.Sprintf("%d seeds, %d failed; Go etcd ended right in %d", r.seeds, len(r.failed), r.goRight)
 }
 
 func (r *report) failure() error {
@@ -44,6 +65,12 @@ func (r *report) failure() error {
 	}
 	if r.seeds >= seedsForVacuity && 2*r.goRight < r.seeds {
 		return fmt.Errorf("the run shows too little: Go etcd ended right in only %d of %d seeds", r.goRight, r.seeds)
+	}
+	for _, t := range r.tallies {
+		// A doctor that never says so would pass every seed.
+		if healthy := t["sound clusters called healthy"]; r.seeds >= seedsForVacuity && len(t) > 0 && healthy < r.seeds {
+			return fmt.Errorf("the run shows too little: doctor called only %d sound clusters healthy in %d seeds", healthy, r.seeds)
+		}
 	}
 	return nil
 }

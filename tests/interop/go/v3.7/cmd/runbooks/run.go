@@ -24,19 +24,23 @@ const (
 type run struct {
 	ctx context.Context
 	// Cancels ctx for an error of the harness, which says nothing about the server.
-	cancel     context.CancelCauseFunc
-	plan       plan
-	lineup     lineup
-	timeout    time.Duration
-	logs, data string
-	journal    *os.File
-	network    network
+	cancel context.CancelCauseFunc
+	plan   plan
+	lineup lineup
+	// The tested build, whose etcdctl examines Go etcd too.
+	doctor           programs
+	timeout          time.Duration
+	logs, data       string
+	journal, reports *os.File
+	network          network
 	// With the clones.
 	provisioned []*member
 
 	members []*member
 	// The member that stays down, and the only one that reaches both others; nil without that fault.
 	down, middle *member
+	isCut        bool
+	acknowledged puts
 	token        int
 	model        model
 	writes       int
@@ -53,9 +57,10 @@ var procedures = map[action]func(*run, step){
 	stallLeader: (*run).stallLeader, stallAll: (*run).stallAll, prioritize: (*run).prioritize,
 }
 
-// execute runs the plan up to the first step after which a member does not serve. It leaves the logs in `logs`.
-func execute(ctx context.Context, p plan, l lineup, timeout time.Duration, logs string) (outcome, error) {
+// execute runs the plan up to the first step after which a member does not serve, and then the accident. It leaves the logs in `logs`.
+func execute(ctx context.Context, p plan, l lineup, doctor programs, timeout time.Duration, logs string) (outcome, error) {
 	r := &run{plan: p, lineup: l, timeout: timeout, logs: logs, data: filepath.Join(logs, "data"), model: model{}}
+	r.doctor, r.acknowledged, r.outcome.tally = doctor, puts{}, tally{}
 	r.ctx, r.cancel = context.WithCancelCause(ctx)
 	defer r.cancel(nil)
 	defer r.close()
@@ -70,11 +75,33 @@ func execute(ctx context.Context, p plan, l lineup, timeout time.Duration, logs 
 		if !r.isGoing() {
 			break
 		}
+		r.checkUp()
 		r.outcome.step++
+	}
+	if !doctor.isGo {
+		r.consult()
 	}
 	r.outcome.took = time.Since(began)
 	fmt.Fprintln(r.journal, timestamp(), r.outcome)
 	return r.outcome, context.Cause(r.ctx)
+}
+
+// consult follows doctor out of whatever the plan has left. If the plan has ended right, it does so after the accident too.
+func (r *run) consult() {
+	ofPlan := r.outcome
+	r.outcome.err, r.outcome.isViolation = nil, false
+	r.stop(syscall.SIGKILL, r.provisioned[clusterSize:]...)
+	r.treat()
+	if ofPlan.err == nil {
+		r.down, r.middle = nil, nil
+		r.awaitServing(r.members...)
+		r.suffer(r.plan.accident)
+		r.treat()
+	}
+	if r.outcome.err != nil {
+		r.outcome.ofDoctor = fmt.Errorf("after the advice: %w", r.outcome.err)
+	}
+	r.outcome.err, r.outcome.isViolation = ofPlan.err, ofPlan.isViolation
 }
 
 func (r *run) open() (err error) {
@@ -82,6 +109,9 @@ func (r *run) open() (err error) {
 		return err
 	}
 	if r.journal, err = os.Create(filepath.Join(r.logs, "operator.log")); err != nil {
+		return err
+	}
+	if r.reports, err = os.Create(filepath.Join(r.logs, "doctor.log")); err != nil {
 		return err
 	}
 	for n := range clusterSize {
@@ -100,11 +130,12 @@ func (r *run) close() {
 	}
 	r.network.close()
 	_ = r.journal.Close()
+	_ = r.reports.Close()
 	_ = os.RemoveAll(r.data)
 }
 
 func (r *run) isGoing() bool {
-	return r.outcome.err == nil && r.ctx.Err() == nil
+	return r.outcome.err == nil && r.outcome.ofDoctor == nil && r.ctx.Err() == nil
 }
 
 // does logs the next action, and returns whether to take it.

@@ -17,15 +17,21 @@ type outcome struct {
 	// The members that served the right data after that step, if not all did.
 	serving []string
 	took    time.Duration
+	// What doctor has got wrong.
+	ofDoctor error
+	tally    tally
 }
 
 func (o outcome) isRight() bool {
-	return o.err == nil
+	return o.err == nil && o.ofDoctor == nil
 }
 
 func (o outcome) String() string {
 	if o.isRight() {
 		return fmt.Sprintf("right in %.0f s", o.took.Seconds())
+	}
+	if o.ofDoctor != nil {
+		return fmt.Sprintf("doctor failed after step %d: %v", o.step, o.ofDoctor)
 	}
 	return fmt.Sprintf("ended at step %d with %v serving: %v", o.step+1, o.serving, o.err)
 }
@@ -33,6 +39,8 @@ func (o outcome) String() string {
 // judge returns why the seed fails, or "" if it passes.
 func judge(p plan, theirs, ours outcome) string {
 	switch {
+	case theirs.ofDoctor != nil || ours.ofDoctor != nil:
+		return "doctor is wrong"
 	case ours.isRight():
 		return ""
 	case ours.isViolation:

@@ -17,6 +17,8 @@ func TestASeedFailsIfOxetcdIsUnsafeOrServesLessThanGo(t *testing.T) {
 		isFailure    bool
 	}{
 		"both right":                       {right, right, false},
+		"doctor wrong about Go etcd":       {outcome{step: 4, ofDoctor: errors.New("healthy")}, right, true},
+		"doctor wrong about oxetcd":        {right, outcome{step: 4, ofDoctor: errors.New("healthy")}, true},
 		"only oxetcd right":                {stuck(1), right, false},
 		"only Go right":                    {right, stuck(2, "m0", "m1"), true},
 		"Go gets further":                  {stuck(2), stuck(1, "m0", "m1"), true},
