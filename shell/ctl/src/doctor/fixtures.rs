@@ -1,6 +1,6 @@
 //! Facts for tests.
 
-use super::facts::{Facts, Hash, Hashes, Read, Visit};
+use super::facts::{Facts, Hash, Hashes, Host, Read, Visit};
 use super::metrics::Metrics;
 use proto::etcdserverpb as pb;
 
@@ -46,7 +46,9 @@ pub(super) fn healthy(count: u64) -> Facts {
     let hash = |id| (id, Ok(Hash { compact_revision: 0, revision: 50, value: 7 }));
     let visits: Vec<_> = (1..=count).map(visit).collect();
     let hashes = Hashes::Asked((1..=count).map(hash).collect());
-    Facts { now: NOW, earlier: visits.clone(), visits, hashes, ..Facts::default() }
+    let host = Host { has_all_settings: true, free_bytes: [Some(1 << 40); 2], ..Host::default() };
+    let hosts = (1..=count).map(|id| (id, host.clone())).collect();
+    Facts { now: NOW, earlier: visits.clone(), visits, hashes, hosts, ..Facts::default() }
 }
 
 /// The metrics of member `id`, which is connected to `peers`. The families in `changes` replace the usual ones.

@@ -2,6 +2,8 @@
 //!
 //! The scenarios mostly wait, so those of one test run concurrently, on oxetcd and on Go etcd.
 
+mod latent;
+
 use crate::clusters::id_of;
 use interop::{Authority, Cluster, Place, Programs, Scratch, Server, free_ports, ours};
 use rustix::process::Signal;
@@ -119,11 +121,17 @@ fn lose_members_one_by_one(stage: &Stage) {
     cluster.kill(0);
     cluster.spawn(0, &stage.etcd, &[]);
     let report = stage.doctor(&first, &[]);
-    report.expect(1, &["endpoint-unreachable"]).says("until it has reached a quorum");
+    report
+        .expect(1, &["endpoint-unreachable"])
+        .says("until it has reached a quorum")
+        .says("--force-new-cluster");
     assert_eq!(report.json["passed"], serde_json::json!([]));
 
     cluster.kill(0);
     cluster.run(0, &stage.etcd, &["--force-new-cluster"]);
+    stage.doctor(&first, &[]).expect(2, &["force-new-cluster"]);
+    cluster.stop(0);
+    cluster.run(0, &stage.etcd, &[]);
     stage.doctor(&first, &[]).expect_healthy();
 }
 
@@ -145,7 +153,8 @@ fn add_members_and_mix_up_endpoints(stage: &Stage) {
     let report = stage.doctor(&first, &[]);
     report.expect(1, &[]).says("not reachable from here");
     assert_eq!(report.presences(), ["examined", "seen_by_peers"]);
-    stage.doctor(&cluster.endpoints(), &[]).expect_healthy();
+    stage.doctor(&cluster.endpoints(), &[]).expect(1, &[]).says("a learner gives no hash");
+    stage.doctor(&cluster.endpoints(), &["--allow-unchecked=hashes,links"]).expect_healthy();
 
     let promote =
         [&format!("--endpoints={first}"), "member", "promote", &id_of(stage.programs, &first, "m2")];
@@ -161,7 +170,7 @@ fn add_members_and_mix_up_endpoints(stage: &Stage) {
             &["--force-new-cluster", &format!("--listen-peer-urls=http://127.0.0.1:{port}")],
         );
     }
-    stage.doctor(&cluster.endpoints(), &[]).expect(3, &["split-brain"]);
+    stage.doctor(&cluster.endpoints(), &[]).expect(3, &["force-new-cluster", "split-brain"]);
 }
 
 /// Three members, each with a relay in front of its peer URL.
@@ -224,7 +233,7 @@ fn lose_the_quorum_with_auth(stage: &Stage) {
     }
     stage.etcdctl(&first, &["auth", "enable"]);
     stage.doctor(&first, &["--user", &root]).expect_healthy().expect_passed("hashes");
-    stage.doctor(&first, &["--user", &user]).expect_healthy().says("a hash needs the root role");
+    stage.doctor(&first, &["--user", &user]).expect(1, &[]).says("a hash needs the root role");
     let report = stage.doctor(&cluster.endpoints(), &[]);
     report.expect(1, &[]).says("--user").says("a hash needs a login");
     assert_eq!(report.json["passed"], serde_json::json!(["alarms"]));
@@ -553,8 +562,10 @@ impl Report {
             .flat_map(|step| step["commands"].as_array().expect("the report has this shape"))
             .collect();
         assert!(!commands.is_empty(), "{}", self.text);
+        let directory = Scratch::new("doctor-fix");
         for command in commands {
             let output = Command::new("/bin/sh")
+                .current_dir(directory.path())
                 .env("PATH", ours(""))
                 .args(["-c", command.as_str().expect("the report has this shape")])
                 .output()

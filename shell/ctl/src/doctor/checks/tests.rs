@@ -1,10 +1,11 @@
 //! The rules at their thresholds, and the situations that are hard to stage with real processes.
 
+mod choices;
 mod limits;
 
 use super::super::facts::{Chain, Fault, Hash, Hashes, Origin, Read, Relayed, Visit};
 use super::super::fixtures::{NOW, healthy, metrics};
-use super::super::output;
+use super::super::output::{self, Colors};
 use super::*;
 use proto::etcdserverpb as pb;
 use tls::Validity;
@@ -15,7 +16,7 @@ const DAY: i64 = 24 * 3600;
 fn check(facts: &Facts, verdict: Verdict, codes: &[&str]) -> Report {
     let report = diagnose(facts, &Etcdctl::default());
     let found: Vec<_> = report.findings.iter().map(|finding| finding.code).collect();
-    assert_eq!((report.verdict, &*found), (verdict, codes), "{}", output::text(&report));
+    assert_eq!((report.verdict, &*found), (verdict, codes), "{}", output::text(&report, Colors::Off));
     assert!(report.findings.iter().all(|finding| !finding.fix.is_empty()));
     report
 }
@@ -64,7 +65,7 @@ fn a_learner_does_not_count_and_is_offered_for_promotion() {
         facts.visits.iter_mut().for_each(|it| it.list.as_mut().unwrap().members[1].is_learner = true);
         facts
     };
-    check(&with_learner(4), Verdict::Healthy, &[]);
+    check(&with_learner(4), Verdict::Incomplete, &[]);
     let report = check(&with_learner(3), Verdict::Warning, &["even-voters"]);
     assert!(report.findings[0].fix[0].commands[0].ends_with("member promote 2"));
 }
@@ -127,7 +128,7 @@ fn without_a_quorum_the_member_with_the_newest_log_is_named() {
     status(&mut facts, 0).raft_index += 1;
     let report =
         check(&facts, Verdict::Critical, &["no-quorum", "member-down", "member-down", "member-down"]);
-    assert!(report.findings[0].fix[1].text.contains("start m1 once"));
+    assert!(report.findings[0].fix.iter().any(|step| step.text.contains("start m1 once")));
 }
 
 #[test]
@@ -146,9 +147,15 @@ fn a_compacted_revision_is_not_compacted_again() {
     status(&mut facts, 0).db_size = 2 << 30;
     status(&mut facts, 0).errors = vec!["alarm:NOSPACE ".into()];
     let commands = |facts: &Facts| {
-        check(facts, Verdict::Critical, &["alarm-nospace"]).findings[0].fix[0].commands.clone()
+        check(facts, Verdict::Critical, &["alarm-nospace"])
+            .findings
+            .remove(0)
+            .fix
+            .into_iter()
+            .flat_map(|it| it.commands)
+            .collect::<Vec<_>>()
     };
-    assert!(commands(&facts)[0].contains("compaction 50 "));
+    assert!(commands(&facts)[0].contains("snapshot save") && commands(&facts)[1].contains("compaction 50 "));
     facts.visits[0].metrics = Ok(metrics(1, &[], "etcd_debugging_mvcc_compact_revision 50"));
     assert!(commands(&facts)[0].contains("defrag"));
 }
@@ -175,22 +182,18 @@ fn history_is_a_finding_only_when_it_is_old_or_large() {
 fn hashes_after_different_compactions_are_neither_a_finding_nor_a_pass() {
     let mut facts = healthy(3);
     facts.hashes = hashes(&[(10, 1), (10, 1), (20, 2)]);
-    assert!(!check(&facts, Verdict::Healthy, &[]).passed.contains(&Check::Hashes));
-    facts.is_hash_required = true;
-    check(&facts, Verdict::Incomplete, &[]);
-    facts.hashes = hashes(&[(10, 2), (10, 1), (10, 1)]);
-    assert_eq!(check(&facts, Verdict::Critical, &["data-differs"]).findings[0].members, ["m1"]);
-    facts.hashes = hashes(&[(10, 2), (10, 1), (20, 1)]);
-    assert!(
-        check(&facts, Verdict::Critical, &["data-differs"]).findings[0].fix[0].text.starts_with("No quorum")
-    );
+    assert!(!check(&facts, Verdict::Incomplete, &[]).passed.contains(&Check::Hashes));
+    for (third, sides) in [(10, "m1 against m2, m3"), (20, "m1 against m2")] {
+        facts.hashes = hashes(&[(10, 2), (10, 1), (third, 1)]);
+        assert!(check(&facts, Verdict::Critical, &["data-differs"]).findings[0].message.ends_with(sides));
+    }
 }
 
 #[test]
 fn revisions_that_differ_count_only_on_idle_members() {
     let mut facts = Facts { hashes: Hashes::TooLarge(1 << 30), ..healthy(3) };
     status(&mut facts, 2).header.as_mut().unwrap().revision = 51;
-    assert!(check(&facts, Verdict::Healthy, &[]).not_checked[0].reason.contains("--hash"));
+    assert!(check(&facts, Verdict::Incomplete, &[]).not_checked[0].reason.contains("--hash"));
     facts.earlier = facts.visits.clone();
     check(&facts, Verdict::Critical, &["data-differs"]);
 }
@@ -236,7 +239,7 @@ fn a_link_is_slow_only_in_both_directions() {
     facts.visits[0].metrics = Ok(metrics(1, &[2, 3], &probes(2, 2)));
     assert!(check(&facts, Verdict::Healthy, &[]).passed.contains(&Check::Links));
     facts.visits[1].metrics = Ok(metrics(2, &[1, 3], &probes(1, 0)));
-    assert!(!check(&facts, Verdict::Healthy, &[]).passed.contains(&Check::Links));
+    assert!(!check(&facts, Verdict::Incomplete, &[]).passed.contains(&Check::Links));
     facts.visits[1].metrics = Ok(metrics(2, &[1, 3], &probes(1, 2)));
     check(&facts, Verdict::Warning, &["slow-link"]);
 }
@@ -331,7 +334,7 @@ fn text_from_servers_is_escaped_and_has_no_credentials() {
     (member.name, member.client_ur_ls) = ("\x1b]0;x\x07".into(), vec!["http://u:secret@m1:2379".into()]);
     status(&mut facts, 0).version = "\x1b".into();
     let report = check(&facts, Verdict::Warning, &["standby-stalled"]);
-    for text in [output::text(&report), serde_json::to_string(&report).unwrap()] {
+    for text in [output::text(&report, Colors::Off), serde_json::to_string(&report).unwrap()] {
         assert!(!text.contains("secret") && !text.contains('\x1b') && !text.contains("u001b"), "{text}");
     }
 }

@@ -13,6 +13,7 @@ mod shutdown;
 mod site_losses;
 mod standby;
 mod switchover;
+mod switchover_clients;
 mod switchover_load;
 mod timelines;
 mod upgrade;

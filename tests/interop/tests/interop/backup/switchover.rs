@@ -124,7 +124,13 @@ fn a_switchover_needs_root_is_final_and_leaves_files_that_go_etcd_opens() {
     fails_with(&switchover(&programs, &primary, &standby, &[ROOT, "--abort"]), "too late");
     fails_with(&switchover(&programs, &primary, &other, &[ROOT]), "another standby");
     let snapshot = first.path().join("sealed.db").display().to_string();
-    ask(&programs, &primary, &[ROOT, "snapshot", "save", &snapshot]);
+    for outcome in [
+        etcdctl(&programs, &primary, &[ROOT, "snapshot", "save", &snapshot]),
+        programs.run_command(Command::new(ours("etcdutl")).args(["snapshot", "status", &snapshot])),
+        programs.run_command(Command::new(ours("etcdutl")).args(["verify", &snapshot])),
+    ] {
+        assert!(outcome.code() == 0 && outcome.stderr.contains("a switchover had sealed"), "{outcome:?}");
+    }
     old.stop();
     fails_with(
         &switchover(&programs, &primary, &standby, &[ROOT, "--command-timeout=2s"]),

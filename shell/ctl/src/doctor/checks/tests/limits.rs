@@ -4,19 +4,19 @@ use super::*;
 use std::time::Duration;
 
 fn text(facts: &Facts) -> String {
-    output::text(&diagnose(facts, &Etcdctl::default()))
+    output::text(&diagnose(facts, &Etcdctl::default()), Colors::Off)
 }
 
 /// The steps of the finding `code`, with their commands, one step per line.
 #[track_caller]
-fn advice(facts: &Facts, code: &str) -> String {
+pub(super) fn advice(facts: &Facts, code: &str) -> String {
     let report = diagnose(facts, &Etcdctl::default());
     let finding = report.findings.iter().find(|it| it.code == code).expect(code);
     finding.fix.iter().map(|step| format!("{}: {}\n", step.text, step.commands.join("; "))).collect()
 }
 
 #[track_caller]
-fn contains(text: &str, wanted: &[&str], unwanted: &[&str]) {
+pub(super) fn contains(text: &str, wanted: &[&str], unwanted: &[&str]) {
     assert!(wanted.iter().all(|it| text.contains(it)), "{wanted:?}:\n{text}");
     assert!(!unwanted.iter().any(|it| text.contains(it)), "{unwanted:?}:\n{text}");
 }
@@ -26,7 +26,7 @@ fn passes(facts: &Facts, check: Check) -> bool {
 }
 
 /// A cluster of `count` members, of which all but the first `up` are down.
-fn with_survivors(count: usize, up: usize) -> Facts {
+pub(super) fn with_survivors(count: usize, up: usize) -> Facts {
     let mut facts = healthy(count as u64);
     (up..count).for_each(|index| unreachable(&mut facts, index));
     let peers: Vec<_> = (1..=up as u64).collect();
@@ -38,7 +38,7 @@ fn with_survivors(count: usize, up: usize) -> Facts {
     facts
 }
 
-fn with_alarm(mut facts: Facts, alarm: &str) -> Facts {
+pub(super) fn with_alarm(mut facts: Facts, alarm: &str) -> Facts {
     for status in facts.visits.iter_mut().filter_map(|visit| visit.status.as_mut().ok()) {
         (status.errors, status.db_size, status.db_size_in_use) = (vec![alarm.into()], 2 << 30, 2 << 30);
     }
@@ -65,8 +65,10 @@ fn with_peer_tls(mut facts: Facts) -> Facts {
 
 #[test]
 fn the_peer_client_certificate_is_not_checked_and_is_a_suspect() {
-    let facts = with_peer_tls(healthy(3));
-    assert!(!check(&facts, Verdict::Healthy, &[]).passed.contains(&Check::Certificates));
+    let mut facts = with_peer_tls(healthy(3));
+    assert!(passes(&facts, Check::Certificates));
+    facts.hosts.get_mut(&1).unwrap().settings.push(("has-peer-client-certificate".into(), "true".into()));
+    assert!(!check(&facts, Verdict::Incomplete, &[]).passed.contains(&Check::Certificates));
     contains(&text(&facts), &["--peer-client-cert-file"], &[]);
     assert!(passes(&with_peer_tls(healthy(1)), Check::Certificates));
 
@@ -145,7 +147,9 @@ fn a_hint_of_a_hanging_fsync_is_observed_until_livez_can_tell() {
         facts
     };
     for facts in [timed_out(1), applies_without_fsync(1)] {
-        assert!(!check(&facts, Verdict::Healthy, &[]).passed.contains(&Check::Disks) && awaits_disk(&facts));
+        assert!(
+            !check(&facts, Verdict::Incomplete, &[]).passed.contains(&Check::Disks) && awaits_disk(&facts)
+        );
     }
     for facts in [timed_out(6), applies_without_fsync(6)] {
         assert!(check(&facts, Verdict::Healthy, &[]).passed.contains(&Check::Disks) && !awaits_disk(&facts));
@@ -186,7 +190,7 @@ fn the_member_that_can_break_a_tie_is_started_and_not_replaced() {
     let facts =
         Facts { hashes: hashes(&[(0, 1), (0, 2)]), ..with_alarm(with_survivors(3, 2), "alarm:CORRUPT") };
     contains(advice(&facts, "data-differs").lines().next().unwrap(), &["Start m3", "doctor again"], &[]);
-    contains(&text(&facts), &[], &["member replace", "member remove"]);
+    contains(&advice(&facts, "member-down"), &["Keep the data of m3"], &["member replace", "member remove"]);
 }
 
 #[test]
@@ -202,7 +206,7 @@ fn a_learner_without_voters_means_no_quorum_and_an_unknown_quorum_is_no_warning(
     // etcd 3.5 does not export the known peers.
     check(&learner(&[], ""), Verdict::Critical, &["no-quorum"]);
     let report = check(&learner(&[2], known), Verdict::Incomplete, &["member-down"]);
-    contains(&output::text(&report), &["Result: incomplete; 1 warning"], &["nothing found"]);
+    contains(&output::text(&report, Colors::Off), &["Result: incomplete; 1 warning"], &["nothing found"]);
 }
 
 #[test]

@@ -1,0 +1,99 @@
+//! Go's client follows a switchover through a TCP balancer, while the old primary keeps running.
+
+use super::fixture::{Archive, PROGRAMS, etcdctl, followed, wait_until};
+use crate::clusters::ask;
+use interop::{Place, Programs, Server};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::process::Command;
+use std::sync::{Arc, Mutex};
+
+const ROOT: &str = "--user=root:pw";
+
+/// Gives each new connection to the next of its servers, and leaves the open ones alone.
+fn start_balancer(servers: Arc<Mutex<Vec<String>>>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("loopback works");
+    let address = listener.local_addr().expect("it is bound").to_string();
+    std::thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let mut servers = servers.lock().expect("no thread panics");
+            let Ok(server) = TcpStream::connect(&servers[0]) else { continue };
+            if servers.len() > 1 {
+                servers.remove(0);
+            }
+            let (client, server) = (Arc::new(client), Arc::new(server));
+            for (from, to) in [(client.clone(), server.clone()), (server, client)] {
+                std::thread::spawn(move || {
+                    let _ = std::io::copy(&mut &*from, &mut &*to);
+                    let _ = to.shutdown(Shutdown::Write);
+                });
+            }
+        }
+    });
+    address
+}
+
+#[test]
+fn go_clients_with_a_password_keep_their_watches_and_leases() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let archive = Archive::on_disk(&programs);
+    let [first, second] = ["primary", "standby"].map(Place::new);
+    let [primary, standby] = [&first, &second].map(Place::endpoint);
+    let _servers = (archive.start(&first, &["--bcrypt-cost=4"]), archive.start_standby(&second, &[]));
+    for command in [&["user", "add", "root:pw"][..], &["auth", "enable"], &[ROOT, "put", "k", "before"]] {
+        ask(&programs, &primary, command);
+    }
+    followed(&standby, 2);
+    let servers = Arc::new(Mutex::new(vec![primary.clone()]));
+    let balancer = start_balancer(servers.clone());
+    let spawn = |arguments: &[&str], ready: &str| {
+        let mut command = Command::new(programs.path("etcdctl-3.7"));
+        command.args([ROOT, "--dial-timeout=60s", "--endpoints", &balancer]).args(arguments);
+        let mut client = Server::spawn(command, first.path());
+        client.wait_for(ready);
+        client
+    };
+    let mut watcher = spawn(&["watch", "k", "--rev=1"], "before");
+    let mut holder = spawn(&["lock", "job", "--ttl=20"], "job/");
+
+    etcdctl(&programs, &primary, &[ROOT, "standby", "switchover", "--standby", &standby]).expect_success();
+    *servers.lock().unwrap() = vec![standby.clone()];
+    ask(&programs, &standby, &[ROOT, "put", "k", "after"]);
+    watcher.wait_for("after");
+    wait_until("a renewal", || super::fixture::metric(&standby, "etcd_debugging_lease_renewed_total") > 0.0);
+    assert_eq!(holder.status(), None, "{}", holder.log());
+
+    // The client logs in when it starts and before its stream. One of these has the login in one site, and the stream in the other.
+    for logins in 1..=3 {
+        *servers.lock().unwrap() = [vec![primary.clone(); logins], vec![standby.clone()]].concat();
+        spawn(&["watch", "k", "--rev=1"], "after");
+    }
+    // That token names an index which the new primary has not reached.
+    *servers.lock().unwrap() = vec![primary.clone(), standby.clone()];
+    spawn(&["get", "k"], "after");
+}
+
+#[test]
+fn a_standby_that_cannot_archive_is_not_promoted() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let archive = Archive::on_disk(&programs);
+    let [first, second] = ["primary", "standby"].map(Place::new);
+    let target = second.path().join("own");
+    let url = format!("--backup-url=file://{}", target.display());
+    let _servers = (archive.start(&first, &[]), archive.start_standby(&second, &[&url]));
+    ask(&programs, &first.endpoint(), &["put", "k", "v"]);
+    followed(&second.endpoint(), 2);
+    let switch =
+        || etcdctl(&programs, &first.endpoint(), &["standby", "switchover", "--standby", &second.endpoint()]);
+
+    let _ = std::fs::remove_dir(&target);
+    std::fs::write(&target, "").unwrap();
+    let stderr = switch().stderr;
+    assert!(
+        stderr.contains("standby's --backup-url has failed") && stderr.contains("Nothing was changed"),
+        "{stderr}"
+    );
+    ask(&programs, &first.endpoint(), &["put", "k", "v"]);
+    std::fs::remove_file(&target).unwrap();
+    switch().expect_success();
+    assert!(!target.join("checks").exists());
+}

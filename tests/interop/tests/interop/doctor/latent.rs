@@ -1,0 +1,86 @@
+//! Faults with which a cluster still serves.
+
+use super::{SECRET, SERVERS, Stage, concurrently, wait_until};
+use interop::{Authority, Cluster, Scratch};
+
+const READY: &str = "ready to serve client requests";
+
+#[test]
+fn faults_that_wait_for_a_restart_or_a_login_are_named() {
+    concurrently(&[
+        (&SERVERS, renew_a_peer_certificate_wrongly),
+        (&SERVERS, mix_jwt_keys),
+        (&SERVERS, start_a_wiped_member_alone),
+    ]);
+}
+
+fn renew_a_peer_certificate_wrongly(stage: &Stage) {
+    let (files, mut cluster) =
+        (Scratch::new(&stage.name("pki")), Cluster::with_places(&stage.name("renew"), 3, &[]));
+    let ca = Authority::new(files.path(), "peers");
+    let urls: Vec<_> = (0..3).map(|index| cluster.peer_url(index).replace("http:", "https:")).collect();
+    for (index, url) in urls.iter().enumerate() {
+        let own = ca.sign(&format!("m{}", index + 1), &["127.0.0.1"], 1);
+        let flags = format!(
+            "--initial-cluster=m1={},m2={},m3={} --initial-cluster-state=new --listen-peer-urls={url} \
+             --initial-advertise-peer-urls={url} --peer-cert-file={} --peer-key-file={} --peer-trusted-ca-file={}",
+            urls[0],
+            urls[1],
+            urls[2],
+            own.certificate,
+            own.key,
+            ca.file()
+        );
+        cluster.spawn_with_flags(index, &stage.etcd, &flags.split(' ').collect::<Vec<_>>());
+    }
+    (0..3).for_each(|index| cluster.server(index).wait_for(READY));
+    stage.doctor(&cluster.endpoint(0), &[]).expect_healthy().expect_passed("certificates");
+
+    ca.sign("m2", &["127.0.0.9"], 2);
+    stage
+        .doctor(&cluster.endpoint(0), &[])
+        .expect(3, &["peer-certificate-rejected"])
+        .says("no SAN for 127.0.0.1");
+    if stage.server == "etcd" {
+        cluster.server(1).wait_for("reloaded a certificate that peers will reject");
+        cluster.server(1).wait_for("new connections to a connected peer are rejected");
+        Authority::new(files.path(), "strangers").sign("m2", &["127.0.0.1"], 3);
+        stage.doctor(&cluster.endpoint(0), &[]).expect(2, &["reconnect-fails"]).says("from m2 to m");
+    }
+}
+
+fn mix_jwt_keys(stage: &Stage) {
+    let (files, mut cluster) =
+        (Scratch::new(&stage.name("keys")), Cluster::with_places(&stage.name("jwt"), 3, &[]));
+    for (index, key) in ["one", "one", "other"].into_iter().enumerate() {
+        let file = files.path().join(index.to_string());
+        std::fs::write(&file, key).expect("the file can be written");
+        let token = format!("--auth-token=jwt,sign-method=HS256,priv-key={}", file.display());
+        cluster.spawn_with_flags(
+            index,
+            &stage.etcd,
+            &[&token, "--bcrypt-cost=4", "--initial-cluster-state=new"],
+        );
+    }
+    (0..3).for_each(|index| cluster.server(index).wait_for(READY));
+    let (first, root) = (cluster.endpoint(0), format!("root:{SECRET}"));
+    stage.doctor(&first, &[]).expect_healthy();
+    stage.etcdctl(&first, &["user", "add", &root]);
+    stage.etcdctl(&first, &["auth", "enable"]);
+    stage.doctor(&first, &["--user", &root]).expect(3, &["auth-tokens-differ"]).says("m3 against m1, m2");
+}
+
+fn start_a_wiped_member_alone(stage: &Stage) {
+    let mut cluster = stage.cluster("stray", 3, &[]);
+    stage.etcdctl(&cluster.endpoint(1), &["put", "k", "v"]);
+    cluster.kill(0);
+    std::fs::remove_dir_all(cluster.data(0)).expect("the directory can be removed");
+    let alone = format!("--initial-cluster=m1={}", cluster.peer_url(0));
+    cluster.run(0, &stage.etcd, &[&alone, "--initial-cluster-state=new"]);
+    wait_until(|| stage.doctor(&cluster.endpoint(0), &[]).codes().contains(&"foreign-peers"));
+    let report = stage.doctor(&cluster.endpoint(1), &[]);
+    report
+        .expect(3, &["member-down", "several-clusters"])
+        .says("m2 has 1 key at revision 2")
+        .says("m1 has 0 keys");
+}
