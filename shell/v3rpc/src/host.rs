@@ -191,7 +191,7 @@ impl Host for Local {
         crate::standby::seal_support(self, member)
     }
 
-    fn check_backup_target(&self) -> impl Future<Output = std::result::Result<(), String>> {
+    fn check_backup_target(&self) -> impl Future<Output = Result<(), String>> {
         self.member().check_backup_target()
     }
 
