@@ -72,6 +72,7 @@ impl BootError {
         match self {
             Self::Refused { reason, .. } | Self::Inconsistent { reason, .. } => {
                 reason.ends_with(crate::lost_wal::REMEDY)
+                    || reason.ends_with(crate::member::supervisor::Bar::DIVERGED_REMEDY)
                     || reason.ends_with(crate::lost_wal::SOLE_VOTER_REMEDY)
             }
             _ => Unbootable::from(self.clone()).directory == Directory::WalLost,

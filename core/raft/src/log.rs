@@ -340,8 +340,9 @@ impl Log {
         if index > last {
             let text = format!(
                 "entry {index} is committed, but the log ends at {last}: the data directory was wiped, corrupted or \
-                 restored from an older copy. Remove this member (etcdctl member remove), delete its data directory \
-                 and add it again (etcdctl member add); etcdctl member replace and --auto-rejoin make both changes"
+                 restored from an older copy. If this is a clone of a member that still runs, leave it stopped: removing \
+                 its ID would remove the original. Otherwise {}",
+                types::advice!(member_differs)
             );
             return Err(Error::BrokenLog(text));
         }

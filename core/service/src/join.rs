@@ -4,7 +4,6 @@ use crate::Clock;
 use crate::wait::{all, timeout};
 use membership::Member;
 use node::Joining;
-use node::lost_wal::REMEDY;
 use node::start::MemberList;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -78,7 +77,9 @@ pub enum Rejection {
     },
     /// A member with this ID has run before: its data is lost, or elsewhere.
     #[error(
-        "member {0} has already been bootstrapped, but has no WAL here; check --data-dir and --wal-dir, or {REMEDY}"
+        "member {0} has already been bootstrapped, but has no WAL here; check --data-dir and --wal-dir. If its data is \
+         lost, take the other members': start it with --initial-cluster-state=existing, or replace the member (etcdctl \
+         member replace, or --auto-rejoin)"
     )]
     Bootstrapped(MemberId),
 }

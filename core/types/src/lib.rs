@@ -2,6 +2,7 @@
 //!
 //! Layer: above `stdx` only. Holds no behaviour but parsing, printing, ordering and counting quorums.
 
+mod advice;
 mod dialect;
 mod ids;
 mod revision;

@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use types::LogIndex;
 
+const REMEDY: &str = types::advice!(wal_unusable);
+
 /// `Result` of an operation on the WAL.
 pub type Result<T> = std::result::Result<T, Error>;
 
@@ -25,7 +27,7 @@ pub enum Error {
         dir: PathBuf,
     },
     /// No run of consecutive segments reaches back to the wanted index.
-    #[error("open WAL {}: segments are missing from index {index} on; replace the member (etcdctl member replace), or restore a snapshot if quorum is lost", dir.display())]
+    #[error("open WAL {}: segments are missing from index {index} on; {REMEDY}", dir.display())]
     NoSegment {
         /// The directory of the WAL.
         dir: PathBuf,
@@ -33,7 +35,7 @@ pub enum Error {
         index: LogIndex,
     },
     /// A segment is corrupt, or belongs to another WAL.
-    #[error("read WAL {} at offset {offset}: expected {expected}, found {found}; the WAL is corrupt: replace the member (etcdctl member replace), or restore a snapshot if quorum is lost", path.display())]
+    #[error("read WAL {} at offset {offset}: expected {expected}, found {found}; the WAL is corrupt: {REMEDY}", path.display())]
     Corrupt {
         /// The segment.
         path: PathBuf,
@@ -45,9 +47,7 @@ pub enum Error {
         found: String,
     },
     /// The WAL has the wanted snapshot's index under another term.
-    #[error(
-        "read WAL at snapshot {index}: expected term {expected_term}, found {found_term}; replace the member (etcdctl member replace), or restore a snapshot if quorum is lost"
-    )]
+    #[error("read WAL at snapshot {index}: expected term {expected_term}, found {found_term}; {REMEDY}")]
     SnapshotMismatch {
         /// Index of the snapshot.
         index: LogIndex,

@@ -37,8 +37,8 @@ impl PathCheck {
             }
         };
         let detail = format!(
-            "the file was {what} while in use, so a restart would not find further writes; move it back, restore a \
-             snapshot, or remove this member and add it again"
+            "the file was {what} while in use, so a restart would not find further writes; move it back. If it is gone, \
+             keep a copy of the data directory, then replace this member if its peers have the data, or restore a snapshot"
         );
         Err(Error::new("sync", path, ErrorKind::NotFound, detail))
     }

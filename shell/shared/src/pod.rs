@@ -21,7 +21,8 @@ impl PodStatus {
             return self.unreachable.clone();
         }
         Some(format!(
-            "this pod serves other data than {}; save a snapshot of both sides, then delete the volumes and pods of one",
+            "this pod serves other data than {}; either side may have the data that you want. Save both (etcdctl snapshot \
+             save), compare them (etcdutl snapshot status), and give the pods of the unwanted side new volumes",
             self.rivals.join(", ")
         ))
     }

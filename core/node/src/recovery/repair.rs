@@ -387,7 +387,7 @@ fn no_source(paths: &Paths, cause: &BootError) -> BootError {
     };
     paths.inconsistent(format!(
         "{cause}; it cannot be repaired, because the member has no peer and its WAL does not hold the whole history: \
-         {salvage}restore a backup with etcdutl snapshot restore"
+         {salvage}move the data directory away, keep it, and restore a backup with etcdutl snapshot restore"
     ))
 }
 

@@ -100,6 +100,11 @@ fn only_another_voter_makes_force_new_cluster_necessary() {
     let disk = backup(10_000, WAL, SNAP, |machine| add(machine, false));
     let error = rejection(&disk, config());
     assert!(error.is_lost_wal() && error.to_string().contains("--force-new-cluster"), "{error}");
+    for advice in
+        ["snapshot status", "away and keep it", "To keep the other members'", "To keep this member's"]
+    {
+        assert!(error.to_string().contains(advice), "{error}");
+    }
     assert_eq!(worst(&disk), Verdict::Corrupt);
     check_serves(disk, flags(10_000, true));
 }

@@ -136,7 +136,11 @@ fn set_aside(options: &Options) -> Result<(), BootError> {
         lost_wal::set_aside(&cx, &RealDisk::new(), &data_dir, wal_dir.as_deref()).await
     });
     if let Some(path) = vfs::drive(&RealDisk::new(), job)? {
-        tracing::warn!(path = %path.display(), "set the old member's files aside; delete them when they are no longer needed");
+        tracing::warn!(
+            path = %path.display(),
+            "set the old member's files aside. Keep them until you have checked that the cluster has their data (etcdutl \
+             snapshot status on their snap/db)"
+        );
     }
     Ok(())
 }

@@ -297,11 +297,15 @@ impl<'a> Starter<'a> {
             }
             Reason::PeersUnknown => StartError::Flags(
                 "this member has no data, but its directory shows that it has had peers; to rejoin them, add them to \
-                 --initial-cluster and set --initial-cluster-state=existing. To found a new cluster, move the directory away"
+                 --initial-cluster and set --initial-cluster-state=existing. To found a new cluster, move the directory \
+                 away and keep it"
                     .into(),
             ),
             Reason::Restored => StartError::Failed(
-                "rejoining would discard a restored snapshot; restore the other members too, or empty the data directory".into(),
+                format!(
+                "rejoining would discard a restored snapshot; {}. To keep the snapshot's data, restore the other members \
+                 too, and keep their old directories. To keep their data, {}",
+types::advice!(compare), types::advice!(move_away))
             ),
             Reason::StandbyJoins => StartError::Flags(
                 "a standby is a new cluster of one member; to join a cluster, remove --standby-url".into(),

@@ -12,8 +12,9 @@ use tracing::{error, info, warn};
 use types::MemberId;
 
 /// The term does not help here: a survivor that has missed the change may have been elected since.
-const INTERRUPTED_CHANGE_REMEDY: &str = "start all members, including the new one; if this one still waits, stop them, and \
-    start the one with the highest revision (etcdutl snapshot status DATA_DIR/member/snap/db) with --force-new-cluster";
+const INTERRUPTED_CHANGE_REMEDY: &str = "start all members, including the new one; if this one still waits, stop them, keep \
+    a copy of each data directory, and start the one with the highest revision (etcdutl snapshot status \
+    DATA_DIR/member/snap/db) with --force-new-cluster";
 
 static FAILED_REQUESTS: Sampler = Sampler::new();
 

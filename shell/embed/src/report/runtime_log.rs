@@ -15,7 +15,7 @@ pub(crate) fn write(event: &RuntimeEvent, member: &Member) {
         }
         RuntimeEvent::V2StoreEmptied => warn!(
             "the v2 store starts empty: the newest .snap file is unreadable, or came from a release without a v2 store; \
-             if the cluster has v2 keys, replace this member"
+             if other members have v2 keys, replace this member, and keep its old data directory"
         ),
         RuntimeEvent::ReviewsFence => {
             warn!("the data directory is fenced; asking the peers whether the reason still holds")
@@ -31,8 +31,8 @@ pub(crate) fn write(event: &RuntimeEvent, member: &Member) {
         ),
         RuntimeEvent::FilesSetAside(path) => warn!(
             path = %path.display(),
-            "recovering the unusable WAL from the other members; set this member's files aside, delete them when they are no \
-             longer needed"
+            "recovering the unusable WAL from the other members; set this member's files aside. Keep them until you have \
+             checked that the cluster has their data (etcdutl snapshot status on their snap/db)"
         ),
         RuntimeEvent::TakesPeersState(index) => warn!(
             index = index.0,
@@ -66,12 +66,15 @@ pub(crate) fn history(event: &HistoryEvent, member: &Member) {
         HistoryEvent::Suspended => error!(
             "local-member-id" = %own,
             "stopped serving: no quorum agrees with this member's history; nothing is discarded. Start the missing \
-             members, or stop all, start the one to keep with --force-new-cluster, and add the others again"
+             members, or stop all, compare them (etcdutl snapshot status -w table DIR/member/snap/db), and keep a copy of \
+             each data directory. Then start the one that you choose with --force-new-cluster, and add the others again. {}",
+            types::advice!(manual)
         ),
         HistoryEvent::AwaitsAlarm(finding) => error!(
             "local-member-id" = %own,
             error = finding,
-            "stopped serving keys; the leader's corruption check will raise the CORRUPT alarm; replace this member"
+            remedy = types::advice!(member_differs),
+            "stopped serving keys; the leader's corruption check will raise the CORRUPT alarm"
         ),
         HistoryEvent::Resumed => info!("serving again: no voter contradicts this member's history"),
         _ => {}
@@ -83,7 +86,8 @@ fn repair(event: &RepairEvent) {
         RepairEvent::Waiting { took, peers } => warn!(
             ?took,
             "connected-peers" = peers,
-            "waiting for a snapshot to repair the backend; if none comes, run etcdctl member replace; without a quorum, start a peer that has the data with oxetcd"
+            "waiting for a snapshot to repair the backend; if none comes and the peers have the data, move the data \
+             directory away, keep it, and run etcdctl member replace; without a quorum, start a peer that has the data with oxetcd"
         ),
         RepairEvent::LacksRoom { dir, needed, free } => error!(
             dir = %dir.display(),

@@ -70,8 +70,18 @@ fn a_rollback_is_remembered_and_rejoining_needs_credentials() {
     cluster.stop(2);
     fs::remove_dir_all(cluster.data(2)).unwrap();
     fs::rename(copy, cluster.data(2)).unwrap();
-    assert_rejected(&mut cluster, 2, &[], &["restored from an older copy", "etcdctl member replace"]);
-    assert_rejected(&mut cluster, 2, &[], &["member/fenced records", "etcdctl member replace"]);
+    assert_rejected(
+        &mut cluster,
+        2,
+        &[],
+        &["restored from an older copy", "away and keep it", "etcdctl member replace", "--force-new-cluster"],
+    );
+    assert_rejected(
+        &mut cluster,
+        2,
+        &[],
+        &["member/fenced records", "away and keep it", "etcdctl member replace", "--force-new-cluster"],
+    );
     assert_rejected(&mut cluster, 2, &["--auto-rejoin"], &["must name a user with the root role"]);
 
     fs::write(&password, "s3cret\n").unwrap();

@@ -329,7 +329,11 @@ impl History {
         if difference.is_of_log() || !self.leaves_state_to_alarm {
             // The first words are etcd's.
             let (own, remedy) = (replica.settings.own, Bar::DIVERGED_REMEDY);
-            let line = format!("{own} found data inconsistency with peers: {finding}; {remedy}");
+            let revision = replica.apply.applier().revision();
+            let line = format!(
+                "{own} found data inconsistency with peers: {finding}. This member is at revision {revision}, and may have \
+                 the only good copy; {remedy}"
+            );
             let bar = Bar::Diverged { finding, is_of_log: difference.is_of_log() };
             replica.supervisor.report(Evidence::Barred(bar, line));
         } else if replica.supervisor.report(Evidence::KeysDiffer) {

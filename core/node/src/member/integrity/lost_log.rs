@@ -180,9 +180,10 @@ impl LostLog {
 }
 
 /// How an operator goes on when the members with data are no quorum.
-pub const LOST_QUORUM_REMEDY: &str = "to continue from the members that still have their data, stop them, start the one \
-    whose WAL ends with the highest term and index (etcdutl verify) with --force-new-cluster, then add the others with \
-    etcdctl member add and start them on empty data directories; otherwise restore a snapshot";
+pub const LOST_QUORUM_REMEDY: &str = "stop the members that still have their data, and keep a copy of each data directory. \
+    To continue from them, start the one whose WAL ends with the highest term and index (etcdutl verify) with \
+    --force-new-cluster, then add the others (etcdctl member add) on new data directories. If a backup is newer (etcdutl \
+    snapshot status), restore that instead";
 
 /// Gives the member its rights back, now that the record of the loss is gone.
 pub(crate) fn resume(replica: &mut Replica) {

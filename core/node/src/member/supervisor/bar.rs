@@ -17,9 +17,12 @@ pub(crate) enum Bar {
 }
 
 impl Bar {
-    pub const DIVERGED_REMEDY: &str = "the data directory is kept; start the member on an empty one with \
-        --initial-cluster-state=existing, or replace the member (etcdctl member replace, or \
-        --auto-rejoin), or continue from this member's data with --force-new-cluster and replace the others";
+    pub const DIVERGED_REMEDY: &str = types::advice!(member_differs);
+    pub const SOLE_VOTER_REMEDY: &str = concat!(
+        types::advice!(compare),
+        ". To keep this directory, stop the members of that cluster and start this one again. To rejoin them without its \
+         writes, move it away and start with the same flags. Keep the directories of both sides"
+    );
 
     /// What a broken Raft log means, if `message` has shown it.
     pub fn lost_entries(message: &Message) -> Self {

@@ -62,8 +62,11 @@ pub(crate) fn check(
     let may_be_needed = voters.iter().any(|id| voters.is_sole(id)) && !demands.rejects_removed;
     if cluster.is_removed(log.own()) && !may_be_needed {
         return Err(paths.refused(format!(
-            "member {} was permanently removed from its cluster; add it again with an empty data directory",
-            log.own()
+            "member {} was permanently removed from its cluster; {}. To rejoin, {}, then add the member again. To keep its \
+             data, restore a new cluster from its member/snap/db (etcdutl snapshot restore --skip-hash-check)",
+            log.own(),
+            types::advice!(compare),
+            types::advice!(move_away)
         )).showing(Directory::Removed));
     }
     check_log(paths, scan, log)?;
@@ -106,7 +109,10 @@ fn check_log(paths: &Paths, scan: &Scan, log: &LogContent) -> Result<(), Unboota
         // The first words are etcd's.
         let reason = format!(
             "failed to find database snapshot file (snap: snapshot file doesn't exist): backend consistent index \
-             {consistent} is older than the WAL's snapshot index {snapshot}; check --wal-dir, or replace the member"
+             {consistent} is older than the WAL's snapshot index {snapshot}; check --wal-dir, or keep a copy of the data \
+             directory and {}. Then replace the member, or restore a new cluster from its member/snap/db (etcdutl snapshot \
+             restore --skip-hash-check)",
+            types::advice!(compare)
         );
         // Unless the backend is another member's, it has lost writes or was recreated empty, and is repaired. A sole member rejects an
         // intact older copy instead, as in etcd: its operator may have meant to roll back to it.

@@ -57,7 +57,8 @@ impl Recovery<'_> {
             }
         }
         Err(self.paths.inconsistent(format!(
-            "the v2 store of snapshot {} is unreadable: {reason}; replace the member, or restore a backup",
+            "the v2 store of snapshot {} is unreadable: {reason}; move the data directory away and keep it, since \
+             member/snap/db still has the v3 keys. Then replace the member if its peers have the data, or restore a backup",
             newest.index
         )))
     }

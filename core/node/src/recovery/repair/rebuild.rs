@@ -81,7 +81,8 @@ pub(super) async fn run(
     let has_peers = !config.forces_new_cluster && stage.applier().cluster().members().len() > 1;
     if let Some(index) = stage.applier().first_unmarked().filter(|_| has_peers) {
         return Err(failed(format!(
-            "the effect of entry {index} depends on the etcd release that applied it; replace this member"
+            "the effect of entry {index} depends on the etcd release that applied it; move the data directory away and keep \
+             it, then replace this member if its peers have the data, or restore a backup"
         )));
     }
     let sorted = |mut state: ConfState| {

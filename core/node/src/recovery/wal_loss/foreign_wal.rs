@@ -15,8 +15,8 @@ use proto::walpb;
 use snap::SnapshotName;
 use vfs::Disk;
 
-const REMEDY: &str = "start with the --wal-dir that the restore was given, or with none if it had none; or empty both \
-                      directories and restore again with this --wal-dir";
+const REMEDY: &str = "start with the --wal-dir that the restore was given, or with none if it had none; or move both \
+    directories away and restore again with this --wal-dir. Keep them: an old WAL may have writes that the backup lacks";
 
 const GO_REMEDY: &str = "if Go etcd ran on these directories and was killed at its first write, the WAL is the right one: \
                          start Go etcd once more and stop it gracefully. Otherwise ";

@@ -18,12 +18,10 @@ use vfs::{Cx, Disk, OpenMode};
 pub use crate::member::integrity::lost_log::LOST_QUORUM_REMEDY;
 
 /// Ends the text of an error about a lost WAL.
-pub const REMEDY: &str = "start the member on an empty data directory with --initial-cluster-state=existing, or \
-     replace the member (etcdctl member replace, or --auto-rejoin), or restore a snapshot if quorum is lost";
+pub const REMEDY: &str = types::advice!(wal_unusable);
 
 /// The same for a sole voter that another cluster counts as its member.
-pub(crate) const SOLE_VOTER_REMEDY: &str = "to keep this directory, stop the members of that cluster and start this one \
-     again; to rejoin them without its writes, move it away and start with the same flags";
+pub(crate) const SOLE_VOTER_REMEDY: &str = Bar::SOLE_VOTER_REMEDY;
 
 const FENCE: &str = "fenced";
 /// The new name of a fence for a diverged history, once it was lifted because the peers had been restored too.
@@ -162,11 +160,15 @@ pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), Unbootable> {
             return Ok(());
         }
         let directory = if finding.is_moving { Directory::WalLost } else { Directory::Fenced };
-        let remedy = if fence.is_of_sole_voter() { SOLE_VOTER_REMEDY } else { REMEDY };
+        let remedy = if fence.is_of_sole_voter() {
+            SOLE_VOTER_REMEDY
+        } else if finding.is_moving {
+            REMEDY
+        } else {
+            Bar::DIVERGED_REMEDY
+        };
         let finding = match finding.bar {
-            Some(Bar::Diverged { finding, .. }) => {
-                format!("{finding}; to keep this history instead use --force-new-cluster")
-            }
+            Some(Bar::Diverged { finding, .. }) => finding,
             _ if fence.is_of_sole_voter() => {
                 "another cluster with the same ID counts this sole voter as its member".to_owned()
             }
@@ -176,8 +178,8 @@ pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), Unbootable> {
                     .to_owned()
             }
             Some(Bar::LostEntries(Some(_))) => {
-                "its WAL was lost or rolled back; unless you are rolling back all members, run etcdctl move-leader, and \
-                 the next start recovers"
+                "its WAL was lost or rolled back; after etcdctl move-leader, its next start catches up with the others. If \
+                 you may want its older data, first copy the directory"
                     .to_owned()
             }
             _ => "its WAL was lost or rolled back".to_owned(),

@@ -67,7 +67,8 @@ impl Suspect {
         let Self { id, recorded, is_of_other_pod, servers: Some((_, probes)), .. } = self else { return };
         if *is_of_other_pod {
             let reason = format!(
-                "this volume is that of the member at {recorded}, or a copy of it; give each pod its own volume, or an empty one"
+                "this volume is that of the member at {recorded}, or a copy of it; give each pod its own volume or a new \
+                 one, and keep this one: it may be that member's only copy"
             );
             if probes.set_reason(&reason) {
                 tracing::warn!("local-member-id" = %id, "waiting: {reason}");
@@ -96,7 +97,8 @@ impl Suspect {
         StartError::Flags(format!(
             "the other members dial this one at the peer URL {}, but it now advertises {}. Scheme and port \
              cannot change in a rollout; undo the change, or make it while the StatefulSet has one replica. \
-             If this pod is no longer a member, delete its volume",
+             If this pod is no longer a member, give it a new volume, and keep this one until you have checked that the \
+             cluster has its data",
             self.recorded,
             options.advertise_peer_urls.join(",")
         ))

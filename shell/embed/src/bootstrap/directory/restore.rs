@@ -42,7 +42,12 @@ impl Restore {
             return Err(failed("with --wal-dir, run etcdutl backup restore before the start".into()));
         }
         if fs::read_dir(&member).is_ok_and(|mut entries| entries.next().is_some()) {
-            return Err(failed(format!("{} has files but no WAL; move it away", member.display())));
+            return Err(failed(format!(
+                "{} has files but no WAL, and its snap/db may be newer than the backup (etcdutl \
+                snapshot status). Move it away and keep it; then start again to use the backup, or restore that file \
+                (etcdutl snapshot restore --skip-hash-check)",
+                member.display()
+            )));
         }
         tracing::info!("restoring a backup as a new cluster");
         remove_staging(data_dir);

@@ -57,7 +57,9 @@ impl<'a> Others<'a> {
         match &self.search.lookup_error {
             _ if peers.iter().all(is_waiting) && peers.iter().any(knows_cluster) => format!(
                 "this member has no data, and waits for {names}. No member has usable data, but some know of an earlier \
-                 cluster; to start empty or from a backup, empty their data directories and restart them"
+                 cluster. Their directories may have its last copy: check each snap/db with etcdutl snapshot status. To \
+                 keep one, restore it (etcdutl snapshot restore --skip-hash-check). To start empty or from a backup, move \
+                 the directories away, keep them, and restart those members"
             ),
             None => format!("this member has no data, and waits for {names}"),
             Some(cause) => format!(

@@ -227,8 +227,9 @@ fn admits_stranger(replica: &mut Replica, message: &Message) -> bool {
         let line = format!(
             "this member is the only voter that its data directory knows, but member {sender} leads a cluster with the same \
              ID and counts it as a member: the directory was emptied and has taken writes since, or was restored from a \
-             snapshot or an older copy. To keep it, stop the other members and start this one again. To rejoin them without \
-             its writes, move it away and start with the same flags, or replace the member (etcdctl member replace)"
+             snapshot or an older copy. It is at revision {}; {}",
+            replica.apply.applier().revision(),
+            Bar::SOLE_VOTER_REMEDY
         );
         replica.supervisor.report(Evidence::Barred(Bar::lost_entries(message), line));
     }
