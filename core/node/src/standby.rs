@@ -98,8 +98,9 @@ impl Seal {
     }
 }
 
-const HANDED_TO_OTHER: &str = "a switchover has handed the primary over to another standby; to follow that, start a \
-                               standby on an empty data directory";
+const HANDED_TO_OTHER: &str = "a switchover has handed the primary over to another standby. Check that it serves the data \
+    (etcdctl endpoint status -w fields); to follow it, start a standby on a new data directory, and keep the old one. If it \
+    is lost, restore its backup, or a snapshot of this standby (etcdctl snapshot save)";
 
 /// What the follower knows. Times in microseconds are on the primary's clock, and the others on the member's monotonic one.
 #[derive(Clone, Debug, Default)]

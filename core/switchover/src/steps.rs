@@ -154,7 +154,11 @@ pub async fn run(sites: &impl Sites) -> Result<Outcome, Error> {
         check_standby(&standby).map_err(leaving(state_of(&primary)))?;
         // The standby responded first, so it can be ahead only on another history with the same cluster ID.
         if standby.index > primary.index {
-            return Err(Error { cause: OTHER_HISTORY.into(), primary: state_of(&primary) });
+            let cause = format!(
+                "the primary is at revision {} and the standby at {}: {OTHER_HISTORY}",
+                primary.revision, standby.revision
+            );
+            return Err(Error { cause, primary: state_of(&primary) });
         }
         standby.warnings.iter().for_each(|text| sites.warn(text));
         if primary.seals.is_empty() {
@@ -220,11 +224,14 @@ fn check_standby(standby: &Report) -> Result<(), String> {
     }
 }
 
-const OTHER_HISTORY: &str = "the standby follows another history than this primary's, as after a restore; start a standby \
-                             of its --backup-url on an empty data directory";
+const OTHER_HISTORY: &str = "the standby follows another history than this primary's, as after a restore or an empty start. \
+    Save both sites (etcdctl snapshot save), and compare them (etcdutl snapshot status). To keep the standby's data, stop \
+    the primary and run etcdctl standby promote --force. To keep the primary's, start a standby of its --backup-url on a \
+    new data directory";
 
-const PROMOTED_APART: &str = "the standby was promoted without a handover, and accepts writes; keep one of the two \
-                              sites, and stop the other";
+const PROMOTED_APART: &str = "the standby was promoted without a handover, and accepts writes, so each site may have writes \
+    that the other lacks. Save both (etcdctl snapshot save), and compare them (etcdutl snapshot status). Then stop either \
+    site, and keep its data directories";
 
 /// The handover is final, and a failback needs the new primary's backup.
 async fn check_backup(sites: &impl Sites, standby: &Report) -> Result<(), String> {

@@ -134,7 +134,8 @@ impl Follower {
         self.standby.report(|source| source.listed = (0, 0));
         Halt::Forked(format!(
             "timeline {name} has the primary's cluster ID, but its data does not continue the standby's, as after an empty \
-             start, a restore or a rollback; to follow it, start a standby on an empty data directory"
+             start, a restore or a rollback. {}",
+            types::advice!(standby_forked)
         ))
     }
 

@@ -199,7 +199,10 @@ pub(super) fn describe(rival: &History, at: &Position) -> String {
     if let Some(left) = own.and_then(|own| rival.notes.departures(own).find(|it| it.index < at.index)) {
         return format!(
             "two clusters have written timeline {}, and this standby's entries after Raft index {} may be a clone's; the other \
-             cluster went on with timeline {}. Stop the clone, and start a standby on an empty data directory",
+             cluster went on with timeline {}. Save the standby's data (etcdctl snapshot save), compare the timelines \
+             (etcdutl backup list), and stop the clone. If the primary has its data, start a standby on a new data \
+             directory, and keep the old one. Otherwise etcdctl standby promote --force keeps this data, with any writes of \
+             the clone",
             at.timeline,
             left.index,
             rival.name()
@@ -213,9 +216,9 @@ pub(super) fn describe(rival: &History, at: &Position) -> String {
         ),
     };
     format!(
-        "its timeline was at revision {}, and another history has taken its place: the cluster of timeline {} {origin}; to \
-         follow that, start a standby on an empty data directory",
+        "its timeline was at revision {}, and another history has taken its place: the cluster of timeline {} {origin}. {}",
         at.revision,
-        rival.name()
+        rival.name(),
+        types::advice!(standby_forked)
     )
 }

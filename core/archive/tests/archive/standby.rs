@@ -357,7 +357,9 @@ fn a_primary_that_returns_beside_its_successor_is_not_followed() {
         }
         [&mut world, &mut successor].into_iter().for_each(|cluster| cluster.write_for(5));
         second.pass(5);
-        second.assert_stopped(State::Forked, "has taken its place");
+        for text in ["has taken its place", "snapshot save", "promote --force", "start a standby"] {
+            second.assert_stopped(State::Forked, text);
+        }
     }
     assert_eq!(second.content(), before);
     assert!(second.status().source.other_revision > second.revision() + 100);

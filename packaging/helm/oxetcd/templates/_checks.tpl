@@ -80,7 +80,7 @@
     {{- fail (print "Kubernetes cannot change a StatefulSet's selector; set " .) -}}
   {{- end -}}
   {{- if and $standby (not (contains "--standby-url" $running)) -}}
-    {{- fail "a running cluster cannot become a standby; install a new release with empty volumes, or if standby.url was cleared before the promotion, run `helm rollback`" -}}
+    {{- fail "a running cluster cannot become a standby; install a new release with new volumes and keep these, or if standby.url was cleared before the promotion, run `helm rollback`" -}}
   {{- end -}}
   {{- /* A sole member updates its own peer URL. */ -}}
   {{- $isSole := and (eq (int .spec.replicas) 1) (eq (int $.Values.replicas) 1) -}}

@@ -149,12 +149,12 @@ pub(crate) fn check(
             "it is that of a standby; start it with --standby-url, and run etcdctl standby promote to make it a cluster"
         }
         (None, Some(_)) => {
-            "it is that of an ordinary member, and --standby-url is set; remove the flag, or give a new standby an empty \
-             data directory"
+            "it is that of an ordinary member, and --standby-url is set; remove the flag to serve its data, or move it away \
+             and keep it to start a new standby"
         }
         (Some(Some(promotion)), Some(flags)) if promotion.source != flags.source => {
-            "it was promoted from a standby of another --standby-url; remove the flag, or give a new standby an empty data \
-             directory"
+            "it was promoted from a standby of another --standby-url; remove the flag to serve its data, or move it away \
+             and keep it to start a new standby"
         }
         _ => return Ok(()),
     };
