@@ -52,8 +52,10 @@ pub enum Obstacle {
     Healthy(MemberId),
     /// The others are too few.
     #[error(
-        "a quorum needs {needed} of the other voters, but {healthy} are healthy at their client URLs; bring them back, or \
-         restore a snapshot. If only those URLs are unreachable from here, use etcdctl member replace --force"
+        "a quorum needs {needed} of the other voters, but {healthy} are healthy at their client URLs; bring them back. If \
+         they are lost, keep all data directories, and continue from a survivor (--force-new-cluster) or a snapshot, \
+         whichever is newer (etcdutl snapshot status). If only those URLs are unreachable from here, use etcdctl member \
+         replace --force"
     )]
     NoQuorum {
         /// Other voters that are healthy.

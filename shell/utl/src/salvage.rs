@@ -52,7 +52,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     if !is_harmless && !flags.bool(ACCEPT) {
         return Err(Failure::error(format!(
             "data may have changed, so nothing was salvaged. If the member has peers, start it, and it gets an exact copy from \
-             them. Otherwise restore a backup, or run this command again with --{ACCEPT}"
+             them. Otherwise restore a backup into a new directory, or run this command again with --{ACCEPT}"
         )));
     }
     let job = Job::new(async move |cx| {

@@ -198,17 +198,18 @@ fn split(probe: &Probe, list: &MemberListResponse) -> Option<Difference> {
     let ids = |list: &MemberListResponse| BTreeSet::from_iter(list.members.iter().map(|member| member.id));
     // The members may also have changed between the two requests.
     (ids(probe.list.as_ref()?) != ids(list)).then(|| {
-        transient(format!("{} has the same cluster ID, but lists other members; {REJOIN}", probe.url))
+        transient(format!("{} has the same cluster ID, but lists other members; {REMEDY}", probe.url))
     })
 }
 
-const REJOIN: &str = "save any keys that only it has, then delete its data and add it to the cluster again";
+const REMEDY: &str = "either side may have the data that you want. Save both (etcdctl snapshot save), and compare them \
+    (etcdutl snapshot status). Then add the members of the unwanted side to the other, on new data directories";
 
 /// A server that responds must be shown to be in the cluster.
 fn outsider(probe: &Probe, cluster: u64) -> Option<Difference> {
     let url = &probe.url;
     if let Some(ResponseHeader { cluster_id: other, .. }) = probe.header() {
-        return Some(lasting(format!("{url} is in cluster {other:x}, not in {cluster:x}; {REJOIN}")));
+        return Some(lasting(format!("{url} is in cluster {other:x}, not in {cluster:x}; {REMEDY}")));
     }
     probe.has_responded.then(|| Difference {
         text: format!(

@@ -14,13 +14,17 @@ use types::{LogIndex, Term, Version};
 use vfs::{Disk, ErrorKind, OpenMode};
 
 const STEP_BYTES: u64 = 4 << 20;
-const REBUILD: &str = "start the member with oxetcd, which rebuilds the database from a peer or its own WAL; if it cannot, restore a backup with `etcdutl snapshot restore`";
-const SALVAGE: &str = "start the member with oxetcd, which rebuilds the database from a peer or its own WAL; if it cannot, `etcdutl salvage` lists the affected keys and can keep the data, or restore a backup with `etcdutl snapshot restore`";
+const REBUILD: &str = "start the member with oxetcd, which rebuilds the database from a peer or its own WAL; if it cannot, \
+    move the data directory away, keep it, and restore a backup with `etcdutl snapshot restore`";
+const SALVAGE: &str = "start the member with oxetcd, which rebuilds the database from a peer or its own WAL; if it cannot, \
+    `etcdutl salvage` lists the affected keys and can keep the data, or move the data directory away, keep it, and restore \
+    a backup with `etcdutl snapshot restore`";
 const OTHER_WAL: &str = "check --wal-dir";
-const REPLACE: &str = "check --wal-dir; replace the member with `etcdctl member replace`, or restore a backup if quorum is lost";
+const REPLACE: &str = concat!("check --wal-dir, or ", types::advice!(wal_unusable));
 const SET_ASIDE: &str =
     "the newest snapshot does not need this segment; start the member with oxetcd, whose scrub sets it aside";
-const REWRITE: &str = "start the member with oxetcd, whose scrub rewrites the file; if it has v2 keys and does not start, replace the member";
+const REWRITE: &str = "start the member with oxetcd, whose scrub rewrites the file; if it has v2 keys and does not start, \
+    move the data directory away and keep it, then replace the member or restore a backup";
 const OTHER_BACKUP: &str = "use another backup, or take a new one from a healthy member";
 const ACCESS: &str = "check the path and its permissions, and stop the member";
 

@@ -132,7 +132,11 @@ impl ClusterFacts {
         findings.extend(self.alarms.iter().map(|(kind, member)| {
             let advice = match kind.as_str() {
                 "NOSPACE" => "compact, defragment, and `etcdctl alarm disarm`",
-                "CORRUPT" => "replace that member by a new one, and `etcdctl alarm disarm`",
+                "CORRUPT" => concat!(
+                    "members differ, and ",
+                    types::advice!(members_differ),
+                    " before `etcdctl alarm disarm`"
+                ),
                 "SEALED" => "finish the switchover, or run `etcdctl standby switchover --abort`",
                 _ => "find out why, and `etcdctl alarm disarm`",
             };
@@ -202,8 +206,10 @@ impl ClusterFacts {
         let others = hashes.iter().filter(|(_, (compacted, _))| *compacted == first.0);
         if let Some((member, _)) = others.clone().find(|(_, (_, hash))| *hash != first.1) {
             let text = format!(
-                "the data of {} and {} differs; replace the one that is wrong by a new member",
-                hashes[0].0.name, member.name
+                "the data of {} and {} differs; {}",
+                hashes[0].0.name,
+                member.name,
+                types::advice!(members_differ)
             );
             return Finding::new(Grade::Obstacle, text);
         }

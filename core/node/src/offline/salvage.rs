@@ -152,8 +152,8 @@ async fn check_usable(
     let state =
         kept.map_or("nothing was changed".to_owned(), |kept| format!("the original is {}", kept.display()));
     Err(paths.inconsistent(format!(
-        "{reason}; a database with malformed pages or records cannot be salvaged, and {state}: restore a backup with \
-         etcdutl snapshot restore"
+        "{reason}; a database with malformed pages or records cannot be salvaged, and {state}: move the data directory \
+         away, keep it, and restore a backup with etcdutl snapshot restore"
     )))
 }
 

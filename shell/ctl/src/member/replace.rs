@@ -169,7 +169,7 @@ impl<'a> Driver<'a> {
                     self.tell(&(simple(id.0, "added as learner to", *header) + &settings));
                 }
                 self.wait(format!(
-                    "Waiting for learner {id}: start it with these settings and an empty data directory"
+                    "Waiting for learner {id}: start it with these settings and a new data directory; keep the old one"
                 ))
                 .await;
             }

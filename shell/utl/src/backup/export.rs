@@ -22,7 +22,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let (target, scratch) = (point::target(&invocation.flags)?, Scratch::new()?);
     let output = invocation.file(1).unwrap_or_default();
     let taken =
-        || Failure::error(format!("{} exists; remove it, or give another file name", output.display()));
+        || Failure::error(format!("{} exists; move it away, or give another file name", output.display()));
     if output.symlink_metadata().is_ok() {
         return Err(taken());
     }

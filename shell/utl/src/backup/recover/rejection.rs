@@ -67,7 +67,8 @@ const REMEDIES: &[(&str, &str)] = &[
     ("invalid auth token", "give a new --auth-jwt-token, or --user, with which an expired token is renewed"),
     (
         "corrupt cluster",
-        "the cluster has a CORRUPT alarm: replace the corrupt member, then run etcdctl alarm disarm",
+        "the cluster has a CORRUPT alarm: compare the members with etcdctl doctor, save both sides and choose which to \
+         keep, then run etcdctl alarm disarm",
     ),
     ("too many operations", "raise the cluster's --max-txn-ops"),
     ("not supported for learner", "give the endpoint of a voting member"),
