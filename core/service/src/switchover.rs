@@ -108,9 +108,8 @@ async fn check_sealable(host: &impl Host) -> Result<()> {
 fn check_no_v2_data(host: &impl Host) -> Result<()> {
     if host.has_v2_data() {
         return Err(refusal(format!(
-            "the cluster has v2 keys, users or roles, which the standby lacks; back them up (etcdutl backup), then delete \
-             them, or to go on without them, \
-             {OTHER_PROCEDURE}"
+            "the cluster has v2 keys, users or roles, which the standby lacks; back them up (etcdutl backup \
+             --with-v3=false). Then delete them, or to go on without them, {OTHER_PROCEDURE}"
         )));
     }
     Ok(())

@@ -156,8 +156,8 @@ impl Capabilities {
 
 const UNSUPPORTED: &str = "cannot apply v2 requests: it runs Go etcd 3.6 or later, or oxetcd 0.1.0; run this oxetcd release \
                            on it, or remove it";
-const LOST: &str = "has lost its v2 store to a release without one; if another member has the v2 keys, replace this one, and keep its old \
-     data directory";
+const LOST: &str = "has lost its v2 store to a release without one; if another member has the v2 keys, replace this one, \
+    and keep its data directory";
 
 #[cfg(test)]
 mod tests {

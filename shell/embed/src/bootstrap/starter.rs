@@ -301,12 +301,12 @@ impl<'a> Starter<'a> {
                  away and keep it"
                     .into(),
             ),
-            Reason::Restored => StartError::Failed(
-                format!(
+            Reason::Restored => StartError::Failed(format!(
                 "rejoining would discard a restored snapshot; {}. To keep the snapshot's data, restore the other members \
-                 too, and keep their old directories. To keep their data, {}",
-types::advice!(compare), types::advice!(move_away))
-            ),
+                 too, and keep their old directories. To keep the other members' data, {}",
+                types::advice!(compare),
+                types::advice!(move_away)
+            )),
             Reason::StandbyJoins => StartError::Flags(
                 "a standby is a new cluster of one member; to join a cluster, remove --standby-url".into(),
             ),

@@ -149,12 +149,12 @@ pub(crate) fn check(
             "it is that of a standby; start it with --standby-url, and run etcdctl standby promote to make it a cluster"
         }
         (None, Some(_)) => {
-            "it is that of an ordinary member, and --standby-url is set; remove the flag to serve its data, or move it away \
-             and keep it to start a new standby"
+            "it is that of an ordinary member, and --standby-url is set. To serve its data, remove the flag. To start a new \
+             standby, move the directory away and keep it"
         }
         (Some(Some(promotion)), Some(flags)) if promotion.source != flags.source => {
-            "it was promoted from a standby of another --standby-url; remove the flag to serve its data, or move it away \
-             and keep it to start a new standby"
+            "it was promoted from a standby of another --standby-url. To serve its data, remove the flag. To start a new \
+             standby, move the directory away and keep it"
         }
         _ => return Ok(()),
     };

@@ -178,8 +178,8 @@ pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), Unbootable> {
                     .to_owned()
             }
             Some(Bar::LostEntries(Some(_))) => {
-                "its WAL was lost or rolled back; after etcdctl move-leader, its next start catches up with the others. If \
-                 you may want its older data, first copy the directory"
+                "its WAL was lost or rolled back. Copy the directory first: after etcdctl move-leader or any other leader \
+                 change, its next start catches up with the others"
                     .to_owned()
             }
             _ => "its WAL was lost or rolled back".to_owned(),
