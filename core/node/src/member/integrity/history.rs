@@ -330,9 +330,15 @@ impl History {
             // The first words are etcd's.
             let (own, remedy) = (replica.settings.own, Bar::DIVERGED_REMEDY);
             let revision = replica.apply.applier().revision();
+            // Go members report no revision.
+            let theirs = by.iter().filter_map(|id| Some(self.peers.get(id)?.head()?.revision)).max();
+            let theirs = theirs
+                .filter(|it| *it != 0)
+                .map(|it| format!(", and the quorum at {it}"))
+                .unwrap_or_default();
             let line = format!(
-                "{own} found data inconsistency with peers: {finding}. This member is at revision {revision}, and may have \
-                 the only good copy; {remedy}"
+                "{own} found data inconsistency with peers: {finding}. This member may have the only good copy: it is at \
+                 revision {revision}{theirs}. Before you choose, {remedy}"
             );
             let bar = Bar::Diverged { finding, is_of_log: difference.is_of_log() };
             replica.supervisor.report(Evidence::Barred(bar, line));

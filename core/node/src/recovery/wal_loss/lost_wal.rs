@@ -378,6 +378,9 @@ mod tests {
         disk.open(&paths.member.join(FENCE), OpenMode::Create { mode: 0o600 }).unwrap();
         let error = check(&disk, &paths).unwrap_err().error;
         assert!(error.is_lost_wal() && error.to_string().contains("without the reason"), "{error}");
+        for advice in ["snapshot status", "away and keep it", "member replace", "--force-new-cluster"] {
+            assert!(error.to_string().contains(advice), "{error}");
+        }
     }
 
     #[test]
