@@ -60,7 +60,11 @@ impl Check {
     }
 
     fn corrupt(path: &Path, detail: impl Into<String>, remedy: &'static str) -> Self {
-        Self { remedy: Some(remedy), ..Self::new(path, Verdict::Corrupt, detail) }
+        let detail: String = detail.into();
+        // A boot error may end with the same remedy.
+        let cause = detail.trim_end_matches(types::advice!(wal_unusable));
+        let cause = cause.trim_end_matches(", or ").trim_end_matches([';', ':', ' ']);
+        Self { remedy: Some(remedy), ..Self::new(path, Verdict::Corrupt, cause) }
     }
 
     fn of_disk(error: vfs::Error, remedy: &'static str) -> Self {
