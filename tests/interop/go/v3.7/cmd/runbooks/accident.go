@@ -70,6 +70,18 @@ func (a accident) String() string {
 	return strings.Join(parts, "; ")
 }
 
+// regrow adds the members that a whole cluster has lost, such as one that was down during a forced restart.
+func (r *run) regrow(servers []*member) {
+	for _, m := range r.up(servers...) {
+		if r.stop(syscall.SIGKILL, m); r.isGoing() {
+			r.empty(m)
+			servers = append(servers, m)
+			r.join(servers[0], m, servers)
+		}
+	}
+	r.awaitServing(r.members...)
+}
+
 // suffer needs a cluster in which all members serve.
 func (r *run) suffer(a accident) {
 	r.does("accident: %v", a)

@@ -91,10 +91,10 @@ func (r *run) consult() {
 	ofPlan := r.outcome
 	r.outcome.err, r.outcome.isViolation = nil, false
 	r.stop(syscall.SIGKILL, r.provisioned[clusterSize:]...)
-	r.treat()
+	servers := r.treat()
 	if ofPlan.err == nil {
 		r.down, r.middle = nil, nil
-		r.awaitServing(r.members...)
+		r.regrow(servers)
 		r.suffer(r.plan.accident)
 		r.treat()
 	}

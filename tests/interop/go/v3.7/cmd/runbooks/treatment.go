@@ -19,8 +19,8 @@ type treatment struct {
 	chosen puts
 }
 
-// treat follows doctor until the cluster is whole. No acknowledged put that a member had at the beginning may be gone then.
-func (r *run) treat() {
+// treat follows doctor until the cluster is whole, and returns its members. No acknowledged put that a member had at the beginning may be gone then.
+func (r *run) treat() []*member {
 	t := treatment{run: r, tried: map[string]bool{}}
 	var existing puts
 	for round := 1; r.isGoing(); round++ {
@@ -35,12 +35,13 @@ func (r *run) treat() {
 			r.awaitWhole(mistakeDuration)
 		} else if seen := r.observe(); seen.isWhole && d.Verdict != "critical" && r.beat(seen.servers[0]) == nil {
 			t.checkData(existing, seen.servers)
-			return
+			return seen.servers
 		}
 		if round == roundsMax {
 			r.blame(fmt.Errorf("after %d rounds of advice the cluster is %s, and doctor says %v", round, truth, d))
 		}
 	}
+	return nil
 }
 
 func (r *run) awaitWhole(limit time.Duration) {
