@@ -92,6 +92,11 @@ pub(super) fn awaits_disk(facts: &Facts) -> bool {
     stalls::is_open(&Cluster::of(facts))
 }
 
+/// When another round can show that the idle links work, as a time since the first.
+pub(super) fn awaits_links(facts: &Facts) -> Option<std::time::Duration> {
+    links::next_look(&Cluster::of(facts))
+}
+
 impl Exam<'_> {
     /// The command line that sends `command` to the working voters.
     fn command(&self, command: &str) -> String {

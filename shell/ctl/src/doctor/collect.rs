@@ -1,8 +1,8 @@
 //! The order and the timing of the examination.
 
-use super::checks::{awaits_disk, passing_symptoms};
+use super::checks::{awaits_disk, awaits_links, passing_symptoms};
 use super::cluster::{Cluster, MEMBERS_MAX, Presence};
-use super::facts::{Chain, Facts, Fault, Host, Origin, Relayed, Visit};
+use super::facts::{Chain, Facts, Fault, Host, Origin, Read, Relayed, Visit};
 use super::host::Signature;
 use super::visit::{Access, Caller};
 use super::{hashes, order, tokens, urls};
@@ -47,11 +47,12 @@ pub(super) async fn collect(access: Access, timeout: Duration, flags: &Flags) ->
 }
 
 /// Visits all members at least twice, to get rates. Symptoms that an election or a restart also has must outlast
-/// [`SETTLING_TIME`], and be the same in two rounds. A disk that may hang is observed for longer.
+/// [`SETTLING_TIME`], and be the same in two rounds. A disk that may hang and an idle link are observed for longer.
 async fn observe(access: &Arc<Access>, end: Instant) -> (Facts, Callers) {
     let start = Instant::now();
     let mut targets: Targets = access.config.endpoints.iter().map(|url| (url.clone(), Vec::new())).collect();
     let (mut facts, mut callers, mut symptoms) = (Facts::default(), Callers::new(), None);
+    let mut served_before = BTreeSet::new();
     loop {
         let (round_start, is_first) = (Instant::now(), symptoms.is_none());
         let (visits, new_callers) = round(access, &mut targets, end).await;
@@ -60,6 +61,8 @@ async fn observe(access: &Arc<Access>, end: Instant) -> (Facts, Callers) {
             break;
         }
         let previous = std::mem::replace(&mut facts.visits, visits);
+        served_before =
+            previous.iter().filter(|it| it.read == Read::Served).map(|it| it.url.clone()).collect();
         if facts.earlier.is_empty() {
             facts.earlier = previous;
         }
@@ -69,15 +72,23 @@ async fn observe(access: &Arc<Access>, end: Instant) -> (Facts, Callers) {
         let found = passing_symptoms(&facts);
         let has_lasted = round_start >= start + SETTLING_TIME || start.elapsed() >= SETTLING_TIME + PAUSE;
         let is_settled = !is_first && (found.is_empty() || (has_lasted && symptoms.as_ref() == Some(&found)));
-        let next = (round_start + PAUSE).max(Instant::now());
+        let mut next = (round_start + PAUSE).max(Instant::now());
+        if is_settled && !awaits_disk(&facts) {
+            let Some(wait) = awaits_links(&facts) else { break };
+            next = next.max(start + wait);
+        }
         // What follows the rounds needs a step too.
-        if (is_settled && !awaits_disk(&facts))
-            || next + round_start.elapsed().min(access.step) + access.step > end
-        {
+        if next + round_start.elapsed().min(access.step) + access.step > end {
             break;
         }
         symptoms = Some(found);
         sleep_until(next).await;
+    }
+    // The time has run out right after a first failure, which an election or a slow moment also causes.
+    for visit in
+        facts.visits.iter_mut().filter(|it| it.read == Read::Failed && served_before.contains(&it.url))
+    {
+        visit.read = Read::Unconfirmed;
     }
     (facts, callers)
 }

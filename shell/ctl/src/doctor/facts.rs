@@ -111,6 +111,8 @@ pub(super) enum Fault {
 pub(super) enum Read {
     Served,
     Failed,
+    /// It has failed once, and there was no time to repeat it.
+    Unconfirmed,
     /// Not tried, or rejected for a reason that says nothing about the quorum.
     Unknown,
 }

@@ -48,7 +48,15 @@ pub(super) fn healthy(count: u64) -> Facts {
     let hashes = Hashes::Asked((1..=count).map(hash).collect());
     let host = Host { has_all_settings: true, free_bytes: [Some(1 << 40); 2], ..Host::default() };
     let hosts = (1..=count).map(|id| (id, host.clone())).collect();
-    Facts { now: NOW, earlier: visits.clone(), visits, hashes, hosts, ..Facts::default() }
+    Facts {
+        now: NOW,
+        earlier: visits.clone(),
+        visits,
+        hashes,
+        hosts,
+        observed: std::time::Duration::from_secs(6),
+        ..Facts::default()
+    }
 }
 
 /// The metrics of member `id`, which is connected to `peers`. The families in `changes` replace the usual ones.

@@ -249,7 +249,8 @@ fn continue_from(exam: &Exam, survivor: &Holder, known: &[Holder]) -> Vec<Step> 
 /// The short form of [`continue_from`], for the unlikely choice.
 fn by_hand(beginning: &str, candidates: &[String]) -> Step {
     let text = format!(
-        "{beginning}: copy its data directory, and start it once with --force-new-cluster. Move the data directories of the others \
+        "{beginning}: copy its data directory, and start it once with --force-new-cluster. If it cannot start, restore its \
+         member/snap/db with etcdutl snapshot restore --skip-hash-check. Move the data directories of the others \
          away, keep them, and add those members again"
     );
     Step::new(text, []).on(Action::ContinueFromOne, candidates)

@@ -1,7 +1,7 @@
 //! What could not be examined, and what is wrong with the given endpoints.
 
 use super::super::cluster::{Member, Presence};
-use super::super::facts::{Fault, Visit};
+use super::super::facts::{Fault, Read, Visit};
 use super::super::report::{Action, Check, Finding, Gap, Step};
 use super::super::urls;
 use super::{Exam, certificates, choice, names, why_unreached};
@@ -27,6 +27,7 @@ pub(super) fn check(exam: &mut Exam) {
         unexamined_members(exam);
         missing_metrics(exam);
         unseen_hosts(exam);
+        unconfirmed_reads(exam);
     }
     given.iter().for_each(|visit| failed_endpoint(exam, visit, &given));
 }
@@ -99,6 +100,26 @@ fn missing_metrics(exam: &mut Exam) {
         names(&lacking)
     );
     exam.gaps.push(Gap::new(&checks, reason));
+}
+
+fn unconfirmed_reads(exam: &mut Exam) {
+    let cluster = exam.cluster;
+    // Without any read, the check of the quorum has a gap.
+    let is_unknown = |it: &Member| {
+        it.read() == Read::Unknown
+            && cluster.has_quorum() == Some(true)
+            && !it.is_learner
+            && !it.is_held_back()
+    };
+    let members: Vec<_> =
+        cluster.examined().filter(|it| it.read() == Read::Unconfirmed || is_unknown(it)).collect();
+    if !members.is_empty() {
+        let reason = format!(
+            "on {}: the last linearizable read was not served. Repeat this with a longer --timeout",
+            names(&members)
+        );
+        exam.gaps.push(Gap::new(&[Check::Members], reason));
+    }
 }
 
 fn unseen_hosts(exam: &mut Exam) {

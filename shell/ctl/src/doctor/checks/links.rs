@@ -1,7 +1,7 @@
 //! Slow or broken links between members. One slow probe is normal, so the rules use medians.
 
-use super::super::cluster::Member;
-use super::super::metrics::Histogram;
+use super::super::cluster::{Cluster, Member};
+use super::super::metrics::{Histogram, Metrics};
 use super::super::report::{Action, Check, Finding, Gap};
 use super::{Exam, names};
 use std::time::Duration;
@@ -34,12 +34,43 @@ pub(super) fn check(exam: &mut Exam) {
     if exam.findings.iter().all(|finding| ![Check::Disks, Check::Links].contains(&finding.check)) {
         exam.findings.extend(slow_reads(exam));
     }
+    if next_look(cluster).is_some() {
+        exam.gaps.push(Gap::new(
+            &[Check::Links],
+            "the time was too short to see whether idle links still work. Raise --timeout",
+        ));
+    }
     if is_unmeasured {
         exam.gaps.push(Gap::new(
             &[Check::Links],
             "members that have just started have not measured round trips yet",
         ));
     }
+}
+
+/// A broken link counts as connected until its read timeout. So it must have carried something, or have outlasted that timeout.
+/// Returns the time since the first round at which another round can tell, if one is needed.
+pub(super) fn next_look(cluster: &Cluster) -> Option<Duration> {
+    let has_heard = |member: &Member, peer: &Member| {
+        let bytes = |metrics: Option<&Metrics>| {
+            metrics?.labelled("etcd_network_peer_received_bytes_total", "From", &format!("{:x}", peer.id))
+        };
+        member.earlier_metrics.is_some() && bytes(member.metrics) > bytes(member.earlier_metrics)
+    };
+    let working = || cluster.examined().filter(|member| member.is_working());
+    let pairs = working().flat_map(|a| working().filter(|b| a.id < b.id).map(move |b| (a, b)));
+    let quiet = pairs.filter(|(a, b)| {
+        !matches!(link(a, b), Link::Broken | Link::Unknown) && !has_heard(a, b) && !has_heard(b, a)
+    });
+    // Go etcd does not count keep-alives by peer.
+    let wait = |(a, b): (&Member, &Member)| {
+        if (a.is_oxetcd() || b.is_oxetcd()) && cluster.facts.observed < KEEP_ALIVE {
+            KEEP_ALIVE
+        } else {
+            READ_TIMEOUT
+        }
+    };
+    quiet.map(wait).max().filter(|wait| cluster.facts.observed < *wait)
 }
 
 /// The histograms cover a member's whole run, and so miss a link that has just become slow. A read shows it at once.
@@ -126,6 +157,9 @@ fn slow_link([a, b]: [&Member; 2], seconds: f64) -> Finding {
 }
 
 const ROUND_TRIP: &str = "etcd_network_peer_round_trip_time_seconds";
+/// Just above the interval of keep-alives on a Raft stream, and above its default read timeout.
+const KEEP_ALIVE: Duration = Duration::from_secs(2);
+const READ_TIMEOUT: Duration = Duration::from_millis(5200);
 const SLOW_READ: Duration = Duration::from_millis(200);
 /// Just below a bucket bound of its histogram.
 const SLOW_ROUND_TRIP_SECONDS: f64 = 0.1;

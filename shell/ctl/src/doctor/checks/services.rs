@@ -249,7 +249,9 @@ fn standby(exam: &Exam, member: &Member) -> Option<Finding> {
             "Wait while it reads one. Otherwise check that --standby-url is the primary's --backup-url",
         ),
         "forked" => {
-            let message = message("has stopped at a fork of the primary's history");
+            // The steps say the same.
+            let message = message("has stopped at a fork of the primary's history")
+                .replace(types::advice!(standby_forked), "");
             return Some(choice::for_forked_standby(
                 exam,
                 Finding::critical(Check::Standby, "standby-forked", message),

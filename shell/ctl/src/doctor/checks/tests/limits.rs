@@ -271,3 +271,18 @@ fn an_expired_certificate_is_one_finding() {
         check(&facts, Verdict::Critical, &["certificate-expired"]);
     }
 }
+
+#[test]
+fn an_idle_link_passes_only_once_it_has_carried_bytes_or_outlasted_its_timeout() {
+    let mut facts = Facts { observed: Duration::from_secs(1), ..healthy(2) };
+    assert!(!passes(&facts, Check::Links) && awaits_links(&facts) > Some(Duration::from_secs(5)));
+    facts.visits[0].metrics = Ok(metrics(1, &[2], "etcd_network_peer_received_bytes_total{From=\"2\"} 9"));
+    assert!(passes(&facts, Check::Links) && awaits_links(&facts).is_none());
+}
+
+#[test]
+fn a_read_that_failed_only_once_is_neither_critical_nor_healthy() {
+    let mut facts = healthy(3);
+    facts.visits[2].read = Read::Unconfirmed;
+    check(&facts, Verdict::Incomplete, &[]);
+}
