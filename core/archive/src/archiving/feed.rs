@@ -85,19 +85,22 @@ impl Feed {
             return;
         }
         state.pinned.take_if(|(_, limit)| applier.file().size_bytes() > *limit);
-        let is_late = state.applied.0 < member.late_until() || !state.is_ready;
+        let late_until = member.late_until().0.max(if state.is_ready { 0 } else { replayed_until(member) });
         if applier.applied().0 > state.applied.0 && !state.has_ended {
             let before = std::mem::replace(&mut state.applied, applier.applied()).0.0;
             let mark = Mark {
                 index: state.applied.0.0,
                 revision: applier.revision(),
                 time_us: state.clock.read(now, wall_ns / 1000, before),
-                is_late,
+                is_late: state.applied.0.0 <= late_until,
             };
             if state.marks.len() >= MARKS_MAX {
                 let archived = state.archived_marks();
                 state.marks.drain(..archived);
                 thin(&mut state.marks, now);
+            }
+            if before < late_until && !mark.is_late {
+                state.marks.push_back((Mark { index: late_until, revision: 0, is_late: true, ..mark }, now));
             }
             state.marks.push_back((mark, now));
         }
@@ -204,6 +207,14 @@ impl Feed {
         let pinned = self.0.lock().pinned.take();
         drop(pinned);
     }
+}
+
+/// The last entry that counts as replayed on a member that is not ready yet.
+///
+/// Peers forward writes to it as soon as it leads, and those are new. The empty entry that begins its term stays late, as a
+/// restore recognizes a restart by a late mark.
+fn replayed_until(member: &Member) -> u64 {
+    if member.raft().is_sole_voter() { u64::MAX } else { member.status().own_term_start.0 }
 }
 
 /// Leaves at most half: the first mark, and the last of each equal span of time. That is late if it now dates much older

@@ -1,17 +1,20 @@
 //! Which entries may have been committed long before this member applied them. A backup cannot date those.
 //!
 //! The link may have delayed any message of the leader, and a leader may have been replaced. Only a round trip shows that a member is
-//! current, so one with a backup keeps asking for a read index.
+//! current, so one with a backup keeps asking for a read index. A leader also knows when it appended its own entries, and none
+//! was committed before that. This dates the first writes after a long election or the loss of a quorum.
 
 use crate::member::integrity::catch_up::CatchUp;
 use crate::member::replica::Replica;
 use crate::member::timers::Timer;
 use raft::ReadState;
+use std::collections::VecDeque;
 use types::LogIndex;
 
 /// The error that the manual allows for a member's times. On a slower cluster, a restore by time fails instead of guessing.
 const AGE_NS_MAX: u64 = 2_000_000_000;
 const PROBE_INTERVAL_NS: u64 = AGE_NS_MAX / 4;
+const LOG_END_INTERVAL_NS: u64 = AGE_NS_MAX / 20;
 
 #[derive(Debug, Default)]
 pub(crate) struct CommitAge {
@@ -21,6 +24,8 @@ pub(crate) struct CommitAge {
     current_at: Option<u64>,
     /// The probe in flight, and when it began.
     next: Option<(u64, CatchUp)>,
+    /// Times within the last [`AGE_NS_MAX`], oldest first, each with the last index of the Raft log then.
+    log_ends: VecDeque<(u64, LogIndex)>,
     late_until: LogIndex,
 }
 
@@ -53,15 +58,34 @@ impl CommitAge {
     /// Call it after apply, before a view is published.
     pub fn advance(&mut self, replica: &Replica, now: u64) {
         let applied = replica.applied();
-        let has_applied = std::mem::replace(&mut self.applied, applied) < applied;
-        if has_applied && self.current_at.is_none_or(|at| now > at + AGE_NS_MAX) {
-            self.late_until = applied;
+        let before = std::mem::replace(&mut self.applied, applied);
+        self.note_log_end(replica, now);
+        if self.current_at.is_none_or(|at| now > at + AGE_NS_MAX) {
+            let last_old = applied.min(self.appended_recently_after(replica));
+            if last_old > before {
+                self.late_until = last_old;
+            }
         }
         let reached = self.next.take_if(|(_, round)| round.reached(replica).is_some());
         // A sole voter's round ends at its applied index, which may trail its commits.
         let trails = || replica.raft.is_sole_voter() && applied < replica.raft.status().commit;
         let reached = reached.filter(|_| !trails());
         self.current_at = reached.map(|(at, _)| at).or(self.current_at);
+    }
+
+    fn note_log_end(&mut self, replica: &Replica, now: u64) {
+        while self.log_ends.pop_front_if(|(at, _)| now > *at + AGE_NS_MAX).is_some() {}
+        if self.log_ends.back().is_none_or(|(at, _)| now >= at + LOG_END_INTERVAL_NS) {
+            self.log_ends.push_back((now, replica.raft.status().last));
+        }
+    }
+
+    /// This member has appended all entries after the result itself, as the leader, within the last [`AGE_NS_MAX`].
+    fn appended_recently_after(&self, replica: &Replica) -> LogIndex {
+        // Another leader may have committed these long before they arrived here. On a follower, that is all entries.
+        let last_foreign = LogIndex(replica.raft.status().own_term_start.0 - 1);
+        let (_, log_end) = *self.log_ends.front().expect("this pass has left one");
+        last_foreign.max(log_end)
     }
 
     pub fn late_until(&self) -> LogIndex {
