@@ -16,6 +16,7 @@ pub(crate) mod progress;
 mod retention;
 mod retirement;
 mod succession;
+mod survivors;
 mod timeline;
 
 use crate::archiving::attach::Head;
@@ -160,6 +161,7 @@ pub struct Archiver {
     /// The newest timeline whose relation to this member's is settled.
     checked: Option<TimelineName>,
     notes: notes::Outbox,
+    survivors: survivors::Survivors,
     /// It is the only voter.
     is_alone: bool,
     /// The hash of the voters' IDs.
@@ -213,6 +215,7 @@ impl Archiver {
             predecessor: None,
             departure: None,
             notes: notes::Outbox::default(),
+            survivors: survivors::Survivors::default(),
             is_alone: false,
             voters: 0,
             is_sealed: false,
@@ -247,6 +250,7 @@ impl Archiver {
         self.voters = notes::hash_of(cluster.voters().map(|voter| voter.id));
         self.is_alone = rank == 0 && cluster.voter_set().is_sole(self.settings.member);
         self.watch_clock(cluster.members().count(), host);
+        self.watch_restarts(cluster, host);
         let has_become_leader = std::mem::replace(&mut self.rank, rank) > 0 && rank == 0;
         if host.now() < self.paused_until && !has_become_leader {
             return None;
@@ -254,6 +258,7 @@ impl Archiver {
         self.advance(host).unwrap_or_else(|error| {
             (self.pinned, self.unattached, self.streak) = (None, None, (0, 0));
             self.feed.health(|health| health.raise(Problem::Target, host.now()));
+            self.survivors.extend_wait(host.now());
             self.pause(host, 2);
             self.fail(host, error);
             // A full target has room again only after an audit.
@@ -359,6 +364,7 @@ impl Archiver {
     fn set_head(&mut self, head: Head, host: &dyn Host) {
         if self.head.replace(head).is_none_or(|old| old.end != head.end) {
             self.has_just_joined = false;
+            self.survivors.extend_wait(host.now());
             self.feed.health(|health| health.clear(Problem::CutOff));
             // Soon after the last change, a heartbeat shows that it was the last.
             let quiet_ns =
@@ -367,7 +373,7 @@ impl Archiver {
         }
         let base = head.base.filter(|base| self.chores.trusts(*base));
         self.feed.archived(head.end, base, host.now());
-        self.feed.set_progress(Some(Progress(Head { base, ..head })));
+        self.feed.set_progress(Some(Head { base, ..head }));
     }
 
     /// The member must find its timeline again.

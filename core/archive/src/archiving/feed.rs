@@ -1,7 +1,8 @@
 //! What the Raft thread, the archiver and the metrics share (contract C19). The lock is never held during I/O.
 
+use crate::archiving::attach::Head;
 use crate::archiving::health::{Health, Problem};
-use crate::archiving::progress::Progress;
+use crate::archiving::progress::{DatedRuns, Progress};
 use crate::format::name::Point;
 use crate::format::segment::Mark;
 use crate::timelines::clock::{Clock, TOLERANCE_US};
@@ -58,7 +59,7 @@ struct State {
     status: Status,
     health: Health,
     clock: Clock,
-    progress: Option<Progress>,
+    head: Option<Head>,
 }
 
 impl State {
@@ -68,6 +69,20 @@ impl State {
 
     fn unarchived_since(&self) -> Option<u64> {
         self.marks.get(self.archived_marks()).map(|(_, at)| *at)
+    }
+
+    /// The runs of unarchived entries whose marks are late, or are not: the index before each, and its last.
+    fn runs(&self, is_late: bool) -> Vec<(u64, u64)> {
+        let (mut runs, mut before) = (Vec::<(u64, u64)>::new(), self.archived);
+        for (mark, _) in self.marks.range(self.archived_marks()..) {
+            match runs.last_mut() {
+                _ if mark.is_late != is_late => {}
+                Some((_, last)) if *last == before => *last = mark.index,
+                _ => runs.push((before, mark.index)),
+            }
+            before = mark.index;
+        }
+        runs
     }
 }
 
@@ -121,11 +136,17 @@ impl Feed {
 
     /// What this member knows to be archived, for its peers.
     pub fn progress(&self) -> Option<Progress> {
-        self.0.lock().progress
+        let state = self.0.lock();
+        state.head.map(|head| Progress(head, DatedRuns::new(state.runs(false))))
     }
 
-    pub(crate) fn set_progress(&self, progress: Option<Progress>) {
-        self.0.lock().progress = progress;
+    pub(crate) fn set_progress(&self, head: Option<Head>) {
+        self.0.lock().head = head;
+    }
+
+    /// The runs of unarchived entries that this member cannot date: the index before each, and its last.
+    pub(crate) fn late_runs(&self) -> Vec<(u64, u64)> {
+        self.0.lock().runs(true)
     }
 
     pub(crate) fn health<T>(&self, change: impl FnOnce(&mut Health) -> T) -> T {

@@ -15,11 +15,23 @@ const STREAK_MIN: u32 = 3;
 
 impl Archiver {
     pub(super) fn is_log_due(&self, host: &dyn Host) -> bool {
-        let is_old = |since: u64| host.now().saturating_sub(since) >= self.delay();
-        let is_at_risk = || self.is_writer && self.log.is_in_closed_segment();
         // Until the first entries after its start are archived, a standby may take the cluster for stopped or lost.
         let is_back = || self.rank == 0 && self.has_just_joined;
-        self.feed.unarchived_since().is_some_and(|since| is_old(since) || is_at_risk() || is_back())
+        self.feed.unarchived_since().is_some_and(|since| {
+            self.is_old(since, host)
+                || self.is_due_after_restart(since, host)
+                || self.may_be_purged()
+                || is_back()
+        })
+    }
+
+    fn is_old(&self, since: u64, host: &dyn Host) -> bool {
+        host.now().saturating_sub(since) >= self.delay()
+    }
+
+    /// Whether the WAL may soon lose entries that this member is to archive.
+    pub(super) fn may_be_purged(&self) -> bool {
+        self.is_writer && self.log.is_in_closed_segment()
     }
 
     /// Takes note of what other members have archived, then uploads the rest if it is due or `is_urgent`.
@@ -40,11 +52,14 @@ impl Archiver {
         }
         let Some(head) = self.head else { return Ok(()) };
         self.trusts_peers |= peer.is_some_and(|peer| peer.end.link.index <= head.end.link.index);
-        if !is_urgent && self.is_log_due(host) && head.end.link != before.end.link && self.rank > 0 {
+        let has_backlog = self.feed.unarchived_since().is_some_and(|since| self.is_old(since, host));
+        if !is_urgent && has_backlog && head.end.link != before.end.link && self.rank > 0 {
             // Another member works through a backlog, and duplicates would slow it down.
             self.pause(host, 4);
         } else if is_urgent || self.is_log_due(host) {
-            let until = self.feed.applied().0.0;
+            let applied = self.feed.applied().0.0;
+            let left_after = if is_urgent { None } else { self.leaves_to_peer_after(head, host) };
+            let until = left_after.unwrap_or(applied);
             while let Some(head) = self.head.filter(|head| head.end.link.index < until) {
                 if !self.write_segment(head, until, false, host)? {
                     self.pause(host, 1);
@@ -52,6 +67,11 @@ impl Archiver {
                 }
             }
             self.streak = (self.streak.0.saturating_add(1), host.now());
+            if left_after.is_some() {
+                // A peer writes next, so this member must look before it continues.
+                self.streak = (0, 0);
+                self.pause(host, 1);
+            }
         }
         Ok(())
     }

@@ -200,3 +200,39 @@ fn a_clock_that_is_set_in_two_steps_never_gives_a_wrong_state() {
         assert_exact(&world, &after[1..]);
     }
 }
+
+/// The first archiver starts again, and so has no times for what was applied before.
+fn restart_first_archiver(world: &mut World) {
+    world.archivers[0] = world.archiver(0);
+    world.node.feeds[0] = world.archivers[0].feed.clone();
+}
+
+#[test]
+fn a_restarted_leader_leaves_entries_to_the_members_that_know_their_times() {
+    for (fault, seconds) in [(Fault::None, 0), (Fault::Unreachable, 20)] {
+        let mut world = world();
+        world.pass(10);
+        *world.store.fault.lock() = fault;
+        let mut points = write(&mut world, 0, 2);
+        restart_first_archiver(&mut world);
+        points.extend(write(&mut world, 0, seconds));
+        world.archivers[1..].iter_mut().for_each(|it| it.is_paused = true);
+        *world.store.fault.lock() = Fault::None;
+        world.pass(2);
+        world.archivers[1].is_paused = false;
+        world.pass(20);
+        assert_exact(&world, &points);
+    }
+}
+
+#[test]
+fn a_member_that_knows_the_times_but_uploads_nothing_delays_the_backup_by_one_lag() {
+    let mut world = world();
+    world.pass(10);
+    world.archivers[1..].iter_mut().for_each(|it| it.is_paused = true);
+    let points = write(&mut world, 0, 2);
+    restart_first_archiver(&mut world);
+    world.pass(6);
+    world.assert_restores([world.revision()]);
+    assert!(world.store.restore(Target::Time(points[0].0)).unwrap_err().contains("exactly"));
+}
