@@ -52,6 +52,8 @@ struct State {
     has_ended: bool,
     /// The member has replayed its WAL.
     is_ready: bool,
+    /// The last entry that was applied late.
+    last_late: u64,
     /// When the oldest entry was applied that is archived but has no base.
     baseless_since: Option<u64>,
     /// The image of a base, and the database size at which it is given up.
@@ -118,6 +120,7 @@ impl Feed {
                 state.marks.push_back((Mark { index: late_until, revision: 0, is_late: true, ..mark }, now));
             }
             state.marks.push_back((mark, now));
+            state.last_late = state.last_late.max(late_until.min(mark.index));
         }
     }
 
@@ -147,6 +150,10 @@ impl Feed {
     /// The runs of unarchived entries that this member cannot date: the index before each, and its last.
     pub(crate) fn late_runs(&self) -> Vec<(u64, u64)> {
         self.0.lock().runs(true)
+    }
+
+    pub(crate) fn last_late(&self) -> u64 {
+        self.0.lock().last_late
     }
 
     pub(crate) fn health<T>(&self, change: impl FnOnce(&mut Health) -> T) -> T {

@@ -19,8 +19,10 @@ pub(super) struct Outbox {
     /// As last added, without their serials.
     corrections: Vec<Correction>,
     pub heartbeat_at: u64,
-    /// This process's last heartbeat, which the next one replaces.
-    heartbeat: Option<String>,
+    /// This process's last heartbeat with its index, which the next one replaces.
+    heartbeat: Option<(String, u64)>,
+    /// From when on another heartbeat may stay for good.
+    keeps_from: u64,
     /// The clock's steps and skew as last logged.
     logged: (u64, bool),
 }
@@ -46,6 +48,9 @@ impl Outbox {
 
 /// The `--backup-max-lag` that a standby allows for without a note.
 const MAX_LAG_NS_ASSUMED: u64 = 5_000_000_000;
+
+/// A member that is always late must not fill the listing with heartbeats.
+const KEPT_HEARTBEAT_PAUSE_NS: u64 = 3600 * 1_000_000_000;
 
 /// Identifies a set of voters, given in ascending order.
 pub(super) fn hash_of(voters: impl Iterator<Item = types::MemberId>) -> u64 {
@@ -126,14 +131,24 @@ impl Archiver {
         note.write(&*self.store, head.name)?;
         self.notes.heartbeat_at = host.now().saturating_add(self.round_ns());
         let path = note.path(head.name);
-        if let Some(previous) =
-            self.notes.heartbeat.replace(path.clone()).filter(|previous| *previous != path)
+        if let Some((previous, index)) = self.notes.heartbeat.replace((path.clone(), at.index))
+            && previous != path
+            && !self.keeps_heartbeat(index, host.now())
         {
             // One that stays costs a byte, and an audit tries again.
             drop(self.store.delete(&[previous]));
         }
         self.note_success(host);
         Ok(())
+    }
+
+    /// A late mark has no earliest time. Only the heartbeat before it, at `index`, shows until when the cluster was idle.
+    fn keeps_heartbeat(&mut self, index: u64, now: u64) -> bool {
+        let is_kept = index < self.feed.last_late() && now >= self.notes.keeps_from;
+        if is_kept {
+            self.notes.keeps_from = now.saturating_add(KEPT_HEARTBEAT_PAUSE_NS);
+        }
+        is_kept
     }
 
     /// Once all voters have written this and the log reaches it, a standby knows that it lacks nothing.
