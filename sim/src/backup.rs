@@ -4,6 +4,7 @@
 //! restores random points and compares them with what the clusters really held.
 
 pub(crate) mod oracle;
+pub(crate) mod refusals;
 mod site;
 pub mod site_loss;
 mod standby;
@@ -51,6 +52,7 @@ struct World {
     newest: Newest,
     /// Some timeline never took the place of another.
     has_had_rivals: bool,
+    has_had_wrong_clock: bool,
     /// By so much, objects may expire early after a boot with the clock ahead.
     early_expiry_ns: u64,
     /// Of each hundred steps, in so many a running cluster gets a request.
@@ -119,6 +121,7 @@ impl World {
             production: 0,
             newest: Newest::Clear,
             has_had_rivals: false,
+            has_had_wrong_clock: false,
             early_expiry_ns: 0,
             load: 0,
             counts,
@@ -216,6 +219,7 @@ impl World {
     fn clock_incident(&mut self) -> Result<&'static str, String> {
         let (seconds, kind, began) = (self.clock_error(), self.rng.below(4), self.now);
         let error = Error { seconds, has_peers: kind == 3 };
+        self.has_had_wrong_clock = true;
         match kind {
             0 | 3 => {
                 self.site().clock = error;
@@ -398,6 +402,7 @@ mod tests {
                 "restored clusters",
                 "volumes rolled back",
                 "exact restores",
+                super::refusals::RESTORED,
                 "refusals for an uncertain time",
                 "refusals for damage",
                 "refusals for several histories",

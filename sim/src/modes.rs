@@ -70,16 +70,16 @@ impl Sweep {
         counts.into_iter().for_each(|(what, count)| *self.counts.entry(what).or_default() += count);
     }
 
-    /// Judges the share of excused seeds. The replay of a single seed is no sweep.
+    /// Judges the shares of excused seeds and of refused restores. The replay of a single seed is no sweep.
     ///
     /// # Errors
-    /// If it is too large.
+    /// If one is too large.
     pub fn check(&self) -> Result<(), String> {
         let (percent, excused) = (excuses::PERCENT_MAX, &self.excused);
         if self.seeds > 1 && 100 * excused.len() as u64 > percent * self.seeds {
             return Err(format!("over {percent}% of the seeds are excused: {excused:?}"));
         }
-        Ok(())
+        backup::refusals::check(&self.counts)
     }
 }
 

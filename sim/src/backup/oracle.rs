@@ -2,7 +2,7 @@
 
 use super::site::Site;
 use super::target::{Fault, Mask, Objects};
-use super::{EPOCH_US, MAX_LAG_NS, Newest, SECOND_NS, SETTLE_SECONDS, STEP_NS, World};
+use super::{EPOCH_US, MAX_LAG_NS, Newest, SECOND_NS, SETTLE_SECONDS, STEP_NS, World, refusals};
 use crate::shape::{DATA_DIR, Shape};
 use archive::{Cause, Error, Recovery, Restoration, Retrying, StoreError, Target, Timeline};
 use node::{Member, View};
@@ -278,7 +278,13 @@ impl World {
             } else {
                 let born = self.writers_of(&all[one]).map(|site| site.born).min().unwrap_or(0);
                 let at = born + self.rng.below(self.now - born) / 1000 * 1000;
-                self.check_time(chosen, at).map_err(|error| format!("time {} ms: {error}", at / 1_000_000))
+                let outcome = self.check_time(chosen, at);
+                match outcome {
+                    Ok(EXACT) if !self.has_had_wrong_clock => self.count(refusals::RESTORED),
+                    Ok(UNCERTAIN) if !self.has_had_wrong_clock => self.count(refusals::REFUSED),
+                    _ => {}
+                }
+                outcome.map_err(|error| format!("time {} ms: {error}", at / 1_000_000))
             };
             let names: Vec<_> = chosen.iter().map(|it| it.name.number).collect();
             self.count(outcome.map_err(|error| format!("from timelines {names:?}, {error}"))?);

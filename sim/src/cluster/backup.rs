@@ -65,8 +65,8 @@ impl Cluster {
         let Backup { feed, .. } = node.backup.get_or_insert_default();
         feed.booted(machine.member());
         feed.record(machine.member(), self.now, 1000 * wall_us(self.now, place));
-        let (first, member) = (node.shown.next(), machine.member());
-        let is_dated = first > member.late_until() && first <= member.applier().applied().0 && node.serves();
+        let (first, member) = (node.shown.max(machine.member().late_until()).next(), machine.member());
+        let is_dated = first <= member.applier().applied().0 && node.serves();
         if is_dated && self.now - archive.shown_at[first.0 as usize] > DATING_ERROR_MS_MAX * 1_000_000 {
             return Err(format!("{} does not know that it applies entry {first} late", node.name).into());
         }
@@ -281,6 +281,9 @@ impl Archive {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod times_test;
 
 #[cfg(test)]
 mod tests {
