@@ -62,7 +62,7 @@ impl Archiver {
             let until = left_after.unwrap_or(applied);
             while let Some(head) = self.head.filter(|head| head.end.link.index < until) {
                 if !self.write_segment(head, until, false, host)? {
-                    self.pause(host, 1);
+                    self.pause_briefly(host);
                     break;
                 }
             }
@@ -70,7 +70,7 @@ impl Archiver {
             if left_after.is_some() {
                 // A peer writes next, so this member must look before it continues.
                 self.streak = (0, 0);
-                self.pause(host, 1);
+                self.pause_briefly(host);
             }
         }
         Ok(())
@@ -104,7 +104,7 @@ impl Archiver {
             match relate(last.to.link, &mut self.log, &self.feed, host)? {
                 Relation::Same => {}
                 Relation::Later => {
-                    self.pause(host, 1);
+                    self.pause_briefly(host);
                     return Ok(false);
                 }
                 Relation::Other => {

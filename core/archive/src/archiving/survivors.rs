@@ -48,6 +48,15 @@ impl Archiver {
         self.survivors.restarted_at.is_some_and(|at| since <= at && host.now() - at >= turn_ns)
     }
 
+    /// Waits for a peer's upload or for the WAL. Right after a restart, a tenth of a long maximum lag would be too much.
+    pub(super) fn pause_briefly(&mut self, host: &dyn Host) {
+        self.pause(host, 1);
+        if let Some(at) = self.survivors.restarted_at {
+            let backoff_ns = TURN_NS.max((host.now() - at) / 2);
+            self.paused_until = self.paused_until.min(host.now() + backoff_ns);
+        }
+    }
+
     /// The index at which this member stops uploading for now, because a peer can date the next entry and it cannot.
     ///
     /// That peer does not leave the same entry to anyone, so members never wait for each other.
