@@ -161,6 +161,11 @@ impl Held<'_> {
                 exited = job.exited() => break exited,
             }
         };
+        // A shell's background processes ignore the Ctrl-C that has ended it.
+        if self.stops_on_loss && interrupt.has_arrived() {
+            job.terminate();
+            job.wait_or_kill(Some(job::GRACE), interrupt).await;
+        }
         // The watch may not have delivered a deletion yet, for example if this process was paused.
         if !is_lost && timeout(LAST_CHECK_TIMEOUT, self.lock.is_deleted()).await == Ok(Ok(true)) {
             self.handle_loss(KEY_DELETED, &job, interrupt).await?;

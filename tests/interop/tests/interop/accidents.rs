@@ -416,12 +416,12 @@ fn a_killed_etcdctl_takes_its_command_with_it_and_one_that_exits_leaves_a_daemon
     let mut holder = spawn("b", script);
     holder.wait_for("started");
     assert!(["command", "orphan", "bare"].into_iter().all(runs));
-    rustix::process::kill_process(pid(&holder.id().to_string()), Signal::KILL).expect("it runs");
+    kill_process(pid(&holder.id().to_string()), Signal::KILL).expect("it runs");
     for name in ["command", "orphan", "bare"] {
         until(name, || (!runs(name)).then_some(()));
     }
     assert!(runs("daemon"));
-    rustix::process::kill_process(pid(&read("daemon")), Signal::KILL).expect("it runs");
+    kill_process(pid(&read("daemon")), Signal::KILL).expect("it runs");
 }
 
 #[test]
