@@ -229,6 +229,11 @@ pub trait Host: Clock + Authenticator + Sized + 'static {
         std::future::ready(crate::switchover::Support::Unknown)
     }
 
+    /// The usable space on the fuller of the volumes of the database and the WAL, if known.
+    fn usable_disk_bytes(&self) -> Option<u64> {
+        None
+    }
+
     /// Writes to this member's `--backup-url`. The error is in words.
     fn check_backup_target(&self) -> impl Future<Output = std::result::Result<(), String>> {
         std::future::ready(Ok(()))

@@ -26,6 +26,9 @@ pub enum Support {
     },
 }
 
+/// The step in which a database grows.
+const USABLE_BYTES_MIN: u64 = 16 << 20;
+
 const OTHER_PROCEDURE: &str =
     "stop the primary and run etcdctl standby promote --final-revision, as two-sites.md describes";
 
@@ -240,6 +243,11 @@ fn obstacle(host: &impl Host, status: &Status, view: &View) -> Option<String> {
     }
     if status.record.position.is_none() || status.record.is_wrong {
         return Some("the standby waits for a base snapshot; see etcdctl standby status".into());
+    }
+    if host.usable_disk_bytes().is_some_and(|bytes| bytes < USABLE_BYTES_MIN) {
+        return Some(
+            "the standby's disk is full, so it would exit at its first writes; free space there".into(),
+        );
     }
     let fits = host.settings().quota.allows(view.state.store.data().file().size_bytes(), 1);
     let remedy = "the standby's database exceeds its --quota-backend-bytes, so it would reject writes; defragment it, or \
