@@ -32,4 +32,4 @@ pub use program::{read_config_file, run as run_program};
 pub use running::{Ended, Running, StartError, start};
 pub use tasks::corruption::CorruptionChecks;
 #[doc(hidden)]
-pub use tasks::self_check::examined_settings;
+pub use tasks::self_check::{examined_settings, files_read_at_start};

@@ -38,7 +38,7 @@ impl Host {
         let mut matching =
             processes.filter_map(|process| Some((configuration(&process, signature)?, process)));
         match (matching.next(), matching.next()) {
-            (Some((config, process)), None) => local(&config, &process),
+            (Some((config, process)), None) => local(&config, &process, signature.started),
             _ => {
                 // A server must not make this machine read a file.
                 let config =
@@ -92,7 +92,35 @@ fn settings(config: &Config) -> Vec<(String, String)> {
     embed::examined_settings(config).into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
-fn local(config: &Config, process: &Path) -> Host {
+/// The flags whose files are missing, or newer than the process. Nothing shows whether Go etcd's peers accept a new certificate.
+fn changed_files(config: &Config, process: &Path, started: f64) -> Vec<(String, String)> {
+    let tls = [
+        "trusted-ca-file",
+        "peer-trusted-ca-file",
+        "peer-cert-file",
+        "peer-key-file",
+        "peer-client-cert-file",
+        "peer-client-key-file",
+    ];
+    let mut files = embed::files_read_at_start(config);
+    files.extend(tls.map(|flag| (flag, config.settings.text(flag).to_owned())));
+    let modified = |name: &str| {
+        regular_file(process, name)?
+            .metadata()
+            .ok()?
+            .modified()
+            .ok()?
+            .duration_since(std::time::UNIX_EPOCH)
+            .ok()
+    };
+    // The start time counts from the time of the boot, which is rounded down to a second.
+    files.retain(|(_, name)| {
+        !name.is_empty() && modified(name).is_none_or(|at| at.as_secs_f64() > started + 1.1)
+    });
+    files.into_iter().map(|(flag, _)| ("changed-file".to_owned(), flag.to_owned())).collect()
+}
+
+fn local(config: &Config, process: &Path, started: f64) -> Host {
     let descriptors =
         fs::read_dir(process.join("fd")).into_iter().flatten().flatten().map(|entry| entry.path());
     let open: Vec<_> = descriptors
@@ -108,7 +136,7 @@ fn local(config: &Config, process: &Path) -> Host {
     let tables =
         ["net/tcp", "net/tcp6"].map(|name| fs::read_to_string(process.join(name)).unwrap_or_default());
     Host {
-        settings: settings(config),
+        settings: [settings(config), changed_files(config, process, started)].concat(),
         has_all_settings: true,
         free_bytes: [free("/snap/db"), free(".wal")],
         peer_client_certificate: certificate

@@ -38,6 +38,8 @@ pub(crate) struct Settings {
     /// `--enable-dashboard`.
     pub enables_dashboard: bool,
     pub v2: V2Api,
+    /// See [`crate::files_read_at_start`].
+    pub read_at_start: Vec<(&'static str, String)>,
     /// See [`crate::examined_settings`].
     pub examined: Vec<(&'static str, String)>,
 }
@@ -88,6 +90,7 @@ impl Settings {
             standby: StandbyFlags::of(config)?,
             url_discovery: v2discovery::Discovery::of(config),
             client_limits,
+            read_at_start: crate::files_read_at_start(config),
             examined: crate::examined_settings(config),
             snapshot_bytes_per_second: flags.uint("snapshot-bytes-per-second"),
             enables_dashboard: flags.bool("enable-dashboard"),

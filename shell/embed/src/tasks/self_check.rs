@@ -4,9 +4,9 @@
 use crate::configure::options::Options;
 use config::Config;
 use shared::{Member, SelfCheck, TlsFiles, TokenKind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tls::{Loaded, Validity};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -37,7 +37,29 @@ pub fn examined_settings(config: &Config) -> Vec<(&'static str, String)> {
     settings
 }
 
+/// The files that a member reads only at its start, each with its flag.
+#[doc(hidden)]
+pub fn files_read_at_start(config: &Config) -> Vec<(&'static str, String)> {
+    let options = config.settings.text("auth-token").split(',').filter_map(|option| option.split_once('='));
+    let keys = options.filter(|(name, _)| name.ends_with("-key")).map(|(_, file)| ("auth-token", file));
+    let all = keys.chain([("config-file", config.settings.text("config-file"))]);
+    all.filter(|(_, file)| !file.is_empty()).map(|(flag, file)| (flag, file.to_owned())).collect()
+}
+
+/// `None` for a missing file or a pipe.
+fn modified(path: &Path) -> Option<SystemTime> {
+    path.metadata().ok().filter(std::fs::Metadata::is_file)?.modified().ok()
+}
+
+/// Whether `directory` still has a database or a WAL segment. The member would notice their loss only at its next write.
+fn has_data(directory: &Path) -> bool {
+    let mut files = directory.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
+    files.any(|file| file.ends_with("db") || file.extension().is_some_and(|it| it == "wal"))
+}
+
 pub(crate) struct Checker {
+    /// See [`files_read_at_start`], with their times of modification then.
+    read_at_start: Vec<(&'static str, PathBuf, Option<SystemTime>)>,
     member: Arc<Member>,
     settings: Vec<(&'static str, String)>,
     directories: [(&'static str, PathBuf); 2],
@@ -58,7 +80,14 @@ impl Checker {
         }
         let data_dir = &options.boot.data_dir;
         let wal_dir = options.boot.wal_dir.clone().unwrap_or_else(|| data_dir.join("member/wal"));
+        let files = options
+            .extensions
+            .settings
+            .read_at_start
+            .iter()
+            .map(|(flag, file)| (*flag, gostd::arg::to_path(file)));
         let checker = Self {
+            read_at_start: files.map(|(flag, path)| (flag, path.clone(), modified(&path))).collect(),
             member: member.clone(),
             settings,
             directories: [("database", data_dir.join("member/snap")), ("wal", wal_dir)],
@@ -87,7 +116,10 @@ impl Checker {
         self.review_reloads(&loaded);
         let mut found = SelfCheck::default();
         found.settings.clone_from(&self.settings);
-        for (name, directory) in &self.directories {
+        let changed = self.read_at_start.iter().filter(|(_, path, then)| modified(path) != *then);
+        found.settings.extend(changed.map(|(flag, ..)| ("changed-file", (*flag).to_owned())));
+        found.settings.dedup();
+        for (name, directory) in self.directories.iter().filter(|(_, directory)| has_data(directory)) {
             found.free_bytes.extend(os::usable_bytes(directory).map(|bytes| (*name, bytes)));
         }
         for (name, loaded) in USES.into_iter().zip(&loaded) {

@@ -30,6 +30,15 @@ pub(super) fn check(exam: &mut Exam) {
         unconfirmed_reads(exam);
     }
     given.iter().for_each(|visit| failed_endpoint(exam, visit, &given));
+    // That is no matter of reachability, so clients fail there too.
+    let is_rejected =
+        |it: &&Visit| !it.is_given && it.fault().is_some_and(|fault| fault.to_string().contains("x509"));
+    exam.cluster
+        .facts
+        .visits
+        .iter()
+        .filter(is_rejected)
+        .for_each(|visit| failed_endpoint(exam, visit, &given));
 }
 
 fn member_list(exam: &mut Exam, given: &[&Visit]) {
@@ -134,6 +143,11 @@ fn unseen_hosts(exam: &mut Exam) {
             names(&unseen)
         );
         exam.gaps.push(Gap::new(&[Check::Volumes, Check::Settings], reason));
+        let reason = format!(
+            "on {}: whether the TLS files have changed since the start is visible only on each host",
+            names(&unseen)
+        );
+        exam.gaps.extend(exam.cluster.has_peer_tls().then(|| Gap::new(&[Check::Certificates], reason)));
     }
     if !unmeasured.is_empty() {
         let reason = format!(
@@ -169,7 +183,7 @@ fn failed_endpoint(exam: &mut Exam, visit: &Visit, given: &[&Visit]) {
             "Renew the certificate that has expired, or correct the clock of this machine or of the member"
         }
         _ if cause.contains("x509") => {
-            "Give --cacert the server's CA, and use a host name that its certificate has"
+            "Give --cacert the server's CA, and use a host name that its certificate has. If both are right, correct its --cert-file"
         }
         _ if cause.contains("certificate") => {
             "Give a client certificate that the server accepts, with --cert and --key"

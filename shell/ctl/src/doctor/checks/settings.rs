@@ -12,8 +12,46 @@ pub(super) fn check(exam: &mut Exam) {
     for member in exam.cluster.examined() {
         let findings = [forced(member), without_fsync(member), stale_peer_url(exam, member)];
         exam.findings.extend(findings.into_iter().flatten().map(|finding| finding.about(&[member])));
+        exam.gaps.extend(changed_files(member));
     }
+    exam.findings.extend(differing_quotas(exam));
     tokens(exam);
+}
+
+fn changed_files(member: &Member) -> Option<Gap> {
+    let flags: Vec<_> = member.host.values("changed-file").collect();
+    let check_of = |flag: &&str| {
+        if ["auth-token", "config-file"].contains(flag) { Check::Settings } else { Check::Certificates }
+    };
+    let checks: Vec<_> =
+        Check::ALL.into_iter().filter(|check| flags.iter().map(check_of).any(|it| it == *check)).collect();
+    let reason = format!(
+        "on {}: the files of --{} have changed or gone since its start, and only a restart shows whether they work. Check them, \
+         and restart one member at a time",
+        member.name,
+        flags.join(", --")
+    );
+    (!flags.is_empty()).then(|| Gap::new(&checks, reason))
+}
+
+fn differing_quotas(exam: &Exam) -> Option<Finding> {
+    let quotas: Vec<_> = exam
+        .cluster
+        .examined()
+        .filter_map(|it| Some((it.vitals.as_ref()?.quota_bytes, it)))
+        .filter(|(bytes, _)| *bytes > 0)
+        .collect();
+    let (least, member) = quotas.iter().min_by_key(|(bytes, _)| *bytes)?;
+    let message = format!(
+        "{} has a smaller quota than others, and stops the writes of all at {}",
+        member.name,
+        cli::format::size_text(*least)
+    );
+    let finding = Finding::warning(Check::Settings, "quotas-differ", message).about(&[member]);
+    quotas
+        .iter()
+        .any(|(bytes, _)| bytes > least)
+        .then(|| finding.advise("Give all members the same --quota-backend-bytes"))
 }
 
 fn forced(member: &Member) -> Option<Finding> {

@@ -3,11 +3,28 @@
 use super::super::cluster::Member;
 use super::super::report::{Check, Finding};
 use super::Exam;
+use super::choice::{self, Holder};
 use cli::format::size_text;
 
 pub(super) fn check(exam: &mut Exam) {
-    exam.findings
-        .extend(exam.cluster.examined().filter_map(|member| Some(shortage(member)?.about(&[member]))));
+    for member in exam.cluster.examined() {
+        exam.findings
+            .extend(missing_files(exam, member).or_else(|| shortage(member)).map(|it| it.about(&[member])));
+    }
+}
+
+/// A member that recovers or repairs itself moves its own files.
+fn missing_files(exam: &Exam, member: &Member) -> Option<Finding> {
+    (member.reports_host() && member.host.free_bytes.contains(&None) && !member.is_held_back()).then(|| {
+        let message = format!(
+            "the database or the WAL of {} is no longer at its path, so it exits at its next write",
+            member.name
+        );
+        Finding::critical(Check::Volumes, "files-missing", message)
+            .run("Save its data while it runs", choice::save(exam, &[Holder::of_member(member)]))
+            .advise("Move the files back, or mount their volume again")
+            .if_it_lasts()
+    })
 }
 
 fn shortage(member: &Member) -> Option<Finding> {
