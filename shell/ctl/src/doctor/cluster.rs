@@ -46,6 +46,8 @@ pub(super) struct Member<'a> {
     /// By the clock of this machine.
     pub uptime_seconds: Option<f64>,
     pub host: Host,
+    /// The peer URLs in its flags, if they accept connections and the listed ones do not.
+    pub moved_to: Option<Vec<String>>,
 }
 
 /// What is known about whether a member runs.
@@ -90,6 +92,10 @@ impl<'a> Cluster<'a> {
             if let Some(relayed) = facts.relayed.get(&member.id) {
                 (member.vitals, member.state) = (relayed.vitals.clone(), relayed.state.as_deref());
             }
+        }
+        let is_open = |urls: &Vec<String>| urls.iter().any(|url| facts.peer_ports.get(url) == Some(&Ok(())));
+        for member in members.iter_mut().filter(|member| !is_open(&member.peer_urls)) {
+            member.moved_to = Some(member.advertised_peer_urls()).filter(is_open);
         }
         members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
         Self { facts, id, members, is_listed: list.is_some() }
@@ -213,6 +219,7 @@ impl<'a> Member<'a> {
                 .or_else(|| facts.hosts.get(&id).cloned())
                 .unwrap_or_default(),
             client_urls,
+            moved_to: None,
         }
     }
 

@@ -29,7 +29,7 @@ impl<'a> Holder<'a> {
     pub(super) fn of_member(member: &Member<'a>) -> Self {
         Self {
             name: member.name.clone(),
-            peer_urls: member.peer_urls.clone(),
+            peer_urls: member.moved_to.as_ref().unwrap_or(&member.peer_urls).clone(),
             is_learner: member.is_learner,
             visit: member.visit,
             keys: member.metric(KEYS),
@@ -83,7 +83,7 @@ pub(super) fn between(exam: &Exam, finding: Finding, sides: &[Side]) -> Finding 
             holdings(&all)
         ))
         .run("Stop the clients' writes, and save each side", sides.iter().filter_map(|side| save(exam, side)))
-        .run("To list the keys of a file", ["etcdutl snapshot get FILE --keys-only".to_owned()]);
+        .run("To list the keys and values of a file", ["etcdutl snapshot get FILE".to_owned()]);
     for (at, side) in sides.iter().enumerate() {
         let others = [&sides[..at], &sides[at + 1..]].concat().concat();
         let steps = match serving_quorum(side) {
@@ -92,7 +92,7 @@ pub(super) fn between(exam: &Exam, finding: Finding, sides: &[Side]) -> Finding 
                 let Some(survivor) = side.iter().max_by_key(|it| (!it.is_learner, it.revision)) else {
                     continue;
                 };
-                continue_from(exam, survivor, &all)
+                continue_from(exam, survivor, &all, restore(exam, survivor))
             }
         };
         finding = finding.choice(&names(side), steps);
@@ -145,10 +145,15 @@ pub(super) fn of_survivor(exam: &Exam, finding: Finding, newest: &Member) -> Fin
         .filter(|it| it.presence != Presence::Unstarted)
         .map(Holder::of_member)
         .collect();
-    let others = names(all.iter().filter(|it| it.name != newest.name));
-    let finding = finding
-        .run(format!("{LAST_RESORT}: {}. {COMPARE_DISKS}", holdings(&all)), compare_disks())
-        .choice(std::slice::from_ref(&newest.name), continue_from(exam, &Holder::of_member(newest), &all));
+    let is_emptied = |holder: &Holder| {
+        exam.cluster.members.iter().any(|it| it.name == holder.name && it.state == Some("recovering"))
+    };
+    let others = names(all.iter().filter(|it| it.name != newest.name && !is_emptied(it)));
+    let finding =
+        finding.run(format!("{LAST_RESORT}: {}. {COMPARE_DISKS}", holdings(&all)), compare_disks()).choice(
+            std::slice::from_ref(&newest.name),
+            continue_from(exam, &Holder::of_member(newest), &all, force(exam, newest)),
+        );
     if others.is_empty() {
         return finding;
     }
@@ -220,19 +225,12 @@ fn serving_quorum<'a>(side: &[Holder<'a>]) -> Option<&'a [pb::Member]> {
         .then_some(list)
 }
 
-/// Makes a cluster of `survivor` alone, and adds the rest of `known` and of the member list to it.
-fn continue_from(exam: &Exam, survivor: &Holder, known: &[Holder]) -> Vec<Step> {
-    let mut all = known.to_vec();
-    for member in exam.cluster.members.iter().filter(|member| member.presence != Presence::Unstarted) {
-        if !all.iter().any(|it| it.has_place_of(&member.name, &member.peer_urls)) {
-            all.push(Holder::of_member(member));
-        }
-    }
+/// A forced start keeps the entries that are only in the WAL.
+fn force(exam: &Exam, survivor: &Member) -> Vec<Step> {
     let (name, own) = (&survivor.name, std::slice::from_ref(&survivor.name));
     let copy = format!("cp -a DATA_DIR/member DATA_DIR/member.{}", exam.cluster.facts.now);
     let force = "etcd ITS_USUAL_FLAGS --force-new-cluster".to_owned();
     let mut steps = vec![
-        Step::new("Stop all members", []).on(Action::Stop, &names(&all)),
         Step::new(format!("Copy the data of {name}, and its --wal-dir if it has one. On its host"), [copy])
             .on(Action::OnHost, own),
         Step::new(
@@ -241,7 +239,50 @@ fn continue_from(exam: &Exam, survivor: &Holder, known: &[Holder]) -> Vec<Step> 
         )
         .on(Action::ForceNewCluster, own),
     ];
-    all.retain(|it| it.name != *name);
+    if let (Some(urls), Some(url)) = (&survivor.moved_to, survivor.url()) {
+        let update = format!("member update {:x} --peer-urls={}", survivor.id, quoted(&urls.join(",")));
+        steps.push(Step::new("Correct its peer URL", [exam.etcdctl.at(&[url], &update)]));
+    }
+    steps
+}
+
+/// A database that differs from its peers' need not match its own Raft log. After a forced start, new members would replay that
+/// log and differ again. After a restore they get the database.
+fn restore(exam: &Exam, survivor: &Holder) -> Vec<Step> {
+    let (now, name, own) = (exam.cluster.facts.now, &survivor.name, std::slice::from_ref(&survivor.name));
+    let url = survivor.peer_urls.first().map_or("PEER_URL", String::as_str);
+    let commands = [
+        format!(
+            "etcdutl snapshot restore DATA_DIR/member/snap/db --skip-hash-check --data-dir DATA_DIR/new.{now} --name={} \
+             --initial-cluster={} --initial-advertise-peer-urls={} --initial-cluster-token={now}",
+            quoted(name),
+            quoted(&format!("{name}={url}")),
+            quoted(url)
+        ),
+        format!("mv DATA_DIR/member DATA_DIR/member.{now}"),
+        format!("mv DATA_DIR/new.{now}/member DATA_DIR/member"),
+    ];
+    let text = format!(
+        "Make a new cluster of the database of {name}, which has no v2 keys. If it has a --wal-dir, move that away, keep it, and add \
+         the flag. On its host"
+    );
+    vec![
+        Step::new(text, commands).on(Action::OnHost, own),
+        Step::new(format!("Start {name}, and wait until it serves"), []).on(Action::Start, own),
+    ]
+}
+
+/// Makes a cluster of `survivor` alone by the steps `founding`, and adds the rest of `known` and of the member list to it.
+fn continue_from(exam: &Exam, survivor: &Holder, known: &[Holder], founding: Vec<Step>) -> Vec<Step> {
+    let mut all = known.to_vec();
+    for member in exam.cluster.members.iter().filter(|member| member.presence != Presence::Unstarted) {
+        if !all.iter().any(|it| it.has_place_of(&member.name, &member.peer_urls)) {
+            all.push(Holder::of_member(member));
+        }
+    }
+    let mut steps = vec![Step::new("Stop all members", []).on(Action::Stop, &names(&all))];
+    steps.extend(founding);
+    all.retain(|it| it.name != survivor.name);
     steps.extend(rejoin(exam, std::slice::from_ref(survivor), &[], &all));
     steps
 }
@@ -250,7 +291,8 @@ fn continue_from(exam: &Exam, survivor: &Holder, known: &[Holder]) -> Vec<Step> 
 fn by_hand(beginning: &str, candidates: &[String]) -> Step {
     let text = format!(
         "{beginning}: copy its data directory, and start it once with --force-new-cluster. If it cannot start, restore its \
-         member/snap/db with etcdutl snapshot restore --skip-hash-check. Move the data directories of the others \
+         member/snap/db with etcdutl snapshot restore --skip-hash-check. If its peer URL has changed, run member update. \
+         Move the data directories of the others \
          away, keep them, and add those members again"
     );
     Step::new(text, []).on(Action::ContinueFromOne, candidates)

@@ -62,7 +62,7 @@ fn sealed(cluster: &Cluster) -> Option<Finding> {
     (!members.is_empty()).then(|| {
         Finding::critical(Check::State, "cluster-sealed", message).about(&members).advise(
             "If the standby has taken over, use that and stop these members. Otherwise run etcdctl standby switchover \
-             again, or with --abort; both need oxetcd 0.4.0 or later on these members. If they were restored from a \
+             again, or before the handover with --abort; both need oxetcd 0.4.0 or later on these members. If they were restored from a \
              sealed snapshot, restore it again with oxetcd's etcdutl, which drops the seal",
         )
     })
@@ -215,7 +215,8 @@ fn backup(member: &Member) -> Option<Finding> {
         ),
         None => return None,
     };
-    let message = format!("the continuous backup of {} {what}; its lag is {lag:.0} s", member.name);
+    let age = if code == "backup-history-lost" { "that has been known for" } else { "its lag is" };
+    let message = format!("the continuous backup of {} {what}; {age} {lag:.0} s", member.name);
     Some(Finding::warning(Check::Backup, code, message).advise(advice).if_it_lasts())
 }
 

@@ -187,7 +187,9 @@ fn compact(exam: &Exam) -> Option<String> {
     let revision = members().filter_map(|member| Some(member.vitals.as_ref()?.revision)).max()?;
     let is_done =
         members().any(|it| it.metric("etcd_debugging_mvcc_compact_revision") >= Some(revision as f64));
-    (!is_done).then(|| exam.command(&format!("compaction {revision} --physical {LONG_TIMEOUT}")))
+    // A standby gets its compactions from the primary.
+    (!is_done && !exam.cluster.is_standby())
+        .then(|| exam.command(&format!("compaction {revision} --physical {LONG_TIMEOUT}")))
 }
 
 /// Names the URLs, because `--cluster` fails at a member that is down or out of reach.

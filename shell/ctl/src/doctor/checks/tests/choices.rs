@@ -72,13 +72,13 @@ fn data_is_shown_and_kept_before_it_is_given_up_and_each_side_can_be_chosen() {
 }
 
 #[test]
-fn a_minority_is_forced_and_a_quorum_keeps_serving() {
+fn a_minority_is_restored_and_a_quorum_keeps_serving() {
     let report = check(&outvoted(), Verdict::Critical, &["data-differs"]);
     let text = output::text(&report, Colors::Off);
     let (first, second) = text.split_once("  OR keep the data of m2, m3:\n").expect(&text);
     contains(
         first,
-        &["m2 has 0 keys", "m1:2379 snapshot save", "m2:2379 snapshot save", "--force-new-cluster"],
+        &["m2 has 0 keys", "m1:2379 snapshot save", "m2:2379 snapshot save", "snapshot restore"],
         &["replace 1"],
     );
     contains(second, &["m2:2379,http://m3:2379 member replace 1 "], &["--force-new-cluster"]);

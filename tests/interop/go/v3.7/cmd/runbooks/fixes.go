@@ -35,7 +35,9 @@ func (r *run) perform(f finding, s fixStep, chosen *member) bool {
 		// The operator wants all members but one that never existed.
 		return f.Code == "member-never-started" && r.runCommands(f, s)
 	case "start":
-		r.startAgain(s, members)
+		if r.startAgain(s, members); chosen != nil {
+			r.awaitWhole(r.timeout)
+		}
 	case "stop":
 		r.stop(syscall.SIGTERM, members...)
 	case "restart", "remove_force_flag":
