@@ -129,6 +129,8 @@ fn prepare(
         let text = read_file(&path).map_err(|why| Stop::Bad(Error::FileOpen { path: path.clone(), why }))?;
         let command_line = std::mem::replace(settings, Settings::defaults());
         let warnings = file::read(&text, settings).map_err(Stop::Bad)?;
+        let named = settings.get("config-file").clone();
+        settings.insert(Setting { value: Value::Text(path.clone()), text: path.clone(), ..named });
         notices.push(Notice::info(FILE_COUNTS).text("path", path));
         notices.extend(warnings);
         keep_own_flags(command_line, env, settings, notices)?;
