@@ -528,6 +528,11 @@ impl Report {
         let (of_machine, mut found): (Vec<_>, Vec<_>) =
             self.codes().into_iter().partition(|it| OF_A_BUSY_MACHINE.contains(it));
         found.sort_unstable();
+        let is_doubtful = self
+            .strings("not_checked", "reason")
+            .iter()
+            .any(|it| it.contains("too few to judge") || it.contains("idle links"));
+        let code = if is_doubtful { code.max(1) } else { code };
         let code = if of_machine.is_empty() { code } else { code.max(2) };
         assert_eq!((self.code, &*found), (code, findings), "{}", self.text);
         self
