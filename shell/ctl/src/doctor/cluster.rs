@@ -317,9 +317,10 @@ fn newest_list<'a>(visits: &[&'a Visit]) -> Option<&'a pb::MemberListResponse> {
 fn mentioned(visits: &[&Visit]) -> Vec<pb::Member> {
     let mut ids: BTreeSet<_> = visits.iter().filter_map(|visit| visit.member_id()).collect();
     for metrics in visits.iter().filter_map(|visit| visit.metrics.as_ref().ok()) {
-        ids.extend(
-            metrics.member_id().into_iter().chain(metrics.known_peers()).chain(metrics.connected_peers()),
-        );
+        // Go etcd can keep showing a removed member as connected.
+        let known = metrics.known_peers();
+        ids.extend(if known.is_empty() { metrics.connected_peers() } else { known });
+        ids.extend(metrics.member_id());
     }
     ids.into_iter().take(MEMBERS_MAX).map(|id| pb::Member { id, ..Default::default() }).collect()
 }

@@ -194,7 +194,8 @@ impl Access {
     }
 
     async fn member_list(&self, visit: &Visit, caller: &Caller) -> Result<pb::MemberListResponse, Fault> {
-        if let Err(fault @ (Fault::Silent | Fault::Failed(_))) = &visit.status {
+        // The status of Go etcd waits for a slow database, and its member list does not.
+        if let Err(fault @ Fault::Failed(_)) = &visit.status {
             return Err(fault.clone());
         }
         let request = pb::MemberListRequest { linearizable: false };
