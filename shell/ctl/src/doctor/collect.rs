@@ -23,8 +23,9 @@ pub(super) type Callers = BTreeMap<String, Caller>;
 pub(super) async fn collect(access: Access, timeout: Duration, flags: &Flags) -> Facts {
     let (access, end) = (Arc::new(access), Instant::now() + timeout.saturating_sub(EXIT_MARGIN));
     let (mut facts, callers) = observe(&access, end).await;
+    let halfway = end - end.saturating_duration_since(Instant::now()) / 2;
     // Before any connection to a peer port, which would look like a caller's.
-    facts.hosts = hosts(&access, &Cluster::of(&facts), end.min(Instant::now() + access.step / 2)).await;
+    facts.hosts = hosts(&access, &Cluster::of(&facts), halfway).await;
     let cluster = Cluster::of(&facts);
     let (hashes, mut chains, relayed, lacks, tokens, peer_ports) = tokio::join!(
         hashes::collect(&cluster, &callers, flags.bool("hash"), end),
@@ -134,9 +135,11 @@ async fn hosts(access: &Arc<Access>, cluster: &Cluster<'_>, end: Instant) -> BTr
         let (Some(url), Some(started)) = (member.url(), member.metric("process_start_time_seconds")) else {
             continue;
         };
+        let is_sole = cluster.members.len() == 1;
         let (access, id, name, url) = (access.clone(), member.id, member.name.clone(), url.to_owned());
         tasks.spawn(timeout_at(end, async move {
-            let signature = Signature { name, command_line: access.command_line(&url, id).await?, started };
+            let signature =
+                Signature { name, command_line: access.command_line(&url, id).await?, started, is_sole };
             let (sender, host) = tokio::sync::oneshot::channel();
             // The exit does not wait for this thread, which a hanging volume may block.
             std::thread::Builder::new()

@@ -16,6 +16,8 @@ pub(super) struct Signature {
     pub command_line: Vec<String>,
     /// In Unix seconds.
     pub started: f64,
+    /// Only then are its connections of interest. The kernel takes long to list them.
+    pub is_sole: bool,
 }
 
 impl Host {
@@ -38,7 +40,7 @@ impl Host {
         let mut matching =
             processes.filter_map(|process| Some((configuration(&process, signature)?, process)));
         match (matching.next(), matching.next()) {
-            (Some((config, process)), None) => local(&config, &process, signature.started),
+            (Some((config, process)), None) => local(&config, &process, signature),
             _ => {
                 // A server must not make this machine read a file.
                 let config =
@@ -59,6 +61,11 @@ impl Host {
 
 /// The configuration of `process`, if it is the member's.
 fn configuration(process: &Path, signature: &Signature) -> Option<Box<Config>> {
+    // Unlike the other files, this one does not wait for a process that is busy. It has the first 15 bytes of the program's name.
+    let short_name = fs::read_to_string(process.join("comm")).ok()?;
+    if !signature.command_line.first()?.contains(short_name.trim_end()) {
+        return None;
+    }
     let started = os::process::started_wall_ms_of(process)? as f64 / 1e3;
     if (started - signature.started).abs() > HALF_A_TICK_SECONDS {
         return None;
@@ -120,7 +127,7 @@ fn changed_files(config: &Config, process: &Path, started: f64) -> Vec<(String, 
     files.into_iter().map(|(flag, _)| ("changed-file".to_owned(), flag.to_owned())).collect()
 }
 
-fn local(config: &Config, process: &Path, started: f64) -> Host {
+fn local(config: &Config, process: &Path, signature: &Signature) -> Host {
     let descriptors =
         fs::read_dir(process.join("fd")).into_iter().flatten().flatten().map(|entry| entry.path());
     let open: Vec<_> = descriptors
@@ -133,10 +140,10 @@ fn local(config: &Config, process: &Path, started: f64) -> Host {
     let is_caller = |(port, socket): (u16, String)| {
         ports.iter().any(|it| it.port() == port) && open.iter().any(|(target, _)| *target == socket)
     };
-    let tables =
-        ["net/tcp", "net/tcp6"].map(|name| fs::read_to_string(process.join(name)).unwrap_or_default());
+    let names = ["net/tcp", "net/tcp6"].into_iter().filter(|_| signature.is_sole);
+    let tables: Vec<_> = names.filter_map(|name| fs::read_to_string(process.join(name)).ok()).collect();
     Host {
-        settings: [settings(config), changed_files(config, process, started)].concat(),
+        settings: [settings(config), changed_files(config, process, signature.started)].concat(),
         has_all_settings: true,
         free_bytes: [free("/snap/db"), free(".wal")],
         peer_client_certificate: certificate

@@ -36,7 +36,7 @@ fn renew_a_peer_certificate_wrongly(stage: &Stage) {
     (0..3).for_each(|index| cluster.server(index).wait_for(READY));
     stage.doctor(&cluster.endpoint(0), &[]).expect_healthy().expect_passed("certificates");
 
-    ca.sign("m2", &["127.0.0.9"], 2);
+    let installed = ca.sign("m2", &["127.0.0.9"], 2);
     stage
         .doctor(&cluster.endpoint(0), &[])
         .expect(3, &["peer-certificate-rejected"])
@@ -44,7 +44,10 @@ fn renew_a_peer_certificate_wrongly(stage: &Stage) {
     if stage.server == "etcd" {
         cluster.server(1).wait_for("reloaded a certificate that peers will reject");
         cluster.server(1).wait_for("new connections to a connected peer are rejected");
-        Authority::new(files.path(), "strangers").sign("m2", &["127.0.0.1"], 3);
+        let foreign = Authority::new(files.path(), "strangers").sign("m2", &["127.0.0.1"], 3);
+        for (from, to) in [(foreign.key, installed.key), (foreign.certificate, installed.certificate)] {
+            std::fs::rename(from, to).expect("the file can be moved");
+        }
         stage.doctor(&cluster.endpoint(0), &[]).expect(2, &["reconnect-fails"]).says("from m2 to m");
     }
 }
