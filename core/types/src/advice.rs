@@ -17,6 +17,11 @@ macro_rules! advice {
     (manual) => {
         "See docs/history.md#choose-which-data-to-keep"
     };
+    // Such a database may not match its own Raft log, which new members would replay.
+    (if_keys_differ) => {
+        "If the sides have different keys at the same revision, restore all members from the chosen member/snap/db instead \
+         (etcdutl snapshot restore --skip-hash-check). "
+    };
     (keep_others) => {
         concat!(
             "To keep the other members' data, ",
@@ -31,6 +36,7 @@ macro_rules! advice {
             ". ",
             $crate::advice!(keep_others),
             ". To keep this member's data, stop the others, keep their directories, and start it with --force-new-cluster. ",
+            $crate::advice!(if_keys_differ),
             $crate::advice!(manual)
         )
     };
@@ -52,6 +58,7 @@ macro_rules! advice {
             $crate::advice!(compare),
             ", and keep a copy of each data directory. Then replace the members of one side; if they are the quorum, start a \
              member of the other with --force-new-cluster. ",
+            $crate::advice!(if_keys_differ),
             $crate::advice!(manual)
         )
     };
