@@ -345,7 +345,8 @@ async fn await_seal(sites: &impl Sites, sealed: &Report, tag: u32) -> Result<u32
 
 /// Lifts the seal after a failure, since no site serves meanwhile. Returns the primary if its handover was committed after all.
 async fn give_up(sites: &impl Sites, cause: String) -> Result<Report, Error> {
-    let standby = sites.request(Site::Standby, Request::Inspect).await;
+    let standby = ask(sites, Site::Standby, Request::Inspect).await;
+    let standby = standby.inspect_err(|cause| warn_of_unseen_standby(sites, cause));
     if standby.is_ok_and(|standby| !standby.is_standby && standby.follows.is_some()) {
         // Both sites would accept writes. A concurrent run may have completed the switchover.
         let primary = sites.request(Site::Primary, Request::Inspect).await.ok();
@@ -357,6 +358,12 @@ async fn give_up(sites: &impl Sites, cause: String) -> Result<Report, Error> {
         Ok(primary) if primary.seals.is_empty() => Err(Error { cause, primary: Primary::Unsealed }),
         _ => Err(Error { cause, primary: Primary::Sealed }),
     }
+}
+
+fn warn_of_unseen_standby(sites: &impl Sites, cause: &str) {
+    sites.warn(&format!(
+        "{cause}; if it was promoted with standby promote --force, stop one of the two sites"
+    ));
 }
 
 /// Also if the standby is promoted: the response shows that its database has the promotion.
@@ -395,9 +402,7 @@ pub async fn abort(sites: &impl Sites) -> Result<bool, Error> {
             return Err(if standby.has_taken_over { too_late() } else { apart });
         }
         Ok(_) => {}
-        Err(cause) => sites.warn(&format!(
-            "{cause}; if it was promoted with standby promote --force, stop one of the two sites"
-        )),
+        Err(cause) => warn_of_unseen_standby(sites, &cause),
     }
     sites.begin(Step::Unsealing);
     let primary = ask(sites, Site::Primary, Request::Unseal).await.map_err(leaving(Primary::Sealed))?;

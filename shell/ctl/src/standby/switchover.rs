@@ -34,8 +34,7 @@ const POLL: Duration = Duration::from_millis(20);
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a request may take beyond `--command-timeout`, so that the seal can be lifted.
-const READ_GRACE: Duration = Duration::from_secs(1);
-const WRITE_GRACE: Duration = Duration::from_secs(5);
+const GRACE: Duration = Duration::from_secs(5);
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let standby = invocation.flags.text("standby");
@@ -182,9 +181,9 @@ impl<'a> Connections<'a> {
     }
 
     fn timeout_of_request(&self, is_read: bool) -> Duration {
-        let (usual, grace) = if is_read { (READ_TIMEOUT, READ_GRACE) } else { (WRITE_TIMEOUT, WRITE_GRACE) };
+        let usual = if is_read { READ_TIMEOUT } else { WRITE_TIMEOUT };
         let Some(deadline) = self.deadline else { return usual };
-        let allowed = deadline.saturating_duration_since(Instant::now()).saturating_add(grace);
+        let allowed = deadline.saturating_duration_since(Instant::now()).saturating_add(GRACE);
         // No site accepts writes while the primary is sealed, so a long timeout must not prolong the wait for a dead standby.
         let may_be_sealed = self.session.flags.bool("abort")
             || !matches!(self.step.get(), None | Some(Step::CheckingBackup | Step::CatchingUp));
