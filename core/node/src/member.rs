@@ -495,7 +495,7 @@ impl Member {
         replica.exchange_status(self.lost_log.as_ref(), now);
         self.proposals.propose_parked(replica, now);
         self.following.propose_due(replica);
-        self.changes.propose_changes(replica, &self.proposals, now);
+        self.changes.propose_changes(replica, &self.proposals, &self.history, now);
         self.proposals.forget_old_withdrawals();
         self.internal.propose_due(replica, &mut self.primary_lessor, now);
         if let Some(maintenance) = &mut self.maintenance {

@@ -229,6 +229,11 @@ pub trait Host: Clock + Authenticator + Sized + 'static {
         std::future::ready(crate::switchover::Support::Unknown)
     }
 
+    /// Whether this member serves no keys, because no quorum agrees with its history.
+    fn is_suspended(&self) -> bool {
+        false
+    }
+
     /// The usable space on the fuller of the volumes of the database and the WAL, if known.
     fn usable_disk_bytes(&self) -> Option<u64> {
         None

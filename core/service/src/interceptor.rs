@@ -34,7 +34,7 @@ pub fn admit_in(standing: node::Standing, method: &str) -> Result<()> {
 
 /// UNAVAILABLE, on which clients retry reads and resume watches on another member.
 pub fn suspended() -> Error {
-    Error::new(api::Code::Unavailable, "etcdserver: no quorum agrees with this member's history")
+    Error::new(api::Code::Unavailable, types::SUSPENDED_ERROR)
 }
 
 pub(crate) fn reject_learner(host: &impl Host) -> Result<()> {

@@ -36,6 +36,9 @@ pub async fn status(caller: &Caller<impl Host>, _: StatusRequest) -> Result<Stat
     if caller.overload().clients.budget().is_memory_full() {
         errors.push(crate::overload::MEMORY_FULL.to_owned());
     }
+    if caller.host().is_suspended() {
+        errors.push(types::SUSPENDED_ERROR.to_owned());
+    }
     Ok(StatusResponse {
         header: Some(caller.header().at(view.state.store.revision())),
         version: types::ETCD_VERSION.to_string(),

@@ -17,5 +17,8 @@ pub use voters::Voters;
 
 /// The release of etcd whose behaviour this is, and what peers and clients are told.
 pub const ETCD_VERSION: Version = Version::new(3, 7, 5);
+/// The error of a suspended member. Its status lists it too, and has no field for it but that text.
+#[doc(hidden)]
+pub const SUSPENDED_ERROR: &str = "etcdserver: no quorum agrees with this member's history";
 /// The release of this program itself.
 pub const OWN_VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -19,9 +19,11 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// The members that responded and had a leader.
+    /// The members that responded, had a leader, and were not suspended.
     pub fn healthy(&self) -> Vec<MemberId> {
-        self.statuses.iter().map(|(_, id, _)| *id).collect()
+        let serves =
+            |status: &pb::StatusResponse| status.errors.iter().all(|it| it != types::SUSPENDED_ERROR);
+        self.statuses.iter().filter(|(.., status)| serves(status)).map(|(_, id, _)| *id).collect()
     }
 }
 
@@ -83,9 +85,8 @@ impl Client {
                 }
                 false
             });
-            let healthy = survey.healthy();
             let is_settled = |member: &pb::Member| {
-                member.client_ur_ls.is_empty() || healthy.contains(&MemberId(member.id))
+                member.client_ur_ls.is_empty() || survey.statuses.iter().any(|(_, id, _)| id.0 == member.id)
             };
             if probes.is_empty() || survey.list.members.iter().all(is_settled) {
                 Poll::Ready(())

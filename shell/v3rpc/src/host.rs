@@ -191,6 +191,10 @@ impl Host for Local {
         crate::standby::seal_support(self, member)
     }
 
+    fn is_suspended(&self) -> bool {
+        self.member().standing() == node::Standing::Suspended
+    }
+
     fn usable_disk_bytes(&self) -> Option<u64> {
         self.member().self_check.lock().free_bytes.iter().map(|(_, bytes)| *bytes).min()
     }

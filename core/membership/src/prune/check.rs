@@ -183,14 +183,19 @@ fn health(member: &Member, cluster: u64, probes: &[Probe]) -> Option<Difference>
     )))
 }
 
-/// As for `endpoint health`, a cluster with an alarm is not healthy.
+/// As for `endpoint health`, a cluster with an alarm or a suspended member is not healthy.
 fn alarms(probes: &[&Probe]) -> Vec<Difference> {
     let errors = probes.iter().filter_map(|probe| probe.status.as_ref()).flat_map(|status| &status.errors);
-    let kinds: BTreeSet<_> = errors.filter_map(|error| Some(error.split_once("alarm:")?.1.trim())).collect();
+    let kinds: BTreeSet<_> =
+        errors.clone().filter_map(|error| Some(error.split_once("alarm:")?.1.trim())).collect();
     let describe = |kind| {
         lasting(format!("the alarm {kind} is active; remove its cause, then run `etcdctl alarm disarm`"))
     };
-    kinds.into_iter().map(describe).collect()
+    let suspension = errors
+        .filter(|error| *error == types::SUSPENDED_ERROR)
+        .take(1)
+        .map(|_| lasting("a member is suspended, because its data differs; run `etcdctl doctor`".to_owned()));
+    kinds.into_iter().map(describe).chain(suspension).collect()
 }
 
 /// `--force-new-cluster` keeps the cluster ID, so only the members tell such a cluster from the original.

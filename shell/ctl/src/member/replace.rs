@@ -224,6 +224,11 @@ impl<'a> Driver<'a> {
 fn progress(learner: MemberId, survey: &Survey) -> String {
     let commit = survey.statuses.iter().map(|(.., status)| status.raft_index).max().unwrap_or_default();
     match survey.statuses.iter().find(|(_, id, _)| *id == learner) {
+        Some(_) if !survey.healthy().contains(&learner) => {
+            format!(
+                "Learner {learner} has other data than the voters, and cannot be promoted; run etcdctl doctor"
+            )
+        }
         Some((.., status)) => {
             format!("Learner {learner} has applied index {} of {commit}", status.raft_applied_index)
         }

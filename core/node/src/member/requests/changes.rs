@@ -1,6 +1,7 @@
 //! Validates membership changes, and proposes them one at a time.
 
 use crate::member::event::Event;
+use crate::member::integrity::history::History;
 use crate::member::io::Failure;
 use crate::member::replica::Replica;
 use crate::member::requests::proposals::Proposals;
@@ -45,7 +46,13 @@ impl ConfChanges {
     }
 
     /// Proposes the next change once the previous one is applied, so that it is validated against the resulting membership.
-    pub fn propose_changes(&mut self, replica: &mut Replica, proposals: &Proposals, now: u64) {
+    pub fn propose_changes(
+        &mut self,
+        replica: &mut Replica,
+        proposals: &Proposals,
+        history: &History,
+        now: u64,
+    ) {
         // Drop changes whose clients have left or timed out, and no longer expect them to take effect.
         let age_max = replica.settings.timing.leader_wait_ns();
         self.queue.retain_mut(|pending| {
@@ -66,7 +73,7 @@ impl ConfChanges {
                 continue;
             }
             let PendingConfChange { id, change, .. } = pending;
-            if let Err(failure) = propose_change(replica, now, id, &change) {
+            if let Err(failure) = propose_change(replica, history, now, id, &change) {
                 let event = rejection(replica, change, failure.clone());
                 replica.events.push(event);
                 replica.outbox.fail(id, failure);
@@ -105,9 +112,19 @@ fn match_index(replica: &Replica, id: MemberId) -> Option<u64> {
     replica.raft.progress().iter().find(|progress| progress.id == id.0).map(|progress| progress.matched)
 }
 
-fn propose_change(replica: &mut Replica, now: u64, id: RequestId, change: &Change) -> Result<(), Failure> {
+fn propose_change(
+    replica: &mut Replica,
+    history: &History,
+    now: u64,
+    id: RequestId,
+    change: &Change,
+) -> Result<(), Failure> {
     replica.may_propose()?;
     check_change(replica, now, change)?;
+    // As a voter it would count against the quorum that agrees, and a second voter would suspend the first.
+    if matches!(change, Change::Promote(learner) if history.differs_from(*learner)) {
+        return Err(Failure::LearnerNotReady);
+    }
     let encoded = replica.apply.applier().encode_change(change, id);
     replica.propose_change(&encoded)
 }

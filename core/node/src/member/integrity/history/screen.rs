@@ -78,6 +78,11 @@ impl History {
         replica.supervisor.state().is_suspended() && is_incomparable && !peer.agrees_at(0)
     }
 
+    /// Whether `id` is known to have another history.
+    pub fn differs_from(&self, id: MemberId) -> bool {
+        self.peers.get(&id).is_some_and(|peer| peer.difference().is_some())
+    }
+
     /// Whether `id` is another member. It then has an entry in `peers`.
     fn knows(&mut self, replica: &Replica, id: MemberId) -> bool {
         let is_member = id != replica.settings.own && replica.cluster().member(id).is_some();
