@@ -1,7 +1,7 @@
 //! `doctor`: what is wrong with a cluster, and which command fixes it.
 //!
-//! I/O: `collect` repeats a `visit` to every endpoint, and then gets `hashes`, the `order` of revisions, `tokens`, each
-//! `host` and the certificates. The results are `facts`.
+//! I/O: `collect` repeats a `visit` to every endpoint while `lookups` finds each `host`. Then it gets `hashes`, the `order` of
+//! revisions, `tokens` and the certificates. The results are `facts`.
 //! Decisions: `cluster` sorts the facts by member, and `checks` makes a `report` of that, which `output` prints.
 
 mod checks;
@@ -13,6 +13,7 @@ mod facts;
 mod fixtures;
 mod hashes;
 mod host;
+mod lookups;
 mod metrics;
 mod order;
 mod output;
@@ -32,7 +33,7 @@ use std::time::{Duration, Instant};
 pub(crate) const COMMAND: Command = Command {
     name: "doctor",
     about: "Says what is wrong with a cluster, and which command fixes it",
-    details: "Says what is wrong with a cluster, and which command fixes it. It changes nothing and shows no keys or values.
+    details: "Says what is wrong with a cluster, and which command fixes it. It changes no data and shows no keys or values.
 
 It examines the given endpoints and all members that they list, also without a quorum, and says what it could not check.
 The verdict is healthy only if every check has passed. With authentication enabled, comparing hashes needs the root role.

@@ -15,7 +15,7 @@ use tokio_rustls::TlsConnector;
 use crate::Protocol;
 use crate::allowed::Allowed;
 use crate::error::Error;
-use crate::error_text::words;
+use crate::error_text::of_handshake;
 use crate::files::Identity;
 use crate::parameters::Parameters;
 use crate::reloading::{Load, Reloading};
@@ -125,7 +125,7 @@ impl Client {
         // rustls cannot send a name such as `etcd.1`. Given an address, it sends no SNI.
         let name = name.unwrap_or_else(|_| Ipv4Addr::UNSPECIFIED.into());
         let connected = TlsConnector::from(config).connect(name, io).await;
-        connected.map_err(|error| io::Error::new(error.kind(), words(&error)))
+        connected.map_err(|error| of_handshake(&error))
     }
 }
 

@@ -14,6 +14,25 @@ pub(crate) fn words(error: &io::Error) -> String {
     }
 }
 
+/// The client has rejected the server's certificate.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct UntrustedServer(String);
+
+/// `error`, which ended a client's handshake, with [`words`] as its text.
+pub(crate) fn of_handshake(error: &io::Error) -> io::Error {
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(Error::InvalidCertificate(_)) => io::Error::new(error.kind(), UntrustedServer(words(error))),
+        _ => io::Error::new(error.kind(), words(error)),
+    }
+}
+
+/// Whether [`crate::Client::connect`] has failed because it rejects the server's certificate.
+#[doc(hidden)]
+pub fn is_untrusted_server(error: &io::Error) -> bool {
+    error.get_ref().and_then(|inner| inner.downcast_ref::<UntrustedServer>()).is_some()
+}
+
 /// The text of an error from a connection that may be encrypted. With TLS 1.3, a client learns only at its first read that
 /// the server rejected its certificate.
 pub fn describe(error: &(dyn std::error::Error + 'static)) -> String {

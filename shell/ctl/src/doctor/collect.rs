@@ -2,8 +2,8 @@
 
 use super::checks::{awaits_disk, awaits_links, passing_symptoms};
 use super::cluster::{Cluster, MEMBERS_MAX, Presence};
-use super::facts::{Chain, Facts, Fault, Host, Origin, Read, Relayed, Visit};
-use super::host::Signature;
+use super::facts::{Chain, Facts, Fault, Origin, Read, Relayed, Visit};
+use super::lookups::Lookups;
 use super::visit::{Access, Caller};
 use super::{hashes, order, tokens, urls};
 use cli::Flags;
@@ -22,18 +22,20 @@ pub(super) type Callers = BTreeMap<String, Caller>;
 /// Returns within `timeout`, with what has arrived by then.
 pub(super) async fn collect(access: Access, timeout: Duration, flags: &Flags) -> Facts {
     let (access, end) = (Arc::new(access), Instant::now() + timeout.saturating_sub(EXIT_MARGIN));
-    let (mut facts, callers) = observe(&access, end).await;
+    let mut lookups = Lookups::default();
+    let (mut facts, callers) = observe(&access, &mut lookups, end).await;
     let halfway = end - end.saturating_duration_since(Instant::now()) / 2;
     // Before any connection to a peer port, which would look like a caller's.
-    facts.hosts = hosts(&access, &Cluster::of(&facts), halfway).await;
+    lookups.finish(&mut facts, halfway).await;
     let cluster = Cluster::of(&facts);
-    let (hashes, mut chains, relayed, lacks, tokens, peer_ports) = tokio::join!(
+    let (hashes, mut chains, relayed, lacks, tokens, peer_ports, standby_backup) = tokio::join!(
         hashes::collect(&cluster, &callers, flags.bool("hash"), end),
         server_chains(&access, &cluster, end),
         relayed(&cluster, &callers, access.step, end),
         timeout_at(end, order::collect(&cluster, &callers, access.step)),
         timeout_at(end, tokens::collect(&access, &cluster, &callers)),
         peer_ports(&access, &cluster, end),
+        standby_backup(&cluster, &callers, end),
     );
     let (lacks, tokens) = (lacks.unwrap_or_default(), tokens.unwrap_or_default());
     for (flag, origin) in [("cert", Origin::CertFile as fn(String) -> Origin), ("cacert", Origin::CaFile)] {
@@ -44,12 +46,12 @@ pub(super) async fn collect(access: Access, timeout: Duration, flags: &Flags) ->
             chains.push(Chain { origin: origin(flags.text(flag)), certificates });
         }
     }
-    Facts { hashes, chains, relayed, lacks, tokens, peer_ports, ..facts }
+    Facts { hashes, chains, relayed, lacks, tokens, peer_ports, standby_backup, ..facts }
 }
 
 /// Visits all members at least twice, to get rates. Symptoms that an election or a restart also has must outlast
 /// [`SETTLING_TIME`], and be the same in two rounds. A disk that may hang and an idle link are observed for longer.
-async fn observe(access: &Arc<Access>, end: Instant) -> (Facts, Callers) {
+async fn observe(access: &Arc<Access>, lookups: &mut Lookups, end: Instant) -> (Facts, Callers) {
     let start = Instant::now();
     let mut targets: Targets = access.config.endpoints.iter().map(|url| (url.clone(), Vec::new())).collect();
     let (mut facts, mut callers, mut symptoms) = (Facts::default(), Callers::new(), None);
@@ -70,6 +72,7 @@ async fn observe(access: &Arc<Access>, end: Instant) -> (Facts, Callers) {
         facts.now = time::OffsetDateTime::now_utc().unix_timestamp();
         facts.observed = round_start - start;
         callers = new_callers;
+        lookups.advance(access, &mut facts);
         let found = passing_symptoms(&facts);
         let has_lasted = round_start >= start + SETTLING_TIME || start.elapsed() >= SETTLING_TIME + PAUSE;
         let is_settled = !is_first && (found.is_empty() || (has_lasted && symptoms.as_ref() == Some(&found)));
@@ -128,27 +131,20 @@ fn discover(visit: &Visit, expected: &[u64], targets: &mut Targets) {
     }
 }
 
-/// The hosts of the members whose metrics do not describe them.
-async fn hosts(access: &Arc<Access>, cluster: &Cluster<'_>, end: Instant) -> BTreeMap<u64, Host> {
-    let mut tasks = JoinSet::new();
-    for member in cluster.examined().filter(|member| !member.reports_host()) {
-        let (Some(url), Some(started)) = (member.url(), member.metric("process_start_time_seconds")) else {
-            continue;
-        };
-        let is_sole = cluster.members.len() == 1;
-        let (access, id, name, url) = (access.clone(), member.id, member.name.clone(), url.to_owned());
-        tasks.spawn(timeout_at(end, async move {
-            let signature =
-                Signature { name, command_line: access.command_line(&url, id).await?, started, is_sole };
-            let (sender, host) = tokio::sync::oneshot::channel();
-            // The exit does not wait for this thread, which a hanging volume may block.
-            std::thread::Builder::new()
-                .spawn(move || drop(sender.send(Host::of_process(&signature))))
-                .ok()?;
-            Some((id, host.await.ok()?))
-        }));
-    }
-    tasks.join_all().await.into_iter().flatten().flatten().collect()
+/// Has a standby write and delete a test object, as before a switchover. Nothing else uses that target before the promotion.
+async fn standby_backup(cluster: &Cluster<'_>, callers: &Callers, end: Instant) -> Option<Result<(), Fault>> {
+    let standby = cluster
+        .examined()
+        .find(|it| it.standby_state().is_some() && it.host.has("has-backup-url", "true"))?;
+    // Without a status it serves no RPCs at this URL, which says nothing about the target.
+    let Some(caller) = standby.status.and(standby.url()).and_then(|url| callers.get(url)) else {
+        return Some(Err(Fault::Denied("its status is unavailable".into())));
+    };
+    let request = &serde_json::json!(switchover::Request::CheckBackup).to_string();
+    let limit = end.saturating_duration_since(Instant::now());
+    let call =
+        caller.call(limit, |client| async move { client.standby_switchover(request.clone().into()).await });
+    Some(timeout_at(end, call).await.unwrap_or(Err(Fault::Silent)).map(drop))
 }
 
 async fn peer_ports(

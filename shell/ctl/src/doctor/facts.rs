@@ -25,6 +25,8 @@ pub(super) struct Facts {
     pub hosts: BTreeMap<u64, Host>,
     /// By listed or advertised peer URL: whether it accepts a connection from here.
     pub peer_ports: BTreeMap<String, Result<(), Fault>>,
+    /// The test of the `--backup-url` that a standby will use after its promotion, if it has one.
+    pub standby_backup: Option<Result<(), Fault>>,
     /// `--allow-unchecked`.
     pub allowed_gaps: Vec<super::report::Check>,
     pub chains: Vec<Chain>,
@@ -39,6 +41,8 @@ pub(super) struct Host {
     pub settings: Vec<(String, String)>,
     /// Otherwise only the command line is known, and variables may set more.
     pub has_all_settings: bool,
+    /// The search for its process has not ended in time.
+    pub is_pending: bool,
     /// Under the database and the WAL.
     pub free_bytes: [Option<u64>; 2],
     /// These two are known only for a process on this machine.
@@ -102,6 +106,8 @@ pub(super) enum Fault {
     Silent,
     /// The credentials are missing, wrong or insufficient, or the login is not possible.
     Denied(String),
+    /// The server's certificate is rejected.
+    Untrusted(String),
     /// No connection, or another error.
     Failed(String),
 }
@@ -203,7 +209,9 @@ impl std::fmt::Display for Fault {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Silent => f.write_str("no response in time"),
-            Self::Denied(cause) | Self::Failed(cause) => f.write_str(cause),
+            Self::Denied(cause) | Self::Untrusted(cause) | Self::Failed(cause) => f.write_str(cause),
         }
     }
 }
+
+impl std::error::Error for Fault {}

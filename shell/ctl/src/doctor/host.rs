@@ -7,13 +7,13 @@ use config::{Action, Config};
 use gostd::arg::{escape, to_path};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tls::Validity;
 
-/// What identifies the process of a member.
+/// What identifies the process of a member, together with its command line.
+#[derive(Clone, PartialEq)]
 pub(super) struct Signature {
     pub name: String,
-    /// From `/debug/vars`, with the program first.
-    pub command_line: Vec<String>,
     /// In Unix seconds.
     pub started: f64,
     /// Only then are its connections of interest. The kernel takes long to list them.
@@ -34,17 +34,16 @@ impl Host {
         })
     }
 
-    /// Reads /proc, and may block on the member's volumes.
-    pub(super) fn of_process(signature: &Signature) -> Self {
+    /// Reads /proc, and may block on the member's volumes. `reported` is its command line from `/debug/vars`.
+    pub(super) fn of_process(signature: &Signature, reported: &[String]) -> Self {
         let processes = fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.path());
         let mut matching =
-            processes.filter_map(|process| Some((configuration(&process, signature)?, process)));
+            processes.filter_map(|process| Some((configuration(&process, signature, reported)?, process)));
         match (matching.next(), matching.next()) {
             (Some((config, process)), None) => local(&config, &process, signature),
             _ => {
                 // A server must not make this machine read a file.
-                let config =
-                    parse(&signature.command_line, &[], &|_| Err("it is on another host".to_owned()));
+                let config = parse(reported, &[], &|_| Err("it is on another host".to_owned()));
                 Self { settings: config.as_deref().map(settings).unwrap_or_default(), ..Self::default() }
             }
         }
@@ -54,16 +53,21 @@ impl Host {
         self.settings.iter().filter(move |(known, _)| known == name).map(|(_, value)| &**value)
     }
 
+    /// A setting in milliseconds.
+    pub(super) fn duration(&self, name: &'static str) -> Option<Duration> {
+        self.values(name).next()?.parse().ok().map(Duration::from_millis)
+    }
+
     pub(super) fn has(&self, name: &'static str, value: &str) -> bool {
         self.values(name).any(|it| it == value)
     }
 }
 
 /// The configuration of `process`, if it is the member's.
-fn configuration(process: &Path, signature: &Signature) -> Option<Box<Config>> {
+fn configuration(process: &Path, signature: &Signature, reported: &[String]) -> Option<Box<Config>> {
     // Unlike the other files, this one does not wait for a process that is busy. It has the first 15 bytes of the program's name.
     let short_name = fs::read_to_string(process.join("comm")).ok()?;
-    if !signature.command_line.first()?.contains(short_name.trim_end()) {
+    if !reported.first()?.contains(short_name.trim_end()) {
         return None;
     }
     let started = os::process::started_wall_ms_of(process)? as f64 / 1e3;
@@ -71,7 +75,7 @@ fn configuration(process: &Path, signature: &Signature) -> Option<Box<Config>> {
         return None;
     }
     let command_line = strings(&process.join("cmdline"))?;
-    if config::redact_arguments(&command_line) != config::redact_arguments(&signature.command_line) {
+    if config::redact_arguments(&command_line) != config::redact_arguments(reported) {
         return None;
     }
     let variable =

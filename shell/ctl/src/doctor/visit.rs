@@ -105,11 +105,19 @@ impl Access {
     }
 
     /// The command line of member `id`. A proxy may send the request to another one.
-    pub(super) async fn command_line(&self, url: &str, id: u64) -> Option<Vec<String>> {
-        let mut variables: serde_json::Value =
-            serde_json::from_str(&self.page(url, "/debug/vars").await.ok()?.1).ok()?;
-        let is_own = variables["raft.status"]["id"] == format!("{id:x}");
-        serde_json::from_value(variables.get_mut("cmdline")?.take()).ok().filter(|_| is_own)
+    pub(super) async fn command_line(&self, url: &str, id: u64) -> Result<Vec<String>, Fault> {
+        let (_, page) = self.page(url, "/debug/vars").await.map_err(|error| {
+            if is_silence(&error) || error.kind() == ErrorKind::TimedOut {
+                Fault::Silent
+            } else {
+                failed(error)
+            }
+        })?;
+        let variables: serde_json::Value = serde_json::from_str(&page).map_err(failed)?;
+        if variables["raft.status"]["id"] != format!("{id:x}") {
+            return Err(failed("another member has responded"));
+        }
+        serde_json::from_value(variables["cmdline"].clone()).map_err(failed)
     }
 
     async fn try_visit(&self, url: &str, listed: &[u64]) -> Result<(Visit, Caller), Fault> {
@@ -166,8 +174,9 @@ impl Access {
                     Ok(Metrics::parse(&page).ok_or_else(|| failed("/metrics is not a member's")))
                 }
                 Ok((code, _)) => Ok(Err(failed(format!("/metrics responds with HTTP {code}")))),
+                Err(error) if tls::is_untrusted_server(&error) => Err(Fault::Untrusted(error.to_string())),
                 Err(error) if rules_out_rpcs(&error) => Err(failed(error)),
-                Err(error) if error.to_string() == SILENT => Ok(Err(Fault::Silent)),
+                Err(error) if is_silence(&error) => Ok(Err(Fault::Silent)),
                 Err(error) => Ok(Err(failed(error))),
             }
         };
@@ -264,7 +273,7 @@ impl Access {
                 Ok((_, body)) if body.contains(passed) => return Read::Served,
                 Ok((_, body)) if body.contains("is sealed") => break,
                 Ok((_, body)) if body.contains(failed) && !body.contains("learner") => return Read::Failed,
-                Err(error) if error.to_string() == SILENT && visit.metrics.is_ok() => return Read::Failed,
+                Err(error) if is_silence(&error) && visit.metrics.is_ok() => return Read::Failed,
                 Ok(_) | Err(_) => break,
             }
         }
@@ -297,17 +306,17 @@ impl Access {
 
     /// The status code and the body.
     async fn page(&self, url: &str, path: &str) -> std::io::Result<(u16, String)> {
-        let mut failure = "timeout in the DNS lookup";
+        let mut failure = std::io::Error::other("timeout in the DNS lookup");
         let fetching = async {
             let route = self.route(url).await?;
             // The dial timeout comes first, and has a text of its own.
-            failure = SILENT;
+            failure = std::io::Error::other(Fault::Silent);
             let options = SocketOptions { timeout: self.step * 9 / 10, ..SocketOptions::default() };
             let io = route.connect(options, &tls::Handshaker(self.page_tls.as_deref())).await?;
             Endpoint::page(&route, io, path).await
         };
         let fetched = timeout(self.step, fetching).await;
-        fetched.unwrap_or_else(|_| Err(std::io::Error::other(failure)))
+        fetched.unwrap_or(Err(failure))
     }
 
     async fn route(&self, url: &str) -> std::io::Result<Route> {
@@ -373,6 +382,9 @@ fn failed(cause: impl ToString) -> Fault {
     Fault::Failed(cause.to_string())
 }
 
-const SILENT: &str = "no response";
+fn is_silence(error: &std::io::Error) -> bool {
+    error.get_ref().and_then(|inner| inner.downcast_ref::<Fault>()) == Some(&Fault::Silent)
+}
+
 const STEP_MAX: Duration = Duration::from_secs(20);
 const RESPONSE_BYTES_MAX: usize = 4 << 20;

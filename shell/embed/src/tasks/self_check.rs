@@ -24,9 +24,16 @@ pub fn examined_settings(config: &Config) -> Vec<(&'static str, String)> {
         ("verifies-peer-host", verifies_peers && !is_set("peer-server-name") && !is_set("discovery-srv")),
         ("requires-peer-certificate", flags.bool("peer-client-cert-auth") || is_set("peer-trusted-ca-file")),
         ("has-peer-client-certificate", is_set("peer-client-cert-file")),
+        ("has-backup-url", is_set("backup-url")),
     ];
     let mut settings: Vec<_> = switches.iter().map(|(name, is_on)| (*name, is_on.to_string())).collect();
     settings.push(("auth-token", flags.text("auth-token").split(',').next().unwrap_or_default().to_owned()));
+    let durations = [
+        ("heartbeat-interval-ms", config.heartbeat_interval),
+        ("election-timeout-ms", config.election_timeout),
+        ("raft-read-timeout-ms", flags.duration("raft-read-timeout").as_duration()),
+    ];
+    settings.extend(durations.map(|(name, duration)| (name, duration.as_millis().to_string())));
     if flags.is_given("initial-advertise-peer-urls") {
         let urls = config.initial_advertise_peer_urls.iter().map(|url| gostd::redact_urls(url.as_str()));
         settings.extend(urls.map(|url| ("peer-url", url.to_string())));

@@ -31,14 +31,11 @@ pub(super) fn check(exam: &mut Exam) {
     }
     given.iter().for_each(|visit| failed_endpoint(exam, visit, &given));
     // That is no matter of reachability, so clients fail there too.
-    let is_rejected =
-        |it: &&Visit| !it.is_given && it.fault().is_some_and(|fault| fault.to_string().contains("x509"));
-    exam.cluster
-        .facts
-        .visits
-        .iter()
-        .filter(is_rejected)
-        .for_each(|visit| failed_endpoint(exam, visit, &given));
+    for visit in &exam.cluster.facts.visits {
+        if !visit.is_given && matches!(visit.fault(), Some(Fault::Untrusted(_))) {
+            failed_endpoint(exam, visit, &given);
+        }
+    }
 }
 
 fn member_list(exam: &mut Exam, given: &[&Visit]) {
@@ -48,7 +45,7 @@ fn member_list(exam: &mut Exam, given: &[&Visit]) {
     let faults = given.iter().filter(|visit| visit.fault().is_none()).filter_map(|it| it.list.as_ref().err());
     let cause = match faults.min_by_key(|fault| !matches!(fault, Fault::Denied(_))) {
         Some(Fault::Denied(cause)) if cause.starts_with("a login") => {
-            format!("{cause}. Give all members in --endpoints, or use a client certificate")
+            format!("{cause}. Use a client certificate, or make sure that --endpoints has all members")
         }
         Some(Fault::Denied(cause)) => format!("{cause}. Give valid credentials with --user or --cert"),
         Some(fault) => format!("{fault}. Give the client URL of a voter in --endpoints"),
@@ -133,9 +130,19 @@ fn unconfirmed_reads(exam: &mut Exam) {
 
 fn unseen_hosts(exam: &mut Exam) {
     let with_metrics = || exam.cluster.examined().filter(|member| member.metrics.is_some());
-    let unseen: Vec<_> = with_metrics().filter(|member| !member.host.has_all_settings).collect();
+    let (pending, unseen): (Vec<_>, Vec<_>) =
+        with_metrics().filter(|it| !it.host.has_all_settings).partition(|it| it.host.is_pending);
     let unmeasured: Vec<_> =
         with_metrics().filter(|it| it.host.has_all_settings && it.host.free_bytes.contains(&None)).collect();
+    if !pending.is_empty() {
+        let mut checks = Vec::from_iter(exam.cluster.has_peer_tls().then_some(Check::Certificates));
+        checks.extend([Check::Volumes, Check::Settings]);
+        let reason = format!(
+            "on {}: the time was too short to look for the process on this machine. Raise --timeout",
+            names(&pending)
+        );
+        exam.gaps.push(Gap::new(&checks, reason));
+    }
     if !unseen.is_empty() {
         let reason = format!(
             "on {}: Go etcd and oxetcd before 0.5.0 show their free disk space and their environment only to root on their own host. \
@@ -182,7 +189,7 @@ fn failed_endpoint(exam: &mut Exam, visit: &Visit, given: &[&Visit]) {
         _ if has_expired => {
             "Renew the certificate that has expired, or correct the clock of this machine or of the member"
         }
-        _ if cause.contains("x509") => {
+        Fault::Untrusted(_) => {
             "Give --cacert the server's CA, and use a host name that its certificate has. If both are right, correct its --cert-file"
         }
         _ if cause.contains("certificate") => {

@@ -67,7 +67,11 @@ pub(super) fn next_look(cluster: &Cluster) -> Option<Duration> {
         if (a.is_oxetcd() || b.is_oxetcd()) && cluster.facts.observed < KEEP_ALIVE {
             KEEP_ALIVE
         } else {
-            READ_TIMEOUT
+            // The end with the shorter timeout shows the loss first.
+            let of = |member: &Member| {
+                member.host.duration("raft-read-timeout-ms").unwrap_or(DEFAULT_READ_TIMEOUT)
+            };
+            of(a).min(of(b)).min(READ_TIMEOUT_MAX) + READ_TIMEOUT_MARGIN
         }
     };
     quiet.map(wait).max().filter(|wait| cluster.facts.observed < *wait)
@@ -157,9 +161,12 @@ fn slow_link([a, b]: [&Member; 2], seconds: f64) -> Finding {
 }
 
 const ROUND_TRIP: &str = "etcd_network_peer_round_trip_time_seconds";
-/// Just above the interval of keep-alives on a Raft stream, and above its default read timeout.
+/// Just above the interval of keep-alives on a Raft stream.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
-const READ_TIMEOUT: Duration = Duration::from_millis(5200);
+const DEFAULT_READ_TIMEOUT: Duration = Duration::from_secs(5);
+const READ_TIMEOUT_MARGIN: Duration = Duration::from_millis(200);
+/// Keeps a server's value from overflowing a deadline.
+const READ_TIMEOUT_MAX: Duration = Duration::from_hours(24);
 const SLOW_READ: Duration = Duration::from_millis(200);
 /// Just below a bucket bound of its histogram.
 const SLOW_ROUND_TRIP_SECONDS: f64 = 0.1;

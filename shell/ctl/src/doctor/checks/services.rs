@@ -1,7 +1,8 @@
 //! What a member says about itself: liveness, resources, and for oxetcd its supervisor's state, backup and standby.
 
 use super::super::cluster::{Cluster, Member};
-use super::super::report::{Action, Check, Finding};
+use super::super::facts::Fault;
+use super::super::report::{Action, Check, Finding, Gap};
 use super::{Exam, choice, names};
 
 pub(super) fn check(exam: &mut Exam) {
@@ -21,7 +22,9 @@ pub(super) fn check(exam: &mut Exam) {
         exam.findings.extend(findings.into_iter().flatten().map(|finding| finding.about(&[member])));
     }
     exam.findings.extend(sealed(cluster));
-    if cluster.examined().all(|member| member.metric(BACKUP_LAG).is_none()) {
+    if let Some(outcome) = &cluster.facts.standby_backup {
+        standby_backup(exam, outcome);
+    } else if cluster.examined().all(|member| member.metric(BACKUP_LAG).is_none()) {
         exam.not_applicable.push(Check::Backup);
     }
     if cluster.examined().all(|member| member.standby_state().is_none()) {
@@ -218,6 +221,25 @@ fn backup(member: &Member) -> Option<Finding> {
     let age = if code == "backup-history-lost" { "that has been known for" } else { "its lag is" };
     let message = format!("the continuous backup of {} {what}; {age} {lag:.0} s", member.name);
     Some(Finding::warning(Check::Backup, code, message).advise(advice).if_it_lasts())
+}
+
+fn standby_backup(exam: &mut Exam, outcome: &Result<(), Fault>) {
+    let gap = |reason: &str| Gap::new(&[Check::Backup], format!("the standby's own --backup-url: {reason}"));
+    match outcome {
+        Ok(()) => {}
+        Err(Fault::Silent) => {
+            exam.gaps.push(gap("its test has not ended in time. Check that it responds, or raise --timeout"))
+        }
+        Err(Fault::Denied(cause)) => {
+            exam.gaps.push(gap(&format!("{cause}. Its test needs a client URL and the root role")))
+        }
+        Err(fault) => {
+            let message =
+                format!("the standby cannot use its own --backup-url, so a switchover is refused: {fault}");
+            let advice = "Check the address, credentials and free space of that target";
+            exam.findings.push(Finding::warning(Check::Backup, "backup-failing", message).advise(advice));
+        }
+    }
 }
 
 fn ambiguous_backup(member: &Member) -> Option<Finding> {

@@ -10,11 +10,17 @@ use std::collections::BTreeMap;
 
 pub(super) fn check(exam: &mut Exam) {
     for member in exam.cluster.examined() {
-        let findings = [forced(member), without_fsync(member), stale_peer_url(exam, member)];
+        let findings = [
+            forced(member),
+            without_fsync(member),
+            stale_peer_url(exam, member),
+            borrowed_client_url(exam, member),
+        ];
         exam.findings.extend(findings.into_iter().flatten().map(|finding| finding.about(&[member])));
         exam.gaps.extend(changed_files(member));
     }
     exam.findings.extend(differing_quotas(exam));
+    exam.findings.extend(differing_timeouts(exam));
     tokens(exam);
 }
 
@@ -52,6 +58,45 @@ fn differing_quotas(exam: &Exam) -> Option<Finding> {
         .iter()
         .any(|(bytes, _)| bytes > least)
         .then(|| finding.advise("Give all members the same --quota-backend-bytes"))
+}
+
+/// etcd requires five heartbeats per election timeout, but can check that only within one member.
+fn differing_timeouts(exam: &Exam) -> Option<Finding> {
+    let known = |name| {
+        let members = exam.cluster.examined().filter(|member| member.host.has_all_settings);
+        members.filter_map(move |member| Some((member.host.duration(name)?.as_millis(), member)))
+    };
+    let (heartbeat, slow) = known("heartbeat-interval-ms").max_by_key(|(millis, _)| *millis)?;
+    let (election, impatient) = known("election-timeout-ms").min_by_key(|(millis, _)| *millis)?;
+    if 5 * heartbeat <= election {
+        return None;
+    }
+    let message = format!(
+        "as the leader, {} sends a heartbeat only every {heartbeat} ms, and {} starts an election after {election} ms",
+        slow.name, impatient.name
+    );
+    let advice = "Give all members the same --heartbeat-interval and --election-timeout";
+    Some(
+        Finding::warning(Check::Settings, "timeouts-differ", message)
+            .about(&[slow, impatient])
+            .advise(advice),
+    )
+}
+
+/// A URL that all members advertise is a load balancer's, or local to each host.
+fn borrowed_client_url(exam: &Exam, member: &Member) -> Option<Finding> {
+    let (cluster, [url]) = (exam.cluster, &member.client_urls[..]) else { return None };
+    let owner = cluster.member(member.attempts(cluster.facts).next()?.member_id()?)?;
+    if owner.id == member.id || cluster.examined().all(|it| it.client_urls.contains(url)) {
+        return None;
+    }
+    let name = &member.name;
+    let message = format!(
+        "{name} advertises {url}, where {} responds, so commands with --cluster miss {name}",
+        owner.name
+    );
+    let advice = format!("Correct the --advertise-client-urls of {name}, and restart it");
+    Some(Finding::warning(Check::Settings, "wrong-client-url", message).advise(advice))
 }
 
 fn forced(member: &Member) -> Option<Finding> {

@@ -286,3 +286,51 @@ fn a_read_that_failed_only_once_is_neither_critical_nor_healthy() {
     facts.visits[2].read = Read::Unconfirmed;
     check(&facts, Verdict::Incomplete, &[]);
 }
+
+fn set(facts: &mut Facts, id: u64, name: &str, value: u64) {
+    facts.hosts.get_mut(&id).unwrap().settings.push((name.into(), value.to_string()));
+}
+
+#[test]
+fn an_idle_link_must_outlast_the_shorter_read_timeout_of_its_ends() {
+    let mut facts = healthy(2);
+    set(&mut facts, 1, "raft-read-timeout-ms", u64::MAX);
+    assert!(passes(&facts, Check::Links));
+    set(&mut facts, 2, "raft-read-timeout-ms", 30_000);
+    assert!(!passes(&facts, Check::Links));
+    assert_eq!(awaits_links(&facts).unwrap().as_secs(), 30);
+}
+
+#[test]
+fn every_election_timeout_must_cover_five_heartbeats_of_every_member() {
+    for (heartbeat, verdict, codes) in
+        [(200, Verdict::Healthy, &[][..]), (201, Verdict::Warning, &["timeouts-differ"])]
+    {
+        let mut facts = healthy(3);
+        set(&mut facts, 1, "election-timeout-ms", 1000);
+        set(&mut facts, 3, "heartbeat-interval-ms", heartbeat);
+        check(&facts, verdict, codes);
+    }
+}
+
+#[test]
+fn a_client_url_of_another_member_is_wrong_unless_all_share_it() {
+    for (first, verdict, codes) in
+        [(2, Verdict::Warning, &["wrong-client-url"][..]), (1, Verdict::Healthy, &[])]
+    {
+        let mut facts = healthy(3);
+        for member in facts.visits.iter_mut().flat_map(|it| &mut it.list.as_mut().unwrap().members[first..]) {
+            member.client_ur_ls = vec!["http://m1:2379".into()];
+        }
+        check(&facts, verdict, codes);
+    }
+}
+
+#[test]
+fn a_process_that_was_not_found_in_time_is_not_said_to_be_elsewhere() {
+    let mut facts = healthy(1);
+    let host = facts.hosts.get_mut(&1).unwrap();
+    (host.has_all_settings, host.is_pending) = (false, true);
+    check(&facts, Verdict::Incomplete, &[]);
+    contains(&text(&facts), &["--timeout"], &["--allow-unchecked"]);
+}
