@@ -349,6 +349,9 @@ mod tests {
         let denied = Probe { denial: Some("denied".to_owned()), ..Probe::default() };
         check(KEEP, &[silent("a"), denied], &[("root role", false)]);
         check(KEEP, &changed(|probe| probe.has_unused_credentials = true), &[("auth is disabled", false)]);
+        let suspended =
+            changed(|probe| probe.status.as_mut().unwrap().errors = vec![types::SUSPENDED_ERROR.into()]);
+        check(KEEP, &suspended, &[("suspended", false)]);
         let full = changed(|probe| {
             probe.status.as_mut().unwrap().errors = vec!["memberID:1 alarm:NOSPACE ".to_owned()];
         });

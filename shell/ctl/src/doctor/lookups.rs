@@ -25,7 +25,8 @@ impl Lookups {
         while let Some(Ok(outcome)) = self.tasks.try_join_next() {
             self.take(outcome, facts);
         }
-        for (id, url, signature) in wanted(&Cluster::of(facts)) {
+        let wanted = wanted(&Cluster::of(facts));
+        for (id, url, signature) in wanted {
             if self.begun.insert(id, signature.clone()).as_ref() == Some(&signature) {
                 continue;
             }

@@ -7,7 +7,7 @@ use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::io::{Read, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::ExitStatusExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -420,7 +420,18 @@ fn a_killed_etcdctl_takes_its_command_with_it_and_one_that_exits_leaves_a_daemon
     for name in ["command", "orphan", "bare"] {
         until(name, || (!runs(name)).then_some(()));
     }
-    assert!(runs("daemon"));
+
+    // Ctrl-C signals the process group, and a shell's background processes ignore it.
+    let lock = Ctl(&programs, place.endpoint())
+        .command("lock c --stop-on-loss -- sh -c '(echo started; exec sleep 300) & echo $! >background; echo noted; wait'");
+    let mut command = Command::new("env");
+    command.arg("--default-signal=INT").arg(lock.get_program()).args(lock.get_args());
+    command.current_dir(place.path()).process_group(0);
+    let mut holder = Server::spawn(command, place.path());
+    ["started", "noted"].into_iter().for_each(|text| holder.wait_for(text));
+    rustix::process::kill_process_group(pid(&holder.id().to_string()), Signal::INT).expect("it runs");
+    holder.wait();
+    assert!(!runs("background") && runs("daemon"));
     kill_process(pid(&read("daemon")), Signal::KILL).expect("it runs");
 }
 

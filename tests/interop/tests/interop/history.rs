@@ -199,6 +199,44 @@ fn a_leader_whose_only_follower_differs_is_suspended_until_a_quorum_agrees() {
 }
 
 #[test]
+fn a_learner_with_other_keys_says_so_and_is_not_promoted() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let (go, etcd) = (programs.path("etcd-3.7"), ours("etcd"));
+    let mut cluster =
+        Cluster::start("other-keys", &[&*go], &[&FLAGS[..], &["--corrupt-check-time=1h"]].concat());
+    let voter = cluster.endpoint(0);
+    ask(&programs, &voter, &["put", "k", "original"]);
+    // Go etcd has no checksums, so the database now differs from the Raft log that the learner replays.
+    cluster.stop(0);
+    let path = cluster.data(0).join("member/snap/db");
+    let mut bytes = fs::read(&path).unwrap();
+    while let Some(at) = bytes.windows(8).position(|it| it == b"original") {
+        bytes[at] = b'O';
+    }
+    fs::write(&path, bytes).unwrap();
+    cluster.run(0, &etcd, &[]);
+    cluster.add_place("other-keys");
+    let urls = format!("--peer-urls={}", cluster.peer_url(1));
+    ask(&programs, &voter, &["member", "add", "m2", "--learner", &urls]);
+    cluster.run(1, &etcd, &[]);
+    cluster.server(0).wait_for("a peer has another history");
+    cluster.server(1).wait_for("stopped serving");
+
+    let run = |arguments: &[&str]| {
+        programs.run_command(Command::new(ours("etcdctl")).args(["--endpoints", &voter]).args(arguments))
+    };
+    let promotion = run(&["member", "promote", "m2"]);
+    assert!(promotion.stderr.contains("in sync with leader"), "{promotion:?}");
+    let status = ask(&programs, &cluster.endpoint(1), &["endpoint", "status"]);
+    assert!(status.contains("no quorum agrees"), "{status}");
+    let mut replace = Command::new(ours("etcdctl"));
+    replace.args(["--endpoints", &voter, "member", "replace", "m2", &urls]);
+    let scratch = Scratch::new("other-keys-replace");
+    interop::Server::spawn(replace, scratch.path()).wait_for("has other data than the voters");
+    run(&["put", "k", "v"]).expect_success();
+}
+
+#[test]
 fn members_that_are_rolled_back_in_turn_lift_their_fences() {
     let Some(programs) = Programs::find(&PROGRAMS) else { return };
     let etcd = ours("etcd");

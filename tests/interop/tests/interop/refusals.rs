@@ -138,7 +138,7 @@ fn a_full_disk_is_refused_and_a_disk_that_fills_up_stops_the_member_without_loss
 }
 
 /// Takes a mount away again, also after a failure.
-struct Unmount<'a>(&'a Path);
+pub(crate) struct Unmount<'a>(pub &'a Path);
 
 impl Drop for Unmount<'_> {
     fn drop(&mut self) {

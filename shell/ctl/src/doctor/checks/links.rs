@@ -166,7 +166,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(2);
 const DEFAULT_READ_TIMEOUT: Duration = Duration::from_secs(5);
 const READ_TIMEOUT_MARGIN: Duration = Duration::from_millis(200);
 /// Keeps a server's value from overflowing a deadline.
-const READ_TIMEOUT_MAX: Duration = Duration::from_hours(24);
+const READ_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 const SLOW_READ: Duration = Duration::from_millis(200);
 /// Just below a bucket bound of its histogram.
 const SLOW_ROUND_TRIP_SECONDS: f64 = 0.1;

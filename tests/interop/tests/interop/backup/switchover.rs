@@ -219,6 +219,16 @@ fn a_rerun_finishes_after_the_handover_and_an_interrupt_lifts_the_seal() {
     let (status, output) = waiting.end_with(Signal::INT);
     assert!(!status.success() && output.contains("accepts writes again"), "{output}");
     put(&programs, &primary, "later");
+    step(&primary, &json!("seal"));
+    let mut timed = Command::new(piped.get_program());
+    timed.args(piped.get_args()).arg("--command-timeout=4s");
+    let mut waiting = Server::spawn(timed, second.path());
+    waiting.wait_for("Waiting for the standby to apply the seal");
+    new.signal(Signal::STOP);
+    for text in ["no response within 5s; if it was promoted", "accepts writes again"] {
+        waiting.wait_for(text);
+    }
+    new.signal(Signal::CONT);
     old.stop();
 
     let old = archive.start(&first, &[]);

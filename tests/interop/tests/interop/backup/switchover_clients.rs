@@ -93,7 +93,41 @@ fn a_standby_that_cannot_archive_is_not_promoted() {
         "{stderr}"
     );
     ask(&programs, &first.endpoint(), &["put", "k", "v"]);
+    let doctor = || etcdctl(&programs, &second.endpoint(), &["doctor", "--timeout=60s"]).stdout;
+    assert!(doctor().contains("backup-failing"), "{}", doctor());
     std::fs::remove_file(&target).unwrap();
+    assert!(doctor().lines().any(|it| it.starts_with("Passed") && it.contains("backup")), "{}", doctor());
     switch().expect_success();
     assert!(!target.join("checks").exists());
+}
+
+#[test]
+fn a_standby_with_a_full_disk_is_not_promoted() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let archive = Archive::on_disk(&programs);
+    let [first, second] = ["primary", "standby"].map(Place::new);
+    let (volume, standby) = (second.data(), second.endpoint());
+    std::fs::create_dir(&volume).unwrap();
+    let mount =
+        Command::new("mount").args(["-ttmpfs", "-osize=200m,mode=700", "tmpfs"]).arg(&volume).output();
+    if !mount.is_ok_and(|output| output.status.success()) {
+        return interop::skip("no file system can be mounted here");
+    }
+    let _unmount = crate::refusals::Unmount(&volume);
+    let _servers = (archive.start(&first, &[]), archive.start_standby(&second, &[]));
+    ask(&programs, &first.endpoint(), &["put", "k", "v"]);
+    followed(&standby, 2);
+    let mut filler = std::fs::File::create(volume.join("filler")).unwrap();
+    let free = || super::fixture::metric(&standby, "oxetcd_disk_free_bytes{directory=\"wal\"}");
+    let space = rustix::fs::statvfs(&volume).unwrap();
+    let mut zeros = std::io::Read::take(std::io::repeat(0), space.f_bavail * space.f_frsize - (4 << 20));
+    std::io::copy(&mut zeros, &mut filler).unwrap();
+    wait_until("the standby notices", || free() < 5e6);
+
+    let switch = || etcdctl(&programs, &first.endpoint(), &["standby", "switchover", "--standby", &standby]);
+    let stderr = switch().stderr;
+    assert!(stderr.contains("disk is full") && stderr.contains("Nothing was changed"), "{stderr}");
+    filler.set_len(0).unwrap();
+    wait_until("the standby notices", || free() > 20e6);
+    switch().expect_success();
 }
