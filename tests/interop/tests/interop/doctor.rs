@@ -485,7 +485,24 @@ impl Stage<'_> {
         serde_json::from_str::<Value>(&json).expect("the output is JSON")[0]["Status"].take()
     }
 
+    /// Gives it more time if it asks for that, as an operator would.
     fn doctor(&self, endpoints: &str, flags: &[&str]) -> Report {
+        let report = self.doctor_once(endpoints, flags);
+        // Findings about a Go member's settings depend on its process.
+        let matters = |gap: &&str| report.code == 1 || gap.contains("the process");
+        if report
+            .strings("not_checked", "reason")
+            .into_iter()
+            .filter(matters)
+            .any(|gap| gap.contains("--timeout"))
+        {
+            eprintln!("doctor is repeated with more time: {}", report.json["not_checked"]);
+            return self.doctor_once(endpoints, &[flags, &["--timeout=40s"]].concat());
+        }
+        report
+    }
+
+    fn doctor_once(&self, endpoints: &str, flags: &[&str]) -> Report {
         let outcome =
             self.programs.run("etcdctl", &[&["doctor", "-w=json", "--endpoints", endpoints], flags].concat());
         assert!(!outcome.stdout.contains(SECRET) && outcome.stderr.is_empty(), "{outcome:?}");
@@ -528,10 +545,8 @@ impl Report {
         let (of_machine, mut found): (Vec<_>, Vec<_>) =
             self.codes().into_iter().partition(|it| OF_A_BUSY_MACHINE.contains(it));
         found.sort_unstable();
-        let is_doubtful = self
-            .strings("not_checked", "reason")
-            .iter()
-            .any(|it| it.contains("too few to judge") || it.contains("idle links"));
+        let is_doubtful =
+            self.strings("not_checked", "reason").iter().any(|it| it.contains("too few to judge"));
         let code = if is_doubtful { code.max(1) } else { code };
         let code = if of_machine.is_empty() { code } else { code.max(2) };
         assert_eq!((self.code, &*found), (code, findings), "{}", self.text);
