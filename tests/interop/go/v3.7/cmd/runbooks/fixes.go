@@ -78,6 +78,7 @@ func (r *run) runCommands(f finding, s fixStep) (hasChanged bool) {
 		if err := r.shell(line); err != nil {
 			r.does("that failed: %v", err)
 			r.outcome.tally.count("commands that failed")
+			fmt.Printf("seed %d: a command for %s failed: %q\n", r.plan.seed, f.Code, err)
 		}
 		hasChanged = hasChanged || !strings.Contains(line, "snapshot save")
 	}
