@@ -147,6 +147,7 @@ fn local(config: &Config, process: &Path, signature: &Signature) -> Host {
     let names = ["net/tcp", "net/tcp6"].into_iter().filter(|_| signature.is_sole);
     let tables: Vec<_> = names.filter_map(|name| fs::read_to_string(process.join(name)).ok()).collect();
     Host {
+        is_pending: false,
         settings: [settings(config), changed_files(config, process, signature.started)].concat(),
         has_all_settings: true,
         free_bytes: [free("/snap/db"), free(".wal")],
