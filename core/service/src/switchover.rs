@@ -26,8 +26,8 @@ pub enum Support {
     },
 }
 
-/// The step in which a database grows.
-const USABLE_BYTES_MIN: u64 = 16 << 20;
+/// The next WAL segment.
+const USABLE_BYTES_MIN: u64 = 64_000_000;
 
 const OTHER_PROCEDURE: &str =
     "stop the primary and run etcdctl standby promote --final-revision, as two-sites.md describes";
@@ -246,7 +246,7 @@ fn obstacle(host: &impl Host, status: &Status, view: &View) -> Option<String> {
     }
     if host.usable_disk_bytes().is_some_and(|bytes| bytes < USABLE_BYTES_MIN) {
         return Some(
-            "the standby's disk is full, so it would exit at its first writes; free space there".into(),
+            "the standby's disk has less than 64 MB free, so it would soon exit; free space there".into(),
         );
     }
     let fits = host.settings().quota.allows(view.state.store.data().file().size_bytes(), 1);

@@ -55,6 +55,8 @@ pub struct Stats {
     pub debugging: DebuggingStats,
     /// Counters of corruption and repair.
     pub repair: RepairStats,
+    /// The last index of the Raft log, as of when the Raft thread last went to sleep.
+    pub last_index: std::sync::atomic::AtomicU64,
 }
 
 // Promised by release 0.1.0. A panic stops the member, so no caller sees a half-done operation.

@@ -109,7 +109,7 @@ fn a_standby_with_a_full_disk_is_not_promoted() {
     let (volume, standby) = (second.data(), second.endpoint());
     std::fs::create_dir(&volume).unwrap();
     let mount =
-        Command::new("mount").args(["-ttmpfs", "-osize=200m,mode=700", "tmpfs"]).arg(&volume).output();
+        Command::new("mount").args(["-ttmpfs", "-osize=300m,mode=700", "tmpfs"]).arg(&volume).output();
     if !mount.is_ok_and(|output| output.status.success()) {
         return interop::skip("no file system can be mounted here");
     }
@@ -120,14 +120,14 @@ fn a_standby_with_a_full_disk_is_not_promoted() {
     let mut filler = std::fs::File::create(volume.join("filler")).unwrap();
     let free = || super::fixture::metric(&standby, "oxetcd_disk_free_bytes{directory=\"wal\"}");
     let space = rustix::fs::statvfs(&volume).unwrap();
-    let mut zeros = std::io::Read::take(std::io::repeat(0), space.f_bavail * space.f_frsize - (4 << 20));
+    let mut zeros = std::io::Read::take(std::io::repeat(0), space.f_bavail * space.f_frsize - (40 << 20));
     std::io::copy(&mut zeros, &mut filler).unwrap();
-    wait_until("the standby notices", || free() < 5e6);
+    wait_until("the standby notices", || free() < 50e6);
 
     let switch = || etcdctl(&programs, &first.endpoint(), &["standby", "switchover", "--standby", &standby]);
     let stderr = switch().stderr;
-    assert!(stderr.contains("disk is full") && stderr.contains("Nothing was changed"), "{stderr}");
+    assert!(stderr.contains("less than 64 MB") && stderr.contains("Nothing was changed"), "{stderr}");
     filler.set_len(0).unwrap();
-    wait_until("the standby notices", || free() > 20e6);
+    wait_until("the standby notices", || free() > 64e6);
     switch().expect_success();
 }
