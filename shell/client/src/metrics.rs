@@ -45,6 +45,15 @@ impl Endpoint {
         let page = get_page(route, io, path).await?;
         Ok((page.status().as_u16(), page.into_body()))
     }
+
+    /// As [`Endpoint::page`], with the headers.
+    ///
+    /// # Errors
+    /// The same.
+    #[doc(hidden)]
+    pub async fn response(route: &Route, io: dial::Stream, path: &str) -> io::Result<http::Response<String>> {
+        get_page(route, io, path).await
+    }
 }
 
 async fn get_page(route: &Route, io: dial::Stream, path: &str) -> io::Result<http::Response<String>> {

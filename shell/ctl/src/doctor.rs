@@ -20,6 +20,7 @@ mod output;
 mod report;
 mod tokens;
 mod urls;
+mod variables;
 mod visit;
 
 use crate::print::Format;

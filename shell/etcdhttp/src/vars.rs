@@ -3,6 +3,7 @@
 use crate::reply::reply;
 use net::HttpResponse;
 use shared::Member;
+use std::sync::atomic::Ordering;
 use stdx::json::{push_string, push_strings};
 
 pub(crate) fn vars(member: &Member, command_line: &[String]) -> HttpResponse {
@@ -42,7 +43,8 @@ fn raft_status(member: &Member, view: &node::View) -> String {
     let vote = if leads { own.to_string() } else { "0".to_owned() };
     let state = if leads { "StateLeader" } else { "StateFollower" };
     let progress = if leads {
-        let (matched, next) = (view.commit.0, view.commit.0 + 1);
+        let matched = member.stats.last_index.load(Ordering::Relaxed).max(view.commit.0);
+        let next = matched + 1;
         format!("\"{own}\":{{\"match\":{matched},\"next\":{next},\"state\":\"StateReplicate\"}}")
     } else {
         String::new()

@@ -2,6 +2,7 @@
 
 mod certificates;
 mod choice;
+mod commits;
 mod consistency;
 mod coverage;
 mod disks;
@@ -62,6 +63,7 @@ pub(super) fn diagnose(facts: &Facts, etcdctl: &Etcdctl) -> Report {
         peer_tls::check(&mut exam);
         volumes::check(&mut exam);
         quorum::check(&mut exam);
+        commits::check(&mut exam);
         membership::check(&mut exam);
         storage::check(&mut exam);
         disks::check(&mut exam);
@@ -87,9 +89,10 @@ pub(super) fn passing_symptoms(facts: &Facts) -> Vec<(&'static str, Vec<String>)
     symptoms
 }
 
-/// Whether a disk may hang or be slow, and more rounds can tell.
+/// Whether a disk or a write may hang or be slow, and more rounds can tell.
 pub(super) fn awaits_disk(facts: &Facts) -> bool {
-    stalls::is_open(&Cluster::of(facts))
+    let cluster = &Cluster::of(facts);
+    stalls::is_open(cluster) || commits::is_open(cluster)
 }
 
 /// When another round can show that the idle links work, as a time since the first.

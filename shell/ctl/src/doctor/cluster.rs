@@ -3,6 +3,7 @@
 use super::facts::{Facts, Fault, Host, Read, Visit};
 use super::metrics::Metrics;
 use super::urls;
+use super::variables::Variables;
 use proto::etcdserverpb as pb;
 use serde::Serialize;
 use std::cmp::Reverse;
@@ -245,6 +246,11 @@ impl<'a> Member<'a> {
     /// Whether its metrics describe its host, its TLS files and its attempts to dial its peers, as those of oxetcd 0.5.0 do.
     pub(super) fn reports_host(&self) -> bool {
         self.metric("oxetcd_setting_info").is_some()
+    }
+
+    /// Its `/debug/vars` in a round of visits.
+    pub(super) fn variables_in<'v>(&self, round: &'v [Visit]) -> Option<&'v Variables> {
+        round.iter().filter_map(|visit| visit.variables.as_ref().ok()).find(|it| it.member_id == self.id)
     }
 
     /// The visits to its advertised client URLs.

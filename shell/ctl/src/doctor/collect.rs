@@ -72,7 +72,7 @@ async fn observe(access: &Arc<Access>, lookups: &mut Lookups, end: Instant) -> (
         facts.now = time::OffsetDateTime::now_utc().unix_timestamp();
         facts.observed = round_start - start;
         callers = new_callers;
-        lookups.advance(access, &mut facts);
+        lookups.advance(&mut facts);
         let found = passing_symptoms(&facts);
         let has_lasted = round_start >= start + SETTLING_TIME || start.elapsed() >= SETTLING_TIME + PAUSE;
         let is_settled = !is_first && (found.is_empty() || (has_lasted && symptoms.as_ref() == Some(&found)));

@@ -1,6 +1,7 @@
 //! What the examination has collected. Strings in it come from servers, and are not yet escaped.
 
 use super::metrics::Metrics;
+use super::variables::Variables;
 use proto::etcdserverpb as pb;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -86,6 +87,7 @@ pub(super) struct Visit {
     pub status: Result<pb::StatusResponse, Fault>,
     pub list: Result<pb::MemberListResponse, Fault>,
     pub metrics: Result<Metrics, Fault>,
+    pub variables: Result<Variables, Fault>,
     /// An RPC without a login was denied, so auth is enabled.
     pub needs_login: bool,
     pub read: Read,
@@ -172,6 +174,7 @@ impl Visit {
             status: Err(fault.clone()),
             list: Err(fault.clone()),
             metrics: Err(fault.clone()),
+            variables: Err(fault.clone()),
             needs_login: false,
             read: Read::Unknown,
             quorum_delay: None,

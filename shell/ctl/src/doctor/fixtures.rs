@@ -2,6 +2,7 @@
 
 use super::facts::{Facts, Hash, Hashes, Host, Read, Visit};
 use super::metrics::Metrics;
+use super::variables::Variables;
 use proto::etcdserverpb as pb;
 
 pub(super) const NOW: i64 = 1_800_000_000;
@@ -35,6 +36,7 @@ pub(super) fn healthy(count: u64) -> Facts {
             status: Ok(status),
             list: Ok(pb::MemberListResponse { header, members: (1..=count).map(listed).collect() }),
             metrics: Ok(metrics(id, &peers, "")),
+            variables: Ok(Variables { member_id: id, ..Variables::default() }),
             needs_login: false,
             read: Read::Served,
             quorum_delay: None,

@@ -10,10 +10,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tls::Validity;
 
-/// What identifies the process of a member, together with its command line.
+/// What identifies the process of a member.
 #[derive(Clone, PartialEq)]
 pub(super) struct Signature {
     pub name: String,
+    /// From `/debug/vars`, with the program first.
+    pub command_line: Vec<String>,
     /// In Unix seconds.
     pub started: f64,
     /// Only then are its connections of interest. The kernel takes long to list them.
@@ -34,16 +36,17 @@ impl Host {
         })
     }
 
-    /// Reads /proc, and may block on the member's volumes. `reported` is its command line from `/debug/vars`.
-    pub(super) fn of_process(signature: &Signature, reported: &[String]) -> Self {
+    /// Reads /proc, and may block on the member's volumes.
+    pub(super) fn of_process(signature: &Signature) -> Self {
         let processes = fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.path());
         let mut matching =
-            processes.filter_map(|process| Some((configuration(&process, signature, reported)?, process)));
+            processes.filter_map(|process| Some((configuration(&process, signature)?, process)));
         match (matching.next(), matching.next()) {
             (Some((config, process)), None) => local(&config, &process, signature),
             _ => {
                 // A server must not make this machine read a file.
-                let config = parse(reported, &[], &|_| Err("it is on another host".to_owned()));
+                let config =
+                    parse(&signature.command_line, &[], &|_| Err("it is on another host".to_owned()));
                 Self { settings: config.as_deref().map(settings).unwrap_or_default(), ..Self::default() }
             }
         }
@@ -64,10 +67,10 @@ impl Host {
 }
 
 /// The configuration of `process`, if it is the member's.
-fn configuration(process: &Path, signature: &Signature, reported: &[String]) -> Option<Box<Config>> {
+fn configuration(process: &Path, signature: &Signature) -> Option<Box<Config>> {
     // Unlike the other files, this one does not wait for a process that is busy. It has the first 15 bytes of the program's name.
     let short_name = fs::read_to_string(process.join("comm")).ok()?;
-    if !reported.first()?.contains(short_name.trim_end()) {
+    if !signature.command_line.first()?.contains(short_name.trim_end()) {
         return None;
     }
     let started = os::process::started_wall_ms_of(process)? as f64 / 1e3;
@@ -75,7 +78,7 @@ fn configuration(process: &Path, signature: &Signature, reported: &[String]) -> 
         return None;
     }
     let command_line = strings(&process.join("cmdline"))?;
-    if config::redact_arguments(&command_line) != config::redact_arguments(reported) {
+    if config::redact_arguments(&command_line) != config::redact_arguments(&signature.command_line) {
         return None;
     }
     let variable =

@@ -1,79 +1,54 @@
 //! Looks for the members' processes on this machine, beside the rounds of visits. On a busy machine that takes seconds.
 
-use super::cluster::Cluster;
-use super::facts::{Facts, Fault, Host};
+use super::cluster::{Cluster, Member};
+use super::facts::{Facts, Host};
 use super::host::Signature;
-use super::visit::Access;
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use tokio::task::JoinSet;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
-/// The member's ID, what was looked for, and the result.
-type Outcome = (u64, Signature, Result<Host, Fault>);
-
+/// By member ID. A restart changes the signature, and so does a step of the clock.
 #[derive(Default)]
-pub(super) struct Lookups {
-    tasks: JoinSet<Outcome>,
-    /// By member ID: the lookups that run or have succeeded. A restart changes the signature, and so does a step of the clock.
-    begun: BTreeMap<u64, Signature>,
-}
+pub(super) struct Lookups(BTreeMap<u64, (Signature, oneshot::Receiver<Host>)>);
 
 impl Lookups {
     /// Takes the results so far, and begins a lookup for each other member whose metrics do not describe its host.
-    pub(super) fn advance(&mut self, access: &Arc<Access>, facts: &mut Facts) {
-        while let Some(Ok(outcome)) = self.tasks.try_join_next() {
-            self.take(outcome, facts);
+    pub(super) fn advance(&mut self, facts: &mut Facts) {
+        for (id, (_, result)) in &mut self.0 {
+            facts.hosts.extend(result.try_recv().map(|host| (*id, host)));
         }
-        let wanted = wanted(&Cluster::of(facts));
-        for (id, url, signature) in wanted {
-            if self.begun.insert(id, signature.clone()).as_ref() == Some(&signature) {
+        let cluster = Cluster::of(facts);
+        let unknown = cluster.examined().filter(|member| !member.reports_host());
+        let wanted: Vec<_> = unknown.filter_map(|it| Some((it.id, signature(&cluster, it)?))).collect();
+        for (id, signature) in wanted {
+            if self.0.get(&id).is_some_and(|(known, _)| *known == signature) {
                 continue;
             }
-            facts.hosts.insert(id, Host { is_pending: true, ..Host::default() });
-            let access = access.clone();
-            self.tasks
-                .spawn(async move { (id, signature.clone(), look_up(&access, id, &url, signature).await) });
+            let (sender, result) = oneshot::channel();
+            self.0.insert(id, (signature.clone(), result));
+            // The exit does not wait for this thread, which a hanging volume may block.
+            let thread =
+                std::thread::Builder::new().spawn(move || drop(sender.send(Host::of_process(&signature))));
+            facts.hosts.insert(id, Host { is_pending: thread.is_ok(), ..Host::default() });
         }
     }
 
-    pub(super) async fn finish(mut self, facts: &mut Facts, end: Instant) {
-        while let Ok(Some(Ok(outcome))) = timeout_at(end, self.tasks.join_next()).await {
-            self.take(outcome, facts);
+    pub(super) async fn finish(self, facts: &mut Facts, end: Instant) {
+        for (id, (_, result)) in self.0 {
+            if !result.is_terminated()
+                && let Ok(Ok(host)) = timeout_at(end, result).await
+            {
+                facts.hosts.insert(id, host);
+            }
         }
-    }
-
-    fn take(&mut self, (id, signature, host): Outcome, facts: &mut Facts) {
-        if self.begun.get(&id) != Some(&signature) {
-            return;
-        }
-        if host.is_err() {
-            // The next round tries again.
-            self.begun.remove(&id);
-        }
-        let unknown = |fault| Host { is_pending: fault == Fault::Silent, ..Host::default() };
-        facts.hosts.insert(id, host.unwrap_or_else(unknown));
     }
 }
 
-fn wanted(cluster: &Cluster) -> Vec<(u64, String, Signature)> {
-    let mut found = Vec::new();
-    for member in cluster.examined().filter(|member| !member.reports_host()) {
-        if let (Some(url), Some(started)) = (member.url(), member.metric("process_start_time_seconds")) {
-            let signature =
-                Signature { name: member.name.clone(), started, is_sole: cluster.members.len() == 1 };
-            found.push((member.id, url.to_owned(), signature));
-        }
-    }
-    found
-}
-
-async fn look_up(access: &Access, id: u64, url: &str, signature: Signature) -> Result<Host, Fault> {
-    let command_line = access.command_line(url, id).await?;
-    let (sender, host) = tokio::sync::oneshot::channel();
-    // The exit does not wait for this thread, which a hanging volume may block.
-    std::thread::Builder::new()
-        .spawn(move || drop(sender.send(Host::of_process(&signature, &command_line))))
-        .map_err(|error| Fault::Failed(error.to_string()))?;
-    host.await.map_err(|error| Fault::Failed(error.to_string()))
+fn signature(cluster: &Cluster, member: &Member) -> Option<Signature> {
+    Some(Signature {
+        name: member.name.clone(),
+        command_line: member.variables_in(&cluster.facts.visits)?.command_line.clone(),
+        started: member.metric("process_start_time_seconds")?,
+        is_sole: cluster.members.len() == 1,
+    })
 }

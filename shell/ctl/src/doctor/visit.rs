@@ -3,6 +3,7 @@
 use super::facts::{Fault, Read, Visit};
 use super::metrics::Metrics;
 use super::urls;
+use super::variables::Variables;
 use crate::security::Security;
 use crate::session::Session;
 use cli::Failure;
@@ -11,7 +12,7 @@ use dial::{Proxies, Route, SocketOptions};
 use proto::etcdserverpb as pb;
 use std::io::ErrorKind;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 use tls::Validity;
 use tokio::time::timeout;
 use usage::standby::StandbyStatus;
@@ -104,20 +105,14 @@ impl Access {
         timeout(self.step / 2, connecting).await.map_err(|_| Fault::Silent)?.map_err(failed)
     }
 
-    /// The command line of member `id`. A proxy may send the request to another one.
-    pub(super) async fn command_line(&self, url: &str, id: u64) -> Result<Vec<String>, Fault> {
-        let (_, page) = self.page(url, "/debug/vars").await.map_err(|error| {
-            if is_silence(&error) || error.kind() == ErrorKind::TimedOut {
-                Fault::Silent
-            } else {
-                failed(error)
-            }
-        })?;
-        let variables: serde_json::Value = serde_json::from_str(&page).map_err(failed)?;
-        if variables["raft.status"]["id"] != format!("{id:x}") {
-            return Err(failed("another member has responded"));
+    async fn variables(&self, url: &str) -> Result<Variables, Fault> {
+        let sent = SystemTime::now();
+        match self.response(url, "/debug/vars").await {
+            Ok(page) => Variables::parse(&page, [sent, SystemTime::now()])
+                .ok_or_else(|| failed("it is not served there")),
+            Err(error) if is_silence(&error) || error.kind() == ErrorKind::TimedOut => Err(Fault::Silent),
+            Err(error) => Err(failed(error)),
         }
-        serde_json::from_value(variables["cmdline"].clone()).map_err(failed)
     }
 
     async fn try_visit(&self, url: &str, listed: &[u64]) -> Result<(Visit, Caller), Fault> {
@@ -139,12 +134,13 @@ impl Access {
             caller.authenticated = Err("the member does not respond to authenticated requests");
         }
         let mut visit = Visit { status, metrics, ..Visit::failed(url, listed.is_empty(), &Fault::Silent) };
-        let (list, reading, liveness_failure, health_reason, standby_problem) = tokio::join!(
+        let (list, reading, liveness_failure, health_reason, standby_problem, variables) = tokio::join!(
             self.member_list(&visit, &caller),
             self.read(&visit, &caller),
             self.liveness_failure(url),
             self.health_reason(&visit),
             self.standby_problem(&visit, &caller),
+            self.variables(url),
         );
         let Reading { read, quorum_delay, is_denied } = reading;
         let needs_login = is_status_denied || is_denied;
@@ -156,6 +152,7 @@ impl Access {
             liveness_failure,
             health_reason,
             standby_problem,
+            variables,
             ..visit
         };
         Ok((visit, caller))
@@ -306,6 +303,10 @@ impl Access {
 
     /// The status code and the body.
     async fn page(&self, url: &str, path: &str) -> std::io::Result<(u16, String)> {
+        self.response(url, path).await.map(|page| (page.status().as_u16(), page.into_body()))
+    }
+
+    async fn response(&self, url: &str, path: &str) -> std::io::Result<http::Response<String>> {
         let mut failure = std::io::Error::other("timeout in the DNS lookup");
         let fetching = async {
             let route = self.route(url).await?;
@@ -313,7 +314,7 @@ impl Access {
             failure = std::io::Error::other(Fault::Silent);
             let options = SocketOptions { timeout: self.step * 9 / 10, ..SocketOptions::default() };
             let io = route.connect(options, &tls::Handshaker(self.page_tls.as_deref())).await?;
-            Endpoint::page(&route, io, path).await
+            Endpoint::response(&route, io, path).await
         };
         let fetched = timeout(self.step, fetching).await;
         fetched.unwrap_or(Err(failure))

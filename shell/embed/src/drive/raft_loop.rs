@@ -165,6 +165,8 @@ impl RaftLoop {
             }
             self.show_view();
             self.log_events(runtime, began);
+            let last_index = node_of(runtime).raft().status().last.0;
+            self.driver.member.stats.last_index.store(last_index, std::sync::atomic::Ordering::Relaxed);
             self.sleep(timer.as_mut(), node_of(runtime).is_asking_for_reads()).await;
         }
     }

@@ -205,6 +205,20 @@ fn delay_raft_messages(stage: &Stage) {
         "{}",
         report.text
     );
+
+    // Entries no longer pass, while heartbeats and reads do.
+    for relay in &relays {
+        let mut rules = relay.rules.lock().expect("no relay thread panics");
+        (rules.stream_delay, rules.blocked) = (Duration::ZERO, Some(SECRET.to_owned()));
+    }
+    wait_until(|| {
+        let leader = cluster.endpoint(cluster.leader(stage.programs));
+        let put = stage
+            .programs
+            .run("etcdctl", &["--endpoints", &leader, "--command-timeout=1s", "put", "k", SECRET]);
+        assert_ne!(put.code(), 0);
+        stage.doctor(&leader, &[]).codes().contains(&"writes-stuck")
+    });
 }
 
 fn cut_and_delay_links(stage: &Stage) {
@@ -616,7 +630,7 @@ struct Rules {
     probe_delay: Duration,
     /// Delays what a member streams to its peers.
     stream_delay: Duration,
-    /// Connections are closed if their first request has this text, in lower case.
+    /// Connections are closed if a request has this text, in lower case. A response stalls at it.
     blocked: Option<String>,
     /// The open connections, with their first requests.
     open: Vec<(String, TcpStream)>,
@@ -676,6 +690,11 @@ fn forward(mut client: &TcpStream, server: &str, rules: &Arc<Mutex<Rules>>) -> s
                 while let Ok(count @ 1..) = from.read(&mut buffer) {
                     let delay = rules.lock().expect("no relay thread panics").stream_delay;
                     std::thread::sleep(if is_stream { delay } else { Duration::ZERO });
+                    let blocked = rules.lock().expect("no relay thread panics").blocked.clone();
+                    if blocked.is_some_and(|text| String::from_utf8_lossy(&buffer[..count]).contains(&text)) {
+                        let _ = std::io::copy(&mut from, &mut std::io::sink());
+                        break;
+                    }
                     if to.write_all(&buffer[..count]).is_err() {
                         break;
                     }

@@ -130,8 +130,11 @@ fn unconfirmed_reads(exam: &mut Exam) {
 
 fn unseen_hosts(exam: &mut Exam) {
     let with_metrics = || exam.cluster.examined().filter(|member| member.metrics.is_some());
+    let is_late = |it: &&Member| {
+        it.host.is_pending || it.visit.is_some_and(|it| matches!(it.variables, Err(Fault::Silent)))
+    };
     let (pending, unseen): (Vec<_>, Vec<_>) =
-        with_metrics().filter(|it| !it.host.has_all_settings).partition(|it| it.host.is_pending);
+        with_metrics().filter(|it| !it.host.has_all_settings).partition(is_late);
     let unmeasured: Vec<_> =
         with_metrics().filter(|it| it.host.has_all_settings && it.host.free_bytes.contains(&None)).collect();
     if !pending.is_empty() {

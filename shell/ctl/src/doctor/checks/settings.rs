@@ -21,6 +21,7 @@ pub(super) fn check(exam: &mut Exam) {
     }
     exam.findings.extend(differing_quotas(exam));
     exam.findings.extend(differing_timeouts(exam));
+    exam.findings.extend(differing_clocks(exam));
     tokens(exam);
 }
 
@@ -81,6 +82,22 @@ fn differing_timeouts(exam: &Exam) -> Option<Finding> {
             .about(&[slow, impatient])
             .advise(advice),
     )
+}
+
+fn differing_clocks(exam: &Exam) -> Option<Finding> {
+    let cluster = exam.cluster;
+    let known = || {
+        cluster.examined().filter_map(|it| Some((it.variables_in(&cluster.facts.visits)?.clock_ahead?, it)))
+    };
+    let ([least, _], ahead) = known().max_by(|a, b| a.0[0].total_cmp(&b.0[0]))?;
+    let ([_, most], behind) = known().min_by(|a, b| a.0[1].total_cmp(&b.0[1]))?;
+    let seconds = (least - most).floor();
+    let message =
+        format!("the clock of {} is at least {seconds} s ahead of that of {}", ahead.name, behind.name);
+    let advice = "Synchronize them with NTP. Raft does not depend on them, but JWTs, certificates and restores by time do";
+    (seconds >= 1.0).then(|| {
+        Finding::warning(Check::Settings, "clocks-differ", message).about(&[ahead, behind]).advise(advice)
+    })
 }
 
 /// A URL that all members advertise is a load balancer's, or local to each host.

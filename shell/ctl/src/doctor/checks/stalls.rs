@@ -30,7 +30,9 @@ pub(super) fn check(exam: &mut Exam) {
     }
     for (doubt, members) in doubts {
         let reason = match doubt {
-            Doubt::Stuck => "requests fail or hang, and the metrics do not show an fsync that hangs",
+            Doubt::Stuck => {
+                "requests fail or hang, and the metrics do not show an fsync that hangs. If the link from here is slow, raise --timeout"
+            }
             Doubt::NoProgress => {
                 "writes waited throughout the examination, or an fsync has not returned. The disk may hang; see dmesg"
             }
@@ -84,4 +86,4 @@ fn doubt(cluster: &Cluster, member: &Member) -> Option<Doubt> {
 /// Less than the pause between two rounds, so a hang that began before the examination is seen.
 const WAITING_SECONDS_MAX: f64 = 0.9;
 /// The 5 s of `/livez`, for an fsync that began between the first two rounds.
-const OBSERVATION_TIME: Duration = Duration::from_secs(6);
+pub(super) const OBSERVATION_TIME: Duration = Duration::from_secs(6);

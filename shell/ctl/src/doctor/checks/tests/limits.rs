@@ -334,3 +334,30 @@ fn a_process_that_was_not_found_in_time_is_not_said_to_be_elsewhere() {
     check(&facts, Verdict::Incomplete, &[]);
     contains(&text(&facts), &["--timeout"], &["--allow-unchecked"]);
 }
+
+#[test]
+fn an_entry_that_waits_throughout_is_critical_and_a_busy_leader_is_not() {
+    for (seconds, last, verdict, codes) in [
+        (6, 60, Verdict::Critical, &["writes-stuck"][..]),
+        (5, 60, Verdict::Incomplete, &[]),
+        (6, 61, Verdict::Healthy, &[]),
+    ] {
+        let mut facts = Facts { observed: Duration::from_millis(seconds * 1000 + 500), ..healthy(3) };
+        facts.earlier[0].variables.as_mut().unwrap().waits_after = Some(60);
+        facts.visits[0].variables.as_mut().unwrap().waits_after = Some(last);
+        check(&facts, verdict, codes);
+        assert_eq!(awaits_disk(&facts), verdict == Verdict::Incomplete);
+    }
+}
+
+#[test]
+fn clocks_differ_only_beyond_the_uncertainty_of_both() {
+    for (least, verdict, codes) in
+        [(102.9, Verdict::Healthy, &[][..]), (103.0, Verdict::Warning, &["clocks-differ"])]
+    {
+        let mut facts = healthy(3);
+        facts.visits[0].variables.as_mut().unwrap().clock_ahead = Some([100.0, 102.0]);
+        facts.visits[1].variables.as_mut().unwrap().clock_ahead = Some([least, 120.0]);
+        check(&facts, verdict, codes);
+    }
+}
