@@ -17,6 +17,12 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
         )
         .value(lag_ns as f64 / 1e9);
     }
+    let is_sealed = sources.member.view().is_some_and(|view| service::seal::reason(&view).is_some());
+    page.gauge(
+        "oxetcd_standby_primary_sealed",
+        "Whether a switchover has sealed the primary that it follows.",
+    )
+    .value(u64::from(is_sealed && sources.member.is_standby()));
     page.gauge("oxetcd_standby_revision", "The last revision that it has from the primary; 0 if none.")
         .value(status.record.position.map_or(0, |at| at.revision.cast_unsigned()));
     page.counter("oxetcd_standby_bases_total", "Base snapshots that it has read.").value(status.source.bases);

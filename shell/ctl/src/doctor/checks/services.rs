@@ -262,6 +262,15 @@ fn standby(exam: &Exam, member: &Member) -> Option<Finding> {
     let message = |what: &str| format!("the standby {} {what}{problem}", member.name);
     let lag = member.metric("oxetcd_standby_lag_seconds").unwrap_or(0.0);
     let (finding, advice) = match member.standby_state()? {
+        "following" if member.metric("oxetcd_standby_primary_sealed") == Some(1.0) => (
+            Finding::warning(
+                Check::Standby,
+                "standby-of-sealed",
+                message("follows a sealed primary, so it gets no more writes"),
+            ),
+            "Unless a switchover is in progress, run etcdctl standby switchover again; it finishes one, or says why it cannot. If \
+             another standby has taken over, start a standby of that one's --backup-url on a new data directory",
+        ),
         "following" if lag <= LAG_SECONDS_MAX => return None,
         "following" => (
             Finding::warning(Check::Standby, "standby-behind", message(&format!("is {lag:.0} s behind"))),

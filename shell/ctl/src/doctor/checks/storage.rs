@@ -108,8 +108,8 @@ fn nospace_alarm(exam: &Exam, members: &[&Member]) -> Finding {
     }
     let all: Vec<_> = sized.iter().map(|(member, _)| *member).collect();
     let commands = compact(exam).into_iter().chain(defragment(exam, &all)).chain([disarm.clone()]);
-    let finding =
-        with_copy(exam, finding).run("Drop the key history, return the free space, and disarm", commands);
+    let finding = with_copy(exam, with_room(finding, &all))
+        .run("Drop the key history, return the free space, and disarm", commands);
     let steps = finding.fix.len();
     let mut finding = with_unmeasured_members(exam, with_other_defragmentations(finding, &full));
     if finding.fix.len() > steps {
@@ -124,7 +124,8 @@ fn near_quota(exam: &Exam) -> Option<Finding> {
     let commands = compact(exam).into_iter().chain(defragment(exam, &members));
     let finding =
         after_quorum(exam, Finding::warning(Check::Space, "quota-nearly-full", message).about(&members));
-    let finding = with_copy(exam, finding).run("Drop the key history, and return the free space", commands);
+    let finding = with_copy(exam, with_room(finding, &members))
+        .run("Drop the key history, and return the free space", commands);
     let finding = with_unmeasured_members(exam, with_other_defragmentations(finding, &members));
     Some(with_unknown_members(exam, finding).advise(IF_STILL_FULL))
 }
@@ -140,8 +141,8 @@ fn fragmented(exam: &Exam) -> Option<Finding> {
         Finding::warning(Check::Space, "fragmented", format!("most of the database is free pages: {parts}"))
             .about(&members);
     if let Some(command) = defragment(exam, &members) {
-        finding =
-            finding.run("Return the free space; a Go etcd member serves no requests meanwhile", [command]);
+        finding = with_room(finding, &members)
+            .run("Return the free space; a Go etcd member serves no requests meanwhile", [command]);
     }
     Some(with_unknown_members(exam, with_other_defragmentations(finding, &members)))
 }
@@ -170,6 +171,22 @@ fn missing_compaction(exam: &Exam, member: &Member) -> Option<Finding> {
         let message = format!("the key history {when}: {revisions} revisions of {keys} take {size}");
         Finding::warning(Check::Compaction, "no-compaction", message)
     })
+}
+
+/// Adds the step that must precede a defragmentation of `members`. One that fails can leave the volume of Go etcd full.
+fn with_room(mut finding: Finding, members: &[&Member]) -> Finding {
+    for member in members {
+        if let (Some(free), Some(vitals)) = (member.host.free_bytes[0], &member.vitals)
+            && free < vitals.db_in_use_bytes
+        {
+            let [free, needed] = [free, vitals.db_in_use_bytes].map(size_text);
+            finding = finding.advise(format!(
+                "First make room on the volume of {}: defrag needs up to {needed}, and {free} are free",
+                member.name
+            ));
+        }
+    }
+    finding
 }
 
 /// Adds the step that keeps the old revisions, before one that compacts them.

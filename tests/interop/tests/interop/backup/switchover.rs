@@ -250,6 +250,7 @@ fn a_rerun_finishes_after_the_handover_and_an_interrupt_lifts_the_seal() {
     std::fs::rename(copy.data(), second.data()).unwrap();
     let _copy = archive.start_standby(&second, &[]);
     fails_with(&switchover(&programs, &primary, &standby, &[]), "older copy");
+    assert!(etcdctl(&programs, &standby, &["doctor", "--timeout=60s"]).stdout.contains("standby-of-sealed"));
     fails_with(&etcdctl(&programs, &standby, &["standby", "promote"]), "the primary is sealed");
 }
 

@@ -361,3 +361,16 @@ fn clocks_differ_only_beyond_the_uncertainty_of_both() {
         check(&facts, verdict, codes);
     }
 }
+
+#[test]
+fn room_on_the_volume_comes_before_a_defrag() {
+    for (alarm, code) in [("alarm:NOSPACE", "alarm-nospace"), ("", "quota-nearly-full")] {
+        let mut facts = with_alarm(healthy(3), alarm);
+        facts.hosts.get_mut(&2).unwrap().free_bytes[0] = Some(1 << 30);
+        let steps = advice(&facts, code);
+        assert!(
+            steps.starts_with("First make room on the volume of m2") && !steps.contains("volume of m1"),
+            "{steps}"
+        );
+    }
+}
