@@ -31,6 +31,7 @@ pub fn examined_settings(config: &Config) -> Vec<(&'static str, String)> {
     let durations = [
         ("heartbeat-interval-ms", config.heartbeat_interval),
         ("election-timeout-ms", config.election_timeout),
+        ("standby-max-lag-ms", flags.duration("standby-max-lag").as_duration()),
         ("raft-read-timeout-ms", flags.duration("raft-read-timeout").as_duration()),
     ];
     settings.extend(durations.map(|(name, duration)| (name, duration.as_millis().to_string())));

@@ -112,6 +112,14 @@ pub(super) fn for_absent(exam: &Exam, finding: Finding, member: &Member, conditi
             .run(format!("{condition}, stop {name}. No other member has its data, so keep its directory. To see what it holds"), [SHOW_DATA.to_owned()])
             .run("To continue from a backup instead, in another directory", [restore]);
     }
+    let finding = match cluster.examined().find(|it| it.name == *name && it.id != member.id) {
+        Some(namesake) => finding.advise(format!(
+            "Two members are named {name}. If volumes were swapped, swap them back instead. Below, {name} is the one whose server log \
+             has the local-member-id {:x}; leave {:x} running",
+            member.id, namesake.id
+        )),
+        None => finding,
+    };
     let side: Side =
         cluster.voters().filter(|it| it.id != member.id && it.is_working()).map(Holder::of_member).collect();
     // Membership changes need a quorum.
@@ -264,10 +272,11 @@ fn restore(exam: &Exam, survivor: &Holder) -> Vec<Step> {
     ];
     let text = format!(
         "Make a new cluster of the database of {name}, which has no v2 keys. If it has a --wal-dir, move that away, keep it, and add \
-         the flag. On its host"
+         the flag. This needs room for a second database and a WAL segment. On its host, as the user that runs the member"
     );
     vec![
-        Step::new(text, commands).on(Action::OnHost, own),
+        // After a failed restore, the member would start empty.
+        Step::new(text, [commands.join(" && ")]).on(Action::OnHost, own),
         Step::new(format!("Start {name}, and wait until it serves"), []).on(Action::Start, own),
     ]
 }

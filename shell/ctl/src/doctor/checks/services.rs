@@ -261,6 +261,8 @@ fn standby(exam: &Exam, member: &Member) -> Option<Finding> {
     let problem = problem.map(|text| format!(": {text}")).unwrap_or_default();
     let message = |what: &str| format!("the standby {} {what}{problem}", member.name);
     let lag = member.metric("oxetcd_standby_lag_seconds").unwrap_or(0.0);
+    let own_limit = member.host.duration("standby-max-lag-ms").filter(|limit| !limit.is_zero());
+    let lag_max = own_limit.map_or(LAG_SECONDS_MAX, |limit| limit.as_secs_f64());
     let (finding, advice) = match member.standby_state()? {
         "following" if member.metric("oxetcd_standby_primary_sealed") == Some(1.0) => (
             Finding::warning(
@@ -271,7 +273,7 @@ fn standby(exam: &Exam, member: &Member) -> Option<Finding> {
             "Unless a switchover is in progress, run etcdctl standby switchover again; it finishes one, or says why it cannot. If \
              another standby has taken over, start a standby of that one's --backup-url on a new data directory",
         ),
-        "following" if lag <= LAG_SECONDS_MAX => return None,
+        "following" if lag <= lag_max => return None,
         "following" => (
             Finding::warning(Check::Standby, "standby-behind", message(&format!("is {lag:.0} s behind"))),
             "Check that the primary runs and archives, and that the clocks of both sites agree",

@@ -374,3 +374,21 @@ fn room_on_the_volume_comes_before_a_defrag() {
         );
     }
 }
+
+#[test]
+fn members_of_one_name_are_told_apart_before_one_is_stopped() {
+    let mut facts = with_survivors(3, 2);
+    facts.visits.iter_mut().flat_map(|it| &mut it.list).for_each(|list| list.members[1].name = "m3".into());
+    let steps = advice(&facts, "member-down");
+    assert!(steps.find("local-member-id 3; leave 2").unwrap() < steps.find("Stop m3").unwrap(), "{steps}");
+}
+
+#[test]
+fn a_standby_is_behind_once_it_exceeds_its_own_limit() {
+    let mut facts = healthy(1);
+    let lag = "oxetcd_standby_state{state=\"following\"} 1\noxetcd_standby_lag_seconds 41";
+    facts.visits[0].metrics = Ok(metrics(1, &[], lag));
+    check(&facts, Verdict::Healthy, &[]);
+    set(&mut facts, 1, "standby-max-lag-ms", 30_000);
+    check(&facts, Verdict::Warning, &["standby-behind"]);
+}

@@ -87,7 +87,11 @@ func (r *run) runCommands(f finding, s fixStep) (hasChanged bool) {
 
 func (r *run) shellCommand(ctx context.Context, line string) *exec.Cmd {
 	r.abort(os.MkdirAll(r.desk(), 0o755))
-	command := exec.CommandContext(ctx, "/bin/sh", "-c", "exec "+line)
+	// A timeout must end the command, and not only the shell.
+	if !strings.Contains(line, " && ") {
+		line = "exec " + line
+	}
+	command := exec.CommandContext(ctx, "/bin/sh", "-c", line)
 	command.Dir, command.Env = r.desk(), []string{"PATH=" + filepath.Dir(r.doctor.etcdctl) + ":/usr/bin:/bin"}
 	return command
 }
