@@ -37,6 +37,7 @@ keeps running. With --stop-on-loss, the command and its child processes get SIGT
 The next holder can start while they are still exiting, so fence writes with ETCD_LOCK_KEY and ETCD_LOCK_REV.
 
 With --stop-on-loss, a SIGTERM, SIGHUP or SIGQUIT to etcdctl stops the command in the same way, and then releases the lock.
+So does a SIGINT, except on a terminal, where the command gets Ctrl-C itself and decides.
 A SIGKILL to etcdctl also kills the command and its child processes.
 
 If the lock cannot be released within 15 seconds, or within --command-timeout if that is longer, the exit code is 1,
@@ -217,7 +218,8 @@ impl Held<'_> {
 /// Whether a signal to etcdctl stops its command. Otherwise etcdctl keeps waiting for the command, as Go's does.
 fn stops_command(signal: SignalKind, stops_on_loss: bool, is_init: bool) -> bool {
     // A container runtime signals only PID 1. A terminal sends SIGINT to the command too, which may handle it and go on.
-    is_init || (stops_on_loss && signal != SignalKind::interrupt())
+    let may_be_ctrl_c = signal == SignalKind::interrupt() && std::fs::File::open("/dev/tty").is_ok();
+    is_init || (stops_on_loss && !may_be_ctrl_c)
 }
 
 /// Prints a key as `get` does; whether there is one.

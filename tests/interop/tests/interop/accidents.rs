@@ -485,13 +485,14 @@ fn signals_stop_the_command_before_the_lock_is_released() {
         let script = format!("trap \"{get}; exit 7\" TERM; sleep 100 & echo started; wait");
         let lock = ctl.command(&format!("lock held --stop-on-loss --ttl=600 -- sh -c '{script}'"));
         let mut command = Command::new("env");
-        command.arg(signal_option).arg(lock.get_program()).args(lock.get_args());
+        // Without a terminal.
+        command.args([signal_option, "setsid"]).arg(lock.get_program()).args(lock.get_args());
         let mut running = Server::spawn(command, place.path());
         running.wait_for("started");
         running
     };
-    for signal in [Signal::HUP, Signal::TERM, Signal::QUIT] {
-        let (status, log) = spawn("--default-signal=HUP,QUIT").end_with(signal);
+    for signal in [Signal::HUP, Signal::TERM, Signal::QUIT, Signal::INT] {
+        let (status, log) = spawn("--default-signal=HUP,QUIT,INT").end_with(signal);
         assert_eq!(status.code(), Some(7), "{signal:?}: {log}");
         assert!(log.contains("held/"), "the lock outlasts the command: {log}");
         assert_eq!(ctl.quiet("get held/ --prefix"), "");
