@@ -119,7 +119,11 @@ fn expiry(certificate: &Validity, origin: &Origin, now: i64) -> Option<Finding> 
         // With --peer-auto-tls, members do not verify each other.
         let is_unverified = subject == issuer && matches!(origin, Origin::PeerUrl(_));
         let finding = if is_unverified { Finding::warning } else { Finding::critical };
-        finding(Check::Certificates, "certificate-expired", format!("{what} expired at {}", date(*not_after)))
+        finding(
+            Check::Certificates,
+            "certificate-expired",
+            format!("{what} expired at {}; the clock of this machine says {}", date(*not_after), date(now)),
+        )
     } else if left < notice {
         let time = if left < 2 * DAY { format!("{} h", left / 3600) } else { format!("{} days", left / DAY) };
         let message = format!("{what} expires in {time}, at {}", date(*not_after));
@@ -156,6 +160,6 @@ fn date(seconds: i64) -> String {
     time.unwrap_or_else(|| "an invalid time".to_owned())
 }
 
-pub(super) const PEER_ADVICE: &str = "An expired peer certificate can cause this too. Check --peer-cert-file and --peer-client-cert-file on all members";
+pub(super) const PEER_ADVICE: &str = "An expired peer certificate or a wrong clock can cause this too. Check --peer-cert-file and --peer-client-cert-file on all members";
 const DAY: i64 = 24 * 3600;
 const NOTICE_SECONDS: i64 = 30 * DAY;
