@@ -12,7 +12,7 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 const SERVERS: [&str; 2] = ["etcd", "etcd-3.7"];
@@ -469,10 +469,36 @@ fn concurrently(scenarios: &[Scenario]) {
             for server in *servers {
                 let stage = Stage { programs: &programs, server, etcd: programs.path(server) };
                 let thread = std::thread::Builder::new().name(format!("doctor on {server}"));
-                thread.spawn_scoped(scope, move || scenario(&stage)).expect("a thread can be started");
+                thread
+                    .spawn_scoped(scope, move || {
+                        let _turn = Turn::take();
+                        scenario(&stage);
+                    })
+                    .expect("a thread can be started");
             }
         }
     });
+}
+
+/// The right to run a scenario. With all at once, `doctor` would get 3% of a CPU.
+struct Turn;
+
+static FREE_TURNS: Mutex<usize> = Mutex::new(10);
+static TURN_ENDED: Condvar = Condvar::new();
+
+impl Turn {
+    fn take() -> Self {
+        let free = FREE_TURNS.lock().expect("nothing panics under the lock");
+        *TURN_ENDED.wait_while(free, |free| *free == 0).expect("nothing panics under the lock") -= 1;
+        Self
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        *FREE_TURNS.lock().expect("nothing panics under the lock") += 1;
+        TURN_ENDED.notify_one();
+    }
 }
 
 struct Stage<'a> {
@@ -502,14 +528,14 @@ impl Stage<'_> {
     /// Gives it more time if it asks for that, as an operator would.
     fn doctor(&self, endpoints: &str, flags: &[&str]) -> Report {
         let report = self.doctor_once(endpoints, flags);
-        // Findings about a Go member's settings depend on its process.
-        let matters = |gap: &&str| report.code == 1 || gap.contains("the process");
-        if report
-            .strings("not_checked", "reason")
-            .into_iter()
-            .filter(matters)
-            .any(|gap| gap.contains("--timeout"))
-        {
+        let needs_time = |gap: &&str| {
+            // Idle links change no finding, and so matter only for the verdict `healthy`.
+            ["too short", "in time", "longer --timeout", "or raise --timeout", "round trips yet"]
+                .iter()
+                .any(|text| gap.contains(text))
+                && (report.code == 1 || !gap.contains("idle links"))
+        };
+        if report.strings("not_checked", "reason").iter().any(needs_time) {
             eprintln!("doctor is repeated with more time: {}", report.json["not_checked"]);
             return self.doctor_once(endpoints, &[flags, &["--timeout=40s"]].concat());
         }
