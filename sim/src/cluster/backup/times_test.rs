@@ -78,6 +78,26 @@ fn members_are_killed_in_turn_faster_than_the_lag() {
     story.assert_all_restore();
 }
 
+/// One member at a time is down, at moments and for times that a seed decides.
+#[test]
+fn members_are_killed_at_random() {
+    for seed in 0..4 {
+        let mut story = Story::new(if seed % 2 == 0 { NO_SNAPSHOTS } else { (4, 0) });
+        let mut rng = stdx::prng::Prng::new(seed);
+        let mut draw = |bound: u64| rng.next_u64() % bound;
+        for _ in 0..5 {
+            let victim = usize::try_from(draw(3)).unwrap();
+            story.cluster.kill(victim, None);
+            story.pass(100 + draw(1500));
+            story.write(draw(6));
+            story.restart(victim);
+            story.write(draw(3));
+            story.pass(100 + draw(2) * draw(6000));
+        }
+        story.assert_all_restore();
+    }
+}
+
 #[test]
 fn a_member_leads_right_after_it_has_caught_up_by_replay_or_snapshot() {
     for snapshots in [NO_SNAPSHOTS, (4, 0)] {
