@@ -114,9 +114,10 @@ fn slow_disk(exam: &Exam, member: &Member, evidence: &str) -> Finding {
     let is_fast =
         |other: &&Member| other.is_working() && other.metrics.is_some() && speed(other) == Speed::Fine;
     if exam.cluster.leader().is_some_and(|leader| leader.id == member.id)
-        && let (Some(url), Some(target)) = (member.url(), exam.cluster.voters().find(is_fast))
+        && let Some(target) = exam.cluster.voters().find(is_fast)
     {
-        let command = exam.etcdctl.at(&[url], &format!("move-leader {:x}", target.id));
+        // Another member may lead by the time that it is run.
+        let command = exam.command(&format!("move-leader {:x}", target.id));
         return finding.run(format!("Until then, let {} lead", target.name), [command]);
     }
     finding
