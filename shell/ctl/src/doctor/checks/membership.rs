@@ -74,18 +74,28 @@ fn unstarted(exam: &Exam, member: &Member) -> Finding {
     let effect = if member.is_learner { "as a learner" } else { "as a voter, and counts toward the quorum" };
     let urls = member.peer_urls.join(",");
     let message = format!("{} at {urls} has never started; it was added {effect}", member.name);
+    // Only a restore or a first start gives a name to a member that has not run.
+    let has_name = member.name != format!("{:x}", member.id);
+    let own_name = if has_name { &member.name } else { "NAME" };
     let mut initial = Vec::new();
     for other in &exam.cluster.members {
-        let name = if other.id == member.id { "NAME" } else { &other.name };
+        let name = if other.id == member.id { own_name } else { &other.name };
         initial.extend(other.peer_urls.iter().map(|url| format!("{name}={url}")));
     }
     let start = format!(
-        "etcd ITS_OTHER_FLAGS --name=NAME --initial-cluster-state=existing --initial-advertise-peer-urls={} --initial-cluster={}",
+        "etcd ITS_OTHER_FLAGS --name={} --initial-cluster-state=existing --initial-advertise-peer-urls={} --initial-cluster={}",
+        quoted(own_name),
         quoted(&urls),
         quoted(&initial.join(","))
     );
-    let finding = Finding::warning(Check::Members, "member-never-started", message)
-        .run("Start it on a new data directory, under a name of your choice", [start]);
+    let finding = Finding::warning(Check::Members, "member-never-started", message);
+    let finding = if has_name {
+        let finding =
+            finding.run("If its host has no data, or was restored from the same snapshot, start it", [start]);
+        choice::for_absent(exam, finding, member, "If it has the data of an earlier cluster")
+    } else {
+        finding.run("Start it on a new data directory, under a name of your choice", [start])
+    };
     if exam.cluster.has_quorum() != Some(true) {
         return finding;
     }

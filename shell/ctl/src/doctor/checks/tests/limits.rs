@@ -392,3 +392,11 @@ fn a_standby_is_behind_once_it_exceeds_its_own_limit() {
     set(&mut facts, 1, "standby-max-lag-ms", 30_000);
     check(&facts, Verdict::Warning, &["standby-behind"]);
 }
+
+#[test]
+fn a_member_that_a_restore_has_skipped_may_have_the_better_data() {
+    let mut facts = with_survivors(3, 2);
+    facts.visits.iter_mut().flat_map(|it| &mut it.list).for_each(|list| list.members[2].client_ur_ls.clear());
+    let wanted = ["--name=m3 ", "snapshot status", "member replace 3", "continue from m3"];
+    contains(&advice(&facts, "member-never-started"), &wanted, &["NAME"]);
+}

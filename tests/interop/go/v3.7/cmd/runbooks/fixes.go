@@ -33,7 +33,7 @@ func (r *run) perform(f finding, s fixStep, chosen *member) bool {
 		return r.runCommands(f, s)
 	case "retire":
 		// The operator wants all members but one that never existed.
-		return f.Code == "member-never-started" && r.runCommands(f, s)
+		return f.Code == "member-never-started" && len(members) == 0 && r.runCommands(f, s)
 	case "start":
 		if r.startAgain(s, members); chosen != nil {
 			r.awaitWhole(r.timeout)

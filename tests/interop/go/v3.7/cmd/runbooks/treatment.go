@@ -53,7 +53,8 @@ func (r *run) awaitWhole(limit time.Duration) {
 // takeHarmlessSteps takes the steps outside the choices, once for each finding. It returns whether that may have changed something.
 func (t *treatment) takeHarmlessSteps(d diagnosis) (hasActed bool) {
 	for _, f := range d.Findings {
-		name := fmt.Sprint(f.Code, f.Members, f.Fix[0].Members)
+		// A finding gets more steps once there is a quorum.
+		name := fmt.Sprint(f.Code, f.Members, f.Fix[0].Members, len(f.Fix))
 		if t.tried[name] {
 			continue
 		}
