@@ -224,7 +224,10 @@ fn a_few_slow_fsyncs_are_no_finding_but_a_recent_run_of_them_is() {
     facts.earlier[0].metrics = Ok(metrics(1, &[2, 3], &fsyncs(0.064, 90_000, 0)));
     facts.visits[0].metrics = Ok(metrics(1, &[2, 3], &fsyncs(0.064, 90_001, 9)));
     let report = check(&facts, Verdict::Warning, &["slow-disk"]);
-    assert_eq!(report.findings[0].fix[1].commands, ["etcdctl --endpoints=http://m1:2379 move-leader 2"]);
+    assert_eq!(
+        report.findings[0].fix[1].commands,
+        ["etcdctl --endpoints=http://m1:2379,http://m2:2379,http://m3:2379 move-leader 2"]
+    );
 }
 
 #[test]
