@@ -139,7 +139,8 @@ var gatewayCalls = []gatewayRequest{
 	{path: "/v3/kv/lease/revoke", body: `{"ID":7587848}`},
 	{path: "/v3/cluster/member/list", body: `{"linearizable":true}`},
 	{path: "/v3/cluster/member/add", body: `{"peerURLs":["http://127.0.0.1:1"],"isLearner":true}`},
-	{path: "/v3/cluster/member/add", body: `{"peerURLs":["http://127.0.0.1:1"]}`},
+	// An ID is a hash of the URLs and the second, so with equal URLs the error would depend on the clock.
+	{path: "/v3/cluster/member/add", body: `{"peerURLs":["http://127.0.0.1:1","http://127.0.0.1:2"]}`},
 	{path: "/v3/maintenance/alarm", body: `{"action":"ACTIVATE","memberID":"5","alarm":"CORRUPT"}`},
 	{path: "/v3/maintenance/alarm"},
 	{path: "/v3/maintenance/alarm", body: `{"action":2,"memberID":5,"alarm":2}`},
