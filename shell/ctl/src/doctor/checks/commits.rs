@@ -1,6 +1,6 @@
 //! Whether writes are committed. Heartbeats and reads can work while they are not, as on a link that drops large packets.
 
-use super::super::cluster::Cluster;
+use super::super::cluster::{Cluster, Member};
 use super::super::report::{Action, Check, Finding, Gap};
 use super::Exam;
 use super::stalls::OBSERVATION_TIME;
@@ -24,10 +24,7 @@ pub(super) fn check(exam: &mut Exam) {
         let finding = Finding::critical(Check::Quorum, "writes-stuck", message).about(&[leader]);
         exam.findings.push(finding.act(advice, Action::RepairNetwork, &cluster.voters().collect::<Vec<_>>()));
         exam.covered.extend([Check::Links, Check::Disks]);
-    } else if [&cluster.facts.earlier, &cluster.facts.visits]
-        .iter()
-        .all(|round| leader.variables_in(round).is_none())
-    {
+    } else if lacks_evidence(cluster, leader) {
         let reason = format!(
             "whether writes reach the followers shows in /debug/vars of {name}. Add a URL that serves it to --endpoints, or raise --timeout"
         );
@@ -46,4 +43,13 @@ fn is_waiting(cluster: &Cluster) -> bool {
     let [first, last] =
         [&cluster.facts.earlier, &cluster.facts.visits].map(|round| leader.variables_in(round)?.waits_after);
     first.is_some() && first == last
+}
+
+/// One round is enough only if nothing waits in it.
+fn lacks_evidence(cluster: &Cluster, leader: &Member) -> bool {
+    match (leader.variables_in(&cluster.facts.earlier), leader.variables_in(&cluster.facts.visits)) {
+        (Some(_), Some(_)) => false,
+        (Some(only), None) | (None, Some(only)) => only.waits_after.is_some(),
+        (None, None) => true,
+    }
 }

@@ -400,3 +400,14 @@ fn a_member_that_a_restore_has_skipped_may_have_the_better_data() {
     let wanted = ["--name=m3 ", "snapshot status", "member replace 3", "continue from m3"];
     contains(&advice(&facts, "member-never-started"), &wanted, &["NAME"]);
 }
+
+#[test]
+fn a_waiting_entry_that_was_seen_in_only_one_round_does_not_pass() {
+    let mut facts = healthy(3);
+    facts.earlier[0].variables = Err(Fault::Silent);
+    check(&facts, Verdict::Healthy, &[]);
+    facts.visits[0].variables.as_mut().unwrap().waits_after = Some(60);
+    check(&facts, Verdict::Incomplete, &[]);
+    std::mem::swap(&mut facts.earlier, &mut facts.visits);
+    check(&facts, Verdict::Incomplete, &[]);
+}
