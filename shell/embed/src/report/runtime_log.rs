@@ -64,13 +64,13 @@ pub(crate) fn history(event: &HistoryEvent, member: &Member) {
         ),
         HistoryEvent::Linked => info!("verified the keys against a peer, and adopted its history digest"),
         HistoryEvent::Suspended => error!(
-                   "local-member-id" = %own,
-                   "stopped serving: no quorum agrees with this member's history; nothing is discarded. Start the missing \
-                    members, or stop all, compare them (etcdutl snapshot status -w table DIR/member/snap/db), and keep a copy of \
-                    each data directory. Then start the one that you choose with --force-new-cluster, and add the others again. {}{}",
-        types::advice!(if_keys_differ),
-                   types::advice!(manual)
-               ),
+            "local-member-id" = %own,
+            "stopped serving: no quorum agrees with this member's history; nothing is discarded. Start the missing \
+             members, or stop all, compare them (etcdutl snapshot status -w table DIR/member/snap/db), and keep a copy of \
+             each data directory. Then start the one that you choose with --force-new-cluster, and add the others again. {}{}",
+            types::advice!(if_keys_differ),
+            types::advice!(manual)
+        ),
         HistoryEvent::AwaitsAlarm(finding) => error!(
             "local-member-id" = %own,
             error = finding,
