@@ -6,3 +6,4 @@ pub(crate) mod name;
 pub(crate) mod note;
 pub(crate) mod origin;
 pub(crate) mod segment;
+pub(crate) mod tokens;

@@ -55,6 +55,12 @@ fn has_origin(node: &super::SimNode) -> bool {
     node.disk.content(&snap_dir().with_file_name("backup-origin")).is_ok()
 }
 
+/// A member looks a token up by what precedes its first dot.
+fn has_usable_token(entry: &Entry) -> bool {
+    let Ok(apply::Payload::Request(request)) = apply::decode_payload(entry) else { return false };
+    request.authenticate.is_some_and(|login| !login.simple_token.contains('.'))
+}
+
 impl Cluster {
     /// Before each view is published.
     pub(super) fn feed_archiver(&mut self, place: usize) -> Result<(), Text> {
@@ -183,6 +189,9 @@ impl Cluster {
     fn check_segments(&mut self, store: &Objects, shown_at: &[u64]) -> Result<(), Text> {
         for (name, object) in store.objects.lock().iter().filter(|(name, _)| name.ends_with(".log")) {
             let Segment { entries, marks, .. } = Segment::decode(object)?;
+            if entries.iter().any(has_usable_token) {
+                return Err(format!("the archive has a simple token in {name}").into());
+            }
             for &Entry { index, term, .. } in &entries {
                 if !self.checker.is_committed(LogIndex(index), Term(term)) {
                     return Err(format!("the archive has an uncommitted entry {index} in {name}").into());

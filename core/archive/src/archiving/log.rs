@@ -7,6 +7,7 @@ use crate::format::cipher;
 use crate::format::name::{Point, SegmentName};
 use crate::format::note::Departure;
 use crate::format::segment::Segment;
+use crate::format::tokens;
 use crate::store::StoreResult;
 use crate::timelines::catalog;
 
@@ -139,7 +140,7 @@ impl Archiver {
             unsent
         } else {
             let step = self.feed.clock(|clock| clock.next_step(from.link.index));
-            let Some((entries, link)) =
+            let Some((mut entries, link)) =
                 self.log.read(from.link, step.map_or(until, |step| step.min(until)))?
             else {
                 self.dead_end = Some(from.link);
@@ -149,6 +150,7 @@ impl Archiver {
             if entries.is_empty() && !may_be_empty {
                 return Ok(false);
             }
+            entries.iter_mut().for_each(tokens::redact);
             let marks = self.feed.marks(from.link.index, link.index, self.time_us(host));
             let revision = marks.iter().map(|mark| mark.revision).fold(from.revision, i64::max);
             let to =

@@ -33,7 +33,7 @@ pub struct Segment {
     pub from: Link,
     /// Of the member that archived them (contract C23).
     pub min_lease_ttl: i64,
-    /// As in the WAL.
+    /// As in the WAL, except that logins have no usable token.
     pub entries: Vec<Entry>,
     /// Ascending; the last entry has one.
     pub marks: Vec<Mark>,
