@@ -38,6 +38,7 @@ mod read_txn;
 mod release_marker;
 mod response;
 mod response_body;
+mod revocation;
 mod rules;
 pub mod seal;
 pub mod standby;
@@ -66,6 +67,7 @@ pub use quota::{LEASE_GRANT_COST, Quota, has_only_nested_puts, put_cost, txn_cos
 pub use read_txn::{ReadTxn, read_txn};
 pub use release_marker::{MarkerSpan, release_marker};
 pub use response_body::ResponseBody;
+pub use revocation::Revocation;
 pub use rules::{client_differences, forgets_learners, newest_known_before, release_differences};
 pub use summary::{Summary, summarize, summarize_range, summarize_txn};
 pub use v2::writes_v2_key;

@@ -38,6 +38,7 @@ pub(crate) async fn propose(
     }
     let settings = host.settings();
     let data = api::proposal(id, identity, command, request, settings.request_bytes_max)?;
+    let data = if command == Command::LeaseRevoke { apply::Revocation::Requested.mark(&data) } else { data };
     let (mut pending, began) = (Pending::new(host), host.now());
     let mut reply = pin!(submit(host, id, Submission::Propose(data)));
     let result = match timeout(host, settings.request_timeout, &mut reply).await {

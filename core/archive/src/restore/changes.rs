@@ -7,7 +7,7 @@ use crate::timelines::dating::{self, Place};
 use crate::timelines::history::History;
 use crate::timelines::lineage::Descent;
 use crate::timelines::select::Target;
-use apply::Payload;
+use apply::{Payload, Revocation};
 use node::Replay;
 use prost::Message;
 use proto::mvccpb::KeyValue;
@@ -27,8 +27,10 @@ pub struct Change<'a> {
     pub is_late: bool,
     /// The kind of request: `put`, `delete`, `txn` or `lease-revoke`.
     pub request: &'static str,
-    /// The user who sent it; empty without auth, and when a lease expired.
+    /// The user who sent it; empty without auth, and when a lease has or may have expired.
     pub user: &'a str,
+    /// Whether a lease expired; `None` for a revocation whose entry does not tell.
+    pub is_expiry: Option<bool>,
     /// The keys that it wrote.
     pub keys: &'a [Changed],
 }
@@ -153,13 +155,19 @@ impl<'a> Lister<'a> {
             (request.delete_range.is_some(), "delete"),
             (request.lease_revoke.is_some(), "lease-revoke"),
         ];
+        let is_expiry = match request.lease_revoke {
+            Some(_) => Revocation::of(&request).map(|cause| cause == Revocation::Expired),
+            None => Some(false),
+        };
+        let sender = request.header.as_ref().filter(|_| is_expiry == Some(false));
         Ok(each(&Change {
             timeline: &self.label,
             revision: self.revision,
             time_us: (self.corrected)(mark.index, mark.time_us),
             is_late: mark.is_late,
             request: kinds.iter().find(|(is_it, _)| *is_it).map_or("txn", |(_, name)| name),
-            user: request.header.as_ref().map_or("", |header| &header.username),
+            user: sender.map_or("", |header| &header.username),
+            is_expiry,
             keys: &keys,
         }))
     }

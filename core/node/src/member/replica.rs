@@ -182,7 +182,9 @@ impl Replica {
         let (username, auth_revision) =
             if auth.is_enabled() { (auth::ROOT.to_owned(), auth.revision()) } else { Default::default() };
         let header = RequestHeader { id: id.0, username, auth_revision };
-        InternalRaftRequest { header: Some(header), ..request }.encode_to_vec().into()
+        let is_expiry = request.lease_revoke.is_some();
+        let data = InternalRaftRequest { header: Some(header), ..request }.encode_to_vec();
+        if is_expiry { apply::Revocation::Expired.mark(&data) } else { data.into() }
     }
 
     pub fn assert_invariants(&self, status: &Status) {

@@ -150,10 +150,11 @@ fn key_line(Changed { pair, is_deleted, .. }: &Changed, detail: Detail) -> Strin
 
 fn lines(change: &Change<'_>, detail: Detail) -> String {
     let (put, deleted) = counts(change);
-    let user = if change.user.is_empty() {
-        String::new()
-    } else {
-        format!(" by {}", gostd::quote(change.user.as_bytes()))
+    let user = match change.is_expiry {
+        Some(true) => " (expired)".to_owned(),
+        None => " (may have expired)".to_owned(),
+        Some(false) if change.user.is_empty() => String::new(),
+        Some(false) => format!(" by {}", gostd::quote(change.user.as_bytes())),
     };
     let when = if change.is_late { "before" } else { "at" };
     let mut text = format!(
@@ -176,6 +177,7 @@ fn fields(change: &Change<'_>, detail: Detail) -> Vec<Field> {
     let escaped = |field: Field, bytes: &[u8]| Field { shown: gostd::quote(bytes), ..field };
     let ((put, deleted), first) = (counts(change), &change.keys[0].pair.key);
     let late = change.is_late.to_string();
+    let expired = |unknown: &str| change.is_expiry.map_or(unknown.to_owned(), |it| it.to_string());
     let mut fields = vec![
         Field::text("timeline", "Timeline", "timeline", change.timeline.into()),
         Field::number("revision", "Revision", "revision", change.revision),
@@ -186,6 +188,11 @@ fn fields(change: &Change<'_>, detail: Detail) -> Vec<Field> {
         Field::number("put", "Put", "put", count(put)),
         Field::number("deleted", "Deleted", "deleted", count(deleted)),
         escaped(Field::text("firstKey", "FirstKey", "first key", STANDARD.encode(first)), first),
+        Field {
+            json: expired("null"),
+            exact: expired("null"),
+            ..Field::text("expired", "Expired", "expired", expired("unknown"))
+        },
     ];
     if detail != Detail::Counts {
         let object = |key: &Changed| {
