@@ -12,6 +12,7 @@ use crate::flat_txn::FlatTxn;
 use crate::lease::Leases;
 use crate::quota::Quota;
 use crate::range_guard;
+use crate::receipt::{Receipt, Receipts};
 use crate::release_marker::Markers;
 use crate::standby::{Standby, Step};
 use crate::steps::InProgress;
@@ -140,6 +141,9 @@ pub struct Applier {
     pub(crate) storage_version: Option<Version>,
     pub(crate) effects: Vec<Effect>,
     pub(crate) auth_event: Option<Box<AuthEvent>>,
+    pub(crate) receipts: Option<Arc<dyn Receipts>>,
+    /// That of the current entry, if it needs one.
+    pub(crate) receipt: Option<Receipt>,
     frozen: VecDeque<Arc<Frozen>>,
     frozen_bytes: usize,
     file: FileState,
@@ -191,6 +195,8 @@ impl Applier {
             storage_version,
             effects: Vec::new(),
             auth_event: None,
+            receipts: None,
+            receipt: None,
             frozen: VecDeque::new(),
             frozen_bytes: 0,
             file,
@@ -264,6 +270,7 @@ impl Applier {
         let identity = request.header.as_ref().map(Identity::from).unwrap_or_default();
         let kind = if flat_txn.is_some() { RequestKind::Txn } else { RequestKind::of(&request) };
         self.has_waiting_client &= id.may_be_of(self.options.own);
+        self.open_receipt(id, kind, &request);
         // None: the response comes later.
         let outcome = if let Some(put) = request.put {
             Some(self.put(&identity, put)?)
@@ -296,6 +303,7 @@ impl Applier {
         let refusal = outcome.as_ref().and_then(|outcome| outcome.as_ref().err());
         if !self.is_amid_entry() {
             self.counts.count(kind, refusal.copied());
+            self.close_receipt();
         }
         Ok(outcome.map(|result| Reply { id, result }))
     }

@@ -57,6 +57,7 @@ impl RangeDeletion {
             }
             for (key, previous) in step.txn.delete_within(scan, &mut step.budget, wants_previous)? {
                 step.leases.detach(&key);
+                step.receipt.iter_mut().for_each(|receipt| receipt.deleted.push(&key));
                 self.deleted += 1;
                 previous.iter().for_each(|previous| put_bytes(3, previous, step.response.tail()));
             }
@@ -90,6 +91,7 @@ impl LeaseDeletion {
         for key in self.keys.range((after, Bound::Unbounded)) {
             step.budget.spend(LEASED_KEY_COST, key.len());
             step.leases.forget(key);
+            step.receipt.iter_mut().for_each(|receipt| receipt.deleted.push(key));
             step.txn.delete_range(&KeyRange::Single(key.clone()), false)?;
             if step.budget.is_spent() {
                 self.last = Some(key.clone());

@@ -52,6 +52,7 @@ impl Applier {
             Err(error) => return Err(error.into()),
         };
         txn.finish();
+        self.receipt.iter_mut().for_each(|receipt| receipt.put.push(&key));
         self.leases.attach(&key, done.lease);
         let mut body = Vec::new();
         put_body(done.previous.as_ref(), &mut body);

@@ -112,6 +112,7 @@ impl Applier {
         self.write_lease(&lease);
         self.leases.leases.insert(lease.id, (lease, BTreeSet::new()));
         self.effects.push(Effect::LeaseGranted(lease));
+        self.receipt.iter_mut().for_each(|receipt| receipt.lease = Some(LeaseId(lease.id)));
         let mut body = Vec::new();
         put_int(2, request.id, &mut body);
         put_int(3, ttl, &mut body);
@@ -136,6 +137,7 @@ impl Applier {
         }
         let (_, keys) = self.leases.leases.remove(&lease.0).ok_or(Refusal::LeaseNotFound)?;
         self.buffer.delete(Bucket::Lease, be64(lease.0));
+        self.receipt.iter_mut().for_each(|receipt| receipt.lease = Some(lease));
         let deletion = LeaseDeletion { lease, keys: keys.into(), last: None };
         self.begin(id, RequestKind::LeaseRevoke, 0, Work::RevokeLease(deletion));
         Ok(())

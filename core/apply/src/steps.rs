@@ -50,6 +50,7 @@ pub(crate) struct Step<'a> {
     pub leases: &'a mut Leases,
     pub auth: &'a Auth,
     pub response: &'a mut Response,
+    pub receipt: &'a mut Option<crate::Receipt>,
     pub budget: Budget,
     /// Whether a client of this member may be waiting for the response.
     pub has_waiting_client: bool,
@@ -107,6 +108,7 @@ impl Applier {
             leases: &mut self.leases,
             auth: &self.auth,
             response: &mut entry.response,
+            receipt: &mut self.receipt,
             budget: Budget::new(STEP_KEYS).with_bytes(STEP_KEYS * BYTES_PER_KEY),
             has_waiting_client: entry.recipient.is_waiting(),
             may_defer: matches!(entry.recipient, Recipient::Deferring(_)),
@@ -135,6 +137,7 @@ impl Applier {
             return Ok(None);
         };
         txn.finish();
+        self.close_receipt();
         self.applied = self.begun;
         if let Work::RevokeLease(deletion) = &entry.work {
             self.effects.push(Effect::LeaseRevoked(deletion.lease));

@@ -280,6 +280,7 @@ impl Execution {
 
 fn put(request: PutRequest, step: &mut Step<'_>) -> mvcc::Result<()> {
     let key = request.key.clone();
+    step.receipt.iter_mut().for_each(|receipt| receipt.put.push(&key));
     let mut put = to_put(request);
     let previous = (put.wants_previous && step.defers(&[])).then(|| {
         step.deferred_read(RangeRequest { key: key.clone(), ..Default::default() }, Shape::Replaced)

@@ -172,6 +172,9 @@ impl Member {
         self.failover.is_disabled |= !features.fast_failover;
         self.slow_disk.is_disabled |= !features.slow_disk_transfer;
         self.history.leaves_state_to_alarm |= features.has_corruption_checks;
+        if let Some(receipts) = features.receipts.clone() {
+            self.replica.apply.applier_mut().report_to(receipts);
+        }
         if features.reports_applied {
             self.replica.apply.applied_events.get_or_insert_default();
         }

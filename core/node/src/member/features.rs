@@ -51,6 +51,8 @@ pub struct Features {
     pub asks_peers: bool,
     /// The driver archives the member's entries once it is ready (`--backup-url`).
     pub is_archived: bool,
+    /// Takes the effects of the member's own proposals (`--audit-log`).
+    pub receipts: Option<Arc<dyn apply::Receipts>>,
 }
 
 impl Default for Features {
@@ -75,6 +77,7 @@ impl Default for Features {
             reports_applied: false,
             asks_peers: false,
             is_archived: false,
+            receipts: None,
         }
     }
 }
