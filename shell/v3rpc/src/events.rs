@@ -49,6 +49,8 @@ pub(crate) fn record(local: &Local, event: Event<'_>) {
         Event::WrongPassword(user) => log_wrong_password(user),
         Event::LoginRejected(user, error) if REJECTED_LOGINS.admits() => {
             let user: String = user.chars().take(USER_CHARS_MAX).collect();
+            // The name may be all of `--user NAME:PASSWORD`.
+            let user = user.split_once(':').map_or(user.clone(), |(name, _)| format!("{name}:***"));
             tracing::warn!(user, error = &*error.message, "invalid authentication was requested");
         }
         Event::LoginRejected(..) => {}
