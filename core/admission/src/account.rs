@@ -18,6 +18,7 @@ pub struct Account {
     client: Arc<Client>,
     /// The connection's certificate, if it has a rate limit and does not name the client.
     certificate: Option<Arc<Client>>,
+    common_name: Option<Arc<str>>,
     address: Option<SocketAddr>,
     is_translated: bool,
     charged: Cell<u64>,
@@ -33,11 +34,12 @@ impl Account {
     pub(crate) fn new(
         client: Arc<Client>,
         certificate: Option<Arc<Client>>,
-        Origin { address, is_translated, .. }: Origin<'_>,
+        Origin { common_name, address, is_translated, .. }: Origin<'_>,
     ) -> Rc<Self> {
         Rc::new(Self {
             client,
             certificate,
+            common_name: common_name.map(Arc::from),
             address,
             is_translated,
             charged: Cell::new(0),
@@ -79,6 +81,16 @@ impl Account {
     /// Whether the JSON gateway translates its responses.
     pub fn is_translated(&self) -> bool {
         self.is_translated
+    }
+
+    /// The user of the token with which it was opened.
+    pub fn user(&self) -> Option<&str> {
+        self.client.name().strip_prefix("user:")
+    }
+
+    /// The CN of the connection's verified certificate.
+    pub fn common_name(&self) -> Option<&Arc<str>> {
+        self.common_name.as_ref()
     }
 
     /// The other end of the connection.

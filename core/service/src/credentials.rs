@@ -51,6 +51,9 @@ impl Credentials {
             // A JWT names the auth revision of its login: after any change the client logs in again, as in etcd.
             (Self::Token(token), TokenKind::Jwt) => host.verify_jwt(token),
         };
+        if let Some(identity) = &found {
+            host.describe(Detail::User(&identity.user, auth));
+        }
         found.ok_or_else(|| {
             host.record(Event::InvalidToken);
             if let Self::Token(token) = self {

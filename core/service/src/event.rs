@@ -2,7 +2,7 @@
 
 use crate::Error;
 use api::Command;
-use proto::etcdserverpb::{RangeRequest, TxnRequest};
+use proto::etcdserverpb::{RangeRequest, TxnRequest, WatchCreateRequest};
 use std::time::Duration;
 use types::MemberId;
 
@@ -79,7 +79,7 @@ pub enum Event<'a> {
     TransferFinished(MemberId, Duration),
 }
 
-/// What the server log says beyond an [`Event`]; see [`crate::Host::describe`].
+/// What the server log and the audit log say beyond an [`Event`]; see [`crate::Host::describe`].
 #[derive(Clone, Copy)]
 #[non_exhaustive]
 pub enum Detail<'a> {
@@ -89,4 +89,10 @@ pub enum Detail<'a> {
     ReadTxn(&'a TxnRequest, &'a crate::Result<crate::kv::Response>, Duration),
     /// The token of an [`Event::InvalidToken`]. Only its fingerprint may be logged.
     InvalidToken(&'a str),
+    /// The request runs as this user, who need not exist in this auth store.
+    User(&'a str, &'a auth::Auth),
+    /// The error behind an HTTP status of 500.
+    Cause(&'a Error),
+    /// A watcher was created at this revision, or rejected.
+    Watcher(&'a WatchCreateRequest, Result<i64, &'a Error>),
 }

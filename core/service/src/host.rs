@@ -200,6 +200,11 @@ pub trait Host: Clock + Authenticator + Sized + 'static {
     /// Runs `task` on this thread, beyond the end of the request.
     fn spawn(&self, task: impl Future<Output = ()> + 'static);
 
+    /// As [`Host::spawn`], for a task that undoes the current request in its client's name.
+    fn spawn_cleanup(&self, task: impl Future<Output = ()> + 'static) {
+        self.spawn(task);
+    }
+
     /// Seconds since 1970.
     fn unix_time(&self) -> u64;
 

@@ -169,7 +169,7 @@ impl<H: Host> Drop for Place<H> {
             is_private: *is_private,
         };
         let memory = Charge::intake(caller.account.clone(), CLEANUP_BYTES);
-        caller.spawn(async move {
+        caller.spawn_cleanup(async move {
             claim.give_up(state, revision).await;
             drop(memory);
         });

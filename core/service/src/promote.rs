@@ -111,6 +111,7 @@ pub(crate) async fn serve(host: &impl Host, id: MemberId, token: Option<Rc<str>>
     let Err(error) = promotion.await else {
         return PeerResponse::text(200, &members_json(host));
     };
+    host.describe(crate::Detail::Cause(&error));
     match REJECTIONS.iter().find(|(known, ..)| error == *known) {
         Some((_, status, text)) => PeerResponse::text(*status, text),
         None => PeerResponse::text(500, &error.message),

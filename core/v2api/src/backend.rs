@@ -30,6 +30,22 @@ pub trait Backend {
     fn self_stats(&self) -> String;
     /// The body of `/v2/stats/leader`; `None` unless this member is the leader.
     fn leader_stats(&self) -> Option<String>;
+    /// Tells the audit log about the current request.
+    fn describe(&self, _detail: Detail<'_>) {}
+}
+
+/// What a request's method, path and status do not show.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Detail<'a> {
+    /// It has a password for this user.
+    Login(&'a str),
+    /// It runs as this user.
+    User(&'a str),
+    /// Its key, and whether it is recursive. A successful POST reports the created key afterwards.
+    Key(&'a [u8], bool),
+    /// The store's index in its response.
+    Index(u64),
 }
 
 /// A running watch. Dropping it cancels it.

@@ -1,7 +1,7 @@
 //! `/v2/keys`.
 
 use crate::auth::Permit;
-use crate::backend::Watch;
+use crate::backend::{Detail, Watch};
 use crate::form::Form;
 use crate::message::{HttpRequest, HttpResponse, Outcome};
 use crate::routes::Exchange;
@@ -37,6 +37,8 @@ impl Events {
 impl Exchange<'_> {
     pub(crate) async fn keys(&self, key: &[u8]) -> Outcome {
         let (request, no_value) = parse(&self.request, key)?;
+        self.backend
+            .describe(Detail::Key(request.path.strip_prefix(PREFIX).unwrap_or(key), request.recursive));
         check_key(self.request.method, key)?;
         let Some(principal) = self.authorize(key, request.recursive).await? else {
             return Err(Error::new(Code::Unauthorized, "Insufficient credentials", 0).into());
@@ -50,12 +52,17 @@ impl Exchange<'_> {
             (HttpResponse { events, ..HttpResponse::json(200, String::new()) }, index)
         } else {
             let event = self.backend.execute(request).await.map_err(without_prefix)?;
+            if self.request.method == "POST" {
+                let created = &event.node.key;
+                self.backend.describe(Detail::Key(created.strip_prefix(PREFIX).unwrap_or(created), false));
+            }
             let body = match self.request.method {
                 "PUT" | "POST" if no_value => Object::new().string("action", event.action.name()).finish(),
                 _ => event.to_json(PREFIX),
             };
             (HttpResponse::json_line(if event.is_created() { 201 } else { 200 }, body), event.etcd_index)
         };
+        self.backend.describe(Detail::Index(index));
         let status = self.backend.status();
         Ok(response
             .with("x-etcd-index", index)

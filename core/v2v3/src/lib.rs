@@ -92,6 +92,10 @@ impl Backend for Emulation<'_> {
         Status { cluster_id: CLUSTER_ID, leader: self.member.status().leader, ..Status::default() }
     }
 
+    fn describe(&self, detail: v2api::Detail<'_>) {
+        self.member.describe(detail);
+    }
+
     fn members(&self) -> Vec<Member> {
         self.member.members()
     }

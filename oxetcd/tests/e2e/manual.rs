@@ -96,6 +96,7 @@ macro_rules! pages {
 }
 
 pages!(
+    audit,
     auth,
     backup,
     clustering,

@@ -10,6 +10,7 @@ use crate::drive::peers::Peers;
 use crate::drive::raft_loop::{Driver, Notice};
 use crate::embedded::Extensions;
 use crate::stateful_set;
+use crate::tasks::audit_log::{OpenedAudit, RunningAudit};
 use crate::tasks::backup::{Backup, OpenedBackup};
 use crate::tasks::corruption::{self, CorruptionChecks};
 use crate::tasks::defragment;
@@ -107,6 +108,7 @@ pub struct Running {
     sheds_clients: bool,
     /// The task that follows the StatefulSet, with `--stateful-set`.
     pod: Mutex<Option<stateful_set::Task>>,
+    audit: Option<RunningAudit>,
     /// The trace exporter. Dropping it flushes the remaining spans.
     spans: Mutex<Option<spans::Exporter>>,
 }
@@ -153,6 +155,7 @@ pub(crate) fn assemble(
     introduction: joining::JoinInfo,
 ) -> Result<Result<Running, Unbootable>, StartError> {
     let (backup, standby) = open_archives(&mut options).map_err(StartError::Flags)?;
+    let audit = open_audit_log(&mut options).map_err(StartError::Flags)?;
     let tls = options.security.clients.as_ref();
     let budget = descriptors::Budget::new(os::process::fd_limit());
     let clients = listen(&options.client_addresses, tls, &budget.clients, &options)?;
@@ -184,6 +187,7 @@ pub(crate) fn assemble(
     member.stats.log = log_stats;
     member.stats.disk = disk.in_flight();
     member.stats.debugging.snapshot_saves = disk.snapshot_saves();
+    let audit = audit.map(|audit| audit.start(&mut member)).transpose()?;
     let member = Arc::new(member);
     halt_on_panic(&member);
     let net = start_threads(&options, &member)?;
@@ -249,6 +253,7 @@ pub(crate) fn assemble(
             standby,
         })),
         backup: Arc::default(),
+        audit,
         spans: Mutex::new(spans),
     }))
 }
@@ -277,6 +282,14 @@ pub(crate) fn open_archives(
     let standby = settings.standby.as_ref().map(|flags| flags.open(boot)).transpose()?;
     settings.features.standby = standby.as_ref().map(|opened| opened.standby.clone());
     Ok((backup, standby))
+}
+
+fn open_audit_log(options: &mut Options) -> Result<Option<OpenedAudit>, String> {
+    let settings = &mut options.extensions.settings;
+    let Some(flags) = &settings.audit else { return Ok(None) };
+    let opened = flags.open(&options.boot)?;
+    settings.features.receipts = Some(opened.auditor.clone());
+    Ok(Some(opened))
 }
 
 /// Creates the state that the member's threads share.
@@ -402,6 +415,7 @@ impl Running {
             }
             v3rpc::register(&mut services, &local);
             extensions.register(&mut services);
+            v3rpc::audited::rpcs(&mut services, &local);
             local.member().stats.add_methods(services.stats());
             let site = site.clone();
             services.http(move |request, connection| {
@@ -519,6 +533,10 @@ impl Running {
         if let Some(panic) = self.scope.failure() {
             self.disconnect();
             ended = Ended::Failed(panic);
+        }
+        if self.audit.as_ref().is_some_and(|audit| !audit.finish(ended == Ended::Stopped)) {
+            // A thread that hangs in the kernel outlives the process, and would keep its ports bound.
+            self.disconnect();
         }
         known.insert(ended).clone()
     }

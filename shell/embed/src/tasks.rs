@@ -1,5 +1,6 @@
 //! A member's background tasks.
 
+pub(crate) mod audit_log;
 pub(crate) mod backup;
 pub(crate) mod corruption;
 pub(crate) mod defragment;

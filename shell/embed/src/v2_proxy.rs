@@ -40,6 +40,9 @@ pub(crate) fn run(config: &Config) -> String {
 
 fn serve(config: &Config) -> Result<Infallible, String> {
     tracing::info!("v2 API proxy starting");
+    if !config.settings.text("audit-log").is_empty() {
+        tracing::warn!("--audit-log has no effect on a v2 proxy; set it on the members");
+    }
     let file = ClusterFile::open(&config.data_path())?;
     let security = ProxySecurity::new(config)?;
     let milliseconds = |flag| Duration::from_millis(config.settings.uint(flag));

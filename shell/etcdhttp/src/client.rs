@@ -14,10 +14,22 @@ use http::Method;
 use net::{HttpRequest, HttpResponse, text_error};
 use std::rc::Rc;
 use std::sync::Arc;
-use v3rpc::Local;
+use v3rpc::{Local, audited};
 
 /// Answers a request on a client listener, which came by `connection`.
 pub async fn handle(
+    request: HttpRequest,
+    connection: Rc<HttpConnection>,
+    local: Rc<Local>,
+    site: Arc<Site>,
+) -> HttpResponse {
+    let (via, peer) =
+        (if v2http::serves(request.uri().path()) { "v2" } else { "http" }, connection.peer.clone());
+    audited::http(&local, (via, &peer), request, |request| route(request, connection, local.clone(), site))
+        .await
+}
+
+async fn route(
     mut request: HttpRequest,
     connection: Rc<HttpConnection>,
     local: Rc<Local>,
@@ -38,6 +50,7 @@ pub async fn handle(
     let headers = request.headers().clone();
     let path = request.uri().path();
     if settings.has_gateway && path.starts_with("/v3/") && is_named(&connection, &local) {
+        audited::note(|record| record.responded(400, true));
         return text_error(400, NAMED_AT_GATEWAY);
     }
     let mut response = if request.method() == Method::OPTIONS {
@@ -47,6 +60,7 @@ pub async fn handle(
     } else if let Some(page) = settings.pages.find(path) {
         page(request).await
     } else if settings.has_gateway && gateway::serves(path) {
+        audited::note(audit::Record::discard);
         let cluster_version = local.member().view().and_then(|view| view.state.cluster.version());
         gateway::handle_at_version(request, connection, cluster_version).await
     } else if site.v2.is_some()

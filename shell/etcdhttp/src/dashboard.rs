@@ -73,6 +73,7 @@ async fn log_in(headers: &HeaderMap, connection: &HttpConnection) -> Result<Stri
     let request = basic_credentials(headers).ok_or_else(|| {
         Status::new(Code::Unauthenticated, "send the user and password as HTTP Basic credentials")
     })?;
+    v3rpc::audited::note(audit::Record::discard);
     let (requests, mut responses) =
         connection.call("/etcdserverpb.Auth/Authenticate", HeaderMap::new()).await?;
     requests.send_only(&request.encode_to_vec())?;

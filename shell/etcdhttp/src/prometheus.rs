@@ -2,6 +2,7 @@
 //!
 //! The counters of all threads are summed at each scrape. Source: `docs/internals/formats/http.md 9`.
 
+mod audit_log;
 mod backup;
 mod calls;
 mod debugging;
@@ -82,6 +83,7 @@ fn page(member: &Member, site: &Site) -> Page {
     disk::write(&mut page, &sources);
     backup::write(&mut page, &sources);
     standby::write(&mut page, &sources);
+    audit_log::write(&mut page, &sources);
     scrub::write(&mut page, &sources);
     self_check::write(&mut page, &sources);
     network::write(&mut page, &sources);

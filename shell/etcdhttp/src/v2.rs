@@ -9,9 +9,9 @@ use service::Host;
 use service::v2::V2Host;
 use std::rc::Rc;
 use types::MemberId;
-use v2api::{Backend, Member, MemberError, Pending, Status, Watch};
+use v2api::{Backend, Detail, Member, MemberError, Pending, Status, Watch};
 use v2store::{Error, Event, Request};
-use v3rpc::Local;
+use v3rpc::{Local, audited};
 
 pub(crate) async fn handle(
     request: HttpRequest,
@@ -67,6 +67,19 @@ impl Backend for Replicated<'_> {
         })
     }
 
+    fn describe(&self, detail: Detail<'_>) {
+        audited::note(|record| match detail {
+            Detail::Login(name) => record.set_v2_login(name),
+            Detail::User(name) => {
+                record.set_v2_login("");
+                record.set_user(name);
+            }
+            Detail::Key(key, is_recursive) => record.set_v2_key(key, is_recursive),
+            Detail::Index(index) => record.set_v2_index(index),
+            _ => {}
+        });
+    }
+
     fn status(&self) -> Status {
         let view = self.0.published();
         let (raft_index, raft_term) = view.map_or((0, 0), |view| (view.commit.0, view.term.0));
@@ -87,6 +100,7 @@ impl Backend for Replicated<'_> {
     }
 
     fn add_member(&self, peer_urls: Vec<String>) -> Pending<'_, Result<u64, MemberError>> {
+        audited::note(|record| record.set_peer_urls(&peer_urls));
         let id = membership::member_id(&peer_urls, "", Some(self.0.unix_time()));
         let member = membership::Member { id, peer_urls, ..membership::Member::default() };
         Box::pin(async move { self.change(Change::Add(member)).await.map(|()| id.0) })
@@ -97,6 +111,7 @@ impl Backend for Replicated<'_> {
     }
 
     fn update_member(&self, id: u64, peer_urls: Vec<String>) -> Pending<'_, Result<(), MemberError>> {
+        audited::note(|record| record.set_peer_urls(&peer_urls));
         Box::pin(self.change(Change::Update { id: MemberId(id), peer_urls }))
     }
 

@@ -48,6 +48,7 @@ mod stream;
 mod timeout;
 mod turns;
 mod wire;
+mod wrapper;
 
 pub use accounts::Admission;
 pub use activity::Partial;
@@ -69,3 +70,4 @@ pub use requests::Requests;
 pub use services::{Admitted, BeginSpan, Context, EndSpan, Services};
 pub use stats::{MethodStats, Traffic};
 pub use turns::{quick_turn, turn};
+pub use wrapper::{Handling, Wrapper};

@@ -191,6 +191,15 @@ impl Services {
         }
     }
 
+    /// Wraps each method that has been added, in the wrapper for its `/service/method`.
+    pub fn wrap_each(&mut self, wrapper_of: &dyn Fn(&str) -> Box<dyn crate::Wrapper>) {
+        for (path, method) in std::mem::take(&mut self.methods) {
+            let method = Rc::into_inner(method).expect("only a server shares its methods");
+            let kind = method.kind.wrapped(wrapper_of(&path));
+            self.methods.insert(path, Rc::new(Method { kind, ..method }));
+        }
+    }
+
     /// Sets the handler of plain HTTP requests on the same port.
     pub fn http<F>(&mut self, handler: impl Fn(HttpRequest, Rc<HttpConnection>) -> F + 'static)
     where

@@ -15,6 +15,8 @@
 //!   how many once there is room again.
 //! * Before the program ends, [`Log::flush`] waits for the queue; [`Log::fatal`] does that and exits with code 1.
 
+mod audit_file;
+mod audit_log;
 mod clock;
 mod encode;
 mod journal;
@@ -34,6 +36,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use tracing_subscriber::layer::SubscriberExt as _;
 
+pub use audit_file::AuditFile;
+pub use audit_log::{AuditCounts, AuditLog};
 pub use clock::{Clock, timestamp};
 pub use encode::Style;
 pub use json::Json;

@@ -8,7 +8,8 @@ use std::thread::JoinHandle;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use time::Duration;
+use time::macros::format_description;
+use time::{Duration, PrimitiveDateTime};
 
 use crate::clock::Clock;
 
@@ -56,7 +57,33 @@ impl RotatingFile {
     }
 
     fn put_aside(&mut self) -> io::Result<()> {
-        let name = Names::of(&self.path).put_aside_at(&self.clock.name_part(Duration::ZERO));
+        self.put_aside_as(&self.clock.name_part(Duration::ZERO))
+    }
+
+    /// Rotates if `bytes` more would not fit. The name is later than all others even if the clock has gone back, or the newest
+    /// lines would be deleted first.
+    pub fn make_room(&mut self, bytes: u64) -> io::Result<()> {
+        // Another process may have truncated the file.
+        let size = self.file.metadata()?.len();
+        if size == 0 || size + bytes <= self.rotation.bytes_max {
+            return Ok(());
+        }
+        let format =
+            format_description!("[year]-[month]-[day]T[hour]-[minute]-[second].[subsecond digits:3]");
+        let newest =
+            rotated(&self.path)?.iter().find_map(|(time, _)| PrimitiveDateTime::parse(time, format).ok());
+        let next = newest.map(|time| Clock::fixed(time.assume_utc()).name_part(-Duration::MILLISECOND));
+        // A cleanup that is still running would not count this file.
+        self.keeper.take().map(JoinHandle::join);
+        self.put_aside_as(&self.clock.name_part(Duration::ZERO).max(next.unwrap_or_default()))
+    }
+
+    pub fn file(&self) -> &File {
+        &self.file
+    }
+
+    fn put_aside_as(&mut self, time: &str) -> io::Result<()> {
+        let name = Names::of(&self.path).put_aside_at(time);
         let aside = self.path.with_file_name(name);
         // Neither replace an earlier backup, nor rename a device or pipe.
         let old = self.file.metadata()?;
@@ -152,7 +179,8 @@ impl Names {
     }
 }
 
-fn tidy_up(path: &Path, rotation: Rotation, clock: Clock) -> io::Result<()> {
+/// The times and names of the rotated files of `path`, newest first.
+fn rotated(path: &Path) -> io::Result<Vec<(String, String)>> {
     let names = Names::of(path);
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let mut found = Vec::new();
@@ -163,14 +191,18 @@ fn tidy_up(path: &Path, rotation: Rotation, clock: Clock) -> io::Result<()> {
         }
     }
     found.sort_unstable_by(|a, b| b.cmp(a));
+    Ok(found)
+}
+
+fn tidy_up(path: &Path, rotation: Rotation, clock: Clock) -> io::Result<()> {
     let oldest = (rotation.days_max > 0).then(|| clock.name_part(Duration::days(rotation.days_max.into())));
-    for (position, (time, name)) in found.iter().enumerate() {
-        let file = directory.join(name);
+    for (position, (time, name)) in rotated(path)?.iter().enumerate() {
+        let file = path.with_file_name(name);
         let is_surplus = rotation.files_max > 0 && position >= rotation.files_max;
         if is_surplus || oldest.as_ref().is_some_and(|oldest| time < oldest) {
             fs::remove_file(&file)?;
         } else if rotation.compresses && !name.ends_with(GZIP) {
-            compress(&file, &directory.join(format!("{name}{GZIP}")))?;
+            compress(&file, &path.with_file_name(format!("{name}{GZIP}")))?;
         }
     }
     Ok(())

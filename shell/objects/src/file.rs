@@ -3,7 +3,7 @@
 //! `object_store`'s `LocalFileSystem` is not used because it cannot set file modes.
 
 mod publish;
-mod reserve;
+pub(crate) mod reserve;
 mod temporary;
 
 use crate::activity::Activity;

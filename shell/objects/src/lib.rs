@@ -11,6 +11,8 @@ mod location;
 mod object;
 mod s3;
 
+pub use file::reserve::check as check_reserve;
+
 use archive::Store;
 use bucket::{BucketStore, Env, Settings};
 use location::{Cloud, Location};

@@ -94,6 +94,8 @@ pub struct Member {
     pub backup_target: Option<Arc<dyn archive::Store>>,
     /// The standby state of a member with `--standby-url`, even after its promotion.
     pub standby: Option<Arc<node::standby::Standby>>,
+    /// With `--audit-log`: what decides on the lines, and what writes them.
+    pub audit: Option<(Arc<audit::Auditor>, Arc<log::AuditLog>)>,
     /// The limits of its clients, and what they hold.
     pub overload: service::overload::Overload,
     /// Which peers can apply v2 entries.
@@ -143,6 +145,7 @@ impl Member {
             backup: None,
             backup_target: None,
             standby: None,
+            audit: None,
             overload: service::overload::Overload::default(),
             v2_capabilities: service::v2::Capabilities::default(),
             pod: Mutex::default(),

@@ -25,7 +25,9 @@ impl Admission for Policy {
     fn admit(&self, account: &Account, path: &str, in_flight: usize) -> Result<(), Status> {
         overload::admit(&*self.0, account, path, in_flight).map_err(|error| {
             count_rejected(&self.0, account, path);
-            status(error)
+            let status = status(error);
+            crate::audited::rejected(&self.0, account, path, &status);
+            status
         })
     }
 

@@ -23,6 +23,7 @@ pub(crate) async fn campaign(
     caller: Caller,
 ) -> Result<(), Status> {
     let request = requests.next().await?.unwrap_or_default();
+    crate::audited::note(|record| record.set_request(&request));
     let _memory = caller.reserve(2 * request.encoded_len() as u64).await.map_err(status)?;
     replies.send(win(request, caller).await?)
 }
@@ -37,6 +38,7 @@ pub(crate) async fn observe(
     caller: Caller,
 ) -> Result<(), Status> {
     let request = requests.next().await?.unwrap_or_default();
+    crate::audited::note(|record| record.set_request(&request));
     replies.yield_when_stalled(grpc::WATCH_GRACE);
     let (ready, send) = (async || replies.ready().await, |response| replies.send(response));
     Err(service::observe::observe(&caller, &request, ready, send).await.unwrap_or_else(status))

@@ -1,8 +1,8 @@
 //! A network thread as the [`Host`] of the request path: timers, queues, sockets and keys.
 
 use crate::caller::since_epoch;
-use crate::events;
 use crate::local::Local;
+use crate::{audited, events};
 use api::{Code, Identity, error};
 use apply::Answer;
 use base64::Engine;
@@ -63,6 +63,7 @@ impl Host for Local {
     }
 
     fn deletion(self: &Rc<Self>, key: Bytes, revision: i64) -> impl Future<Output = service::Result<()>> {
+        audited::note(audit::Record::waits);
         service::watch::deletion(self, key, revision)
     }
 
@@ -71,6 +72,9 @@ impl Host for Local {
     }
 
     fn submit(&self, id: RequestId, submission: Submission) -> impl Future<Output = Result<Answer, Failure>> {
+        if matches!(submission, Submission::Propose(_) | Submission::ProposeChange(_)) {
+            audited::note(|record| record.proposes(id));
+        }
         let (thread, (ticket, waiting)) = (self.thread(), self.waiters.register());
         self.member().proposer.push(match submission {
             Submission::Propose(data) => ToNode::Propose { thread, ticket, id, data },
@@ -167,6 +171,13 @@ impl Host for Local {
         }
     }
 
+    fn spawn_cleanup(&self, task: impl Future<Output = ()> + 'static) {
+        match audited::cleanup_record() {
+            Some(record) => self.spawn(audited::with_record(record, task)),
+            None => self.spawn(task),
+        }
+    }
+
     fn fail_point(&self, name: &'static str) -> impl Future<Output = ()> {
         crate::fail_points::reach(name)
     }
@@ -215,6 +226,7 @@ impl Host for Local {
     #[inline]
     fn describe(&self, detail: service::Detail<'_>) {
         crate::request_log::describe(self, detail);
+        audited::note(|record| record.describe(detail));
     }
 }
 

@@ -7,7 +7,7 @@ use crate::request_stats::Outcome;
 use api::TxnMessage;
 use bytes::BytesMut;
 use grpc::{Frame, Reply, Status};
-use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest};
+use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnResponse};
 use service::kv::{self, FoundRange, Response};
 
 /// Responses up to this size are built whole; larger ones as the client takes them.
@@ -49,7 +49,13 @@ pub(crate) async fn serve_txn(
     caller: &Caller,
     outcome: &mut Outcome,
 ) -> Result<Reply, Status> {
-    reply(caller, outcome, kv::stream_txn(caller, request, WHOLE_BYTES_MAX).await.map_err(status)?)
+    let reply =
+        reply(caller, outcome, kv::stream_txn(caller, request, WHOLE_BYTES_MAX).await.map_err(status)?)?;
+    if let Reply::Long(_) = reply {
+        let head = TxnResponse { succeeded: outcome.count != 0, ..TxnResponse::default() };
+        crate::audited::note(|record| record.set_response(prost::Message::encode_to_vec(&head).into()));
+    }
+    Ok(reply)
 }
 
 /// Field 2 of a response, which follows its header: `deleted` or `succeeded`.

@@ -36,6 +36,7 @@ pub(crate) async fn keep_alive(
         .await
         .inspect_err(|error| receive_failed(&caller, StreamApi::LeaseKeepAlive, error))?
     {
+        crate::audited::note(|record| record.set_lease(id));
         replies.send(stream.renew(&caller, LeaseId(id)).await.map_err(status)?)?;
         if messages.received(&caller, &[]) {
             // A plain yield rather than a turn, so that renewals never queue behind expensive requests (contract C29).

@@ -8,6 +8,7 @@ mod accounting;
 mod admission;
 #[cfg(test)]
 mod advisories_test;
+pub mod audited;
 mod auth;
 mod caller;
 mod cluster;

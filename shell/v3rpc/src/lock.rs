@@ -18,6 +18,7 @@ pub(crate) async fn lock(
     caller: Caller,
 ) -> Result<(), Status> {
     let request = requests.next().await?.unwrap_or_default();
+    crate::audited::note(|record| record.set_request(&request));
     let _memory = caller.reserve(3 * request.name.len() as u64).await.map_err(status)?;
     replies.send(take(request, caller).await?)
 }

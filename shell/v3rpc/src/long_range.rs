@@ -12,6 +12,7 @@ use std::rc::Rc;
 /// # Errors
 /// RESOURCE_EXHAUSTED if it is too large for a message.
 pub(crate) fn respond(local: &Rc<Local>, revision: i64, streamed: Streamed) -> Result<LongMessage, Status> {
+    crate::audited::note(|record| record.set_revision(revision));
     let (header, is_write) = (local.header(), streamed.is_write);
     let mut first = BytesMut::with_capacity(header.encoded_len(revision));
     header.encode(revision, &mut first);

@@ -14,9 +14,13 @@ pub(crate) async fn range_stream(
     caller: Caller,
 ) -> Result<(), Status> {
     let request = requests.only().await?;
+    crate::audited::note(|record| record.set_request(&request));
     replies.yield_when_stalled(grpc::READ_GRACE);
     let send = |answer: RangeAnswer, revision| {
         count_sent(&caller, &caller.account, "RangeStream", &request.key, answer.encoded_len());
+        if let Some(revision) = revision {
+            crate::audited::note(|record| record.set_revision(revision));
+        }
         replies.send(frame(&answer, revision, &caller)?)
     };
     service::range_stream::range_stream(&caller, &request, async || replies.turn().await, send)

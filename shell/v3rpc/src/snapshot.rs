@@ -31,6 +31,7 @@ pub(crate) async fn snapshot(
     let view = service::maintenance::snapshot(&caller).await.map_err(status)?;
     let version = view.state.storage_version.map(|version| version.to_string()).unwrap_or_default();
     let root = view.state.store.data().file().root.clone();
+    crate::audited::note(|record| record.set_revision(view.state.store.revision()));
     let image = root.image();
     drop(view);
     let (size, mut sent) = (image.size_bytes(), 0);

@@ -23,6 +23,9 @@ impl Kv for AnonymousKv<'_> {
         Box::pin(async move {
             let answer =
                 service::kv::txn(&Caller::new(self.0, Credentials::None), &TxnMessage::from(request)).await;
+            if let Err(error) = &answer {
+                service::Host::describe(&**self.0, service::Detail::Cause(error));
+            }
             let answer = answer.map_err(|error| Error::internal(error.to_string()))?;
             let response =
                 TxnResponse::decode(answer.body).map_err(|error| Error::internal(error.to_string()))?;

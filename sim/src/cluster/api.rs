@@ -7,8 +7,10 @@
 //! none. Throughout: reads are linearizable, a revoked permission holds at once, locks exclude, no lease expires before
 //! its TTL, corruption checks raise no false alarm, and a write that failed with a retryable error is never applied.
 //! Watchers get each event once, and none after a revocation. Limits are drawn from the seed, and all memory is returned.
-//! Small requests starve no large one, and callers that give up on a lock leave no key.
+//! Small requests starve no large one, and callers that give up on a lock leave no key. Each audit log has exactly the revisions
+//! that its member has proposed.
 
+mod audit_log;
 mod bulk;
 mod client;
 mod driver;
@@ -188,6 +190,9 @@ impl Cluster {
         }
         for host in world.hosts.borrow().values().chain(&*world.ended_hosts.borrow()) {
             host.audit_idle()?;
+            if host.audit_log.verify(service::Host::settings(&**host).id)? > 0 {
+                world.reach("audited revisions");
+            }
         }
         world.invariants.borrow().verify_retryable(&self.checker)?;
         (self.clients, self.world) = (world.history.take(), None);

@@ -28,6 +28,7 @@ const CORE: &[&str] = &[
     "node",
     "api",
     "service",
+    "audit",
     "config",
     "v2edge",
     "v2v3",

@@ -6,7 +6,7 @@ use super::outlet::{Client, Outlet};
 use super::stream::Stream;
 use super::{Activity, Responses, WatchHost};
 use crate::overload::reserve_watcher;
-use crate::{Caller, Error};
+use crate::{Caller, Detail, Error};
 use admission::Reservation;
 use bytes::Bytes;
 use proto::etcdserverpb::watch_request::RequestUnion;
@@ -157,18 +157,27 @@ async fn create<H: WatchHost>(
     // A slice would keep the connection's whole read buffer.
     let (key, range_end) = (Bytes::copy_from_slice(&request.key), Bytes::copy_from_slice(&request.range_end));
     let request = &WatchCreateRequest { key, range_end, ..request };
-    let range = api::watch::range(request)?;
-    let denied = |error: Error| api::watch::denied(error.code, &error.message);
+    let invalid = |reason: String| {
+        caller
+            .describe(Detail::Watcher(request, Err(&Error::new(api::Code::InvalidArgument, reason.clone()))));
+        reason
+    };
+    let range = api::watch::range(request).map_err(invalid)?;
+    let denied = |error: Error| {
+        caller.describe(Detail::Watcher(request, Err(&error)));
+        api::watch::denied(error.code, &error.message)
+    };
     let key_bytes = request.key.len() + request.range_end.len();
     let memory = reserve_watcher(caller, &caller.account, key_bytes).map_err(denied)?;
     let user = caller.permit_watch(request).await.map_err(denied)?;
-    match stream.create(Reader::User(user), api::watch::spec(request, range)?) {
+    match stream.create(Reader::User(user), api::watch::spec(request, range).map_err(invalid)?) {
         Ok((watch_id, revision)) => {
             client(stream).memory.borrow_mut().created(watch_id, memory);
+            caller.describe(Detail::Watcher(request, Ok(revision)));
             Ok((watch_id, revision))
         }
         Err(Rejection::Failed(error)) => Err(denied(error)),
-        Err(Rejection::Refused(refused)) => Err(api::watch::refused(refused)),
+        Err(Rejection::Refused(refused)) => Err(invalid(api::watch::refused(refused))),
     }
 }
 

@@ -3,6 +3,7 @@
 use super::permit::{Principal, roles_of};
 use super::records::User;
 use super::storage::Read;
+use crate::backend::Detail;
 use crate::message::{HttpResponse, Outcome};
 use crate::routes::Exchange;
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -47,10 +48,15 @@ impl Exchange<'_> {
 
     /// The user of the `Authorization` header or, without one, of the client certificate.
     async fn authenticate(&self) -> Outcome<Option<User>> {
+        Ok(self.verified_user().await?.inspect(|user| self.backend.describe(Detail::User(&user.name))))
+    }
+
+    async fn verified_user(&self) -> Outcome<Option<User>> {
         if let ([], Some(name)) = (self.request.authorization, self.request.common_name) {
             return self.user(name, Read::Local).await;
         }
         let Some((name, password)) = basic_credentials(self.request.authorization) else { return Ok(None) };
+        self.backend.describe(Detail::Login(&name));
         let Some(user) = self.user(&name, Read::Local).await? else { return Ok(None) };
         let is_right = self.passwords.verify_user(name, password, user.password.clone()).await;
         Ok(is_right.map_err(v2store::Error::internal)?.then_some(user))

@@ -40,6 +40,7 @@ impl DryRun {
     pub fn new(config: &Config, is_running: bool) -> Result<Self, String> {
         config.check_listeners().map_err(|error| error.to_string())?;
         check_log_outputs(&config.logging)?;
+        check_audit_log(config)?;
         check_data_access(config)?;
         let mut config = config.clone();
         let makes_certificates = config.peer_auto_tls || config.settings.bool("auto-tls");
@@ -144,6 +145,18 @@ fn check_log_outputs(logging: &config::Logging) -> Result<(), String> {
         }
         path => check_writable(&log::file_path(path)),
     })
+}
+
+fn check_audit_log(config: &Config) -> Result<(), String> {
+    match crate::tasks::audit_log::AuditFlags::of(config)?.map(|flags| flags.path) {
+        Some(path) if log::AuditFile::is_standard_stream(&path) => Ok(()),
+        Some(path) if path.is_dir() => {
+            Err(format!("--audit-log {} is a directory; name a file", path.display()))
+        }
+        Some(path) if path.exists() => check_writable(&path),
+        Some(path) => check_creatable(&path),
+        None => Ok(()),
+    }
 }
 
 /// A directory that another user's etcd wrote may be readable and still not writable.

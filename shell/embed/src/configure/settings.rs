@@ -4,6 +4,7 @@ use crate::bootstrap::directory::restore::Restore;
 use crate::bootstrap::replace::Rejoin;
 use crate::configure::overload::ClientLimits;
 use crate::stateful_set::StatefulSet;
+use crate::tasks::audit_log::AuditFlags;
 use crate::tasks::backup::BackupFlags;
 use crate::tasks::standby::StandbyFlags;
 use config::Config;
@@ -29,6 +30,8 @@ pub(crate) struct Settings {
     pub backup: Option<BackupFlags>,
     /// `--standby-url` and its companions.
     pub standby: Option<StandbyFlags>,
+    /// `--audit-log` and its companions.
+    pub audit: Option<AuditFlags>,
     /// `--discovery`.
     pub url_discovery: Option<v2discovery::Discovery>,
     /// `--memory-budget-bytes`, `--max-leases` and `--client-rate-limits`.
@@ -88,6 +91,7 @@ impl Settings {
             root_password: crate::tasks::root_user::password(config)?,
             backup: BackupFlags::of(config)?,
             standby: StandbyFlags::of(config)?,
+            audit: AuditFlags::of(config)?,
             url_discovery: v2discovery::Discovery::of(config),
             client_limits,
             read_at_start: crate::files_read_at_start(config),

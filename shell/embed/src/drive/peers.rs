@@ -140,7 +140,13 @@ async fn answer(mut request: HttpRequest, connection: Rc<HttpConnection>, local:
     } else {
         transport().limit_writes(&connection);
         let hold = HOLD.with_borrow(Clone::clone).filter(|_| request.uri().path() == "/version");
-        let mut response = etcdhttp::handle_peer(request, &local).await;
+        let handle = |request| etcdhttp::handle_peer(request, &local);
+        // The only change that a peer asks for outside Raft.
+        let mut response = if request.uri().path().starts_with("/members/promote/") {
+            Box::pin(v3rpc::audited::http(&local, ("peer", &connection.peer), request, handle)).await
+        } else {
+            handle(request).await
+        };
         response.headers_mut().extend(hold.map(|hold| (rafthttp::HOLD, hold)));
         response
     }

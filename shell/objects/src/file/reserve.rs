@@ -1,4 +1,4 @@
-//! The free space that an archive leaves to a member on the same file system.
+//! The free space that an archive or an audit log leaves to a member on the same file system.
 
 use rustix::fs::statvfs;
 use std::io;
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 const MIB: u64 = 1 << 20;
 
 /// Fails if writing `size` bytes below `root` would leave too little for one of `data_dirs`.
-pub(super) fn check(root: &Path, data_dirs: &[PathBuf], size: u64) -> io::Result<()> {
+pub fn check(root: &Path, data_dirs: &[PathBuf], size: u64) -> io::Result<()> {
     for data_dir in data_dirs.iter().filter(|data_dir| shares_space(root, data_dir).unwrap_or(false)) {
         let space = statvfs(root)?;
         let [total, free] =

@@ -115,7 +115,8 @@ impl Client {
     ) -> Result<()> {
         let (world, host, id) = (&self.world, caller.host(), caller.settings().id);
         let (task, began, phase) = (world.executor.current(), world.now(), world.phase());
-        world.rpcs.borrow_mut().insert(task, Rpc { method, proposed: Vec::new() });
+        let record = host.audit_log.begin(path_of(method), &caller.account);
+        world.rpcs.borrow_mut().insert(task, Rpc { method, proposed: Vec::new(), record });
         let requires_leader = phase != Phase::SingleFaults && world.below(4) == 0;
         let served = host.run(Box::pin(async {
             overload::admit(host, &caller.account, path_of(method), 0)?;
@@ -134,6 +135,7 @@ impl Client {
         let result = unless(served, give_up(host, is_impatient)).await.flatten();
         let rpc = world.rpcs.borrow_mut().remove(&task).expect("a task sends one RPC at a time");
         host.check_full_memory(&rpc, began, result.as_ref().and_then(|result| result.as_ref().err()));
+        host.audit_log.end(rpc.record, result.as_ref(), if is_write { &rpc.proposed } else { &[] });
         let error = match result {
             Some(Ok(())) => {
                 *world.summary.borrow_mut().succeeded.entry(method).or_default() += 1;

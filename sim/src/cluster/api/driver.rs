@@ -21,6 +21,9 @@ impl Cluster {
         let overload = service::overload::Overload::new(world.limits.clients(), &self.shape.flags.limits);
         self.nodes[place].features.offload = Some(overload.offload());
         self.nodes[place].overload.set(Some(overload));
+        let audit_log = super::audit_log::AuditLog::default();
+        self.nodes[place].features.receipts = Some(audit_log.auditor.clone());
+        world.audit_logs.borrow_mut().insert(place, audit_log);
     }
 
     /// Hands an output of a member to its host.
@@ -33,7 +36,10 @@ impl Cluster {
                 node.disk.evict_pages();
             }
             let overload = node.overload.take().expect("the process began with one");
-            let host = Rc::new(SimHost::new(world, node.id, self.cluster_id(), machine.member(), overload));
+            let mut host = SimHost::new(world, node.id, self.cluster_id(), machine.member(), overload);
+            host.audit_log =
+                world.audit_logs.borrow_mut().remove(&place).expect("the process began with one");
+            let host = Rc::new(host);
             // As in the server: a member may lead before it is ready.
             world.executor.spawn(super::v2::expire(host.clone()));
             host

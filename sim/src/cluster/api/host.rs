@@ -1,6 +1,7 @@
 //! The network threads of one simulated process.
 
 use super::World;
+use super::audit_log::AuditLog;
 use super::executor::{Boxed, TaskId};
 use super::overload::Admitted;
 use super::watch_host::Watching;
@@ -36,6 +37,7 @@ pub struct SimHost {
     settings: Settings,
     pub overload: service::overload::Overload,
     pub admitted: Admitted,
+    pub audit_log: AuditLog,
     pub watching: Watching,
     /// What it shares with its archiver or follower.
     pub process: Arc<super::switchover::Process>,
@@ -100,6 +102,7 @@ impl SimHost {
             settings,
             overload,
             admitted: Admitted::default(),
+            audit_log: AuditLog::default(),
             watching: Watching::default(),
             process: Arc::default(),
             view: RefCell::default(),
@@ -134,6 +137,7 @@ impl SimHost {
         match seen {
             Seen::View(view) => self.publish(view, member),
             Seen::Replies(replies) => {
+                replies.iter().for_each(|reply| self.audit_log.see(reply));
                 replies.iter().for_each(|reply| self.complete(reply.id, reply.result.clone()))
             }
             Seen::ReadsReady(ids) => ids.iter().for_each(|id| self.complete(*id, Ok(Answer::default()))),
@@ -185,6 +189,7 @@ impl SimHost {
     /// The member restarts on a snapshot and forgets the requests in flight.
     pub fn begin_install(&self) {
         self.is_installing.set(true);
+        self.audit_log.skips();
         self.install_began_at.set(self.now());
         self.fail_all(&Failure::LeaderChanged);
     }
@@ -304,6 +309,7 @@ impl Host for SimHost {
             && let Some(rpc) = self.world.rpcs.borrow_mut().get_mut(&self.world.executor.current())
         {
             rpc.proposed.push(id);
+            rpc.record.proposes(id);
         }
         self.queue.borrow_mut().push(match submission {
             Submission::Propose(data) => Input::Propose { id, data },
@@ -420,7 +426,7 @@ impl Authenticator for SimHost {
     }
 
     fn new_token_prefix(&self) -> Result<String> {
-        Ok(format!("token{}", self.world.serial()))
+        Ok(format!("token{:011}", self.world.serial()))
     }
 
     fn token_user(&self, prefix: &str) -> Option<String> {

@@ -6,7 +6,8 @@ use crate::modes::MODES;
 use crate::sweep::{assert_occurred, sweep};
 use api::error;
 
-const SITUATIONS: [&str; 26] = [
+const SITUATIONS: [&str; 27] = [
+    "audited revisions",
     "permitted request",
     "forbidden request",
     "abandoned write",

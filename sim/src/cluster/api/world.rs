@@ -32,6 +32,7 @@ pub enum Phase {
 pub struct Rpc {
     pub method: &'static str,
     pub proposed: Vec<RequestId>,
+    pub record: audit::Record,
 }
 
 /// The network between the peer ports, as the cluster's loop has it now.
@@ -51,6 +52,8 @@ pub struct World {
     pub hosts: RefCell<BTreeMap<usize, Rc<SimHost>>>,
     /// Those that have ended, for the final audit.
     pub ended_hosts: RefCell<Vec<Rc<SimHost>>>,
+    /// The audit logs of the processes that have no host yet.
+    pub audit_logs: RefCell<BTreeMap<usize, super::audit_log::AuditLog>>,
     pub links: RefCell<Links>,
     /// The member that started last at a peer URL, in runs in which several use the same one.
     pub addresses: RefCell<BTreeMap<String, MemberId>>,
@@ -83,6 +86,7 @@ impl World {
             limits: Limits::draw(&mut rng),
             rng: RefCell::new(rng),
             ended_hosts: RefCell::default(),
+            audit_logs: RefCell::default(),
             hosts: RefCell::default(),
             links: RefCell::new(Links { cut: Vec::new(), delay: Plan::good_network(), lost: 0 }),
             addresses: RefCell::default(),

@@ -4,6 +4,7 @@ mod access;
 mod accidents;
 mod adoption;
 mod analyze;
+mod audit;
 mod auto_maintenance;
 mod backend_file;
 mod backup;

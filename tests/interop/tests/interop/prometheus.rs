@@ -35,6 +35,7 @@ fn start_pod(place: &Place) -> [Server; 2] {
     let flags = [
         "--name=etcd-0",
         "--auto-rejoin",
+        "--audit-log=stdout",
         "--stateful-set=etcd",
         "--initial-advertise-peer-urls=http://etcd-0.headless.test:2380",
         &format!("--stateful-set-token-dir={}", api.display()),

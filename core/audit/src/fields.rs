@@ -1,0 +1,133 @@
+//! The JSON of a line. Whatever bytes a client sends, they stay inside one string of bounded length.
+
+use apply::{ChangedKeys, Receipt};
+use std::fmt::{Display, Write as _};
+use types::RequestId;
+
+const TEXT_BYTES_MAX: usize = 4096;
+/// Enough for the line of a put.
+const LINE_BYTES: usize = 384;
+
+/// Fields of a JSON object, each after a comma.
+#[derive(Default)]
+pub(crate) struct Fields(String);
+
+impl Fields {
+    pub fn for_line() -> Self {
+        Self(String::with_capacity(LINE_BYTES))
+    }
+
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// Appends JSON as it is.
+    #[inline]
+    pub fn raw(&mut self, json: &str) -> &mut Self {
+        self.0.push_str(json);
+        self
+    }
+
+    #[inline]
+    pub fn name(&mut self, name: &'static str) -> &mut Self {
+        self.raw(",\"").raw(name).raw("\":")
+    }
+
+    #[inline]
+    pub fn word(&mut self, name: &'static str, word: &'static str) -> &mut Self {
+        self.name(name).raw("\"").raw(word).raw("\"")
+    }
+
+    /// For a value that displays as JSON, such as a number.
+    pub fn plain(&mut self, name: &'static str, value: impl Display) -> &mut Self {
+        let _infallible = write!(self.name(name).0, "{value}");
+        self
+    }
+
+    pub fn flag(&mut self, name: &'static str, is_set: bool) -> &mut Self {
+        if is_set { self.name(name).raw("true") } else { self }
+    }
+
+    pub fn text(&mut self, name: &'static str, text: impl AsRef<[u8]>) -> &mut Self {
+        self.name(name).string(text.as_ref())
+    }
+
+    pub fn nonempty(&mut self, name: &'static str, text: impl AsRef<[u8]>) -> &mut Self {
+        if text.as_ref().is_empty() { self } else { self.text(name, text) }
+    }
+
+    /// IDs are hexadecimal strings, as etcdctl prints them. Many JSON parsers would round the numbers.
+    pub fn member(&mut self, id: u64) -> &mut Self {
+        self.plain("member_id", format_args!("\"{id:x}\""))
+    }
+
+    pub fn lease(&mut self, id: i64) -> &mut Self {
+        match id {
+            0 => self,
+            1.. => self.plain("lease", format_args!("\"{id:016x}\"")),
+            _ => self.plain("lease", format_args!("\"-{:015x}\"", id.unsigned_abs())),
+        }
+    }
+
+    pub fn ids(&mut self, name: &'static str, ids: &[RequestId]) -> &mut Self {
+        self.list(name, &Vec::from_iter(ids.iter().map(|id| format!("{:x}", id.0))))
+    }
+
+    pub fn peer_urls(&mut self, urls: &[String]) -> &mut Self {
+        self.text("peer_urls", &*gostd::redact_urls(&urls.join(",")))
+    }
+
+    pub fn changes(&mut self, receipt: &Receipt) -> &mut Self {
+        let Some(revision) = receipt.revision else { return self };
+        self.plain("revision", revision);
+        self.keys("put", "put_omitted", &receipt.put).keys("deleted", "deleted_omitted", &receipt.deleted)
+    }
+
+    fn keys(&mut self, name: &'static str, omitted: &'static str, keys: &ChangedKeys) -> &mut Self {
+        self.list(name, &keys.named);
+        if keys.omitted > 0 { self.plain(omitted, keys.omitted) } else { self }
+    }
+
+    fn list(&mut self, name: &'static str, items: &[impl AsRef<[u8]>]) -> &mut Self {
+        let Some((first, rest)) = items.split_first() else { return self };
+        self.name(name).raw("[").string(first.as_ref());
+        for item in rest {
+            self.raw(",").string(item.as_ref());
+        }
+        self.raw("]")
+    }
+
+    /// In the decoded string, `\x` always begins an escape: `\xff` is a byte that is not UTF-8, and `\x...` stands for the rest of a long text.
+    fn string(&mut self, bytes: &[u8]) -> &mut Self {
+        let shown = &bytes[..bytes.len().min(TEXT_BYTES_MAX)];
+        self.raw("\"");
+        for chunk in shown.utf8_chunks() {
+            self.escape(chunk.valid());
+            for byte in chunk.invalid() {
+                let _infallible = write!(self.0, "\\\\x{byte:02x}");
+            }
+        }
+        self.raw(if shown.len() < bytes.len() { "\\\\x...\"" } else { "\"" })
+    }
+
+    fn escape(&mut self, text: &str) {
+        if text.bytes().all(|byte| matches!(byte, b' '..=b'~') && byte != b'"' && byte != b'\\') {
+            return self.0.push_str(text);
+        }
+        for (at, character) in text.char_indices() {
+            match character {
+                '"' => self.0.push_str("\\\""),
+                '\\' if text[at + 1..].starts_with('x') => self.0.push_str("\\\\x5c"),
+                '\\' => self.0.push_str("\\\\"),
+                _ if alters_display(character) => _ = write!(self.0, "\\u{:04x}", u32::from(character)),
+                _ => self.0.push(character),
+            }
+        }
+    }
+}
+
+/// Control characters, line separators, and the marks that hide text or change its direction.
+fn alters_display(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
+}

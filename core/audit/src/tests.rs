@@ -1,0 +1,182 @@
+//! Lines for ends of a request that are hard to stage on a server.
+
+use crate::{Auditor, Level, Method, Record, Sender};
+use api::error;
+use apply::{Receipt, Receipts};
+use parking_lot::Mutex;
+use prost::Message;
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::response_op::Response;
+use proto::etcdserverpb::*;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use types::RequestId;
+
+struct Log(Arc<Auditor>, Arc<Mutex<Vec<String>>>);
+
+impl Log {
+    fn new(level: Level) -> Self {
+        let lines = Arc::new(Mutex::new(Vec::new()));
+        let shared = lines.clone();
+        let sink = move |fields: &str| shared.lock().push(format!("{{{}}}", &fields[1..]));
+        Self(Arc::new(Auditor::new(level, Box::new(sink))), lines)
+    }
+
+    fn begin(&self, path: &str, request: &impl Message) -> Record {
+        let (method, sender) =
+            (Method::of_rpc(&format!("/etcdserverpb.{path}")), Sender::new("grpc", None, None));
+        Record::new(self.0.clone(), method, sender, Some(request.encode_to_vec().into()))
+    }
+
+    fn apply(&self, id: u64, revision: i64) {
+        let mut receipt = Receipt::default();
+        (receipt.id, receipt.revision) = (RequestId(id), Some(revision));
+        self.0.take(receipt);
+    }
+
+    /// These fields of the lines since the last call.
+    fn take(&self, fields: &[&str]) -> Value {
+        let pick = |line: Value| Value::from_iter(fields.iter().map(|name| line[name].clone()));
+        self.1.lock().drain(..).map(|line| pick(serde_json::from_str(&line).expect(&line))).collect()
+    }
+}
+
+fn put(key: &[u8]) -> PutRequest {
+    PutRequest { key: key.to_vec().into(), value: "secret".into(), ..Default::default() }
+}
+
+#[test]
+fn a_write_is_called_failed_only_if_it_cannot_take_effect() {
+    let log = Log::new(Level::Writes);
+    for (end, is_proposed, is_applied, result) in [
+        (None, false, false, "cancelled"),
+        (None, true, false, "unknown"),
+        (None, true, true, "applied"),
+        (Some(error::TIMEOUT_LEADER_FAILED), true, false, "unknown"),
+        (Some(error::TIMEOUT_WITHOUT_LEADER), true, false, "unknown"),
+        (Some(error::NO_LEADER), true, false, "failed"),
+        (Some(error::NO_SPACE), true, false, "failed"),
+        (Some(error::NO_SPACE), true, true, "applied"),
+        (Some(error::PERMISSION_DENIED), true, false, "denied"),
+    ] {
+        let mut record = log.begin("KV/Put", &put(b"k"));
+        if is_proposed {
+            record.proposes(RequestId(1));
+        }
+        if is_applied {
+            log.apply(1, 5);
+        }
+        end.into_iter().for_each(|error| record.failed(error.code as u8, error.text.into()));
+        drop(record);
+        assert_eq!(log.take(&["result", "revision"]), json!([[result, is_applied.then_some(5)]]), "{end:?}");
+    }
+}
+
+#[test]
+fn a_write_that_outlives_its_request_or_the_log_has_a_line_of_its_own() {
+    let log = Log::new(Level::Writes);
+    log.begin("KV/Put", &put(b"k")).proposes(RequestId(0xa));
+    let mut open = log.begin("KV/Put", &put(b"k"));
+    open.proposes(RequestId(0xb));
+    log.apply(0xa, 5);
+    log.apply(0xb, 6);
+    log.0.flush();
+    assert_eq!(
+        log.take(&["method", "proposals", "revision"]),
+        json!([["Put", ["a"], null], ["Applied", ["a"], 5], ["Applied", ["b"], 6]])
+    );
+}
+
+#[test]
+fn a_transaction_shows_the_branches_that_ran_or_marks_all_as_conditional() {
+    let op = |request| vec![RequestOp { request: Some(request) }];
+    let writes = |key: &str| op(Request::RequestPut(put(key.as_bytes())));
+    let inner = TxnRequest { compare: Vec::new(), success: writes("b"), failure: writes("c") };
+    let txn =
+        TxnRequest { compare: Vec::new(), success: writes("a"), failure: op(Request::RequestTxn(inner)) };
+    let response = Some(Response::ResponseTxn(TxnResponse { succeeded: true, ..Default::default() }));
+    let response = TxnResponse { responses: vec![ResponseOp { response }], ..Default::default() };
+    let log = Log::new(Level::Writes);
+    log.begin("KV/Txn", &txn).set_response(response.encode_to_vec().into());
+    assert_eq!(log.take(&["succeeded", "ranges"]), json!([[false, [{"op": "put", "key": "b"}]]]));
+    drop(log.begin("KV/Txn", &txn));
+    let all = ["a", "b", "c"].map(|key| json!({"op": "put", "key": key, "conditional": true}));
+    assert_eq!(log.take(&["succeeded", "ranges"]), json!([[null, all]]));
+}
+
+#[test]
+fn a_huge_transaction_has_a_bounded_line_that_says_so() {
+    let op = RequestOp { request: Some(Request::RequestPut(put(&[0; 10_000]))) };
+    let log = Log::new(Level::Writes);
+    drop(log.begin("KV/Txn", &TxnRequest { success: vec![op; 100], ..Default::default() }));
+    assert!(log.1.lock()[0].len() < 100_000);
+    let line = &log.take(&["ranges", "ranges_omitted"])[0];
+    assert_eq!(line[0].as_array().unwrap().len() as u64 + line[1].as_u64().unwrap(), 100);
+    assert!(line[0][0]["key"].as_str().unwrap().ends_with("\\x..."));
+}
+
+#[test]
+fn any_key_stays_one_string_that_gives_its_bytes_back() {
+    let pieces: [&[u8]; 12] = [
+        b"\"",
+        b"\\",
+        b"x",
+        b"5c",
+        b"\n",
+        b"\x1b[2J",
+        b"\xff",
+        b"\xc2",
+        b"\x9b",
+        b"\xe2\x80\xa8",
+        b"\"}\n{",
+        b"\x7f",
+    ];
+    let (log, mut rng) = (Log::new(Level::Writes), stdx::prng::Prng::new(1));
+    for _ in 0..5000 {
+        let key = Vec::from_iter((0..6).flat_map(|_| pieces[rng.below(12) as usize]).copied());
+        drop(log.begin("KV/Put", &put(&key)));
+        assert!(log.1.lock()[0].bytes().all(|byte| byte.is_ascii_graphic()), "{key:?}");
+        let line = log.take(&["ranges"]);
+        let mut parts = line[0][0][0]["key"].as_str().unwrap().split("\\x");
+        let mut found = parts.next().unwrap().as_bytes().to_vec();
+        for part in parts {
+            found.push(u8::from_str_radix(&part[..2], 16).unwrap());
+            found.extend(part.bytes().skip(2));
+        }
+        assert_eq!(found, key);
+    }
+}
+
+#[test]
+fn reads_need_the_second_level_unless_they_are_denied() {
+    for path in ["KV/Range", "KV/Txn", "Maintenance/Alarm", "Auth/UserList"] {
+        for (level, expected) in
+            [(Level::Writes, json!([["denied"]])), (Level::All, json!([["ok"], ["denied"]]))]
+        {
+            let log = Log::new(level);
+            log.begin(path, &()).succeeded();
+            log.begin(path, &()).failed(2, error::PERMISSION_DENIED.text.into());
+            assert_eq!(log.take(&["result"]), expected, "{path}");
+        }
+    }
+}
+
+#[test]
+fn a_paused_handler_does_not_hide_its_write() {
+    let log = Log::new(Level::Writes);
+    let mut paused = log.begin("KV/Put", &put(b"k"));
+    paused.proposes(RequestId(1));
+    log.apply(1, 5);
+    (0..1000).for_each(|_| log.0.tick());
+    drop(paused);
+    assert_eq!(log.take(&["method", "revision"]), json!([["Applied", 5], ["Put", 5]]));
+}
+
+#[test]
+fn padding_hides_no_write_of_a_transaction() {
+    let op = |key: &[u8]| RequestOp { request: Some(Request::RequestPut(put(key))) };
+    let success = [vec![op(&[b'k'; 1000]); 100], vec![op(b"victim")]].concat();
+    let log = Log::new(Level::Writes);
+    log.begin("KV/Txn", &TxnRequest { success, ..Default::default() }).proposes(RequestId(1));
+    assert_eq!(log.take(&["ranges"])[0][0][100]["key"], "victim");
+}

@@ -1,0 +1,99 @@
+//! The audit log of one process, compared with the replies of its member.
+
+use audit::{Auditor, Level, Method, Record};
+use parking_lot::Mutex;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use types::{MemberId, RequestId};
+
+/// What the lines have said.
+#[derive(Default)]
+struct Lines {
+    revisions: BTreeSet<i64>,
+    last_result: String,
+}
+
+pub struct AuditLog {
+    pub auditor: Arc<Auditor>,
+    lines: Arc<Mutex<Lines>>,
+    /// The highest revision in a reply since the member has booted.
+    replied: Cell<Option<i64>>,
+    /// Revisions, with the proposal that created each.
+    created: RefCell<Vec<(i64, RequestId)>>,
+    /// The proposals of writes whose line says that they had no effect.
+    void: RefCell<BTreeSet<RequestId>>,
+}
+
+fn field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
+    line.split_once(name)?.1.split([',', '"']).next()
+}
+
+impl Default for AuditLog {
+    fn default() -> Self {
+        let lines = Arc::new(Mutex::new(Lines::default()));
+        let written = lines.clone();
+        let sink = move |line: &str| {
+            let mut lines = written.lock();
+            lines.revisions.extend(field(line, "\"revision\":").and_then(|it| it.parse::<i64>().ok()));
+            field(line, "\"result\":\"").unwrap_or_default().clone_into(&mut lines.last_result);
+        };
+        let auditor = Arc::new(Auditor::new(Level::Writes, Box::new(sink)));
+        Self {
+            auditor,
+            lines,
+            replied: Cell::default(),
+            created: RefCell::default(),
+            void: RefCell::default(),
+        }
+    }
+}
+
+impl AuditLog {
+    pub fn begin(&self, path: &str, account: &admission::Account) -> Record {
+        Record::of_rpc(self.auditor.clone(), Method::of_rpc(path), account, None)
+    }
+
+    /// `result` is `None` if the client has given up.
+    pub fn end(&self, mut record: Record, result: Option<&service::Result<()>>, proposed: &[RequestId]) {
+        match result {
+            Some(Ok(())) => record.succeeded(),
+            Some(Err(error)) => record.failed(error.code as u8, error.message.clone()),
+            None => {}
+        }
+        drop(record);
+        if matches!(&*std::mem::take(&mut self.lines.lock().last_result), "failed" | "denied" | "cancelled") {
+            self.void.borrow_mut().extend(proposed);
+        }
+    }
+
+    /// Apply replies to every request, also of other members. The first reply with a revision is that of its creator.
+    pub fn see(&self, reply: &node::Reply) {
+        let Ok(apply::Answer { revision: revision @ 1.., .. }) = reply.result else { return };
+        if self.replied.get() == Some(revision - 1) {
+            self.created.borrow_mut().push((revision, reply.id));
+        }
+        self.replied.update(|highest| highest.max(Some(revision)));
+    }
+
+    /// A snapshot or a repair skips entries.
+    pub fn skips(&self) {
+        self.replied.take();
+    }
+
+    /// Returns the number of revisions that the log of `member` had to explain.
+    pub fn verify(&self, member: MemberId) -> Result<usize, String> {
+        self.auditor.flush();
+        let (lines, created) = (self.lines.lock(), self.created.borrow());
+        for (revision, id) in created.iter() {
+            let wrong = match (id.may_be_of(member), lines.revisions.contains(revision)) {
+                (true, false) => "lacks",
+                (false, true) => "wrongly claims",
+                _ if self.void.borrow().contains(id) => "denies the effect of the write that made",
+                _ => continue,
+            };
+            return Err(format!("the audit log of {member} {wrong} revision {revision}"));
+        }
+        Ok(created.iter().filter(|(_, id)| id.may_be_of(member)).count())
+    }
+}
