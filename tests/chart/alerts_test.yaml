@@ -279,3 +279,20 @@ tests:
         expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         exp_samples:
           - {labels: '{alertname="EtcdStatefulSetIsUnreadable", instance="bad"}', value: 1}
+  - name: audit logs that lose lines or hang
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_audit_dropped_lines_total{job="etcd", instance="full"}', values: '0x25 3x5'}
+      - {series: 'oxetcd_audit_dropped_lines_total{job="etcd", instance="new"}', values: '_x25 3x5'}
+      - {series: 'oxetcd_audit_dropped_lines_total{job="etcd", instance="recovered"}', values: '0x5 3x25'}
+      - {series: 'oxetcd_audit_queued_lines{job="etcd", instance="hung"}', values: '2x30'}
+      - {series: 'oxetcd_audit_written_lines_total{job="etcd", instance="hung"}', values: '9x30'}
+      - {series: 'oxetcd_audit_queued_lines{job="etcd", instance="busy"}', values: '2x30'}
+      - {series: 'oxetcd_audit_written_lines_total{job="etcd", instance="busy"}', values: '9+9x30'}
+    promql_expr_test:
+      - eval_time: 30m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdAuditLogDropsLines", instance="full"}', value: 1}
+          - {labels: '{alertname="EtcdAuditLogDropsLines", instance="new"}', value: 1}
+          - {labels: '{alertname="EtcdAuditLogIsStalled", instance="hung"}', value: 1}

@@ -37,6 +37,14 @@ holdClusterVersion: ""
 # Further flags of etcd. They override the chart's.
 extraArgs: []
 
+audit:
+  # One JSON line per request; see docs/audit.md.
+  enabled: false
+  # "all" adds reads and watches.
+  level: writes
+  # stdout, for the cluster's log collector, or a file on a volume of extraVolumeMounts. A shared volume needs $(POD_NAME) in the path.
+  path: stdout
+
 auth:
   # A Secret with root's password. Setting it enables auth.
   existingSecret: ""

@@ -155,6 +155,22 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has been rejecting requests for 10 minutes'
           description: '`etcdctl top` shows the clients. See docs/overload.md.'
+      - alert: EtcdAuditLogDropsLines
+        # The second part is for lines that were dropped before the first scrape.
+        expr: >-
+          increase(oxetcd_audit_dropped_lines_total{job=~".*etcd.*"}[15m]) > 0
+          or (oxetcd_audit_dropped_lines_total{job=~".*etcd.*"} > 0 unless oxetcd_audit_dropped_lines_total{job=~".*etcd.*"} offset 15m)
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has served requests that its audit log lacks'
+          description: 'Check the space and speed of its output. See docs/audit.md.'
+      - alert: EtcdAuditLogIsStalled
+        expr: oxetcd_audit_queued_lines{job=~".*etcd.*"} > 0 and increase(oxetcd_audit_written_lines_total{job=~".*etcd.*"}[5m]) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has been unable to write its audit log for several minutes'
+          description: 'Its disk hangs, or its pipe is not read. See docs/audit.md.'
       - alert: EtcdQuotaIsNearlyFull
         expr: oxetcd_maintenance_quota_warning{job=~".*etcd.*"} == 1
         for: 10m

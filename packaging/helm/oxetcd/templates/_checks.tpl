@@ -25,6 +25,18 @@
     {{- fail (printf "%s is not on a volume; set backup.existingClaim, and use a URL below file:///backup" $url) -}}
   {{- end -}}
 {{- end -}}
+{{- with .Values.audit -}}
+  {{- if and .enabled (hasPrefix "/" (.path | default "")) -}}
+    {{- $path := .path -}}
+    {{- $isOnVolume := or (hasPrefix "/var/lib/etcd/" $path) (hasPrefix "/dev/std" $path) -}}
+    {{- range $.Values.extraVolumeMounts -}}
+      {{- $isOnVolume = or $isOnVolume (hasPrefix (print (trimSuffix "/" .mountPath) "/") $path) -}}
+    {{- end -}}
+    {{- if not $isOnVolume -}}
+      {{- fail (printf "audit.path %s is not on a volume; add one with extraVolumes and extraVolumeMounts, or use stdout" $path) -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
 {{- with .Values.restore -}}
   {{- if and (not .url) (or .toTime .toRevision .timeline) }}{{ fail "the settings in restore have no effect; set restore.url" }}{{ end -}}
   {{- if and .toTime .toRevision }}{{ fail "set restore.toTime or restore.toRevision, not both" }}{{ end -}}

@@ -19,6 +19,13 @@
 --hold-cluster-version={{ .Values.holdClusterVersion }}
 {{- end }}
 
+{{- with .Values.audit }}
+{{- if .enabled }}
+--audit-log={{ .path | default "stdout" }}
+--audit-level={{ .level | default "writes" }}
+{{- end }}
+{{- end }}
+
 {{- with .Values.auth }}
 {{- if .existingSecret }}
 {{- if not .turningOff }}

@@ -17,7 +17,7 @@ parent. It checks the other sections.
 
 {{- define "oxetcd.openSections" -}}
 "": [
-  affinity, antiAffinity, auth, autoCompaction, backup, clusterDomain, enabled, extraArgs, extraEnv, extraVolumeMounts,
+  affinity, antiAffinity, audit, auth, autoCompaction, backup, clusterDomain, enabled, extraArgs, extraEnv, extraVolumeMounts,
   extraVolumes, fullnameOverride, global, holdClusterVersion, image, legacySelector, metrics, nameOverride, networkPolicy,
   nodeSelector, persistence, podAnnotations, podDisruptionBudget, podLabels, podSecurityContext, priorityClassName,
   quotaBackendBytes, rbac, recovery, replicas, resources, restore, scaleDownHook, securityContext, service, serviceAccount,

@@ -5,6 +5,8 @@ pub const REJECTED: &[(&str, &str)] = &[
     ("replicas=0", "replicas"),
     ("auth.turningOff=true", "set auth.turningOff=false too"),
     ("auth.existingSecret=root,extraArgs={--root-password-file=}", "would override auth.existingSecret"),
+    ("audit.enabled=true,audit.level=reads", "level"),
+    ("audit.enabled=true,audit.path=/var/log/audit.log", "is not on a volume"),
     ("replicaCount=5", "replicaCount"),
     ("tls.client.enabled=true", "needs tls.client.existingSecret"),
     ("tls.peer.existingSecret=peer", "set tls.peer.enabled=true"),
@@ -56,6 +58,12 @@ pub struct Rendered {
 const STATEFUL_SET: &str = "{name: ETCD_STATEFUL_SET, value: \"etcd\"}";
 
 pub const RENDERED: &[Rendered] = &[
+    Rendered {
+        values: "audit.enabled=true,audit.level=all",
+        has: &["--audit-log=stdout", "--audit-level=all"],
+        lacks: &[],
+    },
+    Rendered { values: "audit=null", has: &[], lacks: &["--audit"] },
     // What `--reuse-values` makes of a release of chart 0.3.0.
     Rendered {
         values: "rbac=null,terminationGracePeriodSeconds=null,legacySelector=null,service.extraSpec=null,scaleDownHook.enabled=true",
