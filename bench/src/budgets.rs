@@ -18,6 +18,8 @@ const BUDGETS: &[(&str, &str, f64)] = &[
     ("spread-get", CLUSTER_CPU, 0.30),
     ("put", CPU, 0.7),
     ("get", CPU, 0.7),
+    // Of the same server without the audit log.
+    ("audit", "saturated: server CPU, us per operation", 1.1),
     ("watch", CPU, 0.5),
     ("keep-alive", CPU, 0.5),
     ("put-three", CPU, 0.5),
@@ -61,7 +63,12 @@ pub(crate) fn misses(rows: &[Row], is_smoke_test: bool) -> Vec<String> {
         // There is no ratio if Go's figure is 0.
         let ratio = row.ratio.unwrap_or(if row.oxetcd > 0.0 { f64::INFINITY } else { 0.0 });
         if ratio > budget && !is_smoke_test {
-            misses.push(format!("{scenario}, {}: {} of Go's, above {budget}", row.figure, shown(ratio)));
+            let baseline = if scenario == "audit" { "the baseline" } else { "Go's" };
+            misses.push(format!(
+                "{scenario}, {}: {} of {baseline}, above {budget}",
+                row.figure,
+                shown(ratio)
+            ));
         }
     }
     misses

@@ -5,6 +5,7 @@
 //! per operation: the load generator shares the CPUs, so throughput depends on it too.
 
 mod agree;
+mod audit;
 mod backup;
 mod budgets;
 mod cgroup;

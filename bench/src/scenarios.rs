@@ -12,8 +12,8 @@ use crate::run::Run;
 use crate::target::runtime;
 use crate::tools::{BENCHMARK, ETCDCTL, KUBERNETES, SLOW_FSYNC};
 use crate::{
-    backup, cluster, distance, fan_out, keys, kubernetes, large, leases, overload, ranges, restart, scale,
-    slow_disk, spread, sustained, upkeep, users, watch,
+    audit, backup, cluster, distance, fan_out, keys, kubernetes, large, leases, overload, ranges, restart,
+    scale, slow_disk, spread, sustained, upkeep, users, watch,
 };
 
 /// One way to measure a server.
@@ -219,6 +219,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         is_against_itself: true,
         is_tunable: false,
         ..scenario("backup", "Puts to three members, with and without `--backup-url`.", backup::run)
+    },
+    Scenario {
+        is_against_itself: true,
+        is_tunable: false,
+        ..scenario("audit", "As `put`, with and without `--audit-log`.", audit::run)
     },
     long(scenario("expiry", "100,000 leases expire within a second.", leases::expire)),
     reading(long(scenario(
