@@ -6,6 +6,7 @@
 
 mod analyze;
 mod backup;
+mod cert;
 mod check;
 mod database;
 mod defrag;

@@ -2,7 +2,7 @@
 
 use crate::cli::{COMPLETION, Command, Flag, Program};
 use crate::{
-    analyze, backup, check, defrag, get, hashkv, migrate, preflight, restore, salvage, status, verify,
+    analyze, backup, cert, check, defrag, get, hashkv, migrate, preflight, restore, salvage, status, verify,
     version,
 };
 
@@ -23,11 +23,13 @@ static ROOT: Command = Command {
     commands: &[
         analyze::COMMAND,
         backup::COMMAND,
+        cert::COMMAND,
         check::COMMAND,
         COMPLETION,
         defrag::COMMAND,
         hashkv::COMMAND,
         Command::help(""),
+        cert::INIT,
         migrate::COMMAND,
         preflight::COMMAND,
         salvage::COMMAND,

@@ -93,7 +93,9 @@ fn without_descriptions(text: &str) -> String {
         ![
             "analyze ",
             "backup ",
+            "cert ",
             "doctor ",
+            "init ",
             "preflight ",
             "salvage ",
             "standby ",

@@ -1,0 +1,97 @@
+//! `cert issue`: the files of a user or of a new member.
+
+use super::ca::Ca;
+use super::cluster::Cluster;
+use super::inventory::Inventory;
+use super::layout::{self, CONFIG, Issuer, USERS_DIRECTORY, VARIABLES};
+use super::member;
+use super::pem::PemFile;
+use super::text::{is_printable, path_word, word};
+use super::transaction::{self, PUBLIC, Transaction};
+use super::{CA, DAYS, DAYS_DEFAULT, DIR, PEER_CA, SAN, days};
+use crate::cli::{Arguments, Command, Failure, Flag, Flags, Invocation, Kind};
+
+pub(super) const COMMAND: Command = Command {
+    name: "issue",
+    usage: "--dir DIR (--user NAME | --member NAME=HOST)",
+    about: "Issues the certificates of a user or a new member",
+    flags: &[
+        CA,
+        DAYS,
+        DIR,
+        Flag { kind: Kind::List, ..Flag::text("member", "NAME=HOST[:PORT] of the new member") },
+        PEER_CA,
+        SAN,
+        Flag::text("user", "name of the RBAC user"),
+    ],
+    required: &["dir"],
+    arguments: Arguments::Exactly(0),
+    run: Some(run),
+    ..Command::EMPTY
+};
+
+fn run(invocation: &Invocation) -> Result<(), Failure> {
+    let flags = &invocation.flags;
+    let plan = match (flags.is_given("user"), flags.list("member").len()) {
+        (true, 0) if !flags.is_given("san") => plan_user,
+        (false, 1) => plan_member,
+        _ => return Err(Failure::arguments("pass either --user, or one --member with any --san")),
+    };
+    transaction::run(invocation, &flags.path("dir"), |transaction| plan(transaction, flags))
+}
+
+fn plan_user(transaction: &mut Transaction, flags: &Flags) -> Result<String, Failure> {
+    let name = String::from_utf8(flags.bytes("user")).unwrap_or_default();
+    let is_file_name = !name.contains('/') && !name.starts_with(['.', '-']);
+    if !(1..=COMMON_NAME_MAX).contains(&name.chars().count()) || !is_printable(&name) || !is_file_name {
+        return Err(Failure::arguments(
+            "--user takes 1 to 64 printable characters, with no '/' and no leading '.' or '-'",
+        ));
+    }
+    let Inventory { files, cas } = Inventory::read(&transaction.root, flags)?;
+    let endpoints = Cluster::read(&transaction.root)?.endpoints();
+    let home = transaction.root.join(USERS_DIRECTORY).join(&name);
+    layout::check_unused(&home)?;
+    layout::add_user(transaction, &name, &home, &issuer(&cas[0], &files, flags)?, &endpoints)?;
+    let (home, name) = (path_word(&home)?, word(&name));
+    Ok(format!(
+        "Wrote {home}. With auth, create the user:\n  etcdctl user add {name} --no-password\n  \
+         etcdctl user grant-role {name} ROLE\n"
+    ))
+}
+
+fn plan_member(transaction: &mut Transaction, flags: &Flags) -> Result<String, Failure> {
+    let members = member::from_flags(flags)?;
+    let member = &members[0];
+    let Inventory { files, cas } = Inventory::read(&transaction.root, flags)?;
+    let home = transaction.root.join(&member.name);
+    layout::check_unused(&home)?;
+    let (client, peer) = (issuer(&cas[0], &files, flags)?, issuer(&cas[cas.len() - 1], &files, flags)?);
+    layout::add_member(transaction, member, [&client, &peer])?;
+
+    let [client_url, peer_url] = member.urls();
+    let mut report = format!("Wrote {}. Add the member:\n", path_word(&home)?);
+    report += &format!("  etcdctl member add {} --learner --peer-urls {}\n", member.name, word(&peer_url));
+    let mut cluster = Cluster::read(&transaction.root)?;
+    if cluster.members.is_empty() {
+        report += "Start it with these certificates and the settings that `member add` prints.\n";
+    } else {
+        cluster.members.push(member.advertised());
+        member::check_distinct(&cluster.members)?;
+        transaction.write(home.join(CONFIG), cluster.config(member, "existing")?, PUBLIC);
+        report +=
+            &format!("If it prints other members than initial-cluster in {CONFIG} has, correct the file.\n");
+        report += &cluster.start_steps(&transaction.root, &members)?;
+    }
+    report +=
+        &format!("Then promote it, and add {client_url} to the clients' endpoints, as in {VARIABLES}:\n");
+    Ok(report + "  etcdctl member promote ID\n")
+}
+
+fn issuer<'a>(ca: &'a Ca, files: &[PemFile], flags: &Flags) -> Result<Issuer<'a>, Failure> {
+    let days = days(flags)?.unwrap_or(DAYS_DEFAULT);
+    Ok(Issuer { signer: ca.signer(files), bundle: ca.file.certificates().collect(), days })
+}
+
+/// From RFC 5280.
+const COMMON_NAME_MAX: usize = 64;

@@ -1,0 +1,155 @@
+//! PEM files whose certificates and key can be replaced without touching the rest.
+
+use super::certificate::Certificate;
+use super::text::{bad_file, cannot};
+use crate::cli::Failure;
+use rcgen::{KeyPair, PublicKeyData as _};
+use std::path::{Path, PathBuf};
+
+#[derive(Clone)]
+pub(super) struct PemFile {
+    pub path: PathBuf,
+    parts: Vec<Part>,
+}
+
+#[derive(Clone)]
+enum Part {
+    Certificate(Certificate),
+    Key(String),
+    Other(String),
+}
+
+impl PemFile {
+    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
+        let text = read_text(path)?;
+        let parts = split(&text).ok_or_else(|| {
+            bad_file(path, "a PEM block is truncated or corrupt; restore the file, or move it away")
+        })?;
+        Ok(Self { path: path.to_owned(), parts })
+    }
+
+    pub(super) fn certificates(&self) -> impl Iterator<Item = &Certificate> {
+        self.parts.iter().filter_map(|part| match part {
+            Part::Certificate(certificate) => Some(certificate),
+            _ => None,
+        })
+    }
+
+    /// The first certificate, unless the file is a CA bundle.
+    pub(super) fn leaf(&self) -> Option<&Certificate> {
+        self.certificates().next().filter(|first| !first.is_ca())
+    }
+
+    /// Whether this is a CA bundle that includes `ca`.
+    pub(super) fn trusts(&self, ca: &Certificate) -> bool {
+        self.leaf().is_none() && self.certificates().any(|trusted| trusted.has_key_of(ca))
+    }
+
+    pub(super) fn has_key(&self) -> bool {
+        self.key_block().is_some()
+    }
+
+    fn key_block(&self) -> Option<&str> {
+        self.parts.iter().find_map(|part| match part {
+            Part::Key(block) => Some(block.as_str()),
+            _ => None,
+        })
+    }
+
+    pub(super) fn key(&self) -> Result<KeyPair, Failure> {
+        let block =
+            self.key_block().ok_or_else(|| bad_file(&self.path, "it has no PEM private key; restore it"))?;
+        let key = tls::first_pem_block(block.as_bytes()).and_then(|der| KeyPair::try_from(der).ok());
+        let problem = if block.contains("ENCRYPTED") {
+            "the key is encrypted; remove the passphrase with `openssl pkey`"
+        } else {
+            "the key is corrupt or unsupported; use RSA of 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519"
+        };
+        key.ok_or_else(|| bad_file(&self.path, problem))
+    }
+
+    /// Of several certificates for `key`, the one that expires last.
+    pub(super) fn certificate_of(&self, key: &KeyPair) -> Option<&Certificate> {
+        let matching = self
+            .certificates()
+            .filter(|it| *it.x509().public_key().subject_public_key.data == *key.der_bytes());
+        matching.max_by_key(|certificate| certificate.not_after())
+    }
+
+    pub(super) fn push(&mut self, certificate: &Certificate) {
+        self.parts.push(Part::Certificate(certificate.clone()));
+    }
+
+    /// Removes every certificate with the key of `old`.
+    pub(super) fn remove(&mut self, old: &Certificate) {
+        self.parts.retain(|part| !matches!(part, Part::Certificate(found) if found.has_key_of(old)));
+    }
+
+    pub(super) fn replace(&mut self, old: &Certificate, new: &Certificate) {
+        for part in &mut self.parts {
+            if matches!(part, Part::Certificate(found) if found.has_key_of(old)) {
+                *part = Part::Certificate(new.clone());
+            }
+        }
+    }
+
+    pub(super) fn replace_key(&mut self, key: &KeyPair) {
+        if let Some(part) = self.parts.iter_mut().find(|part| matches!(part, Part::Key(_))) {
+            *part = Part::Key(key.serialize_pem());
+        }
+    }
+
+    pub(super) fn text(&self) -> String {
+        let text_of = |part: &Part| match part {
+            Part::Certificate(certificate) => certificate.pem(),
+            Part::Key(text) | Part::Other(text) => text.clone(),
+        };
+        self.parts.iter().map(text_of).collect()
+    }
+}
+
+/// The key file of a certificate, as OpenSSL users, kubeadm and cfssl name it.
+pub(super) fn key_next_to(certificate: &Path) -> Result<PathBuf, Failure> {
+    let mut cfssl = certificate.with_extension("").into_os_string();
+    cfssl.push("-key.pem");
+    let found = [certificate.with_extension("key"), cfssl.into()].into_iter().find(|path| path.exists());
+    found.ok_or_else(|| {
+        bad_file(certificate, "its key is missing; put it next to it, as NAME.key or NAME-key.pem")
+    })
+}
+
+pub(super) fn read_text(path: &Path) -> Result<String, Failure> {
+    let metadata = path.metadata().map_err(cannot("read", path))?;
+    if !metadata.is_file() || metadata.len() > SIZE_BYTES_MAX {
+        return Err(bad_file(path, "expected a regular file of at most 4 MiB"));
+    }
+    let bytes = std::fs::read(path).map_err(cannot("read", path))?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+fn split(text: &str) -> Option<Vec<Part>> {
+    let mut parts = Vec::new();
+    let mut lines = text.lines().map(|line| line.trim_start_matches('\u{feff}'));
+    while let Some(first) = lines.next() {
+        let mut block = format!("{first}\n");
+        let Some(label) = first.trim_end().strip_prefix("-----BEGIN ") else {
+            parts.push(Part::Other(block));
+            continue;
+        };
+        let mut line = first;
+        while !line.starts_with("-----END ") {
+            line = lines.next().filter(|line| !line.starts_with("-----BEGIN "))?;
+            block.extend([line, "\n"]);
+        }
+        parts.push(match label.strip_suffix("-----")? {
+            "CERTIFICATE" => {
+                Part::Certificate(Certificate::from_der(tls::first_pem_block(block.as_bytes())?)?)
+            }
+            label if label.ends_with("PRIVATE KEY") => Part::Key(block),
+            _ => Part::Other(block),
+        });
+    }
+    Some(parts)
+}
+
+const SIZE_BYTES_MAX: u64 = 4 << 20;

@@ -1,0 +1,114 @@
+//! Checks that the running members have loaded a stage of a rotation, by connecting as the next stage would.
+
+use super::ca::Ca;
+use super::cluster::Cluster;
+use super::member::Advertised;
+use super::sign::{Identity, Subject};
+use super::transaction::Transaction;
+use crate::cli::{Failure, Flags};
+use dial::Address;
+use std::io;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use usage::text::escape;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Expectation {
+    TrustsNewCa,
+    /// And trusts the new CA.
+    ServesNewCertificate,
+}
+
+pub(super) fn check_members(
+    transaction: &Transaction,
+    flags: &Flags,
+    rotations: &[(&Ca, &Identity)],
+    expectation: Expectation,
+) -> Result<(), Failure> {
+    if flags.bool("offline") {
+        return Ok(());
+    }
+    let mut urls = flags.list("endpoints");
+    if urls.is_empty() {
+        urls.extend(Cluster::read(&transaction.root)?.members.iter().flat_map(Advertised::urls).cloned());
+    }
+    if urls.is_empty() {
+        return Err(Failure::arguments(
+            "pass the client and peer URLs of all members as --endpoints, or --offline if they have loaded the previous stage",
+        ));
+    }
+    let mut clients = Vec::new();
+    for (ca, next) in rotations {
+        clients.push(client(transaction, ca, next, expectation)?);
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::error(format!("cannot start: {error}")))?;
+    let mut problems = String::new();
+    for url in urls {
+        let address = url.strip_prefix("https://").unwrap_or(&url).trim_end_matches('/');
+        let Some(address) = Address::parse(address, None) else {
+            return Err(Failure::arguments(format!(
+                "cannot check {url:?}; pass --endpoints as https://HOST:PORT"
+            )));
+        };
+        if let Err(error) = runtime.block_on(check(&address, &clients, flags.duration("command-timeout"))) {
+            problems += &format!("  {}\n", escape(format!("{url}: {}", tls::describe(&error)).as_bytes()));
+        }
+    }
+    if problems.is_empty() {
+        return Ok(());
+    }
+    let (claim, remedy) = match expectation {
+        Expectation::TrustsNewCa => ("trusts the new CA", "Copy the CA bundles there, and restart Go etcd."),
+        Expectation::ServesNewCertificate => ("serves its new certificates", "Copy the certificates there."),
+    };
+    Err(Failure::error(format!(
+        "cannot confirm that every member {claim}, so no file was changed:\n{problems}{remedy} \
+         Move a removed member's directory out of --dir. --offline skips this check."
+    )))
+}
+
+fn client(
+    transaction: &Transaction,
+    ca: &Ca,
+    next: &Identity,
+    expectation: Expectation,
+) -> Result<tls::Client, Failure> {
+    let mut trusted = next.certificate.pem();
+    if expectation == Expectation::TrustsNewCa {
+        trusted += &ca.current.certificate.pem();
+    }
+    let identity =
+        transaction.temporary(&format!(".{}-probe", ca.role), &next.issue(Subject::Probe, 1)?.pem())?;
+    let options = tls::ClientOptions {
+        identity: Some(tls::Identity { certificate: identity.clone(), key: identity }),
+        trust: tls::Trust::File(transaction.temporary(&format!(".{}-trust", ca.role), &trusted)?),
+        protocol: Some(tls::Protocol::Http1),
+        ..tls::ClientOptions::default()
+    };
+    tls::Client::new(options).map_err(Failure::error)
+}
+
+/// A URL does not tell which CA its port uses, so the first client that trusts the server decides.
+async fn check(address: &Address, clients: &[tls::Client], timeout: Duration) -> io::Result<()> {
+    let mut reasons = Vec::new();
+    for client in clients {
+        match tokio::time::timeout(timeout, request(address, client)).await {
+            Ok(Err(error)) if tls::is_untrusted_server(&error) => reasons.push(error.to_string()),
+            Ok(outcome) => return outcome,
+            Err(_) => return Err(io::ErrorKind::TimedOut.into()),
+        }
+    }
+    reasons.dedup();
+    Err(io::Error::other(reasons.join("; ")))
+}
+
+/// In TLS 1.3, only a response shows that the server has accepted the client certificate.
+async fn request(address: &Address, client: &tls::Client) -> io::Result<()> {
+    let mut stream = client.connect(dial::tcp(&address.to_string()).await?, address.host()).await?;
+    let request =
+        format!("GET /version HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n", address.authority());
+    stream.write_all(request.as_bytes()).await?;
+    stream.flush().await?;
+    stream.read_u8().await.map(drop)
+}

@@ -1,0 +1,208 @@
+//! Makes keys and signs certificates.
+
+use super::certificate::Certificate;
+use super::text::date;
+use crate::cli::{Failure, warning};
+use aws_lc_rs::digest::{SHA256, digest};
+use rcgen::{
+    BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
+    IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, PublicKeyData as _, SigningKey as _,
+};
+use time::{Duration, OffsetDateTime};
+use x509_parser::asn1_rs::{Any, FromDer as _};
+use x509_parser::extensions::ParsedExtension;
+
+/// A certificate with its private key.
+pub(super) struct Identity {
+    pub certificate: Certificate,
+    pub key: KeyPair,
+}
+
+/// Whom a new certificate is for. Only a user gets a CN, because etcd takes any CN for an RBAC user.
+#[derive(Clone, Copy)]
+pub(super) enum Subject<'a> {
+    User(&'a str),
+    Member {
+        name: &'a str,
+        hosts: &'a [String],
+    },
+    /// It has no SAN, so that a peer port accepts it from any address.
+    Probe,
+}
+
+impl Identity {
+    /// A self-signed CA that outlives certificates of `days`. Its name is unique, because TLS clients choose their
+    /// certificate by the name of its CA.
+    pub(super) fn new_ca(role: &str, days: i64) -> Result<Self, Failure> {
+        let mut params = valid_for(CA_DAYS_MIN.max(2 * days))?;
+        params.distinguished_name.push(DnType::CommonName, format!("etcd {role} CA {}", random_id()?));
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        Self::self_signed(&params)
+    }
+
+    fn self_signed(params: &CertificateParams) -> Result<Self, Failure> {
+        let key = new_key()?;
+        let der = params.self_signed(&key).map_err(failed)?.der().to_vec();
+        Ok(Self { certificate: Certificate::from_der(der).ok_or_else(malformed)?, key })
+    }
+
+    /// The key and the certificate, for one file.
+    pub(super) fn pem(&self) -> String {
+        self.key.serialize_pem() + &self.certificate.pem()
+    }
+
+    pub(super) fn issue(&self, subject: Subject<'_>, days: i64) -> Result<Self, Failure> {
+        let mut params = valid_for(days)?;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        // Members dial each other, and Go's JSON gateway dials its own member with the server certificate.
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        match subject {
+            Subject::User(name) => params.distinguished_name.push(DnType::CommonName, name),
+            Subject::Probe => params.distinguished_name.push(DnType::OrganizationalUnitName, "etcdutl"),
+            Subject::Member { name, hosts } => {
+                params.distinguished_name.push(DnType::OrganizationalUnitName, name);
+                params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+                params.subject_alt_names = CertificateParams::new(hosts).map_err(failed)?.subject_alt_names;
+            }
+        }
+        let Self { certificate: model, key } = Self::self_signed(&params)?;
+        Ok(Self { certificate: self.sign_like(&model, None, days)?, key })
+    }
+
+    /// Signs a certificate with the subject and extensions of `model`, for its key or for `new_key`.
+    pub(super) fn sign_like(
+        &self,
+        model: &Certificate,
+        new_key: Option<&KeyPair>,
+        days: i64,
+    ) -> Result<Certificate, Failure> {
+        let (old, ca) = (model.x509(), self.certificate.x509());
+        let public_key =
+            new_key.map_or_else(|| old.public_key().raw.to_vec(), KeyPair::subject_public_key_info);
+        let mut params = valid_for(days)?;
+        params.not_after = self.limit_expiry(params.not_after)?;
+        params.custom_extensions = self.kept_extensions(model)?;
+        let key_id = element(OCTET_STRING, &digest(&SHA256, &public_key).as_ref()[..20]);
+        params.custom_extensions.push(CustomExtension::from_oid_content(SUBJECT_KEY_ID, key_id));
+        if let Some(id) = self.certificate.key_id() {
+            params.use_authority_key_identifier_extension = true;
+            params.key_identifier_method = KeyIdMethod::PreSpecified(id);
+        }
+
+        // Names must match byte for byte, but rcgen cannot express repeated or multi-valued attributes. So it encodes a
+        // draft, which gets the names and the public key and is signed again.
+        let draft = params.self_signed(&self.key).map_err(failed)?;
+        let [body, algorithm, _] = fields(draft.der())?;
+        let [version, serial, _, _, validity, _, _, extensions] = fields(body)?;
+        let (issuer, subject) = (ca.subject().as_raw(), old.subject().as_raw());
+        let body = [version, serial, algorithm, issuer, validity, subject, &public_key, extensions];
+        let body = element(SEQUENCE, &body.concat());
+        let signature = element(BIT_STRING, &[vec![0], self.key.sign(&body).map_err(failed)?].concat());
+        Certificate::from_der(element(SEQUENCE, &[&body, algorithm, &signature].concat()))
+            .ok_or_else(malformed)
+    }
+
+    fn kept_extensions(&self, model: &Certificate) -> Result<Vec<CustomExtension>, Failure> {
+        let is_new_ca = !model.is_issued_by(&self.certificate);
+        let mut kept = Vec::new();
+        for extension in model.x509().extensions() {
+            match extension.parsed_extension() {
+                ParsedExtension::AuthorityKeyIdentifier(_) | ParsedExtension::SubjectKeyIdentifier(_) => {
+                    continue;
+                }
+                ParsedExtension::AuthorityInfoAccess(_) | ParsedExtension::CRLDistributionPoints(_)
+                    if is_new_ca =>
+                {
+                    continue;
+                }
+                _ => {}
+            }
+            let oid: Vec<u64> = extension.oid.iter().ok_or_else(malformed)?.collect();
+            // rcgen panics on others.
+            if !matches!(oid[..], [0..=2, 0..40, ..]) {
+                return Err(malformed());
+            }
+            let mut copy = CustomExtension::from_oid_content(&oid, extension.value.to_vec());
+            copy.set_criticality(extension.critical);
+            kept.push(copy);
+        }
+        Ok(kept)
+    }
+
+    /// A certificate must not promise more than its CA.
+    fn limit_expiry(&self, wanted: OffsetDateTime) -> Result<OffsetDateTime, Failure> {
+        let (start, end) = (self.certificate.not_before(), self.certificate.not_after());
+        if !(start..end).contains(&OffsetDateTime::now_utc()) {
+            return Err(Failure::error(format!(
+                "the CA is valid only from {} to {}; check the clock, or replace the CA with `etcdutl cert rotate`",
+                date(start),
+                date(end)
+            )));
+        }
+        if wanted > end {
+            warning(format!(
+                "a certificate expires early, with its CA at {}; see `etcdutl cert rotate`",
+                date(end)
+            ));
+        }
+        Ok(wanted.min(end))
+    }
+}
+
+pub(super) fn new_key() -> Result<KeyPair, Failure> {
+    KeyPair::generate().map_err(failed)
+}
+
+pub(super) fn random_id() -> Result<String, Failure> {
+    Ok(format!("{:016x}", os::entropy::next_u64().map_err(failed)?))
+}
+
+fn valid_for(days: i64) -> Result<CertificateParams, Failure> {
+    // rcgen would derive it from the key, which a renewal keeps.
+    let mut serial = vec![0; 16];
+    os::entropy::fill(&mut serial).map_err(failed)?;
+    let now = OffsetDateTime::now_utc();
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    params.serial_number = Some(serial.into());
+    params.not_before = now - CLOCK_SKEW_MAX;
+    params.not_after = now.saturating_add(Duration::days(days));
+    Ok(params)
+}
+
+/// The encoded elements of a DER sequence.
+fn fields<const N: usize>(sequence: &[u8]) -> Result<[&[u8]; N], Failure> {
+    let mut rest = Any::from_der(sequence).map_err(failed)?.1.data;
+    let mut fields = Vec::new();
+    while !rest.is_empty() {
+        let (after, _) = Any::from_der(rest).map_err(failed)?;
+        fields.push(&rest[..rest.len() - after.len()]);
+        rest = after;
+    }
+    fields.try_into().map_err(|_| malformed())
+}
+
+fn element(tag: u8, contents: &[u8]) -> Vec<u8> {
+    if let Ok(short @ ..0x80) = u8::try_from(contents.len()) {
+        return [&[tag, short], contents].concat();
+    }
+    let digits = &contents.len().to_be_bytes()[contents.len().leading_zeros() as usize / 8..];
+    [&[tag, 0x80 | digits.len() as u8], digits, contents].concat()
+}
+
+fn failed(cause: impl std::fmt::Display) -> Failure {
+    Failure::error(format!("cannot make a certificate: {cause}"))
+}
+
+fn malformed() -> Failure {
+    failed("a field cannot be encoded; issue a new certificate instead")
+}
+
+const CA_DAYS_MIN: i64 = 3650;
+const CLOCK_SKEW_MAX: Duration = Duration::hours(1);
+const SUBJECT_KEY_ID: &[u64] = &[2, 5, 29, 14];
+const BIT_STRING: u8 = 0x03;
+const OCTET_STRING: u8 = 0x04;
+const SEQUENCE: u8 = 0x30;
