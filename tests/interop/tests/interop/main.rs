@@ -34,6 +34,7 @@ mod hanging_disk;
 mod history;
 mod hops;
 mod http_targets;
+mod init;
 mod json_gateway;
 mod kill;
 mod large_answers;
