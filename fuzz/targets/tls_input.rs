@@ -1,12 +1,20 @@
 //! Bytes as a private key or a CRL, in PEM or DER, and as a ClientHello whose server name is masked.
 #![no_main]
 
+#[path = "../../shell/utl/src/cert/pem_blocks.rs"]
+mod pem_blocks;
+
 use fuzz::Outcome;
 use rcgen::KeyPair;
 
 fuzz::target!(run, seeds);
 
 fn run(bytes: &[u8]) -> Outcome {
+    let text = String::from_utf8_lossy(bytes);
+    if let Some(pieces) = pem_blocks::blocks(&text) {
+        let kept: usize = pieces.iter().map(|(_, piece)| piece.lines().count()).sum();
+        assert_eq!(kept, text.lines().count(), "`etcdutl cert` keeps every line of a file that it rewrites");
+    }
     Outcome::of(tls::fuzz_input(bytes))
 }
 

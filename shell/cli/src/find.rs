@@ -68,7 +68,8 @@ fn first_word(args: &[Vec<u8>], flags: &Flags) -> Option<usize> {
 /// Commands that Go lacks, and that would make its prefixes ambiguous: `member re` is `member remove`.
 const NEVER_ABBREVIATED: [&str; 3] = ["replace", "top", "verify"];
 /// Commands that take only the prefixes that no command of Go or of an earlier release has: `member pr` is `member promote`.
-const ABBREVIATED_LAST: [&str; 7] = ["doctor", "log", "prune", "recover", "salvage", "standby", "switchover"];
+const ABBREVIATED_LAST: [&str; 9] =
+    ["cert", "doctor", "init", "log", "prune", "recover", "salvage", "standby", "switchover"];
 
 /// The command of that name, or the only one of which the word is a prefix; listed commands come first.
 fn select(parent: &'static Command, word: &str) -> Option<&'static Command> {

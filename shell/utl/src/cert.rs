@@ -12,6 +12,7 @@ mod layout;
 mod list;
 mod member;
 mod pem;
+mod pem_blocks;
 mod probe;
 mod renew;
 mod rotate;

@@ -129,19 +129,8 @@ pub(super) fn read_text(path: &Path) -> Result<String, Failure> {
 
 fn split(text: &str) -> Option<Vec<Part>> {
     let mut parts = Vec::new();
-    let mut lines = text.lines().map(|line| line.trim_start_matches('\u{feff}'));
-    while let Some(first) = lines.next() {
-        let mut block = format!("{first}\n");
-        let Some(label) = first.trim_end().strip_prefix("-----BEGIN ") else {
-            parts.push(Part::Other(block));
-            continue;
-        };
-        let mut line = first;
-        while !line.starts_with("-----END ") {
-            line = lines.next().filter(|line| !line.starts_with("-----BEGIN "))?;
-            block.extend([line, "\n"]);
-        }
-        parts.push(match label.strip_suffix("-----")? {
+    for (label, block) in super::pem_blocks::blocks(text)? {
+        parts.push(match label {
             "CERTIFICATE" => {
                 Part::Certificate(Certificate::from_der(tls::first_pem_block(block.as_bytes())?)?)
             }

@@ -94,8 +94,22 @@ leaf() { cert $1 -CA $2.crt -CAkey $2.key -days 30 -addext basicConstraints=CA:F
 verify() { openssl verify -CAfile "$@"; }
 "#;
 
+/// The tests make and check certificates with it.
+fn lacks_openssl() -> bool {
+    let version = std::process::Command::new("openssl").arg("version").output();
+    let is_fit =
+        version.is_ok_and(|it| it.stdout.starts_with(b"OpenSSL ") && !it.stdout.starts_with(b"OpenSSL 1."));
+    if !is_fit {
+        interop::skip("OpenSSL 3 or later is needed");
+    }
+    !is_fit
+}
+
 #[test]
 fn init_writes_strictly_valid_certificates_and_private_keys() {
+    if lacks_openssl() {
+        return;
+    }
     let pki = Directory::new("init");
     pki.run("init --output @ --member root=A.test --member no=[fd00::1]:3379 --member 010=fd00::2 --san no=lb.test");
     pki.shell(
@@ -114,6 +128,9 @@ fn init_writes_strictly_valid_certificates_and_private_keys() {
 
 #[test]
 fn bad_input_changes_nothing() {
+    if lacks_openssl() {
+        return;
+    }
     let pki = Directory::initialized("input");
     for (members, reason) in [
         ("a", "NAME=HOST"),
@@ -151,6 +168,9 @@ fn bad_input_changes_nothing() {
 
 #[test]
 fn stages_come_in_order_and_each_works_with_the_one_before() {
+    if lacks_openssl() {
+        return;
+    }
     let pki = Directory::initialized("stages");
     let rotate = |stage: &str| format!("cert rotate {stage} --dir @ --offline");
     pki.rejects(&rotate("reissue"), "no rotation");
@@ -186,6 +206,9 @@ fn stages_come_in_order_and_each_works_with_the_one_before() {
 
 #[test]
 fn a_repeated_command_finishes_an_interrupted_one() {
+    if lacks_openssl() {
+        return;
+    }
     let retire = "cert rotate retire --dir @ --offline";
     for interruption in [
         "rm .etcdutl-commit; : >ca/peer-ca.key.etcdutl-2",
@@ -213,6 +236,9 @@ fn a_repeated_command_finishes_an_interrupted_one() {
 
 #[test]
 fn concurrent_commands_agree_on_one_new_ca() {
+    if lacks_openssl() {
+        return;
+    }
     let pki = Directory::initialized("concurrent");
     std::thread::scope(|scope| {
         for _ in 0..4 {
@@ -224,6 +250,9 @@ fn concurrent_commands_agree_on_one_new_ca() {
 
 #[test]
 fn renewal_by_any_kind_of_ca_keeps_names_usages_owner_and_mode() {
+    if lacks_openssl() {
+        return;
+    }
     for make_ca in [
         "openssl genrsa -traditional -out ca.key 2048; cert ca -subj /DC=a/DC=b/O=x+CN=ca",
         "openssl genpkey -algorithm ed25519 -out ca.key; cert ca",
@@ -256,6 +285,9 @@ fn renewal_by_any_kind_of_ca_keeps_names_usages_owner_and_mode() {
 
 #[test]
 fn an_intermediate_ca_issues_chains_and_is_not_rotated() {
+    if lacks_openssl() {
+        return;
+    }
     let pki = Directory::new("intermediate");
     pki.shell("cert root; cert ca -CA root.crt -CAkey root.key; cat root.crt >>ca.crt; mv ca.key ca-key.pem");
     pki.run("cert issue --dir @ --ca @/ca.crt --member m=h");
@@ -268,6 +300,9 @@ fn an_intermediate_ca_issues_chains_and_is_not_rotated() {
 
 #[test]
 fn kubeadm_nodes_rotate_only_the_etcd_ca() {
+    if lacks_openssl() {
+        return;
+    }
     let pki = Directory::new("kubeadm");
     pki.shell(
         "mkdir -p a/etcd; cd a; cert ca; leaf apiserver ca
@@ -292,6 +327,9 @@ fn kubeadm_nodes_rotate_only_the_etcd_ca() {
 
 #[test]
 fn an_expired_ca_is_listed_and_rotated_but_signs_nothing() {
+    if lacks_openssl() {
+        return;
+    }
     let pki = Directory::new("expired");
     let (key, mut params) = (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::default());
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
