@@ -6,7 +6,7 @@ use config::Config;
 use shared::{Member, SelfCheck, TlsFiles, TokenKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 use tls::{Loaded, Validity};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -55,8 +55,8 @@ pub fn files_read_at_start(config: &Config) -> Vec<(&'static str, String)> {
 }
 
 /// `None` for a missing file or a pipe.
-fn modified(path: &Path) -> Option<SystemTime> {
-    path.metadata().ok().filter(std::fs::Metadata::is_file)?.modified().ok()
+fn content_hash(path: &Path) -> Option<u64> {
+    Some(stdx::fnv::fnv1a_64(&path.is_file().then(|| std::fs::read(path))?.ok()?))
 }
 
 /// Whether `directory` still has a database or a WAL segment. The member would notice their loss only at its next write.
@@ -66,8 +66,8 @@ fn has_data(directory: &Path) -> bool {
 }
 
 pub(crate) struct Checker {
-    /// See [`files_read_at_start`], with their times of modification then.
-    read_at_start: Vec<(&'static str, PathBuf, Option<SystemTime>)>,
+    /// See [`files_read_at_start`], with the hashes of their contents then.
+    read_at_start: Vec<(&'static str, PathBuf, Option<u64>)>,
     member: Arc<Member>,
     settings: Vec<(&'static str, String)>,
     directories: [(&'static str, PathBuf); 2],
@@ -95,7 +95,7 @@ impl Checker {
             .iter()
             .map(|(flag, file)| (*flag, gostd::arg::to_path(file)));
         let checker = Self {
-            read_at_start: files.map(|(flag, path)| (flag, path.clone(), modified(&path))).collect(),
+            read_at_start: files.map(|(flag, path)| (flag, path.clone(), content_hash(&path))).collect(),
             member: member.clone(),
             settings,
             directories: [("database", data_dir.join("member/snap")), ("wal", wal_dir)],
@@ -124,7 +124,7 @@ impl Checker {
         self.review_reloads(&loaded);
         let mut found = SelfCheck::default();
         found.settings.clone_from(&self.settings);
-        let changed = self.read_at_start.iter().filter(|(_, path, then)| modified(path) != *then);
+        let changed = self.read_at_start.iter().filter(|(_, path, then)| content_hash(path) != *then);
         found.settings.extend(changed.map(|(flag, ..)| ("changed-file", (*flag).to_owned())));
         found.settings.dedup();
         for (name, directory) in self.directories.iter().filter(|(_, directory)| has_data(directory)) {
