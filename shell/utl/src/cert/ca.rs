@@ -15,6 +15,8 @@ pub(super) struct Ca {
     pub current: Identity,
     /// Present from the first stage of a rotation to the last.
     pub next: Option<Identity>,
+    /// The serial numbers in its CRLs in the directory.
+    pub revoked: Vec<Vec<u8>>,
 }
 
 impl Ca {
@@ -22,7 +24,14 @@ impl Ca {
         let file = PemFile::read(&path.canonicalize().map_err(cannot("read", path))?)?;
         let key_path = key_next_to(path)?;
         let key_file = PemFile::read(&key_path.canonicalize().map_err(cannot("read", &key_path))?)?;
-        let mut ca = Self { role, current: identity(&file, &key_file)?, file, key_file, next: None };
+        let mut ca = Self {
+            role,
+            current: identity(&file, &key_file)?,
+            file,
+            key_file,
+            next: None,
+            revoked: Vec::new(),
+        };
         if ca.next_path().exists() {
             let next = PemFile::read(&ca.next_path())?;
             let identity = identity(&next, &next)?;
@@ -37,6 +46,16 @@ impl Ca {
     /// The file with the key and certificate of the successor.
     pub(super) fn next_path(&self) -> PathBuf {
         self.key_file.path.with_added_extension("next")
+    }
+
+    /// Takes the serial numbers from a file in PEM or DER, if it is a CRL of this CA or its successor.
+    pub(super) fn add_crl(&mut self, file: &[u8]) {
+        let der = tls::first_pem_block(file).unwrap_or(file.to_vec());
+        let Ok((_, crl)) = x509_parser::parse_x509_crl(&der) else { return };
+        let is_issuer = |ca: &Identity| ca.certificate.x509().subject().as_raw() == crl.issuer().as_raw();
+        if self.next.iter().chain([&self.current]).any(is_issuer) {
+            self.revoked.extend(crl.iter_revoked_certificates().map(|it| it.raw_serial().to_vec()));
+        }
     }
 
     /// Whether this CA or its successor has signed `certificate`.

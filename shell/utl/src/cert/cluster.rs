@@ -30,6 +30,12 @@ impl Cluster {
                 continue;
             }
             let config = read_config(&path)?;
+            if cluster.members.iter().any(|member| member.name == config.name) {
+                return Err(bad_file(
+                    &path,
+                    "another directory has a member of this name; keep copies outside --dir",
+                ));
+            }
             cluster.config_dir = ancestor(config.settings.text("cert-file"), 2);
             cluster.data_dir = ancestor(&config.data_dir, 1);
             cluster.token = config.initial_cluster_token;
@@ -111,6 +117,9 @@ fn ancestor(path: impl AsRef<Path>, levels: usize) -> PathBuf {
 
 fn read_config(path: &Path) -> Result<Config, Failure> {
     let text = read_text(path)?;
+    if text.trim().is_empty() {
+        return Err(bad_file(path, "it is empty; restore it from the member"));
+    }
     match config::parse(&[format!("--config-file={CONFIG}")], &[], &|_| Ok(text.clone())) {
         Ok((Action::Run(config), _)) => Ok(*config),
         _ => {

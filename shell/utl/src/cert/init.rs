@@ -48,6 +48,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     if members.iter().any(Member::is_loopback) && !members.iter().all(Member::is_loopback) {
         warning("members on other hosts cannot reach a member at a loopback address");
     }
+    member::warn_of_mixed_families(&members);
     let days = days(flags)?.unwrap_or(DAYS_DEFAULT);
     let output = absolute(flags, "output")?;
     transaction::create_directory(&output).map_err(cannot("create", &output))?;

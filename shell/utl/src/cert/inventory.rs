@@ -2,12 +2,11 @@
 
 use super::ca::Ca;
 use super::layout::{CA_DIRECTORY, CLIENT_CA, PEER_CA};
-use super::pem::PemFile;
+use super::pem::{PemFile, read_bytes};
 use super::text::{bad_file, cannot, shown};
 use super::transaction::files_below;
 use crate::cli::{Failure, Flags, warning};
 use std::collections::BTreeSet;
-use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 pub(super) struct Inventory {
@@ -18,7 +17,13 @@ pub(super) struct Inventory {
 
 impl Inventory {
     pub(super) fn read(root: &Path, flags: &Flags) -> Result<Self, Failure> {
-        let cas = read_cas(root, flags)?;
+        let mut cas = read_cas(root, flags)?;
+        for path in
+            files_below(root)?.iter().filter(|path| matches!(&*extension(path), "crl" | "pem" | "der"))
+        {
+            let file = read_bytes(path)?;
+            cas.iter_mut().for_each(|ca| ca.add_crl(&file));
+        }
         let mut paths = certificate_paths(root)?;
         paths.extend(cas.iter().map(|ca| ca.file.path.clone()));
         let files = paths.iter().map(|path| read_certificates(path)).collect::<Result<_, _>>()?;
@@ -41,19 +46,26 @@ pub(super) fn certificate_paths(root: &Path) -> Result<BTreeSet<PathBuf>, Failur
     for path in files_below(root)? {
         if path.is_dir() {
             warning(format!("{}: a link to a directory is not followed", shown(&path)));
-        } else if matches!(path.extension().and_then(OsStr::to_str), Some("crt" | "pem" | "cert" | "cer")) {
+        } else if matches!(&*extension(&path), "crt" | "pem" | "cert" | "cer") {
             paths.insert(path.canonicalize().map_err(cannot("read", &path))?);
         }
     }
     Ok(paths)
 }
 
+fn extension(path: &Path) -> String {
+    path.extension().unwrap_or_default().to_string_lossy().to_lowercase()
+}
+
 /// Only a `.pem` file may hold something else, such as a key.
 pub(super) fn read_certificates(path: &Path) -> Result<PemFile, Failure> {
     let file = PemFile::read(path)?;
-    let may_lack_them = path.extension() == Some(OsStr::new("pem")) && !file.text().is_empty();
+    let may_lack_them = extension(path) == "pem" && !file.text().is_empty();
     if file.certificates().next().is_none() && !may_lack_them {
-        return Err(bad_file(path, "it has no PEM certificate; restore the file, or move it away"));
+        return Err(bad_file(
+            path,
+            "it has no PEM certificate; convert it from DER, restore it, or move it away",
+        ));
     }
     Ok(file)
 }

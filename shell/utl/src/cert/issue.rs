@@ -85,7 +85,7 @@ fn plan_member(transaction: &mut Transaction, flags: &Flags) -> Result<String, F
     }
     report +=
         &format!("Then promote it, and add {client_url} to the clients' endpoints, as in {VARIABLES}:\n");
-    Ok(report + "  etcdctl member promote ID\n")
+    Ok(report + "  etcdctl member promote ID   # if Go etcd leads, with only the leader as endpoint\n")
 }
 
 fn issuer<'a>(ca: &'a Ca, files: &[PemFile], flags: &Flags) -> Result<Issuer<'a>, Failure> {

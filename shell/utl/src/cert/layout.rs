@@ -66,8 +66,7 @@ pub(super) fn add_user(
 /// Rejects a directory that has files. An interrupted command may have left empty directories.
 pub(super) fn check_unused(directory: &Path) -> Result<(), Failure> {
     if directory.exists() && !files_below(directory)?.is_empty() {
-        let problem =
-            "it is not empty, and nothing is overwritten; choose another name, or use `etcdutl cert renew`";
+        let problem = "it is not empty, and nothing is overwritten; choose another name, use `etcdutl cert renew`, or move it away to start over";
         return Err(bad_file(directory, problem));
     }
     Ok(())

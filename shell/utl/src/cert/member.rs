@@ -1,7 +1,7 @@
 //! The members that `--member` and `--san` describe.
 
 use super::layout::{ADMIN_DIRECTORY, CA_DIRECTORY, USERS_DIRECTORY};
-use crate::cli::{Failure, Flags};
+use crate::cli::{Failure, Flags, warning};
 use std::net::IpAddr;
 
 pub(super) struct Member {
@@ -58,6 +58,22 @@ pub(super) fn check_distinct(members: &[Advertised]) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// A member dials an IPv6 address from an IPv6 address, and its peer rejects a source that is not in the certificate. So with IPv4.
+pub(super) fn warn_of_mixed_families(members: &[Member]) {
+    let is_ipv6 = |host: &String| host.parse::<IpAddr>().ok().map(|ip| ip.is_ipv6());
+    for member in members {
+        let lacks = |family: &bool| member.hosts.iter().all(|host| is_ipv6(host) == Some(!family));
+        let mut dialled =
+            members.iter().filter(|peer| !peer.is_loopback()).filter_map(|peer| is_ipv6(&peer.hosts[0]));
+        if let Some(needs_ipv6) = dialled.find(lacks) {
+            let (name, family) = (&member.name, if needs_ipv6 { "IPv6" } else { "IPv4" });
+            warning(format!(
+                "the {family} members will reject {name}; start over with --san {name}=ADDRESS, for its own {family} address"
+            ));
+        }
+    }
 }
 
 impl Member {

@@ -49,7 +49,7 @@ impl PemFile {
         self.key_block().is_some()
     }
 
-    fn key_block(&self) -> Option<&str> {
+    pub(super) fn key_block(&self) -> Option<&str> {
         self.parts.iter().find_map(|part| match part {
             Part::Key(block) => Some(block.as_str()),
             _ => None,
@@ -119,12 +119,15 @@ pub(super) fn key_next_to(certificate: &Path) -> Result<PathBuf, Failure> {
 }
 
 pub(super) fn read_text(path: &Path) -> Result<String, Failure> {
+    Ok(String::from_utf8_lossy(&read_bytes(path)?).into_owned())
+}
+
+pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
     let metadata = path.metadata().map_err(cannot("read", path))?;
     if !metadata.is_file() || metadata.len() > SIZE_BYTES_MAX {
         return Err(bad_file(path, "expected a regular file of at most 4 MiB"));
     }
-    let bytes = std::fs::read(path).map_err(cannot("read", path))?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    std::fs::read(path).map_err(cannot("read", path))
 }
 
 fn split(text: &str) -> Option<Vec<Part>> {

@@ -5,9 +5,12 @@ use super::cluster::Cluster;
 use super::member::Advertised;
 use super::sign::{Identity, Subject};
 use super::transaction::Transaction;
-use crate::cli::{Failure, Flags};
+use crate::cli::{Failure, Flags, warning};
 use dial::Address;
+use membership::Member;
+use std::collections::BTreeSet;
 use std::io;
+use std::net::IpAddr;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use usage::text::escape;
@@ -43,17 +46,34 @@ pub(super) fn check_members(
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::error(format!("cannot start: {error}")))?;
-    let mut problems = String::new();
-    for url in urls {
-        let address = url.strip_prefix("https://").unwrap_or(&url).trim_end_matches('/');
-        let Some(address) = Address::parse(address, None) else {
+    let (mut problems, mut has_member_list, mut checked) = (String::new(), false, BTreeSet::new());
+    while let Some(url) = urls.pop() {
+        let Some(address) = address_of(&url) else {
             return Err(Failure::arguments(format!(
                 "cannot check {url:?}; pass --endpoints as https://HOST:PORT"
             )));
         };
-        if let Err(error) = runtime.block_on(check(&address, &clients, flags.duration("command-timeout"))) {
-            problems += &format!("  {}\n", escape(format!("{url}: {}", tls::describe(&error)).as_bytes()));
+        if !checked.insert(address.to_string()) {
+            continue;
         }
+        match runtime.block_on(check(&address, &clients, flags.duration("command-timeout"))) {
+            // The directory or the flag may lack a member.
+            Ok(members) => {
+                has_member_list |= !members.is_empty();
+                urls.extend(members.iter().flat_map(reachable_urls));
+            }
+            Err(error) => {
+                problems += &format!("  {}\n", escape(format!("{url}: {}", tls::describe(&error)).as_bytes()))
+            }
+        }
+    }
+    if problems.is_empty() && !has_member_list {
+        // A single CA may be that of the client port alone.
+        let problem = "no peer port was checked, and members may be missing; add a peer URL to --endpoints";
+        if rotations.len() > 1 {
+            return Err(Failure::arguments(problem));
+        }
+        warning(problem);
     }
     if problems.is_empty() {
         return Ok(());
@@ -63,9 +83,25 @@ pub(super) fn check_members(
         Expectation::ServesNewCertificate => ("serves its new certificates", "Copy the certificates there."),
     };
     Err(Failure::error(format!(
-        "cannot confirm that every member {claim}, so no file was changed:\n{problems}{remedy} \
-         Move a removed member's directory out of --dir. --offline skips this check."
+        "cannot confirm that every member {claim}, so no file was changed:\n{problems}{remedy}\n\
+         Each member must be running, have its files in --dir, and agree with this host's clock. Move a removed member's \
+         directory out of --dir. --offline skips this check."
     )))
+}
+
+fn address_of(url: &str) -> Option<Address> {
+    Address::parse(url.strip_prefix("https://").unwrap_or(url).trim_end_matches('/'), None)
+}
+
+/// The TLS URLs of a member. A remote member may also advertise a URL that works only on its own host.
+fn reachable_urls(member: &Member) -> Vec<String> {
+    let is_local = |url: &String| {
+        let host = address_of(url).map(|address| address.host().to_owned()).unwrap_or_default();
+        host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback() || ip.is_unspecified())
+    };
+    let is_remote = !member.peer_urls.iter().all(is_local);
+    let urls = member.peer_urls.iter().chain(&member.client_urls);
+    urls.filter(|url| url.starts_with("https://") && !(is_remote && is_local(url))).cloned().collect()
 }
 
 fn client(
@@ -90,7 +126,7 @@ fn client(
 }
 
 /// A URL does not tell which CA its port uses, so the first client that trusts the server decides.
-async fn check(address: &Address, clients: &[tls::Client], timeout: Duration) -> io::Result<()> {
+async fn check(address: &Address, clients: &[tls::Client], timeout: Duration) -> io::Result<Vec<Member>> {
     let mut reasons = Vec::new();
     for client in clients {
         match tokio::time::timeout(timeout, request(address, client)).await {
@@ -103,12 +139,19 @@ async fn check(address: &Address, clients: &[tls::Client], timeout: Duration) ->
     Err(io::Error::other(reasons.join("; ")))
 }
 
-/// In TLS 1.3, only a response shows that the server has accepted the client certificate.
-async fn request(address: &Address, client: &tls::Client) -> io::Result<()> {
+/// In TLS 1.3, only a response shows that the server has accepted the client certificate. A peer port responds with the members.
+async fn request(address: &Address, client: &tls::Client) -> io::Result<Vec<Member>> {
     let mut stream = client.connect(dial::tcp(&address.to_string()).await?, address.host()).await?;
     let request =
-        format!("GET /version HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n", address.authority());
+        format!("GET /members HTTP/1.0\r\nHost: {}\r\nConnection: close\r\n\r\n", address.authority());
     stream.write_all(request.as_bytes()).await?;
     stream.flush().await?;
-    stream.read_u8().await.map(drop)
+    let mut response = vec![stream.read_u8().await?];
+    // A port that serves only gRPC resets the connection. A truncated list does not parse.
+    let _may_be_reset = stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response).await;
+    let response = String::from_utf8_lossy(&response);
+    let body = response.split_once("\r\n\r\n").unwrap_or_default().1;
+    Ok(Member::list_from_json(body.as_bytes()).unwrap_or_default())
 }
+
+const RESPONSE_BYTES_MAX: u64 = 1 << 20;

@@ -4,7 +4,7 @@ use super::ca::Ca;
 use super::certificate::Certificate;
 use super::inventory::Inventory;
 use super::pem::{PemFile, key_next_to};
-use super::sign::{Identity, new_key};
+use super::sign::{Identity, new_key_like};
 use super::text::{bad_file, cannot, date, shown};
 use super::transaction::{self, SECRET, Transaction};
 use super::{CA, DAYS_DEFAULT, DAYS_MAX, DIR, NEW_KEYS, PEER_CA, days};
@@ -86,7 +86,13 @@ impl Renewal<'_> {
         old: &Certificate,
     ) -> Result<String, Failure> {
         let days = days(self.flags)?.unwrap_or_else(|| self.lifetime_days(old));
-        let key = self.flags.bool("new-keys").then(new_key).transpose()?;
+        let key = self.flags.bool("new-keys").then(|| new_key_like(old)).transpose()?;
+        if key.is_none() && self.ca.revoked.iter().any(|serial| serial == old.x509().raw_serial()) {
+            return Err(bad_file(
+                &file.path,
+                "a CRL has revoked it, and its key would work again; move it away, or pass --new-keys",
+            ));
+        }
         let new = self.signer.sign_like(old, key.as_ref(), days).map_err(|why| bad_file(&file.path, why))?;
         let mut file = file.clone();
         file.replace(old, &new);

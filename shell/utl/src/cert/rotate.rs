@@ -2,7 +2,7 @@
 
 use super::ca::Ca;
 use super::inventory::Inventory;
-use super::pem::PemFile;
+use super::pem::{PemFile, key_next_to};
 use super::probe::{self, Expectation};
 use super::renew::{DAYS, Renewal};
 use super::sign::{Identity, random_id};
@@ -120,8 +120,20 @@ pub(super) fn retire(transaction: &mut Transaction, flags: &Flags) -> Result<Str
         let retired = ca.key_file.path.with_added_extension(format!("retired-{}", random_id()?));
         report += &format!("Saved the old CA in {}\n", shown(&retired));
         transaction.write(retired, ca.key_file.text() + &old.pem(), SECRET);
-        transaction.write(ca.key_file.path.clone(), next.key.serialize_pem(), SECRET);
+        // The text itself: a key that was parsed is no longer in PKCS #8.
+        let key = PemFile::read(&ca.next_path())?.key_block().map(str::to_owned);
+        let key = key.ok_or_else(|| bad_file(&ca.next_path(), "it has lost its key; restore it"))?;
+        transaction.write(ca.key_file.path.clone(), key, SECRET);
         transaction.remove(ca.next_path());
+    }
+    for bundle in files.iter().filter(|file| transaction.is_changing(&file.path)) {
+        for other in bundle
+            .certificates()
+            .filter(|it| !rotations.iter().any(|(_, next)| it.has_key_of(&next.certificate)))
+        {
+            let name = usage::text::escape(other.x509().subject().to_string().as_bytes());
+            report += &format!("{} still trusts another CA: {name}\n", shown(&bundle.path));
+        }
     }
     probe::check_members(transaction, flags, &rotations, Expectation::ServesNewCertificate)?;
     Ok(report + AFTER_RETIRE)
@@ -155,6 +167,12 @@ fn check_replaceable(ca: &Ca, files: &[PemFile]) -> Result<(), Failure> {
         ));
     }
     for file in files {
+        let key = key_next_to(&file.path).and_then(|path| PemFile::read(&path)?.key());
+        let is_copy = key.is_ok_and(|key| file.certificate_of(&key).is_some_and(|it| it.has_key_of(old)));
+        if is_copy && file.path != ca.file.path {
+            let problem = "it is a second copy of the CA, and would no longer match its key; keep one, and the others outside --dir";
+            return Err(bad_file(&file.path, problem));
+        }
         if file.certificates().any(|found| found.is_ca() && found.is_issued_by(old) && !found.has_key_of(old))
         {
             let problem = "it has a subordinate CA (CA:TRUE), which a rotation would invalidate; replace it with \

@@ -6,11 +6,13 @@ use crate::cli::{Failure, warning};
 use aws_lc_rs::digest::{SHA256, digest};
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
-    IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, PublicKeyData as _, SigningKey as _,
+    IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, PublicKeyData as _, RsaKeySize, SigningKey as _,
 };
 use time::{Duration, OffsetDateTime};
 use x509_parser::asn1_rs::{Any, FromDer as _};
 use x509_parser::extensions::ParsedExtension;
+use x509_parser::oid_registry::OID_SIG_ED25519;
+use x509_parser::public_key::PublicKey;
 
 /// A certificate with its private key.
 pub(super) struct Identity {
@@ -151,8 +153,29 @@ impl Identity {
     }
 }
 
-pub(super) fn new_key() -> Result<KeyPair, Failure> {
-    KeyPair::generate().map_err(failed)
+fn new_key() -> Result<KeyPair, Failure> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)
+}
+
+/// A key of the same type as that of `old`, because `--cipher-suites` or a client may allow no other.
+pub(super) fn new_key_like(old: &Certificate) -> Result<KeyPair, Failure> {
+    let (old, rsa) = (old.x509(), |size| KeyPair::generate_rsa_for(&rcgen::PKCS_RSA_SHA256, size));
+    let key = match old.public_key().parsed() {
+        Ok(PublicKey::RSA(key)) if key.key_size() > 3072 => rsa(RsaKeySize::_4096),
+        Ok(PublicKey::RSA(key)) if key.key_size() > 2048 => rsa(RsaKeySize::_3072),
+        Ok(PublicKey::RSA(_)) => rsa(RsaKeySize::_2048),
+        Ok(PublicKey::EC(key)) if key.key_size() > 384 => {
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P521_SHA512)
+        }
+        Ok(PublicKey::EC(key)) if key.key_size() > 256 => {
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384)
+        }
+        _ if old.public_key().algorithm.algorithm == OID_SIG_ED25519 => {
+            KeyPair::generate_for(&rcgen::PKCS_ED25519)
+        }
+        _ => return new_key(),
+    };
+    key.map_err(failed)
 }
 
 pub(super) fn random_id() -> Result<String, Failure> {

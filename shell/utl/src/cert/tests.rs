@@ -349,3 +349,40 @@ fn an_expired_ca_is_listed_and_rotated_but_signs_nothing() {
     }
     pki.shell("verify ca.crt a.crt");
 }
+
+#[test]
+fn new_keys_keep_their_type_and_are_written_as_pkcs8() {
+    if lacks_openssl() {
+        return;
+    }
+    let pki = Directory::initialized("types");
+    pki.shell(
+        "openssl genrsa -out a.key 2048; openssl genpkey -algorithm ed25519 -out b.key
+         openssl ecparam -genkey -name secp384r1 -out c.key; for name in a b c; do leaf $name ca/client-ca; done
+         openssl pkey -in m1/peer.key -text | grep P-256; cp -r ca copy",
+    );
+    pki.rejects("cert rotate trust --dir @", "second copy");
+    let types = "rm -rf copy; for key in *.key */*.key; do openssl pkey -in $key -noout -text | grep Private-Key; done";
+    let before = pki.shell(types);
+    for stage in ["trust", "reissue --new-keys", "retire"] {
+        pki.run(&format!("cert rotate {stage} --dir @ --offline"));
+    }
+    assert_eq!(pki.shell(types), before);
+    pki.shell("for key in *.key */*.key; do openssl pkcs8 -nocrypt -in $key; done");
+}
+
+#[test]
+fn a_renewal_does_not_revive_a_revoked_key() {
+    if lacks_openssl() {
+        return;
+    }
+    let pki = Directory::initialized("revoked");
+    pki.shell(
+        r"printf '[own]\ndatabase=index\ndefault_md=sha256\n' >conf; touch index
+          ca() { openssl ca -config conf -name own -cert ca/client-ca.crt -keyfile ca/client-ca.key $*; }
+          ca -revoke admin/client.crt; ca -gencrl -crldays 1 -out crl.pem",
+    );
+    pki.rejects("cert renew --dir @", "revoked");
+    pki.run("cert renew --dir @ admin --new-keys");
+    pki.run("cert renew --dir @");
+}

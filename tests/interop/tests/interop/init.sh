@@ -56,6 +56,11 @@ restart no
 rotate reissue
 copy root 010
 fails_with localhost:3380 rotate retire
+# A member is checked even if the operator leaves it out.
+for peer in 127.0.0.2 127.0.0.3; do
+    fails_with localhost:3379 "$utl" cert rotate retire --dir "$pki" --endpoints https://$peer:2380
+done
+fails_with 'no peer port' "$utl" cert rotate retire --dir "$pki" --endpoints https://127.0.0.3:2379
 copy no
 rotate retire
 old_version() { curl -sSf --cacert "$ETCDCTL_CACERT" --cert old/client.crt --key old/client.key https://127.0.0.3:2379/version; }
