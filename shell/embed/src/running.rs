@@ -180,9 +180,7 @@ pub(crate) fn assemble(
     let unlisted = runtime.unlisted_members().map(|all| all.iter().filter(|member| member.id != info.member));
     let acquaintances = unlisted
         .map_or(introduction.members, |peers| peers.map(|it| (it.id, it.peer_urls.clone())).collect());
-    let mut member = new_member(&options, &runtime)?;
-    member.backup = backup.as_ref().map(|backup| backup.feed.clone());
-    member.backup_target = backup.as_ref().map(|backup| backup.store.clone());
+    let mut member = new_member(&options, &runtime, backup.as_ref())?;
     member.overload = overload;
     member.stats.log = log_stats;
     member.stats.disk = disk.in_flight();
@@ -293,7 +291,11 @@ fn open_audit_log(options: &mut Options) -> Result<Option<OpenedAudit>, String> 
 }
 
 /// Creates the state that the member's threads share.
-fn new_member(options: &Options, runtime: &node::Runtime) -> io::Result<Member> {
+fn new_member(
+    options: &Options,
+    runtime: &node::Runtime,
+    backup: Option<&OpenedBackup>,
+) -> io::Result<Member> {
     let (info, memory) = (runtime.info(), lifecycle::memory(runtime));
     let ids = RequestIds::for_clients(info.member, os::clock::wall_ms());
     let mut key = [0; 32];
@@ -307,6 +309,8 @@ fn new_member(options: &Options, runtime: &node::Runtime) -> io::Result<Member> 
         (memory, os::clock::monotonic_ns),
     );
     member.set_standing(node::Standing::Starting);
+    member.backup = backup.map(|backup| backup.feed.clone());
+    member.backup_target = backup.map(|backup| backup.store.clone());
     member.standby.clone_from(&runtime.features().standby);
     member.standby.iter().zip(runtime.member()).for_each(|(standby, node)| standby.published(node));
     Ok(member)
