@@ -273,7 +273,7 @@ impl Applier {
         self.open_receipt(id, kind, &request);
         // None: the response comes later.
         let outcome = if let Some(put) = request.put {
-            Some(self.put(&identity, put)?)
+            Some(self.put(id, &identity, put)?)
         } else if let Some(mut txn) = request.txn {
             let is_guarded = range_guard::remove(&mut txn);
             self.txn(id, identity, txn.into(), is_guarded).err().map(Err)

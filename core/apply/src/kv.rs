@@ -35,7 +35,7 @@ pub(crate) fn put_body(previous: Option<&Bytes>, out: &mut Vec<u8>) {
 }
 
 impl Applier {
-    pub(crate) fn put(&mut self, identity: &Identity, request: PutRequest) -> Outcome {
+    pub(crate) fn put(&mut self, id: RequestId, identity: &Identity, request: PutRequest) -> Outcome {
         let cost = put_cost(&request);
         if let Err(refusal) = self.check_write(identity, Access::Put(&request, &self.leases), cost) {
             return Ok(Err(refusal));
@@ -52,7 +52,7 @@ impl Applier {
             Err(error) => return Err(error.into()),
         };
         txn.finish();
-        self.receipt.iter_mut().for_each(|receipt| receipt.put.push(&key));
+        self.report_put(id, &identity.user, &key);
         self.leases.attach(&key, done.lease);
         let mut body = Vec::new();
         put_body(done.previous.as_ref(), &mut body);

@@ -59,6 +59,9 @@ impl ChangedKeys {
 pub trait Receipts: Send + Sync {
     /// An entry has changed a key or a lease. An entry that is replayed after a crash has a receipt again.
     fn take(&self, receipt: Receipt);
+
+    /// A put has created `revision`. Returns true if its request, which knows the rest, needs no receipt.
+    fn confirm_put(&self, id: RequestId, revision: i64) -> bool;
 }
 
 impl Applier {
@@ -68,11 +71,27 @@ impl Applier {
     }
 
     #[inline]
-    pub(crate) fn open_receipt(&mut self, id: RequestId, kind: RequestKind, request: &InternalRaftRequest) {
-        use RequestKind::{DeleteRange, LeaseGrant, LeaseRevoke, Put, Txn};
+    fn receipts_of(&self, id: RequestId) -> Option<&dyn Receipts> {
         // A standby may have the ID of a member of its primary.
-        let is_wanted = self.receipts.is_some() && id.may_be_of(self.options.own) && !self.is_standby();
-        if is_wanted && matches!(kind, Put | DeleteRange | Txn | LeaseGrant | LeaseRevoke) {
+        self.receipts.as_deref().filter(|_| id.may_be_of(self.options.own) && !self.is_standby())
+    }
+
+    /// Reports a put that is no part of a transaction.
+    #[inline]
+    pub(crate) fn report_put(&self, id: RequestId, user: &str, key: &Bytes) {
+        let revision = self.store.revision();
+        if let Some(receipts) = self.receipts_of(id).filter(|it| !it.confirm_put(id, revision)) {
+            let mut receipt =
+                Receipt { id, user: user.to_owned(), revision: Some(revision), ..Receipt::default() };
+            receipt.put.push(key);
+            receipts.take(receipt);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn open_receipt(&mut self, id: RequestId, kind: RequestKind, request: &InternalRaftRequest) {
+        use RequestKind::{DeleteRange, LeaseGrant, LeaseRevoke, Txn};
+        if matches!(kind, DeleteRange | Txn | LeaseGrant | LeaseRevoke) && self.receipts_of(id).is_some() {
             let user = request.header.as_ref().map(|header| header.username.clone()).unwrap_or_default();
             let is_expiry = Revocation::of(request) == Some(Revocation::Expired);
             self.receipt = Some(Receipt { id, user, is_expiry, ..Receipt::default() });

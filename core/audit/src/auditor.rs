@@ -1,6 +1,7 @@
 //! What the threads of a member share: the level, the sink, and the receipts on their way to their requests.
 
 use crate::fields::Fields;
+use crate::put_claims::PutClaims;
 use apply::{Receipt, Receipts};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -24,57 +25,36 @@ pub struct Auditor {
     pub(crate) level: Level,
     sink: Sink,
     /// The proposals of the open records.
-    claims: Mutex<BTreeMap<RequestId, Claim>>,
+    claims: Mutex<BTreeMap<RequestId, Option<Box<Receipt>>>>,
+    pub(crate) puts: PutClaims,
 }
-
-#[derive(Default)]
-struct Claim {
-    receipt: Option<Box<Receipt>>,
-    /// The calls of [`Auditor::tick`] since the receipt came.
-    ticks: u8,
-}
-
-/// A client that reads no responses pauses its handlers, and could hold their lines back for ever.
-const HELD_TICKS_MAX: u8 = 10;
 
 impl Auditor {
     /// Writes the lines of `level` to `sink`.
     pub fn new(level: Level, sink: Sink) -> Self {
-        Self { level, sink, claims: Mutex::default() }
+        Self { level, sink, claims: Mutex::default(), puts: PutClaims::new() }
     }
 
     /// Writes the receipts of the requests that are still open, before the process exits.
     pub fn flush(&self) {
         let claims = std::mem::take(&mut *self.claims.lock());
-        claims.values().flat_map(|claim| &claim.receipt).for_each(|receipt| self.write_unclaimed(receipt));
-    }
-
-    /// Call it once a second. A receipt that its request holds for long gets a line of its own as well.
-    pub fn tick(&self) {
-        let mut overdue = Vec::new();
-        for claim in self.claims.lock().values_mut().filter(|claim| claim.receipt.is_some()) {
-            claim.ticks = claim.ticks.saturating_add(1);
-            if claim.ticks == HELD_TICKS_MAX {
-                overdue.extend(claim.receipt.clone());
-            }
-        }
-        overdue.iter().for_each(|receipt| self.write_unclaimed(receipt));
+        claims.values().flatten().for_each(|receipt| self.write_unclaimed(receipt));
     }
 
     pub(crate) fn claim(&self, id: RequestId) {
-        self.claims.lock().insert(id, Claim::default());
+        self.claims.lock().insert(id, None);
     }
 
     /// Ends a claim. A receipt that comes later gets a line of its own.
     pub(crate) fn release(&self, id: RequestId) -> Option<Box<Receipt>> {
-        self.claims.lock().remove(&id)?.receipt
+        self.claims.lock().remove(&id)?
     }
 
     /// Ends a claim only if its receipt has come.
     pub(crate) fn collect(&self, id: RequestId) -> Option<Box<Receipt>> {
         let mut claims = self.claims.lock();
-        claims.get(&id)?.receipt.as_ref()?;
-        claims.remove(&id)?.receipt
+        claims.get(&id)?.as_ref()?;
+        claims.remove(&id)?
     }
 
     pub(crate) fn write(&self, fields: &Fields) {
@@ -95,10 +75,12 @@ impl Auditor {
 }
 
 impl Receipts for Auditor {
+    fn confirm_put(&self, id: RequestId, revision: i64) -> bool {
+        self.puts.confirm(id, revision)
+    }
+
     fn take(&self, receipt: Receipt) {
-        if let Some(Claim { receipt: slot @ None, .. }) =
-            self.claims.lock().get_mut(&receipt.id).filter(|_| !receipt.is_expiry)
-        {
+        if let Some(slot @ None) = self.claims.lock().get_mut(&receipt.id).filter(|_| !receipt.is_expiry) {
             *slot = Some(Box::new(receipt));
             return;
         }

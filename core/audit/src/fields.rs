@@ -2,6 +2,7 @@
 
 use apply::{ChangedKeys, Receipt};
 use std::fmt::{Display, Write as _};
+use std::net::{IpAddr, SocketAddr};
 use types::RequestId;
 
 const TEXT_BYTES_MAX: usize = 4096;
@@ -44,14 +45,40 @@ impl Fields {
         self
     }
 
+    /// Every put has six numbers, for which `Display` is too slow.
+    fn digits(&mut self, number: u64) -> &mut Self {
+        if number >= 10 {
+            self.digits(number / 10);
+        }
+        self.0.push(char::from(b'0' + (number % 10) as u8));
+        self
+    }
+
+    pub fn address(&mut self, address: SocketAddr) -> &mut Self {
+        let IpAddr::V4(ip) = address.ip().to_canonical() else {
+            return self.plain("address", format_args!("\"{address}\""));
+        };
+        let [a, b, c, d] = ip.octets().map(u64::from);
+        self.name("address").raw("\"").digits(a).raw(".").digits(b).raw(".").digits(c).raw(".").digits(d);
+        self.raw(":").digits(address.port().into()).raw("\"")
+    }
+
+    /// As [`Fields::changes`], for a put.
+    pub fn put(&mut self, revision: i64, key: &[u8]) -> &mut Self {
+        self.name("revision").digits(revision.cast_unsigned()).name("put").raw("[").string(key).raw("]")
+    }
+
+    #[inline]
     pub fn flag(&mut self, name: &'static str, is_set: bool) -> &mut Self {
         if is_set { self.name(name).raw("true") } else { self }
     }
 
+    #[inline]
     pub fn text(&mut self, name: &'static str, text: impl AsRef<[u8]>) -> &mut Self {
         self.name(name).string(text.as_ref())
     }
 
+    #[inline]
     pub fn nonempty(&mut self, name: &'static str, text: impl AsRef<[u8]>) -> &mut Self {
         if text.as_ref().is_empty() { self } else { self.text(name, text) }
     }
@@ -101,6 +128,13 @@ impl Fields {
     fn string(&mut self, bytes: &[u8]) -> &mut Self {
         let shown = &bytes[..bytes.len().min(TEXT_BYTES_MAX)];
         self.raw("\"");
+        let is_plain = |byte: &u8| matches!(byte, b' '..=b'~') && *byte != b'"' && *byte != b'\\';
+        if shown.len() == bytes.len()
+            && shown.iter().all(is_plain)
+            && let Ok(text) = str::from_utf8(shown)
+        {
+            return self.raw(text).raw("\"");
+        }
         for chunk in shown.utf8_chunks() {
             self.escape(chunk.valid());
             for byte in chunk.invalid() {
@@ -111,9 +145,6 @@ impl Fields {
     }
 
     fn escape(&mut self, text: &str) {
-        if text.bytes().all(|byte| matches!(byte, b' '..=b'~') && byte != b'"' && byte != b'\\') {
-            return self.0.push_str(text);
-        }
         for (at, character) in text.char_indices() {
             match character {
                 '"' => self.0.push_str("\\\""),

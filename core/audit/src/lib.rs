@@ -9,6 +9,7 @@ mod auditor;
 mod fields;
 mod methods;
 mod outcome;
+mod put_claims;
 mod ranges;
 mod record;
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The class of every RPC, and the parts of its request that a line shows. No other part reaches the audit log.
 
+use crate::auditor::Auditor;
 use crate::fields::Fields;
 use crate::ranges::{Branches, Ranges};
 use api::TxnMessage;
@@ -10,6 +11,7 @@ use proto::etcdserverpb::*;
 use proto::v3electionpb::{LeaderRequest, ResignRequest};
 use proto::v3lockpb::{LockRequest, UnlockRequest};
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// Decides at which level a request is logged, and what its failure means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,13 +40,16 @@ pub(crate) struct Exchange {
     /// The lease that it is about, or 0.
     pub lease: i64,
     pub may_have_written: bool,
+    pub put_key: Bytes,
 }
 
 /// Appends what a line shows of the request, and may correct its class.
 type Describe = fn(&mut Exchange, &mut Fields);
 
-/// An RPC, or a method of HTTP.
+/// An RPC or a method of HTTP, on one thread. Its requests share the auditor without touching a counter of other threads.
 pub struct Method {
+    pub(crate) auditor: Arc<Auditor>,
+    pub(crate) is_put: bool,
     pub(crate) name: String,
     pub(crate) class: Class,
     pub(crate) describe: Describe,
@@ -54,19 +59,32 @@ pub struct Method {
 
 impl Method {
     /// The RPC with this `/service/method`. One that is not classified, as of a program that embeds the server, is always logged.
-    pub fn of_rpc(path: &str) -> Rc<Self> {
+    pub fn of_rpc(auditor: &Arc<Auditor>, path: &str) -> Rc<Self> {
         let (service, name) = split(path);
         let known = classify(service, name);
         let has_header = known.is_some() && service.contains("pb.");
         let name = if has_header { name.to_owned() } else { format!("{service}/{name}") };
         let (class, describe) = known.unwrap_or((Class::Administration, nothing));
-        Rc::new(Self { name, class, describe, has_header })
+        Rc::new(Self { auditor: auditor.clone(), is_put: name == "Put", name, class, describe, has_header })
     }
 
     /// An HTTP request that becomes no RPC.
-    pub fn of_http(method: &str) -> Rc<Self> {
+    pub fn of_http(auditor: &Arc<Auditor>, method: &str) -> Rc<Self> {
         let class = if matches!(method, "GET" | "HEAD" | "OPTIONS") { Class::Read } else { Class::Write };
-        Rc::new(Self { name: method.to_owned(), class, describe: nothing, has_header: false })
+        Rc::new(Self {
+            auditor: auditor.clone(),
+            is_put: false,
+            name: method.to_owned(),
+            class,
+            describe: nothing,
+            has_header: false,
+        })
+    }
+
+    /// Whether the RPC with this path is known to change something.
+    pub fn is_change(path: &str) -> bool {
+        let (service, name) = split(path);
+        matches!(classify(service, name), Some((Class::Write | Class::Administration, _)))
     }
 
     /// Whether the RPC with this path has a class of its own.
@@ -114,7 +132,7 @@ fn data(name: &str) -> Option<(Class, Describe)> {
     use Class::{Read, Watch, Write};
     Some(match name {
         "Range" | "RangeStream" => (Read, shows!(|it: RangeRequest, out| Ranges::of(out).range(&it))),
-        "Put" => (Write, shows!(|it: PutRequest, out| Ranges::of(out).put(&it))),
+        "Put" => (Write, put),
         "DeleteRange" => (Write, shows!(|it: DeleteRangeRequest, out| Ranges::of(out).delete(&it))),
         "Txn" => (Write, shows!(|it: TxnMessage, out, rpc| txn(&it, out, rpc))),
         "Compact" => (Write, shows!(|it: CompactionRequest, out| out.plain("compact_revision", it.revision))),
@@ -131,6 +149,22 @@ fn data(name: &str) -> Option<(Class, Describe)> {
         "LeaseKeepAlive" | "LeaseLeases" => (Read, nothing),
         _ => return None,
     })
+}
+
+/// A `PutRequest` without its value.
+#[derive(Message)]
+struct PutTarget {
+    #[prost(bytes = "bytes", tag = "1")]
+    key: Bytes,
+    #[prost(int64, tag = "3")]
+    lease: i64,
+}
+
+/// A put has only one line, so this takes the request.
+fn put(rpc: &mut Exchange, out: &mut Fields) {
+    let PutTarget { key, lease } = Message::decode(std::mem::take(&mut rpc.request)).unwrap_or_default();
+    Ranges::of(out).add("put", &key, &[], lease, 0);
+    rpc.put_key = key;
 }
 
 fn txn(message: &TxnMessage, out: &mut Fields, rpc: &mut Exchange) {

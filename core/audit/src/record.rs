@@ -1,6 +1,6 @@
 //! One request, from its arrival to its line.
 
-use crate::auditor::{Auditor, Level};
+use crate::auditor::Level;
 use crate::fields::Fields;
 use crate::methods::{Class, Exchange, Method};
 use crate::outcome::{End, Progress, User};
@@ -34,7 +34,6 @@ impl Sender {
 
 /// What is known of a request. Dropping it writes the line.
 pub struct Record {
-    auditor: Arc<Auditor>,
     method: Rc<Method>,
     sender: Sender,
     user: User,
@@ -46,6 +45,8 @@ pub struct Record {
     v2: Option<Box<V2>>,
     /// Those whose receipt is not written yet.
     proposals: Vec<RequestId>,
+    /// The proposal of a put that has claimed a slot instead.
+    put: Option<RequestId>,
     at_revision: Option<i64>,
     has_line: bool,
     is_discarded: bool,
@@ -61,19 +62,16 @@ struct V2 {
 
 impl Record {
     /// Begins an RPC of the client of `account`, also through the JSON gateway.
-    pub fn of_rpc(
-        auditor: Arc<Auditor>,
-        method: Rc<Method>,
-        account: &Account,
-        request: Option<Bytes>,
-    ) -> Self {
+    #[inline]
+    pub fn of_rpc(method: Rc<Method>, account: &Account, request: Option<Bytes>) -> Self {
         let via = if account.is_translated() { "json" } else { "grpc" };
         let sender = Sender::new(via, account.address(), account.common_name().cloned());
-        Self::new(auditor, method, sender, request)
+        Self::new(method, sender, request)
     }
 
     /// Begins a request. `request` is the message of a unary RPC.
-    pub fn new(auditor: Arc<Auditor>, method: Rc<Method>, sender: Sender, request: Option<Bytes>) -> Self {
+    #[inline]
+    pub fn new(method: Rc<Method>, sender: Sender, request: Option<Bytes>) -> Self {
         Self {
             has_request: request.is_some(),
             exchange: Exchange {
@@ -82,14 +80,15 @@ impl Record {
                 response: None,
                 lease: 0,
                 may_have_written: false,
+                put_key: Bytes::new(),
             },
-            auditor,
             method,
             sender,
             user: User::default(),
             subject: Fields::default(),
             v2: None,
             proposals: Vec::new(),
+            put: None,
             at_revision: None,
             has_line: false,
             is_discarded: false,
@@ -170,13 +169,17 @@ impl Record {
 
     /// The request is about to propose an entry.
     pub fn proposes(&mut self, id: RequestId) {
-        self.auditor.claim(id);
+        if self.method.is_put && self.put.is_none() && self.method.auditor.puts.claim(id) {
+            self.put = Some(id);
+            return;
+        }
+        self.method.auditor.claim(id);
         self.proposals.push(id);
     }
 
     /// The record of the task that removes the key of a lock or campaign that was given up. It has a line only if it deletes the key.
     pub fn for_cleanup(&self) -> Self {
-        let mut record = Self::new(self.auditor.clone(), self.method.clone(), self.sender.clone(), None);
+        let mut record = Self::new(self.method.clone(), self.sender.clone(), None);
         record.subject.raw(self.subject.as_str()).flag("cleanup", true);
         (record.exchange.class, record.is_discarded) = (Class::Write, true);
         record
@@ -185,7 +188,7 @@ impl Record {
     /// The request may not end for long. Writes a line if it has none yet, or has changed keys since.
     pub fn waits(&mut self) {
         let mut receipts = Vec::new();
-        self.proposals.retain(|id| self.auditor.collect(*id).map(|it| receipts.push(it)).is_none());
+        self.proposals.retain(|id| self.method.auditor.collect(*id).map(|it| receipts.push(it)).is_none());
         receipts.into_iter().for_each(|receipt| self.write_step(&receipt));
         if !self.has_line && self.exchange.class != Class::Watch && self.is_wanted(&End::Ok) {
             self.write_pending(None);
@@ -193,8 +196,10 @@ impl Record {
     }
 
     /// The message of a unary response, or its first fields.
-    pub fn set_response(&mut self, response: Bytes) {
-        self.exchange.response = Some(response);
+    pub fn set_response(&mut self, response: impl FnOnce() -> Bytes) {
+        if !self.method.is_put && self.is_wanted(&End::Ok) {
+            self.exchange.response = Some(response());
+        }
     }
 
     /// The RPC has succeeded.
@@ -224,15 +229,15 @@ impl Record {
 
     fn is_wanted(&self, end: &End) -> bool {
         let is_read = matches!(self.exchange.class, Class::Read | Class::Watch);
-        !is_read || self.auditor.level == Level::All || end.is_denial(&self.user)
+        !is_read || self.method.auditor.level == Level::All || end.is_denial(&self.user)
     }
 
     /// Who has asked for what.
     fn begin_line(&mut self) -> Fields {
         let (mut fields, Sender { via, address, common_name }) = (Fields::for_line(), &self.sender);
         fields.nonempty("user", &self.user.name).nonempty("cn", common_name.as_deref().unwrap_or_default());
-        match address.map(|it| SocketAddr::new(it.ip().to_canonical(), it.port())) {
-            Some(address) => fields.plain("address", format_args!("\"{address}\"")),
+        match address {
+            Some(address) => fields.address(*address),
             None => fields.word("address", "unix"),
         };
         fields.word("via", via).text("method", &self.method.name).raw(self.subject.as_str());
@@ -269,7 +274,7 @@ impl Record {
         if let Some(receipt) = receipt {
             fields.changes(receipt);
         }
-        self.auditor.write(&fields);
+        self.method.auditor.write(&fields);
     }
 
     fn write_watcher(&mut self, request: &WatchCreateRequest, result: Result<i64, &service::Error>) {
@@ -287,7 +292,7 @@ impl Record {
             if let Ok(revision) = result {
                 fields.plain("at_revision", revision);
             }
-            self.auditor.write(&fields);
+            self.method.auditor.write(&fields);
         }
     }
 
@@ -304,7 +309,7 @@ impl Record {
     fn settle(&mut self) -> (Progress, Option<Box<Receipt>>) {
         let (mut progress, mut last) = (Progress::Nothing, None);
         for id in std::mem::take(&mut self.proposals) {
-            let Some(receipt) = self.auditor.release(id) else {
+            let Some(receipt) = self.method.auditor.release(id) else {
                 progress = Progress::Proposed;
                 self.proposals.push(id);
                 continue;
@@ -329,7 +334,10 @@ impl Record {
 
 impl Drop for Record {
     fn drop(&mut self) {
+        let put_revision = self.put.and_then(|id| self.method.auditor.puts.release(id));
+        self.proposals.extend(self.put.filter(|_| put_revision.is_none()));
         let (progress, receipt) = self.settle();
+        let progress = if put_revision.is_some() { Progress::Applied } else { progress };
         let has_watchers = self.exchange.class == Class::Watch && self.has_line && self.end.is_by_client();
         if receipt.is_none() && (self.is_discarded || has_watchers || !self.is_wanted(&self.end)) {
             return;
@@ -347,9 +355,11 @@ impl Drop for Record {
         }
         if let Some(receipt) = receipt {
             fields.changes(&receipt);
+        } else if let Some(revision) = put_revision {
+            fields.put(revision, &self.exchange.put_key);
         } else if let Some(revision) = self.at_revision.or_else(|| self.revision_of_response()) {
             fields.plain("at_revision", revision);
         }
-        self.auditor.write(&fields);
+        self.method.auditor.write(&fields);
     }
 }

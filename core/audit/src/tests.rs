@@ -24,14 +24,16 @@ impl Log {
 
     fn begin(&self, path: &str, request: &impl Message) -> Record {
         let (method, sender) =
-            (Method::of_rpc(&format!("/etcdserverpb.{path}")), Sender::new("grpc", None, None));
-        Record::new(self.0.clone(), method, sender, Some(request.encode_to_vec().into()))
+            (Method::of_rpc(&self.0, &format!("/etcdserverpb.{path}")), Sender::new("grpc", None, None));
+        Record::new(method, sender, Some(request.encode_to_vec().into()))
     }
 
     fn apply(&self, id: u64, revision: i64) {
         let mut receipt = Receipt::default();
         (receipt.id, receipt.revision) = (RequestId(id), Some(revision));
-        self.0.take(receipt);
+        if !self.0.confirm_put(receipt.id, revision) {
+            self.0.take(receipt);
+        }
     }
 
     /// These fields of the lines since the last call.
@@ -76,7 +78,7 @@ fn a_write_is_called_failed_only_if_it_cannot_take_effect() {
 fn a_write_that_outlives_its_request_or_the_log_has_a_line_of_its_own() {
     let log = Log::new(Level::Writes);
     log.begin("KV/Put", &put(b"k")).proposes(RequestId(0xa));
-    let mut open = log.begin("KV/Put", &put(b"k"));
+    let mut open = log.begin("KV/DeleteRange", &());
     open.proposes(RequestId(0xb));
     log.apply(0xa, 5);
     log.apply(0xb, 6);
@@ -97,7 +99,7 @@ fn a_transaction_shows_the_branches_that_ran_or_marks_all_as_conditional() {
     let response = Some(Response::ResponseTxn(TxnResponse { succeeded: true, ..Default::default() }));
     let response = TxnResponse { responses: vec![ResponseOp { response }], ..Default::default() };
     let log = Log::new(Level::Writes);
-    log.begin("KV/Txn", &txn).set_response(response.encode_to_vec().into());
+    log.begin("KV/Txn", &txn).set_response(|| response.encode_to_vec().into());
     assert_eq!(log.take(&["succeeded", "ranges"]), json!([[false, [{"op": "put", "key": "b"}]]]));
     drop(log.begin("KV/Txn", &txn));
     let all = ["a", "b", "c"].map(|key| json!({"op": "put", "key": key, "conditional": true}));
@@ -162,14 +164,29 @@ fn reads_need_the_second_level_unless_they_are_denied() {
 }
 
 #[test]
-fn a_paused_handler_does_not_hide_its_write() {
-    let log = Log::new(Level::Writes);
-    let mut paused = log.begin("KV/Put", &put(b"k"));
-    paused.proposes(RequestId(1));
-    log.apply(1, 5);
-    (0..1000).for_each(|_| log.0.tick());
-    drop(paused);
-    assert_eq!(log.take(&["method", "revision"]), json!([["Applied", 5], ["Put", 5]]));
+fn puts_that_share_a_slot_or_race_with_apply_each_have_their_revision_once() {
+    let (log, (proposed, committed)) = (Log::new(Level::Writes), std::sync::mpsc::sync_channel(0));
+    std::thread::scope(|scope| {
+        scope
+            .spawn(|| committed.into_iter().for_each(|number: i64| log.apply((number as u64) << 20, number)));
+        let mut open = Vec::new();
+        for number in 1..=2000 {
+            open.push_mut(log.begin("KV/Put", &put(number.to_string().as_bytes())))
+                .proposes(RequestId((number as u64) << 20));
+            proposed.send(number).unwrap();
+            open.retain(|_| number % 3 == 0);
+        }
+        drop(proposed);
+    });
+    let lines = log.take(&["revision", "ranges"]);
+    let mut revisions = Vec::new();
+    for line in lines.as_array().unwrap() {
+        let Some(revision) = line[0].as_i64() else { continue };
+        assert!(line[1].is_null() || line[1][0]["key"].as_str() == Some(&revision.to_string()), "{line}");
+        revisions.push(revision);
+    }
+    revisions.sort_unstable();
+    assert!(revisions.into_iter().eq(1..=2000));
 }
 
 #[test]

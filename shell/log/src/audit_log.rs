@@ -6,15 +6,16 @@ use crate::clock::Clock;
 use crate::json::push_string;
 use parking_lot::{Condvar, Mutex};
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use time::OffsetDateTime;
 
 /// About 30,000 lines of puts.
 const QUEUE_BYTES_MAX: usize = 8 << 20;
 /// What a buffer keeps of its memory after a backlog.
-const KEPT_BYTES: usize = 256 << 10;
-/// The pause after a write, so that a busy member writes many lines at once.
-const BATCH_INTERVAL: Duration = Duration::from_millis(5);
+const KEPT_BYTES: usize = 1 << 20;
+/// The writer pauses after a write, so that a busy member writes many lines at once. At a low rate no line waits for long.
+const PAUSE_PER_LINE: Duration = Duration::from_micros(500);
+const PAUSE_MAX: Duration = Duration::from_millis(20);
 /// How often an idle writer looks for a deleted file, and tries to record a gap.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a shutdown waits for the last lines.
@@ -162,18 +163,13 @@ impl AuditLog {
         state.has_ended
     }
 
-    /// Writes the lines until the log is closed, and calls `tick` about once a second.
-    pub fn write_to(&self, file: AuditFile, tick: &dyn Fn()) {
-        let mut ticked = Instant::now();
+    /// Writes the lines until the log is closed.
+    pub fn write_to(&self, file: AuditFile) {
         let (mut writer, mut batch) =
             (Writer { log: self, file, start: self.start.as_bytes(), gap: None }, Batch::default());
         writer.write(&mut batch);
         while batch.closed.is_none() {
-            if ticked.elapsed() >= IDLE_INTERVAL {
-                ticked = Instant::now();
-                tick();
-            }
-            std::thread::sleep(BATCH_INTERVAL);
+            std::thread::sleep(PAUSE_MAX.min(PAUSE_PER_LINE * batch.lines as u32));
             batch = self.take(batch.text);
             writer.write(&mut batch);
         }

@@ -36,6 +36,12 @@ pub(crate) fn cleanup_record() -> Option<Record> {
 /// Audits all methods of `services`. Call it after the last one is added.
 pub fn rpcs(services: &mut Services, local: &Local) {
     if let Some((auditor, _)) = &local.member().audit {
+        // Or a client that reads no responses could hold back the line of an applied change. Their responses are small or reserved.
+        let paths = Vec::from_iter(services.stats().map(|method| method.path().to_owned()));
+        paths
+            .iter()
+            .filter(|path| Method::is_change(path))
+            .for_each(|path| services.never_pause_method(path));
         services.wrap_each(&|path| Box::new(Audited::new(local, auditor, path)));
     }
 }
@@ -57,7 +63,7 @@ pub async fn http<F: Future<Output = HttpResponse>>(
 ) -> HttpResponse {
     let Some((auditor, _)) = &local.member().audit else { return handle(request).await };
     let sender = Sender::new(via, peer.address, peer.common_name.as_deref().map(Arc::from));
-    let mut record = Record::new(auditor.clone(), Method::of_http(request.method().as_str()), sender, None);
+    let mut record = Record::new(Method::of_http(auditor, request.method().as_str()), sender, None);
     record.set_path(request.uri().path());
     let handling = async {
         let response = handle(request).await;
@@ -71,17 +77,17 @@ pub async fn http<F: Future<Output = HttpResponse>>(
 
 struct Audited {
     member: Arc<shared::Member>,
-    auditor: Arc<Auditor>,
     method: Rc<Method>,
 }
 
 impl Audited {
     fn new(local: &Local, auditor: &Arc<Auditor>, path: &str) -> Self {
-        Self { member: local.member().clone(), auditor: auditor.clone(), method: Method::of_rpc(path) }
+        Self { member: local.member().clone(), method: Method::of_rpc(auditor, path) }
     }
 
+    #[inline]
     fn begin(&self, account: &Account, request: Option<Bytes>) -> Record {
-        let mut record = Record::of_rpc(self.auditor.clone(), self.method.clone(), account, request);
+        let mut record = Record::of_rpc(self.method.clone(), account, request);
         if let Some(user) = account.user()
             && self.member.view().is_some_and(|view| view.state.auth.is_enabled())
         {
@@ -98,7 +104,7 @@ impl Wrapper for Audited {
             let result = handling.await;
             note(|record| {
                 if let Ok(Reply::Whole(frame)) = &result {
-                    record.set_response(frame.message());
+                    record.set_response(|| frame.message());
                 }
                 end(record, result.as_ref().err());
             });

@@ -53,7 +53,7 @@ pub(crate) async fn serve_txn(
         reply(caller, outcome, kv::stream_txn(caller, request, WHOLE_BYTES_MAX).await.map_err(status)?)?;
     if let Reply::Long(_) = reply {
         let head = TxnResponse { succeeded: outcome.count != 0, ..TxnResponse::default() };
-        crate::audited::note(|record| record.set_response(prost::Message::encode_to_vec(&head).into()));
+        crate::audited::note(|record| record.set_response(|| prost::Message::encode_to_vec(&head).into()));
     }
     Ok(reply)
 }

@@ -133,8 +133,8 @@ impl OpenedAudit {
     pub fn start(self, member: &mut Member) -> io::Result<RunningAudit> {
         let Self { auditor, log, file } = self;
         member.audit = Some((auditor.clone(), log.clone()));
-        let (written, ticked) = (log.clone(), auditor.clone());
-        unwind::spawn_thread("audit", move || written.write_to(file, &|| ticked.tick()))?;
+        let written = log.clone();
+        unwind::spawn_thread("audit", move || written.write_to(file))?;
         Ok(RunningAudit { auditor, log })
     }
 }

@@ -51,7 +51,7 @@ impl Default for AuditLog {
 
 impl AuditLog {
     pub fn begin(&self, path: &str, account: &admission::Account) -> Record {
-        Record::of_rpc(self.auditor.clone(), Method::of_rpc(path), account, None)
+        Record::of_rpc(Method::of_rpc(&self.auditor, path), account, None)
     }
 
     /// `result` is `None` if the client has given up.
