@@ -54,7 +54,12 @@ impl Fields {
         self
     }
 
-    pub fn address(&mut self, address: SocketAddr) -> &mut Self {
+    pub fn sender(&mut self, user: &str, cn: Option<&str>, address: Option<SocketAddr>, via: &'static str) {
+        self.nonempty("user", user).nonempty("cn", cn.unwrap_or_default()).address(address).word("via", via);
+    }
+
+    fn address(&mut self, address: Option<SocketAddr>) -> &mut Self {
+        let Some(address) = address else { return self.word("address", "unix") };
         let IpAddr::V4(ip) = address.ip().to_canonical() else {
             return self.plain("address", format_args!("\"{address}\""));
         };

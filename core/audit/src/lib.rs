@@ -17,4 +17,4 @@ mod tests;
 
 pub use auditor::{Auditor, Level, Sink};
 pub use methods::Method;
-pub use record::{Record, Sender};
+pub use record::{PutRecord, Record, Sender};

@@ -40,7 +40,6 @@ pub(crate) struct Exchange {
     /// The lease that it is about, or 0.
     pub lease: i64,
     pub may_have_written: bool,
-    pub put_key: Bytes,
 }
 
 /// Appends what a line shows of the request, and may correct its class.
@@ -49,7 +48,7 @@ type Describe = fn(&mut Exchange, &mut Fields);
 /// An RPC or a method of HTTP, on one thread. Its requests share the auditor without touching a counter of other threads.
 pub struct Method {
     pub(crate) auditor: Arc<Auditor>,
-    pub(crate) is_put: bool,
+
     pub(crate) name: String,
     pub(crate) class: Class,
     pub(crate) describe: Describe,
@@ -65,7 +64,7 @@ impl Method {
         let has_header = known.is_some() && service.contains("pb.");
         let name = if has_header { name.to_owned() } else { format!("{service}/{name}") };
         let (class, describe) = known.unwrap_or((Class::Administration, nothing));
-        Rc::new(Self { auditor: auditor.clone(), is_put: name == "Put", name, class, describe, has_header })
+        Rc::new(Self { auditor: auditor.clone(), name, class, describe, has_header })
     }
 
     /// An HTTP request that becomes no RPC.
@@ -73,7 +72,7 @@ impl Method {
         let class = if matches!(method, "GET" | "HEAD" | "OPTIONS") { Class::Read } else { Class::Write };
         Rc::new(Self {
             auditor: auditor.clone(),
-            is_put: false,
+
             name: method.to_owned(),
             class,
             describe: nothing,
@@ -132,7 +131,7 @@ fn data(name: &str) -> Option<(Class, Describe)> {
     use Class::{Read, Watch, Write};
     Some(match name {
         "Range" | "RangeStream" => (Read, shows!(|it: RangeRequest, out| Ranges::of(out).range(&it))),
-        "Put" => (Write, put),
+        "Put" => (Write, shows!(|it: PutRequest, out| Ranges::of(out).put(&it))),
         "DeleteRange" => (Write, shows!(|it: DeleteRangeRequest, out| Ranges::of(out).delete(&it))),
         "Txn" => (Write, shows!(|it: TxnMessage, out, rpc| txn(&it, out, rpc))),
         "Compact" => (Write, shows!(|it: CompactionRequest, out| out.plain("compact_revision", it.revision))),
@@ -149,22 +148,6 @@ fn data(name: &str) -> Option<(Class, Describe)> {
         "LeaseKeepAlive" | "LeaseLeases" => (Read, nothing),
         _ => return None,
     })
-}
-
-/// A `PutRequest` without its value.
-#[derive(Message)]
-struct PutTarget {
-    #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
-    #[prost(int64, tag = "3")]
-    lease: i64,
-}
-
-/// A put has only one line, so this takes the request.
-fn put(rpc: &mut Exchange, out: &mut Fields) {
-    let PutTarget { key, lease } = Message::decode(std::mem::take(&mut rpc.request)).unwrap_or_default();
-    Ranges::of(out).add("put", &key, &[], lease, 0);
-    rpc.put_key = key;
 }
 
 fn txn(message: &TxnMessage, out: &mut Fields, rpc: &mut Exchange) {

@@ -43,7 +43,7 @@ const DENIALS: [ApiError; 5] = [
 ];
 
 impl End {
-    fn is(&self, errors: &[ApiError]) -> bool {
+    pub fn is(&self, errors: &[ApiError]) -> bool {
         matches!(self, Self::Error(_, message) if errors.iter().any(|error| error.text == message))
     }
 

@@ -1,5 +1,9 @@
 //! One request, from its arrival to its line.
 
+mod put;
+
+pub use put::PutRecord;
+
 use crate::auditor::Level;
 use crate::fields::Fields;
 use crate::methods::{Class, Exchange, Method};
@@ -32,6 +36,10 @@ impl Sender {
     }
 }
 
+fn via(account: &Account) -> &'static str {
+    if account.is_translated() { "json" } else { "grpc" }
+}
+
 /// What is known of a request. Dropping it writes the line.
 pub struct Record {
     method: Rc<Method>,
@@ -45,8 +53,8 @@ pub struct Record {
     v2: Option<Box<V2>>,
     /// Those whose receipt is not written yet.
     proposals: Vec<RequestId>,
-    /// The proposal of a put that has claimed a slot instead.
-    put: Option<RequestId>,
+    /// The revision and key of a [`PutRecord`], which has no receipt.
+    applied_put: Option<Box<(i64, Bytes)>>,
     at_revision: Option<i64>,
     has_line: bool,
     is_discarded: bool,
@@ -62,15 +70,12 @@ struct V2 {
 
 impl Record {
     /// Begins an RPC of the client of `account`, also through the JSON gateway.
-    #[inline]
     pub fn of_rpc(method: Rc<Method>, account: &Account, request: Option<Bytes>) -> Self {
-        let via = if account.is_translated() { "json" } else { "grpc" };
-        let sender = Sender::new(via, account.address(), account.common_name().cloned());
+        let sender = Sender::new(via(account), account.address(), account.common_name().cloned());
         Self::new(method, sender, request)
     }
 
     /// Begins a request. `request` is the message of a unary RPC.
-    #[inline]
     pub fn new(method: Rc<Method>, sender: Sender, request: Option<Bytes>) -> Self {
         Self {
             has_request: request.is_some(),
@@ -80,7 +85,6 @@ impl Record {
                 response: None,
                 lease: 0,
                 may_have_written: false,
-                put_key: Bytes::new(),
             },
             method,
             sender,
@@ -88,7 +92,7 @@ impl Record {
             subject: Fields::default(),
             v2: None,
             proposals: Vec::new(),
-            put: None,
+            applied_put: None,
             at_revision: None,
             has_line: false,
             is_discarded: false,
@@ -169,10 +173,6 @@ impl Record {
 
     /// The request is about to propose an entry.
     pub fn proposes(&mut self, id: RequestId) {
-        if self.method.is_put && self.put.is_none() && self.method.auditor.puts.claim(id) {
-            self.put = Some(id);
-            return;
-        }
         self.method.auditor.claim(id);
         self.proposals.push(id);
     }
@@ -197,7 +197,7 @@ impl Record {
 
     /// The message of a unary response, or its first fields.
     pub fn set_response(&mut self, response: impl FnOnce() -> Bytes) {
-        if !self.method.is_put && self.is_wanted(&End::Ok) {
+        if self.is_wanted(&End::Ok) {
             self.exchange.response = Some(response());
         }
     }
@@ -235,12 +235,8 @@ impl Record {
     /// Who has asked for what.
     fn begin_line(&mut self) -> Fields {
         let (mut fields, Sender { via, address, common_name }) = (Fields::for_line(), &self.sender);
-        fields.nonempty("user", &self.user.name).nonempty("cn", common_name.as_deref().unwrap_or_default());
-        match address {
-            Some(address) => fields.address(*address),
-            None => fields.word("address", "unix"),
-        };
-        fields.word("via", via).text("method", &self.method.name).raw(self.subject.as_str());
+        fields.sender(&self.user.name, common_name.as_deref(), *address, via);
+        fields.text("method", &self.method.name).raw(self.subject.as_str());
         let granted = self.exchange.lease;
         if self.has_request {
             (self.method.describe)(&mut self.exchange, &mut fields);
@@ -334,10 +330,8 @@ impl Record {
 
 impl Drop for Record {
     fn drop(&mut self) {
-        let put_revision = self.put.and_then(|id| self.method.auditor.puts.release(id));
-        self.proposals.extend(self.put.filter(|_| put_revision.is_none()));
         let (progress, receipt) = self.settle();
-        let progress = if put_revision.is_some() { Progress::Applied } else { progress };
+        let progress = if self.applied_put.is_some() { Progress::Applied } else { progress };
         let has_watchers = self.exchange.class == Class::Watch && self.has_line && self.end.is_by_client();
         if receipt.is_none() && (self.is_discarded || has_watchers || !self.is_wanted(&self.end)) {
             return;
@@ -355,8 +349,8 @@ impl Drop for Record {
         }
         if let Some(receipt) = receipt {
             fields.changes(&receipt);
-        } else if let Some(revision) = put_revision {
-            fields.put(revision, &self.exchange.put_key);
+        } else if let Some((revision, key)) = self.applied_put.as_deref() {
+            fields.put(*revision, key);
         } else if let Some(revision) = self.at_revision.or_else(|| self.revision_of_response()) {
             fields.plain("at_revision", revision);
         }

@@ -1,6 +1,6 @@
 //! Lines for ends of a request that are hard to stage on a server.
 
-use crate::{Auditor, Level, Method, Record, Sender};
+use crate::{Auditor, Level, Method, PutRecord, Record, Sender};
 use api::error;
 use apply::{Receipt, Receipts};
 use parking_lot::Mutex;
@@ -28,6 +28,10 @@ impl Log {
         Record::new(method, sender, Some(request.encode_to_vec().into()))
     }
 
+    fn begin_put(&self) -> PutRecord {
+        PutRecord::new(Method::of_rpc(&self.0, "/etcdserverpb.KV/Put"))
+    }
+
     fn apply(&self, id: u64, revision: i64) {
         let mut receipt = Receipt::default();
         (receipt.id, receipt.revision) = (RequestId(id), Some(revision));
@@ -47,6 +51,10 @@ fn put(key: &[u8]) -> PutRequest {
     PutRequest { key: key.to_vec().into(), value: "secret".into(), ..Default::default() }
 }
 
+fn finish(record: PutRecord, key: &[u8]) {
+    record.finish(&admission::Account::detached(), &put(key), &|| None);
+}
+
 #[test]
 fn a_write_is_called_failed_only_if_it_cannot_take_effect() {
     let log = Log::new(Level::Writes);
@@ -61,15 +69,15 @@ fn a_write_is_called_failed_only_if_it_cannot_take_effect() {
         (Some(error::NO_SPACE), true, true, "applied"),
         (Some(error::PERMISSION_DENIED), true, false, "denied"),
     ] {
-        let mut record = log.begin("KV/Put", &put(b"k"));
+        let mut record = log.begin_put();
         if is_proposed {
-            record.proposes(RequestId(1));
+            record.proposes(RequestId(1), "alice");
         }
         if is_applied {
             log.apply(1, 5);
         }
         end.into_iter().for_each(|error| record.failed(error.code as u8, error.text.into()));
-        drop(record);
+        finish(record, b"k");
         assert_eq!(log.take(&["result", "revision"]), json!([[result, is_applied.then_some(5)]]), "{end:?}");
     }
 }
@@ -171,10 +179,13 @@ fn puts_that_share_a_slot_or_race_with_apply_each_have_their_revision_once() {
             .spawn(|| committed.into_iter().for_each(|number: i64| log.apply((number as u64) << 20, number)));
         let mut open = Vec::new();
         for number in 1..=2000 {
-            open.push_mut(log.begin("KV/Put", &put(number.to_string().as_bytes())))
-                .proposes(RequestId((number as u64) << 20));
+            open.push_mut((log.begin_put(), number.to_string()))
+                .0
+                .proposes(RequestId((number as u64) << 20), "");
             proposed.send(number).unwrap();
-            open.retain(|_| number % 3 == 0);
+            if number % 3 != 0 {
+                open.drain(..).for_each(|(record, key)| finish(record, key.as_bytes()));
+            }
         }
         drop(proposed);
     });

@@ -192,6 +192,15 @@ async fn run_range(host: &impl Host, view: &View, request: &RangeRequest) -> mvc
 
 /// Writes a key.
 pub async fn put(caller: &Caller<impl Host>, request: &PutRequest) -> Result<Answer> {
+    put_reporting(caller, request, |_, _| {}).await
+}
+
+/// As [`put`]. `proposes` gets the ID and the user of the proposal before it is made.
+pub async fn put_reporting(
+    caller: &Caller<impl Host>,
+    request: &PutRequest,
+    proposes: impl FnOnce(types::RequestId, &str),
+) -> Result<Answer> {
     check_quota(caller.host(), put_cost(request)).await?;
     check::put(request)?;
     let _memory = if request.prev_kv || request.ignore_value {
@@ -203,7 +212,10 @@ pub async fn put(caller: &Caller<impl Host>, request: &PutRequest) -> Result<Ans
     } else {
         None
     };
-    caller.propose(Command::Put, request).await
+    let identity = caller.identity(&*caller.view()?).await?;
+    let id = caller.next_id();
+    proposes(id, &identity.user);
+    crate::propose::propose(caller.host(), id, identity, Command::Put, request, |_| false).await
 }
 
 /// Deletes keys; the quota does not apply.

@@ -191,11 +191,14 @@ impl Services {
         }
     }
 
-    /// Wraps each method that has been added, in the wrapper for its `/service/method`.
-    pub fn wrap_each(&mut self, wrapper_of: &dyn Fn(&str) -> Box<dyn crate::Wrapper>) {
+    /// Wraps each method that has been added, in the wrapper for its `/service/method`, if it has one.
+    pub fn wrap_each(&mut self, wrapper_of: &dyn Fn(&str) -> Option<Box<dyn crate::Wrapper>>) {
         for (path, method) in std::mem::take(&mut self.methods) {
             let method = Rc::into_inner(method).expect("only a server shares its methods");
-            let kind = method.kind.wrapped(wrapper_of(&path));
+            let kind = match wrapper_of(&path) {
+                Some(wrapper) => method.kind.wrapped(wrapper),
+                None => method.kind,
+            };
             self.methods.insert(path, Rc::new(Method { kind, ..method }));
         }
     }

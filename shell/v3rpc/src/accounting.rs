@@ -19,6 +19,8 @@ pub(crate) struct Call<Q: Logged> {
     /// Kept here and lent to the handler, so that logging needs no copy.
     pub request: Q,
     pub outcome: Outcome,
+    /// Of a put, with `--audit-log`.
+    pub record: Option<audit::PutRecord>,
     local: Rc<Local>,
     account: Rc<Account>,
     path: &'static str,
@@ -39,6 +41,7 @@ impl<Q: Logged> Call<Q> {
         local: &Rc<Local>,
     ) -> Self {
         Self {
+            record: request.as_put().and(local.audited_put.as_ref()).cloned().map(audit::PutRecord::new),
             local: local.clone(),
             account: admitted.account.clone(),
             path,
@@ -54,12 +57,17 @@ impl<Q: Logged> Call<Q> {
 
     pub fn failed(&mut self, status: Status) -> Status {
         self.is_rejected = status.code == Code::ResourceExhausted && status.message != error::NO_SPACE.text;
+        if let Some(record) = &mut self.record {
+            record.failed(status.code as u8, status.message.clone());
+        }
         status
     }
 
     pub fn end(&mut self, result: Result<Reply, Status>) -> Result<Reply, Status> {
         self.outcome.bytes = result.as_ref().map_or(0, Reply::message_len);
-        result.map_err(|status| self.failed(status))
+        let reply = result.map_err(|status| self.failed(status))?;
+        self.record.iter_mut().for_each(audit::PutRecord::succeeded);
+        Ok(reply)
     }
 }
 
@@ -80,6 +88,13 @@ impl<Q: Logged> Drop for Call<Q> {
             is_rejected: self.is_rejected,
             now_ns,
         });
+        if let Some(request) = self.request.as_put()
+            && let Some(record) = self.record.take()
+        {
+            record.finish(&self.account, request, &|| {
+                crate::audited::presumed_user(self.local.member(), &self.account)
+            });
+        }
         request_stats::log(&self.local, &self.account, self.path, took, &self.request, self.outcome);
     }
 }

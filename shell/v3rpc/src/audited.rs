@@ -13,6 +13,9 @@ use std::time::Duration;
 /// A stream that lasts longer gets a line before its end, so that a client cannot hold its line back.
 const PENDING_AFTER: Duration = Duration::from_secs(1);
 
+/// It is not wrapped: its `Call` has an [`audit::PutRecord`].
+pub(crate) const PUT: &str = "/etcdserverpb.KV/Put";
+
 tokio::task_local! {
     /// The record of the handler that is being polled or dropped.
     static RECORD: Box<RefCell<Record>>;
@@ -42,7 +45,7 @@ pub fn rpcs(services: &mut Services, local: &Local) {
             .iter()
             .filter(|path| Method::is_change(path))
             .for_each(|path| services.never_pause_method(path));
-        services.wrap_each(&|path| Box::new(Audited::new(local, auditor, path)));
+        services.wrap_each(&|path| (path != PUT).then(|| Box::new(Audited::new(local, auditor, path)) as _));
     }
 }
 
@@ -88,9 +91,7 @@ impl Audited {
     #[inline]
     fn begin(&self, account: &Account, request: Option<Bytes>) -> Record {
         let mut record = Record::of_rpc(self.method.clone(), account, request);
-        if let Some(user) = account.user()
-            && self.member.view().is_some_and(|view| view.state.auth.is_enabled())
-        {
+        if let Some(user) = presumed_user(&self.member, account) {
             record.presume_user(user);
         }
         record
@@ -126,6 +127,11 @@ impl Wrapper for Audited {
             result
         }))
     }
+}
+
+/// See [`Record::presume_user`].
+pub(crate) fn presumed_user<'a>(member: &shared::Member, account: &'a Account) -> Option<&'a str> {
+    account.user().filter(|_| member.view().is_some_and(|view| view.state.auth.is_enabled()))
 }
 
 fn end(record: &mut Record, error: Option<&Status>) {

@@ -31,9 +31,10 @@ pub(crate) async fn serve_range(
 pub(crate) async fn serve_put(
     request: &PutRequest,
     caller: &Caller,
-    _: &mut Outcome,
+    record: &mut Option<audit::PutRecord>,
 ) -> Result<Frame, Status> {
-    caller.respond(&kv::put(caller, request).await.map_err(status)?)
+    let proposes = |id, user: &str| record.iter_mut().for_each(|record| record.proposes(id, user));
+    caller.respond(&kv::put_reporting(caller, request, proposes).await.map_err(status)?)
 }
 
 pub(crate) async fn serve_delete_range(
@@ -90,7 +91,7 @@ macro_rules! owning {
     ($($name:ident = $handler:ident($request:ty) -> $response:ty;)*) => {
         $(#[cfg(test)]
         pub(crate) async fn $name(request: $request, caller: Caller) -> Result<$response, Status> {
-            $handler(&request, &caller, &mut Outcome::default()).await
+            $handler(&request, &caller, &mut Default::default()).await
         })*
     };
 }

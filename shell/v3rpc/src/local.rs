@@ -50,6 +50,7 @@ pub struct Local {
     pub(crate) disk_waits: Arc<Semaphore>,
     pub(crate) jwt_cache: RefCell<JwtCache>,
     pub(crate) settings: Settings,
+    pub(crate) audited_put: Option<Rc<audit::Method>>,
 }
 
 impl Local {
@@ -61,6 +62,10 @@ impl Local {
         Self {
             meter: member.attachment::<crate::usage::Usage>().add_meter(member.limits.slow_read),
             settings: settings_of(&member),
+            audited_put: member
+                .audit
+                .as_ref()
+                .map(|(auditor, _)| audit::Method::of_rpc(auditor, crate::audited::PUT)),
             member,
             thread,
             waiters: Waiters::new(),

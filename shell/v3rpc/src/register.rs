@@ -25,7 +25,7 @@ fn kind_of(method: &str) -> CallKind {
 
 macro_rules! add_unary {
     // The call keeps a KV request for the server log. Other handlers take their request.
-    (@keep $request:ident lent) => {
+    (@keep $request:ident $lent:ident) => {
         $request
     };
     (@keep $request:ident) => {
@@ -33,6 +33,9 @@ macro_rules! add_unary {
     };
     (@run $handler:path, $request:ident, $caller:ident, $call:ident lent) => {
         $handler(&$call.request, &$caller, &mut $call.outcome)
+    };
+    (@run $handler:path, $request:ident, $caller:ident, $call:ident recorded) => {
+        $handler(&$call.request, &$caller, &mut $call.record)
     };
     (@run $handler:path, $request:ident, $caller:ident, $call:ident) => {
         $handler($request, $caller)
@@ -47,7 +50,7 @@ macro_rules! add_unary {
             let (request_bytes, needs_leader) = (admitted.request_bytes, interceptor::needs_leader(&context));
             let caller = caller_of(&local, &context, admitted.account);
             async move {
-                passed?;
+                passed.map_err(|status| call.failed(status))?;
                 let _memory = match request_bytes {
                     ..=UNRESERVED_REQUEST_BYTES => None,
                     _ => {
@@ -56,7 +59,7 @@ macro_rules! add_unary {
                     }
                 };
                 if needs_leader {
-                    Box::pin(interceptor::require_leader(&caller)).await?;
+                    Box::pin(interceptor::require_leader(&caller)).await.map_err(|status| call.failed(status))?;
                 }
                 let result = add_unary!(@run $handler, request, caller, call $($lent)?).await;
                 call.end(result.and_then(Answer::into_reply))
@@ -102,7 +105,7 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
         ($($method:tt)*) => { add_stream!(services, local, $($method)*) };
     }
     unary!("etcdserverpb.KV", "Range", kv::serve_range, lent: RangeRequest);
-    unary!("etcdserverpb.KV", "Put", kv::serve_put, lent: PutRequest);
+    unary!("etcdserverpb.KV", "Put", kv::serve_put, recorded: PutRequest);
     unary!("etcdserverpb.KV", "DeleteRange", kv::serve_delete_range, lent: DeleteRangeRequest);
     unary!("etcdserverpb.KV", "Txn", kv::serve_txn, lent: TxnMessage);
     unary!("etcdserverpb.KV", "Compact", kv::compact);

@@ -29,6 +29,10 @@ pub(crate) struct Fields {
 /// A request as the line shows it. `()` stands for those that etcd does not show, which include all with a password.
 pub(crate) trait Logged {
     fn fields(&self, outcome: Outcome, summary: Summary) -> Option<Fields>;
+
+    fn as_put(&self) -> Option<&PutRequest> {
+        None
+    }
 }
 
 /// Logs an RPC that has ended, if the log level or `--warning-unary-request-duration` asks for it.
@@ -120,6 +124,10 @@ impl Logged for RangeRequest {
 }
 
 impl Logged for PutRequest {
+    fn as_put(&self) -> Option<&PutRequest> {
+        Some(self)
+    }
+
     fn fields(&self, _: Outcome, _: Summary) -> Option<Fields> {
         let (request_bytes, content) = (self.encoded_len(), Summary::put(self));
         Some(Fields { request_count: 1, request_bytes, response_count: 0, content })

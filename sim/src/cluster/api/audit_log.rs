@@ -1,6 +1,6 @@
 //! The audit log of one process, compared with the replies of its member.
 
-use audit::{Auditor, Level, Method, Record};
+use audit::{Auditor, Level, Method, PutRecord};
 use parking_lot::Mutex;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -12,6 +12,21 @@ use types::{MemberId, RequestId};
 struct Lines {
     revisions: BTreeSet<i64>,
     last_result: String,
+}
+
+/// As in the server, a put has a record of its own kind.
+pub enum Record {
+    Put(PutRecord),
+    Other(Box<audit::Record>),
+}
+
+impl Record {
+    pub fn proposes(&mut self, id: RequestId) {
+        match self {
+            Self::Put(record) => record.proposes(id, ""),
+            Self::Other(record) => record.proposes(id),
+        }
+    }
 }
 
 pub struct AuditLog {
@@ -51,17 +66,31 @@ impl Default for AuditLog {
 
 impl AuditLog {
     pub fn begin(&self, path: &str, account: &admission::Account) -> Record {
-        Record::of_rpc(Method::of_rpc(&self.auditor, path), account, None)
+        let method = Method::of_rpc(&self.auditor, path);
+        if path.ends_with("/Put") {
+            Record::Put(PutRecord::new(method))
+        } else {
+            Record::Other(Box::new(audit::Record::of_rpc(method, account, None)))
+        }
     }
 
     /// `result` is `None` if the client has given up.
     pub fn end(&self, mut record: Record, result: Option<&service::Result<()>>, proposed: &[RequestId]) {
-        match result {
-            Some(Ok(())) => record.succeeded(),
-            Some(Err(error)) => record.failed(error.code as u8, error.message.clone()),
-            None => {}
+        match (&mut record, result) {
+            (Record::Put(record), Some(Ok(()))) => record.succeeded(),
+            (Record::Other(record), Some(Ok(()))) => record.succeeded(),
+            (Record::Put(record), Some(Err(error))) => record.failed(error.code as u8, error.message.clone()),
+            (Record::Other(record), Some(Err(error))) => {
+                record.failed(error.code as u8, error.message.clone())
+            }
+            (_, None) => {}
         }
-        drop(record);
+        match record {
+            Record::Put(record) => {
+                record.finish(&admission::Account::detached(), &Default::default(), &|| None)
+            }
+            Record::Other(record) => drop(record),
+        }
         if matches!(&*std::mem::take(&mut self.lines.lock().last_result), "failed" | "denied" | "cancelled") {
             self.void.borrow_mut().extend(proposed);
         }

@@ -32,7 +32,7 @@ pub enum Phase {
 pub struct Rpc {
     pub method: &'static str,
     pub proposed: Vec<RequestId>,
-    pub record: audit::Record,
+    pub record: super::audit_log::Record,
 }
 
 /// The network between the peer ports, as the cluster's loop has it now.
