@@ -46,11 +46,14 @@ impl Fields {
     }
 
     /// Every put has six numbers, for which `Display` is too slow.
-    fn digits(&mut self, number: u64) -> &mut Self {
-        if number >= 10 {
-            self.digits(number / 10);
+    #[inline]
+    fn digits(&mut self, mut number: u64) -> &mut Self {
+        let (mut digits, mut start) = ([0; 20], 20);
+        while start == 20 || number > 0 {
+            start -= 1;
+            (digits[start], number) = ((number % 10) as u8, number / 10);
         }
-        self.0.push(char::from(b'0' + (number % 10) as u8));
+        self.0.extend(digits[start..].iter().map(|digit| char::from(b'0' | digit & 0xf)));
         self
     }
 
@@ -133,9 +136,11 @@ impl Fields {
     fn string(&mut self, bytes: &[u8]) -> &mut Self {
         let shown = &bytes[..bytes.len().min(TEXT_BYTES_MAX)];
         self.raw("\"");
-        let is_plain = |byte: &u8| matches!(byte, b' '..=b'~') && *byte != b'"' && *byte != b'\\';
+        // Without an early exit, the compiler checks many bytes at once.
+        let is_plain =
+            |all: bool, byte: &u8| all & matches!(byte, b' '..=b'~') & (*byte != b'"') & (*byte != b'\\');
         if shown.len() == bytes.len()
-            && shown.iter().all(is_plain)
+            && shown.iter().fold(true, is_plain)
             && let Ok(text) = str::from_utf8(shown)
         {
             return self.raw(text).raw("\"");

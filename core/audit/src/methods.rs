@@ -48,7 +48,6 @@ type Describe = fn(&mut Exchange, &mut Fields);
 /// An RPC or a method of HTTP, on one thread. Its requests share the auditor without touching a counter of other threads.
 pub struct Method {
     pub(crate) auditor: Arc<Auditor>,
-
     pub(crate) name: String,
     pub(crate) class: Class,
     pub(crate) describe: Describe,
