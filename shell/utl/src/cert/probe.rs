@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use usage::text::escape;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -146,12 +146,54 @@ async fn request(address: &Address, client: &tls::Client) -> io::Result<Vec<Memb
         format!("GET /members HTTP/1.0\r\nHost: {}\r\nConnection: close\r\n\r\n", address.authority());
     stream.write_all(request.as_bytes()).await?;
     stream.flush().await?;
+    read_members(stream).await
+}
+
+/// Returns no members for any other response. It does not wait for the end of the stream, because Go etcd may keep it open.
+async fn read_members(stream: impl AsyncRead + Unpin) -> io::Result<Vec<Member>> {
+    let mut stream = stream.take(RESPONSE_BYTES_MAX);
     let mut response = vec![stream.read_u8().await?];
-    // A port that serves only gRPC resets the connection. A truncated list does not parse.
-    let _may_be_reset = stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response).await;
-    let response = String::from_utf8_lossy(&response);
-    let body = response.split_once("\r\n\r\n").unwrap_or_default().1;
-    Ok(Member::list_from_json(body.as_bytes()).unwrap_or_default())
+    loop {
+        let may_be_success = [b"HTTP/1.0 200", b"HTTP/1.1 200"]
+            .iter()
+            .any(|status| status.starts_with(&response) || response.starts_with(*status));
+        if !may_be_success {
+            return Ok(Vec::new());
+        }
+        // A truncated list does not parse.
+        if let Some((_, body)) = String::from_utf8_lossy(&response).split_once("\r\n\r\n")
+            && let Ok(members) = Member::list_from_json(body.as_bytes())
+        {
+            return Ok(members);
+        }
+        if stream.read_buf(&mut response).await? == 0 {
+            return Ok(Vec::new());
+        }
+    }
 }
 
 const RESPONSE_BYTES_MAX: u64 = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::task::{Context, Poll, Waker};
+
+    /// The number of members in a response that arrives in two parts, on a stream that stays open.
+    fn count((first, second): (&[u8], &[u8])) -> Poll<usize> {
+        let (_open, silence) = tokio::io::duplex(1);
+        let reading = std::pin::pin!(read_members(first.chain(second).chain(silence)));
+        reading.poll(&mut Context::from_waker(Waker::noop())).map(|members| members.unwrap().len())
+    }
+
+    #[test]
+    fn a_response_counts_before_the_server_closes_the_connection() {
+        let list = b"HTTP/1.0 200 OK\r\n\r\n[{\"id\":1,\"peerURLs\":[\"https://a:1\"]}]";
+        for at in 0..list.len() {
+            assert_eq!(count(list.split_at(at)), Poll::Ready(1), "{at}");
+            assert_eq!(count((&list[..at], b"")), Poll::Pending, "{at}");
+        }
+        assert_eq!(count((b"HTTP/1.0 ", b"404 Not Found\r\n")), Poll::Ready(0));
+        assert_eq!(count((b"\0\0\x06\x04", b"")), Poll::Ready(0), "a port that serves only gRPC");
+    }
+}
