@@ -93,6 +93,19 @@ const LIMITS: &[Limit] = &[
         remedy: "a duration of at least 100ms, such as 30s, or 0 for no limit",
         ..ANY
     },
+    // A smaller size was probably meant as megabytes, and would delete lines as they come.
+    Limit {
+        flag: "audit-log-max-bytes",
+        min: 64 << 10,
+        remedy: "a whole number of bytes from 65536 up, such as 104857600 for 100 MiB, or 0 for no rotation",
+        ..ANY
+    },
+    Limit {
+        flag: "audit-log-max-files",
+        min: 1,
+        remedy: "a whole number, such as 10, or 0 to keep all",
+        ..ANY
+    },
     Limit {
         flag: "leader-priority",
         remedy: "a whole number, such as 1 to prefer this member or -1 to avoid it",

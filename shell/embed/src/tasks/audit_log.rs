@@ -9,8 +9,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A smaller size was probably meant as megabytes, and would delete lines as they come.
-const ROTATION_BYTES_MIN: u64 = 64 << 10;
 /// How long the start waits for each check of the path. The writer reports a later failure as dropped lines.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -34,11 +32,6 @@ impl AuditFlags {
         }
         let bytes_max = match flags.uint("audit-log-max-bytes") {
             0 => u64::MAX,
-            1..ROTATION_BYTES_MIN => {
-                return Err(format!(
-                    "--audit-log-max-bytes is in bytes; use at least {ROTATION_BYTES_MIN}, or 0 for no rotation"
-                ));
-            }
             bytes => bytes,
         };
         let files_max = flags.uint("audit-log-max-files") as usize;

@@ -156,7 +156,7 @@ fn a_wrong_path_or_size_is_rejected_before_any_data_is_written() {
     for (flags, error) in [
         (&[&*database][..], "collides with the member's WAL or database"),
         (&["--audit-log=/dev/null/audit.log"], "cannot open --audit-log"),
-        (&["--audit-log=stdout", "--audit-log-max-bytes=100"], "is in bytes"),
+        (&["--audit-log=stdout", "--audit-log-max-bytes=100"], "bytes from 65536 up"),
         (&["--audit-level=all"], "needs --audit-log"),
     ] {
         let outcome = programs.run_command(&mut place.command(&ours("etcd"), flags));
