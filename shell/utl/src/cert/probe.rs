@@ -2,7 +2,6 @@
 
 use super::ca::Ca;
 use super::cluster::Cluster;
-use super::member::Advertised;
 use super::sign::{Identity, Subject};
 use super::transaction::Transaction;
 use crate::cli::{Failure, Flags, warning};
@@ -31,9 +30,12 @@ pub(super) fn check_members(
     if flags.bool("offline") {
         return Ok(());
     }
-    let mut urls = flags.list("endpoints");
-    if urls.is_empty() {
-        urls.extend(Cluster::read(&transaction.root)?.members.iter().flat_map(Advertised::urls).cloned());
+    let named = flags.list("endpoints");
+    let mut urls = named.clone();
+    if named.is_empty() {
+        for member in Cluster::read(&transaction.root)?.members {
+            urls.extend(urls_to_check(&member.peer_urls, &member.client_urls, &[]));
+        }
     }
     if urls.is_empty() {
         return Err(Failure::arguments(
@@ -59,8 +61,16 @@ pub(super) fn check_members(
         match runtime.block_on(check(&address, &clients, flags.duration("command-timeout"))) {
             // The directory or the flag may lack a member.
             Ok(members) => {
+                if let Some(url) = shared_client_url(&members).filter(|_| !has_member_list) {
+                    warning(format!(
+                        "several members advertise {url:?}, which checks only one of them; \
+                         pass each member's own URLs as --endpoints"
+                    ));
+                }
                 has_member_list |= !members.is_empty();
-                urls.extend(members.iter().flat_map(reachable_urls));
+                urls.extend(
+                    members.iter().flat_map(|it| urls_to_check(&it.peer_urls, &it.client_urls, &named)),
+                );
             }
             Err(error) => {
                 problems += &format!("  {}\n", escape(format!("{url}: {}", tls::describe(&error)).as_bytes()))
@@ -93,15 +103,30 @@ fn address_of(url: &str) -> Option<Address> {
     Address::parse(url.strip_prefix("https://").unwrap_or(url).trim_end_matches('/'), None)
 }
 
-/// The TLS URLs of a member. A remote member may also advertise a URL that works only on its own host.
-fn reachable_urls(member: &Member) -> Vec<String> {
+/// The TLS URLs of a member, except for a port of which the operator has `named` one. A remote member may also advertise a URL that
+/// works only on its own host.
+fn urls_to_check(peer_urls: &[String], client_urls: &[String], named: &[String]) -> Vec<String> {
+    let socket = |url: &String| address_of(url).map(|address| address.to_string());
+    let is_named = |url: &String| named.iter().any(|other| socket(other) == socket(url));
     let is_local = |url: &String| {
         let host = address_of(url).map(|address| address.host().to_owned()).unwrap_or_default();
         host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback() || ip.is_unspecified())
     };
-    let is_remote = !member.peer_urls.iter().all(is_local);
-    let urls = member.peer_urls.iter().chain(&member.client_urls);
-    urls.filter(|url| url.starts_with("https://") && !(is_remote && is_local(url))).cloned().collect()
+    let is_remote = !peer_urls.iter().all(is_local);
+    let is_reachable = |url: &&String| url.starts_with("https://") && !(is_remote && is_local(url));
+    let mut urls = Vec::new();
+    for port in [peer_urls, client_urls] {
+        if !port.iter().filter(is_reachable).any(is_named) {
+            urls.extend(port.iter().filter(is_reachable).cloned());
+        }
+    }
+    urls
+}
+
+/// A client URL that several members advertise, such as that of a load balancer.
+fn shared_client_url(members: &[Member]) -> Option<&String> {
+    let mut seen = BTreeSet::new();
+    members.iter().flat_map(|member| &member.client_urls).find(|url| !seen.insert(*url))
 }
 
 fn client(
@@ -184,6 +209,29 @@ mod tests {
         let (_open, silence) = tokio::io::duplex(1);
         let reading = std::pin::pin!(read_members(first.chain(second).chain(silence)));
         reading.poll(&mut Context::from_waker(Waker::noop())).map(|members| members.unwrap().len())
+    }
+
+    #[test]
+    fn only_tls_urls_that_work_from_another_host_are_checked_and_the_operator_chooses_among_them() {
+        let urls = |list: &str| Vec::from_iter(list.split_whitespace().map(String::from));
+        let client = urls("http://a:1 unix://s:2 https://localhost:3 https://a:3 https://public:3");
+        for (named, expected) in [
+            ("", "https://a:4 https://a:3 https://public:3"),
+            ("localhost:3 b:4", "https://a:4 https://a:3 https://public:3"),
+            ("a:3", "https://a:4"),
+            ("https://a:4/", "https://a:3 https://public:3"),
+        ] {
+            assert_eq!(urls_to_check(&urls("https://a:4"), &client, &urls(named)), urls(expected), "{named}");
+        }
+    }
+
+    #[test]
+    fn a_load_balancer_is_noticed() {
+        let members =
+            Member::list_from_json(br#"[{"id":1,"clientURLs":["a","lb"]},{"id":2,"clientURLs":["lb"]}]"#);
+        let members = members.unwrap();
+        assert_eq!(shared_client_url(&members).unwrap(), "lb");
+        assert_eq!(shared_client_url(&members[..1]), None);
     }
 
     #[test]
