@@ -64,6 +64,9 @@ impl Rejoin {
             tracing::warn!("--auto-rejoin cannot replace this member: --initial-cluster names no other");
             return Ok(Vec::new());
         }
+        if !is_pod && self.lacks_certificate() {
+            tracing::warn!("{}", rejoin_client::NEEDS_CERTIFICATE);
+        }
         let flags = [
             Some(Flag::Rejoin),
             config.settings.bool("auto-rejoin-removed").then_some(Flag::RejoinRemoved),

@@ -16,6 +16,8 @@ use types::{ClusterId, MemberId};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const NEEDS_CERTIFICATE: &str = "--auto-rejoin has no client certificate, which members with this one's TLS flags \
+     require; set --auto-rejoin-cert-file and --auto-rejoin-key-file";
 
 /// Why an attempt to rejoin failed.
 #[derive(Debug, thiserror::Error)]
@@ -193,6 +195,14 @@ impl Rejoin {
         Ok(client::Config { tls, credentials, ..client::Config::default() })
     }
 
+    /// Whether a member with this one's TLS flags would reject its connection. As in etcd, a CA alone requires a client certificate.
+    pub(crate) fn lacks_certificate(&self) -> bool {
+        let (flags, urls) = (&self.0.settings, &self.0.advertise_client_urls);
+        urls.iter().all(|url| url.as_str().starts_with("https://"))
+            && (flags.bool("client-cert-auth") || !flags.text("trusted-ca-file").is_empty())
+            && flags.text("auto-rejoin-cert-file").is_empty()
+    }
+
     fn password(&self) -> Result<Option<PasswordFile>, String> {
         const FLAG: &str = "auto-rejoin-password-file";
         match (self.0.settings.text("auto-rejoin-user"), self.0.settings.text(FLAG)) {
@@ -216,6 +226,9 @@ impl Rejoin {
             Cause::Unhealthy => {
                 format!("{error}: etcd adds a member only while all others are up; start or remove the one that is down")
             }
+            Cause::NoQuorum if *error == client::Error::DeadlineExceeded && self.lacks_certificate() => {
+                format!("{error}: {NEEDS_CERTIFICATE}")
+            }
             Cause::NoQuorum => format!(
                 "{error}: the other members have no quorum, or their client URLs are unreachable; start those that are \
                  down, or if their data is lost, name a survivor with --auto-rejoin-survivor (recovery.survivor in the Helm chart)"
@@ -231,4 +244,29 @@ fn check_cluster(list: &pb::MemberListResponse, known: &[Member]) -> Result<(), 
         known.iter().any(|it| it.id.0 == member.id && it.peer_urls == member.peer_ur_ls)
     };
     if list.members.iter().any(is_known) { Ok(()) } else { Err(RejoinError::Unrelated) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_certificate_is_not_taken_for_a_lost_quorum() {
+        for (scheme, flags, remedy) in [
+            ("https", "--trusted-ca-file=ca", "--auto-rejoin-cert-file"),
+            ("https", "--client-cert-auth", "--auto-rejoin-cert-file"),
+            ("https", "--trusted-ca-file=ca --auto-rejoin-cert-file=c", "--auto-rejoin-survivor"),
+            ("https", "", "--auto-rejoin-survivor"),
+            ("http", "--trusted-ca-file=ca", "--auto-rejoin-survivor"),
+        ] {
+            let line = format!("--auto-rejoin --advertise-client-urls={scheme}://127.0.0.1:2379 {flags}");
+            let args = Vec::from_iter(line.split_whitespace().map(String::from));
+            let Ok((config::Action::Run(config), _)) = config::parse(&args, &[], &|_| Ok(String::new()))
+            else {
+                panic!("{line}")
+            };
+            let text = Rejoin(config.into()).explain(&client::Error::DeadlineExceeded.into());
+            assert!(text.contains(remedy), "{line}: {text}");
+        }
+    }
 }
