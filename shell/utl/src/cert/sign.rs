@@ -4,6 +4,7 @@ use super::certificate::Certificate;
 use super::text::date;
 use crate::cli::{Failure, warning};
 use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::signature::Ed25519KeyPair;
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
     IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, PublicKeyData as _, RsaKeySize, SigningKey as _,
@@ -171,7 +172,9 @@ pub(super) fn new_key_like(old: &Certificate) -> Result<KeyPair, Failure> {
             KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384)
         }
         _ if old.public_key().algorithm.algorithm == OID_SIG_ED25519 => {
-            KeyPair::generate_for(&rcgen::PKCS_ED25519)
+            // rcgen would write version 2 of PKCS #8, which OpenSSL 3.0 cannot read.
+            let der = Ed25519KeyPair::generate().and_then(|key| key.to_pkcs8v1()).map_err(failed)?;
+            KeyPair::try_from(der.as_ref())
         }
         _ => return new_key(),
     };
