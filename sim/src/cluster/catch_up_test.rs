@@ -109,6 +109,7 @@ fn after_a_snapshot_a_member_waits_for_the_long_hash_that_links_its_history() {
     assert_eq!(state(&cluster), (Standing::Starting, links));
     run(&mut cluster, 20);
     assert_eq!(state(&cluster), (Standing::Serving, links + 1));
+    assert_eq!(cluster.counts["slow hashes"], 1, "no member has taken a peer for Go etcd");
 }
 
 #[test]

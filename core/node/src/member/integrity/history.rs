@@ -218,6 +218,10 @@ impl History {
             if peer.lapses_at.is_some_and(|at| at <= now) {
                 peer.forget();
             }
+            if since.is_some() || replica.raft.status().leader == Some(id) {
+                let wait_ns = screen::UNKNOWN_PEER_TICKS * replica.settings.timing.tick_ns;
+                peer.first_report_by.get_or_insert(now + wait_ns);
+            }
             peer.compare_pending(&replica.apply.digest);
             if let Some(difference) = peer.difference()
                 && !std::mem::replace(&mut peer.is_logged, true)
@@ -276,7 +280,8 @@ impl History {
         };
         // A peer that gives no hash is no reason to stop waiting for one that may.
         let may_yet_give_hash = |(_, peer): (MemberId, &Peer)| {
-            peer.connected_since.is_some() && peer.hashes.is_promising() && !peer.agrees_at(index)
+            let is_promising = peer.hashes.is_promising() || peer.may_still_report(self.now);
+            peer.connected_since.is_some() && is_promising && !peer.agrees_at(index)
         };
         let has_tried_all = self.round.is_none() && !electorate.voting_peers().any(may_yet_give_hash);
         if has_tried_all && suffices(&|peer| peer.agrees_at(index) || is_incomparable(peer)) {
@@ -358,6 +363,7 @@ impl History {
             (self.trust == Trust::Pending || disputed.is_some(), replica.raft.status().leader);
         let due = self.peers.iter().map(|(id, peer)| (*id, peer)).filter(|(id, peer)| {
             (peer.connected_since.is_some() || leader == Some(*id))
+                && !peer.may_still_report(now)
                 && (peer.hashes.is_due(now) || is_urgent && peer.has_outdated_hash(needed))
                 && (!peer.shares_lineage(digest) || peer.hashes.is_wanted)
         });

@@ -47,6 +47,8 @@ pub(crate) struct Peer {
     /// Its last report; Go etcd and oxetcd 0.2.0 send none.
     pub report: Option<Report>,
     pub reported_at: u64,
+    /// Until when its first report is expected. Set once it can be reached.
+    pub first_report_by: Option<u64>,
     /// Where that report has this member's log in conflict with the peer's. This member may not have applied that entry.
     pub(super) conflict: Option<u64>,
     /// When the next report goes to it.
@@ -94,6 +96,11 @@ impl Peer {
     pub fn vouches_for(&self, member: MemberId, index: u64) -> bool {
         let mut agreements = self.report.iter().flat_map(|report| &report.agreements);
         agreements.any(|agreement| agreement.member == member.0 && agreement.index >= index)
+    }
+
+    /// Whether it has not had the time to report yet. Its first report would void a comparison by HashKV, which can take minutes.
+    pub fn may_still_report(&self, now: u64) -> bool {
+        self.report.is_none() && self.first_report_by.is_some_and(|by| now < by)
     }
 
     pub fn boot(&self) -> Option<u64> {
