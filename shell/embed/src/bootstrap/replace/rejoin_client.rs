@@ -217,6 +217,13 @@ impl Rejoin {
     /// The text of `setback`, with the remedy if the credentials were rejected.
     pub(crate) fn explain(&self, setback: &RejoinError) -> String {
         let RejoinError::Rpc(error) = setback else { return setback.to_string() };
+        // A rejected certificate also ends in a timeout. The client logs the cause.
+        let has_certificate = !self.0.settings.text("auto-rejoin-cert-file").is_empty();
+        let certificate = if has_certificate && *error == client::Error::DeadlineExceeded {
+            "if `failed to connect to endpoint` shows a TLS error, renew --auto-rejoin-cert-file and its CA bundle. Otherwise "
+        } else {
+            ""
+        };
         match Cause::of(error) {
             Cause::Denied => {
                 self.password().ok().flatten().and_then(|file| file.explain(error)).unwrap_or_else(|| {
@@ -230,7 +237,7 @@ impl Rejoin {
                 format!("{error}: {NEEDS_CERTIFICATE}")
             }
             Cause::NoQuorum => format!(
-                "{error}: the other members have no quorum, or their client URLs are unreachable; start those that are \
+                "{error}: {certificate}the other members have no quorum, or their client URLs are unreachable; start those that are \
                  down, or if their data is lost, name a survivor with --auto-rejoin-survivor (recovery.survivor in the Helm chart)"
             ),
             Cause::Other => setback.to_string(),
@@ -256,6 +263,7 @@ mod tests {
             ("https", "--trusted-ca-file=ca", "--auto-rejoin-cert-file"),
             ("https", "--client-cert-auth", "--auto-rejoin-cert-file"),
             ("https", "--trusted-ca-file=ca --auto-rejoin-cert-file=c", "--auto-rejoin-survivor"),
+            ("https", "--auto-rejoin-cert-file=c", "renew --auto-rejoin-cert-file"),
             ("https", "", "--auto-rejoin-survivor"),
             ("http", "--trusted-ca-file=ca", "--auto-rejoin-survivor"),
         ] {
