@@ -6,7 +6,7 @@ use super::inventory::Inventory;
 use super::layout::{self, CONFIG, Issuer, USERS_DIRECTORY, VARIABLES};
 use super::member;
 use super::pem::PemFile;
-use super::text::{is_printable, path_word, word};
+use super::text::{bad_file, is_printable, path_word, word};
 use super::transaction::{self, PUBLIC, Transaction};
 use super::{CA, DAYS, DAYS_DEFAULT, DIR, PEER_CA, SAN, days};
 use crate::cli::{Arguments, Command, Failure, Flag, Flags, Invocation, Kind};
@@ -48,7 +48,7 @@ fn plan_user(transaction: &mut Transaction, flags: &Flags) -> Result<String, Fai
             "--user takes 1 to 64 printable characters, with no '/' and no leading '.' or '-'",
         ));
     }
-    let Inventory { files, cas } = Inventory::read(&transaction.root, flags)?;
+    let Inventory { files, cas } = read_inventory(transaction, flags)?;
     let endpoints = Cluster::read(&transaction.root)?.endpoints();
     let home = transaction.root.join(USERS_DIRECTORY).join(&name);
     layout::check_unused(&home)?;
@@ -63,7 +63,7 @@ fn plan_user(transaction: &mut Transaction, flags: &Flags) -> Result<String, Fai
 fn plan_member(transaction: &mut Transaction, flags: &Flags) -> Result<String, Failure> {
     let members = member::from_flags(flags)?;
     let member = &members[0];
-    let Inventory { files, cas } = Inventory::read(&transaction.root, flags)?;
+    let Inventory { files, cas } = read_inventory(transaction, flags)?;
     let home = transaction.root.join(&member.name);
     layout::check_unused(&home)?;
     let (client, peer) = (issuer(&cas[0], &files, flags)?, issuer(&cas[cas.len() - 1], &files, flags)?);
@@ -86,6 +86,17 @@ fn plan_member(transaction: &mut Transaction, flags: &Flags) -> Result<String, F
     report +=
         &format!("Then promote it, and add {client_url} to the clients' endpoints, as in {VARIABLES}:\n");
     Ok(report + "  etcdctl member promote ID   # if Go etcd leads, with only the leader as endpoint\n")
+}
+
+/// Rejects a CA directory that was restored from before a rotation. A CA that the operator names may be new to the directory.
+fn read_inventory(transaction: &Transaction, flags: &Flags) -> Result<Inventory, Failure> {
+    let inventory = Inventory::read(&transaction.root, flags)?;
+    let (ca, leaves) = (&inventory.cas[0], Vec::from_iter(inventory.files.iter().filter_map(PemFile::leaf)));
+    if !flags.is_given("ca") && !leaves.is_empty() && !leaves.iter().any(|leaf| ca.has_issued(leaf)) {
+        let problem = "it has issued no certificate in --dir, and may be retired; restore the current CA, or name one with --ca";
+        return Err(bad_file(&ca.file.path, problem));
+    }
+    Ok(inventory)
 }
 
 fn issuer<'a>(ca: &'a Ca, files: &[PemFile], flags: &Flags) -> Result<Issuer<'a>, Failure> {

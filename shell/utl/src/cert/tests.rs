@@ -205,6 +205,18 @@ fn stages_come_in_order_and_each_works_with_the_one_before() {
 }
 
 #[test]
+fn a_restored_old_ca_issues_nothing() {
+    let pki = Directory::initialized("retired");
+    pki.shell("tar cf old.tar ca");
+    for stage in ["trust", "reissue", "retire"] {
+        pki.run(&format!("cert rotate {stage} --dir @ --offline"));
+    }
+    pki.shell("rm -r ca; tar xf old.tar");
+    pki.rejects("cert issue --dir @ --user late", "may be retired");
+    pki.rejects("cert issue --dir @ --member late=127.0.0.9", "may be retired");
+}
+
+#[test]
 fn a_repeated_command_finishes_an_interrupted_one() {
     if lacks_openssl() {
         return;
