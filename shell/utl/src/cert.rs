@@ -14,6 +14,7 @@ mod member;
 mod pem;
 mod pem_blocks;
 mod probe;
+mod probe_targets;
 mod renew;
 mod rotate;
 mod sign;

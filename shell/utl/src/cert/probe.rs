@@ -2,6 +2,8 @@
 
 use super::ca::Ca;
 use super::cluster::Cluster;
+use super::member::Advertised;
+use super::probe_targets::{Targets, address_of, has, is_tls};
 use super::sign::{Identity, Subject};
 use super::transaction::Transaction;
 use crate::cli::{Failure, Flags, warning};
@@ -9,7 +11,6 @@ use dial::Address;
 use membership::Member;
 use std::collections::BTreeSet;
 use std::io;
-use std::net::IpAddr;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use usage::text::escape;
@@ -30,12 +31,13 @@ pub(super) fn check_members(
     if flags.bool("offline") {
         return Ok(());
     }
-    let named = flags.list("endpoints");
+    let (named, mut members) = (flags.list("endpoints"), Cluster::read(&transaction.root)?.members);
+    // Without TLS on the peer ports, the directory is the only list of members.
+    let is_complete =
+        !members.is_empty() && !members.iter().flat_map(|it| &it.peer_urls).any(|url| is_tls(url));
     let mut urls = named.clone();
-    if named.is_empty() {
-        for member in Cluster::read(&transaction.root)?.members {
-            urls.extend(urls_to_check(&member.peer_urls, &member.client_urls, &[]));
-        }
+    if named.is_empty() || is_complete {
+        urls.extend(Targets::of(&members, &named).urls);
     }
     if urls.is_empty() {
         return Err(Failure::arguments(
@@ -46,9 +48,55 @@ pub(super) fn check_members(
     for (ca, next) in rotations {
         clients.push(client(transaction, ca, next, expectation)?);
     }
+    let mut survey = survey(urls, &named, &clients, flags.duration("command-timeout"))?;
+    if !survey.members.is_empty() {
+        members = survey.members;
+    } else if survey.problems.is_empty() {
+        let problem =
+            "no peer port was checked, and members may be missing; add an https peer URL to --endpoints";
+        // A single CA may be that of the client port alone.
+        if rotations.len() > 1 && !is_complete {
+            return Err(Failure::arguments(format!("{problem}, or pass --offline")));
+        }
+        warning(if is_complete {
+            "the peer ports have no TLS, so only the members in --dir were checked"
+        } else {
+            problem
+        });
+    }
+    // A response does not name its member, so the operator's word counts for which one is at such a URL.
+    survey.client_urls.retain(|url| !has(members.iter().flat_map(Advertised::urls), url));
+    let hidden = Targets::of(&members, &named).hidden;
+    if hidden.len() > survey.client_urls.len() {
+        survey.problems.push(format!(
+            "{}: the client URL is shared or local; pass each member's own client and peer URL as --endpoints",
+            hidden.join(", ")
+        ));
+    }
+    if survey.problems.is_empty() { Ok(()) } else { Err(unconfirmed(expectation, &survey.problems)) }
+}
+
+#[derive(Default)]
+struct Survey {
+    /// As a peer port lists them.
+    members: Vec<Advertised>,
+    /// The client ports that have passed.
+    client_urls: Vec<String>,
+    problems: Vec<String>,
+}
+
+/// Checks `urls`, and the members that they list: the directory or the flag may lack one.
+fn survey(
+    mut urls: Vec<String>,
+    named: &[String],
+    clients: &[Prober],
+    timeout: Duration,
+) -> Result<Survey, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::error(format!("cannot start: {error}")))?;
-    let (mut problems, mut has_member_list, mut checked) = (String::new(), false, BTreeSet::new());
+    let (mut survey, mut checked) = (Survey::default(), BTreeSet::new());
+    let advertised =
+        |it: Member| Advertised { name: it.name, client_urls: it.client_urls, peer_urls: it.peer_urls };
     while let Some(url) = urls.pop() {
         let Some(address) = address_of(&url) else {
             return Err(Failure::arguments(format!(
@@ -58,75 +106,39 @@ pub(super) fn check_members(
         if !checked.insert(address.to_string()) {
             continue;
         }
-        match runtime.block_on(check(&address, &clients, flags.duration("command-timeout"))) {
-            // The directory or the flag may lack a member.
+        match runtime.block_on(check(&address, clients, timeout)) {
+            Ok(members) if members.is_empty() => survey.client_urls.push(url),
             Ok(members) => {
-                if let Some(url) = shared_client_url(&members).filter(|_| !has_member_list) {
-                    warning(format!(
-                        "several members advertise {url:?}, which checks only one of them; \
-                         pass each member's own URLs as --endpoints"
-                    ));
-                }
-                has_member_list |= !members.is_empty();
-                urls.extend(
-                    members.iter().flat_map(|it| urls_to_check(&it.peer_urls, &it.client_urls, &named)),
-                );
+                survey.members = members.into_iter().map(advertised).collect();
+                urls.extend(Targets::of(&survey.members, named).urls);
             }
-            Err(error) => {
-                problems += &format!("  {}\n", escape(format!("{url}: {}", tls::describe(&error)).as_bytes()))
-            }
+            Err(error) => survey.problems.push(format!("{url}: {}", tls::describe(&error))),
         }
     }
-    if problems.is_empty() && !has_member_list {
-        // A single CA may be that of the client port alone.
-        let problem = "no peer port was checked, and members may be missing; add a peer URL to --endpoints";
-        if rotations.len() > 1 {
-            return Err(Failure::arguments(problem));
-        }
-        warning(problem);
-    }
-    if problems.is_empty() {
-        return Ok(());
-    }
+    Ok(survey)
+}
+
+fn unconfirmed(expectation: Expectation, problems: &[String]) -> Failure {
     let (claim, remedy) = match expectation {
-        Expectation::TrustsNewCa => ("trusts the new CA", "Copy the CA bundles there, and restart Go etcd."),
-        Expectation::ServesNewCertificate => ("serves its new certificates", "Copy the certificates there."),
+        Expectation::TrustsNewCa => ("trusts the new CA", "copy the CA bundles there, and restart Go etcd"),
+        Expectation::ServesNewCertificate => {
+            ("serves its new certificates", "copy the certificates and CA bundles there")
+        }
     };
-    Err(Failure::error(format!(
-        "cannot confirm that every member {claim}, so no file was changed:\n{problems}{remedy}\n\
+    let problems =
+        Vec::from_iter(problems.iter().map(|line| escape(line.as_bytes()).to_string())).join("\n  ");
+    Failure::error(format!(
+        "cannot confirm that every member {claim}, so no file was changed:\n  {problems}\n\
+         After a TLS error, {remedy}. After a timeout, raise --command-timeout. --endpoints chooses among a port's URLs.\n\
          Each member must be running, have its files in --dir, and agree with this host's clock. Move a removed member's \
          directory out of --dir. --offline skips this check."
-    )))
+    ))
 }
 
-fn address_of(url: &str) -> Option<Address> {
-    Address::parse(url.strip_prefix("https://").unwrap_or(url).trim_end_matches('/'), None)
-}
-
-/// The TLS URLs of a member, except for a port of which the operator has `named` one. A remote member may also advertise a URL that
-/// works only on its own host.
-fn urls_to_check(peer_urls: &[String], client_urls: &[String], named: &[String]) -> Vec<String> {
-    let socket = |url: &String| address_of(url).map(|address| address.to_string());
-    let is_named = |url: &String| named.iter().any(|other| socket(other) == socket(url));
-    let is_local = |url: &String| {
-        let host = address_of(url).map(|address| address.host().to_owned()).unwrap_or_default();
-        host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback() || ip.is_unspecified())
-    };
-    let is_remote = !peer_urls.iter().all(is_local);
-    let is_reachable = |url: &&String| url.starts_with("https://") && !(is_remote && is_local(url));
-    let mut urls = Vec::new();
-    for port in [peer_urls, client_urls] {
-        if !port.iter().filter(is_reachable).any(is_named) {
-            urls.extend(port.iter().filter(is_reachable).cloned());
-        }
-    }
-    urls
-}
-
-/// A client URL that several members advertise, such as that of a load balancer.
-fn shared_client_url(members: &[Member]) -> Option<&String> {
-    let mut seen = BTreeSet::new();
-    members.iter().flat_map(|member| &member.client_urls).find(|url| !seen.insert(*url))
+/// The clients for the ports of one CA.
+struct Prober {
+    http1: tls::Client,
+    http2: tls::Client,
 }
 
 fn client(
@@ -134,24 +146,28 @@ fn client(
     ca: &Ca,
     next: &Identity,
     expectation: Expectation,
-) -> Result<tls::Client, Failure> {
+) -> Result<Prober, Failure> {
     let mut trusted = next.certificate.pem();
     if expectation == Expectation::TrustsNewCa {
         trusted += &ca.current.certificate.pem();
     }
     let identity =
         transaction.temporary(&format!(".{}-probe", ca.role), &next.issue(Subject::Probe, 1)?.pem())?;
-    let options = tls::ClientOptions {
-        identity: Some(tls::Identity { certificate: identity.clone(), key: identity }),
-        trust: tls::Trust::File(transaction.temporary(&format!(".{}-trust", ca.role), &trusted)?),
-        protocol: Some(tls::Protocol::Http1),
-        ..tls::ClientOptions::default()
+    let trust = transaction.temporary(&format!(".{}-trust", ca.role), &trusted)?;
+    let client = |protocol| {
+        let options = tls::ClientOptions {
+            identity: Some(tls::Identity { certificate: identity.clone(), key: identity.clone() }),
+            trust: tls::Trust::File(trust.clone()),
+            protocol: Some(protocol),
+            ..tls::ClientOptions::default()
+        };
+        tls::Client::new(options).map_err(Failure::error)
     };
-    tls::Client::new(options).map_err(Failure::error)
+    Ok(Prober { http1: client(tls::Protocol::Http1)?, http2: client(tls::Protocol::Http2)? })
 }
 
 /// A URL does not tell which CA its port uses, so the first client that trusts the server decides.
-async fn check(address: &Address, clients: &[tls::Client], timeout: Duration) -> io::Result<Vec<Member>> {
+async fn check(address: &Address, clients: &[Prober], timeout: Duration) -> io::Result<Vec<Member>> {
     let mut reasons = Vec::new();
     for client in clients {
         match tokio::time::timeout(timeout, request(address, client)).await {
@@ -165,7 +181,28 @@ async fn check(address: &Address, clients: &[tls::Client], timeout: Duration) ->
 }
 
 /// In TLS 1.3, only a response shows that the server has accepted the client certificate. A peer port responds with the members.
-async fn request(address: &Address, client: &tls::Client) -> io::Result<Vec<Member>> {
+async fn request(address: &Address, prober: &Prober) -> io::Result<Vec<Member>> {
+    let first_error = match get_members(address, &prober.http1).await {
+        Err(error) if !tls::is_untrusted_server(&error) => error,
+        outcome => return outcome,
+    };
+    match greet_grpc(address, &prober.http2).await {
+        Ok(()) => Ok(Vec::new()),
+        Err(error) if tls::is_untrusted_server(&error) => Err(error),
+        Err(_) => Err(first_error),
+    }
+}
+
+/// With `--listen-client-http-urls`, a client port takes only HTTP/2.
+async fn greet_grpc(address: &Address, client: &tls::Client) -> io::Result<()> {
+    const PREFACE_AND_SETTINGS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    let mut stream = client.connect(dial::tcp(&address.to_string()).await?, address.host()).await?;
+    stream.write_all(PREFACE_AND_SETTINGS).await?;
+    stream.flush().await?;
+    stream.read_u8().await.map(drop)
+}
+
+async fn get_members(address: &Address, client: &tls::Client) -> io::Result<Vec<Member>> {
     let mut stream = client.connect(dial::tcp(&address.to_string()).await?, address.host()).await?;
     let request =
         format!("GET /members HTTP/1.0\r\nHost: {}\r\nConnection: close\r\n\r\n", address.authority());
@@ -209,29 +246,6 @@ mod tests {
         let (_open, silence) = tokio::io::duplex(1);
         let reading = std::pin::pin!(read_members(first.chain(second).chain(silence)));
         reading.poll(&mut Context::from_waker(Waker::noop())).map(|members| members.unwrap().len())
-    }
-
-    #[test]
-    fn only_tls_urls_that_work_from_another_host_are_checked_and_the_operator_chooses_among_them() {
-        let urls = |list: &str| Vec::from_iter(list.split_whitespace().map(String::from));
-        let client = urls("http://a:1 unix://s:2 https://localhost:3 https://a:3 https://public:3");
-        for (named, expected) in [
-            ("", "https://a:4 https://a:3 https://public:3"),
-            ("localhost:3 b:4", "https://a:4 https://a:3 https://public:3"),
-            ("a:3", "https://a:4"),
-            ("https://a:4/", "https://a:3 https://public:3"),
-        ] {
-            assert_eq!(urls_to_check(&urls("https://a:4"), &client, &urls(named)), urls(expected), "{named}");
-        }
-    }
-
-    #[test]
-    fn a_load_balancer_is_noticed() {
-        let members =
-            Member::list_from_json(br#"[{"id":1,"clientURLs":["a","lb"]},{"id":2,"clientURLs":["lb"]}]"#);
-        let members = members.unwrap();
-        assert_eq!(shared_client_url(&members).unwrap(), "lb");
-        assert_eq!(shared_client_url(&members[..1]), None);
     }
 
     #[test]

@@ -27,6 +27,8 @@ fails_with() {
 
 "$utl" init --member root=127.0.0.2 --member no=localhost:3379 --member 010=127.0.0.3 \
     --output "$pki" --config-dir "$hosts" --data-dir data
+# Its client port serves only gRPC.
+echo 'listen-client-http-urls: https://localhost:3381' >>"$pki/no/etcd.yaml"
 mkdir "$hosts"
 copy root no 010
 for name in root no 010; do start $name; done
