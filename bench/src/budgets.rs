@@ -1,9 +1,10 @@
 //! The ratios to Go etcd that `compare` fails above. docs/internals/performance.md lists them.
 
-use crate::data::{Row, shown};
+use crate::data::{Row, find, shown};
 use crate::keys::FIRST_READ;
 use crate::results::P50;
 use crate::run::ANONYMOUS_MIB;
+use crate::sustained::PROGRESS_REQUESTS;
 
 const CPU: &str = "server CPU, us per operation";
 const CLUSTER_CPU: &str = "all members: server CPU, us per operation";
@@ -42,13 +43,19 @@ const BUDGETS: &[(&str, &str, f64)] = &[
     ("cluster", "* MB missed: until the follower serves reads, ms", 0.5),
 ];
 
+/// More of them, for results of `sustained` with the watch cache. A smoke test may be too short to have these figures.
+const WATCH_CACHE_BUDGETS: &[(&str, &str, f64)] =
+    &[("sustained", "events: p50, ms", 0.5), ("sustained", "cached gets outside maintenance: p99, ms", 1.0)];
+
 /// The same for the CPU time per entry in `bench consensus`.
 pub(crate) const RAFT_CPU: f64 = 0.33;
 
 /// The budgets that the scenarios in `rows` miss. A figure that its scenario did not report is a miss, and the only one in a smoke test.
 pub(crate) fn misses(rows: &[Row], is_smoke_test: bool) -> Vec<String> {
     let mut misses = Vec::new();
-    for &(scenario, figure, budget) in BUDGETS {
+    let has_watch_cache = find(rows, "sustained", PROGRESS_REQUESTS).is_some();
+    let more = if has_watch_cache && !is_smoke_test { WATCH_CACHE_BUDGETS } else { &[] };
+    for &(scenario, figure, budget) in BUDGETS.iter().chain(more) {
         let mut measured = rows.iter().filter(|row| row.scenario == scenario).peekable();
         if measured.peek().is_none() {
             continue;
@@ -86,6 +93,14 @@ mod tests {
         assert_eq!(misses(&rows(1.0), false), [""; 0]);
         assert_eq!(misses(&rows(1.1), false), ["spread-light, p50, ms: 1.10 of Go's, above 1"]);
         assert_eq!(misses(&rows(1.0)[..1], true), ["spread-light, p50, ms: not measured"]);
+    }
+
+    #[test]
+    fn the_budgets_of_the_watch_cache_apply_to_results_that_have_it() {
+        let rows = ["events: p50, ms", PROGRESS_REQUESTS].map(|figure| row("sustained", figure, [0.6; 3]));
+        let miss = "sustained, events: p50, ms: 0.60 of Go's, above 0.5".to_owned();
+        assert!(misses(&rows, false).contains(&miss));
+        assert!(!misses(&rows[..1], false).contains(&miss));
     }
 
     #[test]

@@ -68,7 +68,8 @@ pub(crate) fn is_published(scenario: &Scenario) -> bool {
 
 pub(crate) fn is_headline(row: &Row) -> bool {
     SUMMARY.iter().any(|(_, _, scenario, figure)| *scenario == row.scenario && *figure == row.figure)
-        || row.scenario == sustained::NAME && SUSTAINED.iter().any(|(_, figure)| *figure == row.figure)
+        || row.scenario == sustained::NAME
+            && SUSTAINED.iter().chain(SUSTAINED_IF_MEASURED).any(|(_, figure)| *figure == row.figure)
 }
 
 /// The label of a figure, marked if it is worse than Go's, and the cells with its values.
@@ -81,7 +82,8 @@ fn labelled_cells(rows: &[Row], label: &str, scenario: &str, figure: &str) -> an
 
 fn sustained_table(rows: &[Row]) -> anyhow::Result<String> {
     let mut text = String::from("| Figure | oxetcd | Go | Ratio (low to high) |\n|---|--:|--:|---|\n");
-    for (label, figure) in SUSTAINED {
+    let is_measured = |(_, figure): &&(&str, &str)| data::find(rows, sustained::NAME, figure).is_some();
+    for (label, figure) in SUSTAINED.iter().chain(SUSTAINED_IF_MEASURED.iter().filter(is_measured)) {
         writeln!(text, "| {} |", labelled_cells(rows, label, sustained::NAME, figure)?)?;
     }
     Ok(text)
@@ -201,6 +203,14 @@ const SUSTAINED: &[(&str, &str)] = &[
     ("Snapshot, ms", "snapshot: time, ms"),
     ("Defragmentation, ms", "defragmentation: time, ms"),
     ("Restart, ms", "restart: time, ms"),
+];
+
+/// The same for figures that results may lack.
+const SUSTAINED_IF_MEASURED: &[(&str, &str)] = &[
+    ("Cached get p50, ms", "cached gets: p50, ms"),
+    ("Cached get p99, ms", "cached gets: p99, ms"),
+    ("Cached get p99 outside maintenance, ms", "cached gets outside maintenance: p99, ms"),
+    ("Progress requests", sustained::PROGRESS_REQUESTS),
 ];
 
 /// Load, label, scenario and figure.

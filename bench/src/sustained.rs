@@ -1,9 +1,10 @@
-//! Five minutes of kube-apiserver's requests to three members with mTLS and 1 GB, with routine maintenance.
+//! Five minutes of kube-apiserver 1.38's requests to three members with mTLS and 1 GB, with routine maintenance.
 //!
 //! Writes, point reads and watches share the calling thread. Lists, maintenance and the sampling of `/proc` have a thread
 //! each, so that they do not delay its measurements.
 
 mod api_server;
+mod cache;
 mod check;
 mod compaction;
 mod endpoints;
@@ -32,6 +33,8 @@ use crate::scratch::Scratch;
 use crate::target::{Target, runtime};
 
 pub(crate) const NAME: &str = "sustained";
+/// A figure that every run has, unless it is of a version that did not simulate the watch cache.
+pub(crate) const PROGRESS_REQUESTS: &str = "progress requests";
 
 pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
     let began = Instant::now();
@@ -58,7 +61,7 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
         let lists = scope.spawn(|| shared.block_on(lists::run(&shared)));
         let operations = scope.spawn(|| shared.block_on(maintenance::run(&shared, &mut members)));
         let are_others_done = || lists.is_finished() && operations.is_finished();
-        let traffic = shared.block_on(traffic::run(&shared, &mut workload, are_others_done));
+        let traffic = shared.block_on(traffic::run(&shared, &mut workload, &loaded, are_others_done));
         shared.is_stopped.send_replace(true);
         join(sampler)?;
         traffic?.zip(join(lists)?).zip(join(operations)?).ok_or_else(|| anyhow!("the run was stopped"))

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use proto::mvccpb::{self, event::EventType};
 
 use super::MEMBERS;
@@ -31,17 +31,29 @@ pub(super) struct Event {
 }
 
 impl Event {
-    pub(super) fn parse(resource: usize, event: &mvccpb::Event) -> anyhow::Result<Event> {
+    /// `cached` gives an object's `mod_revision` according to the earlier events, or 0 if it is absent.
+    pub(super) fn parse(
+        resource: usize,
+        event: &mvccpb::Event,
+        cached: impl FnOnce(Name) -> i64,
+    ) -> anyhow::Result<Event> {
         let kv = event.kv.as_ref().context("an event without a key")?;
-        let is_delete = event.r#type() == EventType::Delete;
-        let previous = match &event.prev_kv {
-            Some(previous) if previous.key == kv.key && !previous.value.is_empty() => previous.mod_revision,
-            None if !is_delete && kv.create_revision == kv.mod_revision => 0,
-            _ => bail!("the event of {:?} at revision {} lacks prev_kv", kv.key, kv.mod_revision),
-        };
-        let change = Change { name: Name::parse(resource, &kv.key)?, previous, is_delete };
-        Ok(Event { change, revision: kv.mod_revision })
+        let (name, is_delete) = (Name::parse(resource, &kv.key)?, event.r#type() == EventType::Delete);
+        let previous = cached(name);
+        let parsed = Event { change: Change { name, previous, is_delete }, revision: kv.mod_revision };
+        let is_create = !is_delete && kv.create_revision == kv.mod_revision;
+        ensure!(is_create == (previous == 0), "{parsed:?} does not follow from the earlier events");
+        ensure!(is_delete == kv.value.is_empty(), "{parsed:?} has a value of {} bytes", kv.value.len());
+        let prev_kv = event.prev_kv.as_ref().map(|it| (&it.key, it.mod_revision, it.value.is_empty()));
+        let expected = (has_prev_kv(resource) && !is_create).then_some((&kv.key, previous, false));
+        ensure!(prev_kv == expected, "the prev_kv of {parsed:?} is missing, wrong or unrequested");
+        Ok(parsed)
     }
+}
+
+/// A watch cache knows the previous objects. A watch that kube-apiserver forwards to etcd asks for them.
+pub(super) fn has_prev_kv(resource: usize) -> bool {
+    resource == EVENTS
 }
 
 /// A digest of all pages of a list.
@@ -159,27 +171,30 @@ mod tests {
     }
 
     #[test]
-    fn only_a_create_may_lack_prev_kv() {
-        let kv = |mod_revision| {
-            Some(mvccpb::KeyValue {
+    fn an_event_must_continue_the_earlier_ones_with_prev_kv_as_requested() {
+        use EventType::{Delete, Put};
+        let is_valid = |resource, kind: EventType, revision, prev_kv: Option<i64>, cached| {
+            let kv = |mod_revision, value: &'static str| mvccpb::KeyValue {
                 key: name(1).key(),
-                value: "v".into(),
+                value: value.into(),
                 create_revision: 2,
                 mod_revision,
                 ..Default::default()
-            })
+            };
+            let prev_kv = prev_kv.map(|revision| kv(revision, "v"));
+            let kv = Some(kv(revision, if kind == Put { "v" } else { "" }));
+            Event::parse(resource, &mvccpb::Event { r#type: kind.into(), kv, prev_kv }, |_| cached).is_ok()
         };
-        let previous = |kind: EventType, kv, prev_kv| {
-            Some(
-                Event::parse(EVENTS, &mvccpb::Event { r#type: kind.into(), kv, prev_kv })
-                    .ok()?
-                    .change
-                    .previous,
-            )
-        };
-        assert_eq!(previous(EventType::Put, kv(2), None), Some(0));
-        assert_eq!(previous(EventType::Put, kv(3), kv(2)), Some(2));
-        assert_eq!(previous(EventType::Put, kv(3), None), None);
-        assert_eq!(previous(EventType::Delete, kv(3), None), None);
+        assert!(is_valid(EVENTS, Put, 2, None, 0));
+        assert!(is_valid(EVENTS, Delete, 3, Some(2), 2));
+        assert!(!is_valid(EVENTS, Put, 3, None, 2));
+        assert!(!is_valid(EVENTS, Delete, 3, None, 2));
+        assert!(!is_valid(EVENTS, Delete, 4, Some(3), 2));
+        assert!(is_valid(0, Put, 3, None, 2));
+        assert!(is_valid(0, Delete, 3, None, 2));
+        assert!(!is_valid(0, Put, 3, Some(2), 2));
+        assert!(!is_valid(0, Put, 2, None, 2));
+        assert!(!is_valid(0, Put, 3, None, 0));
+        assert!(!is_valid(0, Delete, 3, None, 0));
     }
 }

@@ -13,7 +13,7 @@ use crate::client::Client;
 pub(super) struct Revisions {
     /// Of the newest acknowledged write.
     pub(super) written: AtomicI64,
-    /// Of the last event, by API server and resource.
+    /// Of the last event or progress notification, by API server and resource.
     pub(super) watched: [[AtomicI64; RESOURCES.len()]; MEMBERS],
     /// By API server, a lower bound for its list in progress; `i64::MAX` without one.
     pub(super) listed: [AtomicI64; MEMBERS],

@@ -1,4 +1,7 @@
 //! Paged lists of one resource in one namespace, at a pinned revision.
+//!
+//! kube-apiserver serves its clients' lists from the watch cache, at the cost of a cached get. These lists stand for its
+//! periodic comparison of the cache with etcd, and check the events in the same way.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

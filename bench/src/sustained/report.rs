@@ -7,7 +7,7 @@ use super::lists::Lists;
 use super::maintenance::SCHEDULE;
 use super::meter::{Peaks, Reading};
 use super::traffic::Traffic;
-use super::{Clock, NAME};
+use super::{Clock, NAME, PROGRESS_REQUESTS};
 use crate::data::SERIES;
 use crate::latencies::Latencies;
 use crate::run::{MIB, RAFT_CPU, Run, TIME};
@@ -51,13 +51,14 @@ pub(super) fn add_figures(
 ) {
     run.add("", "writes/s offered", f64::from(run.extent.write_rate));
     add_costs(run, traffic);
-    for (part, samples) in [("writes", &traffic.writes), ("events", &traffic.events)] {
+    for (part, samples) in
+        [("writes", &traffic.writes), ("events", &traffic.events), ("cached gets", &traffic.gets)]
+    {
         run.add_latencies(part, &latencies(samples, |_| true));
         let outside =
             latencies(samples, |sample| is_outside(sample, operations, clock.scaled(RECOVERY_SECONDS)));
         run.add_latencies(&format!("{part} outside maintenance"), &outside);
     }
-    run.add_latencies("gets", &latencies(&traffic.gets, |_| true));
     run.add_latencies("list pages", &latencies(&lists.pages, |_| true));
     for ((name, _), time) in SCHEDULE.iter().zip(operations) {
         run.add(name, TIME, (time.end - time.start).as_secs_f64() * 1000.0);
@@ -65,6 +66,8 @@ pub(super) fn add_figures(
     }
     run.add("", "retries", (traffic.retries + lists.retries) as f64);
     run.add("", "watches resumed", traffic.resumed_watches as f64);
+    run.add("", PROGRESS_REQUESTS, traffic.progress_requests as f64);
+    run.add("", "gets sent to etcd after a cache timeout", traffic.cache_timeouts as f64);
     run.add("", "elections", traffic.elections as f64);
     run.add("", "compactions held back", traffic.compactions_held_back as f64);
     run.add("", "keys expired", traffic.history.expired() as f64);

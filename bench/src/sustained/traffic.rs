@@ -1,7 +1,8 @@
-//! Drives the API servers' writes, point reads and watches in an open loop, and records what they observe.
+//! Drives the API servers' writes, cached gets and watches in an open loop, and records what they observe.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
@@ -10,11 +11,12 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use tokio::time::sleep;
 
-use super::api_server::ApiServer;
+use super::api_server::{Acknowledged, ApiServer};
 use super::check::{Change, Event, History};
 use super::endpoints::Endpoints;
 use super::meter::Reading;
 use super::report::{self, Sample};
+use super::setup::Loaded;
 use super::workload::{EVENTS, Name, Prefix, RESOURCES, Workload, Write};
 use super::{LEADER, MEMBERS, Shared, compaction, lists};
 use crate::pace::Pace;
@@ -29,6 +31,8 @@ pub(super) struct Traffic {
     pub(super) readings: Vec<Reading>,
     pub(super) retries: usize,
     pub(super) resumed_watches: usize,
+    pub(super) progress_requests: usize,
+    pub(super) cache_timeouts: usize,
     pub(super) compactions_held_back: usize,
     pub(super) elections: u64,
 }
@@ -37,13 +41,23 @@ pub(super) struct Traffic {
 pub(super) async fn run(
     shared: &Shared,
     workload: &mut Workload,
+    loaded: &[Loaded],
     are_others_done: impl Fn() -> bool,
 ) -> anyhow::Result<Traffic> {
+    let (loaded, revision) =
+        (Rc::new(loaded.iter().copied().collect()), shared.revisions.written.load(Relaxed));
     let mut servers = Vec::new();
     for preferred in 0..MEMBERS {
-        servers.push(ApiServer::new(Endpoints::connect(&shared.targets, preferred).await?, shared.clock));
+        let endpoints = Endpoints::connect(&shared.targets, preferred).await?;
+        servers.push(ApiServer::new(endpoints, shared.clock, &loaded, revision));
     }
-    let driver = &Driver { shared, servers, due: RefCell::default(), traffic: RefCell::default() };
+    let driver = &Driver {
+        shared,
+        servers,
+        due: RefCell::default(),
+        written: Default::default(),
+        traffic: RefCell::default(),
+    };
     let watches_of = |server| (0..RESOURCES.len()).map(move |resource| driver.watch(server, resource));
     let mut watches: FuturesUnordered<_> = (0..MEMBERS).flat_map(watches_of).collect();
     tokio::select! {
@@ -60,6 +74,8 @@ struct Driver<'a> {
     servers: Vec<ApiServer>,
     /// When each write was due, for the latency of its events.
     due: RefCell<BTreeMap<Change, Duration>>,
+    /// By resource, the revision of the newest acknowledged write.
+    written: [Cell<i64>; RESOURCES.len()],
     traffic: RefCell<Traffic>,
 }
 
@@ -83,6 +99,8 @@ impl Driver<'_> {
             elections: self.raft_term().await? - term,
             retries: self.servers.iter().map(|server| server.endpoints.retries()).sum(),
             resumed_watches: self.servers.iter().map(|server| server.resumed_watches.get()).sum(),
+            progress_requests: self.servers.iter().map(|server| server.progress_requests.get()).sum(),
+            cache_timeouts: self.servers.iter().map(|server| server.cache_timeouts.get()).sum(),
             ..self.traffic.take()
         })
     }
@@ -115,7 +133,7 @@ impl Driver<'_> {
             if tick % writes_per_count == 0 {
                 let turn = tick / writes_per_count;
                 let (server, resource) = (&self.servers[turn % MEMBERS], turn % RESOURCES.len());
-                in_flight.push(server.count(resource).map(|response| response.map(drop)).boxed_local());
+                in_flight.push(self.count(server, resource).boxed_local());
             }
         }
         in_flight.try_collect().await
@@ -137,26 +155,45 @@ impl Driver<'_> {
         let revision = server.write(change).await.with_context(|| format!("write {change:?}"))?;
         self.traffic.borrow_mut().history.writes.insert(change, revision);
         self.shared.revisions.written.fetch_max(revision.unwrap_or(0), Relaxed);
+        self.written[change.name.resource].update(|newest| newest.max(revision.unwrap_or(0)));
         Ok(revision.unwrap_or(0))
     }
 
     async fn get(&self, server: &ApiServer, name: Name, due: Duration) -> anyhow::Result<()> {
-        server.get(name).await?;
+        server.get(name, self.acknowledged(name.resource)).await.with_context(|| format!("get {name:?}"))?;
         self.traffic.borrow_mut().gets.push(Sample { due, done: self.shared.clock.now() });
         Ok(())
     }
 
+    /// The objects of a cached resource are counted in the cache.
+    async fn count(&self, server: &ApiServer, resource: usize) -> anyhow::Result<()> {
+        match resource {
+            EVENTS => server.count(resource).await.map(drop),
+            _ => server.refresh(resource, self.acknowledged(resource)).await.map(drop),
+        }
+    }
+
+    fn acknowledged(&self, resource: usize) -> Acknowledged {
+        Acknowledged {
+            of_any_resource: self.shared.revisions.written.load(Relaxed),
+            of_its_resource: self.written[resource].get(),
+        }
+    }
+
     async fn watch(&self, server: usize, resource: usize) -> anyhow::Result<()> {
-        let watched = &self.shared.revisions.watched[server][resource];
-        let deliver = |event: Event| {
+        let deliver = |events: Vec<Event>| {
             let mut traffic = self.traffic.borrow_mut();
-            if let Some(&due) = self.due.borrow().get(&event.change) {
-                traffic.events.push(Sample { due, done: self.shared.clock.now() });
+            for event in events {
+                if let Some(&due) = self.due.borrow().get(&event.change) {
+                    traffic.events.push(Sample { due, done: self.shared.clock.now() });
+                }
+                traffic.history.events[server][resource].push(event);
             }
-            traffic.history.events[server][resource].push(event);
-            watched.store(event.revision, Relaxed);
+            let revision = self.servers[server].caches[resource].revision();
+            self.shared.revisions.watched[server][resource].store(revision, Relaxed);
         };
-        self.servers[server].watch(resource, watched.load(Relaxed), deliver).await
+        let watcher = || format!("API server {server}'s watcher of {}", RESOURCES[resource].name);
+        self.servers[server].watch(resource, deliver).await.with_context(watcher)
     }
 
     /// Reads the meter at the bounds of the windows, and prints the progress.

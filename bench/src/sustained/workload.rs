@@ -25,11 +25,12 @@ pub(super) const RESOURCES: [Resource; 7] = [
 ];
 /// The resources before this index hold the bulk of the data.
 pub(super) const NODE_LEASES: usize = 5;
+/// The only resource without a watch cache.
 pub(super) const EVENTS: usize = 6;
 pub(super) const NAMESPACES: u64 = 25;
 
 /// Names an object. The name of a deleted object is not used again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Name {
     pub(super) resource: usize,
     pub(super) number: u64,
