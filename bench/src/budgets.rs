@@ -44,8 +44,11 @@ const BUDGETS: &[(&str, &str, f64)] = &[
 ];
 
 /// More of them, for results of `sustained` with the watch cache. A smoke test may be too short to have these figures.
-const WATCH_CACHE_BUDGETS: &[(&str, &str, f64)] =
-    &[("sustained", "events: p50, ms", 0.5), ("sustained", "cached gets outside maintenance: p99, ms", 1.0)];
+const WATCH_CACHE_BUDGETS: &[(&str, &str, f64)] = &[
+    ("sustained", "events: p50, ms", 0.5),
+    ("sustained", "cached gets outside maintenance: p99, ms", 1.0),
+    ("sustained", "writes while the disk is calm: p99.9, ms", 0.3),
+];
 
 /// The same for the CPU time per entry in `bench consensus`.
 pub(crate) const RAFT_CPU: f64 = 0.33;

@@ -10,11 +10,14 @@ pub(crate) const SERIES: &str = "series, ";
 /// Prefix of the counts of runs and pairs that the other figures of a scenario leave out.
 pub(crate) const DROPPED: &str = "dropped: ";
 
+/// The only figure without `/s` in its name of which more is better.
+pub(crate) const CALM_WINDOWS: &str = "calm windows, %";
+
 /// One figure of both servers. docs/benchmarks.md describes the columns.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Row {
     pub(crate) scenario: String,
-    /// Contains `/s` if and only if higher is better.
+    /// Contains `/s` if and only if higher is better, except for [`CALM_WINDOWS`].
     pub(crate) figure: String,
     pub(crate) oxetcd: f64,
     pub(crate) go: Option<f64>,
@@ -38,8 +41,8 @@ impl Row {
     pub(crate) fn is_worse(&self) -> bool {
         let Some(ratio) = self.ratio else { return false };
         let (low, high) = self.interval().unwrap_or((ratio, ratio));
-        let is_worse =
-            if self.figure.contains("/s") { ratio < 0.9 && high < 1.0 } else { ratio > 1.1 && low > 1.0 };
+        let is_higher_better = self.figure.contains("/s") || self.figure == CALM_WINDOWS;
+        let is_worse = if is_higher_better { ratio < 0.9 && high < 1.0 } else { ratio > 1.1 && low > 1.0 };
         is_worse && !self.figure.contains("load generator")
     }
 
@@ -115,6 +118,7 @@ pub(crate) mod tests {
                 .map(|ratios| row("put", figure, ratios).is_worse())
         };
         assert_eq!(verdicts("operations/s"), [true, false, false, false]);
+        assert_eq!(verdicts(CALM_WINDOWS), [true, false, false, false]);
         assert_eq!(verdicts("p99, ms"), [false, false, false, true]);
     }
 }

@@ -211,6 +211,12 @@ const SUSTAINED_IF_MEASURED: &[(&str, &str)] = &[
     ("Cached get p99, ms", "cached gets: p99, ms"),
     ("Cached get p99 outside maintenance, ms", "cached gets outside maintenance: p99, ms"),
     ("Progress requests", sustained::PROGRESS_REQUESTS),
+    ("Write p99.9 while the disk is calm, ms", "writes while the disk is calm: p99.9, ms"),
+    ("Event p99.9 while the disk is calm, ms", "events while the disk is calm: p99.9, ms"),
+    ("Calm windows, %", data::CALM_WINDOWS),
+    ("Probe fsync p50, ms", "probe fsync: p50, ms"),
+    ("Probe fsync p99, ms", "probe fsync: p99, ms"),
+    ("Slowest probe fsync, ms", "probe fsync: max, ms"),
 ];
 
 /// Load, label, scenario and figure.

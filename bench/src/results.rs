@@ -1,5 +1,6 @@
 //! Raw figures of each run, one file per scenario, and their medians and ranges.
 
+use std::collections::HashSet;
 use std::path::Path;
 
 use anyhow::Context;
@@ -216,8 +217,11 @@ impl Results {
         }
     }
 
+    /// Of all pairs, because a run lacks the latencies of a part without samples.
     fn names(&self) -> impl Iterator<Item = &str> {
-        self.pairs.first().into_iter().flat_map(|pair| &pair.ours.0).map(|(name, _)| name.as_str())
+        let mut seen = HashSet::new();
+        let names = self.pairs.iter().flat_map(|pair| &pair.ours.0).map(|(name, _)| name.as_str());
+        names.filter(move |name| seen.insert(*name))
     }
 
     /// A figure of ours and of theirs, in each pair that counts.
@@ -311,6 +315,15 @@ mod tests {
         assert_eq!(check(|new| new.seconds = Some(1.0)), (0, 1));
         assert_eq!(check(|new| new.builds = "other".into()), (0, 1));
         assert_eq!(check(|new| new.commit = "other".into()), (0, 0));
+    }
+
+    #[test]
+    fn a_figure_that_the_first_pair_lacks_is_reported() {
+        let mut results = Results { pairs: vec![pair(1.0, 2.0, &[]); 2], ..Results::default() };
+        results.pairs[1].ours.add("calm".to_owned(), 1.0);
+        results.pairs[1].theirs.add("calm".to_owned(), 4.0);
+        let ratios: Vec<_> = results.rows("put").iter().map(|row| row.ratio).collect();
+        assert_eq!(ratios, [Some(0.5), Some(0.25)]);
     }
 
     #[test]

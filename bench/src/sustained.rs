@@ -1,7 +1,7 @@
 //! Five minutes of kube-apiserver 1.38's requests to three members with mTLS and 1 GB, with routine maintenance.
 //!
-//! Writes, point reads and watches share the calling thread. Lists, maintenance and the sampling of `/proc` have a thread
-//! each, so that they do not delay its measurements.
+//! Writes, point reads and watches share the calling thread. Lists, maintenance, the probes and the sampling of `/proc` have
+//! a thread each, so that they do not delay its measurements.
 
 mod api_server;
 mod cache;
@@ -12,8 +12,10 @@ mod lists;
 mod maintenance;
 mod meter;
 pub(crate) mod plot;
+mod probe;
 mod report;
 mod setup;
+mod stalls;
 mod traffic;
 mod workload;
 
@@ -25,6 +27,7 @@ use tokio::sync::watch;
 
 use self::compaction::Revisions;
 use self::meter::Meter;
+use self::probe::Probes;
 use self::workload::Workload;
 use crate::process::Server;
 use crate::profile;
@@ -48,6 +51,7 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
     let targets: Vec<Target> = members.iter().map(|member| member.target.clone()).collect();
     let profile = |prefix| runtime()?.block_on(profile::begin(&targets[LEADER], prefix, length));
     let profiling = run.profiles.clone().map(profile).transpose()?;
+    let probe_file = probe::create_file(scratch.path())?;
     let shared = Shared {
         revisions: Revisions::new(runtime()?.block_on(setup::revision(&targets[LEADER]))?),
         meter: Meter::new(&members)?,
@@ -58,16 +62,20 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
     };
     let outcome = std::thread::scope(|scope| {
         let sampler = scope.spawn(|| shared.block_on(shared.meter.sample_forever()));
+        let fsyncs = scope.spawn(|| probe::fsyncs(&shared, &probe_file));
+        let oversleeps = scope.spawn(|| Ok(probe::oversleeps(&shared)));
         let lists = scope.spawn(|| shared.block_on(lists::run(&shared)));
         let operations = scope.spawn(|| shared.block_on(maintenance::run(&shared, &mut members)));
         let are_others_done = || lists.is_finished() && operations.is_finished();
         let traffic = shared.block_on(traffic::run(&shared, &mut workload, &loaded, are_others_done));
         shared.is_stopped.send_replace(true);
         join(sampler)?;
-        traffic?.zip(join(lists)?).zip(join(operations)?).ok_or_else(|| anyhow!("the run was stopped"))
+        let outcome = traffic?.zip(join(lists)?).zip(join(operations)?);
+        let probes = Probes { fsyncs: join(fsyncs)?, oversleeps: join(oversleeps)? };
+        outcome.zip(Some(probes)).ok_or_else(|| anyhow!("the run was stopped"))
     });
     members.iter_mut().try_for_each(Server::check_alive)?;
-    let ((mut traffic, mut lists), operations) = outcome?;
+    let (((mut traffic, mut lists), operations), probes) = outcome?;
     if let Some(profiling) = profiling {
         profiling.join().map_err(|_| anyhow!("the profiling thread panicked"))??;
     }
@@ -76,7 +84,8 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
     traffic.history.check(&loaded)?;
     let must_expire = length > 2 * shared.clock.lease_ttl();
     ensure!(traffic.history.expired() > 0 || !must_expire, "no lease expired");
-    report::add_figures(run, shared.clock, &traffic, &lists, &operations);
+    report::add_figures(run, shared.clock, &traffic, &lists, &operations, &probes);
+    report::print_stalls(shared.clock, &traffic, &lists, &operations, &probes);
     Ok(())
 }
 

@@ -1,7 +1,9 @@
 //! Compacts each minute to the revision of a minute earlier, as kube-apiserver does.
 
+use std::ops::Range;
 use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use proto::etcdserverpb::{CompactionRequest, CompactionResponse};
 
@@ -29,25 +31,33 @@ impl Revisions {
     }
 }
 
-/// Returns how many compactions a watcher or a list held back. In a scaled run a member can stall for longer than the
-/// interval, and its clients would otherwise lose their revisions.
-pub(super) async fn run(shared: &Shared) -> anyhow::Result<usize> {
+#[derive(Default)]
+pub(super) struct Compactions {
+    /// Of each RPC. The members remove the revisions afterwards.
+    pub(super) times: Vec<Range<Duration>>,
+    /// How many a watcher or a list held back. In a scaled run a member can stall for longer than the interval, and its
+    /// clients would otherwise lose their revisions.
+    pub(super) held_back: usize,
+}
+
+pub(super) async fn run(shared: &Shared) -> anyhow::Result<Compactions> {
     let Shared { clock, revisions, targets, .. } = shared;
     let client = Client::connect(&targets[LEADER]).await?;
-    let (mut next, mut compacted, mut held_back) = (revisions.written.load(Relaxed), 0, 0);
+    let (mut next, mut compacted, mut done) = (revisions.written.load(Relaxed), 0, Compactions::default());
     for seconds in TIMES_SECONDS {
         clock.sleep_until(clock.scaled(seconds)).await;
         let wanted = std::mem::replace(&mut next, revisions.written.load(Relaxed));
         let in_use = revisions.watched.iter().flatten().chain(&revisions.listed);
         let revision = in_use.map(|revision| revision.load(Relaxed)).fold(wanted, i64::min);
-        held_back += usize::from(revision < wanted);
+        done.held_back += usize::from(revision < wanted);
         if revision > compacted {
-            let request = CompactionRequest { revision, physical: false };
+            let (start, request) = (clock.now(), CompactionRequest { revision, physical: false });
             client.unary::<CompactionResponse>("etcdserverpb.KV/Compact", &request).await?;
+            done.times.push(start..clock.now());
             compacted = revision;
         }
     }
-    Ok(held_back)
+    Ok(done)
 }
 
 pub(super) const TIMES_SECONDS: [u32; 5] = [30, 90, 150, 210, 270];

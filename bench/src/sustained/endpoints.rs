@@ -21,6 +21,7 @@ pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
 pub(super) struct Endpoints {
     /// The preferred member comes first.
     clients: Vec<Rc<RefCell<Client>>>,
+    preferred: usize,
     retries: Cell<usize>,
     _reconnecting: JoinSet<()>,
 }
@@ -33,11 +34,22 @@ impl Endpoints {
             reconnecting.spawn_local(reconnect(target.clone(), client.clone()));
             clients.push(client);
         }
-        Ok(Endpoints { clients, retries: Cell::new(0), _reconnecting: reconnecting })
+        Ok(Endpoints { clients, preferred, retries: Cell::new(0), _reconnecting: reconnecting })
     }
 
     pub(super) fn retries(&self) -> usize {
         self.retries.get()
+    }
+
+    /// The member that a request is sent to first.
+    pub(super) async fn current_member(&self) -> usize {
+        for (index, client) in self.clients.iter().enumerate() {
+            let client = client.borrow().clone();
+            if client.is_open().await {
+                return (self.preferred + index) % self.clients.len();
+            }
+        }
+        self.preferred
     }
 
     pub(super) async fn unary<A: Message + Default>(

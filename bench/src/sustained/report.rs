@@ -6,9 +6,11 @@ use std::time::Duration;
 use super::lists::Lists;
 use super::maintenance::SCHEDULE;
 use super::meter::{Peaks, Reading};
+use super::probe::{CalmWindows, Probes};
+use super::stalls::{self, Circumstances};
 use super::traffic::Traffic;
 use super::{Clock, NAME, PROGRESS_REQUESTS};
-use crate::data::SERIES;
+use crate::data::{CALM_WINDOWS, SERIES};
 use crate::latencies::Latencies;
 use crate::run::{MIB, RAFT_CPU, Run, TIME};
 
@@ -29,6 +31,16 @@ pub(super) struct Sample {
     pub(super) done: Duration,
 }
 
+impl Sample {
+    pub(super) fn latency(&self) -> Duration {
+        self.done.saturating_sub(self.due)
+    }
+
+    pub(super) fn overlaps(&self, time: &Range<Duration>) -> bool {
+        self.due <= time.end && time.start <= self.done
+    }
+}
+
 pub(super) fn windows(clock: Clock) -> impl Iterator<Item = Range<Duration>> {
     let count = clock.length.div_duration_f64(WINDOW).ceil() as u32;
     (0..count).map(move |index| clock.length * index / count..clock.length * (index + 1) / count)
@@ -42,23 +54,47 @@ pub(super) fn print_progress(time: Duration, writes: &[Sample], events: &[Sample
     );
 }
 
+pub(super) fn print_stalls(
+    clock: Clock,
+    traffic: &Traffic,
+    lists: &Lists,
+    operations: &[Range<Duration>],
+    probes: &Probes,
+) {
+    let compactions = traffic.compactions.times.iter().map(|time| ("compaction", time.clone()));
+    let operations = SCHEDULE.iter().zip(operations).map(|((name, _), time)| (*name, time.clone()));
+    let circumstances = Circumstances {
+        activities: compactions.chain(operations).collect(),
+        recovery: clock.scaled(RECOVERY_SECONDS),
+        list_pages: &lists.pages,
+        probes,
+    };
+    stalls::print(&traffic.writes, &traffic.write_members, &circumstances);
+}
+
 pub(super) fn add_figures(
     run: &mut Run<'_>,
     clock: Clock,
     traffic: &Traffic,
     lists: &Lists,
     operations: &[Range<Duration>],
+    probes: &Probes,
 ) {
     run.add("", "writes/s offered", f64::from(run.extent.write_rate));
     add_costs(run, traffic);
+    let calm = CalmWindows::new(&probes.fsyncs, clock.length);
+    let is_outside = |sample: &Sample| is_outside(sample, operations, clock.scaled(RECOVERY_SECONDS));
     for (part, samples) in
         [("writes", &traffic.writes), ("events", &traffic.events), ("cached gets", &traffic.gets)]
     {
         run.add_latencies(part, &latencies(samples, |_| true));
-        let outside =
-            latencies(samples, |sample| is_outside(sample, operations, clock.scaled(RECOVERY_SECONDS)));
-        run.add_latencies(&format!("{part} outside maintenance"), &outside);
+        run.add_latencies(&format!("{part} outside maintenance"), &latencies(samples, is_outside));
+        let while_calm = latencies(samples, |sample| is_outside(sample) && calm.contain(sample));
+        run.add_latencies(&format!("{part} while the disk is calm"), &while_calm);
     }
+    run.add("", CALM_WINDOWS, calm.percent());
+    run.add_latencies("probe fsync", &latencies(&probes.fsyncs, |_| true));
+    run.add_latencies("probe oversleep", &latencies(&probes.oversleeps, |_| true));
     run.add_latencies("list pages", &latencies(&lists.pages, |_| true));
     for ((name, _), time) in SCHEDULE.iter().zip(operations) {
         run.add(name, TIME, (time.end - time.start).as_secs_f64() * 1000.0);
@@ -69,7 +105,7 @@ pub(super) fn add_figures(
     run.add("", PROGRESS_REQUESTS, traffic.progress_requests as f64);
     run.add("", "gets sent to etcd after a cache timeout", traffic.cache_timeouts as f64);
     run.add("", "elections", traffic.elections as f64);
-    run.add("", "compactions held back", traffic.compactions_held_back as f64);
+    run.add("", "compactions held back", traffic.compactions.held_back as f64);
     run.add("", "keys expired", traffic.history.expired() as f64);
     for (window, bounds) in windows(clock).zip(traffic.readings.windows(2)) {
         let values = curves(&traffic.writes, &traffic.events, bounds, |sample| window.contains(&sample.due));
@@ -110,9 +146,7 @@ fn curves(
 }
 
 fn latencies(samples: &[Sample], counts: impl Fn(&Sample) -> bool) -> Latencies {
-    let us = |sample: &Sample| {
-        u32::try_from(sample.done.saturating_sub(sample.due).as_micros()).unwrap_or(u32::MAX)
-    };
+    let us = |sample: &Sample| u32::try_from(sample.latency().as_micros()).unwrap_or(u32::MAX);
     Latencies::new(samples.iter().filter(|sample| counts(sample)).map(us).collect())
 }
 

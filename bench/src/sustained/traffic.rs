@@ -13,6 +13,7 @@ use tokio::time::sleep;
 
 use super::api_server::{Acknowledged, ApiServer};
 use super::check::{Change, Event, History};
+use super::compaction::Compactions;
 use super::endpoints::Endpoints;
 use super::meter::Reading;
 use super::report::{self, Sample};
@@ -25,6 +26,8 @@ use crate::pace::Pace;
 pub(super) struct Traffic {
     pub(super) history: History,
     pub(super) writes: Vec<Sample>,
+    /// For each of `writes`, the member that it was first sent to.
+    pub(super) write_members: Vec<usize>,
     pub(super) events: Vec<Sample>,
     pub(super) gets: Vec<Sample>,
     /// At the start, at the end of each window, and when all requests and operations are done.
@@ -33,7 +36,7 @@ pub(super) struct Traffic {
     pub(super) resumed_watches: usize,
     pub(super) progress_requests: usize,
     pub(super) cache_timeouts: usize,
-    pub(super) compactions_held_back: usize,
+    pub(super) compactions: Compactions,
     pub(super) elections: u64,
 }
 
@@ -86,7 +89,7 @@ impl Driver<'_> {
         are_others_done: impl Fn() -> bool,
     ) -> anyhow::Result<Traffic> {
         let term = self.raft_term().await?;
-        let ((), mut readings, compactions_held_back) =
+        let ((), mut readings, compactions) =
             tokio::try_join!(self.send(workload), self.read_windows(), compaction::run(self.shared))?;
         while !are_others_done() {
             sleep(POLL_INTERVAL).await;
@@ -95,7 +98,7 @@ impl Driver<'_> {
         self.drain_watches(workload).await?;
         Ok(Traffic {
             readings,
-            compactions_held_back,
+            compactions,
             elections: self.raft_term().await? - term,
             retries: self.servers.iter().map(|server| server.endpoints.retries()).sum(),
             resumed_watches: self.servers.iter().map(|server| server.resumed_watches.get()).sum(),
@@ -144,14 +147,22 @@ impl Driver<'_> {
         let mut mod_revision = tokio::task::unconstrained(object.mod_revision.lock()).await;
         let change = Change { name: object.name, previous: *mod_revision, is_delete };
         self.due.borrow_mut().insert(change, due);
+        let member = self.writer(change.name).endpoints.current_member().await;
         *mod_revision = self.apply(change).await?;
-        self.traffic.borrow_mut().writes.push(Sample { due, done: self.shared.clock.now() });
+        let mut traffic = self.traffic.borrow_mut();
+        traffic.writes.push(Sample { due, done: self.shared.clock.now() });
+        traffic.write_members.push(member);
         Ok(())
     }
 
-    /// Returns the revision, or 0 if it is unknown. An object is always written through the same API server.
+    /// An object is always written through the same API server.
+    fn writer(&self, name: Name) -> &ApiServer {
+        &self.servers[name.number as usize % MEMBERS]
+    }
+
+    /// Returns the revision, or 0 if it is unknown.
     async fn apply(&self, change: Change) -> anyhow::Result<i64> {
-        let server = &self.servers[change.name.number as usize % MEMBERS];
+        let server = self.writer(change.name);
         let revision = server.write(change).await.with_context(|| format!("write {change:?}"))?;
         self.traffic.borrow_mut().history.writes.insert(change, revision);
         self.shared.revisions.written.fetch_max(revision.unwrap_or(0), Relaxed);
