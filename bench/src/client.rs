@@ -1,5 +1,8 @@
 //! Calls whose cost does not count, and streams.
 
+use std::net::SocketAddr;
+use std::time::Instant;
+
 use anyhow::{Context, ensure};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use h2::client::{ResponseFuture, SendRequest};
@@ -8,12 +11,14 @@ use http::HeaderMap;
 use prost::Message;
 
 use crate::frames::PREFIX_BYTES;
+use crate::run::failure;
 use crate::target::Target;
 
 /// A connection for any call.
 #[derive(Clone)]
 pub(crate) struct Client {
     requests: SendRequest<Bytes>,
+    address: SocketAddr,
 }
 
 impl Client {
@@ -29,7 +34,7 @@ impl Client {
         let (requests, connection) = builder.handshake(socket).await?;
         // It ends with the last stream, or shows there why it cannot go on.
         tokio::task::spawn_local(connection);
-        Ok(Self { requests })
+        Ok(Self { requests, address: target.address })
     }
 
     /// Begins a call of a method such as `etcdserverpb.Watch/Watch`.
@@ -69,10 +74,18 @@ impl Client {
         method: &str,
         request: &impl Message,
     ) -> anyhow::Result<A> {
-        let mut stream = self.open(method).await?;
-        stream.send(request)?;
-        stream.sends.send_data(Bytes::new(), true)?;
-        stream.next().await?.with_context(|| format!("{method} has failed"))
+        let began = Instant::now();
+        let rpc = async {
+            let mut stream = self.open(method).await?;
+            stream.send(request)?;
+            stream.sends.send_data(Bytes::new(), true)?;
+            let response = stream.next().await?;
+            if response.is_none() {
+                stream.finish().await?;
+            }
+            Ok(response)
+        };
+        self.response(method, began, rpc.await)
     }
 
     /// Starts an RPC with one request.
@@ -88,10 +101,33 @@ impl Client {
         method: &str,
         request: &impl Message,
     ) -> anyhow::Result<A> {
-        let mut stream = self.request(method, request).await?;
-        let response = stream.next().await?;
-        stream.finish().await.with_context(|| format!("{method} has failed"))?;
-        response.with_context(|| format!("{method} has no response"))
+        let began = Instant::now();
+        let rpc = async {
+            let mut stream = self.request(method, request).await?;
+            let response = stream.next().await?;
+            stream.finish().await.map(|()| response)
+        };
+        self.response(method, began, rpc.await)
+    }
+
+    fn response<A>(
+        &self,
+        method: &str,
+        began: Instant,
+        outcome: anyhow::Result<Option<A>>,
+    ) -> anyhow::Result<A> {
+        let response = outcome.and_then(|response| response.context("no response"));
+        response
+            .with_context(|| format!("{method} has failed"))
+            .inspect_err(|error| self.note_failure(error, began))
+    }
+
+    /// Notes a failed request, in case the run fails.
+    pub(crate) fn note_failure(&self, error: &anyhow::Error, began: Instant) {
+        failure::note_request(
+            format!("{error:#}"),
+            format!("at {} after {:.1?}", self.address, began.elapsed()),
+        );
     }
 
     /// Makes a unary RPC and looks at nothing of its answer but that it has `bytes_min`.

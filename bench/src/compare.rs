@@ -12,7 +12,7 @@ use crate::floors::{self, sync_ms};
 use crate::process::{Program, processors};
 use crate::progress::Progress;
 use crate::results::{Figures, Pair, Results, read, write};
-use crate::run::{Extent, OPERATIONS_PER_SECOND, Run};
+use crate::run::{Extent, OPERATIONS_PER_SECOND, Run, failure};
 use crate::scenarios::{self, SCENARIOS, Scenario};
 use crate::scratch::Scratch;
 use crate::tools::{self, Tools};
@@ -52,9 +52,6 @@ pub(crate) struct Compare {
     /// Leaves out the run of the other program with GOGC=400
     #[arg(long)]
     untuned: bool,
-    /// Where the figures of each run are kept
-    #[arg(long, default_value = "target/bench")]
-    results: PathBuf,
     /// Page to update after a run of the default scenarios; its data file and plots are in the directory of the same name
     #[arg(long)]
     write: Option<PathBuf>,
@@ -78,8 +75,11 @@ pub(crate) fn run(mut compare: Compare) -> anyhow::Result<()> {
         tools::list(&chosen);
         return Ok(());
     }
-    let (rows, failed) =
-        if compare.report { (rows(&compare.results)?, Vec::new()) } else { compare.measure_all(&chosen)? };
+    let (rows, failed) = if compare.report {
+        (rows(&compare.extent.results)?, Vec::new())
+    } else {
+        compare.measure_all(&chosen)?
+    };
     let is_whole_set = compare.report || compare.only.is_empty() && !compare.all && failed.is_empty();
     let page = compare.write.as_ref().filter(|_| is_whole_set && !compare.no_write);
     let is_judged = |row: &Row| row.scenario == overload::NAME;
@@ -93,7 +93,8 @@ pub(crate) fn run(mut compare: Compare) -> anyhow::Result<()> {
     if let Some(path) = page {
         page::publish(path, &rows)?;
     }
-    ensure!(failed.is_empty(), "these have failed: {}", failed.join(", "));
+    let kept = compare.extent.results.join(failure::DIRECTORY);
+    ensure!(failed.is_empty(), "these have failed: {}; see {}", failed.join(", "), kept.display());
     let misses = budgets::misses(&rows, compare.short);
     ensure!(misses.is_empty(), "over budget:\n{}", misses.join("\n"));
     Ok(())
@@ -121,7 +122,7 @@ impl Compare {
             progress.running(FLOORS);
             let floors =
                 Results { unpaired: floors::measure(&self.extent)?, ..provenance(&self.ours, &self.extent)? };
-            write(&self.results, FLOORS, &floors)?;
+            write(&self.extent.results, FLOORS, &floors)?;
             rows = floors.rows(FLOORS);
         }
         for scenario in chosen {
@@ -154,7 +155,7 @@ impl Compare {
                 if outcome.is_err() {
                     results.dropped.baseline_failures += usize::from(is_baseline);
                     results.dropped.oxetcd_failures += usize::from(!is_baseline);
-                    write(&self.results, scenario.name, results)?;
+                    write(&self.extent.results, scenario.name, results)?;
                 }
                 outcome
             };
@@ -177,7 +178,7 @@ impl Compare {
         if scenario.has_criteria {
             (results.unpaired, results.misses) = self.run_one(scenario, &shared, &ours, false, None)?;
             if self.extent.loads.is_empty() {
-                write(&self.results, scenario.name, &results)?;
+                write(&self.extent.results, scenario.name, &results)?;
             }
             return Ok(results);
         }
@@ -213,7 +214,7 @@ impl Compare {
                 (run("ours", &ours, false)?, theirs)
             };
             results.pairs.push(Pair { ours, theirs, syncs_ms });
-            write(&self.results, scenario.name, &results)?;
+            write(&self.extent.results, scenario.name, &results)?;
             if results.fair() == earlier_fair + wanted {
                 break;
             }
@@ -221,7 +222,7 @@ impl Compare {
         if is_thorough && !self.untuned && scenario.is_tunable && !scenario.is_drawn {
             let tuned = Program { environment: vec![("GOGC", "400")], ..theirs };
             results.tuned = Some(run(&mut results, "theirs, GOGC=400", &tuned, true, half_load)?);
-            write(&self.results, scenario.name, &results)?;
+            write(&self.extent.results, scenario.name, &results)?;
         }
         Ok(results)
     }
@@ -237,7 +238,8 @@ impl Compare {
             let file = std::fs::File::open(path).with_context(|| format!("open {}", path.display()))?;
             results.builds += &tools::output(Command::new("cksum").stdin(file))?;
         }
-        let earlier = read(&self.results, scenario.name).context("unreadable results: remove the file")?;
+        let earlier =
+            read(&self.extent.results, scenario.name).context("unreadable results: remove the file")?;
         Ok(results.continuing(earlier.unwrap_or_default()))
     }
 

@@ -3,6 +3,8 @@
 //! At a fixed rate the clock of a call runs from the moment when it was due, whether a client was free then or not: a
 //! stall of the server shows in every call that fell into it.
 
+mod trailers;
+
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -18,10 +20,12 @@ use stdx::prng::Prng;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 
+use self::trailers::Trailers;
 use crate::frames::{self, Event, Headers};
 use crate::latencies::Latencies;
 use crate::objects::{Object, operation};
 use crate::pace::Pace;
+use crate::run::failure;
 use crate::target::{Socket, Target, runtime};
 
 /// What clients call.
@@ -264,6 +268,7 @@ struct Connection {
     /// None without a fixed rate.
     pace: Option<Pace>,
     headers: Headers,
+    trailers: Trailers,
     next_stream_id: u32,
     /// Clients without a call, by what they know of their object.
     idle: Vec<Object>,
@@ -303,6 +308,7 @@ impl Connection {
             socket,
             pace: None,
             headers,
+            trailers: Trailers::default(),
             next_stream_id: 1,
             idle: std::iter::repeat_with(Object::new).take(clients).collect(),
             calls: HashMap::new(),
@@ -414,9 +420,14 @@ impl Connection {
                     self.end(stream_id)?;
                 }
             }
-            Event::Headers { stream_id, is_end: true } => self.end(stream_id)?,
+            Event::Headers { stream_id, is_end } => {
+                self.trailers.read(payload);
+                if is_end {
+                    self.end(stream_id)?;
+                }
+            }
             Event::Window { bytes } => self.window_bytes += u64::from(bytes),
-            Event::Headers { .. } | Event::Nothing => {}
+            Event::Nothing => {}
         }
         Ok(())
     }
@@ -432,7 +443,14 @@ impl Connection {
                     call.object.changed(&TxnResponse::decode(message)?)?;
                 }
             }
-            None => self.shared.failed.set(self.shared.failed.get() + 1),
+            None => {
+                self.shared.failed.set(self.shared.failed.get() + 1);
+                let details = format!("at {} after {:.1?}", self.load.target.address, call.begin.elapsed());
+                failure::note_request(
+                    format!("{:?} has failed: {}", self.load.kind, self.trailers.status()),
+                    details,
+                );
+            }
         }
         self.idle.push(call.object);
         Ok(())

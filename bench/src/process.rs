@@ -13,6 +13,7 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use crate::cgroup::Cgroup;
 use crate::load::read_once;
 use crate::pki::Pki;
+use crate::run::failure;
 use crate::target::Target;
 use crate::tools::{SLOW_FSYNC, Tools};
 
@@ -163,7 +164,8 @@ pub(crate) const ALONE: Setting = Setting {
 };
 pub(crate) const THREE: Setting = Setting { members: 3, ..ALONE };
 
-/// A server with a data directory of its own. Dropping it kills the process and removes the directory.
+/// A server with a data directory of its own. Dropping it kills the process, leaves the server log to the run and
+/// removes the directory.
 pub(crate) struct Server {
     command: Command,
     child: Child,
@@ -366,6 +368,9 @@ impl Drop for Server {
         // It may have ended already, and a directory that stays is only untidy.
         let _killed = self.child.kill();
         let _status = self.child.wait();
+        let name = self.listed.split('=').next().unwrap_or_default();
+        let kept = failure::log_path(&self.dir, &format!("{name}-{}", self.target.address.port()));
+        let _moved = std::fs::rename(self.dir.join("log"), kept);
         let _removed = std::fs::remove_dir_all(&self.dir);
     }
 }

@@ -1,5 +1,7 @@
 //! One program, measured once.
 
+pub(crate) mod failure;
+
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -7,6 +9,7 @@ use anyhow::Context;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
+use self::failure::Evidence;
 use crate::latencies::Latencies;
 use crate::overload;
 use crate::process::{
@@ -28,6 +31,9 @@ pub(crate) struct Extent {
     /// Where data directories are made and removed; on a real disk
     #[arg(long)]
     pub(crate) dir: PathBuf,
+    /// Where `compare` keeps the figures of each run, and where a failed run leaves its errors and server logs
+    #[arg(long, default_value = "target/bench")]
+    pub(crate) results: PathBuf,
     /// A RAM disk with 1 GB free, for the scenario defrag
     #[arg(long, default_value = "/dev/shm")]
     pub(crate) ram_dir: PathBuf,
@@ -90,13 +96,26 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Returns the figures and the missed criteria.
+    /// Returns the figures and the missed criteria. An error, or else the last miss, says where the server logs are kept.
     pub(crate) fn execute(mut self, scenario: &Scenario) -> anyhow::Result<(Figures, Vec<String>)> {
         let processors = processors()?;
+        let evidence = Evidence::begin(&self.extent.dir)?;
         let outcome = (scenario.run)(&mut self);
         // A scenario may have pinned this thread, also if it has failed.
         keep_to(&processors)?;
-        outcome.with_context(|| format!("measure {}", self.program.path.display()))?;
+        let subject = format!("measure {}", self.program.path.display());
+        if outcome.is_ok() && self.misses.is_empty() {
+            return Ok((self.figures, self.misses));
+        }
+        let error = outcome.as_ref().err().map(|error| format!("{error:#}"));
+        let lines = [subject.clone()].into_iter().chain(error).chain(self.misses.iter().cloned());
+        let figures = self.figures.lines().map(|line| format!("measured: {line}"));
+        let errors = lines.chain(figures).collect::<Vec<_>>().join("\n");
+        let kept = evidence.keep(&self.extent.results, scenario.name, &errors);
+        outcome.with_context(|| format!("{subject} ({kept})"))?;
+        if let Some(miss) = self.misses.last_mut() {
+            *miss = format!("{miss} ({kept})");
+        }
         Ok((self.figures, self.misses))
     }
 

@@ -72,10 +72,15 @@ impl Endpoints {
                 if !client.is_open().await {
                     continue;
                 }
+                let sent = Instant::now();
                 last_error = Some(match timeout(ATTEMPT_TIMEOUT, attempt(&client)).await {
                     Ok(Ok(response)) => return Ok(response),
                     Ok(Err(error)) => error,
-                    Err(elapsed) => elapsed.into(),
+                    Err(elapsed) => {
+                        let error = elapsed.into();
+                        client.note_failure(&error, sent);
+                        error
+                    }
                 });
                 self.retries.update(|retries| retries + 1);
             }
