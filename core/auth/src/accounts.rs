@@ -4,6 +4,7 @@ use crate::grants::Grants;
 use crate::interval_tree::Ties;
 use crate::ranges::is_well_formed;
 use crate::refusal::Refusal;
+use crate::reliance::Reliance;
 use crate::{name, password, permission_order, user_record};
 use backend::{AUTH_ENABLED, AUTH_REVISION, Bucket, Buffer};
 use base64::Engine;
@@ -16,7 +17,9 @@ use proto::etcdserverpb::{
     AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest, AuthUserAddRequest,
     AuthUserChangePasswordRequest, RequestHeader,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
+use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::sync::Arc;
 use types::Dialect;
 
@@ -49,32 +52,46 @@ pub enum Kind {
 
 /// A user, and the keys that its roles open.
 #[derive(Debug, PartialEq)]
-struct Account {
+pub(crate) struct Account {
     user: User,
-    reads: Grants,
+    pub is_root: bool,
+    pub reads: Grants,
     writes: Grants,
 }
 
 impl Account {
-    fn is_root(&self) -> bool {
-        self.user.roles.iter().any(|role| role == ROOT)
-    }
-
     fn has_password(&self) -> bool {
         self.user.options.is_none_or(|options| !options.no_password)
     }
 }
 
-/// Users, roles and permissions as of one state: immutable once it is part of a view, and cheap to copy.
+/// Users, roles and permissions as of one state: immutable once it is part of a view. Copies share their maps, so a change
+/// costs what it touches.
 ///
-/// Invariant: the ranges of each account are those that its roles give it.
-#[derive(Clone, Debug, Default, PartialEq)]
+/// Invariants: the ranges of each account are those that its roles give it; `holders` has exactly the roles of the accounts.
+#[derive(Clone, Default, PartialEq)]
 pub struct Auth {
     is_enabled: bool,
     revision: u64,
-    accounts: BTreeMap<String, Arc<Account>>,
-    roles: BTreeMap<String, Arc<Role>>,
+    accounts: RedBlackTreeMapSync<String, Arc<Account>>,
+    roles: RedBlackTreeMapSync<String, Arc<Role>>,
+    /// Role and user.
+    holders: RedBlackTreeSetSync<(String, String)>,
     ties: Ties,
+}
+
+/// Without the shape of the trees, which depends on the order of the changes: the simulator compares members by this text.
+impl std::fmt::Debug for Auth {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Auth")
+            .field("is_enabled", &self.is_enabled)
+            .field("revision", &self.revision)
+            .field("accounts", &Vec::from_iter(&self.accounts))
+            .field("roles", &Vec::from_iter(&self.roles))
+            .field("holders", &Vec::from_iter(&self.holders))
+            .field("ties", &self.ties)
+            .finish()
+    }
 }
 
 type Outcome = Result<(), Refusal>;
@@ -91,11 +108,12 @@ impl Auth {
         let mut auth = Self { is_enabled, revision, ..Self::default() };
         for record in roles {
             let role = Role::decode(record).ok()?;
-            auth.roles.insert(name(&role.name), Arc::new(role));
+            auth.roles.insert_mut(name(&role.name), Arc::new(role));
         }
         for record in users {
             let user = user_record::decode(record)?;
-            auth.accounts.insert(name(&user.name), Arc::new(auth.account(user)));
+            user.roles.iter().for_each(|role| auth.holders.insert_mut((role.clone(), name(&user.name))));
+            auth.update_account(user);
         }
         Some(auth)
     }
@@ -166,6 +184,29 @@ impl Auth {
         self.permit_if(who, kind, |grants| grants.cover_keys(keys, self.ties))
     }
 
+    /// As [`Auth::permit`] for a read that lasts, such as a watcher. Adds the permission that it uses to `reliance`, which
+    /// must belong to this user alone.
+    ///
+    /// # Errors
+    /// As [`Auth::permit`].
+    pub fn permit_lasting_read(
+        &self,
+        who: &Identity,
+        (key, range_end): (&[u8], &[u8]),
+        reliance: &mut Reliance,
+    ) -> Outcome {
+        self.permit(who, Kind::Read, key, range_end)?;
+        reliance.add(self.accounts.get(&who.user).filter(|_| self.is_enabled), self.ties, key, range_end);
+        Ok(())
+    }
+
+    /// Whether `user` may certainly still make all reads that `reliance` has noted. If not, each must be checked again.
+    pub fn still_permits(&self, user: &str, reliance: &mut Reliance) -> bool {
+        // An empty name is no identity, whatever the backend holds.
+        let account = self.accounts.get(user).filter(|_| !user.is_empty());
+        !self.is_enabled || account.is_some_and(|account| reliance.holds_with(account, self.ties))
+    }
+
     fn permit_if(&self, who: &Identity, kind: Kind, is_granted: impl FnOnce(&Grants) -> bool) -> Outcome {
         if !self.is_enabled {
             return Ok(());
@@ -181,7 +222,7 @@ impl Auth {
             Kind::Read => &account.reads,
             Kind::Write => &account.writes,
         };
-        if account.is_root() || is_granted(grants) { Ok(()) } else { Err(Refusal::Denied) }
+        if account.is_root || is_granted(grants) { Ok(()) } else { Err(Refusal::Denied) }
     }
 
     /// Whether somebody may do what only administrators may. An old identity is as good as a new one.
@@ -196,7 +237,7 @@ impl Auth {
             return Err(Refusal::NoIdentity);
         }
         let account = self.accounts.get(&who.user).ok_or(Refusal::UserNotFound)?;
-        if account.is_root() { Ok(()) } else { Err(Refusal::Denied) }
+        if account.is_root { Ok(()) } else { Err(Refusal::Denied) }
     }
 
     /// Whether somebody may do what any user may.
@@ -216,7 +257,7 @@ impl Auth {
             return Ok(());
         }
         let root = self.accounts.get(ROOT).ok_or(Refusal::NoRootUser)?;
-        if !root.is_root() {
+        if !root.is_root {
             return Err(Refusal::NoRootRole);
         }
         self.is_enabled = true;
@@ -263,7 +304,10 @@ impl Auth {
         if self.is_enabled && name == ROOT {
             return Err(Refusal::InvalidManagement);
         }
-        self.accounts.remove(name).ok_or(Refusal::UserNotFound)?;
+        for role in &self.accounts.get(name).ok_or(Refusal::UserNotFound)?.user.roles {
+            self.holders.remove_mut(&(role.clone(), name.to_owned()));
+        }
+        self.accounts.remove_mut(name);
         buffer.delete(Bucket::AuthUsers, name::to_bytes(name).into_owned());
         self.raise_revision(buffer);
         Ok(())
@@ -299,11 +343,13 @@ impl Auth {
         if role != ROOT && !self.roles.contains_key(role) {
             return Err(Refusal::RoleNotFound);
         }
+        let holder = (role.to_owned(), user.to_owned());
         let mut user = account.user.clone();
         let found = user.roles.binary_search_by_key(&name::to_bytes(role), |has| name::to_bytes(has));
         let Err(place) = found else { return Ok(()) };
         user.roles.insert(place, role.to_owned());
         check_record_len(&user)?;
+        self.holders.insert_mut(holder);
         self.put_user(user, buffer);
         self.raise_revision(buffer);
         Ok(())
@@ -318,8 +364,9 @@ impl Auth {
             return Err(Refusal::InvalidManagement);
         }
         let account = self.accounts.get(user).ok_or(Refusal::UserNotFound)?;
-        let user = without_role(&account.user, role).ok_or(Refusal::RoleNotGranted)?;
-        self.put_user(user, buffer);
+        let without = without_role(&account.user, role).ok_or(Refusal::RoleNotGranted)?;
+        self.holders.remove_mut(&(role.to_owned(), user.to_owned()));
+        self.put_user(without, buffer);
         self.raise_revision(buffer);
         Ok(())
     }
@@ -348,10 +395,14 @@ impl Auth {
         if self.is_enabled && name == ROOT {
             return Err(Refusal::InvalidManagement);
         }
-        self.roles.remove(name).ok_or(Refusal::RoleNotFound)?;
+        if !self.roles.remove_mut(name) {
+            return Err(Refusal::RoleNotFound);
+        }
         buffer.delete(Bucket::AuthRoles, name::to_bytes(name).into_owned());
-        let users: Vec<User> =
-            self.accounts.values().filter_map(|account| without_role(&account.user, name)).collect();
+        let users: Vec<User> = self.holders_of(name).filter_map(|user| without_role(user, name)).collect();
+        for user in &users {
+            self.holders.remove_mut(&(name.to_owned(), name::from_bytes(&user.name).into_owned()));
+        }
         users.into_iter().for_each(|user| self.put_user(user, buffer));
         self.raise_revision(buffer);
         Ok(())
@@ -433,28 +484,29 @@ impl Auth {
     fn change_role(&mut self, role: Role, buffer: &mut Buffer) {
         let name = name::from_bytes(&role.name).into_owned();
         self.put_role(role, buffer);
-        let has_role = |account: &&Arc<Account>| account.user.roles.contains(&name);
-        let users: Vec<User> =
-            self.accounts.values().filter(has_role).map(|account| account.user.clone()).collect();
-        for user in users {
-            let name = name::from_bytes(&user.name).into_owned();
-            let account = Arc::new(self.account(user));
-            self.accounts.insert(name, account);
-        }
+        let users: Vec<User> = self.holders_of(&name).cloned().collect();
+        users.into_iter().for_each(|user| self.update_account(user));
         self.raise_revision(buffer);
+    }
+
+    /// The users that have `role`, ascending.
+    fn holders_of(&self, role: &str) -> impl Iterator<Item = &User> {
+        let from_role =
+            self.holders.range((Bound::Included((role.to_owned(), String::new())), Bound::Unbounded));
+        from_role
+            .take_while(move |(held, _)| held == role)
+            .map(|(_, user)| self.user(user).expect("a deleted user holds no role"))
     }
 
     fn put_role(&mut self, role: Role, buffer: &mut Buffer) {
         let name = name::from_bytes(&role.name).into_owned();
         buffer.put(Bucket::AuthRoles, role.name.clone(), role.encode_to_vec());
-        self.roles.insert(name, Arc::new(role));
+        self.roles.insert_mut(name, Arc::new(role));
     }
 
     fn put_user(&mut self, user: User, buffer: &mut Buffer) {
-        let name = name::from_bytes(&user.name).into_owned();
         buffer.put(Bucket::AuthUsers, user.name.clone(), user_record::encode(&user));
-        let account = Arc::new(self.account(user));
-        self.accounts.insert(name, account);
+        self.update_account(user);
     }
 
     fn raise_revision(&mut self, buffer: &mut Buffer) {
@@ -462,14 +514,17 @@ impl Auth {
         buffer.put(Bucket::Auth, AUTH_REVISION, Bytes::copy_from_slice(&self.revision.to_be_bytes()));
     }
 
-    /// The user with the ranges that its roles give it.
-    fn account(&self, user: User) -> Account {
-        let roles: Vec<_> = user.roles.iter().filter_map(|name| self.roles.get(name).cloned()).collect();
-        Account {
+    /// Keeps the user with the ranges that its roles give it.
+    fn update_account(&mut self, user: User) {
+        let name = name::from_bytes(&user.name).into_owned();
+        let roles: Arc<[_]> = user.roles.iter().filter_map(|name| self.roles.get(name).cloned()).collect();
+        let account = Account {
+            is_root: user.roles.iter().any(|role| role == ROOT),
             user,
             reads: Grants::new(Type::Read, roles.clone()),
             writes: Grants::new(Type::Write, roles),
-        }
+        };
+        self.accounts.insert_mut(name, Arc::new(account));
     }
 }
 
@@ -517,7 +572,8 @@ mod tests {
         let permission =
             |key: &'static str| Permission { key: key.into(), range_end: range_end.clone(), perm_type: 0 };
         let role = Role { name: "r".into(), key_permission: vec![permission("a"); 2047] };
-        let mut auth = Auth { roles: [("r".into(), Arc::new(role))].into(), ..Auth::default() };
+        let mut auth =
+            Auth { roles: [("r".into(), Arc::new(role))].into_iter().collect(), ..Auth::default() };
         let grant = AuthRoleGrantPermissionRequest { name: "r".into(), perm: Some(permission("b")) };
         assert_eq!(auth.grant_permission(&grant, &mut Buffer::default()), Err(Refusal::InvalidManagement));
     }

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 /// The lookup structures are built on first use, so that changing a role that thousands of users have stays cheap.
 pub(crate) struct Grants {
     kind: Type,
-    roles: Vec<Arc<Role>>,
+    roles: Arc<[Arc<Role>]>,
     /// `None` if a permission is not well-formed; old etcd releases stored such.
     union: OnceLock<Option<Ranges>>,
     /// One for each value of [`Ties`].
@@ -32,7 +32,7 @@ impl PartialEq for Grants {
 }
 
 impl Grants {
-    pub fn new(kind: Type, roles: Vec<Arc<Role>>) -> Self {
+    pub fn new(kind: Type, roles: Arc<[Arc<Role>]>) -> Self {
         Self { kind, roles, union: OnceLock::new(), trees: Default::default() }
     }
 
@@ -54,7 +54,8 @@ impl Grants {
         }
     }
 
-    fn union(&self) -> Option<&Ranges> {
+    /// All permitted keys; `None` if a permission is not well-formed.
+    pub fn union(&self) -> Option<&Ranges> {
         let are_well_formed = || self.ranges().all(|(key, range_end)| is_well_formed(key, range_end));
         self.union.get_or_init(|| are_well_formed().then(|| Ranges::union(self.ranges()))).as_ref()
     }

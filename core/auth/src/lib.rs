@@ -13,10 +13,12 @@ mod password;
 mod permission_order;
 mod ranges;
 mod refusal;
+mod reliance;
 mod tokens;
 mod user_record;
 
 pub use accounts::{Auth, Identity, Kind, ROOT};
 pub use password::{COST_MAX, COST_MIN, LENGTH_MAX, TooLong, hash, is_right};
 pub use refusal::Refusal;
+pub use reliance::Reliance;
 pub use tokens::Tokens;

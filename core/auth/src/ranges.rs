@@ -13,8 +13,8 @@ pub(crate) fn is_well_formed(key: &[u8], range_end: &[u8]) -> bool {
 pub(crate) struct Ranges(Vec<Range>);
 
 /// The keys from `start` up to and without `end`; without an end, all that follow.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Range {
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Range {
     start: Bytes,
     end: Option<Bytes>,
 }
@@ -70,8 +70,14 @@ impl Ranges {
         true
     }
 
+    /// Whether every key of `range` is among these.
+    pub fn contain(&self, range: &Range) -> bool {
+        let Some(around) = self.around(&range.start) else { return false };
+        around.end.as_ref().is_none_or(|end| range.end.as_ref().is_some_and(|own| own <= end))
+    }
+
     /// The range that holds `key`.
-    fn around(&self, key: &[u8]) -> Option<&Range> {
+    pub fn around(&self, key: &[u8]) -> Option<&Range> {
         let after = self.0.partition_point(|range| range.start <= key);
         self.0[..after].last().filter(|range| range.end.as_ref().is_none_or(|end| key < end))
     }

@@ -2,10 +2,9 @@
 
 use crate::Error;
 use api::Identity;
-use auth::{Auth, Kind, Refusal};
-use mvcc::KeyRange;
+use auth::{Auth, Kind, Refusal, Reliance};
 use node::View;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
 use types::LogIndex;
@@ -32,18 +31,28 @@ pub(super) struct Revoked {
     pub refusal: Refusal,
 }
 
-/// Invariant: `auth` is that of the hub's view, and lets the reader of each stream read the ranges of its watchers.
+/// The streams of one user, and the permissions that their watchers use.
+#[derive(Default)]
+struct UserStreams {
+    streams: BTreeSet<StreamId>,
+    reliance: Reliance,
+}
+
+/// Invariants: `auth` is that of the hub's view, and lets the user of each stream read the ranges of its watchers; each of
+/// those watchers is noted in its user's reliance.
 pub(super) struct AuthorizedHub {
     hub: Hub,
     auth: Arc<Auth>,
     applied: LogIndex,
-    readers: BTreeMap<StreamId, Reader>,
+    /// The user of each stream that a client has created a watcher on.
+    readers: BTreeMap<StreamId, String>,
+    users: BTreeMap<String, UserStreams>,
 }
 
 impl AuthorizedHub {
     pub fn new(view: &View) -> Self {
         let (hub, auth) = (Hub::new(view.state.store.clone()), view.state.auth.clone());
-        Self { hub, auth, applied: view.state.applied, readers: BTreeMap::new() }
+        Self { hub, auth, applied: view.state.applied, readers: BTreeMap::new(), users: BTreeMap::new() }
     }
 
     /// Removes the watchers that `view` does not permit, then moves to it. An older view is ignored while there are watchers.
@@ -68,42 +77,65 @@ impl AuthorizedHub {
         revoked
     }
 
+    /// Checks the watchers only of those users who may have lost a permission that one of them uses.
     fn replace_auth(&mut self, auth: Arc<Auth>) -> Vec<Revoked> {
-        self.auth = auth;
         let mut revoked = Vec::new();
-        for (&stream, reader) in self.readers.iter().filter(|_| self.auth.is_enabled()) {
-            let Some(who) = self.identity(reader) else { continue };
-            revoked.extend(self.hub.ranges(stream).filter_map(|(watch_id, range)| {
-                Some(Revoked { stream, watch_id, refusal: self.permit(&who, range).err()? })
-            }));
+        for (user, UserStreams { streams, reliance }) in &mut self.users {
+            if auth.still_permits(user, reliance) {
+                continue;
+            }
+            *reliance = Reliance::default();
+            let who = identity(&auth, user);
+            for &stream in &*streams {
+                revoked.extend(self.hub.ranges(stream).filter_map(|(watch_id, range)| {
+                    let refusal = auth.permit_lasting_read(&who, range.as_requested(), reliance).err()?;
+                    Some(Revoked { stream, watch_id, refusal })
+                }));
+            }
         }
         for Revoked { stream, watch_id, .. } in &revoked {
             self.hub.cancel(*stream, *watch_id);
         }
+        self.auth = auth;
         revoked
     }
 
-    /// A watcher outlives the token that created it, so only the user's present permissions count.
-    fn identity(&self, reader: &Reader) -> Option<Identity> {
-        let Reader::User(user) = reader else { return None };
-        let auth_revision = if user.is_empty() { 0 } else { self.auth.revision() };
-        Some(Identity { user: user.clone(), auth_revision })
-    }
-
-    fn permit(&self, who: &Identity, range: &KeyRange) -> Result<(), Refusal> {
-        let (key, range_end) = range.as_requested();
-        self.auth.permit(who, Kind::Read, key, range_end)
-    }
-
-    /// Adds a watcher if the hub's view permits it. All credentials of a stream are the same, so its reader changes only
-    /// between a user and, while auth is disabled, none.
+    /// Adds a watcher if the hub's view permits it.
     pub fn create(&mut self, stream: StreamId, reader: Reader, spec: Spec) -> Result<i64, Rejection> {
         assert!(self.hub.view().is_some(), "a watcher is authorized against a view");
-        if let Some(who) = self.identity(&reader) {
-            self.permit(&who, &spec.range).map_err(|refusal| Rejection::Failed(refusal.into()))?;
+        if let Reader::User(user) = reader {
+            self.admit(stream, user, &spec).map_err(|refusal| Rejection::Failed(refusal.into()))?;
         }
-        self.readers.insert(stream, reader);
         self.hub.create(stream, spec).map_err(Rejection::Refused)
+    }
+
+    /// All credentials of a stream are the same, so its user changes only to or from none, while auth is disabled.
+    fn admit(&mut self, stream: StreamId, user: String, spec: &Spec) -> Result<(), Refusal> {
+        let (who, range) = (identity(&self.auth, &user), spec.range.as_requested());
+        if self.readers.get(&stream) != Some(&user) {
+            // The earlier watchers pass to the new user too.
+            for (key, range_end) in self.hub.ranges(stream).map(|(_, it)| it.as_requested()).chain([range]) {
+                self.auth.permit(&who, Kind::Read, key, range_end)?;
+            }
+            self.forget_reader(stream);
+            let UserStreams { streams, reliance } = self.users.entry(user.clone()).or_default();
+            streams.insert(stream);
+            self.readers.insert(stream, user);
+            for (_, earlier) in self.hub.ranges(stream) {
+                self.auth.permit_lasting_read(&who, earlier.as_requested(), reliance)?;
+            }
+        }
+        let UserStreams { reliance, .. } = self.users.get_mut(&who.user).expect("the stream has this user");
+        self.auth.permit_lasting_read(&who, range, reliance)
+    }
+
+    fn forget_reader(&mut self, stream: StreamId) {
+        let Some(user) = self.readers.remove(&stream) else { return };
+        let UserStreams { streams, .. } = self.users.get_mut(&user).expect("the stream has this user");
+        streams.remove(&stream);
+        if streams.is_empty() {
+            self.users.remove(&user);
+        }
     }
 
     pub fn open(&mut self) -> StreamId {
@@ -112,7 +144,7 @@ impl AuthorizedHub {
 
     pub fn close(&mut self, stream: StreamId) {
         self.hub.close_in_steps(stream);
-        self.readers.remove(&stream);
+        self.forget_reader(stream);
     }
 
     pub fn finish_closing(&mut self) {
@@ -154,6 +186,11 @@ impl AuthorizedHub {
     ) -> mvcc::Result<bool> {
         self.hub.step_lending(lend, sink)
     }
+}
+
+/// A watcher outlives the token that created it, so only the user's present permissions count.
+fn identity(auth: &Auth, user: &str) -> Identity {
+    Identity { user: user.to_owned(), auth_revision: if user.is_empty() { 0 } else { auth.revision() } }
 }
 
 /// Read-only: [`Hub::advance`] and [`Hub::create`] stay out of reach.
