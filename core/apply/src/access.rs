@@ -8,6 +8,7 @@ use crate::lease::Leases;
 use auth::{Auth, Identity, Kind};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use types::LeaseId;
 
 /// An operation to authorize.
 #[derive(Clone, Copy, Debug)]
@@ -57,8 +58,8 @@ pub fn authorise(auth: &Auth, who: &Identity, access: Access<'_>) -> Result<(), 
             }
         }
         Access::Lease(lease, leases) => {
-            if let Some(keys) = leases.keys(lease).filter(|_| auth.permit_administration(who).is_err()) {
-                auth.permit_keys(who, Kind::Write, keys)?;
+            if lease != 0 && auth.permit_administration(who).is_err() {
+                leases.attached().read(LeaseId(lease), |keys| auth.permit_keys(who, Kind::Write, keys))?;
             }
         }
     }

@@ -11,39 +11,68 @@ use crate::steps::Work;
 use auth::{Identity, Kind};
 use backend::Bucket;
 use bytes::Bytes;
+use lease::LeaseKeys;
 use prost::Message;
 use proto::etcdserverpb::{LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest};
 use proto::leasepb::Lease;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
 use types::{LeaseId, RequestId};
 
 /// All leases and the keys attached to them.
 ///
-/// Invariant: `keys[k] == l` if and only if `leases[l]` contains `k`, or `l` is gone and its keys are being deleted.
-#[derive(Clone, Debug, Default)]
+/// Invariant: `keys[k] == l` if and only if `attached` has `k` for `l`, or `l` is gone and its keys are being deleted.
+#[derive(Debug, Default)]
 pub struct Leases {
-    leases: BTreeMap<i64, (Lease, BTreeSet<Bytes>)>,
+    leases: BTreeMap<i64, Lease>,
+    attached: Arc<LeaseKeys>,
     keys: BTreeMap<Bytes, i64>,
+    /// What [`Leases::keys`] lends from, until the next change.
+    copy: OnceLock<BTreeMap<i64, BTreeSet<Bytes>>>,
+}
+
+impl Clone for Leases {
+    fn clone(&self) -> Self {
+        let attached = Arc::new(LeaseKeys::clone(&self.attached));
+        Self { leases: self.leases.clone(), attached, keys: self.keys.clone(), copy: OnceLock::new() }
+    }
 }
 
 impl Leases {
     /// Takes a record of bucket `lease`; `None` if it is malformed.
     pub fn restore(&mut self, value: &[u8]) -> Option<()> {
-        let lease = Lease::decode(value).ok()?;
-        self.leases.insert(lease.id, (lease, BTreeSet::new()));
+        self.insert(Lease::decode(value).ok()?);
         Some(())
+    }
+
+    fn insert(&mut self, lease: Lease) {
+        self.copy.take();
+        self.leases.insert(lease.id, lease);
+    }
+
+    /// Removes a lease, and returns its keys.
+    fn remove(&mut self, lease: LeaseId) -> Option<BTreeSet<Bytes>> {
+        self.leases.remove(&lease.0)?;
+        Some(self.attached_mut().replace(lease, BTreeSet::new()))
+    }
+
+    fn attached_mut(&mut self) -> &LeaseKeys {
+        self.copy.take();
+        &self.attached
     }
 
     /// Attaches `key` to `lease` (0: to none) and detaches it from what it had. An unknown lease detaches only.
     /// Keeps a copy of `key`, which may be a piece of a whole Raft entry.
     pub fn attach(&mut self, key: &[u8], lease: i64) {
-        if lease == 0 && self.keys.is_empty() {
+        let is_known = lease != 0 && self.contains(lease);
+        // A key that keeps its lease is never detached: a keep-alive on another thread would not be checked against it.
+        if is_known && self.keys.get(key) == Some(&lease) {
             return;
         }
         self.detach(key);
-        if let Some((_, keys)) = self.leases.get_mut(&lease).filter(|_| lease != 0) {
+        if is_known {
             let key = Bytes::copy_from_slice(key);
-            keys.insert(key.clone());
+            self.attached_mut().insert(LeaseId(lease), key.clone());
             self.keys.insert(key, lease);
         }
     }
@@ -54,21 +83,21 @@ impl Leases {
     /// If a key is attached already.
     pub fn attach_all(&mut self, mut keys: Vec<(Bytes, i64)>) {
         assert!(self.keys.is_empty(), "the keys of a store are attached once");
+        self.copy.take();
         keys.retain(|(_, lease)| *lease != 0 && self.leases.contains_key(lease));
         // A tree that is collected has full nodes; ascending inserts leave them half empty.
         self.keys = keys.into_iter().collect();
         let mut by_lease: Vec<(i64, &Bytes)> = self.keys.iter().map(|(key, lease)| (*lease, key)).collect();
         by_lease.sort_unstable();
         for group in by_lease.chunk_by(|a, b| a.0 == b.0) {
-            let (_, keys) = self.leases.get_mut(&group[0].0).expect("unknown leases were dropped");
-            *keys = group.iter().map(|(_, key)| (*key).clone()).collect();
+            self.attached.replace(LeaseId(group[0].0), group.iter().map(|(_, key)| (*key).clone()).collect());
         }
     }
 
     /// Detaches `key` from its lease, if it has one.
     pub fn detach(&mut self, key: &[u8]) {
-        if let Some((_, keys)) = self.keys.remove(key).and_then(|lease| self.leases.get_mut(&lease)) {
-            keys.remove(key);
+        if let Some(lease) = self.keys.remove(key) {
+            self.attached_mut().remove(LeaseId(lease), key);
         }
     }
 
@@ -84,12 +113,19 @@ impl Leases {
 
     /// All leases, in the order of their IDs.
     pub fn iter(&self) -> impl Iterator<Item = &Lease> {
-        self.leases.values().map(|(lease, _)| lease)
+        self.leases.values()
+    }
+
+    /// The keys of the leases, which other threads may read too.
+    pub fn attached(&self) -> &Arc<LeaseKeys> {
+        &self.attached
     }
 
     /// The keys attached to a lease, ascending; `None` if there is no such lease.
+    #[deprecated(note = "copies the keys of all leases after each change; use `attached` and `contains`")]
     pub fn keys(&self, lease: i64) -> Option<&BTreeSet<Bytes>> {
-        self.leases.get(&lease).map(|(_, keys)| keys)
+        let copy_of = |id: &i64| (*id, self.attached.read(LeaseId(*id), BTreeSet::clone));
+        self.copy.get_or_init(|| self.leases.keys().map(copy_of).collect()).get(&lease)
     }
 }
 
@@ -110,7 +146,7 @@ impl Applier {
         let ttl = request.ttl.max(self.options.min_lease_ttl);
         let lease = Lease { id: request.id, ttl, remaining_ttl: 0 };
         self.write_lease(&lease);
-        self.leases.leases.insert(lease.id, (lease, BTreeSet::new()));
+        self.leases.insert(lease);
         self.effects.push(Effect::LeaseGranted(lease));
         self.receipt.iter_mut().for_each(|receipt| receipt.lease = Some(LeaseId(lease.id)));
         let mut body = Vec::new();
@@ -135,7 +171,7 @@ impl Applier {
             self.effects.push(Effect::LeaseKept(lease));
             return Err(refusal);
         }
-        let (_, keys) = self.leases.leases.remove(&lease.0).ok_or(Refusal::LeaseNotFound)?;
+        let keys = self.leases.remove(lease).ok_or(Refusal::LeaseNotFound)?;
         self.buffer.delete(Bucket::Lease, be64(lease.0));
         self.receipt.iter_mut().for_each(|receipt| receipt.lease = Some(lease));
         let deletion = LeaseDeletion { lease, keys: keys.into(), last: None };
@@ -145,14 +181,14 @@ impl Applier {
 
     /// The check of a revocation, without the exemption for root.
     pub(crate) fn permit_lease_keys(&self, who: &Identity, lease: i64) -> Result<(), Refusal> {
-        self.leases.keys(lease).map_or(Ok(()), |keys| Ok(self.auth.permit_keys(who, Kind::Write, keys)?))
+        Ok(self.leases.attached.read(LeaseId(lease), |keys| self.auth.permit_keys(who, Kind::Write, keys))?)
     }
 
     pub(crate) fn lease_checkpoint(&mut self, request: &LeaseCheckpointRequest) -> Answer {
         // Persisted if and only if the cluster is at 3.6 or above: a rule all members share (contract C23).
         let persists = self.cluster.version().is_some_and(|version| version >= types::Version::new(3, 6, 0));
         for checkpoint in &request.checkpoints {
-            let Some((lease, _)) = self.leases.leases.get_mut(&checkpoint.id) else { continue };
+            let Some(lease) = self.leases.leases.get_mut(&checkpoint.id) else { continue };
             lease.remaining_ttl = checkpoint.remaining_ttl;
             let lease = *lease;
             if persists {
@@ -184,10 +220,31 @@ mod tests {
         let entry = Bytes::from(b"a whole log entry".repeat(1000));
         let key = entry.slice(2..7);
         let mut leases = Leases::default();
-        leases.leases.insert(1, (Lease { id: 1, ..Lease::default() }, BTreeSet::new()));
+        leases.insert(Lease { id: 1, ..Lease::default() });
         leases.attach(&key, 1);
         let (kept, lease) = leases.keys.first_key_value().expect("it is attached");
         assert_eq!((kept, *lease), (&key, 1));
         assert!(!entry.as_ptr_range().contains(&kept.as_ptr()));
+    }
+
+    #[test]
+    #[allow(deprecated)]
+    fn promise_the_keys_of_a_lease_follow_each_change_and_no_clone() {
+        let mut leases = Leases::default();
+        let keys = |leases: &Leases| [1, 2].map(|id| leases.keys(id).map(BTreeSet::len));
+        leases.insert(Lease { id: 1, ..Lease::default() });
+        assert_eq!(keys(&leases), [Some(0), None]);
+        leases.attach_all(vec![("a".into(), 1), ("b".into(), 1)]);
+        assert_eq!(keys(&leases), [Some(2), None]);
+        let clone = leases.clone();
+        leases.insert(Lease { id: 2, ..Lease::default() });
+        assert_eq!(keys(&leases), [Some(2), Some(0)]);
+        leases.attach(b"a", 2);
+        leases.attach(b"b", 1);
+        assert_eq!(keys(&leases), [Some(1), Some(1)]);
+        leases.detach(b"a");
+        assert_eq!(keys(&leases), [Some(1), Some(0)]);
+        leases.remove(LeaseId(1));
+        assert_eq!((keys(&leases), keys(&clone)), ([None, Some(0)], [Some(2), None]));
     }
 }

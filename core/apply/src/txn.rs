@@ -165,7 +165,9 @@ fn written_by(op: &Op) -> Option<KeyRange> {
 fn authorize(op: &Op, access: &mut TxnAccess, step: &mut Step<'_>) -> Outcome {
     let lookups = match op {
         Op::If { compares, .. } => compares.len(),
-        Op::Put(put) => step.leases.keys(put.lease).map_or(0, |keys| keys.len().min(LEASE_CHECK_KEYS)),
+        Op::Put(put) if put.lease != 0 => {
+            step.leases.attached().read(types::LeaseId(put.lease), |keys| keys.len().min(LEASE_CHECK_KEYS))
+        }
         _ => 0,
     };
     step.budget.spend(1 + lookups, 0);

@@ -3,9 +3,11 @@
 #[cfg(test)]
 mod model_test;
 
+use crate::LeaseKeys;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+use std::sync::Arc;
 use types::LeaseId;
 
 const SECOND_NS: u64 = 1_000_000_000;
@@ -202,13 +204,25 @@ impl State {
 #[derive(Debug)]
 pub struct Lessor {
     state: Mutex<State>,
+    keys: Option<Arc<LeaseKeys>>,
 }
 
 impl Lessor {
     /// Without leases, of a member that does not lead. With `makes_checkpoints` (`LeaseCheckpoint=true`) long leases
     /// keep their age under the next leader.
     pub fn new(makes_checkpoints: bool) -> Self {
-        Self { state: Mutex::new(State { makes_checkpoints, ..State::default() }) }
+        Self { state: Mutex::new(State { makes_checkpoints, ..State::default() }), keys: None }
+    }
+
+    /// The same lessor, which also leads to the keys of its leases.
+    #[must_use]
+    pub fn with_keys(self, keys: Arc<LeaseKeys>) -> Self {
+        Self { keys: Some(keys), ..self }
+    }
+
+    /// The keys of the leases as applied here. The lessor of a member has them.
+    pub fn keys(&self) -> Option<&Arc<LeaseKeys>> {
+        self.keys.as_ref()
     }
 
     /// A lease was granted, or found in the database: for `ttl` seconds, of which `remaining_ttl` were left at its last

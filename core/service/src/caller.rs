@@ -2,7 +2,8 @@
 //!
 //! A write carries the caller's identity and is authorized by apply; a read is authorized inside the view that it reads.
 
-use crate::{Credentials, Host, Result, lease, propose};
+use crate::tenant::Tenant;
+use crate::{Credentials, Host, Result, propose};
 use admission::Account;
 use api::{Command, Identity, error};
 use apply::{Access, Answer, DeferredResponse, authorise};
@@ -136,14 +137,20 @@ impl<H: Host> Caller<H> {
         Ok(check(&view.state.auth, &identity)?)
     }
 
+    /// The auth store and the caller's user, if the keys of leases must be checked for it: auth is enabled, and it is not root.
+    pub(crate) async fn as_tenant(&self) -> Result<Option<Tenant>> {
+        let view = self.view()?;
+        if !view.state.auth.is_enabled() {
+            return Ok(None);
+        }
+        let who = self.identity(&view).await?;
+        Tenant::of(&view.state.auth, who)
+    }
+
     /// Requires a permission for every key of a lease, if auth is enabled.
     pub(crate) async fn permit_lease(&self, id: LeaseId, kind: Kind) -> Result<()> {
-        self.permit_any_user().await?;
-        if self.permit_administration().await.is_ok() {
-            return Ok(());
-        }
-        let keys = lease::attached_keys(self.host(), Some(&self.account), id).await?.unwrap_or_default();
-        self.check(|auth, who| keys.iter().try_for_each(|key| auth.permit(who, kind, key, &[]))).await
+        let Some(tenant) = self.as_tenant().await? else { return Ok(()) };
+        tenant.permit_lease(self.host(), id, kind).await
     }
 
     /// Proposes a checked request in the caller's name, and waits for its result.

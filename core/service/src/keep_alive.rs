@@ -5,6 +5,7 @@
 
 use crate::forward::{Leader, to_leader};
 use crate::peer::{PeerRequest, PeerResponse, Route};
+use crate::tenant::Tenant;
 use crate::wait::{first, timeout, unless};
 use crate::{Caller, Event, Host, Result, propose, read};
 use api::{Command, Identity, error};
@@ -40,8 +41,11 @@ impl KeepAlive {
         let (revision, has_auth) =
             caller.view().map(|view| (view.state.store.revision(), view.state.auth.is_enabled()))?;
         caller.fail_point("beforeCheckpointInLeaseRenew").await;
-        let ttl = match (!has_auth).then(|| try_renew(caller.host(), id, false)) {
-            Some(Renewal::Renewed { ttl }) => ttl,
+        if has_auth {
+            Box::pin(authorize(caller, id)).await?;
+        }
+        let ttl = match try_renew(caller.host(), id, false) {
+            Renewal::Renewed { ttl } => ttl,
             // Boxed, so that idle streams stay small.
             _ => Box::pin(self.renew_anywhere(caller, id)).await?,
         };
@@ -69,9 +73,14 @@ impl KeepAlive {
     }
 }
 
+async fn authorize(caller: &Caller<impl Host>, id: LeaseId) -> Result<()> {
+    // After a switchover the token may be the other site's, and the client must go there.
+    crate::seal::admit(caller.host()).await.map_err(crate::seal::for_stream)?;
+    caller.permit_lease(id, Kind::Write).await
+}
+
 /// The usual path: renews the lease at the leader of this member's view.
 async fn renew_at_leader(caller: &Caller<impl Host>, id: LeaseId) -> Result<i64> {
-    caller.permit_lease(id, Kind::Write).await?;
     let host = caller.host();
     to_leader(host, async |leader| match leader {
         // A leader without a quorum fails the stream, so that the client tries another member in time.
@@ -102,10 +111,6 @@ async fn offer(caller: &Caller<impl Host>, id: LeaseId, only: Option<MemberId>) 
     let (host, settings) = (caller.host(), caller.settings());
     let Ok(view) = host.view() else { return std::future::pending().await };
     let Ok(identity) = caller.identity(&view).await else { return std::future::pending().await };
-    if view.state.auth.permit_any_user(&identity).is_ok() {
-        // On a leader whose disk stalls the permission check waits too, and the lease must not expire meanwhile.
-        host.with_lessor(|lessor| lessor.postpone(id, host.now()));
-    }
     // Include learners: if this view is stale, one of them may lead by now.
     let peers = view.state.cluster.members();
     let urls: Vec<(MemberId, String)> = peers
@@ -198,8 +203,8 @@ pub(crate) async fn serve(host: &impl Host, body: Bytes) -> PeerResponse {
     }
 }
 
-/// Serves [`Route::RenewIfLeader`]. The sender has authenticated its client, but cannot list the keys of the lease while
-/// its disk hangs, so they are authorized here.
+/// Serves [`Route::RenewIfLeader`]. The sender has authenticated its client. Its state is stale while its disk hangs, so the
+/// keys of the lease are authorized here.
 pub(crate) async fn serve_if_leader(host: &impl Host, body: Bytes) -> PeerResponse {
     let Ok(RequestHeader { id, username, auth_revision }) = Message::decode(body) else {
         return PeerResponse::malformed();
@@ -210,12 +215,9 @@ pub(crate) async fn serve_if_leader(host: &impl Host, body: Bytes) -> PeerRespon
         if host.leader() != Some(host.settings().id) {
             return Err(error::NOT_PRIMARY.into());
         }
-        let auth = host.view()?.state.auth.clone();
-        if auth.is_enabled() && auth.permit_administration(&identity).is_err() {
-            auth.permit_any_user(&identity)?;
-            for key in crate::lease::attached_keys(host, None, id).await?.unwrap_or_default() {
-                auth.permit(&identity, Kind::Write, &key, &[])?;
-            }
+        let tenant = Tenant::of(&host.view()?.state.auth, identity)?;
+        if let Some(tenant) = tenant {
+            tenant.permit_lease(host, id, Kind::Write).await?;
         }
         renew_local(host, id).await
     };

@@ -5,13 +5,13 @@ use crate::peer::{PeerRequest, PeerResponse, Route};
 use crate::{Caller, Error, Event, Host, Result, propose, read};
 use admission::{Account, Charge, Reservation};
 use api::{Command, error};
-use apply::{Access, Answer, LEASE_GRANT_COST};
+use apply::{Answer, LEASE_GRANT_COST};
 use auth::Kind;
 use bytes::Bytes;
 use prost::Message;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest,
-    LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, ResponseHeader,
+    LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, ResponseHeader,
 };
 use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use std::rc::Rc;
@@ -67,9 +67,10 @@ async fn find_time_to_live(
     caller: &Caller<impl Host>,
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse> {
-    caller.permit_any_user().await?;
     if request.keys {
         caller.permit_lease(LeaseId(request.id), Kind::Read).await?;
+    } else {
+        caller.permit_any_user().await?;
     }
     let host = caller.host();
     crate::seal::admit(host).await?;
@@ -96,12 +97,10 @@ async fn find_time_to_live(
     })
     .await?;
     let view = caller.view()?;
-    if view.state.auth.is_enabled() {
+    if view.state.auth.is_enabled() && !response.keys.is_empty() {
         // The leader may know of more keys than this member did.
-        for key in &response.keys {
-            let read = RangeRequest { key: key.clone(), ..RangeRequest::default() };
-            caller.permit(&view, Access::Range(&read)).await?;
-        }
+        let who = caller.identity(&view).await?;
+        response.keys.iter().try_for_each(|key| view.state.auth.permit(&who, Kind::Read, key, &[]))?;
     }
     Ok(LeaseTimeToLiveResponse { header: Some(caller.header().at(view.state.store.revision())), ..response })
 }
@@ -203,10 +202,12 @@ pub async fn leases(caller: &Caller<impl Host>, _: LeaseLeasesRequest) -> Result
         caller.turn(&caller.account).await;
     }
     // As in etcd, the RPC fails unless the caller may read the keys of every lease.
-    if caller.permit_administration().await.is_err() {
-        caller.permit_any_user().await?;
-        for (_, id) in &listed {
-            caller.permit_lease(*id, Kind::Read).await?;
+    if let Some(tenant) = caller.as_tenant().await? {
+        for (number, (_, id)) in (1_usize..).zip(&listed) {
+            tenant.permit_lease(caller.host(), *id, Kind::Read).await?;
+            if number.is_multiple_of(STEP_LEASES) {
+                caller.turn(&caller.account).await;
+            }
         }
     }
     listed.sort_unstable();

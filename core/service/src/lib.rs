@@ -45,6 +45,7 @@ pub mod standby;
 pub mod stateful_set;
 pub mod streamed;
 pub mod switchover;
+mod tenant;
 pub mod usage;
 pub mod v2;
 pub mod wait;

@@ -160,8 +160,10 @@ impl Holders {
 /// Each lease would delete exactly the keys that name it, and no key names a lease that is gone.
 fn check_attachments(view: &View, leases: &apply::Leases) -> Result<(), String> {
     let kvs = range(view, &crate::state::everything())?.kvs;
-    let named: BTreeSet<_> = kvs.iter().filter(|kv| kv.lease != 0).map(|kv| (kv.lease, &kv.key)).collect();
-    let keys = |id| leases.keys(id).into_iter().flatten().map(move |key| (id, key));
+    let named: BTreeSet<_> =
+        kvs.iter().filter(|kv| kv.lease != 0).map(|kv| (kv.lease, kv.key.clone())).collect();
+    let keys =
+        |id| leases.attached().read(LeaseId(id), BTreeSet::clone).into_iter().map(move |key| (id, key));
     let attached: BTreeSet<_> = leases.iter().flat_map(|lease| keys(lease.id)).collect();
     if named == attached {
         Ok(())

@@ -59,7 +59,8 @@ fn others_have_their_turn_and_see_all_of_it_or_nothing() {
         let seen: Vec<_> = seen.iter().map(|view| (view.store.revision(), keys(&view.store))).collect();
         assert!(seen.contains(&(before, KEYS)) && seen.ends_with(&[(before + 1, 0)]), "{seen:?}");
         assert!(seen.iter().all(|seen| [(before, KEYS), (before + 1, 0)].contains(seen)), "{seen:?}");
-        let is_attached = machine.member.applier().leases().keys(LEASE).is_some_and(|keys| !keys.is_empty());
+        let is_attached =
+            machine.member.applier().leases().attached().read(types::LeaseId(LEASE), |keys| !keys.is_empty());
         assert!(!is_attached);
     }
 }

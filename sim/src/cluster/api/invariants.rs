@@ -36,7 +36,7 @@ impl Invariants {
     /// No lease expires within its TTL; and while there is a quorum, none that is being renewed expires at all.
     pub fn check_leases(&self, applier: &Applier, now: u64, has_quorum: bool) -> Result<(), String> {
         for (id, lease) in &self.leases {
-            if applier.applied().0 < lease.known_from || applier.leases().keys(*id).is_some() {
+            if applier.applied().0 < lease.known_from || applier.leases().contains(*id) {
                 continue;
             }
             if now < lease.lives_until {

@@ -102,6 +102,7 @@ impl ApplyStage {
 
     /// The stage over `applier`; the newest snapshot in the WAL is at `last_snapshot`. `lessor` knows no lease yet.
     pub fn new(applier: Applier, settings: Settings, last_snapshot: LogIndex, lessor: Lessor) -> Self {
+        let lessor = lessor.with_keys(applier.leases().attached().clone());
         for lease in applier.leases().iter() {
             // As in etcd, whose members may have had other timing flags before.
             let ttl = lease.ttl.max(applier.min_lease_ttl());
@@ -590,8 +591,10 @@ impl ApplyStage {
         if let Some(answer) = self.lease_keys.get(&lease) {
             return Ok(answer.clone());
         }
-        let keys = self.applier.leases().keys(lease.0).ok_or(Refusal::LeaseNotFound)?;
-        let keys = keys.iter().cloned().collect();
+        if !self.applier.leases().contains(lease.0) {
+            return Err(Refusal::LeaseNotFound);
+        }
+        let keys = self.applier.leases().attached().read(lease, |keys| keys.iter().cloned().collect());
         let body = LeaseTimeToLiveResponse { keys, ..LeaseTimeToLiveResponse::default() }.encode_to_vec();
         let answer = Answer { revision: self.applier.revision(), body: body.into() };
         Ok(self.lease_keys.entry(lease).or_insert(answer).clone())

@@ -285,8 +285,8 @@ mod tests {
                 );
             }
             assert_eq!((scan.finish().live_keys(), scan.last_revision, &scan.bad), (3, 8, &None));
-            assert_eq!(scan.leases.keys(1), Some(&["kept".into()].into()));
-            assert_eq!(scan.leases.keys(2), Some(&["moved".into()].into()));
+            assert_eq!(scan.leases.attached().read(types::LeaseId(1), Clone::clone), ["kept".into()].into());
+            assert_eq!(scan.leases.attached().read(types::LeaseId(2), Clone::clone), ["moved".into()].into());
         }
     }
 }

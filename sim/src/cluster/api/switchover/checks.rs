@@ -57,8 +57,8 @@ impl<'a> Effects<'a> {
             Write::Put { value, .. } => {
                 self.values.get(value).is_some_and(|at| revision.is_none_or(|it| it == *at))
             }
-            Write::Grant(id) => applier.leases().keys(*id).is_some(),
-            Write::Revoke(id) => applier.leases().keys(*id).is_none(),
+            Write::Grant(id) => applier.leases().contains(*id),
+            Write::Revoke(id) => !applier.leases().contains(*id),
             Write::AddRole(name) => applier.auth().roles().any(|role| role == name),
         }
     }
@@ -227,10 +227,7 @@ impl Checks {
 
     /// No lease expires within the TTL after its last renewal, at whichever site that was.
     fn check_leases(&self, member: &Member, now: u64) -> Result<(), String> {
-        match self
-            .held
-            .iter()
-            .find(|(id, until)| now < **until && member.applier().leases().keys(**id).is_none())
+        match self.held.iter().find(|(id, until)| now < **until && !member.applier().leases().contains(**id))
         {
             Some((id, until)) => Err(format!("lease {id} expired {} ms early", (until - now) / 1_000_000)),
             None => Ok(()),
