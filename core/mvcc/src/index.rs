@@ -9,6 +9,7 @@
 //! The tree ([`tree`]) is a packed one, which readers enter without a lock; they take that of one leaf at a time.
 //! Source: `docs/internals/formats/backend.md 3`.
 
+mod changes;
 mod compaction;
 mod deleted;
 mod history;
@@ -30,6 +31,7 @@ mod tree;
 #[cfg(test)]
 mod tree_test;
 
+pub use changes::Changes;
 pub use compaction::{Compaction, HashKeep, KeepSet};
 pub use history::{Found, NotFound};
 pub use key_range::KeyRange;

@@ -29,10 +29,10 @@ pub use chunks::{ChunkLimits, RangeChunk, RangeChunks};
 pub use file_hash_read::FileHashRead;
 pub use hash::{BadRevisionKey, DbHash, HASH_OF_NO_RECORDS, HashKv, Skips};
 pub use hash_read::{HashAnswer, HashRead};
+pub use index::{Changes, Record, Records, Restorer, Scan, SplitKey};
 pub use index::{
     Compaction as IndexCompaction, Found, HashKeep, Index, KeepSet, KeyRange, NotFound, OutOfOrder,
 };
-pub use index::{Record, Records, Restorer, Scan, SplitKey};
 pub use range::{RangeRead, STEP_BYTES_MAX};
 pub use record::RecordHead;
 pub use txn::{Counts, Deleted, PausedTxn, Put, PutDone, Store, WriteTxn};

@@ -374,3 +374,27 @@ fn a_hash_waits_for_the_view_that_shows_the_compaction() {
     assert!(HashRead::new(fixture.view(), 0).is_ok());
     assert!(matches!(HashRead::new(fixture.view(), newest + 1), Err(Error::FutureRevision)));
 }
+
+#[test]
+fn the_index_names_the_changes_of_a_range_only_if_it_has_all_records() {
+    let data = Fixture::new().data;
+    let changes = |records: &[(i64, bool)], from: i64, compacted: i64| {
+        let mut restorer = mvcc::Restorer::new();
+        for &(main, is_tombstone) in records {
+            let (revision, version) = (types::Revision::new(main, 0), i64::from(!is_tombstone));
+            let record =
+                mvcc::Record { revision, is_tombstone, key: b"k", create_revision: main, version, len: 0 };
+            restorer.record(&record).unwrap();
+        }
+        let view = Store::new(restorer.finish(), 1000, compacted).view(data.clone());
+        let mut changes = mvcc::Changes::new(&view, from..=900);
+        assert!(changes.add(&KeyRange::Single("k".into())).is_continue());
+        changes.finish()
+    };
+    let recreated = [(5, false), (20, true), (30, false), (950, true)];
+    assert_eq!(changes(&recreated, 10, -1), Some(vec![10, 20, 30]));
+    assert_eq!(changes(&recreated, 10, 11), None, "a compaction may have dropped changes");
+    assert_eq!(changes(&[(20, true), (30, false)], 20, 20), Some(vec![20, 30]));
+    assert_eq!(changes(&[(20, true), (30, false)], 10, -1), None, "a tombstone without a put");
+    assert_eq!(changes(&[(5, false), (20, true), (25, true)], 10, -1), None, "a second tombstone");
+}

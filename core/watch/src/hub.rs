@@ -194,7 +194,7 @@ pub struct Hub {
     numbers: u64,
     work: u64,
     /// The revisions that a group which reads history will probably need in its next step.
-    ahead: std::ops::Range<i64>,
+    ahead: Vec<i64>,
 }
 
 impl Hub {
@@ -220,13 +220,13 @@ impl Hub {
             asking: Vec::new(),
             numbers: 0,
             work: 0,
-            ahead: 0..0,
+            ahead: Vec::new(),
         }
     }
 
     /// After a step, returns the prefetch for the next piece of history, unless its pages are cached (contract C33).
     pub fn take_fetch(&mut self) -> Option<mvcc::Fetch> {
-        let ahead = std::mem::take(&mut self.ahead).take(crate::watcher_group::RECORDS_MAX);
+        let ahead = std::mem::take(&mut self.ahead).into_iter();
         let revisions: Vec<_> = ahead.map(|main| types::Revision::new(main, 0)).collect();
         self.view.as_ref()?.data().fetch_for(&revisions, || revisions.clone())
     }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use std::cmp::Ordering;
+use std::ops::ControlFlow;
 
 /// A half-open interval of keys.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,7 +19,7 @@ pub(crate) enum End {
 }
 
 impl End {
-    fn is_after(&self, key: &[u8]) -> bool {
+    pub fn is_after(&self, key: &[u8]) -> bool {
         match self {
             Self::Before(end) => key < end,
             Self::Never => true,
@@ -89,6 +90,26 @@ impl IntervalTree {
             visited += node.children[1].find(key, found);
         }
         visited
+    }
+
+    /// Appends the numbers of the spans that end after the start of `span`, and start before its end.
+    pub fn find_overlapping(&self, span: &Span, found: &mut Vec<u32>) {
+        let Some(node) = self.0.as_ref().filter(|node| node.farthest.is_after(&span.start)) else { return };
+        node.children[0].find_overlapping(span, found);
+        if span.end.is_after(&node.span.start) {
+            if node.span.end.is_after(&span.start) {
+                found.extend(&node.numbers);
+            }
+            node.children[1].find_overlapping(span, found);
+        }
+    }
+
+    /// Visits the spans in order, until `visit` breaks.
+    pub fn try_for_each(&self, visit: &mut dyn FnMut(&Span) -> ControlFlow<()>) -> ControlFlow<()> {
+        let Some(node) = &self.0 else { return ControlFlow::Continue(()) };
+        node.children[0].try_for_each(visit)?;
+        visit(&node.span)?;
+        node.children[1].try_for_each(visit)
     }
 
     fn pop_first(&mut self) -> Option<Box<Node>> {

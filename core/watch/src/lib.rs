@@ -11,7 +11,8 @@
 //!
 //! Watchers at the same place form a *group* and share one read: each record is matched once, and each event is encoded
 //! once for all watchers with the same range and options. Groups merge when they reach the same place. The *live* group
-//! gets the new revisions; the others are behind it or wait for a future revision.
+//! gets the new revisions; the others are behind it or wait for a future revision. A group that is far behind asks the key
+//! index which revisions concern it, and skips the others.
 //!
 //! As in etcd, a *synced* watcher gets one message per revision. A watcher is *unsynced*, and gets many revisions per
 //! message, if it starts in the past or stays far behind, until it has caught up.
@@ -25,6 +26,7 @@ mod hub;
 mod interval_tree;
 mod lane;
 mod long;
+mod plan;
 mod ranges;
 mod record;
 mod stream;
@@ -33,6 +35,8 @@ mod watcher_group;
 pub use event::Batch;
 pub use hub::{Content, Counts, Hub, Lender, Message, Refused, Room, Spec, StreamId, StreamLag};
 pub use long::{EventReader, LongEvents};
+pub use mvcc::KeyRange;
+pub use ranges::Ranges;
 
 /// A watcher's event filters and its `prev_kv` option.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,10 +4,11 @@ use crate::interval_tree::{End, IntervalTree, Span};
 use bytes::Bytes;
 use mvcc::KeyRange;
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
-/// Maps key ranges to numbers, which are indexes into a watcher group's `interests`.
+/// Maps key ranges to numbers, such as indexes into a watcher group's `interests`.
 #[derive(Debug, Default)]
-pub(crate) struct Ranges {
+pub struct Ranges {
     singles: BTreeMap<Bytes, Vec<u32>>,
     spans: IntervalTree,
 }
@@ -48,6 +49,35 @@ impl Ranges {
     pub fn find(&self, key: &[u8], found: &mut Vec<u32>) -> usize {
         found.extend(self.singles.get(key).into_iter().flatten());
         self.spans.find(key, found)
+    }
+
+    /// Appends the numbers of all ranges that share a key with `range`, each once, and maybe of ranges without keys.
+    pub fn find_overlapping(&self, range: &KeyRange, found: &mut Vec<u32>) {
+        match span(range) {
+            Err(key) => drop(self.find(key, found)),
+            Ok(_) if range.is_empty() => {}
+            Ok(span) => {
+                let singles = self.singles.range::<Bytes, _>(&span.start..);
+                found.extend(
+                    singles.take_while(|(key, _)| span.end.is_after(key)).flat_map(|(_, numbers)| numbers),
+                );
+                self.spans.find_overlapping(&span, found);
+            }
+        }
+    }
+
+    /// Visits each range once, until `visit` breaks.
+    pub(crate) fn try_for_each(
+        &self,
+        mut visit: impl FnMut(&KeyRange) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        self.singles.keys().try_for_each(|key| visit(&KeyRange::Single(key.clone())))?;
+        self.spans.try_for_each(&mut |Span { start, end }| {
+            visit(&match end {
+                End::Before(end) => KeyRange::Span { start: start.clone(), end: end.clone() },
+                End::Never => KeyRange::From(start.clone()),
+            })
+        })
     }
 }
 
@@ -103,6 +133,17 @@ mod tests {
                     .map(|(number, _)| *number)
                     .collect();
                 assert_eq!(found, expected, "{key:?}");
+
+                let (other, mut found) = (KeyRange::new(&key, &any_key(&mut random)), Vec::new());
+                ranges.find_overlapping(&other, &mut found);
+                found.retain(|number| !plain[number].is_empty());
+                found.sort_unstable();
+                let overlaps = |range: &KeyRange| {
+                    let first = range.start().max(other.start());
+                    range.contains(first) && other.contains(first)
+                };
+                let expected = plain.iter().filter(|(_, range)| overlaps(range)).map(|(number, _)| *number);
+                assert_eq!(found, Vec::from_iter(expected), "{other:?}");
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use crate::event::{Batch, Builder};
 use crate::lane::Mode;
+use crate::plan::Plan;
 use crate::ranges::Ranges;
 use crate::record::Record;
 use crate::{Spec, StreamId, Wants};
@@ -9,7 +10,6 @@ use mvcc::{Result, View};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use types::Revision;
 
 /// A watcher's number in its hub.
 pub(crate) type WatcherId = u64;
@@ -26,6 +26,7 @@ pub(crate) struct WatcherGroup {
     /// Unused indexes of `interests`.
     free: Vec<u32>,
     ranges: Ranges,
+    plan: Plan,
     watchers: usize,
     watchers_by_stream: BTreeMap<StreamId, usize>,
     /// Records, spans and interests examined since [`Self::take_work`].
@@ -68,6 +69,7 @@ impl WatcherGroup {
             interests: Vec::new(),
             free: Vec::new(),
             ranges: Ranges::default(),
+            plan: Plan::default(),
             watchers: 0,
             watchers_by_stream: BTreeMap::new(),
             work: 0,
@@ -102,6 +104,7 @@ impl WatcherGroup {
         let same = self.ranges.of(range).iter().copied();
         let known = same.into_iter().find(|number| self.interests[*number as usize].wants == wants);
         let number = known.unwrap_or_else(|| {
+            self.plan.forget();
             let interest = Interest { wants, watchers: BTreeSet::new(), events: Builder::default() };
             let number = if let Some(number) = self.free.pop() {
                 self.interests[number as usize] = interest;
@@ -147,6 +150,19 @@ impl WatcherGroup {
         self.interests.iter().flat_map(|interest| &interest.watchers).copied()
     }
 
+    /// Asks the key index which revisions through `until` have events. Returns whether [`Self::upcoming`] has changed.
+    pub fn plan(&mut self, view: &View, until: i64) -> bool {
+        self.plan.extend(view, &self.ranges, self.next, until)
+    }
+
+    /// The revisions that the next piece probably reads, if the last one began at `from`.
+    pub fn upcoming(&self, from: i64, until: i64) -> Vec<i64> {
+        match self.plan.revisions_from(self.next) {
+            Some(planned) => planned.iter().copied().take(RECORDS_MAX).collect(),
+            None => (self.next..=until).take(RECORDS_MAX.min((self.next - from) as usize)).collect(),
+        }
+    }
+
     /// Reads one piece of history, at most through revision `until`, and advances `next` past it. [`Self::take_events`]
     /// then returns the events. The piece of a synced group ends with its first revision that has events.
     ///
@@ -157,7 +173,8 @@ impl WatcherGroup {
         assert!(self.touched.is_empty(), "C17: earlier events are delivered before later ones are read");
         let (before, is_synced, mut last, mut failure) = (*scanned, self.mode == Mode::Synced, 0, None);
         let (mut event_bytes, mut is_merged, mut is_oversized) = (0, false, false);
-        let rest = view.data().scan(Revision::new(self.next, 0), &mut |key, value| {
+        let plan = std::mem::take(&mut self.plan);
+        let rest = plan.scan(view, self.next, |key, value| {
             let Some(record) = Record::of(key, value) else { return ControlFlow::Continue(()) };
             // A piece never ends within a revision (contract C17).
             let is_enough =
@@ -178,6 +195,7 @@ impl WatcherGroup {
             is_oversized = is_merged && event_bytes > MERGED_BYTES_MAX;
             if is_oversized { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
+        self.plan = plan;
         if let Some(error) = failure {
             self.forget();
             return Err(error);

@@ -2,6 +2,7 @@
 
 use super::deleted::Deleted;
 use super::revisions::{Position, Revisions};
+use std::ops::ControlFlow;
 use types::Revision;
 
 /// The state of one key at some revision.
@@ -215,10 +216,30 @@ impl History {
             Self::Deleted(deleted) if deleted.tombstone() <= until => None,
             Self::Deleted(deleted) => deleted.before().filter(|found| found.modified <= until),
             Self::Many(lives) => {
-                let mut newest_first = lives.iter().rev();
-                let (life, position) =
-                    newest_first.find_map(|life| Some((life, life.revisions.find_until(until)?)))?;
+                let life = lives.at(until);
+                let position = life.revisions.find_until(until)?;
                 (!life.is_tombstone(position)).then(|| life.state(position))
+            }
+        }
+    }
+
+    /// Calls `visit` with the main revision of each change from `from` on, ascending, until it breaks.
+    pub(super) fn changes_from<B>(
+        &self,
+        from: i64,
+        mut visit: impl FnMut(i64) -> ControlFlow<B>,
+    ) -> ControlFlow<B> {
+        let mut visit = |change: Revision| {
+            if change.main < from { ControlFlow::Continue(()) } else { visit(change.main) }
+        };
+        match self {
+            Self::Single(single) => visit(single.found().modified),
+            Self::Deleted(deleted) => {
+                deleted.before().into_iter().try_for_each(|found| visit(found.modified))?;
+                visit(deleted.tombstone())
+            }
+            Self::Many(lives) => {
+                lives.since(from).flat_map(|life| life.revisions.near(from)).try_for_each(visit)
             }
         }
     }
@@ -235,7 +256,7 @@ impl History {
             Self::Deleted(deleted) if deleted.tombstone().main == at => keep(deleted.tombstone()),
             Self::Deleted(_) => self.get(at).into_iter().for_each(|found| keep(found.modified)),
             Self::Many(lives) => {
-                lives.iter().filter_map(|life| life.kept(at)).for_each(|kept| keep(kept.revision))
+                lives.since(at).map_while(|life| life.kept(at)).for_each(|kept| keep(kept.revision))
             }
         }
     }
@@ -287,8 +308,21 @@ impl History {
 }
 
 impl Lives {
-    fn iter(&self) -> impl DoubleEndedIterator<Item = &Generation> {
-        self.older.iter().chain([&self.newest])
+    /// The first generation that had not ended at `until`, or else the newest.
+    #[inline]
+    fn at(&self, until: Revision) -> &Generation {
+        let has_ended = |life: &Generation| life.revisions.newest() <= until;
+        // Reads are nearly always of the newest generation.
+        if self.older.last().is_none_or(has_ended) {
+            return &self.newest;
+        }
+        &self.older[self.older.partition_point(has_ended)]
+    }
+
+    /// The newest generation, and before it those that ended at main revision `from` or later.
+    fn since(&self, from: i64) -> impl Iterator<Item = &Generation> {
+        let ended = self.older.partition_point(|life| life.revisions.newest().main < from);
+        self.older[ended..].iter().chain([&self.newest])
     }
 
     /// Adds a generation after the newest one, which has ended.

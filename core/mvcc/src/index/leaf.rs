@@ -42,6 +42,11 @@ impl Leaf {
         (revision >= self.newest).then_some(self.live)
     }
 
+    /// Whether a key may have changed at main revision `from` or later.
+    pub fn may_have_changed(&self, from: i64) -> bool {
+        self.newest >= from
+    }
+
     /// Whether there is no key.
     pub fn is_empty(&self) -> bool {
         self.histories.is_empty()

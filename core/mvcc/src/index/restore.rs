@@ -266,7 +266,7 @@ fn merge_shard(mut leaves: Vec<Leaf>, keys: &[&[u8]], records: &[&Gathered]) -> 
         }
         let mut history = match known.next_if(|other| other == key) {
             Some(mut history) => {
-                first.add_to(&mut history);
+                first.add_to(&mut history, &mut orphans);
                 history
             }
             None if first.is_tombstone => {
@@ -276,7 +276,7 @@ fn merge_shard(mut leaves: Vec<Leaf>, keys: &[&[u8]], records: &[&Gathered]) -> 
             None => History::restored(first.state()),
         };
         while let Some((_, record)) = sorted.next_if(|(other, _)| *other == key) {
-            record.add_to(&mut history);
+            record.add_to(&mut history, &mut orphans);
         }
         merged.push(key, history);
     }
@@ -293,10 +293,12 @@ impl Gathered {
         Found { modified: self.revision, created, version: self.version, record_len: self.record_len }
     }
 
-    fn add_to(&self, history: &mut History) {
+    fn add_to(&self, history: &mut History, orphans: &mut Orphans) {
         if self.is_tombstone {
             // A tombstone of a key that is already deleted changes nothing. Go etcd logs it and continues.
-            history.tombstone(self.revision).ok();
+            if history.tombstone(self.revision).is_err() {
+                orphans.note_unindexed(self.revision.main);
+            }
         } else {
             history.restore_put(self.state());
         }

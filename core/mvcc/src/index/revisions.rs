@@ -64,6 +64,18 @@ impl Revisions {
         Some(Position { revision, newer: self.len - 1 - before - number })
     }
 
+    /// All that have a main number of at least `from`, ascending, after at most a page of older ones.
+    pub fn near(&self, from: i64) -> impl Iterator<Item = Revision> {
+        let (full, _) = self.pages.as_chunks::<PAGE_LEN>();
+        let is_paged = !self.pages.is_empty() && self.newest.main >= from;
+        let first = full.partition_point(|page| Page::new(page).first.main < from).saturating_sub(1);
+        let pages = if is_paged { &self.pages[first * PAGE_LEN..] } else { &[] };
+        pages
+            .chunks(PAGE_LEN)
+            .flat_map(|page| Page::new(page).revisions())
+            .chain((!is_paged).then_some(self.newest))
+    }
+
     /// Adds one, which is above all others.
     pub fn push(&mut self, revision: Revision) {
         if self.pages.is_empty() {
@@ -210,6 +222,10 @@ mod tests {
                     let found = revisions.find(at);
                     assert_eq!(found.map(|found| found.revision), expected, "seed {seed}");
                     assert!(found.is_none_or(|found| found.newer == model.len() - count), "seed {seed}");
+                    if prng.chance(1, 50) {
+                        let newer = revisions.near(at + 1).filter(|revision| revision.main > at);
+                        assert!(newer.eq(model[count..].iter().copied()), "seed {seed}");
+                    }
                 }
                 let kept = 1 + prng.below(model.len() as u64) as usize;
                 model.drain(..model.len() - kept);

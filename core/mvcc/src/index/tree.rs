@@ -146,7 +146,7 @@ impl Tree {
     ///
     /// Keys that are inserted meanwhile may be missed, visited twice, or visited outside the bounds, because a leaf takes over the range of
     /// a removed successor. That is harmless: they are newer than the revision being read.
-    fn walk(
+    pub fn walk(
         &self,
         (lower, upper): (Bound<&[u8]>, Bound<&[u8]>),
         mut visit: impl FnMut(&Leaf, Range<usize>) -> ControlFlow<()>,

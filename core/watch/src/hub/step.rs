@@ -112,6 +112,12 @@ impl Hub {
             return Ok(());
         };
         let until = until.min(view.revision());
+        // A new plan ends the step, so that its records can be fetched before they are read (contract C33).
+        if !is_live && group.plan(&view, until) {
+            self.ahead = group.upcoming(from, until);
+            self.settle(id, group);
+            return Ok(());
+        }
         let (mut outputs, mut scanned) = (Outputs::new(&view, lend, sink), Scanned::default());
         // The pieces of a synced group are single revisions. Those of one step share their socket writes.
         loop {
@@ -131,7 +137,7 @@ impl Hub {
         if is_live {
             self.live = group.next;
         } else {
-            self.ahead = group.next..group.next.saturating_add(group.next - from).min(until + 1);
+            self.ahead = group.upcoming(from, until);
         }
         self.settle(id, group);
         Ok(())

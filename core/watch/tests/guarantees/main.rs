@@ -32,6 +32,8 @@ struct Fixture {
     /// Every change with its revision, as a watcher of everything that wants everything has to see it.
     history: Vec<(i64, mvccpb::Event)>,
     live: BTreeMap<Bytes, KeyValue>,
+    /// Most revisions change only a key that few watchers have, so that the others skip them.
+    is_sparse: bool,
 }
 
 impl Fixture {
@@ -52,11 +54,19 @@ impl Fixture {
         let data = Arc::new(Data::new(FileState::of(&db), vec![buffer.segment().clone()]));
         let store = Store::new(Index::new(), 1, -1);
         let writer = Writer::new(Arc::new(disk.clone()), db);
-        Self { disk, writer, store, buffer, data, commits: 0, history: Vec::new(), live: BTreeMap::new() }
+        let (history, live) = (Vec::new(), BTreeMap::new());
+        Self { disk, writer, store, buffer, data, commits: 0, history, live, is_sparse: false }
     }
 
     /// A transaction of a few puts and deletes, none of which concerns the key of another: requests cannot ask for that.
     fn write(&mut self, random: &mut Prng) {
+        self.write_keys(random, any_key);
+        for _ in 0..if self.is_sparse { random.below(40) } else { 0 } {
+            self.write_keys(random, |_| "A".into());
+        }
+    }
+
+    fn write_keys(&mut self, random: &mut Prng, any_key: fn(&mut Prng) -> Bytes) {
         let mut touched = BTreeSet::new();
         let revision = self.store.revision() + 1;
         let before = self.live.clone();
@@ -304,9 +314,12 @@ impl World {
     }
 }
 
+const DENSE_SEEDS: u64 = 300;
+
 fn run(seed: u64) -> (usize, usize) {
     let mut random = Prng::new(seed);
     let mut world = World::new();
+    world.fixture.is_sparse = seed >= DENSE_SEEDS;
     for stream in world.streams.clone() {
         world.give_room(stream, 5);
     }
@@ -316,7 +329,8 @@ fn run(seed: u64) -> (usize, usize) {
             8 => world.fixture.commit(),
             9 if random.chance(1, 4) => {
                 let newest = world.fixture.store.revision();
-                let revision = newest - random.below(10).cast_signed().min(newest - 1);
+                let kept_max = if world.fixture.is_sparse { 3000 } else { 10 };
+                let revision = newest - random.below(kept_max).cast_signed().min(newest - 1);
                 world.fixture.compact(revision, random.chance(1, 2));
             }
             9 if random.chance(1, 8) => world.hub.release_history(),
@@ -367,7 +381,7 @@ fn run(seed: u64) -> (usize, usize) {
 #[test]
 fn every_watcher_is_told_its_part_of_history_in_order_once_and_whole() {
     let (mut events, mut compacted) = (0, 0);
-    for seed in 0..300 {
+    for seed in 0..DENSE_SEEDS + 30 {
         let (more, ended) = run(seed);
         events += more;
         compacted += ended;

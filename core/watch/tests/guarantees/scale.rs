@@ -216,3 +216,17 @@ fn streams_lag_until_their_clients_have_read_everything() {
         assert_eq!(lags(&crowd.hub), []);
     }
 }
+
+#[test]
+fn a_watcher_from_the_past_does_not_read_the_history_of_other_keys() {
+    for shape in [Shape::OneKey, Shape::OwnRanges] {
+        let mut crowd = Crowd::new(40_000, 1, shape);
+        crowd.put(1, 1);
+        crowd.fixture.commit();
+        crowd.hub.advance(crowd.fixture.view());
+        crowd.count = 3;
+        crowd.watch(|_| 1);
+        crowd.expect_one_each(is_one_event);
+        assert!(crowd.hub.work() < 100, "{shape:?}: {}", crowd.hub.work());
+    }
+}
