@@ -5,6 +5,7 @@
 use bytes::Bytes;
 use proto::etcdserverpb as pb;
 use std::collections::BTreeMap;
+use watch::{KeyRange, Ranges};
 
 /// As many as etcd's proxy keeps.
 const ENTRIES_MAX: usize = 2048;
@@ -17,6 +18,10 @@ pub(crate) struct Cache {
     entries: BTreeMap<Bytes, Entry>,
     /// Requests by the time of their last use.
     by_use: BTreeMap<u64, Bytes>,
+    /// The ranges of the entries that a write can change, with their numbers.
+    ranges: Ranges,
+    by_number: BTreeMap<u32, Bytes>,
+    last_number: u32,
     clock: u64,
     bytes: usize,
     /// The proxy's memory budget, if it has one.
@@ -35,7 +40,8 @@ pub(crate) struct Cache {
 
 #[derive(Debug)]
 struct Entry {
-    request: pb::RangeRequest,
+    /// Its place in `ranges`; `None` for a read of history, which no write changes.
+    range: Option<(KeyRange, u32)>,
     response: pb::RangeResponse,
     bytes: usize,
     last_use: u64,
@@ -110,11 +116,21 @@ impl Cache {
         }
         self.clock += 1;
         self.by_use.insert(self.clock, place.key.clone());
-        let entry =
-            Entry { request: request.clone(), response: response.clone(), bytes, last_use: self.clock };
+        let range = is_current.then(|| self.add_range(&place, request));
+        let entry = Entry { range, response: response.clone(), bytes, last_use: self.clock };
         self.entries.insert(place.key, entry);
         self.bytes += bytes;
         self.evict();
+    }
+
+    fn add_range(&mut self, place: &Place, request: &pb::RangeRequest) -> (KeyRange, u32) {
+        while self.by_number.contains_key(&self.last_number) {
+            self.last_number = self.last_number.wrapping_add(1);
+        }
+        let range = KeyRange::new(&request.key, &request.range_end);
+        self.ranges.insert(&range, self.last_number);
+        self.by_number.insert(self.last_number, place.key.clone());
+        (range, self.last_number)
     }
 
     /// Drops the response at `place`.
@@ -146,17 +162,13 @@ impl Cache {
     }
 
     /// Forgets answers that may have changed with a write to these keys. History does not change.
-    pub(crate) fn invalidate(&mut self, key: &[u8], range_end: &[u8]) {
+    pub(crate) fn invalidate(&mut self, key: &Bytes, range_end: &Bytes) {
         self.invalidations += 1;
-        let is_touched = |entry: &Entry| {
-            let request = &entry.request;
-            !reads_history(request)
-                && begins_before_end(&request.key, key, range_end)
-                && begins_before_end(key, &request.key, &request.range_end)
-        };
-        let touched: Vec<Bytes> =
-            self.entries.iter().filter(|(_, entry)| is_touched(entry)).map(|(key, _)| key.clone()).collect();
-        touched.iter().for_each(|key| self.remove(key));
+        let mut touched = Vec::new();
+        self.ranges.find_overlapping(&KeyRange::new(key, range_end), &mut touched);
+        for number in touched {
+            self.remove(&self.by_number[&number].clone());
+        }
     }
 
     pub(crate) fn compact(&mut self, revision: i64) {
@@ -171,6 +183,10 @@ impl Cache {
         if let Some(entry) = self.entries.remove(key) {
             self.by_use.remove(&entry.last_use);
             self.bytes -= entry.bytes;
+            if let Some((range, number)) = entry.range {
+                self.ranges.remove(&range, number);
+                self.by_number.remove(&number);
+            }
         }
     }
 }
@@ -192,15 +208,6 @@ fn may_expire(request: &pb::RangeRequest, response: &pb::RangeResponse) -> bool 
     // From etcd 3.7 on, a member may serve these from its index, which has no leases.
     let may_omit_leases = request.keys_only && !response.kvs.is_empty();
     has_lease || counts_other_keys || may_omit_leases
-}
-
-/// Whether `first` lies before the end of the range from `key` to `range_end`, as requests name it.
-fn begins_before_end(first: &[u8], key: &[u8], range_end: &[u8]) -> bool {
-    match range_end {
-        [] => first <= key,
-        [0] => true,
-        end => first < end,
-    }
 }
 
 #[cfg(test)]
@@ -266,7 +273,7 @@ mod tests {
             for request in &reads {
                 cache.add(cache.place(request, ""), request, &answer(1));
             }
-            cache.invalidate(key.as_bytes(), range_end.as_bytes());
+            cache.invalidate(&key.into(), &range_end.into());
             let found = reads.each_ref().map(|request| {
                 let place = cache.place(request, "");
                 cache.find(&place, request.revision) != Found::Nothing
@@ -280,7 +287,7 @@ mod tests {
         let mut cache = Cache::default();
         let request = read("a", "", 0);
         let early = cache.place(&request, "one");
-        cache.invalidate(b"x", b"");
+        cache.invalidate(&"x".into(), &Bytes::new());
         cache.add(early.clone(), &request, &answer(1));
         assert_eq!(cache.find(&early, 0), Found::Nothing);
         cache.add(cache.place(&request, "one"), &request, &answer(2));
@@ -297,7 +304,7 @@ mod tests {
             let first = cache.place(&request(0), "");
             assert_eq!(cache.find(&first, 0), Found::Answer(answer(0)));
         }
-        assert_eq!(cache.len(), ENTRIES_MAX);
+        assert_eq!((cache.len(), cache.by_number.len()), (ENTRIES_MAX, ENTRIES_MAX));
         let place = cache.place(&request(1), "");
         assert_eq!(cache.find(&place, 0), Found::Nothing);
         cache.compact(9);

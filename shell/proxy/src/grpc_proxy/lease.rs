@@ -26,7 +26,8 @@ struct Revoking(Rc<Proxy>);
 
 impl Drop for Revoking {
     fn drop(&mut self) {
-        self.0.cache.borrow_mut().invalidate(&[0], &[0]);
+        let zero = bytes::Bytes::from_static(&[0]);
+        self.0.cache.borrow_mut().invalidate(&zero, &zero);
     }
 }
 

@@ -94,8 +94,10 @@ impl State {
     /// Forgets answers about keys in `ranges`, those on their way included.
     fn forget_answers(&mut self, ranges: &[Range]) {
         let number = self.next();
-        for (key, owned) in &mut self.owned {
-            if ranges.iter().any(|range| contains(range, key)) {
+        for range in ranges {
+            for (_, owned) in
+                self.owned.range_mut(range.0.clone()..).take_while(|(key, _)| contains(range, key))
+            {
                 (owned.number, owned.answer) = (number, None);
             }
         }
