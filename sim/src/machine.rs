@@ -16,7 +16,7 @@ use backend::{Event, Writer, WriterStep};
 use node::{
     Action, BackendEvent, BootConfig, BootError, BootInfo, Completion, Event as MemberEvent, Features,
     HashRequest, HistoryEvent, Input, Member, OutgoingSnapshot, Output, Reply, Runtime, RuntimeEvent,
-    Scrubber, Standing, View,
+    Scrubber, Standing, View, WalTurn,
 };
 use proto::raftpb::Message;
 use std::collections::{BTreeMap, VecDeque};
@@ -25,7 +25,7 @@ use std::sync::Arc;
 use stdx::prng::Prng;
 use types::{LogIndex, RequestId};
 use vfs::mem::{MemDisk, Pending};
-use vfs::{Disk, Effect, Job, drive};
+use vfs::{Disk, Job, drive};
 
 use crate::request::Request;
 
@@ -142,10 +142,11 @@ impl End {
 pub(crate) fn open(
     disk: &MemDisk,
     config: BootConfig,
-    features: Features,
+    mut features: Features,
 ) -> Result<Runtime, node::start::Unbootable> {
     disk.map_pages();
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+    features.runs_wal_turns = true;
     drive(disk, Job::new(async move |cx| Runtime::start(&cx, shared, config, features).await))
 }
 
@@ -162,7 +163,9 @@ pub(crate) fn recover(disk: &MemDisk, mut runtime: Runtime, now: u64, wall_ms: u
 type Begun = vfs::Result<Pending>;
 
 enum Due {
-    LogSynced(Begun),
+    /// The WAL thread begins a turn, whose fsync will take this long.
+    LogTurn(WalTurn, u64),
+    LogSynced(WalTurn, Begun),
     WriterSynced(Begun),
     WriterRested,
     News(Event),
@@ -289,7 +292,15 @@ impl Machine {
     }
 
     pub(crate) fn complete(&mut self, completion: Completion) {
-        self.runtime.complete(completion);
+        self.on_raft_thread(|runtime| runtime.complete(completion));
+    }
+
+    /// Does what the server does on its Raft thread, which must not wait for the disk (contract C12).
+    fn on_raft_thread<T>(&mut self, work: impl FnOnce(&mut Runtime) -> T) -> T {
+        let before = self.disk.io_count();
+        let outcome = work(&mut self.runtime);
+        assert_eq!(self.disk.io_count(), before, "the Raft thread uses no file");
+        outcome
     }
 
     /// How many members the transport knows of during the recovery of a lost Raft log.
@@ -389,7 +400,7 @@ impl Machine {
     /// Hands the member any other input.
     pub fn tell(&mut self, input: Input) {
         self.is_stopping |= matches!(input, Input::Stop);
-        self.runtime.handle(input);
+        self.on_raft_thread(|runtime| runtime.handle(input));
     }
 
     /// Asks the member to stop.
@@ -402,7 +413,8 @@ impl Machine {
     pub fn poll(&mut self) -> Option<Seen> {
         while self.seen.is_empty() && self.end.is_none() {
             let (before, op) = (self.last_index(), self.disk.op_count());
-            let action = self.runtime.poll(self.now);
+            let now = self.now;
+            let action = self.on_raft_thread(|runtime| runtime.poll(now));
             self.observe_events();
             let last = self.last_index();
             if last > before {
@@ -452,7 +464,8 @@ impl Machine {
         let Some(((at, _), due)) = self.due.pop_first() else { return false };
         self.now = self.now.max(at);
         match due {
-            Due::LogSynced(pending) => self.log_synced(pending),
+            Due::LogTurn(turn, sync_ns) => self.begin_turn(turn, sync_ns),
+            Due::LogSynced(turn, pending) => self.log_synced(turn, pending),
             Due::WriterSynced(pending) => {
                 self.writer_syncs = false;
                 let result = pending.and_then(Pending::finish);
@@ -463,7 +476,7 @@ impl Machine {
                 self.rouse_writer();
             }
             Due::News(event) => {
-                self.runtime.handle(Input::Backend(BackendEvent(event)));
+                self.tell(Input::Backend(BackendEvent(event)));
                 self.write_index();
             }
             Due::WriterFailed(reason) => self.complete(Completion::WriterFailed(reason)),
@@ -473,7 +486,7 @@ impl Machine {
         true
     }
 
-    fn log_synced(&mut self, pending: Begun) {
+    fn log_synced(&mut self, mut turn: WalTurn, pending: Begun) {
         let is_sync = pending.as_ref().is_ok_and(Pending::is_sync);
         let result = pending.and_then(Pending::finish);
         let is_of_log =
@@ -484,7 +497,8 @@ impl Machine {
             self.push(self.now, Due::Continue);
             self.seen = std::iter::from_fn(|| self.poll()).collect();
         }
-        self.complete(Completion::Wal(result));
+        turn.resume(result);
+        self.complete(Completion::WalTurn(turn));
         if is_in_doubt && self.end.is_none() {
             let Some(Action::End(node::End::Failed(reason))) = self.runtime.poll(self.now) else {
                 panic!("a member whose WAL is in doubt stops at once");
@@ -528,6 +542,7 @@ impl Machine {
     fn act(&mut self, action: Action) -> Option<Seen> {
         match action {
             Action::Output(output) => return self.take(output),
+            Action::Wal(turn) => self.queue_turn(turn),
             Action::Standing(standing) => self.observed.standing = Some(standing),
             Action::CompareHashes(request) => self.observed.hash_requests.push(request),
             Action::AskPeers(sender) | Action::AskSender(sender) => self.observed.inquiries.push(sender),
@@ -540,7 +555,6 @@ impl Machine {
 
     fn take(&mut self, output: Output) -> Option<Seen> {
         match output {
-            Output::PerformLog(target) => self.sync_log(&target),
             Output::Backend(task) => {
                 self.writer.submit(task);
                 self.rouse_writer();
@@ -560,17 +574,27 @@ impl Machine {
                 let late = self.draw(|pace| pace.wake);
                 self.push(self.now + late, Due::Continue);
             }
-            Output::Restart | Output::Halt(_) | Output::Stopped | Output::Removed => {
+            Output::PerformLog(_) | Output::Restart | Output::Halt(_) | Output::Stopped | Output::Removed => {
                 panic!("the runtime turns these into actions");
             }
         }
         None
     }
 
-    fn sync_log(&mut self, target: &Effect) {
-        let pending = self.disk.begin(target);
-        let at = self.now + self.wal_delay_ns() + self.draw_sync(|pace| pace.log_sync);
-        self.push(at, Due::LogSynced(pending));
+    /// The member goes on while its WAL is not even written yet. That takes a quarter of the turn's time.
+    fn queue_turn(&mut self, turn: WalTurn) {
+        let turn_ns = self.draw_sync(|pace| pace.log_sync);
+        self.push(self.now + turn_ns / 4, Due::LogTurn(turn, self.wal_delay_ns() + turn_ns - turn_ns / 4));
+    }
+
+    fn begin_turn(&mut self, mut turn: WalTurn, sync_ns: u64) {
+        match turn.begin() {
+            Some(effect) => {
+                let pending = self.disk.begin(&effect);
+                self.push(self.now + sync_ns, Due::LogSynced(turn, pending));
+            }
+            None => self.complete(Completion::WalTurn(turn)),
+        }
     }
 
     fn rouse_writer(&mut self) {

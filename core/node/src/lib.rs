@@ -27,6 +27,7 @@ pub use member::carry_over::{CarryOver, CarryOver as Heritage};
 pub use member::durability::log::Retention;
 pub use member::durability::log_retention::{CatchUpLimits, ReleaseReason};
 pub use member::durability::wal_repair::LiveWal;
+pub use member::durability::wal_turn::WalTurn;
 pub use member::event::{Event, SnapshotInstall};
 pub use member::features::Features;
 pub use member::integrity::corruption::{Contradiction, PeerHash, minority};

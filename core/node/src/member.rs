@@ -28,6 +28,7 @@ use crate::member::durability::log::{LogStage, LogTask};
 use crate::member::durability::log_retention::LogRetention;
 use crate::member::durability::persistence::Persistence;
 use crate::member::durability::transfer::Transfers;
+use crate::member::durability::wal_turn::WalTurn;
 use crate::member::event::Event;
 use crate::member::features::Features;
 use crate::member::integrity::catch_up::CatchUp;
@@ -169,6 +170,7 @@ impl Member {
     /// Applies the settings that differ from the default.
     pub(crate) fn enable(&mut self, features: &Features) {
         self.lost_log.iter_mut().for_each(|lost_log| lost_log.add_entropy(features.entropy));
+        self.persistence.lends_turns = features.runs_wal_turns;
         self.failover.is_disabled |= !features.fast_failover;
         self.slow_disk.is_disabled |= !features.slow_disk_transfer;
         self.history.leaves_state_to_alarm |= features.has_corruption_checks;
@@ -238,6 +240,18 @@ impl Member {
         self.history.take_results(results);
     }
 
+    /// Takes the WAL's next turn. Call it when [`Member::poll_output`] returns `None`.
+    pub(crate) fn lend_wal_turn(&mut self) -> Option<WalTurn> {
+        if self.replica.is_over() { None } else { self.persistence.lend_turn() }
+    }
+
+    pub(crate) fn take_wal_turn(&mut self, turn: WalTurn) {
+        if !self.replica.is_over() {
+            self.replica.outbox.input_arrived();
+            self.persistence.returned(&mut self.replica, &mut self.transfers, turn);
+        }
+    }
+
     pub(crate) fn supervisor(&self) -> &Supervisor {
         &self.replica.supervisor
     }
@@ -266,7 +280,7 @@ impl Member {
     /// Works until nothing more can be done without an input, then returns the outputs one by one. `now` is in
     /// nanoseconds of the caller's monotonic clock.
     pub fn poll_output(&mut self, now: u64) -> Option<Output> {
-        if self.replica.outbox.is_empty() && !self.replica.is_over() {
+        if !self.has_output() && !self.replica.is_over() {
             let wal = self.persistence.load(now);
             let awaits_report = || self.history.awaits_report(now);
             self.ticker.tick_if_due(&mut self.replica, wal, self.slow_disk.is_silent(), awaits_report, now);
@@ -276,6 +290,10 @@ impl Member {
             self.publisher.fenced(&mut self.replica);
         }
         self.replica.outbox.pop().or_else(|| self.last_output())
+    }
+
+    fn has_output(&self) -> bool {
+        !self.replica.outbox.is_empty() || self.persistence.offers_turn()
     }
 
     /// Returns the final output once, after the supervisor has ended the member.
@@ -444,7 +462,7 @@ impl Member {
             if self.following.ends_for_base(&self.replica, self.persistence.is_idle()) {
                 self.replica.supervisor.report(Evidence::BaseReady);
             }
-            if self.replica.is_over() || !has_news || !self.replica.outbox.is_empty() {
+            if self.replica.is_over() || !has_news || self.has_output() {
                 return;
             }
         }
@@ -462,7 +480,7 @@ impl Member {
     fn gather_evidence(&mut self, now: u64) {
         let replica = &mut self.replica;
         if let Some(task) = self.lost_log.as_mut().and_then(|lost_log| lost_log.advance(replica, now)) {
-            self.persistence.submit(task);
+            self.persistence.submit(replica, task);
         }
         self.lost_log.take_if(|_| !replica.supervisor.state().is_recovering());
         let caught_up = self.catch_up.reached(replica);
@@ -605,7 +623,8 @@ impl Member {
             let until =
                 self.retention.as_mut().map_or(until, |it| it.at_snapshot(replica, (index, until), now));
             self.history.save(replica);
-            self.persistence.submit(LogTask::Snapshot { hard_state, snapshot: Box::new(snapshot), until });
+            self.persistence
+                .submit(replica, LogTask::Snapshot { hard_state, snapshot: Box::new(snapshot), until });
         }
         Ok(())
     }
@@ -630,7 +649,8 @@ impl Member {
         self.set_timers(now);
         if self.supervisor().state() == State::Draining && self.is_drained(&status) {
             self.replica.supervisor.report(Evidence::Drained);
-            self.persistence.submit(LogTask::Close(self.replica.raft.hard_state_of_log()));
+            let close = LogTask::Close(self.replica.raft.hard_state_of_log());
+            self.persistence.submit(&mut self.replica, close);
         }
     }
 

@@ -198,6 +198,7 @@ impl Runtime {
         let State::Running(member) = &mut self.state else { return };
         match completion {
             Completion::Wal(result) => member.handle(Input::LogPerformed(result)),
+            Completion::WalTurn(turn) => member.take_wal_turn(turn),
             Completion::MemberLists { .. } => {}
             Completion::Withdrawn(id) => member.withdraw(id),
             Completion::Hashes(results) => member.take_hash_results(results),
@@ -280,6 +281,7 @@ impl Runtime {
     fn poll_member(&mut self, now: u64) {
         let State::Running(member) = &mut self.state else { return };
         let output = member.poll_output(now);
+        let turn = output.is_none().then(|| member.lend_wal_turn()).flatten();
         let (request, state) = (member.take_hash_request(), member.supervisor().state());
         match (member.corruption().cloned(), &output) {
             (Some(cause), _) => self.withdraw(&cause.into()),
@@ -296,7 +298,7 @@ impl Runtime {
                 self.act_on(state.ending().expect("the member has ended"));
             }
             Some(output) => self.output(output),
-            None => {}
+            None => self.actions.extend(turn.map(Action::Wal)),
         }
     }
 

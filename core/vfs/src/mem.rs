@@ -91,6 +91,7 @@ pub struct Image {
 struct Inner {
     tree: Tree,
     op_count: u64,
+    io_count: u64,
     faults: BTreeMap<u64, ErrorKind>,
     crash_after: Option<u64>,
     has_failed_sync: bool,
@@ -116,6 +117,7 @@ impl Inner {
     fn count(&mut self, operation: &'static str, kind: OpKind, path: &Path) -> Result<()> {
         self.keep_image();
         self.op_count += 1;
+        self.io_count += u64::from(kind != OpKind::Exists);
         self.changed = kind.can_change();
         if let Some(trace) = &mut self.trace {
             trace.push(Op { number: self.op_count, kind, path: path.to_owned() });
@@ -193,6 +195,7 @@ impl MemDisk {
         let inner = Inner {
             tree,
             op_count: 0,
+            io_count: 0,
             faults: BTreeMap::new(),
             crash_after: None,
             has_failed_sync: false,
@@ -236,6 +239,11 @@ impl MemDisk {
     /// The operations so far.
     pub fn op_count(&self) -> u64 {
         self.inner.lock().op_count
+    }
+
+    /// The operations so far, without those that only ask whether a file exists or how much space is free.
+    pub fn io_count(&self) -> u64 {
+        self.inner.lock().io_count
     }
 
     /// Makes operation number `op` fail with `kind`.

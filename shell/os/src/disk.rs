@@ -1,6 +1,6 @@
 //! The real disk.
 
-use crate::deferred_close::{self, free_aside, is_unlinked};
+use crate::deferred_close::{self, drop_aside, free_aside, is_unlinked};
 use crate::errno::error;
 use crate::lock;
 use crate::map::MappedView;
@@ -177,7 +177,8 @@ impl Disk for RealDisk {
 
     fn remove_file(&self, path: &Path) -> Result<()> {
         // Held open over the removal, a large file is freed piece by piece when it is closed here.
-        let _open = self.open_file(path, OpenMode::ReadWrite);
+        let is_large = |file: &RealFile| file.len().is_ok_and(|len| len > SMALL_BYTES);
+        let _open = self.open_file(path, OpenMode::ReadWrite).ok().filter(is_large);
         fs::remove_file(path).map_err(|cause| error("remove", path, cause))
     }
 
@@ -254,11 +255,10 @@ impl OpenFile {
         Ok(len)
     }
 
-    /// The length of a file that is long to close: a large one that has no name any more, so that closing frees it.
+    /// The length of a file that has no name any more. Closing it frees its blocks, which can wait for the disk.
     pub(crate) fn long_to_close(&self) -> Option<u64> {
         let stat = rustix::fs::fstat(self.fd()).ok()?;
-        let len = u64::try_from(stat.st_size).unwrap_or(0);
-        (stat.st_nlink == 0 && len > SMALL_BYTES && is_unlinked(self.fd())).then_some(len)
+        (stat.st_nlink == 0 && is_unlinked(self.fd())).then(|| u64::try_from(stat.st_size).unwrap_or(0))
     }
 
     /// Reads exactly `len` bytes; `None` if the file ends before, or cannot be read.
@@ -290,12 +290,12 @@ impl Drop for OpenFile {
     fn drop(&mut self) {
         // No view is left that could read what is cut off.
         if let (Some(len), Some(fd)) = (self.long_to_close(), self.fd.take()) {
-            free_aside(fd, len);
+            if len > SMALL_BYTES { free_aside(fd, len) } else { drop_aside(fd) }
         }
     }
 }
 
-/// Files up to this size are closed at once.
+/// Files up to this size are freed in one piece.
 const SMALL_BYTES: u64 = 16 << 20;
 /// What the system is given to write at a time. Many kernels let no other thread have the processor before a call has ended,
 /// and one of two megabytes takes some milliseconds.

@@ -53,6 +53,9 @@ pub struct Features {
     pub is_archived: bool,
     /// Takes the effects of the member's own proposals (`--audit-log`).
     pub receipts: Option<Arc<dyn apply::Receipts>>,
+    /// The driver performs [`crate::Action::Wal`] instead of [`crate::Output::PerformLog`], so that polling reads and writes
+    /// no file.
+    pub runs_wal_turns: bool,
 }
 
 impl Default for Features {
@@ -78,6 +81,7 @@ impl Default for Features {
             asks_peers: false,
             is_archived: false,
             receipts: None,
+            runs_wal_turns: false,
         }
     }
 }

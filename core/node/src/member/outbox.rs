@@ -9,6 +9,8 @@ use types::RequestId;
 pub(crate) struct Outbox {
     outputs: VecDeque<Output>,
     replies: Vec<Reply>,
+    /// The [`Output::Send`] that wait for a write to the WAL, while they do.
+    held: Option<Vec<Output>>,
     /// [`Output::Continue`] was queued since the last input.
     has_yielded: bool,
     wake_at: Option<u64>,
@@ -16,7 +18,20 @@ pub(crate) struct Outbox {
 
 impl Outbox {
     pub fn push(&mut self, output: Output) {
-        self.outputs.push_back(output);
+        match &mut self.held {
+            Some(held) if matches!(output, Output::Send(_)) => held.push(output),
+            _ => self.outputs.push_back(output),
+        }
+    }
+
+    /// Keeps the queued messages, and later ones, until [`Outbox::release_messages`].
+    pub fn hold_messages(&mut self) {
+        self.held.get_or_insert_default();
+        std::mem::take(&mut self.outputs).into_iter().for_each(|output| self.push(output));
+    }
+
+    pub fn release_messages(&mut self) {
+        self.outputs.extend(self.held.take().into_iter().flatten());
     }
 
     pub fn pop(&mut self) -> Option<Output> {

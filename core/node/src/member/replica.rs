@@ -1,6 +1,7 @@
 //! The state that all parts of a member share: Raft, the state machine, the supervisor and the timers.
 
 use crate::member::applying::apply_stage::ApplyStage;
+use crate::member::durability::small_file::SmallFile;
 use crate::member::event::Events;
 use crate::member::internal::marker_guard::MarkerGuard;
 use crate::member::io::{Failure, Settings};
@@ -28,6 +29,8 @@ pub(crate) struct Replica {
     pub raft: Raft,
     pub apply: ApplyStage,
     pub outbox: Outbox,
+    /// For the WAL stage to write.
+    pub small_files: Vec<SmallFile>,
     pub events: Events,
     /// The connected peers, and since when.
     pub connections: Vec<(MemberId, u64)>,
@@ -51,6 +54,7 @@ impl Replica {
             raft,
             apply,
             outbox,
+            small_files: Vec::new(),
             events: Events::default(),
             connections,
             peers: Peers::default(),

@@ -1,5 +1,6 @@
 //! What goes between a [`Runtime`](super::Runtime) and its driver, besides the member's own inputs and outputs.
 
+use crate::member::durability::wal_turn::WalTurn;
 use crate::member::event::Event;
 use crate::member::integrity::history::{HashRequest, HashResults};
 use crate::member::io::Output;
@@ -30,6 +31,8 @@ pub enum Action {
     AskPeers(MemberId),
     /// The same, but only this peer's list matters.
     AskSender(MemberId),
+    /// Run this turn, and report [`Completion::WalTurn`]. Only with [`crate::Features::runs_wal_turns`].
+    Wal(WalTurn),
 }
 
 /// What [`Action::Recover`] is for.
@@ -111,6 +114,9 @@ pub enum Completion {
         /// The peers of this cluster that have responded, with their members.
         lists: Vec<(MemberId, Vec<membership::Member>)>,
     },
+    /// The turn of [`Action::Wal`] has ended. A driver that gets [`Action::Recover`] or [`Action::End`] meanwhile reports or
+    /// drops the turn first, because it holds the WAL's locks.
+    WalTurn(WalTurn),
 }
 
 /// What a runtime reports for the server log.

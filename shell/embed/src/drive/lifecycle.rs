@@ -32,6 +32,7 @@ pub(crate) fn open(
     features.reports_applied = tracing::enabled!(tracing::Level::DEBUG);
     features.returns_to.clone_from(&introduction.returns_to);
     features.asks_peers = true;
+    features.runs_wal_turns = true;
     features.is_archived = options.extensions.settings.backup.is_some();
     let mut entropy = [0; 8];
     os::entropy::fill(&mut entropy)

@@ -1,4 +1,4 @@
-//! The task that drives the member. It shares a thread with the peer sockets, and leaves fsyncs to the WAL thread (contract C12).
+//! The task that drives the member. It shares a thread with the peer sockets, and leaves the disk to the WAL thread (contract C12).
 
 use crate::drive::lifecycle::{WorkerSettings, Workers};
 use crate::drive::peers::{self, transport};
@@ -139,7 +139,17 @@ impl RaftLoop {
                 self.log_events(runtime, began);
                 match action {
                     Action::Output(Output::Backend(task)) => workers.backend().push(task),
-                    Action::Output(output) => self.perform(output, runtime, wal, &mut began).await?,
+                    Action::Output(output) => self.perform(output, runtime, &mut began).await?,
+                    Action::Wal(turn) => {
+                        self.show_view();
+                        let is_alone = node_of(runtime).raft().progress().len() == 1;
+                        if wal.submit(turn, is_alone) {
+                            // The fsync ran inline. Collect the requests that arrived meanwhile for the next batch.
+                            run_other_tasks().await;
+                            self.take_messages(runtime)?;
+                            began = Instant::now();
+                        }
+                    }
                     Action::Standing(standing) => self.set_standing(standing),
                     // The receiving thread is gone only if the member is stopping.
                     Action::CompareHashes(request) => drop(self.driver.hashes.push(request)),
@@ -176,20 +186,9 @@ impl RaftLoop {
         &mut self,
         output: Output,
         runtime: &mut Runtime,
-        wal: &WalQueue,
         began: &mut Instant,
     ) -> Result<(), String> {
         match output {
-            Output::PerformLog(target) => {
-                self.show_view();
-                let is_alone = node_of(runtime).raft().progress().len() == 1;
-                if wal.submit(target, is_alone) {
-                    // The fsync ran inline. Collect the requests that arrived meanwhile for the next batch.
-                    run_other_tasks().await;
-                    self.take_messages(runtime)?;
-                    *began = Instant::now();
-                }
-            }
             Output::Publish(view) => {
                 self.changes.look(&view.state);
                 let (member, now) = (&self.driver.member, Instant::now());
@@ -221,7 +220,7 @@ impl RaftLoop {
                 let stats = &self.driver.member.stats.member;
                 self.heartbeats.look(&messages, Instant::now(), interval, stats);
                 transport().obey(ToPeers::Send(messages));
-                // The sockets are written before apply or a WAL write can delay them.
+                // The sockets are written before apply can delay them.
                 run_other_tasks().await;
                 // As in etcd, this point is reached even with nothing to save, so that a sleep here stops a leader's heartbeats.
                 reach("raftBeforeSave");
@@ -245,7 +244,12 @@ impl RaftLoop {
                 runtime.handle(Input::Wake);
                 *began = Instant::now();
             }
-            Output::Backend(_) | Output::Restart | Output::Halt(_) | Output::Stopped | Output::Removed => {
+            Output::PerformLog(_)
+            | Output::Backend(_)
+            | Output::Restart
+            | Output::Halt(_)
+            | Output::Stopped
+            | Output::Removed => {
                 unreachable!("these are actions of their own")
             }
         }
@@ -338,7 +342,7 @@ impl RaftLoop {
         driver.member.proposer.wait(Some(timeout), false, taken);
         driver.member.proposer.take_completions(completions);
         for completion in completions.drain(..) {
-            if matches!(completion, Completion::Wal(_)) {
+            if matches!(completion, Completion::WalTurn(_)) {
                 reach("raftAfterSave");
                 reach("raftBeforeAdvance");
             }

@@ -1,13 +1,13 @@
-//! The thread that owns the member and does what would block Raft: WAL fsyncs, snapshot installs, repairs and the final close.
+//! The thread that owns the member and does what would block Raft: the WAL's I/O, snapshot installs, repairs and the final close.
 //!
-//! It lends each boot of the member to the Raft thread, and performs its fsyncs until it gets it back.
+//! It lends each boot of the member to the Raft thread, and runs its WAL turns until it gets it back.
 
 use crate::drive::lifecycle::Workers;
 use crate::drive::raft_loop::{Driver, Notice, Pause, RaftLoop};
 use crate::drive::recovery;
 use crate::running::Ended;
 use grpc::{Mailbox, NetPool, Received, mailbox};
-use node::{Completion, Failure, Runtime};
+use node::{Completion, Failure, Runtime, WalTurn};
 use shared::Member;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -61,12 +61,14 @@ fn supervise(driver: Driver, runtime: Runtime, loans: &Mailbox<Loan>) -> Ended {
             }
         }
     };
+    // The last turn may still be queued, with the WAL's locks.
+    raft_loop.driver.member.proposer.take_completions(&mut Vec::new());
     raft_loop.refuse_all(&Failure::Stopped);
     ended
 }
 
-/// Lends `boot` to the Raft thread, and performs its fsyncs until it comes back. The fsyncs and the return share one queue, so
-/// no fsync is in flight when this returns.
+/// Lends `boot` to the Raft thread, and runs its WAL turns until it comes back. The turns and the return share one queue, so
+/// no turn is in flight when this returns.
 fn lend(boot: Boot, loans: &Mailbox<Loan>) -> Boot {
     let Driver { member, workers, .. } = &boot.raft_loop.driver;
     let disk = Arc::new(WalDisk { disk: workers.disk.clone(), member: member.clone(), is_fast: true.into() });
@@ -77,7 +79,7 @@ fn lend(boot: Boot, loans: &Mailbox<Loan>) -> Boot {
         let Received::Batch(jobs) = received.wait(None) else { unreachable!("a loan is always returned") };
         for job in jobs {
             match job {
-                Job::Perform(effect) => disk.perform(effect),
+                Job::Run(turn) => disk.run(turn),
                 Job::TakeBack(boot) => return *boot,
             }
         }
@@ -94,7 +96,7 @@ struct Boot {
 }
 
 enum Job {
-    Perform(Effect),
+    Run(WalTurn),
     TakeBack(Box<Boot>),
 }
 
@@ -130,14 +132,14 @@ pub(crate) struct WalQueue {
 }
 
 impl WalQueue {
-    /// Performs `effect` or sends it to the WAL thread; either way its result is queued for the member. Returns whether it ran
+    /// Runs `turn` or sends it to the WAL thread; either way it is then queued for the member. Returns whether it ran
     /// inline: a member that `is_alone` has no heartbeats to delay, and fsyncs inline while its disk is fast (contract C12).
-    pub fn submit(&self, effect: Effect, is_alone: bool) -> bool {
+    pub fn submit(&self, turn: WalTurn, is_alone: bool) -> bool {
         let is_inline = is_alone && self.disk.is_fast.load(Ordering::Relaxed);
         if is_inline {
-            self.disk.perform(effect);
+            self.disk.run(turn);
         } else {
-            drop(self.jobs.push(Job::Perform(effect)));
+            drop(self.jobs.push(Job::Run(turn)));
         }
         is_inline
     }
@@ -150,16 +152,19 @@ struct WalDisk {
 }
 
 impl WalDisk {
-    fn perform(&self, effect: Effect) {
-        let (began, is_fsync) = (Instant::now(), matches!(effect, Effect::SyncData(_)));
-        let result = effect.perform(&*self.disk);
-        // Drop the effect before reporting completion: it keeps the file open, and with it a lock that the job may take again.
-        drop(effect);
-        let took = began.elapsed();
-        self.is_fast.store(took < FAST_FSYNC, Ordering::Relaxed);
-        self.member.proposer.complete(Completion::Wal(result));
-        if is_fsync {
-            os::pacing::record_wal_fsync(took);
+    fn run(&self, mut turn: WalTurn) {
+        let mut fsync_took = None;
+        if let Some(effect) = turn.begin() {
+            let (began, is_fsync) = (Instant::now(), matches!(effect, Effect::SyncData(_)));
+            let result = effect.perform(&*self.disk);
+            // The effect keeps the file open, and with it a lock that the job may take again.
+            drop(effect);
+            let took = began.elapsed();
+            self.is_fast.store(took < FAST_FSYNC, Ordering::Relaxed);
+            fsync_took = is_fsync.then_some(took);
+            turn.resume(result);
         }
+        self.member.proposer.complete(Completion::WalTurn(turn));
+        fsync_took.into_iter().for_each(os::pacing::record_wal_fsync);
     }
 }

@@ -1,7 +1,9 @@
 //! The WAL stage: appends one batch at a time, saves local snapshots (contract C2), and purges old files.
 
 use crate::member::durability::reclaiming_disk::{Expendable, ReclaimingDisk};
+use crate::member::durability::small_file::SmallFile;
 use crate::member::durability::wal_repair::{Finding, LogFiles};
+use crate::member::durability::wal_turn::WalTurn;
 use parking_lot::Mutex;
 use proto::raftpb::{self, Entry, HardState, SnapshotMetadata};
 use proto::walpb;
@@ -10,7 +12,7 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use types::{LogIndex, Term};
-use vfs::{Cx, Disk, Effect, Job, Step};
+use vfs::{Cx, Disk, Job};
 use wal::{SegmentName, Wal};
 
 /// How many old files stay (`--max-wals`, `--max-snapshots`); 0 keeps all.
@@ -24,7 +26,7 @@ pub struct Retention {
 
 /// A task for the WAL, done in order.
 #[derive(Debug)]
-pub enum LogTask {
+pub(crate) enum LogTask {
     /// Make a batch durable.
     Persist(Box<raft::Persist>),
     /// Read entries back that are not in memory any more.
@@ -33,6 +35,8 @@ pub enum LogTask {
     Leave(SegmentName),
     /// Durably remove this file, which marks the Raft log as lost.
     EndRecovery(PathBuf),
+    /// Overwrite a file that the member can do without.
+    Overwrite(SmallFile),
     /// Before a graceful shutdown: write the last hard state and make everything durable.
     Close(HardState),
     /// Write a local snapshot whose state the backend already holds durably.
@@ -53,8 +57,8 @@ pub enum LogEvent {
     Persisted(raft::Completion),
     /// Entries that were read back; none if they are gone.
     Read(Vec<Entry>),
-    /// [`LogTask::Leave`] is done.
-    Left,
+    /// A task is done whose result nothing waits for.
+    Unawaited,
     /// [`LogTask::EndRecovery`] is done.
     Recovered,
     /// Everything is durable, and the WAL can be dropped.
@@ -70,21 +74,8 @@ pub enum LogEvent {
     },
 }
 
-/// What the WAL needs next.
-pub enum LogStep {
-    /// Perform this, then step with its result.
-    Perform(Effect),
-    /// A task has finished.
-    Event(LogEvent),
-    /// The job has yielded: handle other work, then step again.
-    Continue,
-    /// Nothing to do until the next task.
-    Idle,
-    /// A task failed, so the WAL's state on disk is unknown: stop the member.
-    Failed(String),
-}
-
-type Done = (Box<Wal>, Result<LogEvent, String>);
+/// The end of a job. After an error the WAL's state on disk is unknown, and the member must stop.
+pub(super) type Done = (Box<Wal>, Result<LogEvent, String>);
 
 /// Runs WAL tasks one at a time. Invariant: `wal` is `None` exactly while a job owns it.
 pub struct LogStage {
@@ -96,7 +87,6 @@ pub struct LogStage {
     retention: Retention,
     wal: Option<Box<Wal>>,
     queue: VecDeque<LogTask>,
-    job: Option<Job<Done>>,
 }
 
 impl LogStage {
@@ -123,12 +113,11 @@ impl LogStage {
             retention,
             wal: Some(Box::new(wal)),
             queue: VecDeque::new(),
-            job: None,
         }
     }
 
     /// Queues a task.
-    pub fn submit(&mut self, task: LogTask) {
+    pub(crate) fn submit(&mut self, task: LogTask) {
         self.queue.push_back(task);
     }
 
@@ -154,40 +143,31 @@ impl LogStage {
 
     /// Whether nothing runs and nothing waits.
     pub fn is_idle(&self) -> bool {
-        self.job.is_none() && self.queue.is_empty()
+        self.wal.is_some() && self.queue.is_empty()
     }
 
-    /// Runs until the next disk operation or event. `resume` is the result of the operation that was requested last.
-    pub fn step(&mut self, resume: vfs::Result<()>) -> LogStep {
-        if self.job.is_none() {
-            let Some(task) = self.queue.pop_front() else { return LogStep::Idle };
-            self.start(task);
-        }
-        let Some(job) = self.job.as_mut() else { return LogStep::Idle };
-        match job.step(resume) {
-            Step::Perform(target) => LogStep::Perform(target),
-            Step::Yield => LogStep::Continue,
-            Step::Done((wal, result)) => {
-                self.job = None;
-                *self.files.synced.lock() = wal.synced();
-                self.wal = Some(wal);
-                if let Ok(LogEvent::SnapshotSaved { metadata, set_aside, .. }) = &result {
-                    self.expendable.snapshot_saved(LogIndex(metadata.index));
-                    self.corrupt.take_if(|corrupt| Some(*corrupt) == *set_aside);
-                }
-                match result {
-                    Ok(event) => LogStep::Event(event),
-                    Err(error) => LogStep::Failed(error),
-                }
-            }
-        }
+    /// Makes a job of the next task, and returns its first turn. The last job must have been finished.
+    pub(super) fn start(&mut self) -> Option<WalTurn> {
+        let task = self.queue.pop_front()?;
+        Some(WalTurn::new(self.job_of(task)))
     }
 
-    fn start(&mut self, task: LogTask) {
+    /// Takes the WAL back from a job that has ended.
+    pub(super) fn finish(&mut self, (wal, result): Done) -> Result<LogEvent, String> {
+        *self.files.synced.lock() = wal.synced();
+        self.wal = Some(wal);
+        if let Ok(LogEvent::SnapshotSaved { metadata, set_aside, .. }) = &result {
+            self.expendable.snapshot_saved(LogIndex(metadata.index));
+            self.corrupt.take_if(|corrupt| Some(*corrupt) == *set_aside);
+        }
+        result
+    }
+
+    fn job_of(&mut self, task: LogTask) -> Job<Done> {
         let mut wal = self.wal.take().expect("the log is here while no job runs");
         let (disk, files, retention, corrupt) =
             (self.disk.clone(), self.files.clone(), self.retention, self.corrupt);
-        self.job = Some(match task {
+        match task {
             LogTask::Persist(persist) => Job::new(move |cx| async move {
                 let saved = save_batch(&cx, &*disk, &files.snap_dir, &mut wal, *persist).await;
                 (wal, saved)
@@ -210,7 +190,7 @@ impl LogStage {
             }),
             LogTask::Leave(corrupt) => Job::new(move |cx| async move {
                 let left = wal.leave(&cx, corrupt).await;
-                (wal, left.map(|()| LogEvent::Left).map_err(|error| error.to_string()))
+                (wal, left.map(|()| LogEvent::Unawaited).map_err(|error| error.to_string()))
             }),
             LogTask::EndRecovery(path) => Job::new(move |cx| async move {
                 let mut removed = disk.remove_file(&path).or_else(|error| match error.kind {
@@ -221,6 +201,10 @@ impl LogStage {
                     removed = cx.sync_dir(dir).await;
                 }
                 (wal, removed.map(|()| LogEvent::Recovered).map_err(|error| error.to_string()))
+            }),
+            LogTask::Overwrite(file) => Job::new(move |_| async move {
+                let _ = file.write();
+                (wal, Ok(LogEvent::Unawaited))
             }),
             LogTask::Close(hard_state) => Job::new(move |cx| async move {
                 let mut closed = wal.save(&cx, Some(&hard_state), &[]).await;
@@ -234,7 +218,7 @@ impl LogStage {
                 let saved = save_snapshot(&cx, &dir, &mut wal, &hard_state, &snapshot, until, corrupt).await;
                 (wal, saved)
             }),
-        });
+        }
     }
 }
 

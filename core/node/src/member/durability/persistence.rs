@@ -1,8 +1,9 @@
 //! Between Raft and the WAL: one batch at a time, and one fsync in flight (contract C3).
 
-use crate::member::durability::log::{LogEvent, LogStage, LogStep, LogTask};
+use crate::member::durability::log::{LogEvent, LogStage, LogTask};
 use crate::member::durability::transfer::Transfers;
 use crate::member::durability::wal_repair::{LogFiles, WalRepair};
+use crate::member::durability::wal_turn::{TurnEnd, WalTurn};
 use crate::member::event::{Event, SnapshotInstall};
 use crate::member::integrity::lost_log;
 use crate::member::io::{Note, Output};
@@ -18,23 +19,28 @@ use vfs::Effect;
 /// After an fsync, reads of the WAL go before the next batch for half as long as it took, and at most this long.
 const READS_FIRST_NS_MAX: u64 = 100_000_000;
 
-/// What the WAL waits for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Wait {
-    /// If it fails, the contents of the WAL are unknown.
-    Fsync,
-    /// A rename or a lock: if it fails, it has not happened.
-    Other,
+/// Where the job of the stage is.
+enum Turn {
+    /// There is none.
+    Idle,
+    /// Its next turn has not begun.
+    Due(WalTurn),
+    /// The driver is to run this turn.
+    Offered(WalTurn),
+    /// The driver runs it.
+    Lent,
+    /// It has run here up to an effect, which the driver is to perform or, once that is `None`, performs.
+    Waits(WalTurn, Option<Effect>),
 }
 
-/// Invariant: there is at most one effect, and the stage is not stepped until its result has come.
+/// Invariant: the stage has at most one job, which goes on only when its turn has ended.
 pub(crate) struct Persistence {
     stage: LogStage,
     repair: WalRepair,
-    waits: Option<Wait>,
-    /// The effect, until it is handed to the driver.
-    effect: Option<Effect>,
-    /// When the effect in flight was handed over.
+    turn: Turn,
+    /// See [`crate::Features::runs_wal_turns`].
+    pub lends_turns: bool,
+    /// When the turn or effect in flight was handed over.
     began_at: Option<u64>,
     /// When the fsync that has finished since the last pass was handed to the driver.
     last_began_at: Option<u64>,
@@ -49,8 +55,8 @@ impl Persistence {
         Self {
             stage,
             repair: WalRepair::default(),
-            waits: None,
-            effect: None,
+            turn: Turn::Idle,
+            lends_turns: false,
             began_at: None,
             last_began_at: None,
             last_fsync_ns: 0,
@@ -72,10 +78,10 @@ impl Persistence {
     }
 
     pub fn is_idle(&self) -> bool {
-        self.stage.is_idle() && self.waits.is_none()
+        self.stage.is_idle()
     }
 
-    /// How long the effect in flight has taken.
+    /// How long the turn or effect in flight has taken.
     pub fn waited_ns(&self, now: u64) -> u64 {
         self.began_at.map_or(0, |at| now.saturating_sub(at))
     }
@@ -88,8 +94,14 @@ impl Persistence {
         WalLoad { is_busy: !self.is_idle(), last_fsync_ns: self.last_fsync_ns }
     }
 
-    pub fn submit(&mut self, task: LogTask) {
+    /// Queues `task`, after the small files that were to be written before it.
+    pub fn submit(&mut self, replica: &mut Replica, task: LogTask) {
+        self.take_small_files(replica);
         self.stage.submit(task);
+    }
+
+    fn take_small_files(&mut self, replica: &mut Replica) {
+        replica.small_files.drain(..).for_each(|file| self.stage.submit(LogTask::Overwrite(file)));
     }
 
     /// A commit index usually goes to the WAL with the next entries. That of a removal must not wait: the removed member acknowledges
@@ -111,7 +123,7 @@ impl Persistence {
             has_news = true;
             // A commit index alone is written without an fsync.
             if persist.must_sync || persist.hard_state.is_some() {
-                self.submit(LogTask::Persist(Box::new(persist)));
+                self.stage.submit(LogTask::Persist(Box::new(persist)));
             } else {
                 // The batch has only responses, which depend on state that is already durable.
                 persisted(replica, transfers, persist.completion);
@@ -119,7 +131,7 @@ impl Persistence {
         }
         if saves_removal {
             // The write precedes the messages of this pass, which announce the commit. It survives a kill without an fsync.
-            has_news |= self.step(replica, transfers, Ok(()));
+            has_news |= self.write_before_sending(replica, transfers);
         }
         // Queued after the batch, so that constant writes do not starve a lagging follower.
         self.take_read(replica) || has_news
@@ -127,62 +139,133 @@ impl Persistence {
 
     fn take_read(&mut self, replica: &mut Replica) -> bool {
         let Some(read) = replica.raft.take_disk_read() else { return false };
-        self.submit(LogTask::Read(read));
+        self.stage.submit(LogTask::Read(read));
         true
+    }
+
+    fn write_before_sending(&mut self, replica: &mut Replica, transfers: &mut Transfers) -> bool {
+        if !self.lends_turns {
+            return self.run_here(replica, transfers);
+        }
+        if let Some(mut turn) = self.next_turn() {
+            turn.only_write();
+            self.turn = Turn::Due(turn);
+            replica.outbox.hold_messages();
+        }
+        false
     }
 
     /// Takes the result of [`Output::PerformLog`].
     pub fn performed(&mut self, replica: &mut Replica, transfers: &mut Transfers, result: vfs::Result<()>) {
-        self.last_began_at = self.began_at.take().filter(|_| self.waits == Some(Wait::Fsync));
-        match (self.waits.take(), result) {
-            (Some(Wait::Fsync), Err(error)) => replica.halt(format!("cannot fsync the WAL: {error}")),
-            // The job knows what a failed rename or lock means.
-            (_, result) => drop(self.step(replica, transfers, result)),
+        match std::mem::replace(&mut self.turn, Turn::Idle) {
+            Turn::Waits(mut turn, None) => {
+                turn.resume(result);
+                self.end_turn(replica, transfers, turn);
+            }
+            other => self.turn = other,
+        }
+        if !self.lends_turns && !replica.outbox.has_yielded() {
+            self.run_here(replica, transfers);
         }
     }
 
-    /// Works up to the next effect and requests it; returns whether Raft has news. Effects are requested only here, at the
-    /// end of a pass, so that a leader sends heartbeats between the fsyncs of a snapshot.
+    /// Whether [`Persistence::lend_turn`] has one.
+    pub fn offers_turn(&self) -> bool {
+        matches!(self.turn, Turn::Offered(_))
+    }
+
+    pub fn lend_turn(&mut self) -> Option<WalTurn> {
+        match std::mem::replace(&mut self.turn, Turn::Lent) {
+            Turn::Offered(turn) => return Some(turn),
+            other => self.turn = other,
+        }
+        None
+    }
+
+    /// Takes back the turn that the driver has run.
+    pub fn returned(&mut self, replica: &mut Replica, transfers: &mut Transfers, turn: WalTurn) {
+        assert!(matches!(self.turn, Turn::Lent), "a turn returns to the boot that has lent it");
+        self.turn = Turn::Idle;
+        self.end_turn(replica, transfers, turn);
+        if !replica.is_over() {
+            replica.outbox.release_messages();
+        }
+    }
+
+    /// Hands the driver its next turn or effect; returns whether Raft has news. That happens only here, at the end of a
+    /// pass, so that a leader sends heartbeats between the fsyncs of a snapshot.
     pub fn advance(&mut self, replica: &mut Replica, transfers: &mut Transfers, now: u64) -> bool {
-        let has_news = self.repair.advance(replica, &mut self.stage) | self.step(replica, transfers, Ok(()));
-        if let Some(effect) = self.effect.take() {
+        self.take_small_files(replica);
+        let mut has_news = self.repair.advance(replica, &mut self.stage);
+        if !self.lends_turns {
+            has_news |= self.run_here(replica, transfers);
+        } else if !replica.is_over()
+            && let Some(turn) = self.next_turn()
+        {
+            (self.turn, self.began_at) = (Turn::Offered(turn), Some(now));
+        }
+        if let Turn::Waits(_, effect) = &mut self.turn
+            && let Some(effect) = effect.take()
+        {
             self.began_at = Some(now);
             replica.outbox.push(Output::PerformLog(effect));
         }
         has_news
     }
 
-    fn step(
-        &mut self,
-        replica: &mut Replica,
-        transfers: &mut Transfers,
-        mut resume: vfs::Result<()>,
-    ) -> bool {
+    /// Takes the turn that can begin now.
+    fn next_turn(&mut self) -> Option<WalTurn> {
+        match std::mem::replace(&mut self.turn, Turn::Idle) {
+            Turn::Idle => return self.stage.start(),
+            Turn::Due(turn) => return Some(turn),
+            other => self.turn = other,
+        }
+        None
+    }
+
+    /// For a driver that performs only effects: works up to the next one. Returns whether Raft has news.
+    fn run_here(&mut self, replica: &mut Replica, transfers: &mut Transfers) -> bool {
         let mut has_news = false;
-        while self.waits.is_none() && !replica.is_over() {
-            assert!(self.effect.is_none(), "the WAL goes on only after its effect was performed");
-            match self.stage.step(std::mem::replace(&mut resume, Ok(()))) {
-                LogStep::Perform(effect) => {
-                    let is_fsync = matches!(effect, Effect::SyncData(_) | Effect::SyncDir(_));
-                    self.waits = Some(if is_fsync { Wait::Fsync } else { Wait::Other });
-                    self.effect = Some(effect);
+        while !replica.is_over()
+            && let Some(mut turn) = self.next_turn()
+        {
+            if let Some(effect) = turn.begin() {
+                self.turn = Turn::Waits(turn, Some(effect));
+                break;
+            }
+            self.end_turn(replica, transfers, turn);
+            if matches!(self.turn, Turn::Due(_)) {
+                break;
+            }
+            has_news = true;
+        }
+        has_news
+    }
+
+    fn end_turn(&mut self, replica: &mut Replica, transfers: &mut Transfers, turn: WalTurn) {
+        let (has_synced, end) = turn.end();
+        if let Some(began_at) = self.began_at.take().filter(|_| has_synced) {
+            self.last_began_at = Some(began_at);
+        }
+        match end {
+            TurnEnd::Unfinished(turn) => self.turn = Turn::Due(turn),
+            TurnEnd::Yielded(turn) => {
+                self.turn = Turn::Due(turn);
+                if !self.lends_turns {
+                    replica.outbox.yield_to_inputs();
                 }
-                LogStep::Event(event) => {
-                    has_news = true;
+            }
+            TurnEnd::FsyncFailed(error) => replica.halt(format!("cannot fsync the WAL: {error}")),
+            TurnEnd::Done(done) => match self.stage.finish(done) {
+                Ok(event) => {
                     if matches!(event, LogEvent::SnapshotSaved { .. }) {
                         self.repair.snapshot_saved(replica, &self.stage);
                     }
                     take_event(replica, transfers, event);
                 }
-                LogStep::Continue => {
-                    replica.outbox.yield_to_inputs();
-                    break;
-                }
-                LogStep::Idle => break,
-                LogStep::Failed(error) => replica.halt(format!("cannot write the WAL: {error}")),
-            }
+                Err(error) => replica.halt(format!("cannot write the WAL: {error}")),
+            },
         }
-        has_news
     }
 }
 
@@ -204,7 +287,7 @@ fn take_event(replica: &mut Replica, transfers: &mut Transfers, event: LogEvent)
             replica.outbox.push(Output::Note(Note::SnapshotSaved(LogIndex(metadata.index))));
             replica.raft.compact(Snapshot { data: None, metadata }, until);
         }
-        LogEvent::Left => {}
+        LogEvent::Unawaited => {}
         LogEvent::Closed => drop(replica.supervisor.report(Evidence::WalClosed)),
         LogEvent::Recovered => lost_log::resume(replica),
     }

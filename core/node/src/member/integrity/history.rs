@@ -132,10 +132,10 @@ impl History {
     }
 
     /// Writes the file. A boot needs a checkpoint at or after the WAL's newest snapshot.
-    pub fn save(&mut self, replica: &Replica) {
+    pub fn save(&mut self, replica: &mut Replica) {
         self.is_saved = true;
         // A failure costs the next boot a comparison of hashes.
-        let _ = self.file.save(&replica.apply.digest, self.reporters.clone());
+        replica.small_files.push(self.file.with(&replica.apply.digest, self.reporters.clone()));
     }
 
     pub fn connections_changed(&mut self) {

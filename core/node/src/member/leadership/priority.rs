@@ -5,6 +5,7 @@
 
 mod hold;
 
+use crate::member::durability::small_file::SmallFile;
 use crate::member::event::Event;
 use crate::member::leadership::arbiter::{self, LAG_ENTRIES_MAX, Motive};
 use crate::member::leadership::ticker::WalLoad;
@@ -109,7 +110,7 @@ impl LeaderPriority {
     /// `fsync_ns` is the age of the fsync in flight.
     pub fn advance(&mut self, replica: &mut Replica, wal: WalLoad, fsync_ns: u64, now: u64) {
         if replica.is_stopping() {
-            return self.set_transfers(0);
+            return self.set_transfers(replica, 0);
         }
         if now < self.check_at {
             return;
@@ -124,7 +125,7 @@ impl LeaderPriority {
         let is_content = (status.role == Role::Leader) == (self.own > 0);
         self.calm_since = is_content.then(|| self.calm_since.unwrap_or(now));
         if self.calm_since.is_some_and(|since| now >= since + CALM_ELECTIONS * election_ns) {
-            self.set_transfers(0);
+            self.set_transfers(replica, 0);
         }
         let may_act = !is_content && (is_healthy || self.own < 0 && !is_disk_stalled);
         self.waits_since = may_act.then(|| self.waits_since.unwrap_or(now));
@@ -151,7 +152,7 @@ impl LeaderPriority {
             && let Some(to) = arbiter::transfer(replica, motive)
         {
             self.waits_since = Some(now);
-            self.set_transfers((self.transfers + 1).min(DOUBLINGS_MAX));
+            self.set_transfers(replica, (self.transfers + 1).min(DOUBLINGS_MAX));
             self.unchecked =
                 (arbiter::reach(replica, to) < Link::Up).then_some((Term(status.term.0 + 1), now));
             replica.events.push(Event::PriorityTransfer { to, priority: priority_of(replica, self.own, to) });
@@ -166,7 +167,7 @@ impl LeaderPriority {
         if std::mem::take(&mut self.saw_stranded_voter)
             && let Some(to) = arbiter::transfer(replica, Motive::Claim)
         {
-            self.set_transfers(DOUBLINGS_MAX);
+            self.set_transfers(replica, DOUBLINGS_MAX);
             replica.events.push(Event::PriorityTransferUndone { to });
         }
     }
@@ -208,11 +209,11 @@ impl LeaderPriority {
         ids.filter(|id| replica.peers.is_candidate(*id) && replica.peers.priority(*id) > self.own).collect()
     }
 
-    fn set_transfers(&mut self, transfers: u8) {
+    fn set_transfers(&mut self, replica: &mut Replica, transfers: u8) {
         if std::mem::replace(&mut self.transfers, transfers) != transfers {
-            let file = self.disk.open(&self.path, OpenMode::Create { mode: 0o600 });
             // A failure only shortens the wait after the next start.
-            let _ = file.and_then(|file| file.write_at(0, &[transfers]));
+            let (disk, path) = (self.disk.clone(), self.path.clone());
+            replica.small_files.push(SmallFile { disk, path, content: vec![transfers] });
         }
     }
 }

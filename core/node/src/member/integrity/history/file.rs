@@ -3,6 +3,7 @@
 //! It is never fsynced. Without a valid one the member begins a new lineage, which costs one comparison of key-value hashes.
 
 use super::digest::{Digest, Lineage, Point, hash_of};
+use crate::member::durability::small_file::SmallFile;
 use prost::Message;
 use proto::raftpb::Entry;
 use std::path::{Path, PathBuf};
@@ -72,8 +73,8 @@ impl HistoryFile {
         is_valid.then_some(checkpoint)
     }
 
-    /// Overwrites the file in place.
-    pub fn save(&self, digest: &Digest, peers: Vec<u64>) -> vfs::Result<()> {
+    /// The file with a checkpoint of `digest`.
+    pub fn with(&self, digest: &Digest, peers: Vec<u64>) -> SmallFile {
         let head = digest.head();
         let previous = head.index.checked_sub(1).and_then(|index| digest.at(index));
         let checkpoint = Checkpoint {
@@ -87,8 +88,8 @@ impl HistoryFile {
         };
         let payload = checkpoint.encode_to_vec();
         let header = [crc32c::crc32c(&payload), payload.len() as u32].map(u32::to_le_bytes);
-        let bytes = [&MAGIC[..], header.as_flattened(), &payload].concat();
-        self.disk.open(&self.path, OpenMode::Create { mode: 0o600 })?.write_at(0, &bytes)
+        let content = [&MAGIC[..], header.as_flattened(), &payload].concat();
+        SmallFile { disk: self.disk.clone(), path: self.path.clone(), content }
     }
 
     pub fn remove(disk: &dyn Disk, member_dir: &Path) -> vfs::Result<()> {
@@ -134,7 +135,7 @@ mod tests {
         let disk = MemDisk::new();
         disk.create_dir_all(Path::new("/m"), 0o700).unwrap();
         let file = HistoryFile::new(Arc::new(disk.clone()), Path::new("/m"), ClusterId(1), MemberId(2));
-        file.save(&digest_of(entries), vec![3]).unwrap();
+        file.with(&digest_of(entries), vec![3]).write().unwrap();
         (disk, file)
     }
 

@@ -1,0 +1,125 @@
+//! The part of a WAL job that a driver runs on another thread (contract C12).
+
+use crate::member::durability::log::Done;
+use parking_lot::Mutex;
+use vfs::{Effect, Job, Step};
+
+/// A WAL job, up to and including one fsync, rename or lock, with the reads and writes before and after it.
+///
+/// The driver calls [`WalTurn::begin`], performs the effect if there is one, passes its result to [`WalTurn::resume`], and
+/// returns the turn in [`crate::Completion::WalTurn`]. Each of these steps may wait for the disk. The turn holds the WAL's
+/// files and their locks.
+// The mutex is never locked. It only keeps `Completion` `Sync`.
+pub struct WalTurn(Box<Mutex<Turn>>);
+
+struct Turn {
+    job: Job<Done>,
+    stop: Stop,
+    /// The effect is left to the next turn.
+    only_writes: bool,
+    has_synced: bool,
+}
+
+/// Where the job stands.
+enum Stop {
+    /// It has not begun, or has yielded.
+    Ready,
+    /// It needs this effect.
+    Wants(Effect),
+    /// The driver performs its effect.
+    Waits {
+        is_fsync: bool,
+    },
+    FsyncFailed(vfs::Error),
+    Done(Done),
+}
+
+/// How a turn has ended.
+pub(super) enum TurnEnd {
+    /// The job needs an effect.
+    Unfinished(WalTurn),
+    /// The job has yielded.
+    Yielded(WalTurn),
+    /// The contents of the WAL are unknown.
+    FsyncFailed(vfs::Error),
+    Done(Done),
+}
+
+impl WalTurn {
+    pub(super) fn new(job: Job<Done>) -> Self {
+        Self(Box::new(Mutex::new(Turn { job, stop: Stop::Ready, only_writes: false, has_synced: false })))
+    }
+
+    /// Makes the turn end before its effect.
+    pub(super) fn only_write(&mut self) {
+        self.0.get_mut().only_writes = true;
+    }
+
+    /// Runs the job up to the effect that the driver is to perform; `None` if the turn is over without one.
+    pub fn begin(&mut self) -> Option<Effect> {
+        let turn = self.0.get_mut();
+        if matches!(turn.stop, Stop::Ready) {
+            turn.step(Ok(()));
+        }
+        let is_held_back = std::mem::take(&mut turn.only_writes);
+        match std::mem::replace(&mut turn.stop, Stop::Ready) {
+            Stop::Wants(effect) if !is_held_back => {
+                turn.stop =
+                    Stop::Waits { is_fsync: matches!(effect, Effect::SyncData(_) | Effect::SyncDir(_)) };
+                Some(effect)
+            }
+            stop => {
+                turn.stop = stop;
+                None
+            }
+        }
+    }
+
+    /// Runs the job from the result of its effect up to the next one.
+    ///
+    /// # Panics
+    /// Unless [`WalTurn::begin`] has returned an effect.
+    pub fn resume(&mut self, result: vfs::Result<()>) {
+        let turn = self.0.get_mut();
+        let Stop::Waits { is_fsync } = turn.stop else { panic!("a turn is resumed once, after its effect") };
+        turn.has_synced = is_fsync;
+        match result {
+            Err(error) if is_fsync => turn.stop = Stop::FsyncFailed(error),
+            // A failed rename or lock has not happened, and the job knows what that means.
+            result => turn.step(result),
+        }
+    }
+
+    /// Whether the turn has included an fsync, and how it has ended.
+    pub(super) fn end(mut self) -> (bool, TurnEnd) {
+        let turn = self.0.get_mut();
+        let has_synced = std::mem::take(&mut turn.has_synced);
+        let end = match std::mem::replace(&mut turn.stop, Stop::Ready) {
+            Stop::Ready => TurnEnd::Yielded(self),
+            Stop::Wants(effect) => {
+                turn.stop = Stop::Wants(effect);
+                TurnEnd::Unfinished(self)
+            }
+            Stop::Waits { .. } => panic!("a turn is returned with the result of its effect"),
+            Stop::FsyncFailed(error) => TurnEnd::FsyncFailed(error),
+            Stop::Done(done) => TurnEnd::Done(done),
+        };
+        (has_synced, end)
+    }
+}
+
+impl Turn {
+    fn step(&mut self, resume: vfs::Result<()>) {
+        self.stop = match self.job.step(resume) {
+            Step::Perform(effect) => Stop::Wants(effect),
+            Step::Yield => Stop::Ready,
+            Step::Done(done) => Stop::Done(done),
+        };
+    }
+}
+
+impl std::fmt::Debug for WalTurn {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("WalTurn")
+    }
+}
