@@ -81,6 +81,9 @@ pub(crate) fn misses(rows: &[Row], is_smoke_test: bool) -> Vec<String> {
             ));
         }
     }
+    if !is_smoke_test {
+        misses.extend(crate::shapes::verdict::misses(rows));
+    }
     misses
 }
 

@@ -44,6 +44,7 @@ mod scale;
 mod scenarios;
 mod scratch;
 mod settle;
+mod shapes;
 mod slow_disk;
 mod spread;
 mod sustained;

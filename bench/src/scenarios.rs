@@ -13,7 +13,7 @@ use crate::target::runtime;
 use crate::tools::{BENCHMARK, ETCDCTL, KUBERNETES, SLOW_FSYNC};
 use crate::{
     audit, backup, cluster, distance, fan_out, keys, kubernetes, large, leases, overload, ranges, restart,
-    scale, slow_disk, spread, sustained, upkeep, users, watch,
+    scale, shapes, slow_disk, spread, sustained, upkeep, users, watch,
 };
 
 /// One way to measure a server.
@@ -23,7 +23,7 @@ pub(crate) struct Scenario {
     pub(crate) about: &'static str,
     /// Whether a part runs at half of what the other program can do.
     pub(crate) has_half_load: bool,
-    /// Whether it is there for a plot.
+    /// Whether it runs by default for a plot or for budgets of its own, and never with `GOGC=400`.
     pub(crate) is_drawn: bool,
     /// Whether it waits for no disk, so that the disk cannot spoil a pair.
     pub(crate) only_reads: bool,
@@ -215,6 +215,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         ),
     ),
     reading(scenario("fan-out", "One put for 500,000 watchers of its key, on one stream.", fan_out::run)),
+    reading(drawn(scenario(
+        shapes::NAME,
+        "Every RPC family at sizes N and 10 N, as root and as a tenant: CPU per operation and its growth.",
+        shapes::run,
+    ))),
     Scenario {
         is_against_itself: true,
         is_tunable: false,

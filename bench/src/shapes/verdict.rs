@@ -1,0 +1,77 @@
+//! The budgets of the shapes: a share of Go's CPU time, and growth no faster than the work's.
+
+use super::{NAME, shapes};
+use crate::data::{self, Row, shown};
+
+/// The figures of a shape in one role.
+pub(super) const FIGURES: [&str; 3] =
+    ["CPU at N, us per operation", "CPU at 10 N, us per operation", "growth of CPU from N to 10 N"];
+
+/// The budgets that the shapes in `rows` miss.
+pub(crate) fn misses(rows: &[Row]) -> Vec<String> {
+    let mut misses = Vec::new();
+    for (part, work, [small, large, growth]) in measured(rows) {
+        for row in [small, large] {
+            // There is no ratio if Go's figure is 0.
+            let ratio = row.ratio.unwrap_or(f64::INFINITY);
+            if ratio > RATIO_MAX {
+                misses.push(format!("{NAME}, {}: {} of Go's, above {RATIO_MAX}", row.figure, shown(ratio)));
+            }
+        }
+        if growth.oxetcd > work * EXCESS_GROWTH_MAX {
+            misses.push(format!(
+                "{NAME}, {part}: CPU grows {} times, above {EXCESS_GROWTH_MAX} times the work's {work}",
+                shown(growth.oxetcd)
+            ));
+        }
+    }
+    misses
+}
+
+/// Each shape and role that has rows, with the growth of its work and its [`FIGURES`].
+fn measured(rows: &[Row]) -> impl Iterator<Item = (String, f64, [&Row; 3])> {
+    let all = shapes().flat_map(|shape| shape.roles.iter().map(|&role| (shape.part(role), shape.work)));
+    all.filter_map(|(part, work)| {
+        let [small, large, growth] = FIGURES.map(|it| data::find(rows, NAME, &format!("{part}: {it}")));
+        Some((part, work.growth() as f64, [small?, large?, growth?]))
+    })
+}
+
+const RATIO_MAX: f64 = 0.7;
+/// Leaves room for logarithmic factors, CPU caches and noise.
+const EXCESS_GROWTH_MAX: f64 = 2.5;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data::tests::row;
+
+    fn check(part: &str, ratios: [f64; 2], growth: f64) -> Vec<String> {
+        let [small, large, grown] = FIGURES.map(|figure| format!("{part}: {figure}"));
+        misses(&[
+            row(NAME, &small, [ratios[0]; 3]),
+            row(NAME, &large, [ratios[1]; 3]),
+            Row { oxetcd: growth, ..row(NAME, &grown, [1.0; 3]) },
+        ])
+    }
+
+    #[test]
+    fn a_ratio_above_the_budget_is_a_miss_at_either_size() {
+        assert_eq!(check("put, root", [0.7, 0.7], 1.0), [""; 0]);
+        assert_eq!(
+            check("put, root", [0.8, 0.7], 1.0),
+            ["shapes, put, root: CPU at N, us per operation: 0.80 of Go's, above 0.7"]
+        );
+        assert_eq!(check("put, tenant", [0.7, 0.8], 1.0).len(), 1);
+    }
+
+    #[test]
+    fn growth_is_judged_by_that_of_the_work() {
+        assert_eq!(
+            check("put, root", [0.1; 2], 10.0),
+            ["shapes, put, root: CPU grows 10.0 times, above 2.5 times the work's 1"]
+        );
+        assert_eq!(check("lease-list, root", [0.1; 2], 25.0), [""; 0]);
+        assert_eq!(check("lease-list, root", [0.1; 2], 26.0).len(), 1);
+    }
+}
