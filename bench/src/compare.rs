@@ -16,7 +16,7 @@ use crate::run::{Extent, OPERATIONS_PER_SECOND, Run, failure};
 use crate::scenarios::{self, SCENARIOS, Scenario};
 use crate::scratch::Scratch;
 use crate::tools::{self, Tools};
-use crate::{budgets, overload, page};
+use crate::{budgets, overload, page, shapes};
 
 #[derive(Debug, Args)]
 #[command(mut_arg("seconds", |seconds| seconds
@@ -67,7 +67,11 @@ pub(crate) fn run(mut compare: Compare) -> anyhow::Result<()> {
         compare.extent.is_short = true;
     }
     if !compare.extent.loads.is_empty() {
-        ensure!(compare.only == [overload::NAME], "--loads needs --only {}", overload::NAME);
+        for load in &compare.extent.loads {
+            let scenario =
+                if shapes::names().contains(&load.as_str()) { shapes::NAME } else { overload::NAME };
+            ensure!(compare.only == [scenario], "--loads {load} needs --only {scenario}");
+        }
         compare.no_write = true;
     }
     let chosen = if compare.report { Vec::new() } else { compare.chosen()? };
@@ -82,12 +86,15 @@ pub(crate) fn run(mut compare: Compare) -> anyhow::Result<()> {
     };
     let is_whole_set = compare.report || compare.only.is_empty() && !compare.all && failed.is_empty();
     let page = compare.write.as_ref().filter(|_| is_whole_set && !compare.no_write);
-    let is_judged = |row: &Row| row.scenario == overload::NAME;
+    let is_judged = |row: &Row| [overload::NAME, shapes::NAME].contains(&row.scenario.as_str());
     if !rows.iter().all(is_judged) {
         let is_shown = |row: &&Row| if page.is_some() { page::is_headline(row) } else { !is_judged(row) };
         print!("{}", data::table(rows.iter().filter(is_shown)));
     }
-    if rows.iter().any(is_judged) {
+    if rows.iter().any(|row| row.scenario == shapes::NAME) {
+        print!("\n{}", shapes::verdict::table(&rows));
+    }
+    if rows.iter().any(|row| row.scenario == overload::NAME) {
         print!("\n{}", overload::verdict::table(&rows)?);
     }
     if let Some(path) = page {
@@ -155,7 +162,7 @@ impl Compare {
                 if outcome.is_err() {
                     results.dropped.baseline_failures += usize::from(is_baseline);
                     results.dropped.oxetcd_failures += usize::from(!is_baseline);
-                    write(&self.extent.results, scenario.name, results)?;
+                    self.save(scenario, results)?;
                 }
                 outcome
             };
@@ -177,9 +184,7 @@ impl Compare {
         let mut results = self.initial_results(scenario)?;
         if scenario.has_criteria {
             (results.unpaired, results.misses) = self.run_one(scenario, &shared, &ours, false, None)?;
-            if self.extent.loads.is_empty() {
-                write(&self.extent.results, scenario.name, &results)?;
-            }
+            self.save(scenario, &results)?;
             return Ok(results);
         }
         let mut half_load = None;
@@ -214,7 +219,7 @@ impl Compare {
                 (run("ours", &ours, false)?, theirs)
             };
             results.pairs.push(Pair { ours, theirs, syncs_ms });
-            write(&self.extent.results, scenario.name, &results)?;
+            self.save(scenario, &results)?;
             if results.fair() == earlier_fair + wanted {
                 break;
             }
@@ -222,16 +227,25 @@ impl Compare {
         if is_thorough && !self.untuned && scenario.is_tunable && !scenario.is_drawn {
             let tuned = Program { environment: vec![("GOGC", "400")], ..theirs };
             results.tuned = Some(run(&mut results, "theirs, GOGC=400", &tuned, true, half_load)?);
-            write(&self.extent.results, scenario.name, &results)?;
+            self.save(scenario, &results)?;
         }
         Ok(results)
+    }
+
+    /// Saves nothing if only some loads were chosen.
+    fn save(&self, scenario: &Scenario, results: &Results) -> anyhow::Result<()> {
+        if self.extent.loads.is_empty() {
+            write(&self.extent.results, scenario.name, results)
+        } else {
+            Ok(())
+        }
     }
 
     /// The saved results that new pairs are added to, or empty ones.
     fn initial_results(&self, scenario: &Scenario) -> anyhow::Result<Results> {
         let mut results = provenance(&self.ours, &self.extent)?;
         results.is_against_itself = scenario.is_against_itself;
-        if self.short || scenario.has_criteria {
+        if self.short || scenario.has_criteria || !self.extent.loads.is_empty() {
             return Ok(results);
         }
         for path in [&self.ours, &self.theirs] {

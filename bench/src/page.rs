@@ -12,7 +12,7 @@ use crate::results::{BASELINE, P50};
 use crate::run::{ANONYMOUS_MIB, OPERATIONS_PER_SECOND, P99, TIME};
 use crate::scenarios::{CLIENTS, SCENARIOS, Scenario};
 use crate::svg::{Curve, chart};
-use crate::{budgets, sustained};
+use crate::{budgets, shapes, sustained};
 
 /// Replaces the data file of `page` with `rows` and renders it. Writes nothing if rendering fails.
 pub(crate) fn publish(page: &Path, rows: &[Row]) -> anyhow::Result<()> {
@@ -36,7 +36,10 @@ fn files(page: &Path, rows: &[Row]) -> anyhow::Result<Vec<(PathBuf, String)>> {
         ("summary", summary(rows)?),
         (
             "worse",
-            data::table(rows.iter().filter(|row| row.go.is_some() && row.is_worse() && !is_headline(row))),
+            data::table(rows.iter().filter(|row| {
+                // The shapes that cost more than Go's are among the missed budgets.
+                row.go.is_some() && row.is_worse() && !is_headline(row) && row.scenario != shapes::NAME
+            })),
         ),
         ("budgets", missed_budgets(rows)),
         ("backup", backup(rows)?),

@@ -32,6 +32,10 @@ impl Pid {
         Pid(rustix::process::getpid().as_raw_pid())
     }
 
+    pub(crate) fn number(self) -> i32 {
+        self.0
+    }
+
     /// Only for a child that has not been waited for, whose ID no other process can have.
     pub(crate) fn kill(self) -> anyhow::Result<()> {
         let pid = rustix::process::Pid::from_raw(self.0).context("no process has ID 0")?;

@@ -19,6 +19,7 @@ use crate::profile;
 use crate::results::{Figures, P50};
 use crate::scenarios::Scenario;
 use crate::scratch::Scratch;
+use crate::shapes;
 use crate::tools::Tools;
 use crate::usage::Usage;
 
@@ -46,8 +47,8 @@ pub(crate) struct Extent {
     /// Writes per second in the scenario sustained; its gets are a fifth of that
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(10..=100_000))]
     pub(crate) write_rate: u32,
-    /// Only these loads of the scenario overload; saves no results
-    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(overload::load_names()))]
+    /// Only these loads of the scenario overload or shapes; saves no results
+    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new([overload::load_names(), shapes::names()].concat()))]
     pub(crate) loads: Vec<String>,
     /// Whether this is a smoke test.
     #[arg(skip)]

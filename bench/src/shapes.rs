@@ -67,6 +67,11 @@ enum Role {
     Tenant,
 }
 
+/// The values of `--loads`.
+pub(crate) fn names() -> Vec<&'static str> {
+    shapes().map(|shape| shape.name).collect()
+}
+
 pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
     let chosen = &run.extent.loads;
     for fixture in FIXTURES {

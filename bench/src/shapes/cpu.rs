@@ -16,8 +16,7 @@ pub(super) struct Reading {
 impl Reading {
     pub(super) fn of(pid: Pid) -> anyhow::Result<Reading> {
         let mut threads_ns = BTreeMap::new();
-        let number: String = format!("{pid:?}").matches(char::is_numeric).collect();
-        for thread in std::fs::read_dir(format!("/proc/{number}/task"))? {
+        for thread in std::fs::read_dir(format!("/proc/{}/task", pid.number()))? {
             let thread = thread?;
             // It may have exited meanwhile.
             let Ok(schedstat) = std::fs::read_to_string(thread.path().join("schedstat")) else { continue };

@@ -28,6 +28,19 @@ pub(crate) fn misses(rows: &[Row]) -> Vec<String> {
     misses
 }
 
+/// The shapes in `rows` as Markdown.
+pub(crate) fn table(rows: &[Row]) -> String {
+    let mut text = String::from(
+        "| Shape | oxetcd at N, us | Go | Ratio | oxetcd at 10 N, us | Go | Ratio | Growth | Go's | The work's |\n",
+    );
+    text.push_str("|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n");
+    text.extend(measured(rows).map(|(part, work, [small, large, growth])| {
+        let (oxetcd, go) = (shown(growth.oxetcd), growth.go.map(shown).unwrap_or_default());
+        format!("| {part} | {} | {} | {oxetcd} | {go} | {work} |\n", small.cells(), large.cells())
+    }));
+    text
+}
+
 /// Each shape and role that has rows, with the growth of its work and its [`FIGURES`].
 fn measured(rows: &[Row]) -> impl Iterator<Item = (String, f64, [&Row; 3])> {
     let all = shapes().flat_map(|shape| shape.roles.iter().map(|&role| (shape.part(role), shape.work)));
