@@ -48,7 +48,6 @@ use crate::member::leadership::slow_disk::SlowDisk;
 use crate::member::leadership::ticker::Ticker;
 use crate::member::replica::Replica;
 use crate::member::requests::changes::ConfChanges;
-use crate::member::requests::commit_updates::CommitPacer;
 use crate::member::requests::early_reads::Lookahead;
 use crate::member::requests::proposals::Proposals;
 use crate::member::requests::publisher::Publisher;
@@ -91,7 +90,6 @@ pub struct Member {
     retention: Option<LogRetention>,
     publisher: Publisher,
     failover: FastFailover,
-    commit_pacer: CommitPacer,
     slow_disk: SlowDisk,
     priority: Option<LeaderPriority>,
     pub(crate) following: Following,
@@ -134,7 +132,6 @@ impl Member {
             retention: None,
             publisher: Publisher::default(),
             failover: FastFailover::default(),
-            commit_pacer: CommitPacer::default(),
             slow_disk: SlowDisk::default(),
             priority: None,
             following: Following::default(),
@@ -535,7 +532,8 @@ impl Member {
         if let Some(priority) = &mut self.priority {
             priority.advance(replica, self.persistence.load(now), fsync_ns, now);
         }
-        self.commit_pacer.flush(replica, now, self.write_batch.batcher.interval_ns);
+        // A follower's watchers wait for every commit index, so none is left to the next append.
+        replica.raft.flush(raft::CommitUpdates::All);
     }
 
     /// Routes Raft's messages, committed entries, WAL work and read indexes. Returns whether there were any.

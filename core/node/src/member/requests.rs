@@ -2,7 +2,6 @@
 
 pub(crate) mod batching;
 pub(crate) mod changes;
-pub(crate) mod commit_updates;
 pub(crate) mod early_reads;
 pub(crate) mod forwarded;
 pub(crate) mod proposals;

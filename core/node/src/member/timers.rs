@@ -9,8 +9,6 @@ pub(crate) enum Timer {
     Handover,
     /// A member that was removed exits.
     Leave,
-    /// A commit index that no append has carried is sent alone.
-    CommitUpdate,
     /// The next round of proposals begins.
     WriteBatch,
     /// The next ReadIndex round begins, or one is retried.
