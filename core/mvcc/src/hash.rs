@@ -7,6 +7,7 @@ use types::{REVISION_KEY_LEN, Revision};
 
 /// The CRC-32C of the bucket name `key`: what [`HashKv`] gives when no record is fed.
 pub const HASH_OF_NO_RECORDS: u32 = 1_084_519_789;
+const PENDING_BYTES_MAX: usize = 32 << 10;
 
 /// A key of the `key` bucket is not a valid revision.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -20,6 +21,8 @@ pub struct HashKv {
     compact_revision: i64,
     keep: KeepSet,
     crc: u32,
+    /// Small records that `crc` does not cover yet. The CRC of many at once is several times faster.
+    pending: Vec<u8>,
 }
 
 impl HashKv {
@@ -28,7 +31,7 @@ impl HashKv {
     /// `keep` is what [`HashKeep`](crate::index::HashKeep) found for these two revisions. The result equals etcd's after its compaction has
     /// finished, regardless of the progress of the local compaction.
     pub fn new(revision: i64, compact_revision: i64, keep: KeepSet) -> Self {
-        Self { revision, compact_revision, keep, crc: crc32c::crc32c(b"key") }
+        Self { revision, compact_revision, keep, crc: crc32c::crc32c(b"key"), pending: Vec::new() }
     }
 
     /// Takes the next record of the `key` bucket, in its order.
@@ -40,15 +43,20 @@ impl HashKv {
             return Err(BadRevisionKey(key[..key.len().min(REVISION_KEY_LEN + 2)].into()));
         };
         if self.is_fed(revision, is_tombstone) {
-            self.crc = crc32c::crc32c_append(self.crc, key);
-            self.crc = crc32c::crc32c_append(self.crc, value);
+            self.pending.extend_from_slice(key);
+            if self.pending.len() + value.len() <= PENDING_BYTES_MAX {
+                self.pending.extend_from_slice(value);
+            } else {
+                self.crc = crc32c::crc32c_append(self.finish(), value);
+                self.pending.clear();
+            }
         }
         Ok(())
     }
 
     /// The hash of what was fed so far.
     pub fn finish(&self) -> u32 {
-        self.crc
+        crc32c::crc32c_append(self.crc, &self.pending)
     }
 
     fn is_fed(&self, revision: Revision, is_tombstone: bool) -> bool {

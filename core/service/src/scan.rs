@@ -4,7 +4,7 @@ use crate::Host;
 use admission::Account;
 use mvcc::{FileHashRead, HashAnswer, HashRead, View, ViewBudget};
 
-const STEP_RECORDS: usize = 1000;
+const STEP_RECORDS: usize = 4000;
 /// A scan that keeps its view may let the file grow by its size divided by this, or by the usual view budget if that is
 /// more.
 const GROWTH_DIVISOR: u64 = 4;

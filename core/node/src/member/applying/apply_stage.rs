@@ -12,8 +12,6 @@ use apply::{Answer, Applier, Effect, Refusal, TokensOf};
 use auth::Tokens;
 use backend::{CompactionHash, FileState, Task};
 use lease::Lessor;
-use prost::Message;
-use proto::etcdserverpb::LeaseTimeToLiveResponse;
 use proto::raftpb::{self, ConfChange, ConfState, Entry, EntryType, SnapshotMetadata};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -94,6 +92,9 @@ pub struct ApplyStage {
 
 /// The bytes of an entry's response without its header, or its error.
 type Outcome = Result<usize, Refusal>;
+
+/// `keys` of `LeaseTimeToLiveResponse`.
+const LEASE_KEYS_FIELD: u32 = 5;
 
 impl ApplyStage {
     pub fn limit_buffer(&mut self, limits: backend::Limits) {
@@ -594,8 +595,10 @@ impl ApplyStage {
         if !self.applier.leases().contains(lease.0) {
             return Err(Refusal::LeaseNotFound);
         }
-        let keys = self.applier.leases().attached().read(lease, |keys| keys.iter().cloned().collect());
-        let body = LeaseTimeToLiveResponse { keys, ..LeaseTimeToLiveResponse::default() }.encode_to_vec();
+        let mut body = Vec::new();
+        self.applier.leases().attached().read(lease, |keys| {
+            keys.iter().for_each(|key| prost::encoding::bytes::encode(LEASE_KEYS_FIELD, key, &mut body));
+        });
         let answer = Answer { revision: self.applier.revision(), body: body.into() };
         Ok(self.lease_keys.entry(lease).or_insert(answer).clone())
     }
