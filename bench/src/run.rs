@@ -175,8 +175,10 @@ impl<'a> Run<'a> {
 
     pub(crate) fn add_memory(&mut self, part: &str, server: &Server) -> anyhow::Result<()> {
         let pid = server.pid()?;
-        self.add(part, ANONYMOUS_MIB, anonymous_bytes(pid)? / MIB);
-        self.add(part, "mapped memory, MiB", mapped_bytes(pid)? / MIB);
+        let (anonymous, mapped) = (anonymous_bytes(pid)? / MIB, mapped_bytes(pid)? / MIB);
+        self.add(part, ANONYMOUS_MIB, anonymous);
+        self.add(part, "mapped memory, MiB", mapped);
+        self.add(part, "RSS, MiB", anonymous + mapped);
         Ok(())
     }
 
