@@ -33,6 +33,7 @@ pub mod socket;
 pub mod terminal;
 mod workers;
 mod write_back;
+mod zeros_ahead;
 
 pub use dial::{Service, services_of_response as services_of_answer};
 pub use disk::{RealDisk, usable_bytes};
