@@ -243,10 +243,8 @@ impl Member {
     }
 
     pub(crate) fn take_wal_turn(&mut self, turn: WalTurn) {
-        if !self.replica.is_over() {
-            self.replica.outbox.input_arrived();
-            self.persistence.returned(&mut self.replica, &mut self.transfers, turn);
-        }
+        self.replica.outbox.input_arrived();
+        self.persistence.returned(&mut self.replica, &mut self.transfers, turn);
     }
 
     pub(crate) fn supervisor(&self) -> &Supervisor {
@@ -577,6 +575,10 @@ impl Member {
         let replica = &mut self.replica;
         // The backend has had its last commit.
         if replica.supervisor.state() >= State::Closing {
+            return Ok(());
+        }
+        // Once a removal is published, the transport sends nothing more to that member, which would not learn of its commit.
+        if replica.outbox.holds_messages() {
             return Ok(());
         }
         let mut replies = replica.apply.run(now).map_err(|error| error.to_string())?;

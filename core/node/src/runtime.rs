@@ -195,7 +195,11 @@ impl Runtime {
         if let Completion::Resized { buffer, raft_cache_bytes_max } = completion {
             (self.config.limits, self.features.raft_cache_bytes_max) = (buffer, Some(raft_cache_bytes_max));
         }
-        let State::Running(member) = &mut self.state else { return };
+        let member = match &mut self.state {
+            State::Running(member) => member,
+            State::Closing(member, _) if matches!(completion, Completion::WalTurn(_)) => member,
+            _ => return,
+        };
         match completion {
             Completion::Wal(result) => member.handle(Input::LogPerformed(result)),
             Completion::WalTurn(turn) => member.take_wal_turn(turn),

@@ -30,6 +30,10 @@ impl Outbox {
         std::mem::take(&mut self.outputs).into_iter().for_each(|output| self.push(output));
     }
 
+    pub fn holds_messages(&self) -> bool {
+        self.held.is_some()
+    }
+
     pub fn release_messages(&mut self) {
         self.outputs.extend(self.held.take().into_iter().flatten());
     }

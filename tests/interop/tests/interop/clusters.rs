@@ -473,6 +473,19 @@ fn kills_and_pauses_under_load_lose_nothing() {
     check_hashes(&programs, &cluster);
 }
 
+/// The leader's transport forgets the member as soon as the removal is applied.
+#[test]
+fn a_follower_learns_that_its_own_removal_is_committed() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7"]) else { return };
+    let mut cluster = Cluster::start("own-removal", &[&*ours("etcd"); 3], &["--strict-reconfig-check=false"]);
+    let follower = (cluster.leader(&programs) + 1) % 3;
+    let endpoint = cluster.endpoint(follower);
+    let id = id_of(&programs, &endpoint, cluster.name(follower));
+    ask(&programs, &endpoint, &["member", "remove", &id]);
+    assert!(cluster.server(follower).wait().success());
+    assert!(cluster.server(follower).log().contains("applied a configuration change through raft"));
+}
+
 /// Half of the old voters return, and none of the others can tell them of the commit.
 #[test]
 fn an_acknowledged_removal_lowers_the_quorum_after_a_kill_too() {

@@ -31,6 +31,8 @@ enum Turn {
     Lent,
     /// It has run here up to an effect, which the driver is to perform or, once that is `None`, performs.
     Waits(WalTurn, Option<Effect>),
+    /// The member has ended. The job keeps the WAL's locks until the member is dropped.
+    Abandoned { _turn: WalTurn },
 }
 
 /// Invariant: the stage has at most one job, which goes on only when its turn has ended.
@@ -185,6 +187,10 @@ impl Persistence {
     /// Takes back the turn that the driver has run.
     pub fn returned(&mut self, replica: &mut Replica, transfers: &mut Transfers, turn: WalTurn) {
         assert!(matches!(self.turn, Turn::Lent), "a turn returns to the boot that has lent it");
+        if replica.is_over() {
+            self.turn = Turn::Abandoned { _turn: turn };
+            return;
+        }
         self.turn = Turn::Idle;
         self.end_turn(replica, transfers, turn);
         if !replica.is_over() {
@@ -243,11 +249,10 @@ impl Persistence {
     }
 
     fn end_turn(&mut self, replica: &mut Replica, transfers: &mut Transfers, turn: WalTurn) {
-        let (has_synced, end) = turn.end();
-        if let Some(began_at) = self.began_at.take().filter(|_| has_synced) {
+        if let Some(began_at) = self.began_at.take().filter(|_| turn.has_synced()) {
             self.last_began_at = Some(began_at);
         }
-        match end {
+        match turn.end() {
             TurnEnd::Unfinished(turn) => self.turn = Turn::Due(turn),
             TurnEnd::Yielded(turn) => {
                 self.turn = Turn::Due(turn);
@@ -255,7 +260,10 @@ impl Persistence {
                     replica.outbox.yield_to_inputs();
                 }
             }
-            TurnEnd::FsyncFailed(error) => replica.halt(format!("cannot fsync the WAL: {error}")),
+            TurnEnd::FsyncFailed(turn, error) => {
+                self.turn = Turn::Abandoned { _turn: turn };
+                replica.halt(format!("cannot fsync the WAL: {error}"));
+            }
             TurnEnd::Done(done) => match self.stage.finish(done) {
                 Ok(event) => {
                     if matches!(event, LogEvent::SnapshotSaved { .. }) {

@@ -9,7 +9,7 @@ use vfs::{Effect, Job, Step};
 /// The driver calls [`WalTurn::begin`], performs the effect if there is one, passes its result to [`WalTurn::resume`], and
 /// returns the turn in [`crate::Completion::WalTurn`]. Each of these steps may wait for the disk. The turn holds the WAL's
 /// files and their locks.
-// The mutex is never locked. It only keeps `Completion` `Sync`.
+// The mutex only keeps `Completion` `Sync`.
 pub struct WalTurn(Box<Mutex<Turn>>);
 
 struct Turn {
@@ -40,8 +40,8 @@ pub(super) enum TurnEnd {
     Unfinished(WalTurn),
     /// The job has yielded.
     Yielded(WalTurn),
-    /// The contents of the WAL are unknown.
-    FsyncFailed(vfs::Error),
+    /// The contents of the WAL are unknown, and the job must not go on.
+    FsyncFailed(WalTurn, vfs::Error),
     Done(Done),
 }
 
@@ -90,21 +90,24 @@ impl WalTurn {
         }
     }
 
-    /// Whether the turn has included an fsync, and how it has ended.
-    pub(super) fn end(mut self) -> (bool, TurnEnd) {
+    /// Whether the turn has included an fsync.
+    pub fn has_synced(&self) -> bool {
+        self.0.lock().has_synced
+    }
+
+    pub(super) fn end(mut self) -> TurnEnd {
         let turn = self.0.get_mut();
-        let has_synced = std::mem::take(&mut turn.has_synced);
-        let end = match std::mem::replace(&mut turn.stop, Stop::Ready) {
+        turn.has_synced = false;
+        match std::mem::replace(&mut turn.stop, Stop::Ready) {
             Stop::Ready => TurnEnd::Yielded(self),
             Stop::Wants(effect) => {
                 turn.stop = Stop::Wants(effect);
                 TurnEnd::Unfinished(self)
             }
             Stop::Waits { .. } => panic!("a turn is returned with the result of its effect"),
-            Stop::FsyncFailed(error) => TurnEnd::FsyncFailed(error),
+            Stop::FsyncFailed(error) => TurnEnd::FsyncFailed(self, error),
             Stop::Done(done) => TurnEnd::Done(done),
-        };
-        (has_synced, end)
+        }
     }
 }
 
