@@ -93,6 +93,11 @@ fn delay_at(point: &'static str) -> Option<Duration> {
     None
 }
 
+/// Whether an action is set for `point`.
+pub(crate) fn is_set(point: &'static str) -> bool {
+    ARE_BUILT && SET.lock().contains_key(point)
+}
+
 fn next_act(point: &'static str) -> Option<Act> {
     if !ARE_BUILT {
         return None;

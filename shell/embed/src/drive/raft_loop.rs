@@ -342,7 +342,7 @@ impl RaftLoop {
         driver.member.proposer.wait(Some(timeout), false, taken);
         driver.member.proposer.take_completions(completions);
         for completion in completions.drain(..) {
-            if matches!(completion, Completion::WalTurn(_)) {
+            if matches!(&completion, Completion::WalTurn(turn) if turn.has_synced()) {
                 reach("raftAfterSave");
                 reach("raftBeforeAdvance");
             }

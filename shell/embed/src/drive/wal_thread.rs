@@ -135,7 +135,9 @@ impl WalQueue {
     /// Runs `turn` or sends it to the WAL thread; either way it is then queued for the member. Returns whether it ran
     /// inline: a member that `is_alone` has no heartbeats to delay, and fsyncs inline while its disk is fast (contract C12).
     pub fn submit(&self, turn: WalTurn, is_alone: bool) -> bool {
-        let is_inline = is_alone && self.disk.is_fast.load(Ordering::Relaxed);
+        // A sleep at that fail point blocks a sole member's reads only on the Raft thread.
+        let is_inline = is_alone
+            && (self.disk.is_fast.load(Ordering::Relaxed) || crate::fail_points::is_set("raftBeforeSave"));
         if is_inline {
             self.disk.run(turn);
         } else {
