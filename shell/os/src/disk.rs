@@ -379,7 +379,9 @@ impl File for RealFile {
         self.tail.lock().append((offset, data), len, |offset, bytes| self.write(offset, bytes))?;
         let mut pages = self.zeros.lock().after(offset..offset + data.len() as u64, len);
         if pages.len() > 0 && self.syncs && self.overwrites_in_place() {
-            pages.try_for_each(|page| self.write(page, &ZERO_PAGE))?;
+            // A sparse or shared file may have no room for them, and the append itself has succeeded.
+            let written = pages.try_for_each(|page| self.write(page, &ZERO_PAGE));
+            written.or_else(|error| if error.kind == ErrorKind::NoSpace { Ok(()) } else { Err(error) })?;
         }
         Ok(())
     }
