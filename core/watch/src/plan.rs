@@ -1,6 +1,7 @@
 //! Which revisions a watcher group that is far behind has to read.
 
 use crate::ranges::Ranges;
+use crate::watcher_group::RECORDS_MAX;
 use mvcc::{Changes, Result, View};
 use std::ops::ControlFlow;
 use types::Revision;
@@ -14,6 +15,8 @@ pub(crate) struct Plan {
     revisions: Option<Vec<i64>>,
     /// The group's next revision when it last got them.
     made_at: i64,
+    /// How many of them are fetched at a time, and read in one step. Their records may be large, and anywhere in the file.
+    window: usize,
 }
 
 impl Plan {
@@ -42,8 +45,27 @@ impl Plan {
         }
     }
 
+    /// The revisions to fetch for the step at `next`, if the last step began at `from`. `None` if every revision is read.
+    pub fn next_window(&mut self, from: i64, next: i64) -> Option<&[i64]> {
+        let read = self.revisions_from(from)?.partition_point(|revision| *revision < next);
+        self.window = match read {
+            0 => WINDOW_FIRST,
+            // The step has ended early, at its limit of bytes.
+            _ if read < self.window => read,
+            _ => RECORDS_MAX.min(read * WINDOW_GROWTH),
+        };
+        let revisions = self.revisions_from(next).unwrap_or_default();
+        Some(&revisions[..self.window.min(revisions.len())])
+    }
+
+    /// The last revision that the step at `next` may read without waiting for the disk.
+    pub fn window_end(&self, next: i64) -> i64 {
+        let beyond = self.revisions_from(next).and_then(|revisions| revisions.get(self.window.max(1)));
+        beyond.map_or(i64::MAX, |revision| revision - 1)
+    }
+
     /// The revisions to read from `next` on; `None` if that is all of them.
-    pub fn revisions_from(&self, next: i64) -> Option<&[i64]> {
+    fn revisions_from(&self, next: i64) -> Option<&[i64]> {
         let revisions = self.revisions.as_deref().filter(|_| next <= self.through)?;
         Some(&revisions[revisions.partition_point(|revision| *revision < next)..])
     }
@@ -78,3 +100,25 @@ const REVISIONS_MIN: i64 = 64;
 const REVISIONS_MAX: i64 = 32_768;
 /// Reading up to this many revisions costs less than a search for the one after them.
 const GAP_MAX: i64 = 4;
+const WINDOW_FIRST: usize = 8;
+const WINDOW_GROWTH: usize = 4;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_window_grows_with_small_records_and_shrinks_with_large_ones() {
+        let revisions = Some((1..=3000).map(|number| number * 10).collect());
+        let mut plan = Plan { through: 30_000, revisions, ..Plan::default() };
+        let mut next = 10;
+        assert_eq!(plan.next_window(next, next).map(<[_]>::len), Some(8));
+        for expected in [32, 128, 512, 1000] {
+            let from = next;
+            next = plan.window_end(from) + 1;
+            assert_eq!(plan.next_window(from, next).map(<[_]>::len), Some(expected));
+        }
+        assert_eq!(plan.next_window(next, next + 1), Some(&[next + 10][..]));
+        assert_eq!(plan.window_end(next + 1), next + 19);
+    }
+}

@@ -156,11 +156,16 @@ impl WatcherGroup {
     }
 
     /// The revisions that the next piece probably reads, if the last one began at `from`.
-    pub fn upcoming(&self, from: i64, until: i64) -> Vec<i64> {
-        match self.plan.revisions_from(self.next) {
-            Some(planned) => planned.iter().copied().take(RECORDS_MAX).collect(),
+    pub fn upcoming(&mut self, from: i64, until: i64) -> Vec<i64> {
+        match self.plan.next_window(from, self.next) {
+            Some(planned) => planned.to_vec(),
             None => (self.next..=until).take(RECORDS_MAX.min((self.next - from) as usize)).collect(),
         }
+    }
+
+    /// The last revision that this step may read, at most `until`.
+    pub fn step_end(&self, until: i64) -> i64 {
+        until.min(self.plan.window_end(self.next))
     }
 
     /// Reads one piece of history, at most through revision `until`, and advances `next` past it. [`Self::take_events`]

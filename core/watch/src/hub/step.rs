@@ -118,6 +118,7 @@ impl Hub {
             self.settle(id, group);
             return Ok(());
         }
+        let until = group.step_end(until);
         let (mut outputs, mut scanned) = (Outputs::new(&view, lend, sink), Scanned::default());
         // The pieces of a synced group are single revisions. Those of one step share their socket writes.
         loop {

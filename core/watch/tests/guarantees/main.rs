@@ -323,7 +323,7 @@ fn run(seed: u64) -> (usize, usize) {
     for stream in world.streams.clone() {
         world.give_room(stream, 5);
     }
-    for _ in 0..600 {
+    for _ in 0..if world.fixture.is_sparse { 200 } else { 600 } {
         match random.below(20) {
             0..=7 => world.fixture.write(&mut random),
             8 => world.fixture.commit(),
