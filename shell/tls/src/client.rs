@@ -57,7 +57,7 @@ pub struct ClientOptions {
 /// Connects with TLS. One serves for all servers and all threads; its files are read anew when they change.
 #[derive(Debug)]
 pub struct Client {
-    config: Reloading<Configs>,
+    config: Arc<Reloading<Configs>>,
     server_name: Option<String>,
 }
 
@@ -77,7 +77,8 @@ impl Client {
         if let Trust::File(path) = &options.trust {
             paths.push(path.clone());
         }
-        Ok(Client { config: Reloading::new(paths, move |load| config(&options, load))?, server_name: None })
+        let config = Arc::new(Reloading::new(paths, move |load| config(&options, load))?);
+        Ok(Client { config, server_name: None })
     }
 
     /// Reloads the files that have changed, as a handshake would, and describes them.
@@ -115,7 +116,7 @@ impl Client {
         // A zone says which way to go, not where.
         let host = host.split_once('%').map_or(host, |(address, _)| address);
         let name = ServerName::try_from(host.to_owned());
-        let configs = self.config.newest_usable();
+        let configs = self.config.off_thread(Reloading::newest_usable).await;
         let mut config = configs.usual.clone();
         if let Some(verifier) = configs.verifier.as_ref().filter(|_| name.is_err() || host.ends_with('.')) {
             Arc::make_mut(&mut config)

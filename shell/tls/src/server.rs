@@ -178,7 +178,7 @@ impl Server {
             Box::new(Rejected { server_name: server_name.into(), reason, has_left, ..Rejected::default() })
         };
         let hello = hello::read(&mut io).await.map_err(|error| failed("", &error))?;
-        let configs = self.config.newest_usable();
+        let configs = self.look_at(&self.config, Reloading::newest_usable).await;
         let (server_name, stream) = match hello {
             Hello::Accepted(hello) => (
                 hello.client_hello().server_name().unwrap_or_default().to_owned(),
@@ -212,6 +212,18 @@ impl Server {
         Ok(Accepted { stream, protocol, common_name })
     }
 
+    /// Peers' handshakes share a thread with Raft (contract C12). Those of clients can be too many for a thread switch each.
+    async fn look_at<T: Send + Sync + 'static, R: Send + 'static>(
+        &self,
+        files: &Arc<Reloading<T>>,
+        look: fn(&Reloading<T>) -> R,
+    ) -> R {
+        match self.role {
+            Role::Clients => look(files),
+            Role::Peers { .. } => files.off_thread(look).await,
+        }
+    }
+
     /// What etcd checks once the handshake is done.
     async fn check(
         &self,
@@ -223,7 +235,7 @@ impl Server {
             origin::check(certificate, remote.ip()).await?;
         }
         let Some(revoked) = &self.revoked else { return Ok(()) };
-        let revoked = revoked.newest().map_err(|error| error.to_string())?;
+        let revoked = self.look_at(revoked, Reloading::newest).await.map_err(|error| error.to_string())?;
         match revoked.find(chain) {
             Some(serial) => Err(format!("transport: certificate serial {serial} revoked")),
             None => Ok(()),
