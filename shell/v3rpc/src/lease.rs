@@ -168,14 +168,17 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_lease_does_not_expire_while_its_permission_check_waits_for_the_disk() {
+    async fn a_permission_check_does_not_wait_for_the_raft_thread() {
         let mut harness = crate::advisories_test::guarded().await;
         let (alice, mut stream) = (harness.user("alice"), KeepAlive::default());
         harness.run(grant(LeaseGrantRequest { id: 8, ttl: 5 }, alice.clone())).await.unwrap();
         tokio::time::advance(Duration::from_secs(2)).await;
-        let mut renewal = std::pin::pin!(async { stream.renew(&alice, LeaseId(8)).await.map_err(status) });
-        assert!(timeout(Duration::from_secs(4), &mut renewal).await.is_err());
-        assert_eq!(harness.go_on(&mut renewal).await.unwrap().ttl, 5);
+        // The member's thread does nothing, as if its disk hung.
+        let renewed = timeout(Duration::ZERO, stream.renew(&alice, LeaseId(8))).await.unwrap();
+        assert_eq!(renewed.unwrap().ttl, 5);
+        let listed =
+            timeout(Duration::ZERO, service::lease::leases(&alice, LeaseLeasesRequest {})).await.unwrap();
+        assert_eq!(listed.map_err(|error| error.message), Err(error::PERMISSION_DENIED.text.into()));
     }
 
     #[tokio::test(start_paused = true)]
