@@ -493,9 +493,8 @@ impl Auth {
     fn holders_of(&self, role: &str) -> impl Iterator<Item = &User> {
         let from_role =
             self.holders.range((Bound::Included((role.to_owned(), String::new())), Bound::Unbounded));
-        from_role
-            .take_while(move |(held, _)| held == role)
-            .map(|(_, user)| self.user(user).expect("a deleted user holds no role"))
+        // A backend with two records of one user can leave a holder without an account.
+        from_role.take_while(move |(held, _)| held == role).filter_map(|(_, user)| self.user(user))
     }
 
     fn put_role(&mut self, role: Role, buffer: &mut Buffer) {
@@ -576,5 +575,14 @@ mod tests {
             Auth { roles: [("r".into(), Arc::new(role))].into_iter().collect(), ..Auth::default() };
         let grant = AuthRoleGrantPermissionRequest { name: "r".into(), perm: Some(permission("b")) };
         assert_eq!(auth.grant_permission(&grant, &mut Buffer::default()), Err(Refusal::InvalidManagement));
+    }
+
+    #[test]
+    fn two_records_of_one_user_cause_no_panic() {
+        let user = |roles| User { name: "u".into(), roles, ..User::default() }.encode_to_vec().into();
+        let role = Role { name: "r".into(), ..Role::default() }.encode_to_vec().into();
+        let mut auth = Auth::restore(false, 1, [user(vec!["r".into()]), user(vec![])], [role]).unwrap();
+        auth.delete_user("u", &mut Buffer::default()).unwrap();
+        assert_eq!(auth.delete_role("r", &mut Buffer::default()), Ok(()));
     }
 }
