@@ -42,8 +42,9 @@ wait $m2
 echo "m2 ended with $?"
 sleep 5
 ec member list
+# The new ID depends on the time, and is padded with spaces to 16 characters.
 ../bin/etcdctl --endpoints=127.0.0.1:2379,127.0.0.1:2383 member add m4 --peer-urls=http://127.0.0.1:2386 |
-    sed 's/[0-9a-f]* added/ID added/'
+    sed -E 's/^Member [ 0-9a-f]{16} added/Member ID added/'
 CLUSTER="m1=http://127.0.0.1:2380,m4=http://127.0.0.1:2386,m3=http://127.0.0.1:2384"
 CLUSTER_STATE=existing
 member 4 2386 2385

@@ -237,8 +237,7 @@ Hello, World
 ";
     let initial = |line: &&str| !line.starts_with("ETCD_INITIAL_CLUSTER=");
     // The order of the members is free there.
-    let lines =
-        |text: &str| text.replace("  ", " ").lines().filter(initial).map(str::to_owned).collect::<Vec<_>>();
+    let lines = |text: &str| text.lines().filter(initial).map(str::to_owned).collect::<Vec<_>>();
     assert_eq!(lines(&stdout), lines(expected), "{stderr}");
 }
 
