@@ -2,15 +2,31 @@
 
 use crate::error::Result;
 use crate::segment::Segment;
-use std::path::PathBuf;
-use vfs::{Cx, Disk, OpenMode};
+use crate::writer::remove_if_present;
+use std::path::{Path, PathBuf};
+use vfs::{Cx, Disk, ErrorKind, OpenMode};
 
 /// Copies the segment to `<name>.broken`, replacing an earlier copy, and returns the copy's path.
 ///
-/// Parts that are all zero become holes, so the copy takes the room of what was written.
+/// Parts that are all zero become holes, so the copy takes the room of what was written. A copy that does not fit is removed.
 pub(crate) async fn keep_broken_copy(cx: &Cx, disk: &dyn Disk, segment: &Segment) -> Result<PathBuf> {
     let path = segment.file.path().with_file_name(format!("{}.broken", segment.name));
-    let copy = disk.open(&path, OpenMode::Truncate { mode: 0o600 })?;
+    match copy_to(cx, disk, segment, &path).await {
+        Ok(()) => Ok(path),
+        Err(mut error) if error.kind == ErrorKind::NoSpace => {
+            let megabytes = segment.file.len()?.div_ceil(1_000_000);
+            remove_if_present(disk, &path)?;
+            error.detail += &format!(
+                "; a segment with a torn tail is copied before it is repaired: provide {megabytes} MB of free space and start again"
+            );
+            Err(error.into())
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn copy_to(cx: &Cx, disk: &dyn Disk, segment: &Segment, path: &Path) -> vfs::Result<()> {
+    let copy = disk.open(path, OpenMode::Truncate { mode: 0o600 })?;
     let len = segment.file.len()?;
     copy.set_len(len)?;
     let mut chunk = vec![0; CHUNK_LEN];
@@ -25,8 +41,7 @@ pub(crate) async fn keep_broken_copy(cx: &Cx, disk: &dyn Disk, segment: &Segment
         }
         offset += read as u64;
     }
-    cx.sync_data(&copy).await?;
-    Ok(path)
+    cx.sync_data(&copy).await
 }
 
 const CHUNK_LEN: usize = 64 << 10;

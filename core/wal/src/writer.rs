@@ -560,7 +560,7 @@ async fn sync_parent(cx: &Cx, dir: &Path) -> vfs::Result<()> {
     }
 }
 
-fn remove_if_present(disk: &dyn Disk, path: &Path) -> vfs::Result<()> {
+pub(crate) fn remove_if_present(disk: &dyn Disk, path: &Path) -> vfs::Result<()> {
     match disk.remove_file(path) {
         Err(error) if error.kind != ErrorKind::NotFound => Err(error),
         _ => Ok(()),

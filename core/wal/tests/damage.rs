@@ -161,6 +161,21 @@ fn a_sector_that_was_never_written_ends_the_log_and_a_copy_is_kept() {
 }
 
 #[test]
+fn a_copy_that_does_not_fit_is_removed_and_the_error_says_how_much_space_it_needs() {
+    let sample = sample();
+    let (disk, torn) = (sample.disk.kill(), &sample.bytes[..sample.ends[2] + 100]);
+    put_file(&disk, &sample.path, torn);
+    let files = disk.files();
+    disk.set_capacity(Some(0));
+    let Err(error) = Log::open(&disk, SMALL) else { panic!("the tail was dropped without a copy") };
+    assert!(error.to_string().contains("provide 1 MB of free space"), "{error}");
+    assert_eq!((disk.files(), &disk.content(&sample.path).unwrap()[..]), (files, torn));
+
+    disk.set_capacity(None);
+    assert_eq!(Log::open(&disk, SMALL).unwrap().1.entries, after(3).0);
+}
+
+#[test]
 fn old_bytes_behind_a_zero_length_never_come_back() {
     let sample = sample();
     let mut bytes = sample.bytes.clone();
