@@ -5,7 +5,7 @@ use crate::member::internal::internal_proposals::InternalProposals;
 use crate::member::io::Policy;
 use crate::member::replica::Replica;
 use crate::member::requests::publisher::Publisher;
-use auth::Tokens;
+use auth::{Auth, Tokens};
 use std::sync::Arc;
 use types::{LogIndex, RequestIds};
 
@@ -17,8 +17,8 @@ pub struct CarryOver {
     /// Kept so that frequent snapshot installs cannot postpone auto-compaction forever.
     auto_compaction: Option<AutoCompaction>,
     tokens: Arc<Tokens>,
-    /// The auth revision at which the tokens were last valid.
-    auth_revision: u64,
+    /// The auth store with which the tokens were last valid.
+    auth: Auth,
     v2: Arc<apply::v2::Shared>,
     /// The applied index of the last published view.
     shown: LogIndex,
@@ -32,7 +32,7 @@ impl CarryOver {
             ids,
             auto_compaction: InternalProposals::new(policy).auto_compaction,
             tokens: Arc::new(Tokens::new(policy.token_life_ns)),
-            auth_revision: 0,
+            auth: Auth::default(),
             v2: Arc::default(),
             shown: LogIndex(0),
             is_first: true,
@@ -50,13 +50,12 @@ impl CarryOver {
             is_first: false,
             auto_compaction: internal.auto_compaction,
             tokens: replica.apply.tokens().clone(),
-            auth_revision: replica.apply.applier().auth().revision(),
+            auth: replica.apply.applier().auth().clone(),
             v2: publisher.withheld_v2.unwrap_or_else(|| replica.apply.applier().v2_shared().clone()),
             ids: replica.ids,
         }
     }
 
-    /// Tokens stay valid unless the snapshot has changed the auth store.
     pub(crate) fn restore(
         self,
         replica: &mut Replica,
@@ -70,8 +69,7 @@ impl CarryOver {
         } else {
             replica.apply.inherit_v2(self.v2);
         }
-        if self.auth_revision == replica.apply.applier().auth().revision() {
-            replica.apply.replace_tokens(self.tokens);
-        }
+        self.tokens.skip_changes(&self.auth, replica.apply.applier().auth());
+        replica.apply.replace_tokens(self.tokens);
     }
 }

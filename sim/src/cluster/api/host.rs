@@ -44,6 +44,8 @@ pub struct SimHost {
     view: RefCell<Option<Arc<View>>>,
     leader_changed_at: Cell<u64>,
     memory: RefCell<(Arc<Lessor>, Arc<Tokens>)>,
+    /// When it last accepted each token of the user `app`, whose password never changes.
+    app_tokens: RefCell<BTreeMap<String, u64>>,
     pub v2: RefCell<Arc<apply::v2::Shared>>,
     pub capabilities: service::v2::Capabilities,
     /// Inputs that the member has not taken yet.
@@ -108,6 +110,7 @@ impl SimHost {
             view: RefCell::default(),
             leader_changed_at: Cell::new(world.now()),
             memory: RefCell::new((member.lessor().clone(), member.tokens().clone())),
+            app_tokens: RefCell::default(),
             v2: RefCell::new(member.applier().v2_shared().clone()),
             capabilities: service::v2::Capabilities::default(),
             queue: RefCell::default(),
@@ -169,6 +172,7 @@ impl SimHost {
         if self.is_installing.take() {
             self.v2.replace(member.applier().v2_shared().clone());
             self.memory.replace((member.lessor().clone(), member.tokens().clone()));
+            self.check_tokens_are_kept(view);
         }
         let view = Arc::new(view.clone());
         if self.view.replace(Some(view.clone())).and_then(|old| old.leader) != view.leader {
@@ -176,6 +180,17 @@ impl SimHost {
             self.wake();
         }
         self.queue_view(view);
+    }
+
+    /// Go's client does not log in again for a watch stream that is open, so a snapshot must not end its token.
+    fn check_tokens_are_kept(&self, view: &View) {
+        let life_ns = node::Policy::default().token_life_ns;
+        for (prefix, accepted_at) in self.app_tokens.take() {
+            let is_valid = view.state.auth.is_enabled() && self.now() < accepted_at + life_ns;
+            if is_valid && self.token_user(&prefix).is_none() {
+                self.world.violate(format!("a snapshot has ended {prefix}, although its user is unchanged"));
+            }
+        }
     }
 
     /// The first reply counts.
@@ -408,7 +423,10 @@ impl Host for SimHost {
     }
 }
 
-/// Without cryptography: a password is its own hash, and a JWT its claims.
+/// The salt is the time, which no 20 digits overflow.
+const SALT_LEN: usize = 20;
+
+/// Without cryptography: a hash is a salt and the password, and a JWT its claims.
 impl Authenticator for SimHost {
     async fn verify_password(
         &self,
@@ -418,11 +436,12 @@ impl Authenticator for SimHost {
         stored: Bytes,
     ) -> Result<bool> {
         self.world.think(50).await;
-        Ok(stored == password)
+        Ok(stored.get(SALT_LEN..) == Some(password.as_bytes()))
     }
 
     async fn hash_password(&self, password: String) -> Result<String> {
-        Ok(base64::Engine::encode(&base64::engine::general_purpose::STANDARD, password))
+        let hash = format!("{:0SALT_LEN$}{password}", self.now());
+        Ok(base64::Engine::encode(&base64::engine::general_purpose::STANDARD, hash))
     }
 
     fn new_token_prefix(&self) -> Result<String> {
@@ -430,7 +449,11 @@ impl Authenticator for SimHost {
     }
 
     fn token_user(&self, prefix: &str) -> Option<String> {
-        self.memory.borrow().1.user(prefix, self.now())
+        let user = self.memory.borrow().1.user(prefix, self.now());
+        if user.as_deref() == Some("app") {
+            self.app_tokens.borrow_mut().insert(prefix.to_owned(), self.now());
+        }
+        user
     }
 
     fn sign_jwt(&self, identity: &Identity) -> Result<String> {
