@@ -1,7 +1,7 @@
 //! A simulated client: picks a member, logs in, sends an RPC, and judges how it fails.
 
 use super::World;
-use super::executor::Boxed;
+use super::executor::{Boxed, TaskId};
 use super::host::SimHost;
 use super::world::{Phase, Rpc};
 use admission::Origin;
@@ -117,6 +117,7 @@ impl Client {
         let (task, began, phase) = (world.executor.current(), world.now(), world.phase());
         let record = host.audit_log.begin(path_of(method), &caller.account);
         world.rpcs.borrow_mut().insert(task, Rpc { method, proposed: Vec::new(), record });
+        let _open = OpenRpc { host, task };
         let requires_leader = phase != Phase::SingleFaults && world.below(4) == 0;
         let served = host.run(Box::pin(async {
             overload::admit(host, &caller.account, path_of(method), 0)?;
@@ -220,4 +221,18 @@ async fn give_up(host: &SimHost, is_impatient: bool) {
 /// Whether a write that failed so may have been applied.
 pub fn is_outcome_unknown(error: &Error) -> bool {
     error.code == Code::DeadlineExceeded || error.message.starts_with(error::TIMEOUT.text)
+}
+
+/// Writes the audit line of an RPC whose future is dropped, as the server's handler does when its client leaves.
+struct OpenRpc<'a> {
+    host: &'a SimHost,
+    task: TaskId,
+}
+
+impl Drop for OpenRpc<'_> {
+    fn drop(&mut self) {
+        if let Some(rpc) = self.host.world.rpcs.borrow_mut().remove(&self.task) {
+            self.host.audit_log.end(rpc.record, None, &[]);
+        }
+    }
 }

@@ -44,8 +44,8 @@ fn check(seed: u64) -> Summary {
 fn every_kind_of_request_keeps_its_promises() {
     let mut total = Summary::default();
     let seeds = MODES.iter().find(|mode| mode.flag == "api").unwrap().ci_seeds;
-    // The last seed has a MemberPromote that succeeds.
-    sweep("--api", (1..=seeds).chain([132]), |seed| {
+    // The last two seeds have a MemberPromote that succeeds, and an applied put whose future is dropped.
+    sweep("--api", (1..=seeds).chain([132, 5_000_046]), |seed| {
         let summary = run(seed, None)?;
         total.add(summary.clone());
         Ok(summary.reached)
