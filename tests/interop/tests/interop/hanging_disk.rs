@@ -20,12 +20,13 @@ pub(crate) fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
     }
 }
 
-/// It is not ready, and both forms of the liveness probe name the disk.
+/// Once a write has been blocked for 5 s, every probe fails and names the disk. Until then the member may serve reads.
 fn look_at_health(old_leader: &str) {
-    let ready = get(old_leader, "/readyz");
-    assert!(ready.status == "503" && ready.body.contains("[-]linearizable_read failed"), "{}", ready.body);
     wait_until("the liveness probe fails", || get(old_leader, "/livez").status != "200");
-    for path in ["/livez", "/health?serializable=true"] {
+    let ready = get(old_leader, "/readyz");
+    let is_named = ready.body.contains("[-]linearizable_read failed: disk stalled");
+    assert!(ready.status == "503" && is_named, "{}", ready.body);
+    for path in ["/livez", "/health?serializable=true", "/health"] {
         let live = get(old_leader, path);
         assert!(live.status == "503" && live.body.contains("disk stalled"), "{path}: {}", live.body);
     }
@@ -108,7 +109,7 @@ fn a_member_alone_is_not_ready_while_its_disk_hangs() {
     cluster.begin(&[(&ours("etcd"), &[][..])]);
     let endpoint = cluster.endpoint(0);
     disk.hang();
-    let put = ["--command-timeout=100ms", &format!("--endpoints={endpoint}"), "put", "k", "v"];
+    let put = ["--command-timeout=1s", &format!("--endpoints={endpoint}"), "put", "k", "v"];
     assert_ne!(programs.run("etcdctl-3.7", &put).code(), 0);
     look_at_health(&endpoint);
     disk.go_on();
