@@ -103,6 +103,11 @@ impl Proxy {
         }
         // Whether a user may read a key is for members to say.
         let leasing = self.leasing.as_ref().filter(|_| !request.serializable && token(&context).is_empty());
+        // The read that fills the cache is also the permission check for the hits that follow.
+        let check = request
+            .serializable
+            .then(|| self.permissions.missing_check(token(&context), &upstream))
+            .flatten();
         let by_lease = match leasing {
             Some(leasing) => self.read_by_lease(leasing, &caller, &request).await.map_err(status)?,
             None => None,
@@ -118,6 +123,9 @@ impl Proxy {
             Delivery::Whole(mut response, memory) => {
                 self.namespace.strip_all(&mut response.kvs);
                 self.cache.borrow_mut().add(place, &request, &response);
+                if let Some(check) = check {
+                    self.permissions.passed(check);
+                }
                 reply_to_read(response, memory)
             }
             Delivery::InPieces(reply) => {

@@ -28,6 +28,12 @@ struct Read {
     range_end: Vec<u8>,
 }
 
+/// A read that a member is about to allow or reject.
+pub(super) struct Check {
+    read: Read,
+    sent_at: Instant,
+}
+
 /// The cheapest request that needs read permission on a range.
 pub(super) fn probe(key: Bytes, range_end: Bytes) -> pb::RangeRequest {
     pb::RangeRequest { key, range_end, serializable: true, count_only: true, limit: 1, ..Default::default() }
@@ -46,15 +52,7 @@ impl Permissions {
         token: &str,
         request: &pb::RangeRequest,
     ) -> client::Result<()> {
-        let read = Read {
-            token: token.to_owned(),
-            key: request.key.to_vec(),
-            range_end: request.range_end.to_vec(),
-        };
-        let now = Instant::now();
-        if self.allows(&read, now) {
-            return Ok(());
-        }
+        let Some(check) = self.missing_check(token, request) else { return Ok(()) };
         let response = caller.range(probe(request.key.clone(), request.range_end.clone()));
         if token.is_empty() {
             // As with Go's proxy, these reads continue during an outage. A token might expire meanwhile.
@@ -62,8 +60,24 @@ impl Permissions {
         } else {
             response.await?;
         }
-        self.record(read, now);
+        self.passed(check);
         Ok(())
+    }
+
+    /// `None` if a member has recently allowed this read. Any read of the same range can serve as the check.
+    pub(super) fn missing_check(&self, token: &str, request: &pb::RangeRequest) -> Option<Check> {
+        let read = Read {
+            token: token.to_owned(),
+            key: request.key.to_vec(),
+            range_end: request.range_end.to_vec(),
+        };
+        let now = Instant::now();
+        (!self.allows(&read, now)).then_some(Check { read, sent_at: now })
+    }
+
+    /// Notes that a member has served the read of `check`.
+    pub(super) fn passed(&self, check: Check) {
+        self.record(check.read, check.sent_at);
     }
 
     fn allows(&self, read: &Read, now: Instant) -> bool {

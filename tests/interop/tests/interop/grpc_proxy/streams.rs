@@ -406,6 +406,21 @@ async fn reads_from_memory_end_with_the_permission() {
 }
 
 #[tokio::test]
+async fn the_read_that_fills_the_cache_is_also_its_permission_check() {
+    let Some(setup) = Setup::start("etcd", &[], &[]) else { return };
+    let client = connect(&setup.door);
+    for number in 0..50 {
+        let read =
+            pb::RangeRequest { key: number.to_string().into(), serializable: true, ..Default::default() };
+        for _ in 0..2 {
+            client.range(read.clone()).await.unwrap();
+        }
+    }
+    // A period of the checks can end between two reads.
+    setup.expect_metric_in("etcd_mvcc_range_total", 50..=59).await;
+}
+
+#[tokio::test]
 async fn tokens_keep_alives_and_locks_beyond_the_stream_limit_block_nothing() {
     for member in MEMBERS {
         let Some(setup) = Setup::start(member, &["--max-concurrent-streams=4"], &[]) else { return };
