@@ -30,7 +30,10 @@ impl Session<'_> {
         let data = self.directory.join("data");
         // A login must fit into etcdctl's dial timeout of 2 s, however busy the CPUs are.
         let command = self.place.command_on(&self.programs.path(server), &data, &["--bcrypt-cost=4"]);
-        let mut server = Some(Server::start(command, self.place.path()));
+        let mut server = Server::start(command, self.place.path());
+        // Go etcd can report storage version 3.5 for its first 4 s.
+        server.wait_for("updated storage version");
+        let mut server = Some(server);
         let shown = commands(script).map(|line| {
             if line == "stop" {
                 server.take().map(Server::stop);
