@@ -1,10 +1,9 @@
 //! The ratios to Go etcd that `compare` fails above. docs/internals/performance.md lists them.
 
-use crate::data::{Row, find, shown};
+use crate::data::{Row, shown};
 use crate::keys::FIRST_READ;
 use crate::results::P50;
 use crate::run::ANONYMOUS_MIB;
-use crate::sustained::PROGRESS_REQUESTS;
 
 const CPU: &str = "server CPU, us per operation";
 const CLUSTER_CPU: &str = "all members: server CPU, us per operation";
@@ -13,6 +12,7 @@ const CLUSTER_CPU: &str = "all members: server CPU, us per operation";
 const BUDGETS: &[(&str, &str, f64)] = &[
     ("sustained", "all members: server CPU, s", 0.35),
     ("sustained", "peak anonymous memory, MiB", 0.35),
+    ("sustained", "events: p50, ms", 0.5),
     ("sustained", "writes: p99.9, ms", 0.2),
     ("sustained", "events: p99.9, ms", 0.2),
     ("spread-put", CLUSTER_CPU, 0.24),
@@ -43,9 +43,8 @@ const BUDGETS: &[(&str, &str, f64)] = &[
     ("cluster", "* MB missed: until the follower serves reads, ms", 0.5),
 ];
 
-/// More of them, for results of `sustained` with the watch cache. A smoke test may be too short to have these figures.
-const WATCH_CACHE_BUDGETS: &[(&str, &str, f64)] = &[
-    ("sustained", "events: p50, ms", 0.5),
+/// The same for figures that a smoke test may be too short to have.
+const FULL_RUN_BUDGETS: &[(&str, &str, f64)] = &[
     ("sustained", "cached gets outside maintenance: p99, ms", 1.0),
     ("sustained", "writes while the disk is calm: p99.9, ms", 0.3),
 ];
@@ -56,8 +55,7 @@ pub(crate) const RAFT_CPU: f64 = 0.33;
 /// The budgets that the scenarios in `rows` miss. A figure that its scenario did not report is a miss, and the only one in a smoke test.
 pub(crate) fn misses(rows: &[Row], is_smoke_test: bool) -> Vec<String> {
     let mut misses = Vec::new();
-    let has_watch_cache = find(rows, "sustained", PROGRESS_REQUESTS).is_some();
-    let more = if has_watch_cache && !is_smoke_test { WATCH_CACHE_BUDGETS } else { &[] };
+    let more = if is_smoke_test { &[] } else { FULL_RUN_BUDGETS };
     for &(scenario, figure, budget) in BUDGETS.iter().chain(more) {
         let mut measured = rows.iter().filter(|row| row.scenario == scenario).peekable();
         if measured.peek().is_none() {
@@ -102,11 +100,11 @@ mod tests {
     }
 
     #[test]
-    fn the_budgets_of_the_watch_cache_apply_to_results_that_have_it() {
-        let rows = ["events: p50, ms", PROGRESS_REQUESTS].map(|figure| row("sustained", figure, [0.6; 3]));
-        let miss = "sustained, events: p50, ms: 0.60 of Go's, above 0.5".to_owned();
+    fn only_a_smoke_test_may_lack_calm_windows() {
+        let rows = [row("sustained", "events: p50, ms", [0.4; 3])];
+        let miss = "sustained, writes while the disk is calm: p99.9, ms: not measured".to_owned();
         assert!(misses(&rows, false).contains(&miss));
-        assert!(!misses(&rows[..1], false).contains(&miss));
+        assert!(!misses(&rows, true).contains(&miss));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::data::{self, Row};
 use crate::keys::{FIRST_READ, KEYS};
 use crate::large::{PER_FILE_BYTE, PER_MISSED_BYTE, READ_PER_BYTE, UNTIL_IT_SERVES};
 use crate::results::{BASELINE, P50};
-use crate::run::{ANONYMOUS_MIB, OPERATIONS_PER_SECOND, P99, TIME};
+use crate::run::{ANONYMOUS_MIB, OPERATIONS_PER_SECOND, P99, RSS_MIB, TIME};
 use crate::scenarios::{CLIENTS, SCENARIOS, Scenario};
 use crate::svg::{Curve, chart};
 use crate::{budgets, shapes, sustained};
@@ -41,6 +41,7 @@ fn files(page: &Path, rows: &[Row]) -> anyhow::Result<Vec<(PathBuf, String)>> {
                 row.go.is_some() && row.is_worse() && !is_headline(row) && row.scenario != shapes::NAME
             })),
         ),
+        ("shapes", shapes::verdict::costliest(rows)?),
         ("budgets", missed_budgets(rows)),
         ("backup", backup(rows)?),
         ("scenarios", scenarios()?),
@@ -71,8 +72,7 @@ pub(crate) fn is_published(scenario: &Scenario) -> bool {
 
 pub(crate) fn is_headline(row: &Row) -> bool {
     SUMMARY.iter().any(|(_, _, scenario, figure)| *scenario == row.scenario && *figure == row.figure)
-        || row.scenario == sustained::NAME
-            && SUSTAINED.iter().chain(SUSTAINED_IF_MEASURED).any(|(_, figure)| *figure == row.figure)
+        || row.scenario == sustained::NAME && SUSTAINED.iter().any(|(_, figure)| *figure == row.figure)
 }
 
 /// The label of a figure, marked if it is worse than Go's, and the cells with its values.
@@ -85,8 +85,7 @@ fn labelled_cells(rows: &[Row], label: &str, scenario: &str, figure: &str) -> an
 
 fn sustained_table(rows: &[Row]) -> anyhow::Result<String> {
     let mut text = String::from("| Figure | oxetcd | Go | Ratio (low to high) |\n|---|--:|--:|---|\n");
-    let is_measured = |(_, figure): &&(&str, &str)| data::find(rows, sustained::NAME, figure).is_some();
-    for (label, figure) in SUSTAINED.iter().chain(SUSTAINED_IF_MEASURED.iter().filter(is_measured)) {
+    for (label, figure) in SUSTAINED {
         writeln!(text, "| {} |", labelled_cells(rows, label, sustained::NAME, figure)?)?;
     }
     Ok(text)
@@ -199,23 +198,19 @@ const SUSTAINED: &[(&str, &str)] = &[
     ("Write p99, ms", "writes: p99, ms"),
     ("Write p99.9, ms", "writes: p99.9, ms"),
     ("Write p99.9 outside maintenance, ms", "writes outside maintenance: p99.9, ms"),
+    ("Write p99.9 while the disk is calm, ms", "writes while the disk is calm: p99.9, ms"),
     ("Event p50, ms", "events: p50, ms"),
     ("Event p99, ms", "events: p99, ms"),
     ("Event p99.9, ms", "events: p99.9, ms"),
     ("Event p99.9 outside maintenance, ms", "events outside maintenance: p99.9, ms"),
-    ("Snapshot, ms", "snapshot: time, ms"),
-    ("Defragmentation, ms", "defragmentation: time, ms"),
-    ("Restart, ms", "restart: time, ms"),
-];
-
-/// The same for figures that results may lack.
-const SUSTAINED_IF_MEASURED: &[(&str, &str)] = &[
+    ("Event p99.9 while the disk is calm, ms", "events while the disk is calm: p99.9, ms"),
     ("Cached get p50, ms", "cached gets: p50, ms"),
     ("Cached get p99, ms", "cached gets: p99, ms"),
     ("Cached get p99 outside maintenance, ms", "cached gets outside maintenance: p99, ms"),
     ("Progress requests", sustained::PROGRESS_REQUESTS),
-    ("Write p99.9 while the disk is calm, ms", "writes while the disk is calm: p99.9, ms"),
-    ("Event p99.9 while the disk is calm, ms", "events while the disk is calm: p99.9, ms"),
+    ("Snapshot, ms", "snapshot: time, ms"),
+    ("Defragmentation, ms", "defragmentation: time, ms"),
+    ("Restart, ms", "restart: time, ms"),
     ("Calm windows, %", data::CALM_WINDOWS),
     ("Probe fsync p50, ms", "probe fsync: p50, ms"),
     ("Probe fsync p99, ms", "probe fsync: p99, ms"),
@@ -244,6 +239,7 @@ const SUMMARY: &[(&str, &str, &str, &str)] = &[
     ("", "put p99, ms", "put", "half load: p99, ms"),
     ("", "bytes written per put", "put", "half load: bytes written per operation"),
     ("", "put to event with 1,000 watchers, p99.9, ms", "watch", "half load, put to event: p99.9, ms"),
+    ("1,000 watchers of every key", "events/s", "watch", OPERATIONS_PER_SECOND),
     ("One client", "put p50, ms", "put-one", "p50, ms"),
     ("500,000 watchers of a key", "one event to all, ms", "fan-out", TIME),
     ("50 ms RTT", "8 MB list on a watch's connection, ms", "far-list", TIME),
@@ -251,6 +247,7 @@ const SUMMARY: &[(&str, &str, &str, &str)] = &[
     ("1,000 puts/s, RAM disk", "slowest put during a defrag of 250,000 revisions, ms", "defrag", "max, ms"),
     ("A million keys", "restart, ms", "restart", FIRST_READ),
     ("", "anonymous memory after it, MiB", "restart", ANONYMOUS_MIB),
+    ("", "RSS after it, MiB", "restart", RSS_MIB),
     ("Two million values of 2 KB", "restart, ms", "restart-large", FIRST_READ),
     ("4 GB, killed, nothing cached", "restart, ms", "restart-cold", FIRST_READ),
     ("", "bytes read per byte of the file", "restart-cold", READ_PER_BYTE),
@@ -340,6 +337,7 @@ mod tests {
             ("put", "--only put"),
             ("sustained", "--only sustained"),
             ("backup", "--only backup"),
+            ("shapes", "--only shapes"),
             ("sizes", "clients,sizes"),
         ] {
             let error = changed_by(|rows| rows.retain(|row| row.scenario != scenario)).unwrap_err();

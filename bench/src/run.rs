@@ -178,7 +178,7 @@ impl<'a> Run<'a> {
         let (anonymous, mapped) = (anonymous_bytes(pid)? / MIB, mapped_bytes(pid)? / MIB);
         self.add(part, ANONYMOUS_MIB, anonymous);
         self.add(part, "mapped memory, MiB", mapped);
-        self.add(part, "RSS, MiB", anonymous + mapped);
+        self.add(part, RSS_MIB, anonymous + mapped);
         Ok(())
     }
 
@@ -277,4 +277,5 @@ pub(crate) const RAFT_CPU: &str = "leader's Raft thread CPU, us per operation";
 pub(crate) const TIME: &str = "time, ms";
 pub(crate) const P99: &str = "p99, ms";
 pub(crate) const ANONYMOUS_MIB: &str = "anonymous memory, MiB";
+pub(crate) const RSS_MIB: &str = "RSS, MiB";
 pub(crate) const MIB: f64 = 1_048_576.0;

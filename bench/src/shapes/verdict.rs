@@ -1,7 +1,10 @@
 //! The budgets of the shapes: a share of Go's CPU time, and growth no faster than the work's.
 
+use anyhow::Context;
+
 use super::{NAME, shapes};
 use crate::data::{self, Row, shown};
+use crate::results::median;
 
 /// The figures of a shape in one role.
 pub(super) const FIGURES: [&str; 3] =
@@ -30,19 +33,40 @@ pub(crate) fn misses(rows: &[Row]) -> Vec<String> {
 
 /// The shapes in `rows` as Markdown.
 pub(crate) fn table(rows: &[Row]) -> String {
+    table_of(measured(rows))
+}
+
+/// The median ratio at 10 N, and a table of the shapes with the highest.
+pub(crate) fn costliest(rows: &[Row]) -> anyhow::Result<String> {
+    let ratio = |(_, _, [_, large, _]): &Measured<'_>| large.ratio.unwrap_or(f64::INFINITY);
+    let mut all: Vec<_> = measured(rows).collect();
+    all.sort_by(|a, b| ratio(b).total_cmp(&ratio(a)));
+    let ratios: Vec<_> = all.iter().map(ratio).collect();
+    let median = median(&ratios).context("the results lack the shapes: measure again with --only shapes")?;
+    Ok(format!(
+        "At 10 N the median ratio of the {} rows is {}. These have the highest:\n\n{}",
+        ratios.len(),
+        shown(median),
+        table_of(all.into_iter().take(COSTLIEST))
+    ))
+}
+
+fn table_of<'a>(measured: impl Iterator<Item = Measured<'a>>) -> String {
     let mut text = String::from(
         "| Shape | oxetcd at N, us | Go | Ratio | oxetcd at 10 N, us | Go | Ratio | Growth | Go's | The work's |\n",
     );
     text.push_str("|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n");
-    text.extend(measured(rows).map(|(part, work, [small, large, growth])| {
+    text.extend(measured.map(|(part, work, [small, large, growth])| {
         let (oxetcd, go) = (shown(growth.oxetcd), growth.go.map(shown).unwrap_or_default());
         format!("| {part} | {} | {} | {oxetcd} | {go} | {work} |\n", small.cells(), large.cells())
     }));
     text
 }
 
-/// Each shape and role that has rows, with the growth of its work and its [`FIGURES`].
-fn measured(rows: &[Row]) -> impl Iterator<Item = (String, f64, [&Row; 3])> {
+/// A shape and role, the growth of its work, and its [`FIGURES`].
+type Measured<'a> = (String, f64, [&'a Row; 3]);
+
+fn measured(rows: &[Row]) -> impl Iterator<Item = Measured<'_>> {
     let all = shapes().flat_map(|shape| shape.roles.iter().map(|&role| (shape.part(role), shape.work)));
     all.filter_map(|(part, work)| {
         let [small, large, growth] = FIGURES.map(|it| data::find(rows, NAME, &format!("{part}: {it}")));
@@ -50,6 +74,7 @@ fn measured(rows: &[Row]) -> impl Iterator<Item = (String, f64, [&Row; 3])> {
     })
 }
 
+const COSTLIEST: usize = 6;
 const RATIO_MAX: f64 = 0.7;
 /// Leaves room for logarithmic factors, CPU caches and noise.
 const EXCESS_GROWTH_MAX: f64 = 2.5;
