@@ -31,7 +31,8 @@ pub fn run(only: &[String]) -> anyhow::Result<()> {
     let directory = process::target().join("semver");
     let current = Tree::new(process::root(), directory.join("current"))?;
     let (mut checked, mut broken) = (BTreeSet::new(), Vec::new());
-    for (version, commit) in RELEASES {
+    // The newest release has the largest API, so it shows most breaks.
+    for (version, commit) in RELEASES.into_iter().rev() {
         let output = directory.join(commit);
         let release = Tree::new(export(commit, &output)?, output)?;
         let mut names = release.libraries.clone();
