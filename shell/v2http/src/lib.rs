@@ -28,6 +28,9 @@ pub struct Api {
     logins: passwords::SharedLogins,
 }
 
+// It was released as unwind safe. A panic stops the member, so nobody sees a half-done login.
+impl std::panic::UnwindSafe for Api {}
+
 impl Api {
     /// With `client_cert_auth`, the CN of a client certificate names a v2 user.
     pub fn new(client_cert_auth: bool) -> Self {
