@@ -100,6 +100,13 @@ mod tests {
     }
 
     #[test]
+    fn a_slow_median_event_is_a_miss() {
+        let rows = [row("sustained", "events: p50, ms", [0.6; 3])];
+        let miss = "sustained, events: p50, ms: 0.60 of Go's, above 0.5".to_owned();
+        assert!(misses(&rows, false).contains(&miss));
+    }
+
+    #[test]
     fn only_a_smoke_test_may_lack_calm_windows() {
         let rows = [row("sustained", "events: p50, ms", [0.4; 3])];
         let miss = "sustained, writes while the disk is calm: p99.9, ms: not measured".to_owned();
