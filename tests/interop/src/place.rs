@@ -73,12 +73,19 @@ impl Place {
         command
     }
 
-    /// Starts `program` here and waits until it serves clients.
+    /// Starts `program` here and waits until it serves clients. A new cluster of Go etcd also has its storage version then.
     ///
     /// # Panics
     /// If it ends or takes too long.
     pub fn start(&self, program: &Path, extra: &[&str]) -> Server {
-        Server::start(self.command(program, extra), self.path())
+        let mut server = Server::start(self.command(program, extra), self.path());
+        // If Go etcd's first attempt comes before its first backend commit, it reports storage version 3.5 for 4 s.
+        let has_storage_version = ["etcd-3.6", "etcd-3.7"].iter().any(|name| program.ends_with(name));
+        let joins = extra.contains(&"--initial-cluster-state=existing");
+        if has_storage_version && !joins && server.log().contains(r#""starting local member""#) {
+            server.wait_for("updated storage version");
+        }
+        server
     }
 
     /// Starts `program` on a copy of the data directory, asks `probe` with `arguments`, and removes the copy.
