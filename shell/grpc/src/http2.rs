@@ -76,12 +76,17 @@ pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
     if let Some(counter) = fault(wire.violation(), ended.as_ref().err(), driver.activity.counters()) {
         counter.fetch_add(1, Ordering::Relaxed);
     }
-    if let Err(error) = ended {
+    if let Err(error) = &ended {
         tracing::debug!(%error, "http2 connection ended");
     }
     if let Some(violation) = wire.violation() {
         tracing::warn!(peer = ?driver.peer.address, ?violation, "closed a connection that flooded the server with control frames");
         wire.refuse(violation).await;
+    } else if ended.is_ok() && wire.is_closing() {
+        tokio::select! {
+            () = wire.linger() => {}
+            () = driver.follower.reached(Phase::Closing) => {}
+        }
     }
 }
 

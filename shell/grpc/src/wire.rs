@@ -135,25 +135,35 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Wire<IO> {
         self.state.borrow_mut().poll_write_gathered(cx)
     }
 
-    /// Closes the connection for `violation`. Sends GOAWAY if `h2` is between frames, then discards input for a moment:
-    /// closing with unread input would reset the connection, and the client could lose the GOAWAY.
+    /// Closes the connection for `violation`. Sends GOAWAY if `h2` is between frames.
     pub(crate) async fn refuse(&self, violation: Violation) {
         self.state.borrow_mut().say_go_away(violation);
         let farewell = std::future::poll_fn(|cx| {
             ready!(self.poll_write_gathered(cx))?;
             Pin::new(&mut self.state.borrow_mut().io).poll_shutdown(cx)
         });
-        let linger = async {
+        let closing = async {
             farewell.await?;
-            let mut left = LINGER_BYTES_MAX;
-            while left > 0 {
-                let read = std::future::poll_fn(|cx| self.state.borrow_mut().poll_discard(cx)).await?;
-                left = if read == 0 { 0 } else { left.saturating_sub(read) };
-            }
-            io::Result::Ok(())
+            self.discard_input().await
         };
         // Whether the client listened or not, the connection is over.
-        let _ended = tokio::time::timeout(LINGER, linger).await;
+        let _ended = tokio::time::timeout(LINGER, closing).await;
+    }
+
+    /// Gives the client a moment to close first, after the last GOAWAY.
+    pub(crate) async fn linger(&self) {
+        let _ended = tokio::time::timeout(LINGER, self.discard_input()).await;
+    }
+
+    /// Input that meets a closed socket resets the connection. The client could then lose the GOAWAY, which tells it
+    /// which requests are safe to send again.
+    async fn discard_input(&self) -> io::Result<()> {
+        let mut left = LINGER_BYTES_MAX;
+        while left > 0 {
+            let read = std::future::poll_fn(|cx| self.state.borrow_mut().poll_discard(cx)).await?;
+            left = if read == 0 { 0 } else { left.saturating_sub(read) };
+        }
+        Ok(())
     }
 }
 
@@ -380,7 +390,7 @@ const TIGHT_GATHERED_MAX: usize = 16 * 1024;
 const TURN_BYTES_MAX: usize = 256 * 1024;
 /// A larger buffer is freed rather than kept.
 const SPARE_BYTES_MAX: usize = 256 * 1024;
-/// How long, and for how many bytes, input is discarded before the connection is closed for a violation.
+/// How long, and for how many bytes, input is discarded before the connection is closed.
 const LINGER: std::time::Duration = std::time::Duration::from_secs(1);
 const LINGER_BYTES_MAX: usize = 1024 * 1024;
 /// Source: RFC 9113, section 7.

@@ -115,3 +115,25 @@ fn bytes_of_a_request_that_never_completes_are_given_back() {
         }
     }
 }
+
+/// On a socket, a request that met a closed server would reset the connection, and the client could lose the GOAWAY.
+#[test]
+fn a_request_that_crosses_the_last_goaway_meets_an_open_connection() {
+    const GO_AWAY: u8 = 7;
+    piped(Limits::default(), async |mut client| {
+        assert_eq!(client.write_without_reading([raw::GREETING.to_vec()]).await, 1);
+        client.read_frames().await;
+        client.drain.advance(Phase::Draining);
+        let frames = client.read_frames().await;
+        let (.., ping) = frames.iter().find(|(kind, ..)| *kind == raw::PING).unwrap();
+        assert_eq!(client.write_without_reading([raw::frame(raw::PING, raw::ACK, 0, ping)]).await, 1);
+        raw::settle().await;
+
+        let late = raw::call(1, "Range", &range("ready", 0));
+        assert_eq!(client.write_without_reading([late]).await, 1);
+        // No stream was processed, and there is no error.
+        assert_eq!(client.read_frames().await, [(GO_AWAY, 0, vec![0; 8])]);
+        assert_eq!(raw::handled(&client.services, "Range", Code::Ok), 0);
+        client.server.await.unwrap();
+    });
+}
