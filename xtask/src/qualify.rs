@@ -82,7 +82,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
 
 /// Also finds what would otherwise fail a step hours later.
 fn install() -> anyhow::Result<()> {
-    let remedy = "prepare the machine as CONTRIBUTING.md says, or pass --no-install to run the steps anyway";
+    let remedy = "prepare the machine as xtask/README.md says, or pass --no-install to run the steps anyway";
     ensure!(rustix::process::geteuid().is_root(), "most steps need root; {remedy}");
     ensure!(MICROMAMBA.is_fit(), "most steps need micromamba, which is not in PATH; {remedy}");
     let mut install = Command::new("timeout");

@@ -56,7 +56,7 @@ pub fn run() -> anyhow::Result<()> {
         eprintln!("tidy: {breach}");
     }
     if !breaches.is_empty() {
-        bail!("{} breaches of the project's rules (CONTRIBUTING.md)", breaches.len());
+        bail!("{} breaches of the project's rules (xtask/README.md)", breaches.len());
     }
     Ok(())
 }

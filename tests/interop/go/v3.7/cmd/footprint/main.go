@@ -1,5 +1,5 @@
 // Command footprint runs seeded workloads on three members of Go etcd, and then on oxetcd with the quota, the volume and the
-// memory that Go etcd needed. CONTRIBUTING.md describes the method.
+// memory that Go etcd needed. README.md describes the method.
 package main
 
 import (

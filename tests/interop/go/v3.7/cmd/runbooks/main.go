@@ -1,5 +1,5 @@
 // Command runbooks runs seeded sequences of operator actions on three members of Go etcd, and then on oxetcd, which must serve
-// wherever Go etcd does. CONTRIBUTING.md describes the method.
+// wherever Go etcd does. README.md describes the method.
 package main
 
 import (
