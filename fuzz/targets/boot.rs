@@ -5,7 +5,7 @@
 //! other targets are for them.
 #![no_main]
 
-#[path = "../../core/node/tests/common/mod.rs"]
+#[path = "../../core/node/tests/integration/common.rs"]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod common;
 

@@ -3,7 +3,7 @@
 //! The first byte chooses the carrier, and the rest is its context and the data of its entry.
 #![no_main]
 
-#[path = "../../core/node/tests/common/mod.rs"]
+#[path = "../../core/node/tests/integration/common.rs"]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod common;
 

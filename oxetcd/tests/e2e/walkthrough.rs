@@ -1,6 +1,6 @@
 //! A new user's first steps: start a member without flags, try each etcdctl command, run a cluster, press Ctrl-C.
 
-#[path = "../../../core/config/tests/flags_of_3_5/mod.rs"]
+#[path = "../../../core/config/tests/integration/flags_of_3_5.rs"]
 mod flags_of_3_5;
 
 use interop::{Outcome, Place, Programs, Scratch, Server, ours, skip};

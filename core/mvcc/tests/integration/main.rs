@@ -1,0 +1,6 @@
+//! The store through its public interface.
+
+#![allow(clippy::unwrap_used, reason = "a failed step fails the test")]
+
+mod corruption;
+mod reads;

@@ -1,0 +1,157 @@
+//! A sole member with a corrupt database, which its WAL mostly cannot rebuild.
+
+use crate::common::{Machine, config};
+use crate::recovery::files::{
+    DB, boot, clone, corrupt, count, has_temporary, image, open_repair, put, restore, step, value, write,
+};
+use node::salvage::Salvage;
+use node::{BootError, RepairEvent, RepairStep, offline_check};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use stdx::prng::Prng;
+use vfs::mem::{Damage, MemDisk};
+use vfs::{Disk, ErrorKind, Job, drive};
+
+const SUMS: &str = "/data/member/db.checksums";
+
+fn stopped(change: fn(&mut [u8], usize)) -> MemDisk {
+    let disk = MemDisk::new();
+    restore(&disk, &image(5), None);
+    let mut machine = Machine::boot(disk, config()).unwrap();
+    put(&mut machine, 5..30);
+    let disk = machine.stop();
+    // The crash test copies the file at every step, and most of it is preallocated.
+    let used = bolt::Root::open_read_only(&disk, Path::new(DB)).unwrap().size_bytes() as usize;
+    write(&disk, Path::new(DB), &disk.content(Path::new(DB)).unwrap()[..used]);
+    corrupt(&disk, 20, change);
+    disk
+}
+
+fn in_padding(bytes: &mut [u8], at: usize) {
+    assert_eq!(bytes[(at | 4095) - 3..=at | 4095], [0; 4]);
+    bytes[(at | 4095) - 3..=at | 4095].fill(7);
+}
+
+fn one_bit(bytes: &mut [u8], at: usize) {
+    bytes[at] ^= 1;
+}
+
+fn many_bits(bytes: &mut [u8], at: usize) {
+    bytes[at..at + 5].copy_from_slice(b"wrong");
+}
+
+fn examine(disk: &MemDisk) -> Result<Option<Salvage>, BootError> {
+    Salvage::examine(disk, Path::new("/data"), &mut |_, _, _| {})
+}
+
+fn salvage(disk: &MemDisk) -> Result<Option<PathBuf>, BootError> {
+    let Some(salvage) = examine(disk)? else { return Ok(None) };
+    let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+    drive(disk, Job::new(async move |cx| salvage.run(&cx, &shared, |_, _, _| {}).await)).map(Some)
+}
+
+#[test]
+fn changed_padding_is_repaired_without_an_operator_or_disk_space() {
+    for has_checksum_file in [true, false] {
+        let disk = stopped(in_padding);
+        if !has_checksum_file {
+            disk.remove_file(Path::new(SUMS)).unwrap();
+        }
+        let repair = open_repair(&disk, config()).unwrap();
+        disk.set_capacity(Some(disk.files().iter().map(|(_, len)| len).sum()));
+        let (result, mut repair) = step(&disk, repair, 0);
+        assert!(matches!(result, Ok(RepairStep::Repaired { from: None })));
+        assert!(
+            matches!(repair.poll_event(), Some(RepairEvent::PagesRewritten { pages }) if pages.len() == 1)
+        );
+        let disk = clone(&disk.crash(Damage::LoseAll, &mut Prng::new(1)));
+        assert_eq!(count(&Machine::boot(disk, config()).unwrap()), 30);
+    }
+}
+
+#[test]
+fn changed_data_is_left_to_the_operator_who_is_told_the_command_and_the_key() {
+    for change in [one_bit, many_bits] {
+        let disk = stopped(change);
+        let before = disk.digest();
+        let error = open_repair(&disk, config()).err().unwrap().to_string();
+        assert!(error.contains("etcdutl salvage --data-dir /data"), "{error}");
+        let checks = offline_check::data_dir(&disk, Path::new("/data"), None, &mut |_, _, _| {});
+        assert!(checks[0].remedy.unwrap().contains("etcdutl salvage"));
+        let salvage = examine(&disk).unwrap().unwrap();
+        assert!(salvage.diagnosis.is_complete && !salvage.diagnosis.is_harmless());
+        assert!(salvage.records.iter().any(|record| record.key == "k20" && record.revision == Some(22)));
+        assert!(salvage.records.len() < 15);
+        assert_eq!(disk.digest(), before);
+    }
+}
+
+#[test]
+fn a_salvage_survives_a_crash_or_a_failure_at_every_step_and_keeps_the_original() {
+    for (change, expected) in
+        [(one_bit as fn(&mut [u8], usize), value(20)), (many_bits, value(20).replacen("<020>", "wrong", 1))]
+    {
+        let stopped = stopped(change);
+        let original = stopped.content(Path::new(DB)).unwrap();
+        for ops in 1.. {
+            // All of `stopped` is durable. These copies share its pages.
+            let (crashing, failing) = (stopped.kill(), stopped.kill());
+            crashing.crash_after(crashing.op_count() + ops);
+            let is_complete = salvage(&crashing).is_ok();
+            failing.fail_at(failing.op_count() + ops, ErrorKind::NoSpace);
+            drop(salvage(&failing));
+            let failing = failing.kill();
+            assert!(!has_temporary(&failing), "{ops}");
+            for disk in [crashing.kill(), crashing.crash(Damage::LoseAll, &mut Prng::new(ops)), failing] {
+                salvage(&disk).unwrap();
+                let kept = disk.content(Path::new("/data/member/corrupt/db.original-1"));
+                let kept = kept.or_else(|_| disk.content(Path::new("/data/member/snap/db.original-1")));
+                assert!(kept.unwrap() == original, "{ops}");
+                let machine = Machine::boot(disk, config()).unwrap();
+                assert_eq!(
+                    (machine.get("k20"), machine.get("k29")),
+                    (Some(expected.clone()), Some(value(29))),
+                    "{ops}"
+                );
+            }
+            if is_complete {
+                assert!(examine(&crashing.crash(Damage::LoseAll, &mut Prng::new(ops))).unwrap().is_none());
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_malformed_page_is_not_salvaged() {
+    let disk = stopped(|bytes, at| bytes[at & !4095..][..64].fill(0xff));
+    let before = disk.digest();
+    assert!(salvage(&disk).unwrap_err().to_string().contains("nothing was changed"));
+    assert_eq!(disk.digest(), before);
+}
+
+#[test]
+fn accept_in_the_checksum_file_still_works() {
+    let disk = stopped(many_bits);
+    write(&disk, Path::new(SUMS), b"accept\n");
+    boot(&disk, config()).unwrap();
+}
+
+/// Without the checksum file, which a power loss may leave outdated, only the WAL's snapshot shows that a commit is missing.
+#[test]
+fn a_corrupt_meta_page_is_not_taken_for_an_older_copy() {
+    let mut machine =
+        Machine::boot(MemDisk::new(), node::BootConfig { snapshot_count: 0, ..config() }).unwrap();
+    put(&mut machine, 0..3);
+    let disk = machine.disk.kill();
+    disk.remove_file(Path::new(SUMS)).unwrap();
+    let mut bytes = disk.content(Path::new(DB)).unwrap();
+    let newest_txid = [64, 4096 + 64].into_iter().max_by_key(|at| bytes[*at]).unwrap();
+    one_bit(&mut bytes, newest_txid);
+    write(&disk, Path::new(DB), &bytes);
+    let error = boot(&disk, config()).err().unwrap();
+    assert!(error.is_backend_corrupt(), "{error}");
+    let (result, _) = step(&disk, open_repair(&disk, config()).unwrap(), 0);
+    assert!(matches!(result, Ok(RepairStep::Repaired { from: None })));
+    assert_eq!(count(&Machine::boot(disk, config()).unwrap()), 3);
+}
