@@ -4,63 +4,19 @@
 //! file and renders docs/benchmarks.md from it; `cargo xtask compare` builds what it needs. The main figure is server CPU
 //! per operation: the load generator shares the CPUs, so throughput depends on it too.
 
-mod agree;
-mod audit;
-mod backup;
-mod budgets;
-mod cgroup;
-mod client;
-mod cluster;
-mod compare;
-mod consensus;
-mod data;
-mod dataset;
-mod distance;
-mod fan_out;
-mod floors;
-mod frames;
-mod index;
-mod keys;
-mod kubernetes;
-mod large;
-mod latencies;
-mod leases;
-mod load;
-mod null;
-mod objects;
-mod overload;
-mod pace;
-mod page;
-mod pki;
-mod process;
-mod profile;
-mod progress;
-mod ranges;
-mod relay;
-mod restart;
-mod results;
-mod run;
-mod scale;
+mod commands;
+mod harness;
+mod report;
 mod scenarios;
-mod scratch;
-mod settle;
-mod shapes;
-mod slow_disk;
-mod spread;
-mod sustained;
-mod svg;
-mod target;
-mod tools;
-mod train;
-mod upkeep;
-mod usage;
-mod users;
-mod watch;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
+
+use crate::commands::{compare, index, null_server, profile, raft_core, repeatability, train};
+use crate::report::{data, page};
+use crate::scenarios::lower_bounds;
 
 /// That of the server, so that `bench index` tells what memory it takes there.
 #[global_allocator]
@@ -84,7 +40,7 @@ enum Command {
         page: PathBuf,
     },
     /// Lists the ratios on which two data files disagree
-    Agree(agree::Agree),
+    Agree(repeatability::Agree),
     /// Runs one server, and draws where its CPU time and its allocations go
     Profile(profile::Profile),
     /// Runs scenarios once on one server, and prints their figures
@@ -123,15 +79,15 @@ fn main() -> anyhow::Result<()> {
     match Arguments::parse().command {
         Command::Compare(compare) => compare::run(compare),
         Command::Render { page } => page::publish(&page, &data::read(&page::data_file(&page))?),
-        Command::Agree(agree) => agree::run(&agree),
+        Command::Agree(agree) => repeatability::run(&agree),
         Command::Profile(profile) => profile::run(&profile),
         Command::Train(train) => train::run(&train),
         Command::Index(index) => index::run(&index),
-        Command::Consensus(Consensus { theirs, rounds }) => consensus::compare(&theirs, rounds),
+        Command::Consensus(Consensus { theirs, rounds }) => raft_core::compare(&theirs, rounds),
         Command::Null { address, through_thread, sync_to } => {
-            let synced = sync_to.as_deref().map(floors::Synced::create).transpose()?;
-            null::serve(address, through_thread, synced)
+            let synced = sync_to.as_deref().map(lower_bounds::Synced::create).transpose()?;
+            null_server::serve(address, through_thread, synced)
         }
-        Command::Sink { address } => floors::sink(address),
+        Command::Sink { address } => lower_bounds::sink(address),
     }
 }

@@ -22,7 +22,7 @@ const (
 )
 
 // bench prints the CPU seconds that three members in this process need to commit entries proposed in batches: the same
-// loop as in bench/src/consensus.rs, the way etcd's server drives the library.
+// loop as in bench/src/commands/raft_core.rs, the way etcd's server drives the library.
 func bench(arguments []string) {
 	batch, err := strconv.ParseUint(arguments[0], 10, 64)
 	check(err)

@@ -1,0 +1,7 @@
+//! Turns the figures of runs into saved results, tables and plots, and checks them against the budgets.
+
+pub(crate) mod budgets;
+pub(crate) mod data;
+pub(crate) mod page;
+pub(crate) mod progress;
+pub(crate) mod results;
