@@ -7,6 +7,7 @@ mod advisories;
 mod apps;
 mod artifacts;
 mod bit_flips;
+mod book;
 mod chart;
 mod ci;
 mod codegen;
@@ -84,6 +85,8 @@ enum Task {
     },
     /// Builds static binaries as a tarball, an OCI image and a Debian package, into target/dist.
     Dist(dist::Options),
+    /// Builds the manual as a static site with mdBook, into target/book, and checks its links.
+    Book(book::Options),
     /// Builds the reference programs (Go etcd 3.4 to 3.7, bbolt) into target/interop/bin.
     InteropTools,
     /// Builds our programs and the reference programs, then runs the tests in tests/interop.
@@ -261,6 +264,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Semver { crates } => semver::run(&crates),
         Task::Advisories { arguments } => advisories::run(&arguments),
         Task::Dist(options) => dist::run(&options),
+        Task::Book(options) => book::run(&options),
         Task::InteropTools => tools::run(),
         Task::Interop { filter } => interop::run(filter.as_deref()),
         Task::Soak { minutes } => interop::soak(minutes),
