@@ -25,6 +25,7 @@
 mod bit_flip;
 mod error;
 mod frame;
+mod order;
 mod read_back;
 mod reader;
 mod record;
@@ -35,6 +36,8 @@ mod segment;
 mod settle;
 mod tail;
 mod writer;
+#[cfg(test)]
+mod writer_test;
 
 pub use error::{Error, Result};
 pub use read_back::Wanted;

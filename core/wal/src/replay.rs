@@ -101,6 +101,7 @@ pub(crate) fn replay(
     {
         (end.offset, end.crc, state.last_index) = (offset, crc, last_index);
     }
+    state.debug_assert_invariants();
     let Some(metadata) = state.metadata else {
         return Err(last.corrupt(end.offset, "a METADATA record", "none"));
     };
@@ -264,6 +265,24 @@ impl Collected {
             snapshot_index: 0,
             taken_index: None,
         }
+    }
+
+    /// These hold for any file, because a record that would break them is an error.
+    fn debug_assert_invariants(&self) {
+        let is_in_place =
+            |(entry, place): (&raftpb::Entry, u64)| entry.index.checked_sub(self.at_index) == Some(place);
+        debug_assert!(
+            self.entries.iter().zip(1..).all(is_in_place),
+            "replayed entries follow the snapshot without a gap"
+        );
+        debug_assert!(
+            self.entries.is_sorted_by_key(|entry| entry.term),
+            "the terms of replayed entries never decrease"
+        );
+        debug_assert!(
+            self.entries.last().is_none_or(|last| last.index <= self.last_index),
+            "the last index covers all replayed entries"
+        );
     }
 
     fn take(&mut self, record: Record<'_>) -> Result<()> {

@@ -1,6 +1,7 @@
 //! Creates, opens, appends to and purges the WAL.
 
 use crate::error::{Error, Result};
+use crate::order::LogEnd;
 use crate::read_back::{Overwrites, Place, Wanted, read_back};
 use crate::record::Batch;
 use crate::repair::keep_broken_copy;
@@ -35,7 +36,8 @@ impl Default for Options {
 /// A WAL open for writing, at its end.
 ///
 /// Invariants:
-/// * `segments` is never empty, in order; all are locked by this process, the last one is written to.
+/// * `segments` is never empty and has no gap; all are locked by this process, the last one is written to. `closed` precede them.
+/// * Between operations `batch` is empty, and `synced` is within the last segment, at or before `offset`.
 /// * The last segment holds whole frames up to `offset`, and zeros after it; `batch` continues their CRC.
 /// * `is_in_doubt` is set before an operation writes, and cleared when it succeeds. A failure therefore poisons the WAL: a retried fsync
 ///   could report success although data was lost.
@@ -44,8 +46,7 @@ pub struct Wal {
     dir: PathBuf,
     options: Options,
     metadata: Bytes,
-    state: raftpb::HardState,
-    last_index: LogIndex,
+    end: LogEnd,
     segments: Vec<Segment>,
     /// The segments before those, which are closed but not released.
     closed: Vec<SegmentName>,
@@ -83,6 +84,9 @@ impl Wal {
     ///
     /// # Errors
     /// As [`Wal::create`].
+    ///
+    /// # Panics
+    /// As [`Wal::save`].
     pub async fn create_with(
         cx: &Cx,
         disk: &Arc<dyn Disk>,
@@ -100,8 +104,9 @@ impl Wal {
         batch.push_crc();
         batch.push_metadata(&metadata);
         batch.push_snapshot(&walpb::Snapshot::default());
-        let mut state = raftpb::HardState::default();
-        let last_index = push_log(&mut batch, &mut state, LogIndex(0), hard_state, entries);
+        let mut end = LogEnd::default();
+        push_log(&mut batch, &mut end, hard_state, entries);
+        let last_index = end.last_index;
 
         create_first_segment(cx, &**disk, dir, &batch, options).await?;
 
@@ -113,8 +118,7 @@ impl Wal {
             dir: dir.to_owned(),
             options,
             metadata,
-            state,
-            last_index,
+            end,
             offset,
             cut_at: options.segment_size_bytes,
             synced: Synced { segment: SegmentName::FIRST, offset, crc: batch.crc(), last_index },
@@ -187,8 +191,7 @@ impl Wal {
             dir: dir.to_owned(),
             options,
             metadata: replay.metadata.clone(),
-            state: replay.hard_state,
-            last_index: replay.last_index,
+            end: LogEnd::opened(replay.hard_state, replay.last_index),
             segments,
             offset: end.offset,
             cut_at: options.segment_size_bytes,
@@ -199,12 +202,13 @@ impl Wal {
             read_to: Default::default(),
             closed: Vec::new(),
         };
+        wal.assert_invariants();
         Ok((wal, replay))
     }
 
     /// The index of the last entry written, or of a later snapshot record if that is higher; 0 in a new WAL.
     pub fn last_index(&self) -> LogIndex {
-        self.last_index
+        self.end.last_index
     }
 
     /// Appends `entries`, then the hard state unless it is empty. Fsyncs if there are entries or if term or vote changed (contract C3). A
@@ -217,7 +221,8 @@ impl Wal {
     /// [`Error::Disk`], and from then on [`Error::Poisoned`]: the member must stop.
     ///
     /// # Panics
-    /// If the entries are not consecutive or leave a gap.
+    /// If the entries are not consecutive, leave a gap or go back in term, if they replace one that this `Wal` has recorded as
+    /// committed, or if the hard state goes back in term.
     pub async fn save(
         &mut self,
         cx: &Cx,
@@ -225,16 +230,16 @@ impl Wal {
         entries: &[raftpb::Entry],
     ) -> Result<()> {
         self.enter_doubt()?;
-        let before = self.state;
-        self.last_index = push_log(&mut self.batch, &mut self.state, self.last_index, hard_state, entries);
+        let before = self.end.state;
+        push_log(&mut self.batch, &mut self.end, hard_state, entries);
         self.write_batch()?;
-        if !entries.is_empty() || self.state.term != before.term || self.state.vote != before.vote {
+        if !entries.is_empty() || self.end.state.term != before.term || self.end.state.vote != before.vote {
             self.sync_tail(cx).await?;
         }
         if self.offset >= self.cut_at {
             self.cut(cx, None).await?;
         }
-        self.is_in_doubt = false;
+        self.leave_doubt();
         Ok(())
     }
 
@@ -249,7 +254,8 @@ impl Wal {
     /// As [`Wal::save`].
     ///
     /// # Panics
-    /// If the snapshot is above the commit index, or has no configuration though its index is not 0.
+    /// If the snapshot is above the commit index, or has no configuration though its index is not 0, or if the hard
+    /// state goes back in term.
     pub async fn save_snapshot(
         &mut self,
         cx: &Cx,
@@ -257,14 +263,13 @@ impl Wal {
         snapshot: &walpb::Snapshot,
     ) -> Result<()> {
         self.enter_doubt()?;
-        assert!(snapshot.index == 0 || snapshot.conf_state.is_some(), "a snapshot names its members");
-        self.batch.push_snapshot(snapshot);
-        let last_index = self.last_index.max(LogIndex(snapshot.index));
-        self.last_index = push_log(&mut self.batch, &mut self.state, last_index, hard_state, &[]);
-        assert!(snapshot.index <= self.state.commit, "a snapshot holds committed entries only");
+        let hard_state = non_empty(hard_state);
+        self.end.take_snapshot(snapshot.index, hard_state);
+        self.push_snapshot(snapshot);
+        hard_state.into_iter().for_each(|state| self.batch.push_state(state));
         self.write_batch()?;
         self.sync_tail(cx).await?;
-        self.is_in_doubt = false;
+        self.leave_doubt();
         Ok(())
     }
 
@@ -273,6 +278,10 @@ impl Wal {
     /// # Errors
     /// [`Error::Corrupt`], [`Error::Disk`], or [`Error::NoSegment`] if the first entry is in none.
     pub async fn read_back(&mut self, cx: &Cx, wanted: &Wanted) -> Result<Vec<raftpb::Entry>> {
+        debug_assert!(
+            wanted.terms.is_sorted_by_key(|(first, _)| *first),
+            "the runs of terms ascend by index"
+        );
         read_back(cx, &*self.disk, &self.dir, wanted, &self.overwrites, &mut self.read_to).await
     }
 
@@ -285,7 +294,7 @@ impl Wal {
         if self.synced.offset < self.offset {
             self.sync_tail(cx).await?;
         }
-        self.is_in_doubt = false;
+        self.leave_doubt();
         Ok(())
     }
 
@@ -296,6 +305,7 @@ impl Wal {
         self.segments.drain(..first_needed.unwrap_or(0));
         let first_closed = self.closed.iter().rposition(|name| name.first_index <= index).unwrap_or(0);
         self.closed.drain(..if first_needed.is_some() { self.closed.len() } else { first_closed });
+        self.assert_invariants();
     }
 
     /// Closes old segments that opening at a snapshot of `index` does not need, but keeps them for [`Wal::read_back`]. A long
@@ -303,6 +313,7 @@ impl Wal {
     pub fn close_before(&mut self, index: LogIndex) {
         let first_needed = self.segments.iter().rposition(|segment| segment.name.first_index <= index);
         self.closed.extend(self.segments.drain(..first_needed.unwrap_or(0)).map(|segment| segment.name));
+        self.assert_invariants();
     }
 
     /// Removes released segments, oldest first, while there are more than `keep` in all; `keep` 0 removes none.
@@ -348,7 +359,7 @@ impl Wal {
         if self.tail().name == corrupt {
             self.cut(cx, None).await?;
         }
-        self.is_in_doubt = false;
+        self.leave_doubt();
         Ok(())
     }
 
@@ -357,24 +368,32 @@ impl Wal {
     ///
     /// # Errors
     /// As [`Wal::save`].
+    ///
+    /// # Panics
+    /// If the snapshot is above the commit index.
     pub async fn release_corrupt(
         &mut self,
         cx: &Cx,
         corrupt: SegmentName,
         snapshot: &walpb::Snapshot,
     ) -> Result<bool> {
+        assert!(
+            snapshot.index <= self.end.state.commit,
+            "C2: a snapshot is saved before it releases segments"
+        );
         let is_start =
             |segment: &Segment| segment.name > corrupt && segment.name.first_index.0 <= snapshot.index;
         // An idle member has no entry in the new segment that a snapshot could cover.
-        if !self.segments.iter().any(is_start) && snapshot.index == self.last_index.0 {
+        if !self.segments.iter().any(is_start) && snapshot.index == self.end.last_index.0 {
             self.enter_doubt()?;
             self.cut(cx, Some(snapshot)).await?;
-            self.is_in_doubt = false;
+            self.leave_doubt();
         }
         let is_unneeded = self.segments.iter().any(is_start);
         if is_unneeded {
             self.segments.retain(|segment| segment.name > corrupt);
             self.closed.retain(|name| *name > corrupt);
+            self.assert_invariants();
         }
         Ok(is_unneeded)
     }
@@ -384,9 +403,13 @@ impl Wal {
     ///
     /// # Errors
     /// [`Error::Disk`]; the WAL itself is unharmed.
+    ///
+    /// # Panics
+    /// If `corrupt` is still open; see [`Wal::release_corrupt`].
     pub async fn set_aside(&mut self, cx: &Cx, corrupt: SegmentName, keeps_all: bool) -> Result<()> {
+        assert!(corrupt < self.segments[0].name, "a segment is released before it is set aside");
         let names = segment::segments(&*self.disk, &self.dir)?;
-        for name in names.into_iter().take_while(|&name| name <= corrupt && name < self.segments[0].name) {
+        for name in names.into_iter().take_while(|&name| name <= corrupt) {
             let path = self.dir.join(name.to_string());
             if name == corrupt || keeps_all {
                 cx.rename(&path, &self.dir.join(format!("{name}.broken"))).await?;
@@ -404,6 +427,34 @@ impl Wal {
         }
         self.is_in_doubt = true;
         Ok(())
+    }
+
+    fn leave_doubt(&mut self) {
+        assert!(self.batch.bytes().is_empty(), "an operation writes all the records that it encodes");
+        self.assert_invariants();
+        self.is_in_doubt = false;
+    }
+
+    fn assert_invariants(&self) {
+        assert!(!self.segments.is_empty(), "the segment that is written to is never released");
+        let Synced { segment, offset, .. } = self.synced;
+        assert!(
+            segment == self.tail().name && offset <= self.offset,
+            "C3: only the end of the last segment lacks an fsync, and nothing unwritten counts as fsynced"
+        );
+        debug_assert!(
+            self.segments.is_sorted_by(|a, b| a.name.sequence + 1 == b.name.sequence),
+            "the open segments have no gap"
+        );
+        debug_assert!(
+            self.closed.iter().chain([&self.segments[0].name]).is_sorted_by(|a, b| a < b),
+            "the closed segments are in order, and precede the open ones"
+        );
+    }
+
+    fn push_snapshot(&mut self, snapshot: &walpb::Snapshot) {
+        assert!(snapshot.index == 0 || snapshot.conf_state.is_some(), "a snapshot names its members");
+        self.batch.push_snapshot(snapshot);
     }
 
     fn tail(&self) -> &Segment {
@@ -428,14 +479,14 @@ impl Wal {
 
     fn note_synced(&mut self) {
         let (segment, crc) = (self.tail().name, self.batch.crc());
-        self.synced = Synced { segment, offset: self.offset, crc, last_index: self.last_index };
+        self.synced = Synced { segment, offset: self.offset, crc, last_index: self.end.last_index };
     }
 
     /// Finishes the current segment and starts a new one. The old one is fsynced first, and the new one is renamed into place only after
     /// its own fsync, so only the end of the last segment can be torn. With a `snapshot` of the last entry, the WAL can be opened there
     /// from the new segment alone.
     async fn cut(&mut self, cx: &Cx, snapshot: Option<&walpb::Snapshot>) -> Result<()> {
-        let first_index = snapshot.map_or(self.last_index.next(), |snapshot| LogIndex(snapshot.index));
+        let first_index = snapshot.map_or(self.end.last_index.next(), |snapshot| LogIndex(snapshot.index));
         let name = SegmentName { sequence: self.tail().name.sequence + 1, first_index };
         let unfinished = self.dir.join(format!("{}.tmp", name.sequence % 2));
         let file = match self.reserve(&unfinished) {
@@ -454,10 +505,10 @@ impl Wal {
         self.batch.push_crc();
         self.batch.push_metadata(&self.metadata);
         if let Some(snapshot) = snapshot {
-            self.batch.push_snapshot(snapshot);
+            self.push_snapshot(snapshot);
         }
-        if self.state != raftpb::HardState::default() {
-            self.batch.push_state(&self.state);
+        if self.end.state != raftpb::HardState::default() {
+            self.batch.push_state(&self.end.state);
         }
         file.write_at(0, self.batch.bytes())?;
         cx.sync_data(&file).await?;
@@ -487,7 +538,7 @@ impl std::fmt::Debug for Wal {
             .field("dir", &self.dir)
             .field("segment", &self.tail().name.to_string())
             .field("offset", &self.offset)
-            .field("last_index", &self.last_index)
+            .field("last_index", &self.end.last_index)
             .field("is_in_doubt", &self.is_in_doubt)
             .finish_non_exhaustive()
     }
@@ -496,28 +547,26 @@ impl std::fmt::Debug for Wal {
 /// How often a full disk makes `cut` retry while the current segment grows by one segment size.
 const CUT_RETRIES_PER_SEGMENT: u64 = 16;
 
-/// Encodes entries, then the hard state if there is one, and returns the last index now.
+/// Encodes entries, then the hard state if there is one.
 fn push_log(
     batch: &mut Batch,
-    state: &mut raftpb::HardState,
-    last_index: LogIndex,
+    end: &mut LogEnd,
     hard_state: Option<&raftpb::HardState>,
     entries: &[raftpb::Entry],
-) -> LogIndex {
-    let mut last_index = last_index;
+) {
     batch.reserve(entries);
     for (position, entry) in entries.iter().enumerate() {
-        let next = last_index.next().get();
-        let fits = if position == 0 { (1..=next).contains(&entry.index) } else { entry.index == next };
-        assert!(fits, "entry {} does not follow entry {last_index}", entry.index);
+        end.take_entry(entry, position == 0);
         batch.push_entry(entry);
-        last_index = LogIndex(entry.index);
     }
-    if let Some(new) = hard_state.filter(|new| **new != raftpb::HardState::default()) {
-        batch.push_state(new);
-        *state = *new;
+    if let Some(state) = non_empty(hard_state) {
+        end.take_state(state);
+        batch.push_state(state);
     }
-    last_index
+}
+
+fn non_empty(hard_state: Option<&raftpb::HardState>) -> Option<&raftpb::HardState> {
+    hard_state.filter(|state| **state != raftpb::HardState::default())
 }
 
 async fn create_first_segment(
