@@ -1,5 +1,6 @@
 //! Changes of the membership, as the log carries them.
 
+use crate::invariants::Before;
 use crate::member::MemberJson;
 use crate::{Cluster, Error, Member, Result, Write, from_json};
 use proto::raftpb::{ConfChange, ConfChangeType};
@@ -101,12 +102,19 @@ impl Change {
             }
             Self::Remove(_) => (Type::ConfChangeRemoveNode, None),
         };
-        ConfChange {
+        let change = ConfChange {
             id: request.map(|request| request.0),
             r#type: kind.into(),
             node_id: id.0,
             context: context.map(Into::into),
-        }
+        };
+        // An unreadable entry would stop every member at every start.
+        assert_eq!(
+            Self::from_conf_change(&change).as_ref(),
+            Ok(self),
+            "every member reads a change as it was proposed"
+        );
+        change
     }
 }
 
@@ -123,28 +131,36 @@ impl Cluster {
         max_learners: usize,
     ) -> std::result::Result<Vec<Write>, Rejection> {
         self.check(&change, max_learners)?;
+        let before = Before::of(self);
+        let writes = self.carry_out(change);
+        before.check_conf_change(self, &writes);
+        Ok(writes)
+    }
+
+    fn carry_out(&mut self, change: Change) -> Vec<Write> {
+        const KNOWN: &str = "the check has rejected a change of an unknown member";
         let written = match change {
             Change::Add(member) => {
                 let id = member.id;
                 self.members.entry(id).or_insert(member)
             }
             Change::Promote(id) => {
-                let member = self.members.get_mut(&id).ok_or(Rejection::IdNotFound)?;
+                let member = self.members.get_mut(&id).expect(KNOWN);
                 member.is_learner = false;
                 member
             }
             Change::Update { id, peer_urls } => {
-                let member = self.members.get_mut(&id).ok_or(Rejection::IdNotFound)?;
+                let member = self.members.get_mut(&id).expect(KNOWN);
                 member.peer_urls = peer_urls;
                 member
             }
             Change::Remove(id) => {
                 self.members.remove(&id);
                 self.removed.insert(id);
-                return Ok(Write::removal(id).into());
+                return Write::removal(id).into();
             }
         };
-        Ok(vec![Write::member(written)])
+        vec![Write::member(written)]
     }
 
     /// Tells whether [`Cluster::apply`] would carry out `change`. `max_learners` is `--max-learners`, which must be equal

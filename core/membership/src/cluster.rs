@@ -1,11 +1,13 @@
 //! The replicated state: members, identities that are gone, cluster version, downgrade.
 
+use crate::invariants::Before;
 use crate::member::MemberJson;
 use crate::{Error, Member, Result, V2Membership, from_json, parse_member_id};
 use backend::Bucket;
 use proto::raftpb::ConfState;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
+use std::slice;
 use stdx::json::push_string;
 use types::{MemberId, Version};
 
@@ -18,8 +20,8 @@ use types::{MemberId, Version};
 pub struct Cluster {
     pub(crate) members: BTreeMap<MemberId, Member>,
     pub(crate) removed: BTreeSet<MemberId>,
-    version: Option<Version>,
-    downgrade: Downgrade,
+    pub(crate) version: Option<Version>,
+    pub(crate) downgrade: Downgrade,
 }
 
 /// A downgrade that is under way.
@@ -124,27 +126,32 @@ impl Cluster {
     }
 
     /// Puts `members` in place of all that there are, and adds to the identities that are gone. Returns what must be written.
+    ///
+    /// # Panics
+    /// If two of `members` have the same ID.
     pub fn replace_members(
         &mut self,
         members: impl IntoIterator<Item = Member>,
         removed: impl IntoIterator<Item = MemberId>,
     ) -> Vec<Write> {
-        let mut writes = Vec::new();
-        let mut before = std::mem::take(&mut self.members);
+        let (before, mut writes) = (Before::of(self), Vec::new());
+        let mut former = std::mem::take(&mut self.members);
         for member in members {
             let id = member.id;
-            if before.remove(&id).as_ref() != Some(&member) {
+            if former.remove(&id).as_ref() != Some(&member) {
                 writes.push(Write::member(&member));
             }
             if self.removed.remove(&id) {
                 writes.push(Write::of(Bucket::MembersRemoved, id, None));
             }
-            self.members.insert(id, member);
+            let earlier = self.members.insert(id, member);
+            assert!(earlier.is_none(), "each member is listed once, but {id} is listed twice");
         }
-        writes.extend(before.into_keys().map(|id| Write::of(Bucket::Members, id, None)));
+        writes.extend(former.into_keys().map(|id| Write::of(Bucket::Members, id, None)));
         let removed =
             removed.into_iter().filter(|id| !self.members.contains_key(id) && self.removed.insert(*id));
         writes.extend(removed.map(Write::mark));
+        before.check(self, &writes);
         writes
     }
 
@@ -158,11 +165,14 @@ impl Cluster {
         name: String,
         client_urls: Vec<String>,
     ) -> Result<Option<Write>> {
+        let before = Before::of(self);
         match self.members.get_mut(&id) {
             Some(member) => {
                 member.name = name;
                 member.client_urls = client_urls;
-                Ok(Some(Write::member(member)))
+                let write = Write::member(member);
+                before.check(self, slice::from_ref(&write));
+                Ok(Some(write))
             }
             None if self.removed.contains(&id) => Ok(None),
             None => Err(Error::UnknownMember(id)),
@@ -171,16 +181,22 @@ impl Cluster {
 
     /// Sets the cluster version. That it is not above our own is for the caller to check.
     pub fn set_version(&mut self, version: Version) -> Write {
+        let before = Before::of(self);
         self.version = Some(version);
         let value = Some(version.to_string().into_bytes());
-        Write { bucket: Bucket::Cluster, key: backend::CLUSTER_VERSION.to_vec(), value }
+        let write = Write { bucket: Bucket::Cluster, key: backend::CLUSTER_VERSION.to_vec(), value };
+        before.check(self, slice::from_ref(&write));
+        write
     }
 
     /// Begins a downgrade, or ends the one that is under way.
     pub fn set_downgrade(&mut self, downgrade: Downgrade) -> Write {
+        let before = Before::of(self);
         self.downgrade = downgrade;
         let value = Some(downgrade.to_json().into_bytes());
-        Write { bucket: Bucket::Cluster, key: backend::CLUSTER_DOWNGRADE.to_vec(), value }
+        let write = Write { bucket: Bucket::Cluster, key: backend::CLUSTER_DOWNGRADE.to_vec(), value };
+        before.check(self, slice::from_ref(&write));
+        write
     }
 }
 

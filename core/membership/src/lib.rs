@@ -15,6 +15,7 @@ mod conf_state;
 pub mod copy;
 mod ids;
 mod initial_cluster;
+mod invariants;
 mod member;
 mod peer_release;
 pub mod prune;
