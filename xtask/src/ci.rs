@@ -75,18 +75,25 @@ pub fn check() -> anyhow::Result<()> {
     steps::run(CHECK)
 }
 
-/// Runs the steps of CI, or the one that `only` names.
+/// Runs the steps of CI, or those that `only` names, one after the other.
 ///
 /// # Errors
 /// If there is no such step.
-pub fn run(only: Option<&str>) -> anyhow::Result<()> {
-    let Some(name) = only else { return steps::run(CI) };
+pub fn run(only: &[String]) -> anyhow::Result<()> {
+    if only.is_empty() {
+        return steps::run(CI);
+    }
+    let chosen = only.iter().map(|name| find(name)).collect::<anyhow::Result<Vec<_>>>()?;
+    steps::run(&[Stage { foreground: &chosen, background: &[] }])
+}
+
+fn find(name: &str) -> anyhow::Result<Step> {
     let all = || CI.iter().chain(CHECK).flat_map(Stage::steps).chain(ON_REQUEST);
     let Some(step) = all().find(|step| step.name == name) else {
         let names: BTreeSet<_> = all().map(|step| step.name).collect();
         bail!("no step {name:?}; steps: {}", Vec::from_iter(names).join(", "));
     };
-    steps::run(&[Stage { foreground: std::slice::from_ref(step), background: &[] }])
+    Ok(*step)
 }
 
 fn cargo_with(tool: &Tool, check: &str, arguments: &[&str]) -> anyhow::Result<()> {
@@ -118,13 +125,13 @@ fn test_programs() -> anyhow::Result<&'static Artifacts> {
 /// All tests but those of the packages that have a step of their own.
 fn unit_tests() -> anyhow::Result<()> {
     let mut command = tests();
-    command.args(["--tests", "--exclude=interop", "--exclude=oxetcd", "--exclude=sim"]);
+    command.args(["--tests", "--exclude=interop", "--exclude=e2e", "--exclude=sim"]);
     tally::run_tests(command.args((!process::is_ci()).then_some("--no-fail-fast")))
 }
 
 fn end_to_end_tests() -> anyhow::Result<()> {
     // `unit_tests` leaves these packages out, so a further test program there would never run.
-    for (directory, programs) in [("oxetcd/tests", 1), ("tests/interop/tests", 1), ("sim/tests", 0)] {
+    for (directory, programs) in [("tests/e2e/tests", 0), ("tests/interop/tests", 1), ("sim/tests", 0)] {
         let found = std::fs::read_dir(process::root().join(directory)).map_or(0, Iterator::count);
         ensure!(
             found == programs,
@@ -133,12 +140,34 @@ fn end_to_end_tests() -> anyhow::Result<()> {
     }
     // Some also run with Go's programs.
     tools::go_programs()?;
-    tally::run_tests(interop::side_by_side(tests().arg("--test=e2e")))
+    let bin = interop::build_programs()?;
+    tally::run_tests(interop::side_by_side(tests().arg("--test=e2e").env("OXETCD_BIN", bin)))
 }
 
-/// `--doc` overrides `doctest = false`, and would build these libraries only to find no example in them.
+/// rustdoc would parse every library only to find that most have no example.
 fn doc_tests() -> anyhow::Result<()> {
-    tally::run_tests(tests().args(["--doc", "--exclude=sim", "--exclude=fuzz"]))
+    let mut grep = Command::new("git");
+    let fence = r"^\s*//[/!] *(```|~~~)|doc *= *include_str";
+    let files = process::output(grep.current_dir(process::root()).args([
+        "grep",
+        "--untracked",
+        "-lE",
+        fence,
+        "*.rs",
+    ]))?;
+    let mut command = tests();
+    for layer in ["core", "shell"] {
+        for entry in std::fs::read_dir(process::root().join(layer))? {
+            let name = entry?.file_name().to_string_lossy().into_owned();
+            let directory = format!("{layer}/{name}/");
+            let is_crate = process::root().join(&directory).join("Cargo.toml").exists();
+            if is_crate && !files.lines().any(|file| file.starts_with(&directory)) {
+                command.arg(format!("--exclude={name}"));
+            }
+        }
+    }
+    // `--doc` overrides `doctest = false`, and would build these two libraries.
+    tally::run_tests(command.args(["--doc", "--exclude=sim", "--exclude=fuzz"]))
 }
 
 fn simulator_tests() -> anyhow::Result<()> {
@@ -149,4 +178,18 @@ fn simulator_tests() -> anyhow::Result<()> {
 fn doc() -> anyhow::Result<()> {
     let mut command = process::cargo(&["doc", "--profile=ci", "--workspace", "--no-deps"]);
     process::run(command.env("RUSTDOCFLAGS", "-Dwarnings"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_workflow_runs_every_step() {
+        let workflow = std::fs::read_to_string(process::root().join(".github/workflows/ci.yml")).unwrap();
+        let jobs = workflow.lines().filter_map(|line| line.trim().strip_prefix("steps: "));
+        let listed: BTreeSet<_> = jobs.flat_map(|steps| steps.split(',')).collect();
+        let all: BTreeSet<_> = CI.iter().flat_map(Stage::steps).chain([&DOC]).map(|step| step.name).collect();
+        assert_eq!(listed, all);
+    }
 }

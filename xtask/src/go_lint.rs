@@ -22,7 +22,7 @@ pub fn run() -> anyhow::Result<()> {
     let unformatted = process::output(process::tool("gofmt").arg("-l").args(&files))?;
     ensure!(unformatted.is_empty(), "not formatted; run `gofmt -w` on:\n{unformatted}");
     let packages: BTreeSet<&Path> = files.iter().filter_map(|file| file.parent()).collect();
-    packages.into_iter().try_for_each(|package| process::run(process::go(package).args(["vet", "-p=2", "."])))
+    packages.into_iter().try_for_each(|package| process::run(process::go_compiler(package, "vet").arg(".")))
 }
 
 fn find_go_files(directory: &Path, files: &mut Vec<PathBuf>) -> anyhow::Result<()> {

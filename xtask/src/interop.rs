@@ -62,7 +62,7 @@ pub fn test(filter: Option<&str>) -> anyhow::Result<()> {
         tools::build_with_fail_points()?;
     }
     let mut test = prepare()?;
-    // Without a name, those of `oxetcd/tests/e2e` are left to `cargo test`.
+    // Without a name, those of `tests/e2e` are left to `cargo test`.
     test.args(filter.map(|_| "--test=e2e")).arg("--").args(filter);
     run_or_skip(&mut test)
 }
@@ -241,7 +241,10 @@ fn given_programs() -> anyhow::Result<Option<PathBuf>> {
     Ok(std::env::var_os("OXETCD_BIN").map(std::path::absolute).transpose()?)
 }
 
-/// The examples of the client library are tested as well.
-fn build_programs() -> anyhow::Result<PathBuf> {
+/// Builds the programs under test, with the examples of the client library, and returns their directory.
+///
+/// # Errors
+/// When the build fails.
+pub fn build_programs() -> anyhow::Result<PathBuf> {
     process::build(&[&process::PROGRAMS[..], &["--examples"]].concat())
 }

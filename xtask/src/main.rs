@@ -58,9 +58,9 @@ enum Task {
     Check,
     /// Runs every check and test that CI runs.
     Ci {
-        /// Runs only this step.
-        #[arg(long)]
-        only: Option<String>,
+        /// Runs only these steps, separated by commas.
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<String>,
     },
     /// Before a release: the long suites. Resumes after an interruption. Needs root.
     Qualify(qualify::Options),
@@ -298,6 +298,6 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::SimAll { arguments } => sim::run_all(&arguments),
         Task::Check => ci::check(),
         Task::Qualify(options) => qualify::run(&options),
-        Task::Ci { only } => ci::run(only.as_deref()),
+        Task::Ci { only } => ci::run(&only),
     }
 }

@@ -37,6 +37,16 @@ pub fn cargo(arguments: &[&str]) -> Command {
 pub fn go(directory: &Path) -> Command {
     let mut command = tool("go");
     command.current_dir(directory).env("GOTOOLCHAIN", "local").env("GOWORK", "off").env("CGO_ENABLED", "0");
+    // Debug information changes no instruction, and takes time to compile and link. Stack traces do not need it.
+    let flags = std::env::var("GOFLAGS").unwrap_or_default();
+    command.env("GOFLAGS", format!("-gcflags=all=-dwarf=false -ldflags=-w {flags}"));
+    command
+}
+
+/// As [`go`], for a `task` that only compiles. Its garbage collector then runs less often, which no test may inherit.
+pub fn go_compiler(directory: &Path, task: &str) -> Command {
+    let mut command = go(directory);
+    command.env("GOGC", "400").args([task, "-p=2"]);
     command
 }
 

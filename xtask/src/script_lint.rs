@@ -5,8 +5,14 @@ use crate::{conda, process};
 use std::process::Command;
 
 /// Git pathspecs. The two that are excluded predate the check.
-const SCRIPTS: [&str; 5] =
-    ["*.sh", ".ci/install", "packaging/debian/p*", ":!*/e2e/cluster.sh", ":!*/dns_cluster.sh"];
+const SCRIPTS: [&str; 6] = [
+    "*.sh",
+    ".ci/install",
+    ".cargo/rustc-wrapper",
+    "packaging/debian/p*",
+    ":!*/e2e/cluster.sh",
+    ":!*/dns_cluster.sh",
+];
 
 /// The dashboard's page, with the configuration of its checks.
 const DASHBOARD: &str = "shell/etcdhttp/dashboard";

@@ -7,6 +7,7 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 /// A part of a run.
+#[derive(Clone, Copy)]
 pub struct Step {
     /// What `cargo xtask ci --only` takes.
     pub name: &'static str,

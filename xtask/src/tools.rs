@@ -261,8 +261,8 @@ fn build_once(program: &GoProgram, bin: &Path) -> anyhow::Result<()> {
 
 fn build(program: &GoProgram, bin: &Path) -> anyhow::Result<()> {
     GO.require()?;
-    let mut command = process::go(&module(program));
-    command.args(["build", "-p=2", "-buildvcs=false", "-o"]).arg(bin.join(program.name)).arg(program.package);
+    let mut command = process::go_compiler(&module(program), "build");
+    command.args(["-buildvcs=false", "-o"]).arg(bin.join(program.name)).arg(program.package);
     process::run(&mut command)
 }
 

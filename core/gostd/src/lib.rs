@@ -7,11 +7,13 @@ pub mod arg;
 mod csv;
 mod duration;
 mod integer;
+mod path;
 mod quote;
 mod url;
 
 pub use csv::parse_csv_record;
 pub use duration::{GoDuration, duration_text, parse_duration};
 pub use integer::{NumberError, parse_bool, parse_int, parse_uint, signed, unsigned};
+pub use path::clean_path;
 pub use quote::{quote, unquote_prefix};
 pub use url::{path_unescape, redact_urls};

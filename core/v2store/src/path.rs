@@ -4,21 +4,7 @@ use bytes::Bytes;
 
 /// Makes `path` absolute, resolves `.` and `..`, and drops empty segments.
 pub fn clean_path(path: &[u8]) -> Bytes {
-    let mut clean = Vec::with_capacity(path.len() + 1);
-    for segment in path.split(|byte| *byte == b'/') {
-        match segment {
-            b"" | b"." => {}
-            b".." => clean.truncate(last_slash(&clean)),
-            _ => {
-                clean.push(b'/');
-                clean.extend_from_slice(segment);
-            }
-        }
-    }
-    if clean.is_empty() {
-        clean.push(b'/');
-    }
-    clean.into()
+    gostd::clean_path(path).into()
 }
 
 pub(crate) fn last_slash(path: &[u8]) -> usize {

@@ -6,6 +6,7 @@
 
 mod command;
 mod complete;
+pub mod discovery;
 mod dropped;
 mod explain;
 mod failure;
@@ -26,4 +27,4 @@ pub use help::{help, options, usage};
 pub use os::signals::exit_on_stop_signals;
 pub use output::{advise, is_interactive, note, print, warn, warning};
 pub use progress::Progress;
-pub use resolve::{Resolved, perform, process_args, resolve};
+pub use resolve::{Rejection, Resolved, perform, process_args, resolve, try_resolve};

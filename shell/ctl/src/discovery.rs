@@ -1,7 +1,7 @@
 //! Endpoints that DNS knows (`--discovery-srv`).
 
+use cli::discovery::look_up;
 use cli::{Failure, Flags, warn};
-use utl::discovery::look_up;
 
 /// The endpoints of the domain that the flags name; none if they name no domain.
 pub(crate) fn endpoints(flags: &Flags) -> Result<Vec<String>, Failure> {

@@ -2,8 +2,9 @@
 
 use crate::configure::from_config::options;
 use crate::configure::settings::Settings;
-use crate::running::{Ended, Running, StartError, start};
+use crate::running::{Running, StartError, start};
 use config::{Action, Config};
+use driver::Ended;
 use etcdhttp::Pages;
 use grpc::{HttpRequest, HttpResponse, Services};
 use std::fmt;

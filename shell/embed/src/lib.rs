@@ -10,12 +10,10 @@
 
 mod bootstrap;
 mod configure;
-mod drive;
 mod embedded;
-mod fail_points;
 mod program;
-mod report;
 mod running;
+mod startup_log;
 mod stateful_set;
 mod tasks;
 mod v2_proxy;
@@ -26,10 +24,11 @@ pub use configure::dry_run;
 pub use configure::from_config::options as options_from;
 pub use configure::options::{Address, Options};
 pub use configure::security::Security;
+pub use driver::Ended;
 pub use embedded::{Builder, Etcd, Extensions};
 pub use os::memory::disable_huge_pages;
 pub use program::{read_config_file, run as run_program};
-pub use running::{Ended, Running, StartError, start};
+pub use running::{Running, StartError, start};
 pub use tasks::corruption::CorruptionChecks;
 #[doc(hidden)]
 pub use tasks::self_check::{examined_settings, files_read_at_start};

@@ -5,10 +5,11 @@ use crate::bootstrap::directory::removal;
 use crate::bootstrap::starter::NotStarted;
 use crate::configure::data_dir;
 use crate::configure::from_config::options;
-use crate::fail_points;
-use crate::running::{Ended, Running, StartError};
+use crate::running::{Running, StartError};
 use crate::v2_proxy;
 use config::{Action, Build, Config, Field, Notice};
+use driver::Ended;
+use driver::fail_points;
 use log::{Log, Value};
 use os::signals::{Signal, Signals};
 use std::io::{Read as _, Write as _};
@@ -17,7 +18,7 @@ use std::time::Duration;
 
 /// Runs the program with `args` (without its name) and the variables of its environment; returns the exit code.
 pub fn run(args: &[String], env: &[(String, String)], build: Build) -> i32 {
-    crate::drive::heap_thread::own_process();
+    driver::heap_thread::own_process();
     // Before any thread, so that all of them inherit the mask.
     let signals = Signals::block();
     os::process::raise_fd_limit();
@@ -170,7 +171,7 @@ fn finish(config: &Config, log: &Log, ended: &Ended) -> i32 {
         tracing::warn!(error, "server error");
         tracing::warn!("data-dir" = %config.data_dir, "data-dir used by this member must be removed");
     }
-    crate::report::startup_log::shutdown(config, "closed etcd server");
+    crate::startup_log::shutdown(config, "closed etcd server");
     log.flush();
     // The signal is raised again with its default action, so that the parent sees what ended the process.
     match STOP_SIGNAL.get() {
@@ -207,7 +208,7 @@ fn begin(
         return Err(v2_proxy::run(config));
     }
     os::notify::extend_start_timeout().map_err(|error| StartError::Thread(error).to_string())?;
-    crate::report::startup_log::starting(config, build);
+    crate::startup_log::starting(config, build);
     data_dir::look_at(&config.data_dir);
     let mut options = options(config)?;
     // Start heap profiling before boot, because the profile omits earlier allocations.
@@ -218,11 +219,11 @@ fn begin(
     options.extensions.settings.waits_for_peers = true;
     let running = match start_when_unlocked(&options) {
         Ok(running) => Arc::new(running),
-        Err(NotStarted { error, .. }) if v2_proxy::is_fallback(config, &error) => {
+        Err(NotStarted { is_discovery_full: true, .. }) if v2_proxy::is_fallback(config) => {
             tracing::warn!("discovery cluster is full, falling back to proxy");
             return Err(v2_proxy::run(config));
         }
-        Err(NotStarted { error, reason: Some(node::start::Reason::Removed) })
+        Err(NotStarted { error, reason: Some(node::start::Reason::Removed), .. })
             if !config.settings.bool("force-new-cluster") =>
         {
             tracing::warn!(%error, "cannot start a removed member");
@@ -253,7 +254,7 @@ fn begin(
     for url in &config.listen_peer_urls {
         tracing::info!(address = %url.address(), "serving peer traffic");
     }
-    crate::report::startup_log::listening(config, info.member);
+    crate::startup_log::listening(config, info.member);
     RUNNING.get_or_init(|| running.clone());
     match running.wait_ready() {
         Ok(()) => {}
@@ -344,7 +345,7 @@ fn watch_signals(signals: Signals, config: &Config, log: Log, grace: Duration) -
             log.flush();
             os::signals::end_by(first)
         };
-        crate::report::startup_log::shutdown(&config, "closing etcd server");
+        crate::startup_log::shutdown(&config, "closing etcd server");
         let stopping = unwind::spawn_thread("stop", move || running.shut_down(grace));
         if stopping.is_err() {
             os::signals::end_by(first)

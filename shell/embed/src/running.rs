@@ -4,10 +4,6 @@ use crate::bootstrap::peers::joining;
 use crate::configure::descriptors;
 use crate::configure::options::{Address, Options};
 use crate::configure::settings::{Settings, V2Api};
-use crate::drive::lifecycle::{self, WorkerSettings};
-use crate::drive::measured_disk::MeasuredDisk;
-use crate::drive::peers::Peers;
-use crate::drive::raft_loop::{Driver, Notice};
 use crate::embedded::Extensions;
 use crate::stateful_set;
 use crate::tasks::audit_log::{OpenedAudit, RunningAudit};
@@ -16,6 +12,11 @@ use crate::tasks::corruption::{self, CorruptionChecks};
 use crate::tasks::defragment;
 use crate::tasks::standby::OpenedStandby;
 use crate::tasks::writers::{NetThread, Writers};
+use driver::Ended;
+use driver::lifecycle::{self, WorkerSettings};
+use driver::measured_disk::MeasuredDisk;
+use driver::peers::{PeerSettings, Peers};
+use driver::raft_loop::{Driver, Notice};
 use etcdhttp::Site;
 use grpc::{
     Draining, Listener, Mailbox, NetPool, Protocols, Security, Server, Services, SocketOptions, mailbox,
@@ -73,17 +74,6 @@ pub enum StartError {
     /// The member was shut down before it was ready.
     #[error("server stopped")]
     Stopped,
-}
-
-/// Why a member stopped.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ended {
-    /// It shut down gracefully, and the WAL and the backend are durable.
-    Stopped,
-    /// It hit a fatal error, such as a WAL or backend error or a panic. Holds the reason.
-    Failed(String),
-    /// It was removed from its cluster, and cannot run again under its ID.
-    Removed,
 }
 
 /// The low-level handle of a running member. Threads may share it, so that one waits for the member while another shuts it down.
@@ -169,10 +159,7 @@ pub(crate) fn assemble(
     let log_stats = Arc::new(LogStats::default());
     let disk = Arc::new(MeasuredDisk::new(Arc::new(real_disk(&options)), log_stats.clone()));
     let overload = options.extensions.settings.client_limits.start(&options.boot.limits);
-    let runtime = crate::drive::heap_thread::while_purging(|| {
-        lifecycle::open(&options, &introduction, disk.clone(), &overload)
-    });
-    let runtime = match runtime {
+    let runtime = match open(&options, &introduction, disk.clone(), &overload) {
         Ok(runtime) => runtime,
         Err(rejection) => return Ok(Err(rejection)),
     };
@@ -189,11 +176,11 @@ pub(crate) fn assemble(
     let member = Arc::new(member);
     halt_on_panic(&member);
     let net = start_threads(&options, &member)?;
-    let peers = Peers::start(&options, &member, disk.clone(), acquaintances)?;
+    let peers = start_peers(&options, &member, disk.clone(), acquaintances)?;
     let (notices, received) = channel();
     let mut mailboxes = open_mailboxes(&net, &member, 0);
     mailboxes.extend(open_mailboxes(&peers.pool, &member, net.threads()));
-    peers.serve(peer_listeners, peer_limits(), local)?;
+    peers.serve(peer_listeners, peer_limits(), local, etcdhttp::serve_peer)?;
     let limits = client_limits(&options);
     let spans = options.tracing.map(spans::Exporter::start).transpose()?;
     let driver = Driver {
@@ -206,7 +193,7 @@ pub(crate) fn assemble(
         notices,
     };
     let is_fenced = runtime.fence().is_some();
-    let thread = crate::drive::wal_thread::spawn(driver, runtime, &peers.pool)?;
+    let thread = driver::wal_thread::spawn(driver, runtime, &peers.pool)?;
     let site = site(options.site, &options.extensions.settings, &member);
     serve_monitoring(&net, monitoring, &site)?;
     if is_fenced && let Err(error) = await_fence_review(&received) {
@@ -256,9 +243,71 @@ pub(crate) fn assemble(
     }))
 }
 
+/// Opens the data directory at the start of the process.
+fn open(
+    options: &Options,
+    introduction: &joining::JoinInfo,
+    disk: Arc<dyn vfs::Disk>,
+    overload: &service::overload::Overload,
+) -> Result<node::Runtime, Unbootable> {
+    let config = node::BootConfig {
+        joining: introduction.joining,
+        now_ms: os::clock::wall_ms(),
+        ..options.boot.clone()
+    };
+    let mut features = options.extensions.settings.features.clone();
+    features.offload = Some(overload.offload());
+    features.reports_applied = tracing::enabled!(tracing::Level::DEBUG);
+    features.returns_to.clone_from(&introduction.returns_to);
+    features.asks_peers = true;
+    features.runs_wal_turns = true;
+    features.is_archived = options.extensions.settings.backup.is_some();
+    let mut entropy = [0; 8];
+    os::entropy::fill(&mut entropy)
+        .map_err(|error| node::BootError::Config(format!("cannot get random bytes: {error}")))?;
+    features.entropy = u64::from_be_bytes(entropy);
+    let checks = options.corruption_checks;
+    features.has_corruption_checks = checks.of_data.is_some() || checks.of_compactions.is_some();
+    lifecycle::open(config, features, disk)
+}
+
+/// Starts the Raft thread. `acquaintances` are the peers that the transport must know before the Raft log names them.
+fn start_peers(
+    options: &Options,
+    member: &Arc<Member>,
+    disk: Arc<dyn vfs::Disk>,
+    acquaintances: Vec<(types::MemberId, Vec<String>)>,
+) -> Result<Peers, grpc::Error> {
+    let transport = rafthttp::Settings {
+        identity: rafthttp::Identity {
+            own: member.id,
+            cluster: member.cluster,
+            peer_urls: options.advertise_peer_urls.clone(),
+        },
+        dialing: options.limits.dialing.clone(),
+        timeouts: options.peer_timeouts,
+        disk,
+        snapshot_dir: options.boot.data_dir.join("member").join("snap"),
+        stats: member.stats.peers.clone(),
+        acquaintances,
+    };
+    let settings = &options.extensions.settings;
+    let peers = PeerSettings {
+        transport,
+        hold: options.boot.hold,
+        snapshot_bytes_per_second: settings.snapshot_bytes_per_second,
+        index_file: settings.features.index_file,
+        pods: settings.stateful_set.as_ref().map(|set| set.pods.clone()),
+    };
+    Peers::start(peers, member.clone())
+}
+
 /// Starts the network threads, and the work that needs neither peers nor clients.
 fn start_threads(options: &Options, member: &Arc<Member>) -> Result<NetPool, StartError> {
-    crate::drive::heap_thread::spawn(member, options)?;
+    let (mut limits, buffer) = (options.extensions.settings.client_limits.clone(), options.boot.limits);
+    let memory_bytes = limits.memory_bytes;
+    let resize = Box::new(move |bytes, member: &Member| limits.resize(bytes, member, buffer));
+    driver::heap_thread::spawn(member, memory_bytes, resize)?;
     let net = NetPool::start(options.net_threads, "net")?;
     let checker = crate::tasks::self_check::Checker::new(options, member);
     net.run_on(0, move || drop(unwind::spawn_local(checker.run())));
@@ -421,10 +470,7 @@ impl Running {
             extensions.register(&mut services);
             v3rpc::audited::rpcs(&mut services, &local);
             local.member().stats.add_methods(services.stats());
-            let site = site.clone();
-            services.http(move |request, connection| {
-                etcdhttp::handle_client(request, connection, local.clone(), site.clone())
-            });
+            etcdhttp::serve_clients(&mut services, local, site.clone());
             services
         };
         let (member, info, net) = (self.member.clone(), self.info.clone(), NetThread::of(&self.net));

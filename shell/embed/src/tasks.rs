@@ -5,7 +5,6 @@ pub(crate) mod backup;
 pub(crate) mod corruption;
 pub(crate) mod defragment;
 pub(crate) mod history;
-pub(crate) mod member_lists;
 pub(crate) mod root_user;
 pub(crate) mod self_check;
 pub(crate) mod standby;

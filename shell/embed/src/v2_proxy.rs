@@ -1,10 +1,9 @@
 //! Runs the `etcd` program as a v2 proxy instead of a member.
 
-use crate::JoinError;
 use crate::bootstrap::founders::srv_discovery;
 use crate::configure::security::ProxySecurity;
 use crate::configure::{descriptors, from_config};
-use crate::running::{StartError, bind, http_only};
+use crate::running::{bind, http_only};
 use config::Config;
 use grpc::{NetPool, Services};
 use std::cell::RefCell;
@@ -26,10 +25,9 @@ pub(crate) fn is_selected(config: &Config) -> bool {
     !has("member") && (has("proxy") || config.settings.text("proxy") != "off")
 }
 
-/// Whether a member that failed to start with `error` becomes a proxy.
-pub(crate) fn is_fallback(config: &Config, error: &StartError) -> bool {
+/// Whether a member becomes a proxy if the cluster at its discovery URL is full.
+pub(crate) fn is_fallback(config: &Config) -> bool {
     config.settings.text("discovery-fallback") == "proxy"
-        && matches!(error, StartError::Join(JoinError::Discovery(text)) if *text == v2discovery::Error::Full.to_string())
 }
 
 /// Serves until a signal ends the process; returns only why it failed.

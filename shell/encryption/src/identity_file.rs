@@ -1,7 +1,7 @@
 //! An identity file that may change while a server uses it.
 
 use crate::PrivateKeys;
-use archive::Identities;
+use archive_store::Identities;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};

@@ -8,7 +8,7 @@ mod identity_file;
 pub use identity_file::IdentityFile;
 
 use age::{Decryptor, Encryptor, pq, x25519};
-use archive::{Encrypting, Identities, Recipients};
+use archive_store::{Encrypting, Identities, Recipients};
 use std::io::{self, Read, Write};
 use std::panic::AssertUnwindSafe;
 use std::path::Path;

@@ -2,7 +2,6 @@
 
 use crate::dashboard;
 use crate::health::{Checkup, health};
-use crate::paths::normalize_path;
 use crate::profiles::{profiles, traces};
 use crate::prometheus;
 use crate::query::Query;
@@ -11,7 +10,7 @@ use crate::site::Site;
 use crate::vars::vars;
 use grpc::HttpConnection;
 use http::Method;
-use net::{HttpRequest, HttpResponse, text_error};
+use net::{HttpRequest, HttpResponse, normalize_path, text_error};
 use std::rc::Rc;
 use std::sync::Arc;
 use v3rpc::{Local, audited};
@@ -27,6 +26,11 @@ pub async fn handle(
         (if v2http::serves(request.uri().path()) { "v2" } else { "http" }, connection.peer.clone());
     audited::http(&local, (via, &peer), request, |request| route(request, connection, local.clone(), site))
         .await
+}
+
+/// Makes [`handle`] the HTTP handler of `services`. Its future is compiled here, and not again in the caller's crate.
+pub fn serve(services: &mut grpc::Services, local: Rc<Local>, site: Arc<Site>) {
+    services.http(move |request, connection| handle(request, connection, local.clone(), site.clone()));
 }
 
 async fn route(

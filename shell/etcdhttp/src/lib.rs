@@ -4,12 +4,10 @@
 //! and is listed in docs/compat.md.
 
 mod client;
-mod cors;
 mod dashboard;
 mod health;
 mod hosts;
 mod pages;
-mod paths;
 mod peer;
 mod profiles;
 mod prometheus;
@@ -20,12 +18,11 @@ mod v2;
 mod v2_stats;
 mod vars;
 
-pub use client::{handle as handle_client, handle_monitoring};
-pub use cors::Cors;
+pub use client::{handle as handle_client, handle_monitoring, serve as serve_clients};
 pub use hosts::Hosts;
+pub use net::{Cors, normalize_path};
 pub use pages::Pages;
-pub use paths::normalize_path;
-pub use peer::{BACKUP_PROGRESS_PATH, handle as handle_peer};
+pub use peer::{BACKUP_PROGRESS_PATH, handle as handle_peer, serve_peer};
 pub use profiles::profiles;
 pub use prometheus::process_metrics;
 pub use site::{Feature, Site, SiteSettings};

@@ -4,14 +4,16 @@
 
 use crate::reply::{CLUSTER_ID, JSON, TEXT, not_allowed, not_get, reply, version};
 use bytes::Bytes;
+use grpc::HttpConnection;
 use http::header::AUTHORIZATION;
 use http::{HeaderValue, Method};
 use http_body_util::{BodyExt, Limited};
-use net::{HttpRequest, HttpResponse, text_error};
+use net::{HttpRequest, HttpResponse, LocalFuture, text_error};
 use serde::Deserialize;
 use service::peer::{PeerRequest, PeerResponse, Route, members_json, serve};
 use shared::Member;
 use std::fmt::Write as _;
+use std::rc::Rc;
 use std::time::Duration;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -24,6 +26,22 @@ pub const BACKUP_PROGRESS_PATH: &str = "/members/backup";
 const REQUEST_BYTES_MAX: usize = 64 << 10;
 /// As etcd's default read timeout on the peer port.
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// [`handle`], with a line in the audit log for a promotion: the only change that a peer asks for outside Raft.
+pub fn serve_peer(
+    request: HttpRequest,
+    connection: Rc<HttpConnection>,
+    local: Rc<Local>,
+) -> LocalFuture<HttpResponse> {
+    Box::pin(async move {
+        let respond = |request| handle(request, &local);
+        if request.uri().path().starts_with("/members/promote/") {
+            Box::pin(v3rpc::audited::http(&local, ("peer", &connection.peer), request, respond)).await
+        } else {
+            respond(request).await
+        }
+    })
+}
 
 /// Answers a request of another member that is not about consensus itself.
 pub async fn handle(request: HttpRequest, local: &Local) -> HttpResponse {

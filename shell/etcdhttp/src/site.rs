@@ -1,9 +1,9 @@
 //! What the HTTP listeners of a member have in common.
 
-use crate::cors::Cors;
 use crate::hosts::Hosts;
 use crate::pages::Pages;
 use crate::prometheus::v2::KeyRequests;
+use net::Cors;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 

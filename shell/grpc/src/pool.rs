@@ -47,10 +47,21 @@ impl NetPool {
         limits: Limits,
         services: impl Fn(usize) -> S + Send + Sync + 'static,
     ) -> Result<Server, Error> {
+        self.serve_boxed(listeners, limits, Box::new(move |thread| services(thread).into()))
+    }
+
+    /// Not generic, so that HTTP/1 and HTTP/2 are compiled once, and with this crate's optimization level.
+    #[inline(never)]
+    fn serve_boxed(
+        &self,
+        listeners: Vec<Listener>,
+        limits: Limits,
+        services: Box<dyn Fn(usize) -> Rc<Services> + Send + Sync>,
+    ) -> Result<Server, Error> {
         let Limits { first_bytes_timeout, undecided_max, connections_max, .. } = limits;
         let accepting = AcceptLimits { first_bytes_timeout, undecided_max, connections_max };
         self.0.serve(listeners, accepting, move |thread| {
-            let (services, limits) = (services(thread).into(), Rc::new(limits.clone()));
+            let (services, limits) = (services(thread), Rc::new(limits.clone()));
             Rc::new(move |accepted| {
                 let (services, limits) = (services.clone(), limits.clone());
                 Box::pin(async move { connection::serve(accepted, services, &limits).await })

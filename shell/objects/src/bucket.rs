@@ -23,7 +23,7 @@ pub(crate) use transport::Transport;
 
 use crate::location::{Bucket, is_relative_name};
 use crate::object::{self, Pieces, Size};
-use archive::{Store, StoreError, StoreResult};
+use archive_store::{Store, StoreError, StoreResult};
 use bytes::Bytes;
 use download::Download;
 use object_store::path::Path;

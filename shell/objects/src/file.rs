@@ -8,7 +8,7 @@ mod temporary;
 
 use crate::activity::Activity;
 use crate::object::{self, Pieces, Size};
-use archive::{Store, StoreError, StoreResult};
+use archive_store::{Store, StoreError, StoreResult};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! Backup targets: [`archive::Store`] on a directory, S3, Google Cloud Storage or Azure Blob Storage.
+//! Backup targets: [`archive_store::Store`] on a directory, S3, Google Cloud Storage or Azure Blob Storage.
 //!
 //! Layer: shell, above `dial`, `tls` and `os`. `docs/backup-targets.md` describes the URLs.
 
@@ -13,7 +13,7 @@ mod s3;
 
 pub use file::reserve::check as check_reserve;
 
-use archive::Store;
+use archive_store::Store;
 use bucket::{BucketStore, Env, Settings};
 use location::{Cloud, Location};
 use std::fmt;

@@ -1,7 +1,7 @@
 //! The checks of names and sizes that all stores apply.
 
 use crate::location::is_relative_name;
-use archive::{StoreError, StoreResult};
+use archive_store::{StoreError, StoreResult};
 use bytes::Bytes;
 
 pub(crate) type Pieces<'a> = &'a mut dyn Iterator<Item = StoreResult<Bytes>>;

@@ -1,9 +1,9 @@
 //! Members that DNS knows (`--discovery-srv`), for both proxies.
 
 use cli::Flags;
+use cli::discovery::{Found, look_up};
 use log::Json;
 use std::time::Duration;
-use utl::discovery::{Found, look_up};
 
 /// How long an attempt to reach a member may take.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);

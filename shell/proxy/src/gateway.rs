@@ -2,13 +2,13 @@
 
 use crate::discovery;
 use crate::forward::{Target, forward};
+use cli::discovery::Found;
 use cli::format::quote;
 use cli::{Command, Failure, Flag, Flags, Invocation, Kind, code, print, warn};
 use log::{Json, Log, Options};
 use std::io;
 use std::net::{IpAddr, TcpListener};
 use std::time::Duration;
-use utl::discovery::Found;
 
 pub(crate) const START: Command = Command {
     name: "start",

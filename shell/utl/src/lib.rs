@@ -10,7 +10,6 @@ mod cert;
 mod check;
 mod database;
 mod defrag;
-pub mod discovery;
 mod get;
 mod hashkv;
 mod log;
@@ -37,6 +36,7 @@ mod verify;
 mod version;
 
 pub use backup::backup as backup_directory;
+pub use cli::discovery;
 pub use cli::{self, format};
 pub use defrag::defragment_directory;
 pub use login::credentials;

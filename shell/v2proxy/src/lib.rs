@@ -32,7 +32,7 @@ pub struct Settings {
     /// For the member list.
     pub to_peers: httpclient::Options,
     /// `--cors`.
-    pub cors: etcdhttp::Cors,
+    pub cors: net::Cors,
     /// Where the peer URLs are saved.
     pub file: ClusterFile,
     /// The peers to ask first.
@@ -60,7 +60,7 @@ impl Proxy {
     /// Responds to a client's request.
     pub async fn handle(&self, mut request: HttpRequest, connection: &HttpConnection) -> HttpResponse {
         const CONFIG: &str = "/v2/config/local/proxy";
-        if let Some(response) = etcdhttp::normalize_path(&mut request) {
+        if let Some(response) = net::normalize_path(&mut request) {
             return response;
         }
         let headers = request.headers().clone();

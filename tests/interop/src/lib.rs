@@ -6,6 +6,7 @@
 
 mod azure_server;
 mod browser;
+#[cfg(feature = "certificates")]
 mod certificates;
 mod cluster;
 mod directory;
@@ -14,11 +15,13 @@ mod place;
 mod program;
 mod relay;
 mod release;
+#[cfg(feature = "certificates")]
 mod s3_server;
 mod server;
 
 pub use azure_server::AzureServer;
 pub use browser::Browser;
+#[cfg(feature = "certificates")]
 pub use certificates::{Authority, Certificate};
 pub use cluster::Cluster;
 pub use directory::{Scratch, contents, copy};
@@ -27,5 +30,6 @@ pub use place::{Place, free_ports};
 pub use program::{Outcome, Programs, ours, skip};
 pub use relay::{Link, Relay, Traffic};
 pub use release::Release;
+#[cfg(feature = "certificates")]
 pub use s3_server::S3Server;
 pub use server::Server;

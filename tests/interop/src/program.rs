@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Output, Stdio};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 /// Ends a program that hangs. It must not judge speed, so it is ten times what the longest needs while other tests share its CPUs.
@@ -61,16 +62,30 @@ impl Programs {
     }
 }
 
-/// One of our own programs: from `OXETCD_BIN`, or the one that Cargo built for this test.
+/// One of our own programs: from `OXETCD_BIN`, or else from `./build`, which compiles only what has changed.
 ///
 /// # Panics
-/// If there is neither, because a program from an earlier build may be stale.
+/// If the build fails.
 pub fn ours(name: &str) -> PathBuf {
-    let built = || Some(PathBuf::from(std::env::var_os("CARGO_BIN_EXE_etcd")?).parent()?.to_owned());
-    let directory = std::env::var_os("OXETCD_BIN").map(PathBuf::from).or_else(built);
-    directory
-        .expect("run `cargo xtask interop [NAME]`, which builds the programs, or set OXETCD_BIN")
-        .join(name)
+    static BUILT: OnceLock<Option<PathBuf>> = OnceLock::new();
+    let built = || BUILT.get_or_init(build).clone().expect("./build succeeds");
+    std::env::var_os("OXETCD_BIN").map_or_else(built, PathBuf::from).join(name)
+}
+
+/// Runs `./build`, and leaves `bin/` alone: it may hold a release build.
+fn build() -> Option<PathBuf> {
+    let bin = root().join("target/ci-bin");
+    let mut build = Command::new(root().join("build"));
+    // What Cargo tells a test about its package would make it rerun the build scripts that read the same variables.
+    for (name, _) in std::env::vars_os() {
+        if name
+            .to_str()
+            .is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_"))
+        {
+            build.env_remove(name);
+        }
+    }
+    build.env("BINDIR", &bin).status().ok()?.success().then_some(bin)
 }
 
 /// Says that a test did not run, in spite of the test runner's capture. `cargo xtask` counts the lines of the file that it

@@ -32,6 +32,7 @@ const CORE: &[&str] = &[
     "config",
     "v2edge",
     "v2v3",
+    "archive-store",
     "archive",
 ];
 
@@ -60,6 +61,7 @@ const SHELL: &[&str] = &[
     "encryption",
     "v2discovery",
     "v2proxy",
+    "driver",
     "embed",
     "cli",
     "utl",
@@ -77,6 +79,7 @@ const TOP: &[&str] = &[
     "bench",
     "fuzz",
     "interop",
+    "e2e",
     "compat",
     "library-user",
     "raft-model",
@@ -170,6 +173,7 @@ mod tests {
             name: name.to_owned(),
             manifest_path: format!("/clone/{directory}/Cargo.toml").into(),
             dependencies: vec![dependency],
+            targets: Vec::new(),
         };
         let mut found = Vec::new();
         check(&[package], &mut found);

@@ -18,6 +18,12 @@ struct Package {
     name: String,
     manifest_path: PathBuf,
     dependencies: Vec<Dependency>,
+    targets: Vec<Target>,
+}
+
+#[derive(Deserialize)]
+struct Target {
+    kind: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -49,6 +55,12 @@ pub fn run() -> anyhow::Result<()> {
         let manifest = std::fs::read_to_string(&package.manifest_path)?;
         if !manifest.contains("[lints]\nworkspace = true") {
             breaches.push(format!("{}: does not take the workspace's lints", package.name));
+        }
+        // One without the harness must own its main thread.
+        let allowed = 1 + manifest.matches("harness = false").count();
+        if package.targets.iter().filter(|target| target.kind == ["test"]).count() > allowed {
+            let remedy = "each takes seconds to compile and link, so make them modules of one";
+            breaches.push(format!("{}: has several integration test programs; {remedy}", package.name));
         }
     }
     sources::check(&process::root(), &mut breaches)?;

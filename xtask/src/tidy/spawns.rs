@@ -16,6 +16,7 @@ const MEMBER_CRATES: &[&str] = &[
     "objects",
     "v2discovery",
     "v2proxy",
+    "driver",
     "embed",
 ];
 

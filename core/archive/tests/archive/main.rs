@@ -4,7 +4,7 @@
 mod alerts;
 mod archiving;
 mod clocks;
-#[path = "../../../node/tests/common/mod.rs"]
+#[path = "../../../node/tests/integration/common.rs"]
 mod common;
 mod histories;
 mod lineage;

@@ -30,11 +30,13 @@ pub(crate) struct NotStarted {
     pub error: StartError,
     /// Set if the table has refused the start.
     pub reason: Option<Reason>,
+    /// The cluster at the `--discovery` URL has all its members.
+    pub is_discovery_full: bool,
 }
 
-impl From<StartError> for NotStarted {
-    fn from(error: StartError) -> Self {
-        Self { error, reason: None }
+impl<E: Into<StartError>> From<E> for NotStarted {
+    fn from(error: E) -> Self {
+        Self { error: error.into(), reason: None, is_discovery_full: false }
     }
 }
 
@@ -45,7 +47,7 @@ pub(crate) fn start(options: &Options) -> Result<Running, NotStarted> {
         loop {
             let verdict = starter.start.verdict();
             if let Verdict::Refuse(reason) = verdict {
-                return Err(NotStarted { error: starter.explain(reason), reason: Some(reason) });
+                return Err(NotStarted { reason: Some(reason), ..starter.explain(reason).into() });
             }
             if let Some(running) = starter.carry_out(verdict)? {
                 if verdict == Verdict::Bootstrap && may_have_grown(&starter.options) {
@@ -104,14 +106,14 @@ impl<'a> Starter<'a> {
     }
 
     /// Returns the member if it runs now. Otherwise the evidence has changed.
-    fn carry_out(&mut self, verdict: Verdict) -> Result<Option<Running>, StartError> {
+    fn carry_out(&mut self, verdict: Verdict) -> Result<Option<Running>, NotStarted> {
         if let Some(error) = self.unreported.take_if(|_| !matches!(verdict, Verdict::Ask(_))) {
             tracing::warn!(error, "cannot run on this data directory; turning to the other members");
         }
         let place = match verdict {
             Verdict::Ask(question) => return self.ask(question).map(|()| None),
-            Verdict::Wait(awaited) => return self.wait(awaited).map(|()| None),
-            Verdict::Replace => return self.replace(),
+            Verdict::Wait(awaited) => return Ok(self.wait(awaited).map(|()| None)?),
+            Verdict::Replace => return Ok(self.replace()?),
             Verdict::Serve => None,
             Verdict::Join | Verdict::Recover => Some(self.place.take().expect("a peer has shown it")),
             Verdict::Bootstrap => founders::discover(&mut self.options).map(|()| None)?,
@@ -133,7 +135,7 @@ impl<'a> Starter<'a> {
             }
             _ => unreachable!("the runtime performs {verdict:?}"),
         };
-        self.boot(place.unwrap_or_default())
+        Ok(self.boot(place.unwrap_or_default())?)
     }
 
     fn boot(&mut self, place: JoinInfo) -> Result<Option<Running>, StartError> {
@@ -152,7 +154,7 @@ impl<'a> Starter<'a> {
         Ok(None)
     }
 
-    fn ask(&mut self, question: Question) -> Result<(), StartError> {
+    fn ask(&mut self, question: Question) -> Result<(), NotStarted> {
         match question {
             Question::OwnUrl => {
                 let own_url = self.own_url.as_mut().expect("it has raised the question");
@@ -182,7 +184,7 @@ impl<'a> Starter<'a> {
         Ok(())
     }
 
-    fn ask_for_lists(&mut self) -> Result<(), StartError> {
+    fn ask_for_lists(&mut self) -> Result<(), NotStarted> {
         let initial_cluster = if self.start.is_blank() {
             founders::discover(&mut self.options)?;
             self.options.boot.initial_cluster.clone()

@@ -2,38 +2,67 @@
 //! neither is shown.
 
 use crate::location::Cloud;
-use archive::StoreError;
+use archive_store::StoreError;
 use object_store::client::{HttpError, HttpErrorKind};
 use std::error::Error;
 use std::time::Duration;
 
 #[derive(Clone, Debug, thiserror::Error)]
+#[error("{}{}", self.problem(), self.remedy().map(|it| format!("; {it}")).unwrap_or_default())]
 pub(crate) enum Failure {
     /// `code` is empty if the response has none that is safe to show.
-    #[error("the server responded {}; {}", format!("{status} {code}").trim_end(), remedy(*cloud, *status, code))]
-    Rejected { cloud: Cloud, status: u16, code: String },
-    #[error("timeout: no progress for {0:?}; check the server, or raise the URL parameter timeout")]
+    Rejected {
+        cloud: Cloud,
+        status: u16,
+        code: String,
+    },
     Timeout(Duration),
-    #[error("{0}; check the endpoint and the network")]
     Unreachable(String),
     /// An open connection broke.
-    #[error("{0}; check the endpoint and the network")]
     Network(String),
-    #[error("{0}; check the endpoint and, for a private CA, the URL parameter ca-file")]
     Tls(String),
-    #[error(
-        "the response is malformed or too large; check that the endpoint serves the API that the URL names (for S3, with ListObjectsV2)"
-    )]
     Malformed,
-    #[error("the object was replaced during the download; try again")]
     Replaced,
-    #[error("{text}")]
-    Credentials { text: String, is_temporary: bool },
-    #[error("{0}")]
+    Credentials {
+        text: String,
+        is_temporary: bool,
+    },
     Other(&'static str),
 }
 
 impl Failure {
+    /// What has happened, without [`Self::remedy`].
+    pub fn problem(&self) -> String {
+        match self {
+            Self::Rejected { status, code, .. } => {
+                format!("the server responded {status} {code}").trim_end().to_owned()
+            }
+            Self::Timeout(timeout) => format!("timeout: no progress for {timeout:?}"),
+            Self::Unreachable(text)
+            | Self::Network(text)
+            | Self::Tls(text)
+            | Self::Credentials { text, .. } => text.clone(),
+            Self::Malformed => "the response is malformed or too large".to_owned(),
+            Self::Replaced => "the object was replaced during the download".to_owned(),
+            Self::Other(text) => (*text).to_owned(),
+        }
+    }
+
+    /// What the operator can do if the request was one to the bucket.
+    fn remedy(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::Rejected { cloud, status, code } => remedy(*cloud, *status, code),
+            Self::Timeout(_) => "check the server, or raise the URL parameter timeout",
+            Self::Unreachable(_) | Self::Network(_) => "check the endpoint and the network",
+            Self::Tls(_) => "check the endpoint and, for a private CA, the URL parameter ca-file",
+            Self::Malformed => {
+                "check that the endpoint serves the API that the URL names (for S3, with ListObjectsV2)"
+            }
+            Self::Replaced => "try again",
+            Self::Credentials { .. } | Self::Other(_) => return None,
+        })
+    }
+
     /// The variant that tells a caller whether to wait for the store.
     pub fn into_error(self, context: &str) -> StoreError {
         let text = format!("{context}: {self}");

@@ -3,7 +3,7 @@
 use super::failure::Failure;
 use super::{BucketStore, TOKEN_LEN_MAX};
 use crate::location::{Cloud, is_relative_name};
-use archive::StoreResult;
+use archive_store::StoreResult;
 use object_store::list::{PaginatedListOptions, PaginatedListResult};
 use object_store::path::Path;
 use object_store::{ListResult, ObjectMeta};

@@ -4,7 +4,7 @@ use super::failure::Failure;
 use super::runtime::Pending;
 use super::{BucketStore, TOKEN_LEN_MAX};
 use crate::object::{self, Pieces, Size};
-use archive::{StoreError, StoreResult};
+use archive_store::{StoreError, StoreResult};
 use object_store::multipart::PartId;
 use object_store::{ObjectStoreExt, PutMode, PutPayload};
 use parking_lot::Mutex;

@@ -2,7 +2,7 @@
 
 use crate::script::{closed_port, error, response, serve};
 use crate::{assert_fails, env, kind, put, scratch};
-use archive::Store;
+use archive_store::Store;
 use objects::Target;
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! The `file://` store.
 
 use crate::{assert_fails, put, scratch};
-use archive::StoreError;
+use archive_store::StoreError;
 use objects::Target;
 use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt, symlink};

@@ -2,7 +2,7 @@
 
 use crate::script::{error, listing, response, serve};
 use crate::{assert_fails, env, kind, scratch};
-use archive::Store;
+use archive_store::Store;
 use base64::Engine;
 use objects::Target;
 use std::sync::Arc;

@@ -9,7 +9,7 @@ mod script;
 mod settings;
 mod slow_link;
 
-use archive::{Store, StoreError, StoreResult};
+use archive_store::{Store, StoreError, StoreResult};
 use std::path::PathBuf;
 
 fn put(store: &dyn Store, name: &str, size: usize) -> StoreResult<()> {

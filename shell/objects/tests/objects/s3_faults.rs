@@ -2,7 +2,7 @@
 
 use crate::script::{CLOSE, closed_port, error, listing, response, serve};
 use crate::{assert_fails, env, kind, put, scratch};
-use archive::Store;
+use archive_store::Store;
 use objects::Target;
 use std::io::{Read, Write};
 use std::net::TcpListener;

@@ -2,7 +2,7 @@
 
 use crate::script::{listing, response, serve_each};
 use crate::{env, put};
-use archive::Store;
+use archive_store::Store;
 use objects::Target;
 use std::io::Write;
 use std::sync::Arc;

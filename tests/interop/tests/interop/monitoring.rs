@@ -352,7 +352,7 @@ fn profiles_are_served_if_asked_for_and_only_then() {
     let index = get(&place.endpoint(), "/debug/pprof/");
     assert!(index.body.contains("goroutine") && index.body.contains("profile"), "{}", index.body);
     let threads = get(&place.endpoint(), "/debug/pprof/goroutine?debug=1").body;
-    assert!(threads.contains("thread wal:\n") && threads.contains("embed::drive::wal_thread::"), "{threads}");
+    assert!(threads.contains("thread wal:\n") && threads.contains("driver::wal_thread::"), "{threads}");
     let profile = get(&place.endpoint(), "/debug/pprof/profile?seconds=1");
     assert_eq!(profile.status, "200");
     assert_eq!(profile.headers["Content-Disposition"], "attachment; filename=\"profile\"");

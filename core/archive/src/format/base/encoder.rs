@@ -34,9 +34,21 @@ impl Encrypting for Output {
     }
 }
 
-impl Encrypting for FrameEncoder<Box<dyn Encrypting>> {
+struct Compressing(FrameEncoder<Box<dyn Encrypting>>);
+
+impl Write for Compressing {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+impl Encrypting for Compressing {
     fn finish(self: Box<Self>) -> io::Result<()> {
-        FrameEncoder::finish(*self)?.finish()
+        self.0.finish()?.finish()
     }
 }
 
@@ -53,10 +65,10 @@ impl Encoder {
             input = recipients.encrypt(Box::new(output.clone()))?;
         }
         if encoding.compresses {
-            input = Box::new(FrameEncoder::with_frame_info(
+            input = Box::new(Compressing(FrameEncoder::with_frame_info(
                 FrameInfo::new().block_size(BlockSize::Max256KB).block_checksums(true),
                 input,
-            ));
+            )));
         }
         Ok(Self { input, output })
     }

@@ -1,10 +1,9 @@
 //! What Go's `ServeMux` does to a path before it looks for a handler.
 
-use crate::reply::{TEXT, reply};
-use http::header::LOCATION;
+use crate::{Body, HttpResponse};
+use http::header::{CONTENT_TYPE, LOCATION};
 use http::uri::PathAndQuery;
 use http::{HeaderValue, Method, Request, StatusCode};
-use net::HttpResponse;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 /// Prepares `request` for routing by decoding needless escapes in its path, such as `%61`. Returns the response instead
@@ -14,19 +13,23 @@ pub fn normalize_path<B>(request: &mut Request<B>) -> Option<HttpResponse> {
     // Health checks of load balancers send `OPTIONS *`.
     if path == "*" {
         let is_options = request.method() == Method::OPTIONS;
-        return Some(if is_options { HttpResponse::default() } else { reply(400, TEXT, "") });
+        return Some(if is_options {
+            HttpResponse::default()
+        } else {
+            reply(StatusCode::BAD_REQUEST, TEXT, "")
+        });
     }
     if !path.starts_with('/') || request.method() == Method::CONNECT {
         return None;
     }
     let has_escapes = path.contains('%');
     if has_escapes && gostd::path_unescape(path.as_bytes()).is_none() {
-        return Some(reply(400, TEXT, "400 Bad Request"));
+        return Some(reply(StatusCode::BAD_REQUEST, TEXT, "400 Bad Request"));
     }
     let query = request.uri().query().filter(|query| !query.is_empty());
     let with_query = |path: String| query.iter().fold(path, |path, query| path + "?" + query);
     if path.contains("//") || path.split('/').any(|segment| matches!(segment, "." | "..")) {
-        let mut clean = v2store::clean_path(path.as_bytes()).to_vec();
+        let mut clean = gostd::clean_path(path.as_bytes());
         if path.ends_with('/') && clean != b"/" {
             clean.push(b'/');
         }
@@ -63,7 +66,7 @@ fn redirect(method: &Method, location: &str) -> HttpResponse {
         let entities = [("&", "&amp;"), ("<", "&lt;"), (">", "&gt;"), ("\"", "&#34;"), ("'", "&#39;")];
         let link = entities.iter().fold(location.to_owned(), |link, (raw, entity)| link.replace(raw, entity));
         let body = format!("<a href=\"{link}\">Temporary Redirect</a>.\n\n");
-        response = reply(200, "text/html; charset=utf-8", body);
+        response = reply(StatusCode::OK, "text/html; charset=utf-8", body);
     }
     *response.status_mut() = StatusCode::TEMPORARY_REDIRECT;
     if let Ok(location) = HeaderValue::from_bytes(location.as_bytes()) {
@@ -80,6 +83,15 @@ const ESCAPED: &AsciiSet = &{
     }
     set
 };
+
+const TEXT: &str = "text/plain; charset=utf-8";
+
+fn reply(status: StatusCode, content_type: &'static str, body: impl Into<bytes::Bytes>) -> HttpResponse {
+    let mut response = HttpResponse::new(Body::from(body.into()));
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}
 
 #[cfg(test)]
 mod tests {

@@ -1,12 +1,11 @@
 //! The peer transport and the peer port, on the Raft thread.
 
-use crate::configure::options::Options;
-use crate::running::StartError;
 use grpc::{
-    HttpConnection, HttpRequest, HttpResponse, Listener, Mailbox, NetPool, Server, Services, mailbox,
+    HttpConnection, HttpRequest, HttpResponse, Listener, LocalFuture, Mailbox, NetPool, Server, Services,
+    mailbox,
 };
 use node::{Input, View};
-use rafthttp::{Identity, PeerReleases, Settings, ToPeers, Transport, lowest_release_with};
+use rafthttp::{PeerReleases, Settings, ToPeers, Transport, lowest_release_with};
 use shared::{Member, ToNode};
 use std::cell::RefCell;
 use std::num::NonZeroUsize;
@@ -15,7 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use types::{MemberId, Version};
 use v3rpc::Local;
-use vfs::Disk;
 
 /// How often a leader polls its peers' versions, as in etcd.
 const RELEASES_PAUSE: Duration = Duration::from_secs(4);
@@ -42,50 +40,39 @@ pub(crate) fn tell_releases(node: &mut node::Member) {
     RELEASES.with_borrow(|releases| node.set_peer_releases(releases.as_slice()));
 }
 
+/// What the peer transport is started with.
+pub struct PeerSettings {
+    pub transport: Settings,
+    /// `--hold-cluster-version`.
+    pub hold: Option<Version>,
+    pub snapshot_bytes_per_second: u64,
+    pub index_file: Option<bolt::IndexPolicy>,
+    pub pods: Option<membership::stateful_set::Pods>,
+}
+
+/// Responds to the requests on the peer port that are not Raft's.
+pub type PeerApi = fn(HttpRequest, Rc<HttpConnection>, Rc<Local>) -> LocalFuture<HttpResponse>;
+
 /// The Raft thread, and the mailbox of its peer transport.
-pub(crate) struct Peers {
+pub struct Peers {
     pub pool: NetPool,
     pub orders: Mailbox<ToPeers>,
 }
 
 impl Peers {
-    /// Starts the thread. `acquaintances` are the peers that the transport must know before the Raft log names them.
-    ///
-    /// # Errors
-    /// [`StartError::Net`].
-    pub fn start(
-        options: &Options,
-        member: &Arc<Member>,
-        disk: Arc<dyn Disk>,
-        acquaintances: Vec<(MemberId, Vec<String>)>,
-    ) -> Result<Self, StartError> {
+    /// Starts the thread.
+    pub fn start(settings: PeerSettings, member: Arc<Member>) -> Result<Self, grpc::Error> {
         let pool = NetPool::start(NonZeroUsize::MIN, "raft")?;
         let (orders, mut received) = mailbox::<ToPeers>();
-        let settings = Settings {
-            identity: Identity {
-                own: member.id,
-                cluster: member.cluster,
-                peer_urls: options.advertise_peer_urls.clone(),
-            },
-            dialing: options.limits.dialing.clone(),
-            timeouts: options.peer_timeouts,
-            disk,
-            snapshot_dir: options.boot.data_dir.join("member").join("snap"),
-            stats: member.stats.peers.clone(),
-            acquaintances,
-        };
-        let member = member.clone();
-        let hold = options.boot.hold.and_then(|version| version.to_string().try_into().ok());
-        let snapshot_rate = options.extensions.settings.snapshot_bytes_per_second;
-        let index_file = options.extensions.settings.features.index_file;
-        let pods = options.extensions.settings.stateful_set.as_ref().map(|set| set.pods.clone());
+        let PeerSettings { transport, hold, snapshot_bytes_per_second, index_file, pods } = settings;
+        let hold = hold.and_then(|version| version.to_string().try_into().ok());
         pool.run_on(0, move || {
             PODS.set(pods);
             HOLD.set(hold);
             let queue = member.clone();
             let deliver = move |input, permit| queue.proposer.push(ToNode::FromPeers(input, permit));
-            let transport = Transport::new(settings, Box::new(deliver));
-            transport.limit_snapshots(snapshot_rate);
+            let transport = Transport::new(transport, Box::new(deliver));
+            transport.limit_snapshots(snapshot_bytes_per_second);
             transport.index_snapshots(index_file);
             unwind::spawn_local(transport.expire_transfers());
             TRANSPORT.set(Some(transport.clone()));
@@ -101,25 +88,28 @@ impl Peers {
     }
 
     /// Serves peer requests on `listeners`; `local` is the thread's access to the member.
-    ///
-    /// # Errors
-    /// [`StartError::Net`].
     pub fn serve(
         &self,
         listeners: Vec<Listener>,
         limits: grpc::Limits,
         local: fn() -> Rc<Local>,
-    ) -> Result<Server, StartError> {
-        Ok(self.pool.serve(listeners, limits, move |_| {
+        peer_api: PeerApi,
+    ) -> Result<Server, grpc::Error> {
+        self.pool.serve(listeners, limits, move |_| {
             let mut services = Services::new();
-            services.http(move |request, connection| answer(request, connection, local()));
+            services.http(move |request, connection| answer(request, connection, local(), peer_api));
             services
-        })?)
+        })
     }
 }
 
-async fn answer(mut request: HttpRequest, connection: Rc<HttpConnection>, local: Rc<Local>) -> HttpResponse {
-    if let Some(response) = etcdhttp::normalize_path(&mut request)
+async fn answer(
+    mut request: HttpRequest,
+    connection: Rc<HttpConnection>,
+    local: Rc<Local>,
+    peer_api: PeerApi,
+) -> HttpResponse {
+    if let Some(response) = net::normalize_path(&mut request)
         .or_else(|| PODS.with_borrow(|pods| transport().reject_misdirected(&request, pods.as_ref())))
     {
         transport().limit_writes(&connection);
@@ -140,13 +130,7 @@ async fn answer(mut request: HttpRequest, connection: Rc<HttpConnection>, local:
     } else {
         transport().limit_writes(&connection);
         let hold = HOLD.with_borrow(Clone::clone).filter(|_| request.uri().path() == "/version");
-        let handle = |request| etcdhttp::handle_peer(request, &local);
-        // The only change that a peer asks for outside Raft.
-        let mut response = if request.uri().path().starts_with("/members/promote/") {
-            Box::pin(v3rpc::audited::http(&local, ("peer", &connection.peer), request, handle)).await
-        } else {
-            handle(request).await
-        };
+        let mut response = peer_api(request, connection, local).await;
         response.headers_mut().extend(hold.map(|hold| (rafthttp::HOLD, hold)));
         response
     }

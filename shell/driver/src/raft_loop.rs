@@ -1,10 +1,11 @@
 //! The task that drives the member. It shares a thread with the peer sockets, and leaves the disk to the WAL thread (contract C12).
 
-use crate::drive::lifecycle::{WorkerSettings, Workers};
-use crate::drive::peers::{self, transport};
-use crate::drive::recovery::ended;
-use crate::drive::wal_thread::WalQueue;
+use crate::Ended;
 use crate::fail_points::{self, reach};
+use crate::lifecycle::{WorkerSettings, Workers};
+use crate::member_lists::{self, Whom};
+use crate::peers::{self, transport};
+use crate::recovery::ended;
 use crate::report::apply_metrics::ApplyMetrics;
 use crate::report::changes::Changes;
 use crate::report::event_log;
@@ -12,8 +13,7 @@ use crate::report::heartbeats::Heartbeats;
 use crate::report::leader_changes::LeaderChanges;
 use crate::report::node_log;
 use crate::report::runtime_log;
-use crate::running::Ended;
-use crate::tasks::member_lists::{self, Whom};
+use crate::wal_thread::WalQueue;
 use apply::Answer;
 use grpc::{Mailbox, Ticket};
 use membership::Cluster;
@@ -36,7 +36,7 @@ use v3rpc::ToNet;
 
 /// A lifecycle event that the Raft or WAL thread sends to `Running`.
 #[derive(Debug)]
-pub(crate) enum Notice {
+pub enum Notice {
     /// The member is ready to serve clients.
     Ready,
     /// The result of reviewing a fenced data directory: `Ok` if the fence was lifted.
@@ -48,7 +48,7 @@ pub(crate) enum Notice {
 }
 
 /// The configuration and channels of the Raft loop, which outlast each boot.
-pub(crate) struct Driver {
+pub struct Driver {
     pub config: BootConfig,
     pub workers: WorkerSettings,
     pub member: Arc<Member>,

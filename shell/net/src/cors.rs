@@ -1,11 +1,11 @@
 //! Which browser pages may call: the headers of cross-origin resource sharing.
 
+use crate::HttpResponse;
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, HOST, ORIGIN,
     UPGRADE,
 };
 use http::{HeaderMap, HeaderValue};
-use net::HttpResponse;
 use std::collections::BTreeSet;
 
 /// Origins that browsers may call from (`--cors`).
@@ -29,7 +29,7 @@ impl Cors {
     }
 
     /// Whether a page that may not call asks for a websocket. Browsers leave it to the server to refuse that.
-    pub(crate) fn refuses(&self, request: &HeaderMap) -> bool {
+    pub fn refuses(&self, request: &HeaderMap) -> bool {
         let Self::Origins(origins) = self else { return false };
         let host = request.get(HOST).and_then(|host| host.to_str().ok());
         let is_foreign = |origin: &HeaderValue| {
@@ -75,7 +75,7 @@ mod tests {
     fn allowed(flag: &[&str], origin: Option<&'static str>) -> Option<String> {
         let mut request = HeaderMap::new();
         request.extend(origin.map(|origin| (ORIGIN, HeaderValue::from_static(origin))));
-        let mut response = net::text_error(404, "404 page not found");
+        let mut response = crate::text_error(404, "404 page not found");
         let flag: Vec<String> = flag.iter().map(|text| (*text).to_owned()).collect();
         Cors::new(&flag).allow(&request, &mut response);
         let value = response.headers().get(ACCESS_CONTROL_ALLOW_ORIGIN)?;

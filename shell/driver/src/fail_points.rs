@@ -8,7 +8,7 @@ mod raft_loop;
 mod terms;
 mod writer;
 
-pub(crate) use control::start;
+pub use control::start;
 pub(crate) use writer::WriterPoints;
 
 use node::{Input, View};

@@ -1,6 +1,6 @@
 //! Fetches the member lists that a member needs before it votes, if it has or may have lost its Raft log.
 
-use crate::drive::peers::transport;
+use crate::peers::transport;
 use futures_util::future::join_all;
 use node::Completion;
 use shared::Member;

@@ -4,7 +4,6 @@
 //! The allocator keeps freed pages for ten seconds, separately for each thread. Under a load of large requests, those pages can
 //! add up to the size of the memory budget.
 
-use crate::Options;
 use shared::Member;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
@@ -18,17 +17,19 @@ static RECEIVED_BYTES: AtomicU64 = AtomicU64::new(0);
 static OWNS_PROCESS: AtomicBool = AtomicBool::new(false);
 
 /// Declares that all memory of the process is the member's. An embedded member rejects no write for its application's memory.
-pub(crate) fn own_process() {
+pub fn own_process() {
     OWNS_PROCESS.store(true, Relaxed);
 }
 
+/// Applies a new memory limit, in bytes, to the member.
+pub type Resize = Box<dyn FnMut(u64, &Member) + Send>;
+
 /// Starts the thread, which exits with the member. It wakes when memory use grows, and periodically to poll the limit.
-pub(crate) fn spawn(member: &Arc<Member>, options: &Options) -> std::io::Result<()> {
+pub fn spawn(member: &Arc<Member>, mut memory_bytes: u64, mut resize: Resize) -> std::io::Result<()> {
     let (clients, member) = (&member.overload.clients, Arc::downgrade(member));
     if clients.budget().bytes().is_none() {
         return Ok(());
     }
-    let (mut limits, buffer) = (options.extensions.settings.client_limits.clone(), options.boot.limits);
     let (sender, growth) = sync_channel(1);
     let signal = Arc::new(Signal(sender));
     let mut signals = SIGNALS.lock().unwrap_or_else(PoisonError::into_inner);
@@ -46,12 +47,13 @@ pub(crate) fn spawn(member: &Arc<Member>, options: &Options) -> std::io::Result<
             let Some(budget) = budget.upgrade() else { return };
             if polled_at.is_none_or(|at: Instant| at.elapsed() >= IDLE_PAUSE) {
                 polled_at = Some(Instant::now());
-                let changed = limit.bytes().filter(|bytes| *bytes != limits.memory_bytes);
+                let changed = limit.bytes().filter(|bytes| *bytes != memory_bytes);
                 if let Some((bytes, member)) = changed.and_then(|bytes| Some((bytes, member.upgrade()?))) {
-                    limits.resize(bytes, &member, buffer);
+                    memory_bytes = bytes;
+                    resize(bytes, &member);
                 }
             }
-            let memory = limits.memory_bytes;
+            let memory = memory_bytes;
             let mut anonymous = purge_above(&mut floor, budget.bytes().unwrap_or(0) / 16);
             let reserved = OWNS_PROCESS.load(Relaxed).then(|| compaction_bytes(&member));
             let mut allocated = anonymous;

@@ -1,11 +1,11 @@
 //! Drives the runtime on the WAL thread while it has no running member: installs, repairs and fences. The peer transport
 //! keeps running meanwhile.
 
-use crate::drive::lifecycle::Workers;
-use crate::drive::raft_loop::{Notice, RaftLoop};
+use crate::Ended;
 use crate::fail_points::reach;
+use crate::lifecycle::Workers;
+use crate::raft_loop::{Notice, RaftLoop};
 use crate::report::node_log;
-use crate::running::Ended;
 use node::{Action, End, Output, Recovery, Runtime};
 use os::clock::{monotonic_ns, wall_ms};
 use rafthttp::ToPeers;

@@ -77,7 +77,7 @@ fn a_member_and_a_proxy_follow_their_memory_limit() {
 fn a_member_and_the_tools_run_under_the_strictest_usual_filter_of_systemd() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdutl"]) else { return };
     let place = Place::new("seccomp");
-    let filter = ["python3", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/filtered.py")];
+    let filter = ["python3", concat!(env!("CARGO_MANIFEST_DIR"), "/src/filtered.py")];
     let backup = place.path().join("backup");
     std::fs::create_dir(&backup).expect("a directory can be made");
     let flags = [&format!("--backup-url=file://{}", backup.display()), "--enable-pprof"];

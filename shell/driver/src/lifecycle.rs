@@ -1,16 +1,13 @@
 //! Opens the runtime, and starts and stops the threads of each boot: the backend's writer, the scrub and the index file's writer.
 
-use crate::bootstrap::peers::joining::JoinInfo;
-use crate::configure::options::Options;
-use crate::drive::backend_thread::{self, BackendQueue};
-use crate::drive::raft_loop::Driver;
-use crate::drive::timed_thread::TimedThread;
-use crate::drive::{index_thread, scrub_thread};
+use crate::backend_thread::{self, BackendQueue};
+use crate::raft_loop::Driver;
 use crate::report::backend_log::BackendLog;
+use crate::timed_thread::TimedThread;
+use crate::{index_thread, scrub_thread};
 use backend::Writer;
 use node::start::Unbootable;
-use node::{BootConfig, BootError, Runtime};
-use service::overload::Overload;
+use node::{BootConfig, Features, Runtime};
 use shared::Memory;
 use std::io;
 use std::sync::Arc;
@@ -19,43 +16,23 @@ use std::time::Duration;
 use vfs::{Disk, Job};
 
 /// Opens the data directory at the start of the process.
-pub(crate) fn open(
-    options: &Options,
-    introduction: &JoinInfo,
-    disk: Arc<dyn Disk>,
-    overload: &Overload,
-) -> Result<Runtime, Unbootable> {
-    let config =
-        BootConfig { joining: introduction.joining, now_ms: os::clock::wall_ms(), ..options.boot.clone() };
-    let mut features = options.extensions.settings.features.clone();
-    features.offload = Some(overload.offload());
-    features.reports_applied = tracing::enabled!(tracing::Level::DEBUG);
-    features.returns_to.clone_from(&introduction.returns_to);
-    features.asks_peers = true;
-    features.runs_wal_turns = true;
-    features.is_archived = options.extensions.settings.backup.is_some();
-    let mut entropy = [0; 8];
-    os::entropy::fill(&mut entropy)
-        .map_err(|error| BootError::Config(format!("cannot get random bytes: {error}")))?;
-    features.entropy = u64::from_be_bytes(entropy);
-    let checks = options.corruption_checks;
-    features.has_corruption_checks = checks.of_data.is_some() || checks.of_compactions.is_some();
+pub fn open(config: BootConfig, features: Features, disk: Arc<dyn Disk>) -> Result<Runtime, Unbootable> {
     let shared = disk.clone();
     let open = async move |cx: vfs::Cx| {
         Runtime::start(&cx.with_workers(os::workers()), shared, config, features).await
     };
     let _task = os::progress::Task::of_this_thread();
-    vfs::drive(&*disk, Job::new(open))
+    crate::heap_thread::while_purging(|| vfs::drive(&*disk, Job::new(open)))
 }
 
 /// What the network threads share with the runtime's member, or with its next one.
-pub(crate) fn memory(runtime: &Runtime) -> Memory {
+pub fn memory(runtime: &Runtime) -> Memory {
     let before_boot = runtime.obstacle().map(|(_, carry_over)| Memory::before_boot(carry_over));
     runtime.member().map(Memory::of).or(before_boot).expect("an open runtime has a member or an obstacle")
 }
 
 /// What the threads of every boot need.
-pub(crate) struct WorkerSettings {
+pub struct WorkerSettings {
     pub disk: Arc<dyn Disk>,
     /// Between two batches of a compaction.
     pub compaction_pause: Duration,

@@ -1,6 +1,6 @@
 //! The low-priority thread that drives the background scrub.
 
-use crate::drive::timed_thread::TimedThread;
+use crate::timed_thread::TimedThread;
 use node::{Completion, ScrubProgress, Scrubber};
 use os::clock::{monotonic_ns, wall_ms};
 use shared::Member;

@@ -14,7 +14,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// A variable is malformed, or the address cannot be bound.
-pub(crate) fn start(env: &[(String, String)]) -> Result<(), String> {
+pub fn start(env: &[(String, String)]) -> Result<(), String> {
     if !ARE_BUILT {
         return Ok(());
     }

@@ -1,7 +1,7 @@
 //! The thread that keeps the index file up to date.
 
-use crate::drive::backend_thread::BackendQueue;
-use crate::drive::timed_thread::TimedThread;
+use crate::backend_thread::BackendQueue;
+use crate::timed_thread::TimedThread;
 use bolt::{IndexStep, IndexWriter};
 use node::Completion;
 use shared::Member;

@@ -10,4 +10,3 @@ pub(crate) mod leader_changes;
 pub(crate) mod maintenance_log;
 pub(crate) mod node_log;
 pub(crate) mod runtime_log;
-pub(crate) mod startup_log;

@@ -13,7 +13,7 @@ const SLOW_FSYNC: Duration = Duration::from_secs(1);
 
 /// A disk that times writes and fsyncs of the WAL and of `.snap` files. The database has a thread of its own, which times
 /// whole commits.
-pub(crate) struct MeasuredDisk {
+pub struct MeasuredDisk {
     disk: Arc<dyn Disk>,
     stats: Arc<LogStats>,
     in_flight: Arc<InFlight>,

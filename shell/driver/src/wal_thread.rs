@@ -2,10 +2,10 @@
 //!
 //! It lends each boot of the member to the Raft thread, and runs its WAL turns until it gets it back.
 
-use crate::drive::lifecycle::Workers;
-use crate::drive::raft_loop::{Driver, Notice, Pause, RaftLoop};
-use crate::drive::recovery;
-use crate::running::Ended;
+use crate::Ended;
+use crate::lifecycle::Workers;
+use crate::raft_loop::{Driver, Notice, Pause, RaftLoop};
+use crate::recovery;
 use grpc::{Mailbox, NetPool, Received, mailbox};
 use node::{Completion, Failure, Runtime, WalTurn};
 use shared::Member;
@@ -23,7 +23,7 @@ use vfs::{Disk, Effect};
 const FAST_FSYNC: Duration = Duration::from_millis(2);
 
 /// Starts the thread, and its task on the thread of `raft`.
-pub(crate) fn spawn(driver: Driver, runtime: Runtime, raft: &NetPool) -> std::io::Result<JoinHandle<()>> {
+pub fn spawn(driver: Driver, runtime: Runtime, raft: &NetPool) -> std::io::Result<JoinHandle<()>> {
     let (loans, mut received) = mailbox::<Loan>();
     raft.run_on(0, move || {
         unwind::spawn_local(async move {

@@ -8,7 +8,7 @@ use interop::{Programs, Scratch, ours, skip};
 use std::path::Path;
 use std::process::Command;
 
-const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
+const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs");
 const NAMESPACES: [&str; 5] = ["--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child"];
 const END_OF_BLOCK: &str = "==end-of-block==";
 

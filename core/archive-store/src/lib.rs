@@ -1,0 +1,10 @@
+//! What a backup archive needs from the shell: an object store, and encryption.
+//!
+//! Layer: core, with no other crate below it, so that `objects` and `encryption` compile without the server. `archive`
+//! re-exports everything here.
+
+mod cipher;
+mod store;
+
+pub use cipher::{Encrypting, Identities, Recipients};
+pub use store::{Store, StoreError, StoreResult};
