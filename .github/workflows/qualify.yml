@@ -16,7 +16,7 @@ jobs:
         include:
           - steps: bench patroni site-losses restores releases
             build: test
-          - steps: switchovers upgrade apps model
+          - steps: switchovers upgrade apps model docs
             build: test
           - steps: bit-flips client-matrix robustness soak
             build: test

@@ -55,13 +55,13 @@ const CI: &[Stage<'_>] = &[
             Step { name: "sim", run: simulator_tests },
             Step { name: "oracle", run: oracle::ci },
             Step { name: "model", run: model::ci },
-            DOC,
         ],
     },
 ];
 
 /// These run only by name. `cargo xtask qualify` has them, or a longer form.
 const ON_REQUEST: &[Step] = &[
+    DOC,
     Step { name: "bench", run: compare::ci },
     Step { name: "fuzz", run: fuzz::ci },
     Step { name: "build", run: dist::ci },

@@ -17,6 +17,7 @@ const fn step(name: &'static str, limit_minutes: u64, commands: &'static [&'stat
 /// `.github/workflows/qualify.yml` shards them.
 pub const STEPS: &[Step] = &[
     step("bench", 45, &["cargo xtask ci --only bench"]),
+    step("docs", 30, &["cargo xtask ci --only doc", "cargo xtask book"]),
     step("patroni", 45, &["cargo xtask patroni"]),
     step("apps", 60, &["cargo xtask apps"]),
     step("site-losses", 90, &["cargo xtask site-losses"]),
