@@ -34,6 +34,28 @@ pub enum Resolved {
     },
 }
 
+/// Why a command line asks for nothing that can be done.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Rejection {
+    /// The reason alone.
+    pub reason: String,
+    /// The usage, if `text` shows it.
+    pub usage: Option<String>,
+    /// The first word, if the program has no such command.
+    pub unknown_command: Option<String>,
+    /// All that goes to stderr, line feeds included.
+    pub text: String,
+    /// The exit status.
+    pub code: u8,
+}
+
+impl From<Rejection> for Resolved {
+    fn from(Rejection { text, code, .. }: Rejection) -> Self {
+        Self::Refused { text, code }
+    }
+}
+
 /// Does what a command line asks for.
 pub fn perform(resolved: Resolved) -> ExitCode {
     match resolved {
@@ -81,21 +103,36 @@ pub fn process_args() -> Vec<Vec<u8>> {
 ///
 /// An unknown word after a group asks for the group's help and succeeds, as in Go. That prints a warning at once.
 pub fn resolve(program: &'static Program, args: Vec<Vec<u8>>) -> Resolved {
+    try_resolve(program, args).unwrap_or_else(Resolved::from)
+}
+
+/// As [`resolve()`], for a caller that acts on the reason of a rejection.
+///
+/// # Errors
+/// In place of [`Resolved::Refused`].
+pub fn try_resolve(program: &'static Program, args: Vec<Vec<u8>>) -> Result<Resolved, Rejection> {
     if let [first, words @ ..] = args.as_slice()
         && first == COMPLETE.as_bytes()
     {
-        return Resolved::Help(complete(program, words.to_vec()));
+        return Ok(Resolved::Help(complete(program, words.to_vec())));
     }
     let Found { path, args, unknown, notes } = find(program.root, args);
     let command = *path.last().expect("a path begins with the program");
     if path.len() == 1
         && let Some(word) = unknown
     {
-        return unknown_command(program.root, &word);
+        return Err(unknown_command(program.root, &word));
     }
-    let refused = |message: &str| Resolved::Refused {
-        text: format!("Error: {message}\n{}\n", usage(program, &path)),
-        code: code::ERROR,
+    let refused = |reason: &str| {
+        let usage = usage(program, &path);
+        let text = format!("Error: {reason}\n{usage}\n");
+        Err(Rejection {
+            reason: reason.to_owned(),
+            usage: Some(usage),
+            unknown_command: None,
+            text,
+            code: code::ERROR,
+        })
     };
     let mut flags = Flags::of(&path);
     let (args, dashes_at) = match flags.parse(args) {
@@ -110,7 +147,7 @@ pub fn resolve(program: &'static Program, args: Vec<Vec<u8>>) -> Resolved {
             let (word, group) = (quote(word.as_bytes()), path_name(&path));
             warning(format!("ignored the unknown command {word} of `{group}`; nothing was done"));
         }
-        return Resolved::Help(help(program, &path));
+        return Ok(Resolved::Help(help(program, &path)));
     }
     if let Err(message) = check_arguments(command, &path, &args) {
         return refused(&message);
@@ -124,11 +161,12 @@ pub fn resolve(program: &'static Program, args: Vec<Vec<u8>>) -> Resolved {
     if !missing.is_empty() {
         return refused(&format!("required flag(s) {} not set", missing.join(", ")));
     }
-    Resolved::Run { invocation: Invocation { path, flags, args, dashes_at }, notes }
+    Ok(Resolved::Run { invocation: Invocation { path, flags, args, dashes_at }, notes })
 }
 
-fn unknown_command(root: &Command, word: &str) -> Resolved {
-    let mut text = format!("Error: unknown command {} for \"{}\"\n", quote(word.as_bytes()), root.name);
+fn unknown_command(root: &Command, word: &str) -> Rejection {
+    let reason = format!("unknown command {} for \"{}\"", quote(word.as_bytes()), root.name);
+    let mut text = format!("Error: {reason}\n");
     let suggestions = suggestions(root, word);
     if !suggestions.is_empty() {
         text.push_str("\nDid you mean this?\n");
@@ -136,19 +174,21 @@ fn unknown_command(root: &Command, word: &str) -> Resolved {
         text.push('\n');
     }
     text.push_str(&format!("Run '{} --help' for usage.\n", root.name));
-    Resolved::Refused { text, code: code::ERROR }
+    Rejection { reason, usage: None, unknown_command: Some(word.to_owned()), text, code: code::ERROR }
 }
 
-fn help_topic(program: &'static Program, words: Vec<Vec<u8>>) -> Resolved {
+fn help_topic(program: &'static Program, words: Vec<Vec<u8>>) -> Result<Resolved, Rejection> {
     let shown: Vec<String> =
         words.iter().map(|word| format!("`{}`", String::from_utf8_lossy(word))).collect();
     let found = find(program.root, words);
     if found.path.len() == 1 && found.unknown.is_some() {
         let usage = usage(program, &found.path);
-        let text = format!("Unknown help topic [{}]\n{usage}", shown.join(" "));
-        return Resolved::Refused { text, code: 0 };
+        let reason = format!("Unknown help topic [{}]", shown.join(" "));
+        let text = format!("{reason}\n{usage}");
+        let usage = Some(usage.strip_suffix('\n').unwrap_or(&usage).to_owned());
+        return Err(Rejection { reason, usage, unknown_command: None, text, code: 0 });
     }
-    Resolved::Help(help(program, &found.path))
+    Ok(Resolved::Help(help(program, &found.path)))
 }
 
 fn check_arguments(command: &Command, path: &[&Command], args: &[Vec<u8>]) -> Result<(), String> {

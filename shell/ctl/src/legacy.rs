@@ -1,6 +1,6 @@
 //! What older releases took and this one still answers for.
 
-use cli::Resolved;
+use cli::{Rejection, Resolved};
 
 /// The variable that once chose between the second and the third API.
 pub(crate) const API_VARIABLE: &str = "ETCDCTL_API";
@@ -21,22 +21,15 @@ const V2_COMMANDS: [(&str, &str); 12] = [
     ("updatedir", "etcdctl put (there are no directories)"),
 ];
 
-/// Adds to the refusal of a command of the second API what to use instead.
-pub(crate) fn with_hint(resolved: Resolved, args: &[Vec<u8>]) -> Resolved {
-    let Resolved::Refused { text, code } = resolved else { return resolved };
-    let hint = V2_COMMANDS.iter().find(|(command, _)| {
-        text.starts_with(&format!("Error: unknown command \"{command}\""))
-            && args.iter().any(|arg| arg.as_slice() == command.as_bytes())
-    });
-    match hint {
-        Some((command, instead)) => {
-            let line = format!(
-                "\"{command}\" is a command of the v2 API, which this etcdctl does not speak; see `{instead}`.\n"
-            );
-            Resolved::Refused { text: text + &line, code }
-        }
-        None => Resolved::Refused { text, code },
+/// Adds to the rejection of a command of the v2 API what to use instead.
+pub(crate) fn with_hint(mut rejection: Rejection) -> Resolved {
+    let unknown = rejection.unknown_command.as_deref();
+    if let Some((command, instead)) = V2_COMMANDS.iter().find(|(command, _)| unknown == Some(command)) {
+        rejection.text += &format!(
+            "\"{command}\" is a command of the v2 API, which this etcdctl does not speak; see `{instead}`.\n"
+        );
     }
+    rejection.into()
 }
 
 /// A remark about the value of [`API_VARIABLE`], if it deserves one: 3 is what old scripts set, and true.

@@ -61,6 +61,5 @@ pub fn main() -> ExitCode {
     {
         return cli::perform(resolved);
     }
-    let resolved = cli::resolve(&tree::PROGRAM, args.clone());
-    cli::perform(legacy::with_hint(resolved, &args))
+    cli::perform(cli::try_resolve(&tree::PROGRAM, args).unwrap_or_else(legacy::with_hint))
 }

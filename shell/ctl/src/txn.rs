@@ -6,7 +6,7 @@ pub(crate) mod words;
 use crate::print::{Format, answer};
 use crate::session::{Session, block_on};
 use crate::{del, get, put};
-use cli::{Command, Failure, Flag, Invocation, Program, Resolved, print, resolve, warn};
+use cli::{Command, Failure, Flag, Invocation, Program, Resolved, print, try_resolve, warn};
 use client::Client;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::request_op::Request;
@@ -98,18 +98,13 @@ fn parse_request(line: &str) -> Result<pb::RequestOp, Failure> {
         return Err(Failure::input(format!("invalid txn compare request: {line}")));
     }
     let invalid = || Failure::input(format!("invalid txn request: {line}"));
-    let invocation = match resolve(&REQUESTS, words) {
-        Resolved::Run { invocation, .. } => invocation,
-        Resolved::Refused { text, .. } => {
-            // The reason stands in the first line; the usage behind it is shown.
-            if let Some((_, usage)) = text.split_once('\n')
-                && usage.starts_with("Usage:")
-            {
-                warn(usage.strip_suffix('\n').unwrap_or(usage));
-            }
+    let invocation = match try_resolve(&REQUESTS, words) {
+        Ok(Resolved::Run { invocation, .. }) => invocation,
+        Ok(_) => return Err(invalid()),
+        Err(rejection) => {
+            rejection.usage.into_iter().for_each(warn);
             return Err(invalid());
         }
-        Resolved::Help(_) => return Err(invalid()),
     };
     invocation.flags.warn_of_dropped();
     let request = match invocation.command().name {

@@ -5,7 +5,7 @@ use super::{COMMAND, begin, show};
 use crate::output::{self, warn};
 use crate::print::Style;
 use crate::txn::words;
-use cli::{Command, Failure, Invocation, Program, Resolved, resolve};
+use cli::{Command, Failure, Invocation, Program, Resolved, try_resolve};
 use client::Client;
 use std::io::BufRead;
 use tokio::sync::mpsc;
@@ -113,12 +113,9 @@ impl Watches {
 }
 
 fn parse(words: Vec<Vec<u8>>) -> Result<Invocation, Failure> {
-    match resolve(&LINES, words) {
-        Resolved::Run { invocation, .. } => Ok(invocation),
-        Resolved::Help(_) => Err(Failure::arguments("pflag: help requested")),
-        Resolved::Refused { text, .. } => {
-            let reason = text.lines().next().unwrap_or_default();
-            Err(Failure::arguments(reason.strip_prefix("Error: ").unwrap_or(reason)))
-        }
+    match try_resolve(&LINES, words) {
+        Ok(Resolved::Run { invocation, .. }) => Ok(invocation),
+        Ok(_) => Err(Failure::arguments("pflag: help requested")),
+        Err(rejection) => Err(Failure::arguments(rejection.reason.lines().next().unwrap_or_default())),
     }
 }
