@@ -1,8 +1,9 @@
-//! Every error that a client can see: code and text. Client libraries match the texts.
+//! Every error that a client can see: code and text. The texts are in [`ServerError`], which clients share.
 //!
 //! Source: `docs/internals/formats/grpc.md 4`; docs/compat.md.
 
 use apply::Refusal;
+use types::ServerError;
 
 /// The gRPC status codes that the server uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,104 +48,110 @@ pub struct ApiError {
     pub text: &'static str,
 }
 
+impl ApiError {
+    /// Whether this is `error`, whatever its code.
+    pub fn is(self, error: ServerError) -> bool {
+        self.text == error.text()
+    }
+}
+
 macro_rules! errors {
-    ($($name:ident = $code:ident, $text:literal;)*) => {
-        $(#[doc = $text] pub const $name: ApiError = ApiError { code: Code::$code, text: $text };)*
+    ($($name:ident = $code:ident, $error:ident;)*) => {
+        $(
+            #[doc = concat!("[`ServerError::", stringify!($error), "`] with [`Code::", stringify!($code), "`].")]
+            pub const $name: ApiError = ApiError { code: Code::$code, text: ServerError::$error.text() };
+        )*
     };
 }
 
 errors! {
-    EMPTY_KEY = InvalidArgument, "etcdserver: key is not provided";
-    KEY_NOT_FOUND = InvalidArgument, "etcdserver: key not found";
-    VALUE_PROVIDED = InvalidArgument, "etcdserver: value is provided";
-    LEASE_PROVIDED = InvalidArgument, "etcdserver: lease is provided";
-    TOO_MANY_OPS = InvalidArgument, "etcdserver: too many operations in txn request";
-    DUPLICATE_KEY = InvalidArgument, "etcdserver: duplicate key given in txn request";
-    INVALID_SORT_OPTION = InvalidArgument, "etcdserver: invalid sort option";
-    CLIENT_API_VERSION = InvalidArgument, "etcdserver: invalid client api version";
-    STREAM_SORTS = Unimplemented, "RangeStream does not support custom sort orders";
-    STREAM_FILTERS = Unimplemented, "RangeStream does not support revision filters";
-    REQUEST_TOO_LARGE = InvalidArgument, "etcdserver: request is too large";
-    COMPACTED = OutOfRange, "etcdserver: mvcc: required revision has been compacted";
-    FUTURE_REVISION = OutOfRange, "etcdserver: mvcc: required revision is a future revision";
-    NO_SPACE = ResourceExhausted, "etcdserver: mvcc: database space exceeded";
-    ANSWER_TOO_LONG = ResourceExhausted, "trying to send message larger than max";
-    LEASE_NOT_FOUND = NotFound, "etcdserver: requested lease not found";
-    LEASE_EXISTS = FailedPrecondition, "etcdserver: lease already exists";
-    LEASE_TTL_TOO_LARGE = OutOfRange, "etcdserver: too large lease TTL";
-    MEMBER_NOT_FOUND = NotFound, "etcdserver: member not found";
-    MEMBER_EXISTS = FailedPrecondition, "etcdserver: member ID already exist";
-    PEER_URLS_EXIST = FailedPrecondition, "etcdserver: Peer URLs already exists";
-    NOT_A_LEARNER = FailedPrecondition, "etcdserver: can only promote a learner member";
-    TOO_MANY_LEARNERS = FailedPrecondition, "etcdserver: too many learner members in cluster";
-    BAD_MEMBER_URLS = InvalidArgument, "etcdserver: given member URLs are invalid";
-    LEARNER_NOT_READY =
-        FailedPrecondition, "etcdserver: can only promote a learner member which is in sync with leader";
+    EMPTY_KEY = InvalidArgument, EmptyKey;
+    KEY_NOT_FOUND = InvalidArgument, KeyNotFound;
+    VALUE_PROVIDED = InvalidArgument, ValueProvided;
+    LEASE_PROVIDED = InvalidArgument, LeaseProvided;
+    TOO_MANY_OPS = InvalidArgument, TooManyOps;
+    DUPLICATE_KEY = InvalidArgument, DuplicateKey;
+    INVALID_SORT_OPTION = InvalidArgument, InvalidSortOption;
+    CLIENT_API_VERSION = InvalidArgument, ClientApiVersion;
+    STREAM_SORTS = Unimplemented, StreamSorts;
+    STREAM_FILTERS = Unimplemented, StreamFilters;
+    REQUEST_TOO_LARGE = InvalidArgument, RequestTooLarge;
+    COMPACTED = OutOfRange, Compacted;
+    FUTURE_REVISION = OutOfRange, FutureRevision;
+    NO_SPACE = ResourceExhausted, NoSpace;
+    ANSWER_TOO_LONG = ResourceExhausted, SentMessageTooLarge;
+    LEASE_NOT_FOUND = NotFound, LeaseNotFound;
+    LEASE_EXISTS = FailedPrecondition, LeaseExists;
+    LEASE_TTL_TOO_LARGE = OutOfRange, LeaseTtlTooLarge;
+    MEMBER_NOT_FOUND = NotFound, MemberNotFound;
+    MEMBER_EXISTS = FailedPrecondition, MemberExists;
+    PEER_URLS_EXIST = FailedPrecondition, PeerUrlsExist;
+    NOT_A_LEARNER = FailedPrecondition, NotALearner;
+    TOO_MANY_LEARNERS = FailedPrecondition, TooManyLearners;
+    BAD_MEMBER_URLS = InvalidArgument, BadMemberUrls;
+    LEARNER_NOT_READY = FailedPrecondition, LearnerNotReady;
     // etcd defines this as FAILED_PRECONDITION, but its server returns it as UNKNOWN.
-    NOT_ENOUGH_STARTED = Unknown, "etcdserver: re-configuration failed due to not enough started members";
-    NOT_LEADER = FailedPrecondition, "etcdserver: not leader";
-    BAD_TRANSFEREE = FailedPrecondition, "etcdserver: bad leader transferee";
-    DOWNGRADE_FORMAT = InvalidArgument, "etcdserver: wrong downgrade target version format";
-    DOWNGRADE_TARGET = InvalidArgument, "etcdserver: invalid downgrade target version";
-    DOWNGRADE_UNDER_WAY = FailedPrecondition, "etcdserver: cluster has a downgrade job in progress";
-    NO_CLUSTER_VERSION = FailedPrecondition, "etcdserver: cluster version not found during downgrade";
+    NOT_ENOUGH_STARTED = Unknown, NotEnoughStarted;
+    NOT_LEADER = FailedPrecondition, NotLeader;
+    BAD_TRANSFEREE = FailedPrecondition, BadTransferee;
+    DOWNGRADE_FORMAT = InvalidArgument, DowngradeFormat;
+    DOWNGRADE_TARGET = InvalidArgument, DowngradeTarget;
+    DOWNGRADE_UNDER_WAY = FailedPrecondition, DowngradeInProgress;
+    NO_CLUSTER_VERSION = FailedPrecondition, NoClusterVersion;
     // etcd's server maps this error to no code either.
-    UNKNOWN_METHOD = Unknown, "etcdserver: unknown method";
-    NOT_CAPABLE = FailedPrecondition, "etcdserver: not capable";
-    CORRUPT = DataLoss, "etcdserver: corrupt cluster";
-    NO_LEADER = Unavailable, "etcdserver: no leader";
-    LEADER_CHANGED = Unavailable, "etcdserver: leader changed";
-    STOPPED = Unavailable, "etcdserver: server stopped";
-    TIMEOUT = Unavailable, "etcdserver: request timed out";
-    UNHEALTHY = Unavailable, "etcdserver: unhealthy cluster";
+    UNKNOWN_METHOD = Unknown, UnknownMethod;
+    NOT_CAPABLE = FailedPrecondition, NotCapable;
+    CORRUPT = DataLoss, Corrupt;
+    NO_LEADER = Unavailable, NoLeader;
+    LEADER_CHANGED = Unavailable, LeaderChanged;
+    STOPPED = Unavailable, Stopped;
+    TIMEOUT = Unavailable, Timeout;
+    UNHEALTHY = Unavailable, Unhealthy;
     // etcd defines this as RESOURCE_EXHAUSTED, but its server returns it as UNKNOWN.
-    TOO_MANY_REQUESTS = Unknown, "etcdserver: too many requests";
+    TOO_MANY_REQUESTS = Unknown, TooManyRequests;
     // The lessor's error, which etcd's server returns unmapped.
-    NOT_PRIMARY = Unknown, "not a primary lessor";
+    NOT_PRIMARY = Unknown, NotPrimary;
     // Go etcd crashes on an unknown action; oxetcd returns this error.
-    UNKNOWN_ALARM_ACTION = InvalidArgument, "etcdserver: unknown alarm action";
-    UNKNOWN_HEALTH_SERVICE = NotFound, "unknown service";
+    UNKNOWN_ALARM_ACTION = InvalidArgument, UnknownAlarmAction;
+    UNKNOWN_HEALTH_SERVICE = NotFound, UnknownHealthService;
 
     // Timeouts, members and streams.
-    TIMEOUT_WITHOUT_LEADER = DeadlineExceeded, "context deadline exceeded";
-    TIMEOUT_LEADER_FAILED =
-        Unavailable, "etcdserver: request timed out, possibly due to previous leader failure";
-    TIMEOUT_CONNECTION_LOST = Unavailable, "etcdserver: request timed out, possibly due to connection lost";
-    TIMEOUT_APPLIED_INDEX =
-        Unavailable, "etcdserver: request timed out, waiting for the applied index took too long";
-    TIMEOUT_TRANSFER = Unknown, "etcdserver: request timed out, leader transfer took too long";
-    PROPOSAL_DROPPED = Unknown, "raft proposal dropped";
-    NOT_FOR_LEARNERS = FailedPrecondition, "etcdserver: rpc not supported for learner";
-    CLUSTER_ID_MISMATCH = FailedPrecondition, "etcdserver: cluster ID mismatch";
-    NO_DOWNGRADE = FailedPrecondition, "etcdserver: no inflight downgrade job";
-    WATCH_CANCELED = Cancelled, "etcdserver: watch canceled";
-    REQUEST_CANCELED = Cancelled, "etcdserver: request canceled";
+    TIMEOUT_WITHOUT_LEADER = DeadlineExceeded, DeadlineExceeded;
+    TIMEOUT_LEADER_FAILED = Unavailable, TimeoutLeaderFailed;
+    TIMEOUT_CONNECTION_LOST = Unavailable, TimeoutConnectionLost;
+    TIMEOUT_APPLIED_INDEX = Unavailable, TimeoutAppliedIndex;
+    TIMEOUT_TRANSFER = Unknown, TimeoutTransfer;
+    PROPOSAL_DROPPED = Unknown, ProposalDropped;
+    NOT_FOR_LEARNERS = FailedPrecondition, NotForLearners;
+    CLUSTER_ID_MISMATCH = FailedPrecondition, ClusterIdMismatch;
+    NO_DOWNGRADE = FailedPrecondition, NoDowngrade;
+    WATCH_CANCELED = Cancelled, WatchCanceled;
+    REQUEST_CANCELED = Cancelled, RequestCanceled;
 
     // Authentication and RBAC.
-    PERMISSION_DENIED = PermissionDenied, "etcdserver: permission denied";
-    INVALID_AUTH_TOKEN = Unauthenticated, "etcdserver: invalid auth token";
-    OLD_AUTH_REVISION = InvalidArgument, "etcdserver: revision of auth store is old";
-    AUTHENTICATION_FAILED =
-        InvalidArgument, "etcdserver: authentication failed, invalid user ID or password";
-    INVALID_AUTH_MANAGEMENT = InvalidArgument, "etcdserver: invalid auth management";
-    AUTH_NOT_ENABLED = FailedPrecondition, "etcdserver: authentication is not enabled";
-    ROOT_USER_MISSING = FailedPrecondition, "etcdserver: root user does not exist";
-    ROOT_ROLE_MISSING = FailedPrecondition, "etcdserver: root user does not have root role";
-    EMPTY_USER = InvalidArgument, "etcdserver: user name is empty";
-    USER_EXISTS = FailedPrecondition, "etcdserver: user name already exists";
-    USER_NOT_FOUND = FailedPrecondition, "etcdserver: user name not found";
-    EMPTY_ROLE = InvalidArgument, "etcdserver: role name is empty";
-    ROLE_EXISTS = FailedPrecondition, "etcdserver: role name already exists";
-    ROLE_NOT_FOUND = FailedPrecondition, "etcdserver: role name not found";
-    ROLE_NOT_GRANTED = FailedPrecondition, "etcdserver: role is not granted to the user";
-    EMPTY_PERMISSION = InvalidArgument, "etcdserver: permission not given";
-    PERMISSION_NOT_GRANTED = FailedPrecondition, "etcdserver: permission is not granted to the role";
+    PERMISSION_DENIED = PermissionDenied, PermissionDenied;
+    INVALID_AUTH_TOKEN = Unauthenticated, InvalidAuthToken;
+    OLD_AUTH_REVISION = InvalidArgument, OldAuthRevision;
+    AUTHENTICATION_FAILED = InvalidArgument, AuthenticationFailed;
+    INVALID_AUTH_MANAGEMENT = InvalidArgument, InvalidAuthManagement;
+    AUTH_NOT_ENABLED = FailedPrecondition, AuthNotEnabled;
+    ROOT_USER_MISSING = FailedPrecondition, RootUserMissing;
+    ROOT_ROLE_MISSING = FailedPrecondition, RootRoleMissing;
+    EMPTY_USER = InvalidArgument, EmptyUser;
+    USER_EXISTS = FailedPrecondition, UserExists;
+    USER_NOT_FOUND = FailedPrecondition, UserNotFound;
+    EMPTY_ROLE = InvalidArgument, EmptyRole;
+    ROLE_EXISTS = FailedPrecondition, RoleExists;
+    ROLE_NOT_FOUND = FailedPrecondition, RoleNotFound;
+    ROLE_NOT_GRANTED = FailedPrecondition, RoleNotGranted;
+    EMPTY_PERMISSION = InvalidArgument, EmptyPermission;
+    PERMISSION_NOT_GRANTED = FailedPrecondition, PermissionNotGranted;
     // Not one of etcd's, whose members exit instead.
-    NAME_TOO_LONG = InvalidArgument, "etcdserver: user or role name is too long; use at most 32768 bytes";
+    NAME_TOO_LONG = InvalidArgument, NameTooLong;
     // etcd's server maps these to no code.
-    PASSWORD_NOT_WANTED = Unknown, "auth: authentication failed, password was given for no password user";
-    TOKEN_NOT_SIGNED = Unknown, "auth: token signing attempted with verify-only key";
-    PASSWORD_TOO_LONG = Unknown, "bcrypt: password length exceeds 72 bytes";
+    PASSWORD_NOT_WANTED = Unknown, PasswordNotWanted;
+    TOKEN_NOT_SIGNED = Unknown, TokenNotSigned;
+    PASSWORD_TOO_LONG = Unknown, PasswordTooLong;
 }
 
 impl From<Refusal> for ApiError {

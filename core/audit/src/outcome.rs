@@ -1,8 +1,9 @@
 //! The field `result`. It says `failed`, `denied` or `cancelled` only if the request had no effect beyond what its lines show.
 
 use crate::methods::Class;
-use api::{ApiError, Code, error};
+use api::Code;
 use std::borrow::Cow;
+use types::ServerError;
 
 /// What the client was told.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,17 +35,18 @@ pub(crate) enum Progress {
     Applied,
 }
 
-const DENIALS: [ApiError; 5] = [
-    error::PERMISSION_DENIED,
-    error::INVALID_AUTH_TOKEN,
-    error::OLD_AUTH_REVISION,
-    error::AUTHENTICATION_FAILED,
-    error::PASSWORD_NOT_WANTED,
+const DENIALS: [ServerError; 5] = [
+    ServerError::PermissionDenied,
+    ServerError::InvalidAuthToken,
+    ServerError::OldAuthRevision,
+    ServerError::AuthenticationFailed,
+    ServerError::PasswordNotWanted,
 ];
 
 impl End {
-    pub fn is(&self, errors: &[ApiError]) -> bool {
-        matches!(self, Self::Error(_, message) if errors.iter().any(|error| error.text == message))
+    pub fn is(&self, errors: &[ServerError]) -> bool {
+        let Self::Error(_, message) = self else { return false };
+        ServerError::parse(message).is_some_and(|error| errors.contains(&error))
     }
 
     pub fn is_ok(&self) -> bool {
@@ -57,12 +59,12 @@ impl End {
     }
 
     pub fn lacks_credentials(&self) -> bool {
-        self.is(&[error::EMPTY_USER])
+        self.is(&[ServerError::EmptyUser])
     }
 
     pub fn is_denial(&self, user: &User) -> bool {
         // These two errors are about the sender, unless that is a user who manages others.
-        let lacks_user = user.is_unknown && self.is(&[error::EMPTY_USER, error::USER_NOT_FOUND]);
+        let lacks_user = user.is_unknown && self.is(&[ServerError::EmptyUser, ServerError::UserNotFound]);
         lacks_user || self.is(&DENIALS) || matches!(self, Self::Http(_, true))
     }
 
@@ -72,9 +74,10 @@ impl End {
         match self {
             Self::Cancelled | Self::Http(500.., _) => true,
             Self::Ok | Self::Http(..) => false,
-            Self::Error(..) if self.is(&[error::NO_LEADER, error::UNHEALTHY]) => false,
+            Self::Error(..) if self.is(&[ServerError::NoLeader, ServerError::Unhealthy]) => false,
             Self::Error(code, message) => {
-                OPEN.iter().any(|open| *open as u8 == *code) || message.starts_with(error::TIMEOUT.text)
+                OPEN.iter().any(|open| *open as u8 == *code)
+                    || ServerError::parse(message).is_some_and(ServerError::is_timeout)
             }
         }
     }

@@ -4,6 +4,7 @@ use api::{ApiError, Code, error};
 use membership::StrictRefusal;
 use node::Failure;
 use std::borrow::Cow;
+use types::ServerError;
 
 /// The result of a request.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -22,6 +23,11 @@ impl Error {
     /// An error that is not in etcd's table.
     pub fn new(code: Code, message: impl Into<Cow<'static, str>>) -> Self {
         Self { code, message: message.into() }
+    }
+
+    /// Which of the known errors this is, whatever its code.
+    pub fn server_error(&self) -> Option<ServerError> {
+        ServerError::parse(&self.message)
     }
 
     /// A fault of this member.
@@ -91,6 +97,23 @@ impl From<mvcc::Error> for Error {
                 Self::new(Code::Unavailable, format!("etcdserver: this member's backend is corrupt: {error}"))
             }
             mvcc::Error::Overtaken => Self::internal(error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use admission::Rejection;
+
+    #[test]
+    fn clients_recognize_the_rejections_of_admission() {
+        for (rejection, expected) in [
+            (Rejection::Memory, ServerError::TooManyRequests),
+            (Rejection::Rate, ServerError::TooManyRequests),
+            (Rejection::TooLarge { share: 1, budget: 2 }, ServerError::ExceedsMemoryShare),
+        ] {
+            assert_eq!(Error::from(rejection).server_error(), Some(expected));
         }
     }
 }

@@ -59,16 +59,13 @@ pub async fn status(caller: &Caller<impl Host>, _: StatusRequest) -> Result<Stat
     })
 }
 
-/// An `AlarmMember` as Go prints it: fields that are zero are left out.
 fn alarm_text(alarm: &Alarm) -> String {
-    let member = if alarm.member == 0 { String::new() } else { format!("memberID:{}", alarm.member) };
     let kind = match AlarmType::try_from(alarm.kind) {
         Ok(AlarmType::None) => String::new(),
-        Ok(kind) => format!("alarm:{}", kind.as_str_name()),
-        Err(_) => format!("alarm:{}", alarm.kind),
+        Ok(kind) => kind.as_str_name().to_owned(),
+        Err(_) => alarm.kind.to_string(),
     };
-    let separator = if member.is_empty() || kind.is_empty() { "" } else { " " };
-    format!("{member}{separator}{kind}")
+    types::StatusAlarm::new(alarm.member, &kind).to_string()
 }
 
 /// Commits the backend, then returns the hash of its file.

@@ -6,7 +6,7 @@ use crate::{Host, keep_alive, lease, promote};
 use bytes::Bytes;
 use prost::Message;
 use std::rc::Rc;
-use types::MemberId;
+use types::{MemberId, ServerError};
 
 /// What is forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,11 +79,12 @@ impl PeerResponse {
 
     /// The status alone is not enough: a proxy in front of the leader responds 404 while it has no route.
     pub(crate) fn is_lease_not_found(&self) -> bool {
-        self.status == 404 && self.says(LEASE_NOT_FOUND)
+        self.status == 404 && self.error() == Some(ServerError::LeaseNotFound)
     }
 
-    pub(crate) fn says(&self, text: &str) -> bool {
-        self.body.windows(text.len()).any(|part| part == text.as_bytes())
+    /// The error that the body names.
+    pub(crate) fn error(&self) -> Option<ServerError> {
+        ServerError::parse(str::from_utf8(&self.body).ok()?)
     }
 
     /// The message of a successful response.

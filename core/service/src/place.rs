@@ -22,6 +22,7 @@ use proto::etcdserverpb::{
 };
 use std::pin::Pin;
 use std::time::Duration;
+use types::ServerError;
 
 /// A place in the queue. Dropping it starts the removal of its key, unless `keep` was called.
 pub(crate) struct Place<H: Host> {
@@ -245,7 +246,7 @@ fn get(key: &Bytes) -> RangeRequest {
 
 /// Whether a write that failed with `error` may still be applied (contract C26).
 fn is_outcome_unknown(error: &Error) -> bool {
-    error.code == Code::DeadlineExceeded || error.message.starts_with(error::TIMEOUT.text)
+    error.code == Code::DeadlineExceeded || error.server_error().is_some_and(ServerError::is_timeout)
 }
 
 fn is_transient(error: &Error) -> bool {

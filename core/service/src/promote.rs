@@ -87,14 +87,16 @@ async fn attempt_at(caller: &Caller<impl Host>, url: &str, id: MemberId) -> Atte
         Ok(response) if response.status == 200 => {
             Member::list_from_json(&response.body).map_or(Attempt::Unknown, Attempt::Promoted)
         }
-        Ok(response) => {
-            let known =
-                REJECTIONS.iter().find(|(_, status, text)| response.status == *status && response.says(text));
-            known.map_or(Attempt::Unknown, |(error, ..)| Attempt::Rejected(*error))
-        }
+        Ok(response) => rejection_in(&response).map_or(Attempt::Unknown, Attempt::Rejected),
         Err(PeerError::NotSent) => Attempt::Rejected(error::NO_LEADER),
         Err(PeerError::Broken) => Attempt::Unknown,
     }
+}
+
+fn rejection_in(response: &PeerResponse) -> Option<ApiError> {
+    let found = response.error()?;
+    let known = REJECTIONS.iter().find(|(known, status, _)| response.status == *status && known.is(found));
+    known.map(|(error, ..)| *error)
 }
 
 /// Serves [`Route::Promote`].
@@ -115,5 +117,18 @@ pub(crate) async fn serve(host: &impl Host, id: MemberId, token: Option<Rc<str>>
     match REJECTIONS.iter().find(|(known, ..)| error == *known) {
         Some((_, status, text)) => PeerResponse::text(*status, text),
         None => PeerResponse::text(500, &error.message),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_follower_recognizes_each_rejection_only_with_its_status() {
+        for (error, status, text) in REJECTIONS {
+            assert_eq!(rejection_in(&PeerResponse::text(status, &format!("{text}\n"))), Some(error));
+            assert_eq!(rejection_in(&PeerResponse::text(502, text)), None);
+        }
     }
 }

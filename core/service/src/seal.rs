@@ -6,16 +6,13 @@ use crate::{Credentials, Error, Host, Result, read};
 use api::{Code, error};
 use apply::seal::{handed_to, is_sealed};
 use node::View;
+use types::ServerError;
 
 /// Why the cluster of `view` rejects requests, if it is sealed.
 pub fn reason(view: &View) -> Option<&'static str> {
-    is_sealed(&view.state.alarms).then(|| if is_handed_over(view) { HANDED_OVER } else { SEALED })
+    let error = || if is_handed_over(view) { ServerError::HandedOver } else { ServerError::Sealed };
+    is_sealed(&view.state.alarms).then(|| error().text())
 }
-
-const SEALED: &str = "etcdserver: this cluster is sealed for a switchover; run etcdctl standby switchover to finish it, or \
-                      with --abort to lift the seal";
-const HANDED_OVER: &str =
-    "etcdserver: this cluster is sealed for good, and its standby takes over; use the other site";
 
 /// Whether the seal is final.
 #[inline]

@@ -1,17 +1,24 @@
-//! Identities and counters as types of their own, revisions, versions, and the dialect of a cluster.
+//! Identities and counters as types of their own, revisions, versions, the dialect of a cluster, and the error texts
+//! that servers and clients share.
 //!
 //! Layer: above `stdx` only. Holds no behaviour but parsing, printing, ordering and counting quorums.
 
 mod advice;
 mod dialect;
+mod health;
 mod ids;
+mod restore_notice;
 mod revision;
+mod server_error;
 mod version;
 mod voters;
 
 pub use dialect::Dialect;
+pub use health::{HealthReason, ProbeLine};
 pub use ids::{ClusterId, LeaseId, LogIndex, MemberId, RequestId, RequestIds, Term};
+pub use restore_notice::RestoreNotice;
 pub use revision::{REVISION_KEY_LEN, Revision, TOMBSTONE_KEY_LEN};
+pub use server_error::{ServerError, StatusAlarm};
 pub use version::{ParseVersionError, Version};
 pub use voters::Voters;
 
@@ -19,6 +26,6 @@ pub use voters::Voters;
 pub const ETCD_VERSION: Version = Version::new(3, 7, 5);
 /// The error of a suspended member. Its status lists it too, and has no field for it but that text.
 #[doc(hidden)]
-pub const SUSPENDED_ERROR: &str = "etcdserver: no quorum agrees with this member's history";
+pub const SUSPENDED_ERROR: &str = ServerError::Suspended.text();
 /// The release of this program itself.
 pub const OWN_VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -4,7 +4,6 @@
 //! auth is enabled.
 
 use crate::reply::{JSON, not_allowed, reply};
-use api::error;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use grpc::{Code, HttpConnection, Peer, Status};
@@ -18,6 +17,7 @@ use serde::Serialize;
 use serde_json::json;
 use service::Credentials;
 use std::rc::Rc;
+use types::ServerError;
 use v3rpc::Local;
 
 /// Whether requests for `path` are for [`handle`].
@@ -113,18 +113,19 @@ fn json_reply(outcome: Result<impl Serialize, Status>) -> HttpResponse {
 
 /// The page asks for a login on 401 and 403. etcd's gRPC codes do not tell those cases from others.
 fn http_status(status: &Status) -> u16 {
-    let is = |errors: &[api::ApiError]| errors.iter().any(|error| error.text == status.message);
+    let error = ServerError::parse(&status.message);
+    let is = |errors: &[ServerError]| error.is_some_and(|error| errors.contains(&error));
     match status.code {
         _ if is(&[
-            error::EMPTY_USER,
-            error::OLD_AUTH_REVISION,
-            error::AUTHENTICATION_FAILED,
-            error::PASSWORD_NOT_WANTED,
+            ServerError::EmptyUser,
+            ServerError::OldAuthRevision,
+            ServerError::AuthenticationFailed,
+            ServerError::PasswordNotWanted,
         ]) =>
         {
             401
         }
-        _ if is(&[error::USER_NOT_FOUND]) => 403,
+        _ if is(&[ServerError::UserNotFound]) => 403,
         Code::Unauthenticated => 401,
         Code::PermissionDenied => 403,
         Code::InvalidArgument | Code::FailedPrecondition => 400,

@@ -11,6 +11,7 @@ use node::{Condition, Standing};
 use proto::etcdserverpb::AlarmType;
 use std::time::Duration;
 use stdx::json::push_string;
+use types::{HealthReason, ProbeLine};
 use v3rpc::{Local, ReadKind};
 
 /// A write or fsync that takes this long fails the read checks. It is the disk's share of etcd's request timeout.
@@ -55,7 +56,7 @@ async fn look(query: &Query<'_>, local: &Local) -> Result<(), String> {
             Err("STANDBY".to_owned())
         };
     }
-    let no_leader = || "RAFT NO LEADER".to_owned();
+    let no_leader = || HealthReason::NoLeader.to_string();
     // A view holds pages of the file: it must not outlive the look at it.
     let has_leader = {
         let view = local.member().view().ok_or_else(no_leader)?;
@@ -72,7 +73,7 @@ async fn look(query: &Query<'_>, local: &Local) -> Result<(), String> {
             if !query.values("exclude").any(|excluded| excluded == name) {
                 let alarm = format!("memberID:{} alarm:{name}", alarm.member);
                 tracing::warn!(alarm, "serving /health false due to an alarm");
-                return Err(format!("ALARM {name}"));
+                return Err(HealthReason::Alarm(name).to_string());
             }
         }
         view.leader.is_some()
@@ -84,7 +85,7 @@ async fn look(query: &Query<'_>, local: &Local) -> Result<(), String> {
     // As with NOSPACE, writes are rejected and a restart does not help.
     let is_full = local.member().overload.clients.budget().is_memory_full();
     if is_full && !asks_this_member && !query.values("exclude").any(|excluded| excluded == "NOSPACE") {
-        return Err("MEMORY FULL".to_owned());
+        return Err(HealthReason::MemoryFull.to_string());
     }
     let kind = if asks_this_member { ReadKind::Serializable } else { ReadKind::Linearizable };
     read(local, kind).await.map_err(|error| {
@@ -169,7 +170,7 @@ impl Check {
                 let view = local.view().map_err(|status| status.message.into_owned())?;
                 let own = view.state.cluster.member(local.member().id);
                 let is_learner = own.is_some_and(|member| member.is_learner);
-                if is_learner { Err("not supported for learner".to_owned()) } else { Ok(()) }
+                if is_learner { Err(HealthReason::Learner.to_string()) } else { Ok(()) }
             }
         }
     }
@@ -213,8 +214,7 @@ fn check_standby(local: &Local) -> Result<(), String> {
 fn check_disk(local: &Local) -> Result<(), String> {
     let waited = local.member().stats.disk.oldest().map_or(Duration::ZERO, |began| began.elapsed());
     if waited >= DISK_STALL {
-        let seconds = waited.as_secs();
-        return Err(format!("disk stalled: a write or fsync has not returned for {seconds}s"));
+        return Err(HealthReason::DiskStalled(waited.as_secs()).to_string());
     }
     Ok(())
 }
@@ -270,11 +270,11 @@ impl Checkup {
                     let lag_ns =
                         (check == Check::Standby).then(|| local.member().standby_status()?.lag_ns).flatten();
                     let lag = lag_ns.map(|ns| format!(": lag {:.1}s", ns as f64 / 1e9)).unwrap_or_default();
-                    lines.push_str(&format!("[+]{name} ok{lag}\n"));
+                    lines.push_str(&format!("{}{lag}\n", ProbeLine::Passed(name)));
                 }
                 Err(reason) => {
                     has_failed = true;
-                    lines.push_str(&format!("[-]{name} failed: {reason}\n"));
+                    lines.push_str(&format!("{}\n", ProbeLine::Failed { check: name, reason: &reason }));
                 }
             }
         }
@@ -290,9 +290,9 @@ impl Checkup {
             match pod.shortage.clone().filter(|_| has_failed).or_else(|| pod.problem()) {
                 Some(reason) => {
                     has_failed = true;
-                    lines.push_str(&format!("[-]{POD_CHECK} failed: {reason}\n"));
+                    lines.push_str(&format!("{}\n", ProbeLine::Failed { check: POD_CHECK, reason: &reason }));
                 }
-                None => lines.push_str(&format!("[+]{POD_CHECK} ok\n")),
+                None => lines.push_str(&format!("{}\n", ProbeLine::Passed(POD_CHECK))),
             }
         }
         if has_failed {

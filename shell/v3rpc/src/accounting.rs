@@ -4,7 +4,7 @@ use crate::caller::Caller;
 use crate::local::Local;
 use crate::request_stats::{self, Logged, Outcome};
 use admission::Account;
-use api::{TxnMessage, check, error};
+use api::{TxnMessage, check};
 use bytes::Bytes;
 use grpc::{Admitted, Code, Reply, Status};
 use proto::etcdserverpb::request_op::Request;
@@ -12,6 +12,7 @@ use proto::etcdserverpb::*;
 use proto::{v3electionpb, v3lockpb};
 use std::rc::Rc;
 use std::time::Duration;
+use types::ServerError;
 use usage::{Kind, Sample};
 
 /// A unary RPC in flight. It is counted and logged on drop, so also when its client gives up.
@@ -56,7 +57,8 @@ impl<Q: Logged> Call<Q> {
     }
 
     pub fn failed(&mut self, status: Status) -> Status {
-        self.is_rejected = status.code == Code::ResourceExhausted && status.message != error::NO_SPACE.text;
+        self.is_rejected = status.code == Code::ResourceExhausted
+            && ServerError::parse(&status.message) != Some(ServerError::NoSpace);
         if let Some(record) = &mut self.record {
             record.failed(status.code as u8, status.message.clone());
         }

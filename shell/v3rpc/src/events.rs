@@ -1,12 +1,11 @@
 //! Metrics and log lines for the events of the request path.
 
 use crate::local::Local;
-use api::error;
 use log::Sampler;
 use service::Event;
 use shared::stats::{RequestKind, nanoseconds};
 use std::time::Duration;
-use types::MemberId;
+use types::{MemberId, ServerError};
 
 /// How much is logged of the name in a rejected login, which any client can choose.
 const USER_CHARS_MAX: usize = 256;
@@ -100,14 +99,10 @@ pub fn log_transfer_finished(own: MemberId, leader: MemberId, took: Duration) {
 
 /// etcd's metric label for the reason why a learner was not promoted.
 fn reason_of(failure: &service::Error) -> &'static str {
-    let is = |error: api::ApiError| failure.message == error.text;
-    if is(error::MEMBER_NOT_FOUND) {
-        "membership: ID not found"
-    } else if is(error::NOT_A_LEARNER) {
-        "membership: can only promote a learner member"
-    } else if is(error::LEARNER_NOT_READY) {
-        error::LEARNER_NOT_READY.text
-    } else {
-        "other"
+    match failure.server_error() {
+        Some(ServerError::MemberNotFound) => "membership: ID not found",
+        Some(ServerError::NotALearner) => "membership: can only promote a learner member",
+        Some(error @ ServerError::LearnerNotReady) => error.text(),
+        _ => "other",
     }
 }

@@ -10,7 +10,7 @@ use prost::Message;
 use proto::etcdserverpb::PutRequest;
 use std::borrow::Cow;
 use std::rc::Rc;
-use types::RequestId;
+use types::{RequestId, ServerError};
 
 /// It lives in its handler, which must call [`PutRecord::finish`] also when it is cancelled.
 pub struct PutRecord {
@@ -74,7 +74,7 @@ impl PutRecord {
     ) {
         let shown = PutRequest { key: request.key.clone(), lease: request.lease, ..PutRequest::default() };
         let mut record = Record::of_rpc(self.method, account, Some(shown.encode_to_vec().into()));
-        let is_unchecked = self.proposal.is_none() && !self.end.is(&[api::error::INVALID_AUTH_TOKEN]);
+        let is_unchecked = self.proposal.is_none() && !self.end.is(&[ServerError::InvalidAuthToken]);
         let name = presumed.filter(|_| is_unchecked).unwrap_or(&self.user).to_owned();
         // A put names no other user, so an error about a user is about its sender.
         (record.user, record.end) = (User { name, is_unknown: true }, self.end);

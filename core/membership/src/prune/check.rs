@@ -4,6 +4,7 @@ use crate::InitialCluster;
 use crate::replace::shares_url;
 use proto::etcdserverpb::{Member, MemberListResponse, ResponseHeader, StatusResponse};
 use std::collections::BTreeSet;
+use types::{ServerError, StatusAlarm};
 
 /// What the requests to one URL have shown.
 #[derive(Clone, Debug, Default)]
@@ -187,12 +188,12 @@ fn health(member: &Member, cluster: u64, probes: &[Probe]) -> Option<Difference>
 fn alarms(probes: &[&Probe]) -> Vec<Difference> {
     let errors = probes.iter().filter_map(|probe| probe.status.as_ref()).flat_map(|status| &status.errors);
     let kinds: BTreeSet<_> =
-        errors.clone().filter_map(|error| Some(error.split_once("alarm:")?.1.trim())).collect();
+        errors.clone().filter_map(|error| Some(StatusAlarm::parse(error)?.kind)).collect();
     let describe = |kind| {
         lasting(format!("the alarm {kind} is active; remove its cause, then run `etcdctl alarm disarm`"))
     };
     let suspension = errors
-        .filter(|error| *error == types::SUSPENDED_ERROR)
+        .filter(|error| ServerError::parse(error) == Some(ServerError::Suspended))
         .take(1)
         .map(|_| lasting("a member is suspended, because its data differs; run `etcdctl doctor`".to_owned()));
     kinds.into_iter().map(describe).chain(suspension).collect()
