@@ -13,7 +13,7 @@ mod tests;
 use crate::address::{Address, literal};
 use futures_util::{StreamExt, stream};
 use hickory_proto::op::{Message, MessageType, ResponseCode};
-use lookup::{Lookup, Question, Records};
+use lookup::{Lookup, LookupError, Question, Records};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::io;
@@ -40,7 +40,7 @@ pub struct Service {
 #[derive(Clone, Debug)]
 pub struct Resolver(Arc<Shared>);
 
-type Pending = watch::Receiver<Option<Result<Records, String>>>;
+type Pending = watch::Receiver<Option<Result<Records, LookupError>>>;
 
 #[derive(Debug)]
 struct Shared {
@@ -90,7 +90,7 @@ impl Resolver {
     pub async fn has_host(&self, host: &str) -> Option<bool> {
         match self.lookup_host(host).await {
             Ok(_) => Some(true),
-            Err(error) => error.to_string().ends_with(lookup::NOT_FOUND).then_some(false),
+            Err(error) => error.get_ref()?.downcast_ref::<LookupError>()?.is_not_found.then_some(false),
         }
     }
 
@@ -137,7 +137,9 @@ impl Resolver {
     async fn ask(&self, question: Question) -> io::Result<Records> {
         let mut pending = self.start(question)?;
         let outcome = pending.wait_for(Option::is_some).await.ok().and_then(|outcome| outcome.clone());
-        outcome.unwrap_or_else(|| Err("the lookup thread has crashed".into())).map_err(io::Error::other)
+        outcome
+            .unwrap_or_else(|| Err("the lookup thread has crashed".to_owned().into()))
+            .map_err(io::Error::other)
     }
 
     fn start(&self, question: Question) -> io::Result<Pending> {
@@ -149,7 +151,8 @@ impl Resolver {
         let (shared, key) = (self.0.clone(), question.clone());
         unwind::spawn_thread("lookup", move || {
             // Members share the resolver, so a panic must not leave the question in flight.
-            let outcome = unwind::Scope::current().catch(|| Lookup::run(&shared, &question)).flatten();
+            let outcome = unwind::Scope::current().catch(|| Lookup::run(&shared, &question));
+            let outcome = outcome.map_err(LookupError::from).flatten();
             shared.in_flight.lock().remove(&question);
             done.send_replace(Some(outcome));
         })?;

@@ -11,12 +11,14 @@ mod dns;
 mod proxy;
 mod route;
 mod socket;
+mod unreachable;
 
 pub use address::{Address, unescape};
 pub use dns::{Resolver, Service, services_of_response};
 pub use proxy::Proxies;
 pub use route::{Handshake, Io, RequestTarget, Route, Stream, Tls};
 pub use socket::{SocketOptions, tcp};
+pub use unreachable::is_unreachable;
 
 /// The text of `error` as Go prints it: system errors in lower case and without their number.
 fn cause(error: &std::io::Error) -> String {

@@ -5,6 +5,7 @@ mod tests;
 mod tunnel;
 
 use crate::proxy::{Protocol, Proxy};
+use crate::unreachable::{is_unreachable, unreachable};
 use crate::{Address, Proxies, Resolver, SocketOptions, socket};
 use http::header::{HOST, PROXY_AUTHORIZATION};
 use http::{HeaderValue, Request};
@@ -151,7 +152,7 @@ async fn hops(to: Address, proxy: Option<Proxy>, needs_tunnel: bool) -> io::Resu
         let first = Resolver::system().resolve(&to).await;
         return Ok(Hops::Direct {
             to,
-            first: first.map_err(|error| io::Error::other(format!("dial tcp: {error}")))?,
+            first: first.map_err(|error| unreachable(io::ErrorKind::Other, format!("dial tcp: {error}")))?,
         });
     };
     let first =
@@ -185,9 +186,9 @@ async fn through(
 
 fn proxy_error(proxy: &Proxy, error: &io::Error) -> io::Error {
     let (cause, address) = (crate::cause(error), &proxy.address);
-    io::Error::other(format!(
-        "proxyconnect tcp: {cause} (proxy {address}; list the host in NO_PROXY to connect directly)"
-    ))
+    let text =
+        format!("proxyconnect tcp: {cause} (proxy {address}; list the host in NO_PROXY to connect directly)");
+    if is_unreachable(error) { unreachable(io::ErrorKind::Other, text) } else { io::Error::other(text) }
 }
 
 /// The certificate may be for `localhost` or, as Go requires, for the host in the socket's file name.

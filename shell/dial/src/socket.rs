@@ -1,5 +1,6 @@
 //! Sockets: TCP with Happy Eyeballs (RFC 8305), and Unix.
 
+use crate::unreachable::unreachable;
 use crate::{Address, Resolver, cause};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -70,10 +71,11 @@ pub(crate) async fn race(addresses: &[SocketAddr], options: SocketOptions) -> io
         _ => 0,
     });
     Err(match most_telling {
-        Some((to, error)) => {
-            io::Error::new(error.kind(), format!("dial tcp {to}: connect: {}", cause(&error)))
-        }
-        None => io::Error::other("dial tcp: no address of the same IP version as the local address"),
+        Some((to, error)) => unreachable(error.kind(), format!("dial tcp {to}: connect: {}", cause(&error))),
+        None => unreachable(
+            ErrorKind::Other,
+            "dial tcp: no address of the same IP version as the local address".into(),
+        ),
     })
 }
 
@@ -114,7 +116,7 @@ pub(crate) async fn unix(path: &Path, options: SocketOptions) -> io::Result<Unix
         *first = 0;
     }
     socket.connect(OsStr::from_bytes(&name)).await.map_err(|error| {
-        io::Error::new(error.kind(), format!("dial unix {}: connect: {}", path.display(), cause(&error)))
+        unreachable(error.kind(), format!("dial unix {}: connect: {}", path.display(), cause(&error)))
     })
 }
 

@@ -72,7 +72,8 @@ pub(crate) fn decompress(compressed: &[u8], message_max: usize) -> Result<Bytes,
     Ok(message.into())
 }
 
-/// Go's text for the same error, as far as the decoder distinguishes the cases.
+/// Go's text for the same error, as far as the decoder distinguishes the cases. flate2 gives a bad header, a bad
+/// checksum and bad data the same kind and no type, so only its text tells them apart.
 fn reason(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => "unexpected EOF",

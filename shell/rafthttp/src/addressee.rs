@@ -1,6 +1,6 @@
 //! Requests say whom they are for, because a stale DNS record may lead them to another process. Go etcd ignores that.
 
-use crate::headers::{CLUSTER_ID, CLUSTER_MISMATCH};
+use crate::headers::{CLUSTER_ID, Mismatch};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use net::{HttpResponse, text_error};
 use types::ClusterId;
@@ -41,7 +41,7 @@ pub fn reject_misdirected(
 pub(crate) fn objection<B>(response: &Response<B>, cluster: Option<ClusterId>) -> Option<String> {
     const STALE: &str = "another member has this address; its DNS record may be stale";
     if differs(response.headers().get(CLUSTER_ID), cluster) {
-        return Some(format!("{CLUSTER_MISMATCH}: {STALE}"));
+        return Some(format!("{}: {STALE}", Mismatch::Cluster.text()));
     }
     (response.status() == StatusCode::MISDIRECTED_REQUEST).then(|| STALE.to_owned())
 }

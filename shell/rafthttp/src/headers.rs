@@ -15,10 +15,30 @@ pub(crate) const OWN_VERSION: HeaderName = HeaderName::from_static("x-oxetcd-ver
 const CLUSTER_VERSION_MIN: HeaderName = HeaderName::from_static("x-min-cluster-version");
 pub(crate) const PEER_URLS: HeaderName = HeaderName::from_static("x-peerurls");
 
-/// Bodies of status 412, which scripts also search the log for.
-pub(crate) const CLUSTER_MISMATCH: &str = "cluster ID mismatch";
-pub(crate) const TO_MISMATCH: &str = "to field mismatch";
-pub(crate) const INCOMPATIBLE: &str = "incompatible version";
+/// Why a peer's request gets status 412. Only the body tells these apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mismatch {
+    Cluster,
+    Addressee,
+    Version,
+}
+
+impl Mismatch {
+    const ALL: [Self; 3] = [Self::Cluster, Self::Addressee, Self::Version];
+
+    /// The body, which scripts also search the server log for.
+    pub(crate) const fn text(self) -> &'static str {
+        match self {
+            Self::Cluster => "cluster ID mismatch",
+            Self::Addressee => "to field mismatch",
+            Self::Version => "incompatible version",
+        }
+    }
+
+    pub(crate) fn parse(body: &[u8]) -> Option<Self> {
+        Self::ALL.into_iter().find(|mismatch| body.trim_ascii() == mismatch.text().as_bytes())
+    }
+}
 
 /// The oldest cluster version that this release takes part in.
 const OLDEST: Version = Version::new(3, 0, 0);
@@ -72,9 +92,9 @@ impl Identity {
         let is_foreign = text(CLUSTER_ID).unwrap_or_default() != self.cluster.to_string();
         if !fits || is_foreign {
             let (message, reason) = if fits {
-                ("request cluster ID mismatch", CLUSTER_MISMATCH)
+                ("request cluster ID mismatch", Mismatch::Cluster.text())
             } else {
-                ("failed version compatibility check", INCOMPATIBLE)
+                ("failed version compatibility check", Mismatch::Version.text())
             };
             tracing::warn!(
                 "local-member-id" = %self.own,
@@ -116,7 +136,7 @@ pub(crate) struct Sender {
 
 /// The cluster ID of a peer that rejected a request for having another.
 pub(crate) fn foreign_cluster(response: &http::Response<bytes::Bytes>) -> Option<&str> {
-    let is_foreign = response.status() == 412 && response.body().trim_ascii() == CLUSTER_MISMATCH.as_bytes();
+    let is_foreign = response.status() == 412 && Mismatch::parse(response.body()) == Some(Mismatch::Cluster);
     is_foreign.then(|| response.headers().get(CLUSTER_ID).and_then(|id| id.to_str().ok()).unwrap_or_default())
 }
 
@@ -162,5 +182,13 @@ mod tests {
         assert_eq!(refused(VERSION, Some("4.0.0")), None, "the newer one decides");
         assert_eq!(refused(CLUSTER_VERSION_MIN, Some("3.99.0")), Some(412));
         assert_eq!(refused(FROM, None), None);
+    }
+
+    #[test]
+    fn every_mismatch_is_parsed_from_its_body() {
+        for mismatch in Mismatch::ALL {
+            assert_eq!(Mismatch::parse(format!("{}\n", mismatch.text()).as_bytes()), Some(mismatch));
+        }
+        assert_eq!(Mismatch::parse(b"cluster ID mismatch: stale"), None);
     }
 }

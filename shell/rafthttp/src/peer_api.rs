@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use types::{ClusterId, MemberId, Version};
 
 use crate::client::{Client, Error, request};
-use crate::headers::{CLUSTER_ID, Identity, PEER_URLS, TO_MISMATCH};
+use crate::headers::{CLUSTER_ID, Identity, Mismatch, PEER_URLS};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A member reads its whole history for its hash.
@@ -93,7 +93,9 @@ impl Client {
     /// No response names its sender. But a stream request from `id` to nobody gets status 412 from a peer of `id`, and 404
     /// from `id` itself. Neither opens a stream.
     pub async fn is_other_member(&self, url: &str, cluster: ClusterId, id: MemberId) -> bool {
-        self.knock(url, cluster, id).await.is_some_and(|it| it.body().starts_with(TO_MISMATCH.as_bytes()))
+        self.knock(url, cluster, id)
+            .await
+            .is_some_and(|it| Mismatch::parse(it.body()) == Some(Mismatch::Addressee))
     }
 
     /// Whether the member at `url` has recorded the removal of `id` from `cluster`.

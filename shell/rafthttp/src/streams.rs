@@ -15,7 +15,7 @@ use types::MemberId;
 
 use crate::client::{Error, read, request, send};
 use crate::frames::{Decoder, FrameError, Kind};
-use crate::headers::{INCOMPATIBLE, Sender, foreign_cluster, parse_id};
+use crate::headers::{Mismatch, Sender, foreign_cluster, parse_id};
 use crate::peer::Peer;
 use crate::transport::{STREAMS, Transport};
 
@@ -111,7 +111,7 @@ async fn open(transport: &Transport, peer: &Peer, url: &str, kind: Kind) -> Resu
                     error = text,
                     "request sent was ignored by remote peer due to cluster ID mismatch"
                 );
-            } else if text == INCOMPATIBLE {
+            } else if Mismatch::parse(response.body()) == Some(Mismatch::Version) {
                 tracing::warn!(
                     "local-member-id" = %identity.own,
                     "remote-peer-id" = %peer.id,
@@ -284,7 +284,7 @@ pub(crate) fn answer(
             "cluster-id" = %cluster,
             "ignored streaming request; ID mismatch"
         );
-        return text_error(412, crate::headers::TO_MISMATCH);
+        return text_error(412, Mismatch::Addressee.text());
     }
     peer.has_called.notify_waiters();
     transport.update_link(from, |link| link.is_calling = true);

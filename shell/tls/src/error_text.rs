@@ -14,23 +14,76 @@ pub(crate) fn words(error: &io::Error) -> String {
     }
 }
 
-/// The client has rejected the server's certificate.
+/// A certificate that has ended a client's connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RejectedCertificate {
+    /// The client has rejected the server's certificate. Otherwise the server has rejected the client's, or requires one.
+    pub is_of_server: bool,
+    /// It has expired, or is not yet valid.
+    pub has_expired: bool,
+}
+
+impl RejectedCertificate {
+    /// The certificate that has caused `error`, which comes from [`crate::Client::connect`] or [`described`].
+    pub fn of(error: &io::Error) -> Option<Self> {
+        error.get_ref()?.downcast_ref::<Described>()?.certificate
+    }
+
+    fn of_tls(error: &Error) -> Option<Self> {
+        use AlertDescription as Alert;
+        match error {
+            Error::InvalidCertificate(error) => {
+                let has_expired = matches!(
+                    error,
+                    CertificateError::Expired
+                        | CertificateError::ExpiredContext { .. }
+                        | CertificateError::NotValidYet
+                        | CertificateError::NotValidYetContext { .. }
+                );
+                Some(Self { is_of_server: true, has_expired })
+            }
+            Error::AlertReceived(
+                alert @ (Alert::BadCertificate
+                | Alert::UnsupportedCertificate
+                | Alert::CertificateRevoked
+                | Alert::CertificateExpired
+                | Alert::CertificateUnknown
+                | Alert::CertificateRequired
+                | Alert::UnknownCA),
+            ) => Some(Self { is_of_server: false, has_expired: *alert == Alert::CertificateExpired }),
+            _ => None,
+        }
+    }
+}
+
+/// An error of a client's connection, in Go's words.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-struct UntrustedServer(String);
+#[error("{text}")]
+struct Described {
+    text: String,
+    certificate: Option<RejectedCertificate>,
+}
+
+fn with_text(error: &io::Error, text: String) -> io::Error {
+    let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
+    io::Error::new(error.kind(), Described { text, certificate: inner.and_then(RejectedCertificate::of_tls) })
+}
 
 /// `error`, which ended a client's handshake, with [`words`] as its text.
 pub(crate) fn of_handshake(error: &io::Error) -> io::Error {
-    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-        Some(Error::InvalidCertificate(_)) => io::Error::new(error.kind(), UntrustedServer(words(error))),
-        _ => io::Error::new(error.kind(), words(error)),
-    }
+    with_text(error, words(error))
+}
+
+/// `error`, which ended a client's connection, with the text of [`describe`].
+pub fn described(error: &io::Error) -> io::Error {
+    with_text(error, describe(error))
 }
 
 /// Whether [`crate::Client::connect`] has failed because it rejects the server's certificate.
 #[doc(hidden)]
 pub fn is_untrusted_server(error: &io::Error) -> bool {
-    error.get_ref().and_then(|inner| inner.downcast_ref::<UntrustedServer>()).is_some()
+    RejectedCertificate::of(error).is_some_and(|certificate| certificate.is_of_server)
 }
 
 /// The text of an error from a connection that may be encrypted. With TLS 1.3, a client learns only at its first read that
@@ -159,6 +212,24 @@ mod tests {
             (CertificateError::BadSignature.into(), "tls: failed to verify certificate: x509: bad signature"),
         ] {
             assert_eq!(describe(&io::Error::other(error)), text);
+        }
+    }
+
+    #[test]
+    fn a_described_error_tells_whose_certificate_was_rejected() {
+        for (error, expected) in [
+            (CertificateError::Expired.into(), Some((true, true))),
+            (CertificateError::UnknownIssuer.into(), Some((true, false))),
+            (Error::AlertReceived(AlertDescription::CertificateExpired), Some((false, true))),
+            (Error::AlertReceived(AlertDescription::CertificateRequired), Some((false, false))),
+            (Error::AlertReceived(AlertDescription::HandshakeFailure), None),
+        ] {
+            let error = io::Error::other(error);
+            for described in [of_handshake(&error), described(&error)] {
+                let found = RejectedCertificate::of(&described);
+                assert_eq!(found.map(|it| (it.is_of_server, it.has_expired)), expected, "{error}");
+                assert_eq!(described.to_string(), describe(&error));
+            }
         }
     }
 }

@@ -55,7 +55,7 @@ mod testing;
 pub use allowed::Allowed;
 pub use client::{Client, ClientOptions, ClientStream, Trust};
 pub use error::Error;
-pub use error_text::{describe, is_untrusted_server};
+pub use error_text::{RejectedCertificate, describe, described, is_untrusted_server};
 pub use files::Identity;
 pub use handshaker::Handshaker;
 pub use parameters::Parameters;

@@ -174,7 +174,7 @@ impl Server {
     {
         let failed = |server_name: &str, error: &std::io::Error| {
             let reason = words(error);
-            let has_left = reason == "EOF";
+            let has_left = error.kind() == std::io::ErrorKind::UnexpectedEof;
             Box::new(Rejected { server_name: server_name.into(), reason, has_left, ..Rejected::default() })
         };
         let hello = hello::read(&mut io).await.map_err(|error| failed("", &error))?;

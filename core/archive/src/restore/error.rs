@@ -33,15 +33,17 @@ pub enum Cause {
 
 /// A failure, with a sentence for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text}")]
+#[error("{text}{}", .additions.iter().map(|it| format!("; {it}")).collect::<String>())]
 pub struct Error {
     cause: Cause,
     text: String,
+    /// Consequences and remedies, which callers have added.
+    additions: Vec<String>,
 }
 
 impl Error {
     pub(crate) fn new(cause: Cause, text: String) -> Self {
-        Self { cause, text }
+        Self { cause, text, additions: Vec::new() }
     }
 
     pub(crate) fn corrupt(text: String) -> Self {
@@ -53,8 +55,14 @@ impl Error {
     }
 
     #[must_use]
-    pub(crate) fn and(self, more: &str) -> Self {
-        Self { text: format!("{}; {more}", self.text), ..self }
+    pub(crate) fn and(mut self, more: &str) -> Self {
+        self.additions.push(more.to_owned());
+        self
+    }
+
+    /// Whether this is `other`, perhaps with further additions.
+    pub(crate) fn includes(&self, other: &Self) -> bool {
+        self.text == other.text && self.additions.starts_with(&other.additions)
     }
 
     /// Its kind.

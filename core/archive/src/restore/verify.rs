@@ -24,8 +24,7 @@ impl Recovery<'_> {
                 if problem.cause() != Cause::Corrupt {
                     return Err(problem);
                 }
-                let is_known =
-                    problems.iter().any(|known| known.to_string().starts_with(&problem.to_string()));
+                let is_known = problems.iter().any(|known| known.includes(&problem));
                 if !is_known && !self.has_expired(timeline, index)? {
                     problems.push(problem);
                 }

@@ -52,6 +52,11 @@ fn mask_tags_before_commas(text: &str) -> String {
     text.split_inclusive([' ', '\t', '\r', '\n']).map(mask).collect()
 }
 
+/// libyaml-safer tells its scanner's errors apart only by their text.
+fn is_rejected_colon(error: &libyaml_safer::Error) -> bool {
+    error.problem() == "found unexpected ':'"
+}
+
 struct Builder<'a> {
     parser: Parser<&'a [u8]>,
     input_bytes: u64,
@@ -82,7 +87,7 @@ impl<'a> Builder<'a> {
     fn next(&mut self) -> Result<Event, String> {
         let event = self.parser.parse().map_err(|error| {
             self.line = error.problem_mark().map_or(self.line, |mark| mark.line + 1);
-            if error.problem() == "found unexpected ':'" {
+            if is_rejected_colon(&error) {
                 self.rejected_colon = error.problem_mark().map(|mark| mark.index as usize);
             }
             error.problem()
@@ -179,4 +184,18 @@ fn charge(node: &Node, depth: usize, bytes: &mut usize) -> Result<(), String> {
         }
     }
     if *bytes > COPIED_BYTES_MAX { Err("document contains excessive aliasing".to_owned()) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_scanner_reports_a_rejected_colon_with_the_expected_text() {
+        for (text, expected) in [("{cert-file:, key-file:}\n", Some(10)), ("{cert-file: 'a}\n", None)] {
+            let mut builder = Builder::new(text, "");
+            assert!(builder.document().is_err());
+            assert_eq!(builder.rejected_colon, expected);
+        }
+    }
 }

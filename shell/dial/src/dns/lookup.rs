@@ -5,6 +5,7 @@ use super::files::{self, Config, Source};
 use super::{Service, Shared, selection};
 use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
+use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,7 +23,6 @@ const SILENT_PERIOD: Duration = Duration::from_secs(60);
 const SILENT_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long A records wait for the AAAA response, which some firewalls drop.
 const AAAA_GRACE: Duration = Duration::from_secs(2);
-pub(super) const NOT_FOUND: &str = "no such host";
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Question {
@@ -67,21 +67,51 @@ impl Records {
     }
 }
 
+/// Why a lookup has no records.
+#[derive(Clone, Debug)]
+pub(super) struct LookupError {
+    text: String,
+    /// The sources agree that there are none, and none has failed.
+    pub is_not_found: bool,
+}
+
+impl From<String> for LookupError {
+    fn from(text: String) -> Self {
+        Self { text, is_not_found: false }
+    }
+}
+
+impl fmt::Display for LookupError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl std::error::Error for LookupError {}
+
 struct Failure {
     server: Option<SocketAddr>,
-    cause: String,
+    /// `None` if the name has no such records.
+    cause: Option<String>,
 }
 
 impl Failure {
     fn not_found(server: Option<SocketAddr>) -> Self {
-        Self { server, cause: NOT_FOUND.into() }
+        Self { server, cause: None }
+    }
+
+    fn of_name(self, name: &str) -> LookupError {
+        let server = self.server.map(|server| format!(" on {server}")).unwrap_or_default();
+        let cause = self.cause.as_deref().unwrap_or("no such host");
+        LookupError { text: format!("lookup {name}{server}: {cause}"), is_not_found: self.cause.is_none() }
     }
 }
 
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         let is_timeout = error.kind() == io::ErrorKind::TimedOut;
-        Self { server: None, cause: if is_timeout { "i/o timeout".into() } else { crate::cause(&error) } }
+        let cause = if is_timeout { "i/o timeout".into() } else { crate::cause(&error) };
+        Self { server: None, cause: Some(cause) }
     }
 }
 
@@ -92,22 +122,16 @@ pub(super) struct Lookup<'a> {
 
 impl Lookup<'_> {
     /// Blocks until `question` is settled.
-    pub(super) fn run(shared: &Shared, question: &Question) -> Result<Records, String> {
+    pub(super) fn run(shared: &Shared, question: &Question) -> Result<Records, LookupError> {
         let (name, kind) = match question {
             Question::Host(name) => (name.clone(), RecordType::A),
             Question::Names(ip) => (Name::from(*ip).to_ascii(), RecordType::PTR),
             Question::Services(name) => (name.clone(), RecordType::SRV),
         };
-        match in_sources(shared, question, || Self::in_dns(shared, &name, kind)) {
-            Ok(mut records) => {
-                selection::sort(&mut records.addresses);
-                Ok(records)
-            }
-            Err(Failure { server: Some(server), cause }) => {
-                Err(format!("lookup {name} on {server}: {cause}"))
-            }
-            Err(Failure { server: None, cause }) => Err(format!("lookup {name}: {cause}")),
-        }
+        let found = in_sources(shared, question, || Self::in_dns(shared, &name, kind));
+        let mut records = found.map_err(|failure| failure.of_name(&name))?;
+        selection::sort(&mut records.addresses);
+        Ok(records)
     }
 
     fn in_dns(shared: &Shared, name: &str, kind: RecordType) -> Result<Records, Failure> {
@@ -134,7 +158,7 @@ impl Lookup<'_> {
             };
             match found {
                 Ok(records) => return Ok(records),
-                Err(failure) if reported.cause == NOT_FOUND => reported = failure,
+                Err(failure) if reported.cause.is_none() => reported = failure,
                 Err(_) => {}
             }
         }

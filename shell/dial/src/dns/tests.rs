@@ -151,6 +151,7 @@ async fn changed_records_and_files_take_effect_at_once() {
     let (site, host) = (Site::new("").await, "etcd_1.test.");
     site.set(1, host, a(4));
     assert_eq!(site.host(host).await, "lookup etcd_1.test. on 127.0.0.1: no such host");
+    assert_eq!(site.resolver.has_host(host).await, Some(false));
     site.set(0, host, a(1));
     assert_eq!(site.host(host).await, "127.0.0.1");
     let alias = RData::CNAME(CNAME(name("b.test")));
@@ -210,6 +211,7 @@ async fn the_search_follows_ndots_and_survives_failures() {
     site.set(0, "m.x.test.", Reply::Code(ResponseCode::Refused));
     site.set(1, "m.x.test.", Reply::Code(ResponseCode::ServFail));
     assert_eq!(site.host("m").await, "lookup m on 127.0.0.2: server misbehaving");
+    assert_eq!(site.resolver.has_host("m").await, None);
     site.set(0, "m.y.test.", a(9));
     assert_eq!(site.host("m").await, "127.0.0.9");
 }

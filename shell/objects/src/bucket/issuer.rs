@@ -48,8 +48,7 @@ impl<C: Credential> Issuer<C> {
         let exists =
             self.is_known_to_exist.load(Ordering::Relaxed) || matches!(failure, Failure::Rejected { .. });
         // The failure's own remedy is about the bucket.
-        let text = failure.to_string();
-        let cause = text.rsplit_once("; ").map_or(&*text, |(cause, _)| cause);
+        let cause = failure.problem();
         Failure::Credentials {
             text: format!("no credentials from {}: {cause}; {}", self.name, self.remedy),
             is_temporary: exists && failure.is_temporary(),
