@@ -11,16 +11,12 @@ use proto::etcdserverpb as pb;
 use std::fmt;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout};
+use types::ServerError;
 
 const AUTHENTICATE: Method = repeatable("/etcdserverpb.Auth/Authenticate").needing_leader(true);
 
 /// How many tokens one RPC tries. It may need several, because each change to the auth store invalidates earlier JWTs.
 const TOKENS_MAX: usize = 10;
-
-const INVALID_TOKEN: &str = "etcdserver: invalid auth token";
-const OLD_REVISION: &str = "etcdserver: revision of auth store is old";
-const NO_USER: &str = "etcdserver: user name is empty";
-const NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 
 /// A user name and password, or a token. Clones share the token, so only one of them has to log in.
 #[derive(Clone)]
@@ -95,10 +91,10 @@ impl Credentials {
 
     /// Whether an RPC that was rejected with `error` may succeed after a new login. If so, discards `token`.
     fn may_renew(&self, token: &Token, error: &Error) -> bool {
-        let is_refused = error.says(INVALID_TOKEN)
-            || error.says(OLD_REVISION)
+        let is_refused = error.is(ServerError::InvalidAuthToken)
+            || error.is(ServerError::OldAuthRevision)
             // Authentication was enabled after the login.
-            || (token.value.is_none() && error.says(NO_USER));
+            || (token.value.is_none() && error.is(ServerError::EmptyUser));
         if !is_refused || matches!(self.shared.source, Source::Issued) {
             return false;
         }
@@ -164,7 +160,7 @@ impl Client {
             let may_renew = match &self.config.credentials {
                 Some(credentials) => credentials.may_renew(&token, &error),
                 // The server took the user from the client certificate, and the auth store changed during the request.
-                None => error.says(OLD_REVISION),
+                None => error.is(ServerError::OldAuthRevision),
             };
             if !may_renew || count == TOKENS_MAX {
                 return Err(error);
@@ -197,7 +193,7 @@ impl Client {
             let answer = self.reach(AUTHENTICATE, framed(&request), None, deadline, read_unary).await;
             let value = match answer.and_then(decoded::<pb::AuthenticateResponse>) {
                 Ok(answer) => Some(value_of(&answer.token)?),
-                Err(error) if error.says(NOT_ENABLED) => None,
+                Err(error) if error.is(ServerError::AuthNotEnabled) => None,
                 Err(error) => return Err(error),
             };
             let mut newest = credentials.shared.newest.lock();
@@ -213,6 +209,10 @@ impl Client {
 mod tests {
     use super::*;
     use tonic::Code;
+
+    const INVALID_TOKEN: &str = "etcdserver: invalid auth token";
+    const OLD_REVISION: &str = "etcdserver: revision of auth store is old";
+    const NO_USER: &str = "etcdserver: user name is empty";
 
     fn refusal(message: &str) -> Error {
         Error::Status { code: Code::Unauthenticated, message: message.to_owned() }

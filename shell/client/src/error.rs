@@ -2,6 +2,7 @@
 
 use proto::etcdserverpb::ResponseHeader;
 use tonic::{Code, Status};
+use types::ServerError;
 
 /// The result of a client operation.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -67,37 +68,43 @@ impl Error {
         matches!(self, Self::Status { code: Code::Unavailable, .. })
     }
 
-    /// Whether the server rejected an RPC or a watch with the message `text`.
-    pub(crate) fn says(&self, text: &str) -> bool {
+    /// Which of the known errors the server has rejected an RPC or a watch with.
+    pub fn server_error(&self) -> Option<ServerError> {
         match self {
-            Self::Status { message, .. } => message == text,
-            // The reason is a formatted status: `rpc error: code = ... desc = TEXT`.
-            Self::WatchCanceled { reason, .. } => reason.ends_with(text),
-            _ => false,
+            Self::Status { message: text, .. } | Self::WatchCanceled { reason: text, .. } => {
+                ServerError::parse(text)
+            }
+            _ => None,
         }
+    }
+
+    /// Whether the server has rejected an RPC or a watch with `error`.
+    pub fn is(&self, error: ServerError) -> bool {
+        self.server_error() == Some(error)
+    }
+
+    /// Whether this is a status that a member has made, known or not, and not one of gRPC or the connection.
+    pub fn is_from_member(&self) -> bool {
+        matches!(self, Self::Status { message, .. } if is_from_member(message))
     }
 
     /// Whether the credentials are missing, wrong or insufficient.
     pub fn is_access_denied(&self) -> bool {
-        // Go's Cluster service returns some of these with code Unknown and the prefix `auth:`.
-        let causes = [
-            "permission denied",
-            "user name is empty",
-            "authentication failed",
-            "invalid auth token",
-            "user name not found",
-            "user not found",
-        ];
-        let Self::Status { code, message } = self else { return false };
-        *code != Code::Unavailable && causes.iter().any(|cause| message.contains(cause))
+        use ServerError::{EmptyUser, InvalidAuthToken, PermissionDenied, UserNotFound};
+        let is_denial = |error: ServerError| {
+            error.is_failed_login()
+                || matches!(error, PermissionDenied | EmptyUser | InvalidAuthToken | UserNotFound)
+        };
+        matches!(self, Self::Status { code, .. } if *code != Code::Unavailable)
+            && self.server_error().is_some_and(is_denial)
     }
 
     /// Whether the server does not accept the auth token.
     pub fn is_invalid_token(&self) -> bool {
-        self.says("etcdserver: invalid auth token")
+        self.is(ServerError::InvalidAuthToken)
     }
 
-    /// Whether this is a gRPC status with exactly this message.
+    /// Whether this is a gRPC status with exactly this message. [`Error::is`] also knows the texts of other releases.
     pub fn is_message(&self, text: &str) -> bool {
         matches!(self, Self::Status { message, .. } if message == text)
     }
@@ -139,9 +146,13 @@ pub fn code_name(code: Code) -> &'static str {
     }
 }
 
+fn is_from_member(message: &str) -> bool {
+    message.starts_with("etcdserver: ")
+}
+
 /// Formats a status as Go's client does: etcd's own errors as the message alone, any other with its code.
 fn status_text(code: Code, message: &str) -> String {
-    if message.starts_with("etcdserver: ") {
+    if is_from_member(message) {
         return message.to_owned();
     }
     format!("rpc error: code = {} desc = {message}", code_name(code))
@@ -149,13 +160,13 @@ fn status_text(code: Code, message: &str) -> String {
 
 fn canceled_text(compact_revision: i64, reason: &str) -> &str {
     match reason {
-        "" if compact_revision != 0 => "etcdserver: mvcc: required revision has been compacted",
-        "" => "etcdserver: mvcc: required revision is a future revision",
+        "" if compact_revision != 0 => ServerError::Compacted.text(),
+        "" => ServerError::FutureRevision.text(),
         reason => reason,
     }
 }
 
-/// Translates tonic's error for an oversized response into grpc-go's message.
+/// Translates tonic's error for an oversized response into grpc-go's message. tonic gives the sizes only as text.
 fn received_too_large(message: &str) -> Option<String> {
     let rest = message.strip_prefix("Error, decoded message length too large: found ")?;
     let (found, rest) = rest.split_once(" bytes, the limit is: ")?;
@@ -182,5 +193,37 @@ mod tests {
             ),
             "rpc error: code = ResourceExhausted desc = grpc: received message larger than max (47 vs. 10)"
         );
+    }
+
+    #[tokio::test]
+    async fn tonic_reports_an_oversized_message_with_the_expected_text() {
+        struct Unread;
+        impl tonic::codec::Decoder for Unread {
+            type Item = ();
+            type Error = Status;
+
+            fn decode(
+                &mut self,
+                _: &mut tonic::codec::DecodeBuf<'_>,
+            ) -> std::result::Result<Option<()>, Status> {
+                Ok(Some(()))
+            }
+        }
+        let body = http_body_util::Full::new(bytes::Bytes::from_static(b"\0\0\0\0\x03abc"));
+        let status = tonic::Streaming::new_request(Unread, body, None, Some(2)).message().await.unwrap_err();
+        assert!(Error::from(status).is(ServerError::ReceivedMessageTooLarge));
+    }
+
+    #[test]
+    fn only_a_denial_by_the_auth_store_is_one() {
+        for (code, message, expected) in [
+            (Code::PermissionDenied, "etcdserver: permission denied", true),
+            (Code::Unknown, "auth: user not found", true),
+            (Code::Unknown, "auth: authentication failed, password was given for no password user", true),
+            (Code::Unavailable, "etcdserver: invalid auth token", false),
+            (Code::Unknown, "open db.tmp: permission denied", false),
+        ] {
+            assert_eq!(Error::from(Status::new(code, message)).is_access_denied(), expected, "{message}");
+        }
     }
 }

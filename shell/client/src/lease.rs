@@ -60,7 +60,7 @@ impl Client {
             None => renewals.next().await?,
         };
         if response.ttl <= 0 {
-            let message = "etcdserver: requested lease not found".to_owned();
+            let message = types::ServerError::LeaseNotFound.text().to_owned();
             return Err(Error::Status { code: Code::NotFound, message });
         }
         Ok(response)

@@ -59,4 +59,5 @@ pub use survey::Survey;
 pub use tonic::Code;
 #[doc(hidden)]
 pub use transport::fuzz_response;
+pub use types::ServerError;
 pub use watch::{Watcher, WithoutLeader};

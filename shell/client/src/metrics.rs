@@ -71,7 +71,7 @@ async fn get_page(route: &Route, io: dial::Stream, path: &str) -> io::Result<htt
 /// With TLS 1.3, the rejection of a client certificate arrives in place of the response, and hyper's text omits it.
 fn with_cause(error: hyper::Error) -> io::Error {
     match std::error::Error::source(&error).and_then(|cause| cause.downcast_ref::<io::Error>()) {
-        Some(cause) => io::Error::new(cause.kind(), tls::describe(cause)),
+        Some(cause) => tls::described(cause),
         None => io::Error::other(error),
     }
 }

@@ -1,6 +1,6 @@
 //! Reads a password from the file that a flag names.
 
-use crate::Error;
+use crate::{Error, ServerError};
 use std::io::Read as _;
 use std::path::Path;
 use stdx::password_file::{BYTES_MAX, decode, oddity};
@@ -39,7 +39,7 @@ impl PasswordFile {
 
     /// The likely cause of `error`, if the server has rejected this password.
     pub fn explain(&self, error: &Error) -> Option<String> {
-        error.to_string().contains("authentication failed").then(|| {
+        error.server_error().is_some_and(ServerError::is_failed_login).then(|| {
             let cause =
                 self.oddity().unwrap_or_else(|| format!("the password in {} was rejected", self.origin));
             format!("{error}; {cause}, so correct the file")

@@ -3,13 +3,13 @@
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::pool::RETRY_PAUSE;
-use crate::retry::NO_LEADER;
 use crate::stream::Exchange;
 use proto::etcdserverpb as pb;
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep_until};
+use types::ServerError;
 
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 /// Silence after which another stream is opened. clientv3 repeats a renewal at this interval.
@@ -131,7 +131,7 @@ impl Renewals {
 
     fn note_failure(&mut self, error: Error) -> Result<()> {
         self.open_at = self.open_at.min(Instant::now() + RETRY_PAUSE);
-        let fails_fast = self.client.requires_leader == Some(true) && error.is_message(NO_LEADER);
+        let fails_fast = self.client.requires_leader == Some(true) && error.is(ServerError::NoLeader);
         if fails_fast || !self.client.may_reopen_after(&error) { Err(error) } else { Ok(()) }
     }
 }

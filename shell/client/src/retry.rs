@@ -7,9 +7,8 @@
 use crate::error::Error;
 use crate::transport::{Cause, Failure};
 use tonic::Code;
+use types::ServerError;
 
-const LEARNER: &str = "etcdserver: rpc not supported for learner";
-pub(crate) const NO_LEADER: &str = "etcdserver: no leader";
 /// As in clientv3.
 const ATTEMPTS_MAX: usize = 100;
 /// After this many attempts, an unprocessed request is retried only after a pause.
@@ -50,7 +49,7 @@ pub(crate) enum Next {
 pub(crate) fn decide(attempt: Attempt<'_>) -> Next {
     let Failure { error, cause } = attempt.failure;
     let elsewhere = if attempt.has_untried { Next::Retry } else { Next::RetryAfterPause };
-    let lacks_leader = error.is_message(NO_LEADER);
+    let lacks_leader = error.is(ServerError::NoLeader);
     if lacks_leader && attempt.leader == Leader::ToChooseEndpoint {
         // Once each endpoint is tried, the request waits for an election at one of them.
         return Next::Retry;
@@ -86,5 +85,5 @@ pub(crate) fn is_transient(error: &Error, endpoints: usize) -> bool {
 }
 
 fn is_from_learner(error: &Error) -> bool {
-    error.is_message(LEARNER)
+    error.is(ServerError::NotForLearners)
 }

@@ -93,8 +93,8 @@ impl Client {
                 Next::Retry => {}
                 Next::RetryAfterPause => {
                     // An `etcdserver:` error is not reported as a connection failure.
-                    let cause = failure.error.to_string();
-                    last.failure = (!cause.starts_with("etcdserver: ")).then_some((endpoint, cause));
+                    let error = failure.error;
+                    last.failure = (!error.is_from_member()).then(|| (endpoint, error.to_string()));
                     sleep(RETRY_PAUSE).await;
                 }
             }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
-use types::MemberId;
+use types::{MemberId, ServerError};
 
 /// The result of [`Client::survey`].
 #[derive(Clone, Debug)]
@@ -21,8 +21,9 @@ pub struct Survey {
 impl Survey {
     /// The members that responded, had a leader, and were not suspended.
     pub fn healthy(&self) -> Vec<MemberId> {
-        let serves =
-            |status: &pb::StatusResponse| status.errors.iter().all(|it| it != types::SUSPENDED_ERROR);
+        let serves = |status: &pb::StatusResponse| {
+            status.errors.iter().all(|it| ServerError::parse(it) != Some(ServerError::Suspended))
+        };
         self.statuses.iter().filter(|(.., status)| serves(status)).map(|(_, id, _)| *id).collect()
     }
 }

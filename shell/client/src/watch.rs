@@ -3,11 +3,11 @@
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::pool::RETRY_PAUSE;
-use crate::retry::NO_LEADER;
 use crate::stream::Exchange;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use tokio::time::sleep;
+use types::ServerError;
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
@@ -115,7 +115,7 @@ impl Watcher {
     /// Drops the stream. Returns `error` if it is permanent, and otherwise pauses before the retry.
     async fn lose(&mut self, error: Error) -> Result<()> {
         self.stream = None;
-        let fails_fast = self.without_leader == WithoutLeader::Fail && error.is_message(NO_LEADER);
+        let fails_fast = self.without_leader == WithoutLeader::Fail && error.is(ServerError::NoLeader);
         let is_final = fails_fast || !self.client.may_reopen_after(&error);
         if is_final {
             return Err(error);

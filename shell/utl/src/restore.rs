@@ -60,11 +60,10 @@ pub fn restore(invocation: &Invocation) -> Result<(), Failure> {
 pub(crate) fn report_file(RestoredFile { restored, was_sealed, .. }: RestoredFile) -> Restored {
     log_members(&restored);
     if was_sealed {
-        // A server with --initial-restore-url looks for these words.
-        warn(
-            "Warning: a switchover had sealed the cluster of this snapshot, so another site may have later writes; \
-             the restored cluster accepts writes too",
-        );
+        let sealed = types::RestoreNotice::SealedSnapshot.text();
+        warn(format!(
+            "{sealed}, so another site may have later writes; the restored cluster accepts writes too"
+        ));
     }
     restored
 }

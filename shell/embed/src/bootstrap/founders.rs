@@ -4,6 +4,7 @@ pub(crate) mod discovery;
 pub(crate) mod srv_discovery;
 pub(crate) mod url_discovery;
 
+use crate::bootstrap::starter::NotStarted;
 use crate::running::open_archives;
 use crate::{Options, StartError};
 
@@ -12,7 +13,7 @@ pub(crate) fn uses_discovery(options: &Options) -> bool {
 }
 
 /// Replaces the initial cluster with the result of discovery, if that is configured and has not run yet.
-pub(crate) fn discover(options: &mut Options) -> Result<(), StartError> {
+pub(crate) fn discover(options: &mut Options) -> Result<(), NotStarted> {
     if uses_discovery(options) {
         // A member can register only once, so a wrong flag must fail the start before that.
         open_archives(&mut options.clone()).map_err(StartError::Flags)?;
@@ -20,7 +21,7 @@ pub(crate) fn discover(options: &mut Options) -> Result<(), StartError> {
     if let Some(discovery) = options.discovery.take() {
         options.boot.initial_cluster = discovery.find(&options.boot.name, &options.advertise_peer_urls)?;
     }
-    Ok(url_discovery::complete(options)?)
+    url_discovery::complete(options)
 }
 
 /// Replaces the initial cluster with this member alone.

@@ -1,7 +1,7 @@
 //! Plain HTTP: metrics and health, of the members and of the proxy.
 
 use super::Proxy;
-use client::{Error, WithoutLeader};
+use client::{Error, ServerError, WithoutLeader};
 use grpc::{Body, HttpRequest, HttpResponse, text_error};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
@@ -66,9 +66,7 @@ impl Proxy {
         let key = self.namespace.key(&"a".into());
         match client.range(pb::RangeRequest { key, ..Default::default() }).await {
             // Whoever is refused has been answered all the same.
-            Err(error) if !error.is_message("etcdserver: permission denied") => {
-                Err(format!("GET ERROR:{error}"))
-            }
+            Err(error) if !error.is(ServerError::PermissionDenied) => Err(format!("GET ERROR:{error}")),
             _ => Ok(()),
         }
     }

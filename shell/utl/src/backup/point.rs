@@ -104,10 +104,7 @@ pub(super) fn describe(
     }
     let (seals, alarms): (Vec<&str>, Vec<&str>) = contents.alarms.iter().partition(|name| **name == "SEALED");
     if !seals.is_empty() {
-        // A server with --initial-restore-url looks for these words.
-        warn(
-            "Warning: a switchover had sealed the cluster at this point, so another site may have later writes",
-        );
+        warn(format!("{}, so another site may have later writes", types::RestoreNotice::SealedPoint.text()));
     }
     if !alarms.is_empty() {
         let fate = if is_member {

@@ -76,17 +76,18 @@ pub(super) fn restore(
 }
 
 /// Verifies the SHA-256 at the end of `file` if `checks_digest`, and cuts it off. Returns the problem with the content, if any.
-fn strip_digest(file: &File, checks_digest: bool) -> io::Result<Option<&'static str>> {
+fn strip_digest(file: &File, checks_digest: bool) -> io::Result<Option<String>> {
     let size = file.metadata()?.len();
     let trailer = size % ALIGNMENT_BYTES;
     let database_bytes = size - trailer;
+    let no_digest = format!(
+        "{}, so it is truncated, or a copy of member/snap/db; use a file from etcdctl snapshot save, or restore such a \
+         copy unverified with --skip-hash-check",
+        types::RestoreNotice::NoDigest.text()
+    );
     let problem = match trailer {
         _ if !checks_digest => None,
-        // A server with --initial-restore-url looks for the first words.
-        0 => Some(
-            "has no SHA-256, so it is truncated, or a copy of member/snap/db; use a file from etcdctl snapshot save, or \
-             restore such a copy unverified with --skip-hash-check",
-        ),
+        0 => Some(no_digest.as_str()),
         _ if trailer != SHA256_OUTPUT_LEN as u64 => Some(
             "is truncated, compressed, encrypted or not a snapshot; use a file as etcdctl snapshot save wrote it",
         ),
@@ -101,7 +102,7 @@ fn strip_digest(file: &File, checks_digest: bool) -> io::Result<Option<&'static 
         }
         file.sync_all()?;
     }
-    Ok(problem)
+    Ok(problem.map(str::to_owned))
 }
 
 fn has_right_digest(file: &File, database_bytes: u64) -> io::Result<bool> {

@@ -10,6 +10,7 @@ use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use types::RestoreNotice;
 
 const STAGING_PREFIX: &str = "restoring-";
 /// Flags of `etcdutl backup restore`, which the server has with `initial-restore-` before them.
@@ -85,8 +86,10 @@ impl Restore {
         for line in BufReader::new(child.stderr.take().expect("it is piped")).split(b'\n') {
             let line = String::from_utf8_lossy(&line?).into_owned();
             tracing::info!(line, "etcdutl backup restore");
-            if line.starts_with("Warning: a switchover had sealed") {
-                seal_warning = Some(line.clone());
+            if let Some(seal @ (RestoreNotice::SealedSnapshot | RestoreNotice::SealedPoint)) =
+                RestoreNotice::parse(&line)
+            {
+                seal_warning = Some(seal);
             }
             match (&mut failure, line.strip_prefix("Error: ")) {
                 (Some(failure), _) => *failure += &format!(" {}", line.trim()),
@@ -96,7 +99,7 @@ impl Restore {
         let status = child.wait()?;
         if let Some(warning) = seal_warning.filter(|_| status.success() && !self.names_a_point()) {
             // A snapshot file has no timelines to choose from.
-            let remedy = if warning.contains("of this snapshot") {
+            let remedy = if warning == RestoreNotice::SealedSnapshot {
                 self.by_hand("", options)
             } else {
                 "give --initial-restore-timeline".to_owned()
@@ -115,7 +118,7 @@ impl Restore {
 
     /// Rewrites an error of `etcdutl` so that its remedy fits the server's flags.
     fn in_server_terms(&self, failure: String, options: &Options) -> String {
-        if !failure.contains("has no SHA-256") {
+        if RestoreNotice::parse(&failure) != Some(RestoreNotice::NoDigest) {
             return OPTIONS.iter().fold(failure, |text, name| {
                 text.replace(&format!("remove --{name},"), &format!("remove --initial-restore-{name},"))
             });

@@ -12,7 +12,7 @@ use proto::etcdserverpb as pb;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use types::{ClusterId, MemberId};
+use types::{ClusterId, MemberId, ServerError};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -50,16 +50,12 @@ enum Cause {
 }
 
 impl Cause {
-    /// Go etcd gives these the same gRPC code, so only its messages tell them apart.
     fn of(error: &client::Error) -> Self {
-        match error {
+        match error.server_error() {
             _ if error.is_access_denied() => Self::Denied,
-            client::Error::DeadlineExceeded => Self::NoQuorum,
-            client::Error::Status { message, .. } => match message.as_str() {
-                "etcdserver: unhealthy cluster" => Self::Unhealthy,
-                "etcdserver: no leader" | "context deadline exceeded" => Self::NoQuorum,
-                _ => Self::Other,
-            },
+            _ if *error == client::Error::DeadlineExceeded => Self::NoQuorum,
+            Some(ServerError::Unhealthy) => Self::Unhealthy,
+            Some(ServerError::NoLeader | ServerError::DeadlineExceeded) => Self::NoQuorum,
             _ => Self::Other,
         }
     }

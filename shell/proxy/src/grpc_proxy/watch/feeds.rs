@@ -7,6 +7,7 @@ use super::downstream::{Downstream, Parking, Watch};
 use super::progress::Progress;
 use admission::Account;
 use bytes::Bytes;
+use client::ServerError;
 use grpc::{Code, Status};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::watch_create_request::FilterType;
@@ -339,7 +340,7 @@ impl Feeds {
         for watch in self.dissolve(id) {
             if compacted > 0 && watch.next.get() >= compacted {
                 self.join(watch);
-            } else if compacted > 0 || reason.ends_with("etcdserver: permission denied") {
+            } else if compacted > 0 || ServerError::parse(reason) == Some(ServerError::PermissionDenied) {
                 watch.end(response);
             } else {
                 // Such as a token that has expired since the client created the watch. On a new stream it gets another.

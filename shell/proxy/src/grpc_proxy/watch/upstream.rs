@@ -6,7 +6,7 @@ use super::super::status;
 use super::downstream::{Downstream, Parking, Watch};
 use super::feeds::{Common, Feeds};
 use admission::{Account, Reservation};
-use client::{Answers, Client, Code, Error, Raw, Sender};
+use client::{Answers, Client, Code, Error, Raw, Sender, ServerError};
 use prost::Message as _;
 use proto::etcdserverpb as pb;
 use std::cell::{Cell, RefCell};
@@ -168,7 +168,7 @@ impl Upstream {
                 },
                 Err(error) => (error, false),
             };
-            let lacks_leader = error.is_message("etcdserver: no leader");
+            let lacks_leader = error.is(ServerError::NoLeader);
             if !self.client.may_reopen_after(&error) || (lacks_leader && self.requires_leader) {
                 return error;
             }
@@ -232,7 +232,7 @@ impl Upstream {
     /// tries on a stream of its own.
     fn fail(&self, error: Error) {
         let feeds = &mut *self.feeds.borrow_mut();
-        let is_final = feeds.owner().is_some() || error.is_message("etcdserver: no leader");
+        let is_final = feeds.owner().is_some() || error.is(ServerError::NoLeader);
         let status = status(error);
         for watch in feeds.drain() {
             if is_final {

@@ -3,7 +3,7 @@
 use super::rejection::explain;
 use crate::cli::{Failure, Flags, code, warn};
 use crate::{Security, credentials};
-use client::{Client, Config, Credentials};
+use client::{Client, Config, Credentials, ServerError};
 use proto::etcdserverpb as pb;
 use std::io::{IsTerminal as _, Read as _, stdin};
 use std::os::unix::ffi::OsStrExt as _;
@@ -81,7 +81,7 @@ pub(super) fn check(config: &Config, prefix: &[u8]) -> Result<(), Failure> {
     with_client(config, async |client| {
         match client.range(pb::RangeRequest { key, count_only: true, ..Default::default() }).await {
             // The user may still have permission for the keys that matter.
-            Err(error) if !error.is_message("etcdserver: permission denied") => {
+            Err(error) if !error.is(ServerError::PermissionDenied) => {
                 Err(Failure { code: code::BAD_CONNECTION, message: explain(&error) })
             }
             _ => Ok(()),

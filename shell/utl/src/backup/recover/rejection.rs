@@ -1,6 +1,6 @@
 //! What a failed RPC means for a recovery, and what the operator can do about it. No I/O.
 
-use client::{Code, Error};
+use client::{Code, Error, ServerError};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rejection {
@@ -14,25 +14,28 @@ pub(super) enum Rejection {
 
 impl Rejection {
     pub fn of(error: &Error) -> Self {
-        let (code, message) = match error {
+        use ServerError as E;
+        let code = match error {
             Error::DeadlineExceeded => return Self::Transient,
-            Error::Status { code, message } => (*code, message),
+            Error::Status { code, .. } => *code,
             _ => return Self::Fatal,
         };
-        let says = |texts: &[&str]| texts.iter().any(|text| message.contains(text));
-        match code {
-            _ if says(&["too many operations in txn request"]) => Self::TooManyOps,
-            _ if says(&["request is too large", "message larger than max", "request less at a time"]) => {
-                Self::TooLarge
-            }
-            Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => Self::Transient,
-            // The next attempt finds that the lease has expired, and plans without it.
-            _ if says(&["requested lease not found"]) => Self::Transient,
-            // Go etcd sends some of these with the code Unknown.
-            _ if says(&["too many requests", "raft proposal dropped", "raft: stopped"]) => Self::Transient,
-            _ if says(&["context deadline exceeded", "context canceled", "not a primary lessor"]) => {
+        match error.server_error() {
+            Some(E::TooManyOps) => Self::TooManyOps,
+            Some(
+                E::RequestTooLarge
+                | E::SentMessageTooLarge
+                | E::ReceivedMessageTooLarge
+                | E::ExceedsMemoryShare,
+            ) => Self::TooLarge,
+            _ if matches!(code, Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled) => {
                 Self::Transient
             }
+            // The next attempt finds that the lease has expired, and plans without it.
+            Some(E::LeaseNotFound) => Self::Transient,
+            // Go etcd sends some of these with the code Unknown.
+            Some(E::TooManyRequests | E::ProposalDropped | E::RaftStopped) => Self::Transient,
+            Some(E::DeadlineExceeded | E::ContextCanceled | E::NotPrimary) => Self::Transient,
             _ => Self::Fatal,
         }
     }
@@ -40,10 +43,8 @@ impl Rejection {
 
 /// `error` with its remedy, safe for a terminal.
 pub(super) fn explain(error: &Error) -> String {
-    let text = error.to_string();
-    let remedy = REMEDIES.iter().find(|(cause, _)| text.contains(cause)).map(|(_, remedy)| *remedy);
-    let text = usage::text::escape(text.as_bytes());
-    match remedy {
+    let text = usage::text::escape(error.to_string().as_bytes());
+    match error.server_error().and_then(remedy) {
         Some(remedy) => format!("{text}; {remedy}"),
         None if Rejection::of(error) == Rejection::Transient => format!(
             "the cluster is unavailable: {text}; check --endpoints and the TLS flags with etcdctl endpoint health"
@@ -52,27 +53,31 @@ pub(super) fn explain(error: &Error) -> String {
     }
 }
 
-const REMEDIES: &[(&str, &str)] = &[
-    (
-        "database space exceeded",
-        "the cluster has a NOSPACE alarm: compact and defragment it or raise --quota-backend-bytes, then run etcdctl \
-         alarm disarm",
-    ),
-    (
-        "permission denied",
-        "the user needs read and write permission on the prefix, and on the other keys of its leases",
-    ),
-    ("user name is empty", "the cluster has auth enabled: give --user NAME:PASSWORD, or --cert and --key"),
-    ("authentication failed", "check --user and --password"),
-    ("invalid auth token", "give a new --auth-jwt-token, or --user, with which an expired token is renewed"),
-    (
-        "corrupt cluster",
-        "the cluster has a CORRUPT alarm: compare the members with etcdctl doctor, save both sides and choose which to \
-         keep, then run etcdctl alarm disarm",
-    ),
-    ("too many operations", "raise the cluster's --max-txn-ops"),
-    ("not supported for learner", "give the endpoint of a voting member"),
-];
+fn remedy(error: ServerError) -> Option<&'static str> {
+    Some(match error {
+        ServerError::NoSpace => {
+            "the cluster has a NOSPACE alarm: compact and defragment it or raise --quota-backend-bytes, then run etcdctl \
+             alarm disarm"
+        }
+        ServerError::PermissionDenied => {
+            "the user needs read and write permission on the prefix, and on the other keys of its leases"
+        }
+        ServerError::EmptyUser => {
+            "the cluster has auth enabled: give --user NAME:PASSWORD, or --cert and --key"
+        }
+        _ if error.is_failed_login() => "check --user and --password",
+        ServerError::InvalidAuthToken => {
+            "give a new --auth-jwt-token, or --user, with which an expired token is renewed"
+        }
+        ServerError::Corrupt => {
+            "the cluster has a CORRUPT alarm: compare the members with etcdctl doctor, save both sides and choose which to \
+             keep, then run etcdctl alarm disarm"
+        }
+        ServerError::TooManyOps => "raise the cluster's --max-txn-ops",
+        ServerError::NotForLearners => "give the endpoint of a voting member",
+        _ => return None,
+    })
+}
 
 #[cfg(test)]
 mod tests {
