@@ -3,7 +3,7 @@
 use crate::print::{Format, Object, json_header};
 use crate::session::{Session, block_on};
 use cli::{Command, Failure, Invocation, print};
-use client::{Client, Error};
+use client::{Client, Error, ServerError};
 use prost::Message;
 use proto::etcdserverpb as pb;
 
@@ -29,7 +29,7 @@ fn enable(invocation: &Invocation) -> Result<(), Failure> {
 async fn switch_on(client: &Client) -> Result<(), Error> {
     const ROOT: &str = "root";
     match client.auth_enable().await {
-        Err(error) if error.is_message("etcdserver: root user does not have root role") => {}
+        Err(error) if error.is(ServerError::RootRoleMissing) => {}
         outcome => return outcome.map(drop),
     }
     client.role_add(pb::AuthRoleAddRequest { name: ROOT.to_owned() }).await?;

@@ -6,7 +6,7 @@ use crate::print::{
 use crate::session::{Session, block_on, timeout};
 use cli::format::{duration_text, quote, size_text};
 use cli::{Command, Failure, Flag, Invocation, code, print, warn};
-use client::Client;
+use client::{Client, ServerError};
 use proto::etcdserverpb as pb;
 use std::time::Instant;
 use tokio::task::JoinSet;
@@ -66,7 +66,7 @@ fn status(invocation: &Invocation) -> Result<(), Failure> {
             Ok(response) => answers.push((endpoint, response)),
             Err(error) => {
                 warn(format!("Failed to get the status of endpoint {endpoint} ({error})"));
-                errors.push((endpoint, error.to_string()));
+                errors.push((endpoint, error));
             }
         }
     }
@@ -239,6 +239,8 @@ struct Health {
     took: String,
     /// Empty if there is none.
     error: String,
+    /// Set if the login or the read has failed.
+    cause: Option<client::Error>,
 }
 
 fn health(invocation: &Invocation) -> Result<(), Failure> {
@@ -264,7 +266,8 @@ fn health(invocation: &Invocation) -> Result<(), Failure> {
     } else {
         print(health_text(&found, session.style.format));
     }
-    let errors: Vec<_> = found.into_iter().map(|health| (health.endpoint, health.error)).collect();
+    let errors: Vec<_> =
+        found.into_iter().filter_map(|health| Some((health.endpoint, health.cause?))).collect();
     timeout::explain_at_endpoints(&errors, &session.config);
     if is_sick { Err(Failure::error("unhealthy cluster")) } else { Ok(()) }
 }
@@ -274,15 +277,16 @@ async fn probe(client: Client, endpoint: String) -> Health {
     let beginning = Instant::now();
     if let Err(error) = client.log_in().await {
         let took = duration_text(beginning.elapsed());
-        return Health { endpoint, is_healthy: false, took, error: error.to_string() };
+        return Health { endpoint, is_healthy: false, took, error: error.to_string(), cause: Some(error) };
     }
     let start = Instant::now();
     let read = client.range(pb::RangeRequest { key: "health".into(), ..Default::default() }).await;
     let took = duration_text(start.elapsed());
-    let error = match read {
-        // Whoever is refused has been answered by consensus all the same.
-        Err(error) if !error.is_message("etcdserver: permission denied") => error.to_string(),
-        Ok(_) | Err(_) => match client.alarm(pb::AlarmRequest::default()).await {
+    // A denied read has reached a quorum all the same.
+    let cause = read.err().filter(|error| !error.is(ServerError::PermissionDenied));
+    let error = match &cause {
+        Some(error) => error.to_string(),
+        None => match client.alarm(pb::AlarmRequest::default()).await {
             Ok(response) if response.alarms.is_empty() => String::new(),
             Ok(response) => response.alarms.iter().fold("Active Alarm(s): ".to_owned(), |text, alarm| {
                 let name = match alarm.alarm() {
@@ -295,7 +299,7 @@ async fn probe(client: Client, endpoint: String) -> Health {
             Err(_) => "Unable to fetch the alarm list".to_owned(),
         },
     };
-    Health { endpoint, is_healthy: error.is_empty(), took, error }
+    Health { endpoint, is_healthy: error.is_empty(), took, error, cause }
 }
 
 fn print_health(health: &Health) {
@@ -327,7 +331,7 @@ fn health_text(found: &[Health], format: Format) -> String {
         }
         _ => {
             let row = |health: &Health| {
-                let Health { endpoint, is_healthy, took, error } = health;
+                let Health { endpoint, is_healthy, took, error, .. } = health;
                 vec![endpoint.clone(), is_healthy.to_string(), took.clone(), error.clone()]
             };
             table(&["endpoint", "health", "took", "error"], &found.iter().map(row).collect::<Vec<_>>())

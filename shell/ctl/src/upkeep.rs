@@ -48,7 +48,7 @@ fn defrag(invocation: &Invocation) -> Result<(), Failure> {
             Ok(_) => print(format!("Finished defragmenting etcd member[{endpoint}]. took {took}\n")),
             Err(error) => {
                 warn(format!("Failed to defragment etcd member[{endpoint}]. took {took}. ({error})"));
-                errors.push((endpoint, error.to_string()));
+                errors.push((endpoint, error));
             }
         }
     }

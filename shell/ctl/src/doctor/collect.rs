@@ -2,7 +2,7 @@
 
 use super::checks::{awaits_disk, awaits_links, passing_symptoms};
 use super::cluster::{Cluster, MEMBERS_MAX, Presence};
-use super::facts::{Chain, Facts, Fault, Origin, Read, Relayed, Visit};
+use super::facts::{Chain, Denial, Facts, Fault, Origin, Read, Relayed, Visit};
 use super::lookups::Lookups;
 use super::visit::{Access, Caller};
 use super::{hashes, order, tokens, urls};
@@ -41,8 +41,7 @@ pub(super) async fn collect(access: Access, timeout: Duration, flags: &Flags) ->
     for (flag, origin) in [("cert", Origin::CertFile as fn(String) -> Origin), ("cacert", Origin::CaFile)] {
         // A pipe has been read already, and would block.
         if flags.path(flag).is_file() {
-            let certificates =
-                Validity::of_file(&flags.path(flag)).map_err(|it| Fault::Failed(it.to_string()));
+            let certificates = Validity::of_file(&flags.path(flag)).map_err(Fault::other);
             chains.push(Chain { origin: origin(flags.text(flag)), certificates });
         }
     }
@@ -138,7 +137,7 @@ async fn standby_backup(cluster: &Cluster<'_>, callers: &Callers, end: Instant) 
         .find(|it| it.standby_state().is_some() && it.host.has("has-backup-url", "true"))?;
     // Without a status it serves no RPCs at this URL, which says nothing about the target.
     let Some(caller) = standby.status.and(standby.url()).and_then(|url| callers.get(url)) else {
-        return Some(Err(Fault::Denied("its status is unavailable".into())));
+        return Some(Err(Fault::Denied(Denial::Other, "its status is unavailable".into())));
     };
     let request = &serde_json::json!(switchover::Request::CheckBackup).to_string();
     let limit = end.saturating_duration_since(Instant::now());
@@ -175,10 +174,7 @@ async fn server_chains(access: &Arc<Access>, cluster: &Cluster<'_>, end: Instant
     let (mut tasks, mut chains) = (JoinSet::new(), Vec::new());
     for (url, origin) in places.into_iter().take(2 * TARGETS_MAX) {
         if urls::is_local(url) && !is_here {
-            chains.push(Chain {
-                origin,
-                certificates: Err(Fault::Failed("the URL is local to its host".into())),
-            });
+            chains.push(Chain { origin, certificates: Err(Fault::other("the URL is local to its host")) });
             continue;
         }
         let (access, url) = (access.clone(), url.clone());

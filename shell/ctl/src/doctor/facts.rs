@@ -6,6 +6,7 @@ use proto::etcdserverpb as pb;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tls::Validity;
+use types::{HealthReason, ProbeLine};
 use usage::report::Vitals;
 
 /// The input of the diagnosis.
@@ -93,8 +94,7 @@ pub(super) struct Visit {
     pub read: Read,
     /// How much longer that read took than a serializable one, which needs no other member.
     pub quorum_delay: Option<Duration>,
-    /// The body of `/livez`, if that probe fails.
-    pub liveness_failure: Option<String>,
+    pub liveness_failure: Option<LivenessFailure>,
     /// The `reason` of `/health`, empty if it passes. Requested only from oxetcd, or if there is no status.
     pub health_reason: Option<String>,
     /// What keeps a standby from following.
@@ -107,11 +107,41 @@ pub(super) enum Fault {
     /// The connection was accepted, and then nothing came.
     Silent,
     /// The credentials are missing, wrong or insufficient, or the login is not possible.
-    Denied(String),
+    Denied(Denial, String),
     /// The server's certificate is rejected.
-    Untrusted(String),
+    Untrusted(Cause, String),
     /// No connection, or another error.
-    Failed(String),
+    Failed(Cause, String),
+}
+
+/// Why a request is denied, as far as the advice differs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Denial {
+    /// The request had no credentials.
+    NoUser,
+    /// No login was tried, because it needs a quorum.
+    NoQuorum,
+    Other,
+}
+
+/// Why a request has failed, as far as the advice differs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The name does not resolve, or nothing accepts the connection.
+    Unreachable,
+    /// The certificate of either side has expired.
+    ExpiredCertificate,
+    /// One side rejects the other's certificate for another reason, or the server requires one.
+    RejectedCertificate,
+    Other,
+}
+
+/// The checks of `/livez` that fail.
+#[derive(Clone, Debug)]
+pub(super) struct LivenessFailure {
+    /// Their names and reasons.
+    pub text: String,
+    pub is_disk_stalled: bool,
 }
 
 /// The outcome of a linearizable read, which succeeds only if the member reaches a quorum.
@@ -204,7 +234,58 @@ impl Visit {
 
     /// Why nothing that looks like etcd has responded.
     pub(super) fn fault(&self) -> Option<&Fault> {
-        self.status.as_ref().err().filter(|fault| !matches!(fault, Fault::Denied(_)) && self.metrics.is_err())
+        self.status
+            .as_ref()
+            .err()
+            .filter(|fault| !matches!(fault, Fault::Denied(..)) && self.metrics.is_err())
+    }
+}
+
+impl LivenessFailure {
+    /// `None` if the `body` of `/livez` lists no failure.
+    pub(super) fn parse(body: &str) -> Option<Self> {
+        let (mut failures, mut is_disk_stalled) = (Vec::new(), false);
+        for line in body.lines().filter_map(ProbeLine::parse) {
+            if let ProbeLine::Failed { check, reason } = line {
+                failures.push(format!("{check} failed: {reason}"));
+                is_disk_stalled |= matches!(HealthReason::parse(reason), Some(HealthReason::DiskStalled(_)));
+            }
+        }
+        (!failures.is_empty()).then(|| Self { text: failures.join("; "), is_disk_stalled })
+    }
+}
+
+impl Fault {
+    /// A failure for which there is no particular advice.
+    pub(super) fn other(text: impl ToString) -> Self {
+        Self::Failed(Cause::Other, text.to_string())
+    }
+
+    pub(super) fn cause(&self) -> Cause {
+        match self {
+            Self::Untrusted(cause, _) | Self::Failed(cause, _) => *cause,
+            Self::Silent | Self::Denied(..) => Cause::Other,
+        }
+    }
+}
+
+/// For the error of a connection or an HTTP request.
+impl From<std::io::Error> for Fault {
+    fn from(error: std::io::Error) -> Self {
+        let certificate = tls::RejectedCertificate::of(&error);
+        let cause = match certificate {
+            Some(certificate) if certificate.has_expired => Cause::ExpiredCertificate,
+            Some(_) => Cause::RejectedCertificate,
+            None if dial::is_unreachable(&error) => Cause::Unreachable,
+            None => Cause::Other,
+        };
+        match error.downcast::<Self>() {
+            Ok(fault) => fault,
+            Err(error) if certificate.is_some_and(|it| it.is_of_server) => {
+                Self::Untrusted(cause, error.to_string())
+            }
+            Err(error) => Self::Failed(cause, error.to_string()),
+        }
     }
 }
 
@@ -212,7 +293,7 @@ impl std::fmt::Display for Fault {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Silent => f.write_str("no response in time"),
-            Self::Denied(cause) | Self::Untrusted(cause) | Self::Failed(cause) => f.write_str(cause),
+            Self::Denied(_, text) | Self::Untrusted(_, text) | Self::Failed(_, text) => f.write_str(text),
         }
     }
 }

@@ -42,13 +42,13 @@ pub(super) async fn collect(
         let hashes: Vec<Hash> = responses.values().flatten().copied().collect();
         let differs = hashes.iter().any(|a| hashes.iter().any(|b| a.contradicts(b)));
         let is_complete = hashes.len() == asked.len() && hashes.iter().all(|it| it.is_comparable(&hashes[0]));
-        let is_futile = responses.values().any(|it| matches!(it, Err(Fault::Denied(_) | Fault::Silent)));
+        let is_futile = responses.values().any(|it| matches!(it, Err(Fault::Denied(..) | Fault::Silent)));
         if (differs && has_differed) || (!differs && (is_complete || is_futile)) {
             return Hashes::Asked(responses);
         }
         if differs {
             has_differed = true;
-            result = asked.iter().map(|(id, _)| (*id, Err(Fault::Failed(UNCONFIRMED.into())))).collect();
+            result = asked.iter().map(|(id, _)| (*id, Err(Fault::other(UNCONFIRMED)))).collect();
         } else {
             // A compaction has come between. An idle cluster agrees on its newest revision, which is requested as 0. A busy
             // one does not, but its responses name a revision for the attempt after that.
@@ -79,7 +79,7 @@ async fn ask(asked: &[(u64, Caller)], revision: i64, end: Instant) -> Responses 
 fn hash_of(id: u64, requested: i64, response: &pb::HashKvResponse) -> Result<Hash, Fault> {
     let header = response.header.unwrap_or_default();
     if header.member_id != id {
-        return Err(Fault::Failed("a proxy sent the request to another member".into()));
+        return Err(Fault::other("a proxy sent the request to another member"));
     }
     // etcd 3.5 does not name the hashed revision.
     let revision =

@@ -1,13 +1,13 @@
 //! The requests to one URL. All are reads. Only a login goes through the Raft log, so it is made only where needed.
 
-use super::facts::{Fault, Read, Visit};
+use super::facts::{Cause, Denial, Fault, LivenessFailure, Read, Visit};
 use super::metrics::Metrics;
 use super::urls;
 use super::variables::Variables;
 use crate::security::Security;
 use crate::session::Session;
 use cli::Failure;
-use client::{Client, Code, Config, Endpoint};
+use client::{Client, Code, Config, Endpoint, ServerError};
 use dial::{Proxies, Route, SocketOptions};
 use proto::etcdserverpb as pb;
 use std::io::ErrorKind;
@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use tls::Validity;
 use tokio::time::timeout;
+use types::{HealthReason, ProbeLine};
 use usage::standby::StandbyStatus;
 
 /// How members are reached.
@@ -35,7 +36,16 @@ pub(super) struct Access {
 pub(super) struct Caller {
     anonymous: Client,
     /// Or why there is none.
-    authenticated: Result<Client, &'static str>,
+    authenticated: Result<Client, NoLogin>,
+}
+
+/// Why no login is tried at a URL.
+#[derive(Clone, Copy)]
+enum NoLogin {
+    NoCredentials,
+    Stranger,
+    NoQuorum,
+    NoResponse,
 }
 
 /// What the attempt at a linearizable read has shown.
@@ -89,7 +99,7 @@ impl Access {
     /// The certificates that the server at `url` presents.
     pub(super) async fn chain(&self, url: &str) -> Result<Vec<Validity>, Fault> {
         let shaking = async { self.inspecting_tls.server_chain(&self.route(url).await?).await };
-        timeout(self.step, shaking).await.map_err(|_| Fault::Silent)?.map_err(failed)
+        timeout(self.step, shaking).await.map_err(|_| Fault::Silent)?.map_err(Fault::other)
     }
 
     /// Opens a connection to `url` and closes it, without a TLS handshake.
@@ -102,16 +112,16 @@ impl Access {
                 .await?;
             route.connect(SocketOptions::default(), &tls::Handshaker(None)).await.map(drop)
         };
-        timeout(self.step / 2, connecting).await.map_err(|_| Fault::Silent)?.map_err(failed)
+        timeout(self.step / 2, connecting).await.map_err(|_| Fault::Silent)?.map_err(Fault::other)
     }
 
     async fn variables(&self, url: &str) -> Result<Variables, Fault> {
         let sent = SystemTime::now();
         match self.response(url, "/debug/vars").await {
             Ok(page) => Variables::parse(&page, [sent, SystemTime::now()])
-                .ok_or_else(|| failed("it is not served there")),
+                .ok_or_else(|| Fault::other("it is not served there")),
             Err(error) if is_silence(&error) || error.kind() == ErrorKind::TimedOut => Err(Fault::Silent),
-            Err(error) => Err(failed(error)),
+            Err(error) => Err(Fault::other(error)),
         }
     }
 
@@ -123,15 +133,15 @@ impl Access {
             None => Ok(self.client(url, self.config.credentials.clone())?),
         };
         let mut caller = Caller { anonymous, authenticated };
-        let is_status_denied = matches!(status, Err(Fault::Denied(_)));
+        let is_status_denied = matches!(status, Err(Fault::Denied(..)));
         let status = match status {
-            Err(Fault::Denied(_)) => {
+            Err(Fault::Denied(..)) => {
                 caller.call(self.step, |client| async move { client.status().await }).await
             }
             other => other,
         };
-        if matches!(status, Err(Fault::Silent | Fault::Failed(_))) && caller.authenticated.is_ok() {
-            caller.authenticated = Err("the member does not respond to authenticated requests");
+        if matches!(status, Err(Fault::Silent | Fault::Failed(..))) && caller.authenticated.is_ok() {
+            caller.authenticated = Err(NoLogin::NoResponse);
         }
         let mut visit = Visit { status, metrics, ..Visit::failed(url, listed.is_empty(), &Fault::Silent) };
         let (list, reading, liveness_failure, health_reason, standby_problem, variables) = tokio::join!(
@@ -168,32 +178,30 @@ impl Access {
         let metrics = async {
             match self.page(url, "/metrics").await {
                 Ok((200, page)) => {
-                    Ok(Metrics::parse(&page).ok_or_else(|| failed("/metrics is not a member's")))
+                    Ok(Metrics::parse(&page).ok_or_else(|| Fault::other("/metrics is not a member's")))
                 }
-                Ok((code, _)) => Ok(Err(failed(format!("/metrics responds with HTTP {code}")))),
-                Err(error) if tls::is_untrusted_server(&error) => Err(Fault::Untrusted(error.to_string())),
-                Err(error) if rules_out_rpcs(&error) => Err(failed(error)),
-                Err(error) if is_silence(&error) => Ok(Err(Fault::Silent)),
-                Err(error) => Ok(Err(failed(error))),
+                Ok((code, _)) => Ok(Err(Fault::other(format!("/metrics responds with HTTP {code}")))),
+                Err(error) if rules_out_rpcs(&error) => Err(Fault::from(error)),
+                Err(error) => Ok(Err(Fault::from(error))),
             }
         };
         let status = async { Ok(within(self.step, client.status()).await) };
         match tokio::try_join!(metrics, status)? {
             (Err(cause), Err(Fault::Silent)) => Err(cause),
-            (Err(_), Err(cause @ Fault::Failed(_))) => Err(cause),
+            (Err(_), Err(cause @ Fault::Failed(..))) => Err(cause),
             responses => Ok(responses),
         }
     }
 
     /// All clients share one token and wait for one login, so a login that cannot succeed would block the others.
-    fn login_obstacle(&self, metrics: Option<&Metrics>, listed: &[u64]) -> Option<&'static str> {
+    fn login_obstacle(&self, metrics: Option<&Metrics>, listed: &[u64]) -> Option<NoLogin> {
         let is_stranger = |id: u64| !listed.is_empty() && !listed.contains(&id);
         if self.config.credentials.is_none() {
-            Some("")
+            Some(NoLogin::NoCredentials)
         } else if metrics.and_then(Metrics::member_id).is_some_and(is_stranger) {
-            Some("credentials are not sent to a server outside the cluster")
+            Some(NoLogin::Stranger)
         } else if !self.has_token && metrics.and_then(|it| it.value("etcd_server_has_leader")) == Some(0.0) {
-            Some("a login needs a quorum")
+            Some(NoLogin::NoQuorum)
         } else {
             None
         }
@@ -201,14 +209,14 @@ impl Access {
 
     async fn member_list(&self, visit: &Visit, caller: &Caller) -> Result<pb::MemberListResponse, Fault> {
         // The status of Go etcd waits for a slow database, and its member list does not.
-        if let Err(fault @ Fault::Failed(_)) = &visit.status {
+        if let Err(fault @ Fault::Failed(..)) = &visit.status {
             return Err(fault.clone());
         }
         let request = pb::MemberListRequest { linearizable: false };
         let mut list =
             caller.call(self.step, |client| async move { client.member_list(request).await }).await?;
         if list.members.is_empty() || list.members.iter().any(|member| member.id == 0) {
-            return Err(failed("the endpoint is a gRPC proxy, which lists only proxies"));
+            return Err(Fault::other("the endpoint is a gRPC proxy, which lists only proxies"));
         }
         list.members.truncate(super::cluster::MEMBERS_MAX);
         Ok(list)
@@ -261,26 +269,24 @@ impl Access {
 
     async fn read_by_health_check(&self, visit: &Visit) -> Read {
         // Releases before 3.5.12 have only `/health`.
-        for (path, passed, failed) in [
-            ("/readyz?verbose", "[+]linearizable_read", "[-]linearizable_read"),
-            ("/health?exclude=NOSPACE", r#""health":"true""#, "RAFT NO LEADER"),
-        ] {
+        let pages = [
+            ("/readyz?verbose", read_in_readyz as fn(&str) -> Read),
+            ("/health?exclude=NOSPACE", read_in_health),
+        ];
+        for (path, read_in) in pages {
             match self.page(&visit.url, path).await {
                 Ok((404, _)) => {}
-                Ok((_, body)) if body.contains(passed) => return Read::Served,
-                Ok((_, body)) if body.contains("is sealed") => break,
-                Ok((_, body)) if body.contains(failed) && !body.contains("learner") => return Read::Failed,
+                Ok((_, body)) => return read_in(&body),
                 Err(error) if is_silence(&error) && visit.metrics.is_ok() => return Read::Failed,
-                Ok(_) | Err(_) => break,
+                Err(_) => break,
             }
         }
         Read::Unknown
     }
 
-    async fn liveness_failure(&self, url: &str) -> Option<String> {
+    async fn liveness_failure(&self, url: &str) -> Option<LivenessFailure> {
         let (code, body) = self.page(url, "/livez").await.ok()?;
-        let failures: Vec<_> = body.lines().filter_map(|line| line.strip_prefix("[-]")).collect();
-        (code == 503 && !failures.is_empty()).then(|| failures.join("; "))
+        LivenessFailure::parse(&body).filter(|_| code == 503)
     }
 
     /// `/health` names an active alarm, and needs no credentials. That of oxetcd also tells when the memory is full.
@@ -307,7 +313,8 @@ impl Access {
     }
 
     async fn response(&self, url: &str, path: &str) -> std::io::Result<http::Response<String>> {
-        let mut failure = std::io::Error::other("timeout in the DNS lookup");
+        let mut failure =
+            std::io::Error::other(Fault::Failed(Cause::Unreachable, "timeout in the DNS lookup".into()));
         let fetching = async {
             let route = self.route(url).await?;
             // The dial timeout comes first, and has a text of its own.
@@ -331,7 +338,7 @@ impl Access {
         credentials: Option<client::Credentials>,
     ) -> Result<Client, Fault> {
         let config = Config { endpoints: vec![url.to_owned()], credentials, ..self.config.clone() };
-        Client::new(config).inspect(|client| client.on_connect_failure(|_, _| {})).map_err(failed)
+        Client::new(config).inspect(|client| client.on_connect_failure(|_, _| {})).map_err(Fault::other)
     }
 }
 
@@ -346,12 +353,23 @@ impl Caller {
         F: Future<Output = client::Result<T>>,
     {
         match (within(limit, rpc(self.anonymous.clone())).await, &self.authenticated) {
-            (Err(Fault::Denied(_)), Ok(client)) => within(limit, rpc(client.clone())).await,
-            (Err(Fault::Denied(_)), Err(obstacle)) if !obstacle.is_empty() => {
-                Err(Fault::Denied((*obstacle).to_owned()))
-            }
+            (Err(Fault::Denied(..)), Ok(client)) => within(limit, rpc(client.clone())).await,
+            (Err(denied @ Fault::Denied(..)), Err(obstacle)) => Err(obstacle.fault().unwrap_or(denied)),
             (outcome, _) => outcome,
         }
+    }
+}
+
+impl NoLogin {
+    /// What explains a denial better than the server's error does.
+    fn fault(self) -> Option<Fault> {
+        let (denial, text) = match self {
+            Self::NoCredentials => return None,
+            Self::Stranger => (Denial::Other, "credentials are not sent to a server outside the cluster"),
+            Self::NoQuorum => (Denial::NoQuorum, "a login needs a quorum"),
+            Self::NoResponse => (Denial::Other, "the member does not respond to authenticated requests"),
+        };
+        Some(Fault::Denied(denial, text.to_owned()))
     }
 }
 
@@ -361,26 +379,56 @@ pub(super) async fn within<T>(
 ) -> Result<T, Fault> {
     match timeout(limit, rpc).await {
         Ok(Ok(response)) => Ok(response),
-        Ok(Err(error)) if error.is_access_denied() => Err(Fault::Denied(error.to_string())),
+        Ok(Err(error)) if error.is_access_denied() => {
+            let denial = if error.is(ServerError::EmptyUser) { Denial::NoUser } else { Denial::Other };
+            Err(Fault::Denied(denial, error.to_string()))
+        }
         Ok(Err(client::Error::DeadlineExceeded)) | Err(_) => Err(Fault::Silent),
-        Ok(Err(error)) => Err(failed(error)),
+        Ok(Err(error)) => Err(Fault::other(error)),
     }
 }
 
 /// Other errors may concern only HTTP/1, as on a port that serves only gRPC.
 fn rules_out_rpcs(error: &std::io::Error) -> bool {
     matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::NotFound)
-        || error.to_string().contains("certificate")
+        || tls::RejectedCertificate::of(error).is_some()
 }
 
 /// A learner, a standby and a sealed primary reject linearizable reads, and so does every member during a CORRUPT alarm.
 fn is_rejected_by_role(error: &client::Error) -> bool {
-    error.to_string().contains("learner")
+    error.is(ServerError::NotForLearners)
         || matches!(error, client::Error::Status { code, .. } if *code != Code::Unavailable)
 }
 
-fn failed(cause: impl ToString) -> Fault {
-    Fault::Failed(cause.to_string())
+/// What the `body` of `/readyz?verbose` says about a linearizable read.
+fn read_in_readyz(body: &str) -> Read {
+    const CHECK: &str = "linearizable_read";
+    let is_role = |reason| match ServerError::parse(reason) {
+        Some(error) => error.is_seal() || matches!(error, ServerError::NotForLearners | ServerError::Corrupt),
+        None => HealthReason::parse(reason) == Some(HealthReason::Learner),
+    };
+    let (mut has_failed, mut is_rejected) = (false, false);
+    for line in body.lines().filter_map(ProbeLine::parse) {
+        match line {
+            ProbeLine::Passed(CHECK) => return Read::Served,
+            ProbeLine::Failed { check, reason } => {
+                has_failed |= check == CHECK;
+                is_rejected |= is_role(reason);
+            }
+            _ => {}
+        }
+    }
+    if has_failed && !is_rejected { Read::Failed } else { Read::Unknown }
+}
+
+/// The same for `/health`.
+fn read_in_health(body: &str) -> Read {
+    let health: serde_json::Value = serde_json::from_str(body).unwrap_or_default();
+    match health["reason"].as_str().and_then(HealthReason::parse) {
+        _ if health["health"] == "true" => Read::Served,
+        Some(HealthReason::NoLeader) => Read::Failed,
+        _ => Read::Unknown,
+    }
 }
 
 fn is_silence(error: &std::io::Error) -> bool {
@@ -389,3 +437,36 @@ fn is_silence(error: &std::io::Error) -> bool {
 
 const STEP_MAX: Duration = Duration::from_secs(20);
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn readyz_shows_a_failed_read_unless_the_role_explains_it() {
+        let failed = |reason: &str| format!("[-]linearizable_read failed: {reason}\n");
+        let (voter, learner) = ("[+]non_learner ok\n", "[-]non_learner failed: not supported for learner\n");
+        for (body, expected) in [
+            (format!("[+]linearizable_read ok\n{voter}ok\n"), Read::Served),
+            (failed("etcdserver: request timed out") + voter, Read::Failed),
+            (failed("etcdserver: request timed out") + learner, Read::Unknown),
+            (failed(ServerError::NotForLearners.text()), Read::Unknown),
+            (failed(ServerError::Sealed.text()) + voter, Read::Unknown),
+            (format!("[+]standby ok: lag 0.1s\n{voter}ok\n"), Read::Unknown),
+        ] {
+            assert_eq!(read_in_readyz(&body), expected, "{body}");
+        }
+    }
+
+    #[test]
+    fn health_shows_a_failed_read_only_without_a_leader() {
+        for (body, expected) in [
+            (r#"{"health":"true"}"#, Read::Served),
+            (r#"{"health":"false","reason":"RAFT NO LEADER"}"#, Read::Failed),
+            (r#"{"health":"false","reason":"ALARM CORRUPT"}"#, Read::Unknown),
+            ("Bad Gateway", Read::Unknown),
+        ] {
+            assert_eq!(read_in_health(body), expected, "{body}");
+        }
+    }
+}

@@ -4,7 +4,7 @@ use super::INTERRUPTED;
 use crate::interrupt::Interrupt;
 use crate::output;
 use cli::{Failure, Flags};
-use client::Error;
+use client::{Error, ServerError};
 use proto::etcdserverpb as pb;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -50,7 +50,7 @@ async fn revoke(lease: client::Session, limit: Duration) -> Result<(), Error> {
     let (client, request) = (lease.client().clone(), pb::LeaseRevokeRequest { id: lease.lease() });
     drop(lease);
     match timeout(limit, client.lease_revoke(request)).await.unwrap_or(Err(Error::DeadlineExceeded)) {
-        Err(error) if !error.is_message("etcdserver: requested lease not found") => Err(error),
+        Err(error) if !error.is(ServerError::LeaseNotFound) => Err(error),
         _ => Ok(()),
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::session::census::Census;
 use crate::session::timeout::is_symptom;
-use client::Config;
+use client::{Code, Config, Error, ServerError};
 use types::{MemberId, Voters};
 
 /// A change of the voters.
@@ -28,8 +28,10 @@ impl Forecast {
 
     /// Prints the warning, unless the cluster has rejected the change.
     pub(super) fn report<T>(self, outcome: &client::Result<T>) {
-        let may_be_applied = outcome.as_ref().err().map(ToString::to_string).is_none_or(|error| {
-            is_symptom(&error) || error.contains("server stopped") || error.contains("code = Unavailable")
+        let may_be_applied = outcome.as_ref().err().is_none_or(|error| {
+            let is_broken =
+                matches!(error, Error::Status { code: Code::Unavailable, .. }) && !error.is_from_member();
+            is_symptom(error) || error.is(ServerError::Stopped) || is_broken
         });
         if let Some(warning) = self.0.filter(|_| may_be_applied) {
             cli::warning(warning);

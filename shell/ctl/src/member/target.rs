@@ -4,6 +4,7 @@ use crate::session::census::Census;
 use crate::session::{Session, block_on};
 use cli::format::parse_uint;
 use cli::{Failure, note};
+use client::ServerError;
 use proto::etcdserverpb as pb;
 use usage::text::escape;
 
@@ -40,9 +41,8 @@ impl Target {
 
     /// The failure for the error of the command's RPC. Adds a note if the ID that was not found is a member's name.
     pub(crate) fn failure(&self, error: &client::Error, session: &Session) -> Failure {
-        let is_unknown = ["member not found", "ID not found", "bad leader transferee"];
         if let Self::Id { id, text } = self
-            && is_unknown.iter().any(|part| error.to_string().contains(part))
+            && matches!(error.server_error(), Some(ServerError::MemberNotFound | ServerError::BadTransferee))
         {
             let members = Census::take(&session.config, |census| !census.members.is_empty()).members;
             let named = labels(members.iter().filter(|member| member.name == *text && member.id != *id));

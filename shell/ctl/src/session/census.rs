@@ -1,7 +1,7 @@
 //! A quick count of the members that respond. It needs no quorum, cannot fail, and takes at most [`TIMEOUT`].
 
 use super::block_on;
-use client::{Client, Config, Error, WithoutLeader};
+use client::{Client, Config, Error, ServerError, WithoutLeader};
 use proto::etcdserverpb as pb;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -120,7 +120,7 @@ async fn leader(config: Config) -> Option<(Reply, Vec<pb::Member>)> {
     let request = pb::WatchCreateRequest { key: crate::get::FIRST_KEY, ..Default::default() };
     let has_leader = match client.watch(request, WithoutLeader::Fail).await {
         Ok(_) | Err(Error::WatchCanceled { .. }) => true,
-        Err(error) if error.is_message("etcdserver: no leader") => false,
+        Err(error) if error.is(ServerError::NoLeader) => false,
         Err(_) => return None,
     };
     Some((Reply { endpoint, has_leader: Some(has_leader), ..Reply::default() }, Vec::new()))

@@ -2,17 +2,9 @@
 
 use super::census::{Census, Reply, TIMEOUT};
 use crate::member::label;
-use client::Config;
+use client::{Code, Config, Error, ServerError};
 use std::collections::BTreeSet;
 use std::sync::Mutex;
-
-/// Parts of the errors that the state of the cluster may explain.
-const SYMPTOMS: [&str; 4] = [
-    "context deadline exceeded",
-    "etcdserver: request timed out",
-    "etcdserver: no leader",
-    "code = DeadlineExceeded",
-];
 
 /// The advice if the members show no fault.
 const SLOW: &str = "A member's disk or network may be slow; run `etcdctl doctor`";
@@ -31,7 +23,7 @@ pub(super) fn connect_failure(endpoint: &str, cause: &str) {
 /// Has the cause printed if the command fails with a timeout. Each cluster comes with the start of its line.
 pub(crate) fn explain_on_failure(clusters: Vec<(&'static str, Config)>) {
     cli::before_error(move |failure| {
-        if is_symptom(&failure.message) {
+        if quotes_symptom(&failure.message) {
             std::thread::scope(|scope| {
                 for (title, config) in &clusters {
                     // Without a thread there is no note.
@@ -43,7 +35,7 @@ pub(crate) fn explain_on_failure(clusters: Vec<(&'static str, Config)>) {
 }
 
 /// For a command that asks each endpoint, and has printed the `errors` of some: explains those that timed out.
-pub(crate) fn explain_at_endpoints(errors: &[(String, String)], config: &Config) {
+pub(crate) fn explain_at_endpoints(errors: &[(String, Error)], config: &Config) {
     let timed_out = errors.iter().filter(|(_, error)| is_symptom(error));
     let endpoints: Vec<_> = timed_out.map(|(endpoint, _)| endpoint.clone()).collect();
     if !endpoints.is_empty() {
@@ -52,8 +44,19 @@ pub(crate) fn explain_at_endpoints(errors: &[(String, String)], config: &Config)
 }
 
 /// Whether `error` is a timeout, or another error that [`explain`] is for.
-pub(crate) fn is_symptom(error: &str) -> bool {
-    SYMPTOMS.iter().any(|symptom| error.contains(symptom))
+pub(crate) fn is_symptom(error: &Error) -> bool {
+    let is_known = |it: ServerError| {
+        it.is_timeout() || matches!(it, ServerError::DeadlineExceeded | ServerError::NoLeader)
+    };
+    matches!(error, Error::DeadlineExceeded | Error::Status { code: Code::DeadlineExceeded, .. })
+        || error.server_error().is_some_and(is_known)
+}
+
+/// [`is_symptom`] for the message of a [`cli::Failure`], which keeps only the text of its cause.
+fn quotes_symptom(message: &str) -> bool {
+    let texts =
+        [ServerError::DeadlineExceeded, ServerError::Timeout, ServerError::NoLeader].map(ServerError::text);
+    texts.into_iter().chain(["code = DeadlineExceeded"]).any(|text| message.contains(text))
 }
 
 /// Prints what a census shows.
@@ -157,5 +160,21 @@ mod tests {
         census.replies[1].has_leader = Some(true);
         census.replies[1].header.as_mut().unwrap().cluster_id = 7;
         check(&census, "no leader: 1 of 2");
+    }
+
+    #[test]
+    fn a_symptom_is_also_found_in_a_failure_that_quotes_it() {
+        let status = |code, message: &str| Error::Status { code, message: message.to_owned() };
+        for (error, expected) in [
+            (Error::DeadlineExceeded, true),
+            (status(Code::DeadlineExceeded, "stream terminated"), true),
+            (status(Code::Unknown, ServerError::DeadlineExceeded.text()), true),
+            (status(Code::Unavailable, ServerError::TimeoutLeaderFailed.text()), true),
+            (status(Code::Unavailable, ServerError::NoLeader.text()), true),
+            (status(Code::Unavailable, ServerError::LeaderChanged.text()), false),
+        ] {
+            let found = (is_symptom(&error), quotes_symptom(&format!("failed to fetch: {error}")));
+            assert_eq!(found, (expected, expected), "{error}");
+        }
     }
 }

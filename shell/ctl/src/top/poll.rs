@@ -136,9 +136,7 @@ impl Target {
             Err(mut error) => {
                 let cause = CONNECT_FAILURES
                     .with_borrow(|causes| endpoints.iter().find_map(|at| causes.get(&**at).cloned()));
-                if let Some(cause) =
-                    cause.filter(|_| error.message == client::Error::DeadlineExceeded.to_string())
-                {
+                if let Some(cause) = cause.filter(|_| error.is_timeout) {
                     error.message = cause;
                 }
                 Outcome::Failed(error)

@@ -21,6 +21,8 @@ pub(super) struct Reading {
 pub(super) struct ReadError {
     pub message: String,
     pub is_denied: bool,
+    /// The RPC has timed out, as it also does if there is no connection.
+    pub is_timeout: bool,
 }
 
 impl Reading {
@@ -37,14 +39,17 @@ impl Reading {
 
 impl ReadError {
     pub(super) fn new(message: &str) -> Self {
-        Self { message: printable(message), is_denied: false }
+        Self { message: printable(message), is_denied: false, is_timeout: false }
     }
 }
 
 impl From<client::Error> for ReadError {
     fn from(error: client::Error) -> Self {
         if !error.is_access_denied() {
-            return Self::new(&error.to_string());
+            return Self {
+                is_timeout: error == client::Error::DeadlineExceeded,
+                ..Self::new(&error.to_string())
+            };
         }
         let message = format!("{error}; top needs the root role (--user, --auth-jwt-token or --cert)");
         Self { is_denied: true, ..Self::new(&message) }
@@ -134,11 +139,10 @@ pub(crate) fn vitals_of(status: &pb::StatusResponse) -> Vitals {
     }
 }
 
-/// The alarm and its member in a Status error such as `memberID:42 alarm:NOSPACE`. The ID 0 is left out there.
+/// The alarm that an entry of `Status.errors` names, and its member. A seal has its own name.
 pub(crate) fn parse_alarm(error: &str) -> Option<(String, u64)> {
-    let field = |name| error.split_whitespace().find_map(|word| word.strip_prefix(name));
-    let member = field("memberID:").and_then(|id| id.parse().ok()).unwrap_or(0);
-    Some((switchover::alarm_name(field("alarm:")?, member).to_owned(), member))
+    let types::StatusAlarm { member, kind, .. } = types::StatusAlarm::parse(error)?;
+    Some((switchover::alarm_name(kind, member).to_owned(), member))
 }
 
 /// Far more than a member sends.

@@ -1,7 +1,7 @@
 //! Whether the members hold the same keys.
 
 use super::super::cluster::{Cluster, Member, Presence};
-use super::super::facts::{Fault, Hash, Hashes};
+use super::super::facts::{Denial, Fault, Hash, Hashes};
 use super::super::report::{Check, Finding, Gap};
 use super::choice::{self, Holder, Side};
 use super::{Exam, names};
@@ -165,7 +165,7 @@ fn data_differs(exam: &Exam, Divergence { sides, difference }: &Divergence) -> F
 
 /// The reason, if `member` was not asked for a hash because it denied its status.
 fn missing_login(member: &Member) -> Option<String> {
-    let Err(Fault::Denied(cause)) = &member.visit?.status else { return None };
+    let Err(Fault::Denied(_, cause)) = &member.visit?.status else { return None };
     Some(login_reason(cause))
 }
 
@@ -179,8 +179,8 @@ fn uncompared(exam: &Exam, responses: &BTreeMap<u64, Result<Hash, Fault>>) -> Ve
     for member in exam.cluster.examined().filter(|member| !member.is_learner) {
         let cause = match responses.get(&member.id) {
             Some(Ok(_)) => continue,
-            Some(Err(Fault::Denied(cause))) if cause.contains("user name is empty") => login_reason(cause),
-            Some(Err(Fault::Denied(cause))) => format!("a hash needs the root role ({cause})"),
+            Some(Err(Fault::Denied(Denial::NoUser, cause))) => login_reason(cause),
+            Some(Err(Fault::Denied(_, cause))) => format!("a hash needs the root role ({cause})"),
             Some(Err(Fault::Silent)) => "no hash in time; raise --timeout".to_owned(),
             Some(Err(fault)) => fault.to_string(),
             None => missing_login(member).unwrap_or_else(|| "no status to take a revision from".to_owned()),

@@ -1,7 +1,7 @@
 //! What could not be examined, and what is wrong with the given endpoints.
 
 use super::super::cluster::{Member, Presence};
-use super::super::facts::{Fault, Read, Visit};
+use super::super::facts::{Cause, Denial, Fault, Read, Visit};
 use super::super::report::{Action, Check, Finding, Gap, Step};
 use super::super::urls;
 use super::{Exam, certificates, choice, names, why_unreached};
@@ -32,7 +32,7 @@ pub(super) fn check(exam: &mut Exam) {
     given.iter().for_each(|visit| failed_endpoint(exam, visit, &given));
     // That is no matter of reachability, so clients fail there too.
     for visit in &exam.cluster.facts.visits {
-        if !visit.is_given && matches!(visit.fault(), Some(Fault::Untrusted(_))) {
+        if !visit.is_given && matches!(visit.fault(), Some(Fault::Untrusted(..))) {
             failed_endpoint(exam, visit, &given);
         }
     }
@@ -43,11 +43,11 @@ fn member_list(exam: &mut Exam, given: &[&Visit]) {
         return;
     }
     let faults = given.iter().filter(|visit| visit.fault().is_none()).filter_map(|it| it.list.as_ref().err());
-    let cause = match faults.min_by_key(|fault| !matches!(fault, Fault::Denied(_))) {
-        Some(Fault::Denied(cause)) if cause.starts_with("a login") => {
+    let cause = match faults.min_by_key(|fault| !matches!(fault, Fault::Denied(..))) {
+        Some(Fault::Denied(Denial::NoQuorum, cause)) => {
             format!("{cause}. Use a client certificate, or make sure that --endpoints has all members")
         }
-        Some(Fault::Denied(cause)) => format!("{cause}. Give valid credentials with --user or --cert"),
+        Some(Fault::Denied(_, cause)) => format!("{cause}. Give valid credentials with --user or --cert"),
         Some(fault) => format!("{fault}. Give the client URL of a voter in --endpoints"),
         None => "no response".to_owned(),
     };
@@ -178,12 +178,11 @@ fn failed_endpoint(exam: &mut Exam, visit: &Visit, given: &[&Visit]) {
     if exam.cluster.members.iter().any(is_covered) {
         return;
     }
-    let cause = fault.to_string();
-    let has_expired = cause.contains("expired");
+    let has_expired = fault.cause() == Cause::ExpiredCertificate;
     if has_expired && certificates::is_invalid_at(exam.cluster.facts, &visit.url) {
         return;
     }
-    let is_closed = cause.contains("refused") || cause.contains("dial ") || cause.contains("DNS");
+    let is_closed = fault.cause() == Cause::Unreachable;
     let advice = match fault {
         Fault::Silent => {
             "It accepts connections, so it is frozen or starting. A member does not respond until it has reached a quorum: start the \
@@ -192,17 +191,17 @@ fn failed_endpoint(exam: &mut Exam, visit: &Visit, given: &[&Visit]) {
         _ if has_expired => {
             "Renew the certificate that has expired, or correct the clock of this machine or of the member"
         }
-        Fault::Untrusted(_) => {
+        Fault::Untrusted(..) => {
             "Give --cacert the server's CA, and use a host name that its certificate has. If both are right, correct its --cert-file"
         }
-        _ if cause.contains("certificate") => {
+        Fault::Failed(Cause::RejectedCertificate, _) => {
             "Give a client certificate that the server accepts, with --cert and --key"
         }
         _ if is_closed => "Start the member there, or correct --endpoints",
         _ if urls::has_tls(&visit.url) => "Check that this is a client URL with TLS; otherwise use http://",
         _ => "Check that this is a client URL. If it has TLS, use https:// and --cacert",
     };
-    let finding = Finding::warning(Check::Members, "endpoint-unreachable", format!("{}: {cause}", visit.url));
+    let finding = Finding::warning(Check::Members, "endpoint-unreachable", format!("{}: {fault}", visit.url));
     let step = Step::new(advice, []);
     let step = if is_closed { step.on(Action::Start, std::slice::from_ref(&visit.url)) } else { step };
     let mut finding = finding.step(step).if_it_lasts();

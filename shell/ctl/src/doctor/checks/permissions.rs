@@ -23,7 +23,7 @@ pub(super) fn annotate(exam: &mut Exam) {
 fn may_lack_root(facts: &Facts) -> bool {
     match &facts.hashes {
         Hashes::Asked(responses) if responses.values().any(Result::is_ok) => false,
-        Hashes::Asked(responses) if responses.values().any(|it| matches!(it, Err(Fault::Denied(_)))) => true,
+        Hashes::Asked(responses) if responses.values().any(|it| matches!(it, Err(Fault::Denied(..)))) => true,
         _ => facts.visits.iter().any(|visit| visit.needs_login),
     }
 }

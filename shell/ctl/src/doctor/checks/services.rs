@@ -4,6 +4,7 @@ use super::super::cluster::{Cluster, Member};
 use super::super::facts::Fault;
 use super::super::report::{Action, Check, Finding, Gap};
 use super::{Exam, choice, names};
+use types::{HealthReason, ServerError};
 
 pub(super) fn check(exam: &mut Exam) {
     let cluster = exam.cluster;
@@ -51,7 +52,7 @@ pub(super) fn check_waiting(exam: &mut Exam) {
 
 fn sealed(cluster: &Cluster) -> Option<Finding> {
     let reports_seal = |error: &String| {
-        error.contains("is sealed")
+        ServerError::parse(error).is_some_and(ServerError::is_seal)
             || crate::top::parse_alarm(error).is_some_and(|(name, _)| name == "SEALED")
     };
     let is_sealed = |member: &&Member| {
@@ -73,9 +74,12 @@ fn sealed(cluster: &Cluster) -> Option<Finding> {
 
 fn not_live(member: &Member) -> Option<Finding> {
     let failure = member.visit?.liveness_failure.as_ref()?;
-    let check = if failure.contains("disk") { Check::Disks } else { Check::State };
-    let finding =
-        Finding::critical(check, "member-not-live", format!("{} fails /livez: {failure}", member.name));
+    let check = if failure.is_disk_stalled { Check::Disks } else { Check::State };
+    let finding = Finding::critical(
+        check,
+        "member-not-live",
+        format!("{} fails /livez: {}", member.name, failure.text),
+    );
     Some(
         finding
             .run("Check its disk, and then restart it. On its host", ["dmesg | tail".to_owned()])
@@ -165,7 +169,12 @@ fn corruption(member: &Member) -> Option<Finding> {
 }
 
 fn memory_full(member: &Member) -> Option<Finding> {
-    member.visit?.health_reason.as_ref().filter(|reason| *reason == "MEMORY FULL")?;
+    member
+        .visit?
+        .health_reason
+        .as_deref()
+        .and_then(HealthReason::parse)
+        .filter(|it| *it == HealthReason::MemoryFull)?;
     let message = format!("{} rejects writes, because keys and leases fill its memory", member.name);
     let advice = "Delete keys and compact, or restart it with more memory. There is no alarm to disarm";
     Some(Finding::critical(Check::State, "memory-full", message).advise(advice).if_it_lasts())
@@ -230,7 +239,7 @@ fn standby_backup(exam: &mut Exam, outcome: &Result<(), Fault>) {
         Err(Fault::Silent) => {
             exam.gaps.push(gap("its test has not ended in time. Check that it responds, or raise --timeout"))
         }
-        Err(Fault::Denied(cause)) => {
+        Err(Fault::Denied(_, cause)) => {
             exam.gaps.push(gap(&format!("{cause}. Its test needs a client URL and the root role")))
         }
         Err(fault) => {

@@ -140,7 +140,7 @@ fn without_fsync(member: &Member) -> Option<Finding> {
 fn stale_peer_url(exam: &Exam, member: &Member) -> Option<Finding> {
     let (cluster, ports) = (exam.cluster, &exam.cluster.facts.peer_ports);
     let is_open = |url: &String| ports.get(url) == Some(&Ok(()));
-    let is_refused = |url: &String| matches!(ports.get(url), Some(Err(Fault::Failed(_))));
+    let is_refused = |url: &String| matches!(ports.get(url), Some(Err(Fault::Failed(..))));
     if member.peer_urls.is_empty() || member.peer_urls.iter().any(is_open) {
         return None;
     }

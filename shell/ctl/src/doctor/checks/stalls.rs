@@ -54,7 +54,7 @@ pub(super) fn is_open(cluster: &Cluster) -> bool {
 }
 
 fn doubt(cluster: &Cluster, member: &Member) -> Option<Doubt> {
-    if member.visit.and_then(|it| it.liveness_failure.as_ref()).is_some_and(|it| it.contains("disk")) {
+    if member.visit.and_then(|it| it.liveness_failure.as_ref()).is_some_and(|it| it.is_disk_stalled) {
         // That is a finding.
         return None;
     }

@@ -6,6 +6,7 @@ use super::choice::{self, Holder};
 use super::{Exam, consistency, names};
 use cli::format::size_text;
 use std::collections::BTreeSet;
+use types::HealthReason;
 use usage::report::Vitals;
 
 pub(super) fn check(exam: &mut Exam) {
@@ -56,7 +57,10 @@ fn alarms(exam: &mut Exam) -> BTreeSet<(String, u64)> {
             .collect();
     }
     let reasons: Vec<_> = informed().filter_map(|member| member.visit?.health_reason.as_deref()).collect();
-    let named = reasons.iter().filter_map(|reason| reason.strip_prefix("ALARM "));
+    let named = reasons.iter().filter_map(|reason| match HealthReason::parse(reason)? {
+        HealthReason::Alarm(name) => Some(name),
+        _ => None,
+    });
     let alarms: BTreeSet<_> = named.map(|name| (name.to_owned(), 0)).collect();
     if alarms.is_empty() && !reasons.contains(&"") {
         exam.gaps.push(Gap::new(&[Check::Alarms], "neither the status nor /health of any member tells them"));

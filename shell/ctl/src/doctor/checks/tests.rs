@@ -3,7 +3,9 @@
 mod choices;
 mod limits;
 
-use super::super::facts::{Chain, Fault, Hash, Hashes, Origin, Read, Relayed, Visit};
+use super::super::facts::{
+    Cause, Chain, Denial, Fault, Hash, Hashes, LivenessFailure, Origin, Read, Relayed, Visit,
+};
 use super::super::fixtures::{NOW, healthy, metrics};
 use super::super::output::{self, Colors};
 use super::*;
@@ -33,7 +35,7 @@ fn status(facts: &mut Facts, index: usize) -> &mut pb::StatusResponse {
 }
 
 fn unreachable(facts: &mut Facts, index: usize) {
-    facts.visits[index] = Visit::failed(&facts.visits[index].url, false, &Fault::Failed("no route".into()));
+    facts.visits[index] = Visit::failed(&facts.visits[index].url, false, &Fault::other("no route"));
 }
 
 fn hashes(hashes: &[(i64, u32)]) -> Hashes {
@@ -134,7 +136,7 @@ fn without_a_quorum_the_member_with_the_newest_log_is_named() {
 #[test]
 fn health_gives_the_alarms_if_the_status_is_denied() {
     let mut facts = healthy(1);
-    let denied = Fault::Denied("user name is empty".into());
+    let denied = Fault::Denied(Denial::NoUser, "user name is empty".into());
     (facts.visits[0].status, facts.visits[0].list) = (Err(denied.clone()), Err(denied));
     assert!(!check(&facts, Verdict::Incomplete, &[]).passed.contains(&Check::Alarms));
     facts.visits[0].health_reason = Some("ALARM NOSPACE".into());
@@ -265,11 +267,17 @@ fn a_peer_explains_why_a_member_is_silent() {
     check(&facts, Verdict::Critical, &["member-suspended"]);
 }
 
+fn stalled_disk() -> Option<LivenessFailure> {
+    LivenessFailure::parse(
+        "[-]serializable_read failed: disk stalled: a write or fsync has not returned for 5s\n",
+    )
+}
+
 #[test]
 fn full_memory_and_a_hanging_disk_are_critical() {
     let mut facts = healthy(3);
     facts.visits[1].health_reason = Some("MEMORY FULL".into());
-    facts.visits[2].liveness_failure = Some("disk failed: disk stalled".into());
+    facts.visits[2].liveness_failure = stalled_disk();
     assert!(
         !check(&facts, Verdict::Critical, &["memory-full", "member-not-live"]).passed.contains(&Check::Disks)
     );

@@ -46,7 +46,7 @@ pub(super) fn with_alarm(mut facts: Facts, alarm: &str) -> Facts {
 }
 
 fn without_login(mut facts: Facts) -> Facts {
-    let denied = Fault::Denied("etcdserver: user name is empty".into());
+    let denied = Fault::Denied(Denial::NoUser, "etcdserver: user name is empty".into());
     for visit in &mut facts.visits {
         (visit.status, visit.list, visit.needs_login) = (Err(denied.clone()), Err(denied.clone()), true);
         visit.health_reason = Some(String::new());
@@ -128,7 +128,7 @@ fn proposals_that_wait_without_progress_are_observed_and_never_pass() {
         assert_eq!(awaits_disk(&facts), seconds == 1);
     }
     let mut hanging = observed(4, [("pending 2", 9), ("pending 1", 9)]);
-    hanging.visits[0].liveness_failure = Some("disk stalled".into());
+    hanging.visits[0].liveness_failure = stalled_disk();
     assert!(check(&hanging, Verdict::Critical, &["member-not-live"]).not_checked.is_empty());
     assert!(!awaits_disk(&hanging));
 
@@ -197,7 +197,7 @@ fn the_member_that_can_break_a_tie_is_started_and_not_replaced() {
 fn a_learner_without_voters_means_no_quorum_and_an_unknown_quorum_is_no_warning() {
     let learner = |peers: &[u64], known: &str| {
         let mut facts = Facts { hashes: Hashes::NotAsked, ..healthy(1) };
-        (facts.visits[0].list, facts.visits[0].read) = (Err(Fault::Failed("learner".into())), Read::Unknown);
+        (facts.visits[0].list, facts.visits[0].read) = (Err(Fault::other("learner")), Read::Unknown);
         facts.visits[0].metrics = Ok(metrics(1, peers, &format!("etcd_server_is_learner 1\n{known}")));
         facts
     };
@@ -229,7 +229,7 @@ fn commands_say_that_they_need_the_root_role() {
         facts.visits.iter_mut().for_each(|visit| visit.needs_login = true);
         advice(&facts, "alarm-nospace")
     };
-    let denied = (1..=3).map(|id| (id, Err(Fault::Denied("permission denied".into()))));
+    let denied = (1..=3).map(|id| (id, Err(Fault::Denied(Denial::Other, "permission denied".into()))));
     contains(&full(3, Hashes::Asked(denied.collect())), &["root role"], &["may be incomplete"]);
     contains(&full(1, Hashes::NotAsked), &["root role"], &[]);
     contains(&full(3, hashes(&[(0, 7); 3])), &[], &["root role"]);
@@ -264,7 +264,7 @@ fn an_expired_certificate_is_one_finding() {
         (Origin::ClientUrl(url.into()), "x509: certificate has expired or is not yet valid"),
         (Origin::CertFile("me.pem".into()), "remote error: tls: expired certificate"),
     ] {
-        let visits = vec![Visit::failed(url, true, &Fault::Failed(cause.into()))];
+        let visits = vec![Visit::failed(url, true, &Fault::Failed(Cause::ExpiredCertificate, cause.into()))];
         let mut facts = Facts { now: NOW, visits, ..Facts::default() };
         contains(&advice(&facts, "endpoint-unreachable"), &["Renew"], &["--cacert"]);
         facts.chains = vec![Chain { origin, certificates: Ok(vec![expired.clone()]) }];
