@@ -7,23 +7,29 @@ use std::time::Instant;
 use anyhow::{Context, ensure};
 use clap::Args;
 
-use crate::commands::table::{self, SCENARIOS, Scenario};
-use crate::harness::process::{Program, processors};
-use crate::harness::run::{Extent, OPERATIONS_PER_SECOND, Run, failure};
+use crate::commands::table::{self, SCENARIOS};
+use crate::harness::disk::sync_ms;
+use crate::harness::extent::Extent;
+use crate::harness::failure;
+use crate::harness::figures::{Figures, OPERATIONS_PER_SECOND};
+use crate::harness::process::processors;
+use crate::harness::run::Run;
 use crate::harness::scratch::Scratch;
+use crate::harness::server::Program;
 use crate::harness::tools::{self, Tools};
+use crate::report;
 use crate::report::data::{self, Row};
 use crate::report::progress::Progress;
-use crate::report::results::{Figures, Pair, Results, read, write};
+use crate::report::results::{Pair, Results, read, write};
 use crate::report::{budgets, page};
-use crate::scenarios::lower_bounds::{self, sync_ms};
-use crate::scenarios::{overload, shapes};
+use crate::scenarios::{Scenario, lower_bounds, overload, shapes};
 
 #[derive(Debug, Args)]
 #[command(mut_arg("seconds", |seconds| seconds
     .help("Of each load; 20 with --all")
     .default_value("2")
     .default_value_if("all", "true", "20")))]
+#[command(mut_arg("loads", table::with_load_names))]
 pub(crate) struct Compare {
     /// Program under test
     #[arg(long)]
@@ -32,7 +38,7 @@ pub(crate) struct Compare {
     #[arg(long)]
     theirs: PathBuf,
     #[command(flatten)]
-    extent: Extent,
+    pub(super) extent: Extent,
     #[command(flatten)]
     tools: Tools,
     /// The full matrix, which takes hours: every scenario that needs no root, long loads, unsteady pairs repeated, a run with GOGC=400
@@ -40,7 +46,7 @@ pub(crate) struct Compare {
     all: bool,
     /// Pairs of runs, added to those in --results of the same programs, machine, length, size and rate; 7 with --all
     #[arg(long, default_value_t = 3, default_value_if("all", "true", "7"))]
-    pairs: usize,
+    pub(super) pairs: usize,
     /// Only scenarios of these names, such as put,get-tls
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
@@ -77,7 +83,7 @@ pub(crate) fn run(mut compare: Compare) -> anyhow::Result<()> {
     }
     let chosen = if compare.report { Vec::new() } else { compare.chosen()? };
     if compare.tools.list_tools {
-        tools::list(&chosen);
+        table::list_tools(&chosen);
         return Ok(());
     }
     let (rows, failed) = if compare.report {
@@ -93,13 +99,13 @@ pub(crate) fn run(mut compare: Compare) -> anyhow::Result<()> {
         print!("{}", data::table(rows.iter().filter(is_shown)));
     }
     if rows.iter().any(|row| row.scenario == shapes::NAME) {
-        print!("\n{}", shapes::verdict::table(&rows));
+        print!("\n{}", report::shapes::table(&rows));
     }
     if rows.iter().any(|row| row.scenario == overload::NAME) {
-        print!("\n{}", overload::criteria::table(&rows)?);
+        print!("\n{}", report::overload::table(&rows)?);
     }
     if let Some(path) = page {
-        page::publish(path, &rows)?;
+        page::publish(path, SCENARIOS, &rows)?;
     }
     let kept = compare.extent.results.join(failure::DIRECTORY);
     ensure!(failed.is_empty(), "these have failed: {}; see {}", failed.join(", "), kept.display());
@@ -109,7 +115,7 @@ pub(crate) fn run(mut compare: Compare) -> anyhow::Result<()> {
 }
 
 impl Compare {
-    fn chosen(&self) -> anyhow::Result<Vec<&'static Scenario>> {
+    pub(super) fn chosen(&self) -> anyhow::Result<Vec<&'static Scenario>> {
         for name in &self.only {
             table::find(name)?;
         }
@@ -183,7 +189,7 @@ impl Compare {
             anyhow::Ok(figures)
         };
         let baseline = if scenario.is_against_itself { &self.ours } else { &self.theirs };
-        let (ours, theirs) = (program(&self.ours), program(baseline));
+        let (ours, theirs) = (Program::new(&self.ours), Program::new(baseline));
         let mut results = self.initial_results(scenario)?;
         if scenario.has_criteria {
             (results.unpaired, results.misses) = self.run_one(scenario, &shared, &ours, false, None)?;
@@ -269,14 +275,10 @@ impl Compare {
         is_baseline: bool,
         half_load: Option<f64>,
     ) -> anyhow::Result<(Figures, Vec<String>)> {
-        let oxetcd = &self::program(&self.ours);
+        let oxetcd = &Program::new(&self.ours);
         Run { oxetcd, is_baseline, half_load, ..Run::new(program, &self.extent, &self.tools, shared) }
-            .execute(scenario)
+            .execute(scenario.name, scenario.run)
     }
-}
-
-fn program(path: &Path) -> Program {
-    Program { path: path.to_owned(), flags: Vec::new(), environment: Vec::new() }
 }
 
 /// The rows of the published scenarios that have results in a directory.
@@ -334,37 +336,3 @@ fn provenance(server: &Path, extent: &Extent) -> anyhow::Result<Results> {
 const SHORT_LOAD: f64 = 10_000.0;
 /// The pseudo-scenario of the machine's lower bounds.
 const FLOORS: &str = "floors";
-
-#[cfg(test)]
-mod tests {
-    use clap::Parser;
-
-    /// Scenarios, pairs and seconds.
-    fn plan(flags: &str) -> anyhow::Result<(Vec<&'static str>, usize, f64)> {
-        let line = format!("bench compare --ours a --theirs b --dir c {flags}");
-        let crate::Command::Compare(compare) =
-            crate::Arguments::try_parse_from(line.split_whitespace())?.command
-        else {
-            unreachable!()
-        };
-        let names = compare.chosen()?.iter().map(|scenario| scenario.name).collect();
-        Ok((names, compare.pairs, compare.extent.seconds))
-    }
-
-    #[test]
-    fn the_default_is_the_published_set() {
-        let has =
-            |flags| ["slow-leader", "put-tls", "sizes"].map(|name| plan(flags).unwrap().0.contains(&name));
-        assert_eq!(has(""), [true, false, true]);
-        assert_eq!(has("--all"), [true, true, true]);
-        assert_eq!(has("--plots"), [true, true, true]);
-        assert!(plan("--only put,nothing").unwrap_err().to_string().contains("\"nothing\""));
-    }
-
-    #[test]
-    fn explicit_flags_override_the_method() {
-        assert_eq!(plan("--only put").unwrap(), (vec!["put"], 3, 2.0));
-        assert_eq!(plan("--only put --all").unwrap(), (vec!["put"], 7, crate::harness::run::FULL_SECONDS));
-        assert_eq!(plan("--only put --all --pairs 1 --seconds 5 --dir d").unwrap(), (vec!["put"], 1, 5.0));
-    }
-}

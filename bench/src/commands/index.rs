@@ -13,8 +13,8 @@ use rustix::time::{ClockId, clock_gettime};
 use stdx::prng::Prng;
 use types::Revision;
 
+use crate::harness::load::long_key;
 use crate::harness::process::{Pid, anonymous_bytes};
-use crate::scenarios::keys::long_key;
 
 #[derive(Debug, Args)]
 pub(crate) struct IndexArguments {

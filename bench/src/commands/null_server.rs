@@ -11,7 +11,7 @@ use grpc::{
 use parking_lot::Mutex;
 use proto::etcdserverpb::{PutRequest, PutResponse, ResponseHeader};
 
-use crate::scenarios::lower_bounds::Synced;
+use crate::harness::disk::Synced;
 
 /// A put on its way: which net thread waits for it, under which ticket.
 struct Proposal {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use anyhow::ensure;
 use clap::Args;
 
+use crate::harness::figures::SERIES;
 use crate::report::data::{self, Row};
 
 #[derive(Debug, Args)]
@@ -36,7 +37,7 @@ struct Agreement<'a> {
 impl<'a> Agreement<'a> {
     fn of(first: &'a [Row], second: &'a [Row]) -> Self {
         let mut agreement = Self::default();
-        for row in first.iter().filter(|row| !row.figure.starts_with(data::SERIES)) {
+        for row in first.iter().filter(|row| !row.figure.starts_with(SERIES)) {
             let Some(other) = data::find(second, &row.scenario, &row.figure) else { continue };
             let Some(((low, high), (other_low, other_high))) = row.interval().zip(other.interval()) else {
                 continue;

@@ -1,46 +1,20 @@
-//! What is measured: every scenario, and those that consist of calls.
+//! The table of all scenarios: their names, descriptions and needs.
 
-use std::time::{Duration, Instant};
+use std::collections::BTreeSet;
 
 use anyhow::Context;
-use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use clap::Arg;
+use clap::builder::PossibleValuesParser;
 
-use crate::harness::load::{Kind, Load};
-use crate::harness::process::{ALONE, Server, Setting, THREE};
+use crate::harness::load::Kind;
 use crate::harness::run::Run;
-use crate::harness::target::runtime;
+use crate::harness::server::{ALONE, THREE};
 use crate::harness::tools::{BENCHMARK, ETCDCTL, KUBERNETES, SLOW_FSYNC};
+use crate::scenarios::kv::{self, ENCRYPTED, MANY, ONE, PINNED, SLOW, calls};
 use crate::scenarios::{
-    audit, auth, backup, etcd_benchmark, failover, fan_out, high_rtt, keys, kubernetes, large, leases,
-    maintenance, overload, ranges, restart, scale, shapes, slow_disk, sustained, watch,
+    Scenario, audit, auth, backup, etcd_benchmark, failover, fan_out, high_rtt, keys, kubernetes, large,
+    leases, maintenance, overload, ranges, restart, scale, shapes, slow_disk, sustained, watch,
 };
-
-/// One way to measure a server.
-pub(crate) struct Scenario {
-    pub(crate) name: &'static str,
-    /// For the reader of the table.
-    pub(crate) about: &'static str,
-    /// Whether a part runs at half of what the other program can do.
-    pub(crate) has_half_load: bool,
-    /// Whether it runs by default for a plot or for budgets of its own, and never with `GOGC=400`.
-    pub(crate) is_drawn: bool,
-    /// Whether it waits for no disk, so that the disk cannot spoil a pair.
-    pub(crate) only_reads: bool,
-    /// Pairs that are enough, however many are asked for.
-    pub(crate) pairs_max: usize,
-    /// Whether the servers get the environment of their `Program`, so that Go can be run with `GOGC=400`.
-    pub(crate) is_tunable: bool,
-    /// Whether the baseline is oxetcd without a feature, which Go etcd lacks.
-    pub(crate) is_against_itself: bool,
-    /// Whether oxetcd runs once, alone, and is judged by criteria.
-    pub(crate) has_criteria: bool,
-    /// Whether it makes cgroups. Such a scenario runs only by name.
-    pub(crate) needs_root: bool,
-    /// Names of the helper programs that it needs.
-    pub(crate) tools: &'static [&'static str],
-    pub(crate) run: fn(&mut Run<'_>) -> anyhow::Result<()>,
-}
 
 const fn scenario(
     name: &'static str,
@@ -102,7 +76,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         calls(run, &ALONE, MANY, Kind::Put)
     })),
     scenario("put-one", "One client puts.", |run| calls(run, &ALONE, ONE, Kind::Put)),
-    drawn(scenario("clients", "1 to 1000 clients put, ten on a connection.", numbers_of_clients)),
+    drawn(scenario("clients", "1 to 1000 clients put, ten on a connection.", kv::numbers_of_clients)),
     scenario("put-pinned", "As `put`; server and load generator on one CPU each.", |run| {
         calls(run, &PINNED, MANY, Kind::Put)
     }),
@@ -142,7 +116,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "1000 clients on 100 connections create, update and delete objects as Kubernetes does.",
         |run| calls(run, &ALONE, MANY, Kind::Object),
     )),
-    scenario("mixed", "1000 reads a second, linearizable, while 1000 clients put.", mixed),
+    scenario("mixed", "1000 reads a second, linearizable, while 1000 clients put.", kv::mixed),
     at_half_load(scenario("watch", "1000 watchers of every key on 10 connections.", watch::run)),
     scenario(
         "watch-beside",
@@ -316,92 +290,35 @@ pub(crate) fn find(name: &str) -> anyhow::Result<&'static Scenario> {
     scenario.with_context(|| format!("unknown scenario {name:?}; choose from {}", names()))
 }
 
+/// Restricts the flag `--loads` to the loads that the scenarios have.
+pub(crate) fn with_load_names(loads: Arg) -> Arg {
+    let names = overload::all_loads().map(|(name, _)| name).chain(shapes::names());
+    loads.value_parser(PossibleValuesParser::new(names))
+}
+
 /// The names of all.
 fn names() -> String {
     SCENARIOS.iter().map(|scenario| scenario.name).collect::<Vec<_>>().join(", ")
 }
 
-/// What is counted along the axis of the drawing.
-pub(crate) const CLIENTS: &str = "clients";
-
-/// Clients and the connections they share.
-type Clients = (usize, usize);
-const MANY: Clients = (1000, 100);
-const ONE: Clients = (1, 1);
-
-const PINNED: Setting = Setting { is_pinned: true, ..ALONE };
-const ENCRYPTED: Setting = Setting { is_encrypted: true, ..ALONE };
-const SLOW: Setting = Setting { fsync_delay: Some(Duration::from_millis(15)), ..THREE };
-
-/// Calls without pause, then at half load if that is wanted.
-fn calls(run: &mut Run<'_>, setting: &Setting, clients: Clients, kind: Kind) -> anyhow::Result<()> {
-    let servers = run.start(setting)?;
-    let leader = servers.get(failover::leader(&servers)?).context("it is one of them")?;
-    let load = Load::new(kind, &leader.target, clients.0, clients.1);
-    if matches!(kind, Kind::Get | Kind::GetSerializable) {
-        load.fill()?;
-    }
-    measure(run, "", &servers, &load)?;
-    if run.half_load.is_some() {
-        std::thread::sleep(run.rest(2.0));
-        measure(run, "half load", &servers, &Load { per_second: run.half_load, ..load.clone() })?;
-    }
-    run.add_memory("after the load", leader)
+/// Prints the names of the helper programs that `scenarios` need.
+pub(crate) fn list_tools(scenarios: &[&Scenario]) {
+    let names: BTreeSet<_> = scenarios.iter().flat_map(|scenario| scenario.tools).collect();
+    names.iter().for_each(|name| println!("{name}"));
 }
 
-fn numbers_of_clients(run: &mut Run<'_>) -> anyhow::Result<()> {
-    let servers = run.start(&keys::LARGE)?;
-    for clients in [1, 3, 10, 30, 100, 300, 1000] {
-        let load = Load::new(Kind::Put, &servers[0].target, clients, clients.div_ceil(10));
-        measure(run, &format!("{clients} {CLIENTS}"), &servers, &load)?;
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::budgets::{BUDGETS, misses};
+    use crate::report::data;
+
+    #[test]
+    fn budgets_name_scenarios_and_figures_that_exist() {
+        for (scenario, ..) in BUDGETS {
+            assert!(SCENARIOS.iter().any(|it| it.name == *scenario), "{scenario}");
+        }
+        let published = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/benchmarks/results.csv");
+        assert_eq!(misses(&data::read(published.as_ref()).unwrap(), true), [""; 0]);
     }
-    Ok(())
-}
-
-/// Measures a load once it has run for a while.
-pub(crate) fn measure(run: &mut Run<'_>, part: &str, servers: &[Server], load: &Load) -> anyhow::Result<()> {
-    let length = run.length();
-    let running = load.run(async |calls| {
-        sleep(length / 10).await;
-        let work = async || {
-            calls.take()?;
-            sleep(length).await;
-            let latencies = calls.take()?;
-            Ok((latencies.calls(), latencies))
-        };
-        run.metered(part, servers, work).await
-    });
-    let latencies = runtime()?.block_on(running)?;
-    run.add_latencies(part, &latencies);
-    Ok(())
-}
-
-fn mixed(run: &mut Run<'_>) -> anyhow::Result<()> {
-    let server = run.start_one()?;
-    let writes = Load::new(Kind::Put, &server.target, 1000, 100);
-    let reads = Load { per_second: Some(1000.0), ..Load::new(Kind::Get, &server.target, 100, 10) };
-    reads.fill()?;
-    let length = run.length();
-    let running = writes.run(async |written| {
-        sleep(length / 10).await;
-        let work = async || {
-            written.take()?;
-            let begin = Instant::now();
-            // On a thread of its own, as the answers to reads would wait here for those to the writers.
-            let reading = spawn_blocking(move || {
-                runtime()?.block_on(reads.run(async |read| {
-                    sleep(length).await;
-                    read.take()
-                }))
-            });
-            let read = reading.await??;
-            let written = written.take()?.calls();
-            Ok((written + read.calls(), (written as f64 / begin.elapsed().as_secs_f64(), read)))
-        };
-        run.metered("", std::slice::from_ref(&server), work).await
-    });
-    let (puts_per_second, read) = runtime()?.block_on(running)?;
-    run.add("", "puts/s", puts_per_second);
-    run.add_latencies("reads", &read);
-    Ok(())
 }

@@ -6,13 +6,15 @@ use anyhow::Context;
 use clap::Args;
 
 use crate::commands::table;
-use crate::harness::process::Program;
-use crate::harness::run::{Extent, Run};
+use crate::harness::extent::Extent;
+use crate::harness::run::Run;
 use crate::harness::scratch::Scratch;
-use crate::harness::tools::{self, Tools};
+use crate::harness::server::Program;
+use crate::harness::tools::Tools;
 
 #[derive(Debug, Args)]
 #[command(mut_arg("seconds", |seconds| seconds.default_value("2")))]
+#[command(mut_arg("loads", table::with_load_names))]
 pub(crate) struct Train {
     /// Program to run
     #[arg(long)]
@@ -30,15 +32,15 @@ pub(crate) struct Train {
 pub(crate) fn run(train: &Train) -> anyhow::Result<()> {
     let chosen = train.only.iter().map(|name| table::find(name)).collect::<anyhow::Result<Vec<_>>>()?;
     if train.tools.list_tools {
-        tools::list(&chosen);
+        table::list_tools(&chosen);
         return Ok(());
     }
     std::fs::create_dir_all(&train.extent.dir)?;
-    let program = Program { path: train.program.clone(), flags: Vec::new(), environment: Vec::new() };
+    let program = Program::new(&train.program);
     for scenario in chosen {
         let shared = Scratch::create(&train.extent.dir, "shared")?;
         let run = Run::new(&program, &train.extent, &train.tools, &shared);
-        let (figures, misses) = run.execute(scenario).context(scenario.name)?;
+        let (figures, misses) = run.execute(scenario.name, scenario.run).context(scenario.name)?;
         figures.lines().for_each(|line| println!("{}: {line}", scenario.name));
         misses.iter().for_each(|miss| println!("{} MISSED {miss}", scenario.name));
     }

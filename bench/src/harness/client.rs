@@ -5,13 +5,15 @@ use std::time::Instant;
 
 use anyhow::{Context, ensure};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use grpc::Code;
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
-use http::HeaderMap;
+use http::{HeaderMap, HeaderValue};
 use prost::Message;
 
+use crate::harness::failure;
 use crate::harness::frames::PREFIX_BYTES;
-use crate::harness::run::failure;
+use crate::harness::status::Status;
 use crate::harness::target::Target;
 
 /// A connection for any call.
@@ -39,8 +41,17 @@ impl Client {
 
     /// Begins a call of a method such as `etcdserverpb.Watch/Watch`.
     pub(crate) async fn open(&self, method: &str) -> anyhow::Result<Stream> {
+        self.open_as(method, None).await
+    }
+
+    /// As [`Client::open`], with the auth token of a user if there is one.
+    pub(crate) async fn open_as(&self, method: &str, token: Option<&HeaderValue>) -> anyhow::Result<Stream> {
+        let mut head = head(method);
+        if let Some(token) = token {
+            head = head.header("token", token);
+        }
         let mut requests = self.requests.clone().ready().await?;
-        let (response, sends) = requests.send_request(head(method).body(())?, false)?;
+        let (response, sends) = requests.send_request(head.body(())?, false)?;
         Ok(Stream {
             sends,
             response: Some(response),
@@ -91,7 +102,7 @@ impl Client {
     /// Starts an RPC with one request.
     pub(crate) async fn request(&self, method: &str, request: &impl Message) -> anyhow::Result<Stream> {
         let mut stream = self.open(method).await?;
-        stream.sends.send_data(framed(request)?, true)?;
+        stream.send_last(request)?;
         Ok(stream)
     }
 
@@ -182,13 +193,22 @@ impl Stream {
         self.send_framed(framed(message)?)
     }
 
+    /// Sends a message and closes this direction.
+    pub(crate) fn send_last(&mut self, message: &impl Message) -> anyhow::Result<()> {
+        Ok(self.sends.send_data(framed(message)?, true)?)
+    }
+
     /// After the last response, fails unless the status is OK.
     pub(crate) async fn finish(mut self) -> anyhow::Result<()> {
         ensure!(self.next::<()>().await?.is_none(), "an unexpected response");
-        let trailers = self.body.context("the response is there")?.trailers().await?.unwrap_or(self.headers);
-        let field = |name| trailers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        ensure!(field("grpc-status") == "0", "status {}: {}", field("grpc-status"), field("grpc-message"));
-        Ok(())
+        self.check_status().await
+    }
+
+    /// After [`Stream::next`] has returned `None`, fails with the [`Status`] unless it is OK.
+    pub(crate) async fn check_status(&mut self) -> anyhow::Result<()> {
+        let trailers = self.body.as_mut().context("the response is there")?.trailers().await?;
+        let status = Status::of(trailers.as_ref().unwrap_or(&self.headers)).context("no grpc-status")?;
+        if status.code == Code::Ok { Ok(()) } else { Err(status.into()) }
     }
 
     /// Sends messages that have their gRPC prefixes already.

@@ -1,14 +1,13 @@
-//! Large data directories that all runs of a scenario share, so that both servers open the same files.
+//! Large data sets. All runs of a scenario can share a data directory, so that both servers open the same files.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
-use crate::harness::load::{Kind, Load};
-use crate::harness::process::{NO_FSYNC, Server, Setting};
+use crate::harness::load::{Kind, Load, long_key};
 use crate::harness::run::Run;
+use crate::harness::server::{LARGE, NO_FSYNC, QUOTA, Server, Setting};
 use crate::harness::tools;
-use crate::scenarios::keys::{LARGE, QUOTA, long_key};
-use crate::scenarios::large::wait_for_index_file;
 
 pub(crate) struct Dataset {
     /// Of 64 bytes.
@@ -52,4 +51,26 @@ impl Dataset {
 /// Starts a server on an existing data directory and waits until it serves.
 pub(crate) fn open(run: &Run<'_>, directory: &Path) -> anyhow::Result<Server> {
     Ok(run.start(&Setting { data_dir: Some(directory), ..LARGE })?.swap_remove(0))
+}
+
+/// Starts a server and puts `count` keys.
+pub(crate) fn filled(run: &Run<'_>, count: u64) -> anyhow::Result<Server> {
+    let mut servers = run.start(&LARGE)?;
+    let server = servers.swap_remove(0);
+    many_keys(&server, count).fill()?;
+    Ok(server)
+}
+
+/// A load on `count` keys of 64 bytes with values of 256.
+fn many_keys(server: &Server, count: u64) -> Load {
+    Load { key_space: count, make_key: long_key, ..Load::new(Kind::Put, &server.target, 1000, 100) }
+}
+
+/// Waits until oxetcd's index file in `member_dir` has stopped growing.
+pub(crate) fn wait_for_index_file(member_dir: &Path) {
+    let len = || member_dir.join("db.index").metadata().map(|metadata| metadata.len()).ok();
+    let mut before = None;
+    while std::mem::replace(&mut before, len()) != before {
+        std::thread::sleep(Duration::from_secs(2));
+    }
 }

@@ -21,11 +21,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 
 use self::trailers::Trailers;
+use crate::harness::failure;
 use crate::harness::frames::{self, Event, Headers};
 use crate::harness::latencies::Latencies;
-use crate::harness::objects::{Object, operation};
+use crate::harness::objects::Object;
 use crate::harness::pace::Pace;
-use crate::harness::run::failure;
+use crate::harness::requests::operation;
 use crate::harness::target::{Socket, Target, runtime};
 
 /// What clients call.
@@ -457,6 +458,13 @@ impl Connection {
     }
 }
 
+/// A key of 64 bytes as clusters of containers have them: neighbours in number are not neighbours in order.
+pub(crate) fn long_key(number: u64) -> Bytes {
+    let hash = Prng::new(number).next_u64();
+    let (namespace, name) = (number % 1000, hash >> 8);
+    Bytes::from(format!("/registry/pods/namespace-{namespace:04}/deployment-{name:014x}-{number:08}"))
+}
+
 /// So that a call fits into one frame beside its envelope.
 const MESSAGE_BYTES_MAX: usize = 16_000;
 const WINDOW_RESERVE_BYTES: u64 = 33 * 1024;
@@ -541,5 +549,12 @@ mod tests {
         let latencies = runtime().unwrap().block_on(running).unwrap();
         // The sixth was due after 5 ms and ends after 120.
         assert!(latencies.longest_ms() >= 115.0, "{latencies:?}");
+    }
+
+    #[test]
+    fn long_keys_have_64_bytes_and_differ() {
+        let keys: std::collections::BTreeSet<Bytes> = (0..5000).map(long_key).collect();
+        assert_eq!(keys.len(), 5000);
+        assert!(keys.iter().all(|key| key.len() == 64));
     }
 }

@@ -4,11 +4,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
-use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
-};
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest, TxnResponse};
+
+use crate::harness::requests::{has_mod_revision, operation};
 
 /// One object, and what its only writer knows of it.
 #[derive(Debug)]
@@ -35,13 +34,7 @@ impl Object {
     /// Creates it, updates it with `value`, or deletes it.
     pub(crate) fn next_change(&self, value: Bytes) -> TxnRequest {
         let key = self.key.clone();
-        let compare = Compare {
-            result: CompareResult::Equal.into(),
-            target: CompareTarget::Mod.into(),
-            key: key.clone(),
-            target_union: Some(TargetUnion::ModRevision(self.mod_revision)),
-            ..Compare::default()
-        };
+        let compare = has_mod_revision(key.clone(), self.mod_revision);
         let change = if self.updates < UPDATES {
             Request::RequestPut(PutRequest { key: key.clone(), value, ..PutRequest::default() })
         } else {
@@ -66,10 +59,6 @@ impl Object {
         (self.mod_revision, self.updates) = if is_deleted { (0, 0) } else { (revision, self.updates + 1) };
         Ok(())
     }
-}
-
-pub(crate) fn operation(request: Request) -> RequestOp {
-    RequestOp { request: Some(request) }
 }
 
 /// Puts in the life of an object, the one that creates it included.

@@ -1,58 +1,22 @@
 //! One program, measured once.
 
-pub(crate) mod failure;
-
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use clap::Args;
-use clap::builder::PossibleValuesParser;
 
-use self::failure::Evidence;
-use crate::commands::profile;
-use crate::commands::table::Scenario;
-use crate::harness::latencies::Latencies;
-use crate::harness::process::{
-    ALONE, Program, Server, Setting, anonymous_bytes, keep_to, mapped_bytes, processors, raft_thread_seconds,
+use crate::harness::extent::{Extent, FULL_SECONDS};
+use crate::harness::failure::Evidence;
+use crate::harness::figures::{
+    ANONYMOUS_MIB, Figures, MIB, OPERATIONS_PER_SECOND, P50, P99, RAFT_CPU, RSS_MIB,
 };
+use crate::harness::latencies::Latencies;
+use crate::harness::pprof;
+use crate::harness::process::{anonymous_bytes, keep_to, mapped_bytes, processors, raft_thread_seconds};
 use crate::harness::scratch::Scratch;
+use crate::harness::server::{ALONE, Program, Server, Setting};
 use crate::harness::tools::Tools;
 use crate::harness::usage::Usage;
-use crate::report::results::{Figures, P50};
-use crate::scenarios::{overload, shapes};
-
-/// The length of each measurement in a full run.
-pub(crate) const FULL_SECONDS: f64 = 20.0;
-
-/// How much is done.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct Extent {
-    /// Where data directories are made and removed; on a real disk
-    #[arg(long)]
-    pub(crate) dir: PathBuf,
-    /// Where `compare` keeps the figures of each run, and where a failed run leaves its errors and server logs
-    #[arg(long, default_value = "target/bench")]
-    pub(crate) results: PathBuf,
-    /// A RAM disk with 1 GB free, for the scenario defrag
-    #[arg(long, default_value = "/dev/shm")]
-    pub(crate) ram_dir: PathBuf,
-    /// Of each measurement
-    #[arg(long, default_value_t = FULL_SECONDS)]
-    pub(crate) seconds: f64,
-    /// Keys, revisions or leases where the scenario is about having many
-    #[arg(long, default_value_t = 1_000_000)]
-    pub(crate) many: u64,
-    /// Writes per second in the scenario sustained; its gets are a fifth of that
-    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(10..=100_000))]
-    pub(crate) write_rate: u32,
-    /// Only these loads of the scenario overload or shapes; saves no results
-    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new([overload::load_names(), shapes::names()].concat()))]
-    pub(crate) loads: Vec<String>,
-    /// Whether this is a smoke test.
-    #[arg(skip)]
-    pub(crate) is_short: bool,
-}
 
 /// What a scenario gets, and where it puts its figures.
 pub(crate) struct Run<'a> {
@@ -97,10 +61,14 @@ impl<'a> Run<'a> {
     }
 
     /// Returns the figures and the missed criteria. An error, or else the last miss, says where the server logs are kept.
-    pub(crate) fn execute(mut self, scenario: &Scenario) -> anyhow::Result<(Figures, Vec<String>)> {
+    pub(crate) fn execute(
+        mut self,
+        name: &str,
+        scenario: fn(&mut Run<'_>) -> anyhow::Result<()>,
+    ) -> anyhow::Result<(Figures, Vec<String>)> {
         let processors = processors()?;
         let evidence = Evidence::begin(&self.extent.dir)?;
-        let outcome = (scenario.run)(&mut self);
+        let outcome = scenario(&mut self);
         // A scenario may have pinned this thread, also if it has failed.
         keep_to(&processors)?;
         let subject = format!("measure {}", self.program.path.display());
@@ -111,7 +79,7 @@ impl<'a> Run<'a> {
         let lines = [subject.clone()].into_iter().chain(error).chain(self.misses.iter().cloned());
         let figures = self.figures.lines().map(|line| format!("measured: {line}"));
         let errors = lines.chain(figures).collect::<Vec<_>>().join("\n");
-        let kept = evidence.keep(&self.extent.results, scenario.name, &errors);
+        let kept = evidence.keep(&self.extent.results, name, &errors);
         outcome.with_context(|| format!("{subject} ({kept})"))?;
         if let Some(miss) = self.misses.last_mut() {
             *miss = format!("{miss} ({kept})");
@@ -242,7 +210,7 @@ impl<'a> Run<'a> {
             if !part.is_empty() {
                 prefix.push(format!("-{}", part.replace(' ', "-")));
             }
-            profiling = Some(profile::begin(&leader.target, prefix.into(), self.length()).await?);
+            profiling = Some(pprof::begin(&leader.target, prefix.into(), self.length()).await?);
         }
         let syncs_before = log_syncs(servers).await?;
         let pids = servers.iter().map(Server::pid).collect::<anyhow::Result<Vec<_>>>()?;
@@ -269,12 +237,66 @@ async fn log_syncs(servers: &[Server]) -> anyhow::Result<f64> {
     Ok(syncs)
 }
 
-/// The figure that tells how much a server can do.
-pub(crate) const OPERATIONS_PER_SECOND: &str = "operations/s";
-/// Go etcd has no counterpart.
-pub(crate) const RAFT_CPU: &str = "leader's Raft thread CPU, us per operation";
-pub(crate) const TIME: &str = "time, ms";
-pub(crate) const P99: &str = "p99, ms";
-pub(crate) const ANONYMOUS_MIB: &str = "anonymous memory, MiB";
-pub(crate) const RSS_MIB: &str = "RSS, MiB";
-pub(crate) const MIB: f64 = 1_048_576.0;
+#[cfg(test)]
+mod tests {
+    use anyhow::anyhow;
+    use clap::Parser;
+
+    use super::*;
+    use crate::harness::failure::{DIRECTORY, REQUESTS_MAX, note_request};
+    use crate::harness::server::THREE;
+
+    #[derive(Parser)]
+    struct Flags {
+        #[command(flatten)]
+        extent: Extent,
+        #[command(flatten)]
+        tools: Tools,
+    }
+
+    /// Starts three members that log their flags and exit, and notes failed requests.
+    fn work(run: &mut Run<'_>) -> anyhow::Result<()> {
+        for mut member in Server::start(run.program, run.tools, &run.extent.dir, &THREE)? {
+            while member.check_alive().is_ok() {
+                std::thread::yield_now();
+            }
+        }
+        (0..1000).for_each(|number| note_request("Put: status 14: lost".into(), format!("put {number}")));
+        Ok(())
+    }
+
+    /// The contents of the files in the directory that the run's failure names; `None` if nothing was kept.
+    fn kept(work: fn(&mut Run<'_>) -> anyhow::Result<()>) -> Option<Vec<String>> {
+        let scratch =
+            Scratch::create(&std::env::temp_dir(), &format!("test-{}", std::process::id())).unwrap();
+        let dir = scratch.path().to_str().unwrap();
+        let flags = Flags::parse_from(["test", "--dir", dir, "--results", dir]);
+        let program = Program::new("echo".as_ref());
+        let run = Run::new(&program, &flags.extent, &flags.tools, &scratch);
+        let outcome = run.execute("test", work);
+        let message = outcome.map_or_else(|error| format!("{error:#}"), |(_, misses)| misses.concat());
+        let directory = std::fs::read_dir(scratch.path().join(DIRECTORY)).ok()?.next()?.unwrap().path();
+        assert!(message.contains(directory.to_str().unwrap()), "{message}");
+        let mut files: Vec<_> = std::fs::read_dir(directory).unwrap().map(|it| it.unwrap().path()).collect();
+        files.sort();
+        Some(files.iter().map(|file| std::fs::read_to_string(file).unwrap()).collect())
+    }
+
+    #[test]
+    fn a_failed_run_keeps_its_errors_and_server_logs() {
+        assert_eq!(kept(work), None);
+        let failed = kept(|run| work(run).and(Err(anyhow!("cause").context("effect"))));
+        let missed = kept(|run| work(run).map(|()| run.misses.push("too slow".into())));
+        for (files, error) in [(failed, "effect: cause"), (missed, "too slow")] {
+            let [errors, requests, logs @ ..] = &files.unwrap()[..] else { panic!("too few files") };
+            assert!(errors.contains(error), "{errors}");
+            assert!(requests.contains("1000 times: Put: status 14: lost\n"), "{requests}");
+            assert!(requests.contains("Z put 0\n") && requests.contains("Z put 999\n"), "{requests}");
+            assert_eq!(requests.matches("Z put ").count(), REQUESTS_MAX);
+            assert_eq!(
+                logs.iter().map(|log| &log[..9]).collect::<Vec<_>>(),
+                ["--name m0", "--name m1", "--name m2"]
+            );
+        }
+    }
+}

@@ -1,13 +1,10 @@
 //! Helper programs that some scenarios need. `cargo xtask` asks which, builds them and passes their paths.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, ensure};
 use clap::Args;
-
-use crate::commands::table::Scenario;
 
 #[derive(Debug, Args)]
 pub(crate) struct Tools {
@@ -29,11 +26,6 @@ impl Tools {
 fn parse(text: &str) -> anyhow::Result<(String, PathBuf)> {
     let (name, path) = text.split_once('=').context("expected NAME=PATH")?;
     Ok((name.to_owned(), path.into()))
-}
-
-pub(crate) fn list(scenarios: &[&Scenario]) {
-    let names: BTreeSet<_> = scenarios.iter().flat_map(|scenario| scenario.tools).collect();
-    names.iter().for_each(|name| println!("{name}"));
 }
 
 /// The standard output of a command that has to succeed.

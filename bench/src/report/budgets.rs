@@ -1,15 +1,13 @@
 //! The ratios to Go etcd that `compare` fails above. docs/internals/performance.md lists them.
 
-use crate::harness::run::ANONYMOUS_MIB;
-use crate::report::data::{Row, shown};
-use crate::report::results::P50;
-use crate::scenarios::keys::FIRST_READ;
+use crate::harness::figures::{ANONYMOUS_MIB, CLUSTER_CPU, FIRST_READ, P50, shown};
+use crate::report::data::Row;
+use crate::report::shapes;
 
 const CPU: &str = "server CPU, us per operation";
-const CLUSTER_CPU: &str = "all members: server CPU, us per operation";
 
 /// Scenario, figure, and the highest median ratio. A leading `*` stands for a size, which depends on the flags.
-const BUDGETS: &[(&str, &str, f64)] = &[
+pub(crate) const BUDGETS: &[(&str, &str, f64)] = &[
     ("sustained", "all members: server CPU, s", 0.35),
     ("sustained", "peak anonymous memory, MiB", 0.35),
     ("sustained", "events: p50, ms", 0.5),
@@ -80,7 +78,7 @@ pub(crate) fn misses(rows: &[Row], is_smoke_test: bool) -> Vec<String> {
         }
     }
     if !is_smoke_test {
-        misses.extend(crate::scenarios::shapes::verdict::misses(rows));
+        misses.extend(shapes::misses(rows));
     }
     misses
 }
@@ -112,14 +110,5 @@ mod tests {
         let miss = "sustained, writes while the disk is calm: p99.9, ms: not measured".to_owned();
         assert!(misses(&rows, false).contains(&miss));
         assert!(!misses(&rows, true).contains(&miss));
-    }
-
-    #[test]
-    fn budgets_name_scenarios_and_figures_that_exist() {
-        for (scenario, ..) in BUDGETS {
-            assert!(crate::commands::table::SCENARIOS.iter().any(|it| it.name == *scenario), "{scenario}");
-        }
-        let published = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/benchmarks/results.csv");
-        assert_eq!(misses(&crate::report::data::read(published.as_ref()).unwrap(), true), [""; 0]);
     }
 }

@@ -5,13 +5,10 @@ use std::path::Path;
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
-/// Prefix of the figures that are only plotted.
-pub(crate) const SERIES: &str = "series, ";
+use crate::harness::figures::{CALM_WINDOWS, SERIES, shown};
+
 /// Prefix of the counts of runs and pairs that the other figures of a scenario leave out.
 pub(crate) const DROPPED: &str = "dropped: ";
-
-/// The only figure without `/s` in its name of which more is better.
-pub(crate) const CALM_WINDOWS: &str = "calm windows, %";
 
 /// One figure of both servers. docs/benchmarks.md describes the columns.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -83,16 +80,6 @@ pub(crate) fn table<'a>(rows: impl IntoIterator<Item = &'a Row>) -> String {
             .map(|row| format!("| `{}` | {} | {} |\n", row.scenario, row.figure, row.cells())),
     );
     text
-}
-
-pub(crate) fn shown(value: f64) -> String {
-    match value {
-        100.0.. => format!("{value:.0}"),
-        10.0.. => format!("{value:.1}"),
-        0.0 => "0".to_owned(),
-        0.0..0.005 => "<0.01".to_owned(),
-        _ => format!("{value:.2}"),
-    }
 }
 
 #[cfg(test)]

@@ -5,19 +5,23 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 
-use crate::commands::table::{CLIENTS, SCENARIOS, Scenario};
-use crate::harness::run::{ANONYMOUS_MIB, OPERATIONS_PER_SECOND, P99, RSS_MIB, TIME};
-use crate::harness::svg::{Curve, chart};
+use crate::harness::figures::{
+    ANONYMOUS_MIB, CALM_WINDOWS, CLUSTER_CPU, FIRST_READ, OPERATIONS_PER_SECOND, P50, P99, RSS_MIB, TIME,
+    shown,
+};
+use crate::report;
 use crate::report::budgets;
+use crate::report::chart::{Curve, chart};
 use crate::report::data::{self, Row};
-use crate::report::results::{BASELINE, P50};
-use crate::scenarios::keys::{FIRST_READ, KEYS};
+use crate::report::results::BASELINE;
+use crate::scenarios::keys::KEYS;
+use crate::scenarios::kv::CLIENTS;
 use crate::scenarios::large::{PER_FILE_BYTE, PER_MISSED_BYTE, READ_PER_BYTE, UNTIL_IT_SERVES};
-use crate::scenarios::{shapes, sustained};
+use crate::scenarios::{Scenario, shapes, sustained};
 
 /// Replaces the data file of `page` with `rows` and renders it. Writes nothing if rendering fails.
-pub(crate) fn publish(page: &Path, rows: &[Row]) -> anyhow::Result<()> {
-    for (path, text) in files(page, rows)? {
+pub(crate) fn publish(page: &Path, scenarios: &[Scenario], rows: &[Row]) -> anyhow::Result<()> {
+    for (path, text) in files(page, scenarios, rows)? {
         std::fs::write(&path, text).with_context(|| format!("write {}", path.display()))?;
     }
     Ok(())
@@ -29,7 +33,11 @@ pub(crate) fn data_file(page: &Path) -> PathBuf {
 }
 
 /// The new contents of the data file, the page and the plots.
-fn files(page: &Path, rows: &[Row]) -> anyhow::Result<Vec<(PathBuf, String)>> {
+pub(crate) fn files(
+    page: &Path,
+    scenarios: &[Scenario],
+    rows: &[Row],
+) -> anyhow::Result<Vec<(PathBuf, String)>> {
     let mut text = std::fs::read_to_string(page).with_context(|| format!("read {}", page.display()))?;
     for (name, block) in [
         ("run", run(rows)?),
@@ -42,10 +50,10 @@ fn files(page: &Path, rows: &[Row]) -> anyhow::Result<Vec<(PathBuf, String)>> {
                 row.go.is_some() && row.is_worse() && !is_headline(row) && row.scenario != shapes::NAME
             })),
         ),
-        ("shapes", shapes::verdict::costliest(rows)?),
+        ("shapes", report::shapes::costliest(rows)?),
         ("budgets", missed_budgets(rows)),
         ("backup", backup(rows)?),
-        ("scenarios", scenarios()?),
+        ("scenarios", scenario_table(scenarios)?),
     ] {
         text = with_block(&text, name, &block)?;
     }
@@ -53,7 +61,7 @@ fn files(page: &Path, rows: &[Row]) -> anyhow::Result<Vec<(PathBuf, String)>> {
     for (file, title, axis, figure) in PLOTS {
         files.push((page.with_extension("").join(file), chart(title, axis, &curves(rows, axis, figure)?)));
     }
-    files.push((page.with_extension("").join("sustained.svg"), sustained::plot::render(rows)?));
+    files.push((page.with_extension("").join("sustained.svg"), report::sustained::render(rows)?));
     Ok(files)
 }
 
@@ -125,7 +133,7 @@ fn backup(rows: &[Row]) -> anyhow::Result<String> {
     for (load, label, figure) in BACKUP {
         let find = |prefix| data::find(rows, "backup", &format!("{prefix}{figure}"));
         let cells = find("").zip(find(BASELINE)).map(|(with, without)| {
-            [data::shown(with.oxetcd), data::shown(without.oxetcd), with.ratio_text()].join(" | ")
+            [shown(with.oxetcd), shown(without.oxetcd), with.ratio_text()].join(" | ")
         });
         let cells = cells
             .with_context(|| format!("the results lack {figure:?}: measure again with --only backup"))?;
@@ -134,9 +142,9 @@ fn backup(rows: &[Row]) -> anyhow::Result<String> {
     Ok(text)
 }
 
-fn scenarios() -> anyhow::Result<String> {
+fn scenario_table(scenarios: &[Scenario]) -> anyhow::Result<String> {
     let mut text = String::from("| Scenario | Workload | Run by |\n|---|---|---|\n");
-    for scenario in SCENARIOS {
+    for scenario in scenarios {
         let set = match is_published(scenario) {
             true => "default",
             false if scenario.needs_root => "name, as root",
@@ -186,8 +194,6 @@ fn curves(rows: &[Row], axis: &str, figure: &str) -> anyhow::Result<[Curve; 2]> 
     Ok([("oxetcd", points(|row| Some(row.oxetcd))?), ("Go etcd", points(|row| row.go)?)])
 }
 
-const CLUSTER_CPU: &str = "all members: server CPU, us per operation";
-
 /// Label and figure.
 const SUSTAINED: &[(&str, &str)] = &[
     ("CPU of all members, s", "all members: server CPU, s"),
@@ -212,14 +218,14 @@ const SUSTAINED: &[(&str, &str)] = &[
     ("Snapshot, ms", "snapshot: time, ms"),
     ("Defragmentation, ms", "defragmentation: time, ms"),
     ("Restart, ms", "restart: time, ms"),
-    ("Calm windows, %", data::CALM_WINDOWS),
+    ("Calm windows, %", CALM_WINDOWS),
     ("Probe fsync p50, ms", "probe fsync: p50, ms"),
     ("Probe fsync p99, ms", "probe fsync: p99, ms"),
     ("Slowest probe fsync, ms", "probe fsync: max, ms"),
 ];
 
 /// Load, label, scenario and figure.
-const SUMMARY: &[(&str, &str, &str, &str)] = &[
+pub(crate) const SUMMARY: &[(&str, &str, &str, &str)] = &[
     ("Three members, 1,000 puts/s", "CPU per put, µs", "spread-steady", CLUSTER_CPU),
     ("", "put p50, ms", "spread-steady", P50),
     ("", "put p99, ms", "spread-steady", P99),
@@ -276,32 +282,7 @@ const PLOTS: [(&str, &str, &str, &str); 4] = [
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const PAGE: &str = "../docs/benchmarks.md";
-
-    /// The names of the committed files that would change if `edit` changed their data.
-    fn changed_by(edit: impl FnOnce(&mut Vec<Row>)) -> anyhow::Result<Vec<String>> {
-        let mut rows = data::read(&data_file(Path::new(PAGE)))?;
-        edit(&mut rows);
-        let mut files = files(Path::new(PAGE), &rows)?;
-        files.retain(|(path, text)| std::fs::read_to_string(path).ok().as_ref() != Some(text));
-        Ok(files.iter().map(|(path, _)| path.file_name().unwrap().to_string_lossy().into_owned()).collect())
-    }
-
-    #[test]
-    fn committed_page_and_plots_match_the_committed_data() {
-        let stale = changed_by(|_| ()).unwrap();
-        assert!(stale.is_empty(), "{stale:?} are stale: run `cargo run --profile ci -p bench -- render`");
-    }
-
-    #[test]
-    fn new_figures_reach_the_data_file_the_page_and_the_plot() {
-        let double = |rows: &mut Vec<Row>| {
-            let rates = rows.iter_mut().filter(|row| row.figure.ends_with(OPERATIONS_PER_SECOND));
-            rates.for_each(|row| row.oxetcd *= 2.0);
-        };
-        assert_eq!(changed_by(double).unwrap(), ["results.csv", "benchmarks.md", "throughput.svg"]);
-    }
+    use crate::report::results::Results;
 
     #[test]
     fn the_page_lists_missed_budgets() {
@@ -311,38 +292,11 @@ mod tests {
     }
 
     #[test]
-    fn figures_of_two_commits_are_not_published() {
-        let error = changed_by(|rows| rows[3].commit.push_str("-dirty")).unwrap_err();
-        assert!(error.to_string().contains("are from different runs"), "{error}");
-    }
-
-    #[test]
     fn the_page_says_what_was_dropped() {
-        let mut results = crate::report::results::Results::default();
+        let mut results = Results::default();
         assert_eq!(dropped(&results.dropped_rows("put")), "");
         results.dropped.baseline_failures = 2;
         let text = run(&results.dropped_rows("put")).unwrap();
         assert!(text.ends_with("leave out:\n\n- `put`, failed runs of the baseline: 2\n"), "{text}");
-    }
-
-    #[test]
-    fn the_summary_names_only_scenarios_that_exist() {
-        for (_, _, name, _) in SUMMARY {
-            assert!(SCENARIOS.iter().any(|scenario| scenario.name == *name), "{name}");
-        }
-    }
-
-    #[test]
-    fn a_missing_figure_is_an_error() {
-        for (scenario, remedy) in [
-            ("put", "--only put"),
-            ("sustained", "--only sustained"),
-            ("backup", "--only backup"),
-            ("shapes", "--only shapes"),
-            ("sizes", "clients,sizes"),
-        ] {
-            let error = changed_by(|rows| rows.retain(|row| row.scenario != scenario)).unwrap_err();
-            assert!(error.to_string().ends_with(remedy), "{error}");
-        }
     }
 }

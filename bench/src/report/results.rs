@@ -1,4 +1,4 @@
-//! Raw figures of each run, one file per scenario, and their medians and ranges.
+//! The saved runs of a scenario, one file each, and their medians and ranges.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -7,54 +7,8 @@ use anyhow::Context;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::harness::run::RAFT_CPU;
-use crate::report::data::{DROPPED, Row, SERIES, shown};
-
-/// Figures by name, in the order in which they were first added. One that is added again has the median.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Figures(Vec<(String, Vec<f64>)>);
-
-impl Figures {
-    /// Leaves out what is no number: a part of nothing.
-    pub(crate) fn add(&mut self, name: String, value: f64) {
-        if !value.is_finite() {
-            return;
-        }
-        match self.0.iter_mut().find(|(known, _)| *known == name) {
-            Some((_, values)) => values.push(value),
-            None => self.0.push((name, vec![value])),
-        }
-    }
-
-    pub(crate) fn get(&self, name: &str) -> Option<f64> {
-        self.0.iter().find(|(known, _)| known == name).and_then(|(_, values)| median(values))
-    }
-
-    /// The shortest time in which half of the calls of some part were answered, in milliseconds.
-    fn quickest_median(&self) -> Option<f64> {
-        let medians = self.0.iter().filter(|(name, _)| name.ends_with(P50));
-        medians.filter_map(|(_, values)| median(values)).min_by(f64::total_cmp)
-    }
-
-    /// Medians without a counterpart in Go; the other columns are those of `base`.
-    pub(crate) fn rows(&self, base: &Row) -> Vec<Row> {
-        let one = |(name, values): &(String, Vec<f64>)| {
-            Some(Row { figure: name.clone(), oxetcd: rounded(median(values)?), ..base.clone() })
-        };
-        self.0.iter().filter_map(one).collect()
-    }
-
-    /// On one line.
-    pub(crate) fn summary(&self) -> String {
-        self.lines().collect::<Vec<_>>().join("; ")
-    }
-
-    /// Each figure with its value, except those of a time series.
-    pub(crate) fn lines(&self) -> impl Iterator<Item = String> {
-        let one = |(name, values): &(String, Vec<f64>)| Some(format!("{name} {}", shown(median(values)?)));
-        self.0.iter().filter(|(name, _)| !name.starts_with(SERIES)).filter_map(one)
-    }
-}
+use crate::harness::figures::{Figures, P50, RAFT_CPU, median};
+use crate::report::data::{DROPPED, Row};
 
 /// Two programs in turn, and how long a sync took before and after each, in milliseconds.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -69,7 +23,7 @@ impl Pair {
     fn is_fair(&self) -> bool {
         let most = self.syncs_ms.iter().copied().fold(0.0, f64::max);
         let least = self.syncs_ms.iter().copied().fold(f64::INFINITY, f64::min);
-        let medians = [&self.ours, &self.theirs].into_iter().filter_map(Figures::quickest_median);
+        let medians = [&self.ours, &self.theirs].into_iter().filter_map(quickest_median);
         let noticed_ms = medians.min_by(f64::total_cmp).unwrap_or(0.0) * NOTICED_FROM;
         most <= least * UNFAIR_ABOVE || most - least < noticed_ms
     }
@@ -185,7 +139,12 @@ impl Results {
                 one_sided.add(name.to_owned(), value);
             }
         }
-        rows.extend(one_sided.rows(&base));
+        let alone = |(name, value): (&str, f64)| Row {
+            figure: name.to_owned(),
+            oxetcd: rounded(value),
+            ..base.clone()
+        };
+        rows.extend(one_sided.medians().map(alone));
         rows
     }
 
@@ -220,7 +179,7 @@ impl Results {
     /// Of all pairs, because a run lacks the latencies of a part without samples.
     fn names(&self) -> impl Iterator<Item = &str> {
         let mut seen = HashSet::new();
-        let names = self.pairs.iter().flat_map(|pair| &pair.ours.0).map(|(name, _)| name.as_str());
+        let names = self.pairs.iter().flat_map(|pair| pair.ours.medians()).map(|(name, _)| name);
         names.filter(move |name| seen.insert(*name))
     }
 
@@ -249,17 +208,16 @@ pub(crate) fn write(directory: &Path, name: &str, kept: &impl Serialize) -> anyh
         .with_context(|| format!("write {}", path.display()))
 }
 
+/// The lowest p50 of any part, in milliseconds.
+fn quickest_median(figures: &Figures) -> Option<f64> {
+    let medians = figures.medians().filter(|(name, _)| name.ends_with(P50));
+    medians.map(|(_, value)| value).min_by(f64::total_cmp)
+}
+
 /// The lowest and the highest of two or more ratios.
 fn range(ratios: &[f64]) -> Option<(f64, f64)> {
     let all = || ratios.iter().copied();
     all().reduce(f64::min).zip(all().reduce(f64::max)).filter(|_| ratios.len() > 1)
-}
-
-pub(crate) fn median(values: &[f64]) -> Option<f64> {
-    let mut values = values.to_vec();
-    values.sort_by(f64::total_cmp);
-    let upper = *values.get(values.len() / 2)?;
-    Some((values[(values.len() - 1) / 2] + upper) / 2.0)
 }
 
 fn rounded(value: f64) -> f64 {
@@ -270,8 +228,6 @@ fn rounded(value: f64) -> f64 {
 const UNFAIR_ABOVE: f64 = 1.3;
 /// Unless they differ by a smaller part than this of the time in which half of the calls were answered.
 const NOTICED_FROM: f64 = 0.1;
-/// A figure of the time in which half of the calls were answered.
-pub(crate) const P50: &str = "p50, ms";
 /// Prefix of the figures of oxetcd without the feature that a scenario measures.
 pub(crate) const BASELINE: &str = "baseline, ";
 
@@ -354,13 +310,5 @@ mod tests {
         };
         assert!(pair(0.6).is_fair());
         assert!(!pair(0.4).is_fair(), "a tenth of these is more");
-    }
-
-    #[test]
-    fn a_figure_that_is_added_again_has_the_median() {
-        let mut figures = Figures::default();
-        [5.0, 1.0, f64::NAN, 2.0, 100.0].into_iter().for_each(|value| figures.add("ms".to_owned(), value));
-        assert_eq!(figures.get("ms"), Some(3.5));
-        assert_eq!(figures.get("s"), None);
     }
 }

@@ -3,10 +3,11 @@
 use anyhow::ensure;
 use tokio::time::sleep;
 
+use crate::harness::figures::OPERATIONS_PER_SECOND;
 use crate::harness::load::{Kind, Load};
-use crate::harness::process::{ALONE, Setting};
-use crate::harness::run::{OPERATIONS_PER_SECOND, Run};
+use crate::harness::run::Run;
 use crate::harness::scratch::Scratch;
+use crate::harness::server::{ALONE, Setting};
 use crate::harness::target::runtime;
 
 pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use proto::authpb::{Permission, permission};
 use proto::etcdserverpb as pb;
 
-use crate::commands::table::measure;
 use crate::harness::client::Client;
 use crate::harness::load::{Kind, Load};
 use crate::harness::run::Run;
 use crate::harness::target::{Target, runtime};
+use crate::scenarios::kv::measure;
 
 /// 1000 clients read with the token of a user who may read and write every key.
 pub(crate) fn get(run: &mut Run<'_>) -> anyhow::Result<()> {

@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 use anyhow::ensure;
 use tokio::time::sleep;
 
+use crate::harness::cluster;
+use crate::harness::figures::OPERATIONS_PER_SECOND;
 use crate::harness::load::{Kind, Load};
-use crate::harness::process::{Server, Setting, THREE};
-use crate::harness::run::{OPERATIONS_PER_SECOND, Run};
+use crate::harness::run::Run;
 use crate::harness::scratch::Scratch;
+use crate::harness::server::{Server, Setting, THREE};
 use crate::harness::target::runtime;
-use crate::scenarios::failover;
 
 /// Three uploads at the default lag.
 const LENGTH_MIN: Duration = Duration::from_secs(5);
@@ -21,7 +22,7 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
     let flag = format!("--backup-url=file://{}", archive.path().display());
     let flags = (!run.is_baseline).then_some(flag.as_str());
     let servers = run.start(&Setting { flags: flags.as_slice(), ..THREE })?;
-    let leader = &servers[failover::leader(&servers)?];
+    let leader = &servers[cluster::leader(&servers)?];
     let saturated = Load { has_unique_values: true, ..Load::new(Kind::Put, &leader.target, 1000, 100) };
     let steady = Load {
         per_second: Some(1000.0),

@@ -4,12 +4,12 @@ use std::process::Command;
 
 use anyhow::{Context, bail};
 
+use crate::harness::figures::{OPERATIONS_PER_SECOND, P50, P99};
 use crate::harness::load::{Kind, Load};
-use crate::harness::process::THREE;
-use crate::harness::run::{OPERATIONS_PER_SECOND, P99, Run};
+use crate::harness::run::Run;
+use crate::harness::server::THREE;
 use crate::harness::target::runtime;
 use crate::harness::tools::{self, BENCHMARK};
-use crate::report::results::P50;
 
 pub(crate) fn steady_puts(run: &mut Run<'_>) -> anyhow::Result<()> {
     measure(run, "put --clients=100 --conns=3 --val-size=1024 --key-space-size=10000 --rate=1000", 2000.0)

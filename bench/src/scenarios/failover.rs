@@ -1,16 +1,16 @@
-//! Three members: how long nobody leads, and how a member comes back.
+//! Three members: how long a leader loss stops writes, and how long a follower needs to catch up.
 
 use std::time::{Duration, Instant};
 
-use anyhow::ensure;
 use proto::etcdserverpb::{PutRequest, PutResponse};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::harness::client::Client;
+use crate::harness::cluster::leader;
 use crate::harness::load::{Kind, Load};
-use crate::harness::process::{Server, THREE};
 use crate::harness::run::Run;
+use crate::harness::server::THREE;
 use crate::harness::target::{Target, runtime};
 
 /// Kills leaders, stops one, and lets it come back.
@@ -49,21 +49,6 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
 
 fn ms(began: Instant) -> f64 {
     began.elapsed().as_secs_f64() * 1000.0
-}
-
-/// The member whose metrics say that it leads.
-pub(crate) fn leader(members: &[Server]) -> anyhow::Result<usize> {
-    let began = Instant::now();
-    let runtime = runtime()?;
-    loop {
-        for (index, member) in members.iter().enumerate() {
-            if runtime.block_on(member.metric("etcd_server_is_leader")).is_ok_and(|leads| leads == 1.0) {
-                return Ok(index);
-            }
-        }
-        ensure!(began.elapsed() < Duration::from_secs(30), "nobody leads");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// Begins a put every few milliseconds until one of them is done: some may be lost with the old leader.

@@ -10,7 +10,8 @@ use proto::etcdserverpb::{PutRequest, PutResponse, WatchCreateRequest, WatchRequ
 use tokio::time::timeout;
 
 use crate::harness::client::{Client, Stream};
-use crate::harness::run::{Run, TIME};
+use crate::harness::figures::TIME;
+use crate::harness::run::Run;
 use crate::harness::target::runtime;
 use crate::scenarios::watch::WATCH;
 

@@ -8,9 +8,10 @@ use proto::etcdserverpb::{PutRequest, PutResponse, RangeRequest, WatchResponse};
 use tokio::time::sleep;
 
 use crate::harness::client::Client;
-use crate::harness::process::{ALONE, Server, Setting};
+use crate::harness::figures::TIME;
 use crate::harness::relay::Relay;
-use crate::harness::run::{Run, TIME};
+use crate::harness::run::Run;
+use crate::harness::server::{ALONE, Server, Setting};
 use crate::harness::target::{Target, runtime};
 use crate::harness::tools;
 use crate::scenarios::watch::{WATCH, everything_from};

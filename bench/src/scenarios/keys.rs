@@ -2,12 +2,12 @@
 
 use std::time::Instant;
 
-use bytes::Bytes;
-use stdx::prng::Prng;
-
-use crate::harness::load::{Kind, Load};
-use crate::harness::process::{ALONE, Server, Setting, context_switches, cpu_seconds};
-use crate::harness::run::{FULL_SECONDS, Run};
+use crate::harness::dataset::filled;
+use crate::harness::extent::FULL_SECONDS;
+use crate::harness::figures::FIRST_READ;
+use crate::harness::process::{context_switches, cpu_seconds};
+use crate::harness::run::Run;
+use crate::harness::server::Server;
 
 /// Starts on empty directories.
 pub(crate) fn start(run: &mut Run<'_>) -> anyhow::Result<()> {
@@ -46,14 +46,6 @@ pub(crate) fn sizes(run: &mut Run<'_>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Starts a server and puts `count` keys.
-pub(crate) fn filled(run: &Run<'_>, count: u64) -> anyhow::Result<Server> {
-    let mut servers = run.start(&LARGE)?;
-    let server = servers.swap_remove(0);
-    many_keys(&server, count).fill()?;
-    Ok(server)
-}
-
 /// Adds the time of starts on what there is, and the memory after them.
 fn start_again(run: &mut Run<'_>, part: &str, server: &mut Server) -> anyhow::Result<()> {
     for _ in 0..STARTS {
@@ -68,34 +60,6 @@ fn start_again(run: &mut Run<'_>, part: &str, server: &mut Server) -> anyhow::Re
     run.add_memory(if part.is_empty() { "after the restart" } else { part }, server)
 }
 
-/// A load on `count` keys of 64 bytes with values of 256.
-fn many_keys(server: &Server, count: u64) -> Load {
-    Load { key_space: count, make_key: long_key, ..Load::new(Kind::Put, &server.target, 1000, 100) }
-}
-
-/// A key of 64 bytes as clusters of containers have them: neighbours in number are not neighbours in order.
-pub(crate) fn long_key(number: u64) -> Bytes {
-    let hash = Prng::new(number).next_u64();
-    let (namespace, name) = (number % 1000, hash >> 8);
-    Bytes::from(format!("/registry/pods/namespace-{namespace:04}/deployment-{name:014x}-{number:08}"))
-}
-
 /// What is counted along the axis of the drawing.
 pub(crate) const KEYS: &str = "keys";
-pub(crate) const FIRST_READ: &str = "exec to first linearizable read, ms";
 const STARTS: usize = 3;
-/// More room than by default.
-pub(crate) const LARGE: Setting = Setting { flags: &[QUOTA], ..ALONE };
-pub(crate) const QUOTA: &str = "--quota-backend-bytes=17179869184";
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn long_keys_have_64_bytes_and_differ() {
-        let keys: std::collections::BTreeSet<Bytes> = (0..5000).map(long_key).collect();
-        assert_eq!(keys.len(), 5000);
-        assert!(keys.iter().all(|key| key.len() == 64));
-    }
-}

@@ -5,8 +5,9 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, ensure};
 
+use crate::harness::figures::OPERATIONS_PER_SECOND;
 use crate::harness::process::Pid;
-use crate::harness::run::{OPERATIONS_PER_SECOND, Run};
+use crate::harness::run::Run;
 use crate::harness::tools::KUBERNETES;
 use crate::harness::usage::Usage;
 

@@ -1,20 +1,19 @@
 //! Large databases with values of 16 KB: what a restart reads, what a member that returns receives, and cold reads.
 
-use std::fs::File;
-use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use proto::etcdserverpb::{CompactionRequest, CompactionResponse, RangeRequest};
-use rustix::fs::{Advice, fadvise};
 
 use crate::harness::cgroup::Cgroup;
 use crate::harness::client::Client;
-use crate::harness::load::{Kind, Load};
-use crate::harness::process::{NO_FSYNC, Server, Setting, read_bytes};
-use crate::harness::run::{P99, Run};
+use crate::harness::cluster::leader;
+use crate::harness::disk::evict;
+use crate::harness::figures::{FIRST_READ, P99};
+use crate::harness::load::{Kind, Load, long_key};
+use crate::harness::process::read_bytes;
+use crate::harness::run::Run;
+use crate::harness::server::{LARGE, NO_FSYNC, QUOTA, Server, Setting};
 use crate::harness::target::runtime;
-use crate::scenarios::failover::leader;
-use crate::scenarios::keys::{FIRST_READ, LARGE, QUOTA, long_key};
 
 pub(crate) const VALUE_BYTES: usize = 16_000;
 const THREE_LARGE: Setting = Setting { members: 3, ..LARGE };
@@ -36,15 +35,6 @@ fn fill(server: &Server, count: u64, value_size: usize) -> anyhow::Result<()> {
 
 pub(crate) fn database_bytes(server: &Server) -> anyhow::Result<f64> {
     runtime()?.block_on(server.metric("etcd_mvcc_db_total_size_in_bytes"))
-}
-
-/// Waits until oxetcd's index file in `member_dir` has stopped growing.
-pub(crate) fn wait_for_index_file(member_dir: &Path) {
-    let len = || member_dir.join("db.index").metadata().map(|metadata| metadata.len()).ok();
-    let mut before = None;
-    while std::mem::replace(&mut before, len()) != before {
-        std::thread::sleep(Duration::from_secs(2));
-    }
 }
 
 /// Starts a stopped member, and returns what it has received when it serves.
@@ -142,14 +132,4 @@ pub(crate) fn cold_lists(run: &mut Run<'_>) -> anyhow::Result<()> {
     run.add("", "lists/s", lists as f64 / began.elapsed().as_secs_f64());
     run.add_latencies("gets", &latencies);
     run.require_at_most(&format!("gets: {P99}"), 10.0)
-}
-
-/// Removes the files below `path` from the page cache.
-pub(crate) fn evict(path: &Path) -> anyhow::Result<()> {
-    if path.is_dir() {
-        return std::fs::read_dir(path)?.try_for_each(|entry| evict(&entry?.path()));
-    }
-    let file = File::open(path)?;
-    file.sync_data()?;
-    Ok(fadvise(file, 0, None, Advice::DontNeed)?)
 }

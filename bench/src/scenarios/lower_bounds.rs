@@ -1,24 +1,20 @@
-//! What no server can be better than on this machine: a sync, a call that does nothing, a loader without a server.
+//! What no server can beat on this machine: an fsync, an RPC that does nothing, the load generator alone.
 
 use std::ffi::OsStr;
-use std::fs::File;
 use std::net::SocketAddr;
-use std::os::unix::fs::FileExt;
-use std::path::Path;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-use crate::harness::frames::{self, Event};
+use crate::harness::disk::sync_ms;
+use crate::harness::extent::Extent;
+use crate::harness::figures::{Figures, OPERATIONS_PER_SECOND, P50};
 use crate::harness::load::{Kind, Load};
-use crate::harness::process::{Pid, cpu_seconds, free_ports};
-use crate::harness::run::{Extent, OPERATIONS_PER_SECOND};
+use crate::harness::process::{Pid, cpu_seconds};
+use crate::harness::server::free_ports;
 use crate::harness::target::{Target, runtime};
-use crate::report::results::{Figures, P50, median};
 
 /// Measures all of them.
 pub(crate) fn measure(extent: &Extent) -> anyhow::Result<Figures> {
@@ -40,45 +36,6 @@ pub(crate) fn measure(extent: &Extent) -> anyhow::Result<Figures> {
     }
     std::fs::remove_file(path)?;
     Ok(figures)
-}
-
-/// A file that grows no more, to be synced page by page.
-pub(crate) struct Synced {
-    file: File,
-    syncs: u64,
-}
-
-impl Synced {
-    const PAGES: u64 = 256;
-    const PAGE: [u8; 4096] = [7; 4096];
-
-    pub(crate) fn create(path: &Path) -> std::io::Result<Synced> {
-        let file = File::create(path)?;
-        (0..Synced::PAGES).try_for_each(|number| file.write_all_at(&Synced::PAGE, number * 4096))?;
-        file.sync_all()?;
-        Ok(Synced { file, syncs: 0 })
-    }
-
-    /// Writes the next 4 KiB and waits until they are on the disk.
-    pub(crate) fn sync(&mut self) -> std::io::Result<()> {
-        self.file.write_all_at(&Synced::PAGE, self.syncs % Synced::PAGES * 4096)?;
-        self.syncs += 1;
-        self.file.sync_data()
-    }
-}
-
-/// The median time of a sync after 4 KiB were written over what a file had.
-pub(crate) fn sync_ms(extent: &Extent) -> anyhow::Result<f64> {
-    let path = extent.dir.join("sync");
-    let mut file = Synced::create(&path)?;
-    let (begin, mut times) = (Instant::now(), Vec::new());
-    while times.is_empty() || begin.elapsed().as_secs_f64() < extent.seconds / 20.0 {
-        let began = Instant::now();
-        file.sync()?;
-        times.push(began.elapsed().as_secs_f64() * 1000.0);
-    }
-    std::fs::remove_file(path)?;
-    Ok(median(&times).unwrap_or_default())
 }
 
 /// This program itself as a server, until it is dropped.
@@ -158,48 +115,4 @@ fn measure_calls(
     figures.add(format!("{name}: server CPU, us per operation"), cpu[0] * 1e6 / calls);
     figures.add(format!("{name}: load generator CPU, us per operation"), cpu[1] * 1e6 / calls);
     Ok(())
-}
-
-/// Answers every call with an empty message, and looks at nothing.
-pub(crate) fn sink(address: SocketAddr) -> anyhow::Result<()> {
-    runtime()?.block_on(async {
-        let listener = TcpListener::bind(address).await?;
-        loop {
-            let (socket, _) = listener.accept().await?;
-            // A connection that breaks off is somebody else's trouble.
-            tokio::task::spawn_local(async { drop(swallow(socket).await) });
-        }
-    })
-}
-
-async fn swallow(mut socket: TcpStream) -> anyhow::Result<()> {
-    socket.set_nodelay(true)?;
-    let mut input = Vec::with_capacity(64 * 1024);
-    while input.len() < frames::PREFACE.len() {
-        ensure!(socket.read_buf(&mut input).await? > 0, "no preface");
-    }
-    input.drain(..frames::PREFACE.len());
-    let (mut out, mut received_bytes) = (Vec::new(), 0);
-    frames::settings(&mut out);
-    loop {
-        let mut taken = 0;
-        while let Some((length, event)) = frames::next(&input[taken..], &mut out)? {
-            taken += length;
-            if let Event::Data { stream_id, bytes, is_end } = event {
-                received_bytes += bytes;
-                if is_end {
-                    frames::answer(&mut out, stream_id);
-                }
-            }
-        }
-        input.drain(..taken);
-        if received_bytes > 0 {
-            frames::window_update(&mut out, 0, std::mem::take(&mut received_bytes));
-        }
-        socket.write_all(&out).await?;
-        out.clear();
-        if socket.read_buf(&mut input).await? == 0 {
-            return Ok(());
-        }
-    }
 }

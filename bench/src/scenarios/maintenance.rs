@@ -12,12 +12,11 @@ use tokio::time::sleep;
 use crate::harness::client::Client;
 use crate::harness::dataset::{self, Dataset};
 use crate::harness::load::{Kind, Load};
-use crate::harness::process::Server;
 use crate::harness::run::Run;
 use crate::harness::scratch::Scratch;
+use crate::harness::server::{LARGE, Server};
 use crate::harness::target::{Target, runtime};
 use crate::harness::tools;
-use crate::scenarios::keys::LARGE;
 
 #[derive(Clone, Copy)]
 enum Chore {

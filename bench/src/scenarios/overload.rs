@@ -1,6 +1,6 @@
 //! One client tries to take three members down while another one keeps working.
 //!
-//! Unlike the other scenarios this one has criteria (`criteria`), and runs once, without Go etcd.
+//! Unlike the other scenarios this one is judged by [`criteria`], and runs once, without Go etcd.
 
 pub(crate) mod criteria;
 mod dataset;
@@ -8,6 +8,7 @@ mod loads;
 mod memory;
 mod offender;
 mod outcomes;
+mod scale;
 mod top;
 mod victim;
 
@@ -21,60 +22,24 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep_until, timeout};
 
 use self::criteria::Measured;
+pub(crate) use self::criteria::NAME;
 use self::loads::{LOADS, Load};
 use self::memory::Sampler;
+use self::scale::{FULL, SHORT, Scale};
 use self::top::Top;
 use self::victim::Victim;
 use crate::harness::client::Client;
+use crate::harness::cluster;
 use crate::harness::disk::wait_for_disk;
-use crate::harness::process::{Server, Setting, THREE, anonymous_bytes, cpu_seconds};
-use crate::harness::run::{ANONYMOUS_MIB, MIB, Run};
+use crate::harness::figures::{ANONYMOUS_MIB, MIB};
+use crate::harness::process::{anonymous_bytes, cpu_seconds};
+use crate::harness::run::Run;
+use crate::harness::server::{QUOTA, Server, Setting, THREE};
 use crate::harness::target::runtime;
-use crate::scenarios::failover;
-use crate::scenarios::keys::QUOTA;
 
-pub(crate) const NAME: &str = "overload";
-
-/// The values of `--loads`.
-pub(crate) fn load_names() -> Vec<&'static str> {
-    LOADS.iter().map(|load| load.name).collect()
-}
-
-/// The dimensions of a run.
-struct Scale {
-    /// Divides the numbers of keys, watchers, leases and connections.
-    divisor: u64,
-    budget_bytes: &'static str,
-    /// Of a load that repeats its requests.
-    length: Duration,
-    /// The longest wait for the members to become idle.
-    settle_max: Duration,
-    reads_per_second: u32,
-    checks_timing: bool,
-}
-
-const FULL: Scale = Scale {
-    divisor: 1,
-    budget_bytes: "536870912",
-    length: Duration::from_secs(5),
-    settle_max: Duration::from_secs(3),
-    reads_per_second: 200,
-    checks_timing: true,
-};
-
-const SHORT: Scale = Scale {
-    divisor: 50,
-    budget_bytes: "134217728",
-    length: Duration::from_millis(200),
-    settle_max: Duration::ZERO,
-    reads_per_second: 10,
-    checks_timing: false,
-};
-
-impl Scale {
-    fn of(&self, count: u64) -> u64 {
-        count.div_ceil(self.divisor)
-    }
+/// The name and the description of each load. The names are values of `--loads`.
+pub(crate) fn all_loads() -> impl Iterator<Item = (&'static str, &'static str)> {
+    LOADS.iter().map(|load| (load.name, load.about))
 }
 
 pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
@@ -121,7 +86,7 @@ impl Cluster {
         let mut members = Server::start(&program, run.tools, &run.extent.dir, &setting)?;
         members.iter_mut().try_for_each(Server::wait_until_it_serves)?;
         eprintln!("{NAME}: writing the data");
-        dataset::write(&members[failover::leader(&members)?].target, scale)?;
+        dataset::write(&members[cluster::leader(&members)?].target, scale)?;
         // Once the followers have applied and committed everything, a restart replays nothing.
         members.iter_mut().try_for_each(Server::wait_until_it_serves)?;
         let mut cluster = Cluster {
@@ -149,7 +114,7 @@ impl Cluster {
         let (victim, leader) = match self.victim.take() {
             Some(victim) => victim,
             None => {
-                let leader = failover::leader(&self.members)?;
+                let leader = cluster::leader(&self.members)?;
                 (Victim::start(self.members[leader].target.clone(), self.scale)?, leader)
             }
         };
@@ -159,7 +124,7 @@ impl Cluster {
         let sampler = Sampler::start(&self.members)?;
 
         // The runtime is dropped with the statement, which closes the offender's connections.
-        let (tally, mut listing) = runtime()?.block_on(async {
+        let (counts, mut listing) = runtime()?.block_on(async {
             let began = tokio::time::Instant::now();
             let work = (load.work)(self.scale)?;
             let length_max = self.scale.length * if work.repeats() { 1 } else { 2 };
@@ -171,7 +136,7 @@ impl Cluster {
                 let listing = spawn_blocking(move || top.find(&target, source)).await?;
                 // On a slow machine, a short load has cost less than the victim did in top's whole window. So it continues.
                 if listing.is_named || self.scale.checks_timing || began.elapsed() >= FULL.length {
-                    return anyhow::Ok((offender.tally(), listing));
+                    return anyhow::Ok((offender.counts(), listing));
                 }
                 tokio::time::sleep(self.scale.length).await;
             }
@@ -199,7 +164,7 @@ impl Cluster {
             exits: self.members.iter_mut().zip(&peaks).filter_map(exit).collect(),
             elections: self.term()?.saturating_sub(term_before),
             victim: observed.summary(ended),
-            tally,
+            counts,
             listing,
         };
         if measured.elections == 0 && measured.victim.failed_reads + measured.victim.lost_leases == 0 {

@@ -9,10 +9,11 @@ use anyhow::{anyhow, ensure};
 use prost::Message;
 use proto::etcdserverpb::RangeRequest;
 
+use crate::harness::dataset::filled;
+use crate::harness::figures::MIB;
 use crate::harness::frames::{self, Event, Headers};
 use crate::harness::process::{Pid, anonymous_bytes, cpu_seconds};
 use crate::harness::run::Run;
-use crate::scenarios::keys::filled;
 
 /// Makes each read a few times.
 pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
@@ -124,7 +125,6 @@ fn call(server: SocketAddr, method: &str, request: &RangeRequest) -> anyhow::Res
 }
 
 const REPEATS: usize = 3;
-const MIB: f64 = 1_048_576.0;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(2);
 const STREAM_ID: u32 = 1;
 const INPUT_BYTES: usize = 256 * 1024;

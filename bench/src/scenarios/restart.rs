@@ -8,10 +8,12 @@ use proto::etcdserverpb::{RangeRequest, RangeResponse};
 
 use crate::harness::client::Client;
 use crate::harness::dataset::{self, Dataset};
-use crate::harness::process::{Server, cpu_seconds};
+use crate::harness::figures::FIRST_READ;
+use crate::harness::load::long_key;
+use crate::harness::process::cpu_seconds;
 use crate::harness::run::Run;
+use crate::harness::server::Server;
 use crate::harness::target::runtime;
-use crate::scenarios::keys::{FIRST_READ, long_key};
 
 pub(crate) fn small_values(run: &mut Run<'_>) -> anyhow::Result<()> {
     let mut server = measure(run, &Dataset { keys: run.extent.many, versions: 1, value_size: 256 })?;

@@ -13,14 +13,18 @@ use proto::etcdserverpb::{
 
 use crate::harness::cgroup::Cgroup;
 use crate::harness::client::Client;
+use crate::harness::cluster::leader;
+use crate::harness::dataset::wait_for_index_file;
+use crate::harness::disk::{self, evict};
+use crate::harness::figures::P99;
 use crate::harness::load::{Kind, Load};
-use crate::harness::process::{ALONE, NO_FSYNC, Server, Setting, read_bytes};
-use crate::harness::run::{P99, Run};
+use crate::harness::process::read_bytes;
+use crate::harness::run::Run;
 use crate::harness::scratch::Scratch;
+use crate::harness::server::{ALONE, NO_FSYNC, Server, Setting};
 use crate::harness::target::{Target, runtime};
-use crate::harness::{disk, tools};
-use crate::scenarios::failover::leader;
-use crate::scenarios::large::{VALUE_BYTES, compressible, database_bytes, evict, wait_for_index_file};
+use crate::harness::tools;
+use crate::scenarios::large::{VALUE_BYTES, compressible, database_bytes};
 
 const QUOTA: &str = "--quota-backend-bytes=137438953472";
 const PUTS_PER_SECOND: f64 = 200.0;

@@ -1,17 +1,17 @@
 //! Every RPC family at a size N and at 10 N, as root and as a tenant: server CPU per operation, and how it grows.
-//!
-//! A [`Fixture`] is a state of the server that has a size, and its [`Shape`]s are the loads that are measured in that state.
 
 mod auth;
 mod case;
 mod concurrency;
 mod cpu;
+mod fixture;
+mod history;
 mod kv;
 mod leases;
 mod maintenance;
 mod proxy;
+mod role;
 mod rpc;
-pub(crate) mod verdict;
 mod watch;
 
 use std::path::PathBuf;
@@ -20,56 +20,22 @@ use std::process::Command;
 use anyhow::Context;
 
 use self::case::Case;
+use self::fixture::{FACTOR, Fixture, Shape};
 use self::proxy::Proxy;
-use self::rpc::Stream;
-use crate::harness::process::{ALONE, NO_FSYNC, Setting};
 use crate::harness::run::Run;
+use crate::harness::server::{ALONE, NO_FSYNC, Setting};
 use crate::harness::tools;
 
 pub(crate) const NAME: &str = "shapes";
 
-/// A state of the server.
-struct Fixture {
-    name: &'static str,
-    /// 10 N.
-    size: usize,
-    /// Writes the data, before auth is enabled.
-    store: fn(&Case) -> anyhow::Result<()>,
-    /// Opens streams that last while the shapes run.
-    open: fn(&Case) -> anyhow::Result<Vec<Stream>>,
-    /// Whether the clients use a gRPC proxy, whose CPU time is measured instead of the member's.
-    is_proxied: bool,
-    /// They run in this order on one server, so those that change the state come last.
-    shapes: &'static [Shape],
-}
-
-/// A load whose cost may depend on the size of its fixture.
-struct Shape {
-    name: &'static str,
-    roles: &'static [Role],
-    work: Work,
-    /// Operations in a batch at 10 N.
-    operations: usize,
-    run: fn(&Case) -> anyhow::Result<()>,
-}
-
-/// How the work of one operation depends on the size.
-#[derive(Clone, Copy)]
-enum Work {
-    Constant,
-    Linear,
-}
-
-#[derive(Clone, Copy)]
-enum Role {
-    Root,
-    /// A user who may read and write one prefix.
-    Tenant,
-}
-
 /// The values of `--loads`.
 pub(crate) fn names() -> Vec<&'static str> {
     shapes().map(|shape| shape.name).collect()
+}
+
+/// For each shape in each role, the prefix of its [`FIGURES`], and its work at 10 N over its work at N.
+pub(crate) fn parts() -> impl Iterator<Item = (String, usize)> {
+    shapes().flat_map(|shape| shape.roles.iter().map(|&role| (shape.part(role), shape.work.growth())))
 }
 
 pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
@@ -82,7 +48,7 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
         }
         let (small, large) = (measure(run, fixture, &shapes, 1)?, measure(run, fixture, &shapes, FACTOR)?);
         for ((part, small), (_, large)) in small.into_iter().zip(large) {
-            for (figure, value) in verdict::FIGURES.into_iter().zip([small, large, large / small]) {
+            for (figure, value) in FIGURES.into_iter().zip([small, large, large / small]) {
                 run.add(&part, figure, value);
             }
         }
@@ -116,7 +82,7 @@ fn measure(
         for &role in shape.roles {
             let part = shape.part(role);
             let cost =
-                case.cost_us(shape, role, operations).with_context(|| format!("{part}, size {size}"))?;
+                case.cost_us(shape.run, role, operations).with_context(|| format!("{part}, size {size}"))?;
             costs.push((part, cost));
         }
     }
@@ -141,67 +107,16 @@ fn copy_of_data(run: &Run<'_>, fixture: &Fixture, size: usize) -> anyhow::Result
     Ok(copy)
 }
 
-const fn fixture(
-    name: &'static str,
-    size: usize,
-    store: fn(&Case) -> anyhow::Result<()>,
-    shapes: &'static [Shape],
-) -> Fixture {
-    Fixture { name, size, store, open: |_| Ok(Vec::new()), is_proxied: false, shapes }
-}
-
-const fn shape(
-    name: &'static str,
-    roles: &'static [Role],
-    work: Work,
-    operations: usize,
-    run: fn(&Case) -> anyhow::Result<()>,
-) -> Shape {
-    Shape { name, roles, work, operations, run }
-}
-
-/// For a fixture whose shapes write what they need.
-fn nothing(_: &Case) -> anyhow::Result<()> {
-    Ok(())
-}
-
 fn shapes() -> impl Iterator<Item = &'static Shape> {
     FIXTURES.iter().flat_map(|fixture| fixture.shapes)
-}
-
-impl Shape {
-    /// The prefix of its figures.
-    fn part(&self, role: Role) -> String {
-        format!("{}, {}", self.name, role.user())
-    }
-}
-
-impl Work {
-    /// The work at 10 N over the work at N.
-    fn growth(self) -> usize {
-        match self {
-            Work::Constant => 1,
-            Work::Linear => FACTOR,
-        }
-    }
-}
-
-impl Role {
-    /// Also the name of the user's role.
-    const fn user(self) -> &'static str {
-        match self {
-            Role::Root => "root",
-            Role::Tenant => "tenant",
-        }
-    }
 }
 
 const FIXTURES: &[Fixture] = &[
     kv::KEYS,
     kv::BULK,
     kv::TXN,
-    kv::HISTORY,
-    kv::RECREATED,
+    history::OVERWRITTEN,
+    history::RECREATED,
     watch::UNRELATED,
     watch::OWN,
     leases::MANY,
@@ -214,19 +129,16 @@ const FIXTURES: &[Fixture] = &[
     proxy::CACHE,
 ];
 
-const BOTH: &[Role] = &[Role::Root, Role::Tenant];
-const ROOT: &[Role] = &[Role::Root];
-const TENANT: &[Role] = &[Role::Tenant];
-
 /// A restarted Go etcd waits for an election timeout.
 const MEMBER: Setting = Setting {
     flags: &[NO_FSYNC, "--bcrypt-cost=4", "--max-txn-ops=1000", "--election-timeout=500"],
     ..ALONE
 };
-/// The large size over the small one.
-const FACTOR: usize = 10;
 /// Divides sizes and batches in a smoke test.
 const SHORT_DIVISOR: usize = 100;
+/// The figures of a shape in one role.
+pub(crate) const FIGURES: [&str; 3] =
+    ["CPU at N, us per operation", "CPU at 10 N, us per operation", "growth of CPU from N to 10 N"];
 
 #[cfg(test)]
 mod tests {

@@ -7,13 +7,13 @@ use std::time::Duration;
 use anyhow::ensure;
 use tokio::time::sleep;
 
+use crate::harness::cluster;
+use crate::harness::figures::{OPERATIONS_PER_SECOND, P50};
 use crate::harness::latencies::Latencies;
 use crate::harness::load::{Kind, Load};
-use crate::harness::process::{Server, Setting, THREE};
-use crate::harness::run::{OPERATIONS_PER_SECOND, Run};
+use crate::harness::run::Run;
+use crate::harness::server::{Server, Setting, THREE};
 use crate::harness::target::runtime;
-use crate::report::results::P50;
-use crate::scenarios::failover;
 
 /// Measures the ninth and tenth second after the leader's disk turns slow.
 pub(crate) fn leader(run: &mut Run<'_>) -> anyhow::Result<()> {
@@ -35,7 +35,7 @@ fn measure(
 ) -> anyhow::Result<()> {
     let mut servers = run.start(&Setting { fsync_delay: Some(Duration::ZERO), ..THREE })?;
     load(Kind::Put, &servers[0]).fill()?;
-    let leader = failover::leader(&servers)?;
+    let leader = cluster::leader(&servers)?;
     servers.swap(0, leader);
     runtime()?.block_on(async {
         let mut loads = Vec::new();

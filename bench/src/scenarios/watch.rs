@@ -14,12 +14,13 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::harness::client::{Client, Stream};
+use crate::harness::dataset::filled;
 use crate::harness::latencies::Latencies;
 use crate::harness::load::{Kind, Load, age_us};
-use crate::harness::process::{Server, anonymous_bytes};
+use crate::harness::process::anonymous_bytes;
 use crate::harness::run::Run;
+use crate::harness::server::Server;
 use crate::harness::target::{Target, runtime};
-use crate::scenarios::keys::filled;
 
 /// Puts without pause, then at a rate that all keep up with. An operation is an event that a watcher is told of.
 pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {

@@ -1,14 +1,10 @@
-//! The figures of a load, the criteria that they must meet, and their table.
+//! The figures of a load, and the criteria that they must meet.
 
-use std::fmt::Write;
-
-use super::NAME;
-use super::loads::LOADS;
-use super::outcomes::Tally;
+use super::outcomes::Counts;
 use super::top::Listing;
 use super::victim::Summary;
-use crate::harness::run::{MIB, Run};
-use crate::report::data::{self, Row};
+use crate::harness::figures::MIB;
+use crate::harness::run::Run;
 
 #[derive(Debug, Default)]
 pub(super) struct Measured {
@@ -23,20 +19,20 @@ pub(super) struct Measured {
     pub(super) exits: Vec<String>,
     pub(super) elections: u64,
     pub(super) victim: Summary,
-    pub(super) tally: Tally,
+    pub(super) counts: Counts,
     pub(super) listing: Listing,
 }
 
 impl Measured {
     /// Adds the figures and misses to `run`, and prints them.
     pub(super) fn record(&self, run: &mut Run<'_>, load: &str) {
-        let (victim, tally, misses) = (&self.victim, &self.tally, self.misses());
+        let (victim, counts, misses) = (&self.victim, &self.counts, self.misses());
         let figures = [
-            (SERVED, tally.served as f64),
-            (REJECTED, tally.rejected as f64),
-            ("failed", tally.failed as f64),
-            (UNFINISHED, tally.unfinished as f64),
-            (RECEIVED, tally.received_bytes as f64 / MIB),
+            (SERVED, counts.served as f64),
+            (REJECTED, counts.rejected as f64),
+            ("failed", counts.failed as f64),
+            (UNFINISHED, counts.unfinished as f64),
+            (RECEIVED, counts.received_bytes as f64 / MIB),
             ("leader's growth before the load, MiB", self.growth_before_bytes / MIB),
             (GROWTH, self.growth_bytes / MIB),
             (GROWTH_MAX, self.growth_bytes_max / MIB),
@@ -54,13 +50,13 @@ impl Measured {
         let shown = figures.iter().filter(|(_, value)| *value != 0.0);
         let shown: Vec<_> = shown.map(|(name, value)| format!("{name} {value:.0}")).collect();
         eprintln!("{NAME}, {load}: {}", shown.join("; "));
-        tally.errors.iter().for_each(|(message, count)| eprintln!("    {count} times: {message}"));
+        counts.errors.iter().for_each(|(message, count)| eprintln!("    {count} times: {message}"));
         misses.iter().for_each(|miss| eprintln!("    MISSED: {miss}"));
         run.misses.extend(misses.iter().map(|miss| format!("{load}: {miss}")));
     }
 
     fn misses(&self) -> Vec<String> {
-        let (victim, tally) = (&self.victim, &self.tally);
+        let (victim, counts) = (&self.victim, &self.counts);
         let (growth_mib, budget_mib) = (self.growth_bytes_max / MIB, self.budget_bytes / MIB);
         let always = [
             (
@@ -70,7 +66,7 @@ impl Measured {
             (!self.exits.is_empty(), format!("a member exited: {}", self.exits.join("; "))),
             (!self.listing.is_named, format!("top does not name the offender: {}", self.listing.shown)),
             (
-                tally.failed > 0 && tally.served + tally.rejected == 0,
+                counts.failed > 0 && counts.served + counts.rejected == 0,
                 "the offender's requests failed, and none was served or rejected".to_owned(),
             ),
         ];
@@ -93,52 +89,19 @@ impl Measured {
     }
 }
 
-/// One line for each load that `rows` have.
-pub(crate) fn table(rows: &[Row]) -> anyhow::Result<String> {
-    let mut text = String::from(
-        "| Load | Requests in flight | Served / rejected / unfinished | Received, MiB | Growth: leader / worst, MiB \
-         | Victim: p99 / max, ms | Named | Criteria |\n|---|---|--:|--:|--:|--:|---|---|\n",
-    );
-    for load in LOADS {
-        let find =
-            |name: &str| data::find(rows, NAME, &format!("{}: {name}", load.name)).map(|row| row.oxetcd);
-        let cell = |names: &[&str]| {
-            let values =
-                names.iter().filter_map(|name| find(name)).map(|value| format!("{:.0}", value.max(0.0)));
-            values.collect::<Vec<_>>().join(" / ")
-        };
-        let Some(misses) = find(MISSES) else { continue };
-        let cells =
-            [&[SERVED, REJECTED, UNFINISHED][..], &[RECEIVED], &[GROWTH, GROWTH_MAX], &[P99, LONGEST]]
-                .map(cell);
-        let named = if find(NAMED) == Some(1.0) { "yes" } else { "no" };
-        let criteria = if misses == 0.0 { "met".to_owned() } else { format!("**{misses} missed**") };
-        writeln!(
-            text,
-            "| `{}` | {} | {} | {named} | {criteria} |",
-            load.name,
-            load.about,
-            cells.join(" | ")
-        )?;
-    }
-    if rows.iter().all(|row| row.scenario != NAME) {
-        text.push_str("| not measured | | | | | | | |\n");
-    }
-    Ok(text)
-}
-
 const P99_MS_LIMIT: f64 = 50.0;
 
-const SERVED: &str = "served";
-const REJECTED: &str = "rejected";
-const UNFINISHED: &str = "unfinished";
-const RECEIVED: &str = "received, MiB";
-const GROWTH: &str = "leader's peak growth, MiB";
-const GROWTH_MAX: &str = "worst member's peak growth, MiB";
-const P99: &str = "victim's p99, ms";
-const LONGEST: &str = "victim's max, ms";
-const NAMED: &str = "named by top";
-const MISSES: &str = "missed criteria";
+pub(crate) const SERVED: &str = "served";
+pub(crate) const REJECTED: &str = "rejected";
+pub(crate) const UNFINISHED: &str = "unfinished";
+pub(crate) const RECEIVED: &str = "received, MiB";
+pub(crate) const GROWTH: &str = "leader's peak growth, MiB";
+pub(crate) const GROWTH_MAX: &str = "worst member's peak growth, MiB";
+pub(crate) const P99: &str = "victim's p99, ms";
+pub(crate) const LONGEST: &str = "victim's max, ms";
+pub(crate) const NAMED: &str = "named by top";
+pub(crate) const MISSES: &str = "missed criteria";
+pub(crate) const NAME: &str = "overload";
 
 #[cfg(test)]
 mod tests {
@@ -171,7 +134,7 @@ mod tests {
         check(false, |measured| measured.growth_bytes_max += 1.0);
         check(false, |measured| measured.exits.push("killed".to_owned()));
         check(false, |measured| measured.listing.is_named = false);
-        check(false, |measured| measured.tally.failed = 1);
+        check(false, |measured| measured.counts.failed = 1);
         check(true, |measured| measured.victim.reads = 0);
         check(true, |measured| measured.victim.p99_ms = 50.0);
         check(true, |measured| measured.victim.failed_reads = 1);

@@ -5,14 +5,13 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseGrantResponse, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
-};
+use proto::etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse, PutRequest, RangeRequest, TxnResponse};
 use stdx::prng::Prng;
 use tokio::task::JoinSet;
 
-use super::Scale;
+use super::scale::Scale;
 use crate::harness::client::Client;
+use crate::harness::requests::txn;
 use crate::harness::target::{Target, runtime};
 
 /// Keys with values of one size.
@@ -42,11 +41,6 @@ impl Prefix {
 pub(super) fn under(prefix: &'static str) -> RangeRequest {
     let range_end = format!("{}0", prefix.trim_end_matches('/')).into();
     RangeRequest { key: prefix.into(), range_end, ..RangeRequest::default() }
-}
-
-pub(super) fn txn(requests: impl IntoIterator<Item = Request>) -> TxnRequest {
-    let success = requests.into_iter().map(|request| RequestOp { request: Some(request) }).collect();
-    TxnRequest { success, ..TxnRequest::default() }
 }
 
 /// Bytes that gzip cannot compress.

@@ -7,9 +7,10 @@ use proto::etcdserverpb::{
     DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
 };
 
-use super::Scale;
-use super::dataset::{DELETED, LEASED, MB_30, MB_100, SMALL, TXN_OPS_MAX, random, txn, under};
+use super::dataset::{DELETED, LEASED, MB_30, MB_100, SMALL, TXN_OPS_MAX, random, under};
 use super::offender::{Rpc, Work};
+use super::scale::Scale;
+use crate::harness::requests::txn;
 
 pub(super) struct Load {
     pub(super) name: &'static str,

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 
-use crate::harness::process::{Server, anonymous_bytes};
+use crate::harness::process::anonymous_bytes;
+use crate::harness::server::Server;
 
 pub(super) const KILL_BYTES: f64 = 6e9;
 const INTERVAL: Duration = Duration::from_millis(4);

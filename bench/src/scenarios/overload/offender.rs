@@ -19,7 +19,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::sleep;
 
-use super::outcomes::{Counter, Outcome, Tally};
+use super::outcomes::{Counter, Counts, Outcome};
 use crate::harness::client::Client;
 use crate::harness::frames::{self, Headers, PREFIX_BYTES, WINDOW_BYTES_DEFAULT};
 use crate::harness::target::Target;
@@ -157,8 +157,8 @@ impl Offender {
         while self.tasks.join_next().await.is_some() {}
     }
 
-    pub(super) fn tally(&self) -> Tally {
-        self.counter.tally()
+    pub(super) fn counts(&self) -> Counts {
+        self.counter.counts()
     }
 
     fn spawn(&mut self, task: impl AsyncFnOnce(&Target, &Rc<Counter>) -> anyhow::Result<()> + 'static) {

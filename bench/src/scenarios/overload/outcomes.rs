@@ -3,7 +3,10 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use grpc::Code;
 use http::HeaderMap;
+
+use crate::harness::status::Status;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
@@ -17,12 +20,11 @@ pub(super) enum Outcome {
 impl Outcome {
     /// `None` if the headers have no status.
     pub(super) fn of_grpc(headers: &HeaderMap) -> Option<Outcome> {
-        let code = headers.get("grpc-status")?;
-        if code == "0" {
-            return Some(Outcome::Served);
-        }
-        let message = headers.get("grpc-message").and_then(|text| text.to_str().ok()).unwrap_or_default();
-        Some(Outcome::of_error(code == RESOURCE_EXHAUSTED, message))
+        let Status { code, message } = Status::of(headers)?;
+        Some(match code {
+            Code::Ok => Outcome::Served,
+            _ => Outcome::of_error(code == Code::ResourceExhausted, &message),
+        })
     }
 
     /// Takes a whole response of the JSON gateway.
@@ -32,9 +34,8 @@ impl Outcome {
     }
 
     fn of_error(is_exhausted: bool, message: &str) -> Outcome {
-        // etcd sends `too many requests` with the code UNKNOWN.
-        if is_exhausted || ["too many requests", "limit", "budget"].iter().any(|text| message.contains(text))
-        {
+        // Only its text identifies etcd's `too many requests`, which has the code UNKNOWN.
+        if is_exhausted || message.contains("too many requests") {
             Outcome::Rejected(message.to_owned())
         } else {
             Outcome::Failed(message.to_owned())
@@ -43,7 +44,7 @@ impl Outcome {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Tally {
+pub(super) struct Counts {
     pub(super) served: u64,
     /// Or reset.
     pub(super) rejected: u64,
@@ -55,9 +56,9 @@ pub(super) struct Tally {
     pub(super) errors: BTreeMap<String, u64>,
 }
 
-/// The tally that the offender's tasks share.
+/// The counts that the offender's tasks share.
 #[derive(Default)]
-pub(super) struct Counter(RefCell<Tally>);
+pub(super) struct Counter(RefCell<Counts>);
 
 impl Counter {
     pub(super) fn begin(&self, requests: u64) {
@@ -70,34 +71,33 @@ impl Counter {
 
     /// An error stands for a reset stream or connection. Returns whether the request was served.
     pub(super) fn end(&self, outcome: anyhow::Result<Outcome>) -> bool {
-        let mut tally = self.0.borrow_mut();
-        tally.unfinished = tally.unfinished.saturating_sub(1);
+        let mut counts = self.0.borrow_mut();
+        counts.unfinished = counts.unfinished.saturating_sub(1);
         let message = match outcome.unwrap_or_else(|error| Outcome::Rejected(format!("reset: {error:#}"))) {
             Outcome::Served => {
-                tally.served += 1;
+                counts.served += 1;
                 return true;
             }
             Outcome::Rejected(message) => {
-                tally.rejected += 1;
+                counts.rejected += 1;
                 message
             }
             Outcome::Failed(message) => {
-                tally.failed += 1;
+                counts.failed += 1;
                 message
             }
         };
-        if tally.errors.len() < MESSAGES_MAX || tally.errors.contains_key(&message) {
-            *tally.errors.entry(message).or_default() += 1;
+        if counts.errors.len() < MESSAGES_MAX || counts.errors.contains_key(&message) {
+            *counts.errors.entry(message).or_default() += 1;
         }
         false
     }
 
-    pub(super) fn tally(&self) -> Tally {
+    pub(super) fn counts(&self) -> Counts {
         self.0.borrow().clone()
     }
 }
 
-const RESOURCE_EXHAUSTED: &str = "8";
 const MESSAGES_MAX: usize = 4;
 
 #[cfg(test)]

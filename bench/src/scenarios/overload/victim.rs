@@ -15,8 +15,8 @@ use tokio::sync::oneshot;
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout, timeout_at};
 
-use super::Scale;
 use super::dataset::SMALL;
+use super::scale::Scale;
 use crate::harness::client::Client;
 use crate::harness::latencies::Latencies;
 use crate::harness::pace::Pace;

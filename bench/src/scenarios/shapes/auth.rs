@@ -2,15 +2,15 @@
 
 use anyhow::ensure;
 use bytes::Bytes;
-use http::HeaderValue;
 use proto::authpb::{Permission, UserAddOptions, permission};
 use proto::etcdserverpb as pb;
 
-use super::Work::{Constant, Linear};
 use super::case::{Case, for_each};
+use super::fixture::Work::{Constant, Linear};
+use super::fixture::{Fixture, fixture, shape};
 use super::kv::{self, get, key, put};
+use super::role::{BOTH, PASSWORD, ROOT, Role, TENANT, authenticate};
 use super::rpc::Session;
-use super::{BOTH, Fixture, ROOT, Role, TENANT, fixture, shape};
 
 /// N other users, each with a role that has a permission.
 pub(super) const USERS: Fixture = fixture(
@@ -67,14 +67,6 @@ pub(super) const PERMISSIONS: Fixture = fixture(
 pub(super) async fn add_accounts(root: &Session) -> anyhow::Result<()> {
     add_team(root, Role::Root.user(), PASSWORD).await?;
     add_team(root, TENANT_NAME, PASSWORD).await
-}
-
-/// Returns a token.
-pub(super) async fn authenticate(client: &Session, role: Role) -> anyhow::Result<HeaderValue> {
-    let request = pb::AuthenticateRequest { name: role.user().into(), password: PASSWORD.into() };
-    let response: pb::AuthenticateResponse = client.unary("Auth/Authenticate", &request).await?;
-    ensure!(!response.token.is_empty(), "a login returned no token");
-    Ok(response.token.try_into()?)
 }
 
 pub(super) fn add_and_delete_team(case: &Case) -> anyhow::Result<()> {
@@ -227,4 +219,3 @@ const TENANT_NAME: &str = Role::Tenant.user();
 const ACCOUNTS: usize = 2;
 /// Of the users, roles and permissions that a shape adds.
 const NEW: &str = "new";
-const PASSWORD: &str = "secret";

@@ -10,8 +10,8 @@ use tokio::runtime::LocalRuntime;
 use tokio::time::{sleep, timeout};
 
 use super::cpu::Reading;
+use super::role::{Role, authenticate};
 use super::rpc::Session;
-use super::{Role, Shape, auth};
 use crate::harness::process::Pid;
 use crate::harness::target::{Target, runtime};
 
@@ -55,15 +55,20 @@ impl Case {
     /// Also logs both users in.
     pub(super) fn enable_auth(&mut self) -> anyhow::Result<()> {
         self.block_on(self.root.send("Auth/AuthEnable", &()))?;
-        self.root.token = Some(self.block_on(auth::authenticate(&self.root, Role::Root))?);
-        self.tenant.token = Some(self.block_on(auth::authenticate(&self.tenant, Role::Tenant))?);
+        self.root.token = Some(self.block_on(authenticate(&self.root, Role::Root))?);
+        self.tenant.token = Some(self.block_on(authenticate(&self.tenant, Role::Tenant))?);
         Ok(())
     }
 
     /// Runs a shape, and returns its CPU time per operation.
-    pub(super) fn cost_us(&mut self, shape: &Shape, role: Role, operations: usize) -> anyhow::Result<f64> {
+    pub(super) fn cost_us(
+        &mut self,
+        shape: fn(&Case) -> anyhow::Result<()>,
+        role: Role,
+        operations: usize,
+    ) -> anyhow::Result<f64> {
         (self.role, self.operations) = (role, operations);
-        (shape.run)(self)?;
+        shape(self)?;
         let (seconds, operations) = self.measured.take();
         ensure!(seconds > 0.0 && operations > 0, "nothing was measured");
         Ok(seconds * 1e6 / operations as f64)

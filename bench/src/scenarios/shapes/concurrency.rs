@@ -8,9 +8,11 @@ use futures_util::future::try_join_all;
 use proto::{v3electionpb as election, v3lockpb as lock};
 use tokio::time::sleep;
 
-use super::Work::Linear;
 use super::case::{Case, for_each};
-use super::{BOTH, Fixture, fixture, kv, leases, shape};
+use super::fixture::Work::Linear;
+use super::fixture::{Fixture, fixture, shape};
+use super::role::BOTH;
+use super::{kv, leases};
 
 /// N clients, each with a lease, queue up and then take their turns.
 pub(super) const WAITERS: Fixture = fixture(

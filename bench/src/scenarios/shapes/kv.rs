@@ -2,16 +2,20 @@
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
+use grpc::Code;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{self as pb, PutRequest, RangeRequest};
 
-use super::Work::{Constant, Linear};
 use super::case::{Case, for_each};
+use super::fixture::Work::{Constant, Linear};
+use super::fixture::{Fixture, fixture, nothing, shape};
+use super::role::{BOTH, ROOT};
 use super::rpc::Session;
-use super::{BOTH, Fixture, ROOT, fixture, nothing, shape, watch};
+use crate::harness::requests::txn;
+use crate::harness::status::Status;
 
 /// N keys.
 pub(super) const KEYS: Fixture = fixture(
@@ -61,32 +65,6 @@ pub(super) const TXN: Fixture = fixture(
         }),
         shape("txn-puts", BOTH, Linear, 5, |case| large_txn(case, |it| Request::RequestPut(put(key(it), 0)))),
         shape("txn-puts-deletes", BOTH, Linear, 5, |case| large_txn(case, put_or_delete)),
-    ],
-);
-
-/// N revisions of the first key, and then one of the second.
-pub(super) const HISTORY: Fixture = fixture(
-    "history",
-    10_000,
-    store_history,
-    &[
-        shape("range-old", BOTH, Constant, 50, |case| get_old(case, 1)),
-        shape("watch-old", BOTH, Linear, 1, watch::from_old_revisions),
-        shape("watch-history", BOTH, Linear, 1, |case| watch::replay(case, case.size, false)),
-    ],
-);
-
-/// The first key was created and deleted N times.
-pub(super) const RECREATED: Fixture = fixture(
-    "recreated",
-    12_000,
-    store_recreated,
-    &[
-        shape("recreated-range", BOTH, Constant, 50, |case| get_old(case, 2)),
-        shape("recreated-watch", BOTH, Linear, 1, |case| watch::replay(case, 2 * case.size, true)),
-        shape("recreated-compact", ROOT, Linear, 1, |case| {
-            case.measure(async { compact(case, 2 * case.size as i64 + 1).await.map(|()| 1) })
-        }),
     ],
 );
 
@@ -140,11 +118,6 @@ pub(super) async fn count(client: &Session, prefix: &'static str) -> anyhow::Res
     Ok(client.unary::<pb::RangeResponse>("KV/Range", &request).await?.count.try_into()?)
 }
 
-pub(super) fn txn(requests: impl Iterator<Item = Request>) -> pb::TxnRequest {
-    let success = requests.map(|request| pb::RequestOp { request: Some(request) }).collect();
-    pb::TxnRequest { success, ..Default::default() }
-}
-
 /// Fails unless the compares hold, each operation has a response, and each range finds a key.
 pub(super) async fn commit(client: &Session, request: &pb::TxnRequest) -> anyhow::Result<()> {
     let response: pb::TxnResponse = client.unary("KV/Txn", request).await?;
@@ -163,11 +136,11 @@ fn all() -> RangeRequest {
     RangeRequest { range_end: prefix_end(PREFIX.as_ref()), ..get(PREFIX.into()) }
 }
 
-fn delete(key: Bytes, range_end: Bytes) -> pb::DeleteRangeRequest {
+pub(super) fn delete(key: Bytes, range_end: Bytes) -> pb::DeleteRangeRequest {
     pb::DeleteRangeRequest { key, range_end, prev_kv: false }
 }
 
-fn exists(key: Bytes, range_end: Bytes) -> pb::Compare {
+pub(super) fn exists(key: Bytes, range_end: Bytes) -> pb::Compare {
     let (result, target) = (CompareResult::Greater.into(), CompareTarget::Mod.into());
     pb::Compare { result, target, key, range_end, target_union: Some(TargetUnion::ModRevision(0)) }
 }
@@ -213,7 +186,7 @@ fn put_each(case: &Case) -> anyhow::Result<()> {
 fn put_guarded(case: &Case) -> anyhow::Result<()> {
     case.concurrently(async |number| {
         let key = scattered(case, number);
-        let update = txn([Request::RequestPut(put(key.clone(), 0))].into_iter());
+        let update = txn([Request::RequestPut(put(key.clone(), 0))]);
         commit(case.client(), &pb::TxnRequest { compare: vec![exists(key, Bytes::new())], ..update }).await
     })
 }
@@ -247,10 +220,12 @@ fn compact_overwritten(case: &Case) -> anyhow::Result<()> {
     case.prepared(overwrite, async |revision| compact(case, revision).await)
 }
 
-async fn compact(case: &Case, revision: i64) -> anyhow::Result<()> {
+pub(super) async fn compact(case: &Case, revision: i64) -> anyhow::Result<()> {
     case.root.send("KV/Compact", &pb::CompactionRequest { revision, physical: true }).await?;
     let read = case.root.send("KV/Range", &RangeRequest { revision: revision - 1, ..get(key(0)) }).await;
-    ensure!(read.is_err_and(|error| error.to_string().contains("compacted")), "nothing was compacted");
+    // A future revision has this code too, but the compaction has shown that this one is in the past.
+    let is_compacted = read.is_err_and(|error| Status::code_of(&error) == Some(Code::OutOfRange));
+    ensure!(is_compacted, "nothing was compacted");
     Ok(())
 }
 
@@ -273,37 +248,10 @@ fn put_or_delete(number: usize) -> Request {
     }
 }
 
-fn store_history(case: &Case) -> anyhow::Result<()> {
-    case.block_on(for_each(0..case.size, async |_| case.root.send("KV/Put", &put(key(0), 0)).await))?;
-    case.block_on(case.root.send("KV/Put", &put(key(1), 0)))
-}
-
-fn store_recreated(case: &Case) -> anyhow::Result<()> {
-    let toggle = pb::TxnRequest {
-        compare: vec![exists(key(0), Bytes::new())],
-        failure: txn([Request::RequestPut(put(key(0), 0))].into_iter()).success,
-        ..txn([Request::RequestDeleteRange(delete(key(0), Bytes::new()))].into_iter())
-    };
-    case.block_on(for_each(0..2 * case.size, async |_| case.root.send("KV/Txn", &toggle).await))
-}
-
-/// Reads the first key, which was put at every `step`th revision, at revisions all over its history.
-fn get_old(case: &Case, step: usize) -> anyhow::Result<()> {
-    case.concurrently(async |number| {
-        let read = |index| {
-            let revision = FIRST_REVISION + (index * PRIME % case.size * step) as i64;
-            Request::RequestRange(RangeRequest { revision, ..get(key(0)) })
-        };
-        commit(case.client(), &txn((number * OLD_READS..(number + 1) * OLD_READS).map(read))).await
-    })
-}
-
 /// Of every [`key`].
 pub(super) const PREFIX: &str = "/tenant/keys/";
 /// Of the first write to a new cluster.
 pub(super) const FIRST_REVISION: i64 = 2;
 const VALUE: &[u8] = &[b'v'; 64];
 const FILL_BATCH: usize = 500;
-/// In one transaction, so that the lookups outweigh the RPC.
-const OLD_READS: usize = 50;
-const PRIME: usize = 7919;
+pub(super) const PRIME: usize = 7919;

@@ -5,11 +5,12 @@ use std::ops::Range;
 use anyhow::ensure;
 use proto::etcdserverpb as pb;
 
-use super::Work::{Constant, Linear};
 use super::case::{Case, for_each};
+use super::fixture::Work::{Constant, Linear};
+use super::fixture::{Fixture, fixture, shape};
 use super::kv::{self, key, put};
+use super::role::BOTH;
 use super::rpc::Session;
-use super::{BOTH, Fixture, fixture, shape};
 
 /// N leases with a key each.
 pub(super) const MANY: Fixture = fixture(

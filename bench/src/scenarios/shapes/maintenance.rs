@@ -4,9 +4,11 @@ use anyhow::ensure;
 use prost::Message;
 use proto::etcdserverpb as pb;
 
-use super::Work::{Constant, Linear};
 use super::case::Case;
-use super::{BOTH, Fixture, ROOT, fixture, kv, shape};
+use super::fixture::Work::{Constant, Linear};
+use super::fixture::{Fixture, fixture, shape};
+use super::kv;
+use super::role::{BOTH, ROOT};
 
 /// N keys.
 pub(super) const DATABASE: Fixture = fixture(

@@ -8,12 +8,15 @@ use anyhow::{Context, ensure};
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::request_op::Request;
 
-use super::Work::Constant;
 use super::case::{Case, for_each};
+use super::fixture::Work::Constant;
+use super::fixture::{Fixture, fixture, shape};
 use super::kv::{self, get, key, put};
-use super::{BOTH, Fixture, fixture, shape};
-use crate::harness::process::{Pid, Server, free_ports};
+use super::role::BOTH;
+use crate::harness::process::Pid;
+use crate::harness::requests::txn;
 use crate::harness::run::Run;
+use crate::harness::server::{Server, free_ports};
 use crate::harness::target::Target;
 
 /// The proxy has cached the reads of N keys, and other keys are written.
@@ -92,7 +95,7 @@ fn with_cache(case: &Case, operation: impl AsyncFn(usize) -> anyhow::Result<()>)
 }
 
 fn put_many(case: &Case) -> anyhow::Result<()> {
-    let request = kv::txn((0..TXN_PUTS).map(|number| Request::RequestPut(put(key(case.size + number), 0))));
+    let request = txn((0..TXN_PUTS).map(|number| Request::RequestPut(put(key(case.size + number), 0))));
     with_cache(case, async |_| kv::commit(case.client(), &request).await)
 }
 

@@ -9,11 +9,13 @@ use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{self as pb, WatchCreateRequest, WatchResponse};
 use tokio::time::interval;
 
-use super::Work::{Constant, Linear};
+use super::auth;
 use super::case::Case;
+use super::fixture::Work::{Constant, Linear};
+use super::fixture::{Fixture, fixture, nothing, shape};
 use super::kv::{self, FIRST_REVISION, key, put};
+use super::role::{BOTH, ROOT};
 use super::rpc::Stream;
-use super::{BOTH, Fixture, ROOT, auth, fixture, nothing, shape};
 
 /// The tenant watches N prefixes that get no event.
 pub(super) const UNRELATED: Fixture = Fixture {

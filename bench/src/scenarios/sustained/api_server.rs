@@ -7,23 +7,21 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
-use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseGrantResponse, PutRequest, RangeRequest,
-    RangeResponse, TxnRequest, TxnResponse, WatchCreateRequest, WatchProgressRequest, WatchRequest,
-    WatchResponse,
+    DeleteRangeRequest, LeaseGrantRequest, LeaseGrantResponse, PutRequest, RangeRequest, RangeResponse,
+    TxnRequest, TxnResponse, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
 use tokio::sync::Mutex;
 
-use super::Clock;
 use super::cache::Cache;
 use super::check::{Change, Event, has_prev_kv};
+use super::clock::Clock;
 use super::endpoints::{Endpoints, RANGE, TXN};
 use super::workload::{EVENTS, Name, Prefix, RESOURCES};
 use crate::harness::client::{Client, Stream};
-use crate::harness::objects::operation;
+use crate::harness::requests::{has_mod_revision, operation};
 
 pub(super) struct ApiServer {
     pub(super) endpoints: Endpoints,
@@ -185,13 +183,7 @@ fn fresh_revision(response: &RangeResponse, acknowledged: Acknowledged) -> anyho
 /// there is no else branch.
 fn guarded(change: Change, value: Option<Bytes>, lease: i64) -> TxnRequest {
     let key = change.name.key();
-    let compare = Compare {
-        result: CompareResult::Equal.into(),
-        target: CompareTarget::Mod.into(),
-        key: key.clone(),
-        target_union: Some(TargetUnion::ModRevision(change.previous)),
-        ..Compare::default()
-    };
+    let compare = has_mod_revision(key.clone(), change.previous);
     let write = match value {
         Some(value) => Request::RequestPut(PutRequest { key, value, lease, ..PutRequest::default() }),
         None => Request::RequestDeleteRange(DeleteRangeRequest { key, ..DeleteRangeRequest::default() }),

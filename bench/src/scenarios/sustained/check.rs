@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, ensure};
 use proto::mvccpb::{self, event::EventType};
 
-use super::MEMBERS;
+use super::constants::MEMBERS;
 use super::setup::Loaded;
 use super::workload::{EVENTS, Name, Prefix, RESOURCES};
 

@@ -1,35 +1,14 @@
 //! Compacts each minute to the revision of a minute earlier, as kube-apiserver does.
 
 use std::ops::Range;
-use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use proto::etcdserverpb::{CompactionRequest, CompactionResponse};
 
-use super::workload::RESOURCES;
-use super::{LEADER, MEMBERS, Shared};
+use super::constants::LEADER;
+use super::shared::Shared;
 use crate::harness::client::Client;
-
-/// How far the clients have come.
-pub(super) struct Revisions {
-    /// Of the newest acknowledged write.
-    pub(super) written: AtomicI64,
-    /// Of the last event or progress notification, by API server and resource.
-    pub(super) watched: [[AtomicI64; RESOURCES.len()]; MEMBERS],
-    /// By API server, a lower bound for its list in progress; `i64::MAX` without one.
-    pub(super) listed: [AtomicI64; MEMBERS],
-}
-
-impl Revisions {
-    pub(super) fn new(start: i64) -> Revisions {
-        Revisions {
-            written: start.into(),
-            watched: [[start; RESOURCES.len()]; MEMBERS].map(|watchers| watchers.map(AtomicI64::new)),
-            listed: [i64::MAX; MEMBERS].map(AtomicI64::new),
-        }
-    }
-}
 
 #[derive(Default)]
 pub(super) struct Compactions {
@@ -44,7 +23,7 @@ pub(super) async fn run(shared: &Shared) -> anyhow::Result<Compactions> {
     let Shared { clock, revisions, targets, .. } = shared;
     let client = Client::connect(&targets[LEADER]).await?;
     let (mut next, mut compacted, mut done) = (revisions.written.load(Relaxed), 0, Compactions::default());
-    for seconds in TIMES_SECONDS {
+    for seconds in COMPACTION_SECONDS {
         clock.sleep_until(clock.scaled(seconds)).await;
         let wanted = std::mem::replace(&mut next, revisions.written.load(Relaxed));
         let in_use = revisions.watched.iter().flatten().chain(&revisions.listed);
@@ -60,4 +39,4 @@ pub(super) async fn run(shared: &Shared) -> anyhow::Result<Compactions> {
     Ok(done)
 }
 
-pub(super) const TIMES_SECONDS: [u32; 5] = [30, 90, 150, 210, 270];
+pub(crate) const COMPACTION_SECONDS: [u32; 5] = [30, 90, 150, 210, 270];

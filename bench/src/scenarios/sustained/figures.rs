@@ -3,56 +3,19 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use super::clock::{Clock, Sample};
 use super::lists::Lists;
 use super::maintenance::SCHEDULE;
-use super::meter::{Peaks, Reading};
+use super::meter::Peaks;
 use super::probe::{CalmWindows, Probes};
+use super::series::{CURVES, curves, latencies, windows};
 use super::stalls::{self, Circumstances};
 use super::traffic::Traffic;
-use super::{Clock, NAME, PROGRESS_REQUESTS};
-use crate::harness::latencies::Latencies;
-use crate::harness::run::{MIB, RAFT_CPU, Run, TIME};
-use crate::report::data::{CALM_WINDOWS, SERIES};
+use crate::harness::figures::{CALM_WINDOWS, MIB, RAFT_CPU, SERIES, TIME};
+use crate::harness::run::Run;
 
-/// The figures of each window.
-pub(super) const CURVES: [&str; 4] = [
-    "write p99, ms",
-    "event p99, ms",
-    "CPU of all members, % of one CPU",
-    "anonymous memory of the largest member, MiB",
-];
 /// When an operation started.
-pub(super) const START: &str = "start, s";
-
-/// A request or an event, in time since the start of the run.
-#[derive(Clone, Copy)]
-pub(super) struct Sample {
-    pub(super) due: Duration,
-    pub(super) done: Duration,
-}
-
-impl Sample {
-    pub(super) fn latency(&self) -> Duration {
-        self.done.saturating_sub(self.due)
-    }
-
-    pub(super) fn overlaps(&self, time: &Range<Duration>) -> bool {
-        self.due <= time.end && time.start <= self.done
-    }
-}
-
-pub(super) fn windows(clock: Clock) -> impl Iterator<Item = Range<Duration>> {
-    let count = clock.length.div_duration_f64(WINDOW).ceil() as u32;
-    (0..count).map(move |index| clock.length * index / count..clock.length * (index + 1) / count)
-}
-
-/// Takes the samples that completed in a window; the time series has those that were due in it.
-pub(super) fn print_progress(time: Duration, writes: &[Sample], events: &[Sample], bounds: &[Reading]) {
-    let [write, event, cpu, memory] = curves(writes, events, bounds, |_| true);
-    eprintln!(
-        "{NAME}: {time:>4.0?}  write p99 {write:6.1} ms  event p99 {event:6.1} ms  CPU {cpu:3.0}%  anonymous {memory:4.0} MiB"
-    );
-}
+pub(crate) const START: &str = "start, s";
 
 pub(super) fn print_stalls(
     clock: Clock,
@@ -132,31 +95,14 @@ fn add_costs(run: &mut Run<'_>, traffic: &Traffic) {
     }
 }
 
-/// The values of [`CURVES`] between two readings.
-fn curves(
-    writes: &[Sample],
-    events: &[Sample],
-    bounds: &[Reading],
-    counts: impl Fn(&Sample) -> bool,
-) -> [f64; 4] {
-    let (start, end) = (bounds[0], bounds[1]);
-    let p99 = |samples| latencies(samples, &counts).exceeded_by_ms(100);
-    let cpus = (end.cpu_seconds - start.cpu_seconds) / (end.time - start.time).as_secs_f64();
-    [p99(writes), p99(events), cpus * 100.0, end.peaks.anonymous_bytes / MIB]
-}
-
-fn latencies(samples: &[Sample], counts: impl Fn(&Sample) -> bool) -> Latencies {
-    let us = |sample: &Sample| u32::try_from(sample.latency().as_micros()).unwrap_or(u32::MAX);
-    Latencies::new(samples.iter().filter(|sample| counts(sample)).map(us).collect())
-}
-
 fn is_outside(sample: &Sample, operations: &[Range<Duration>], recovery: Duration) -> bool {
     operations.iter().all(|time| sample.done < time.start || sample.due > time.end + recovery)
 }
 
-const WINDOW: Duration = Duration::from_secs(5);
 /// Counts as part of an operation, because the member works off its backlog.
 const RECOVERY_SECONDS: u32 = 10;
+/// A figure that every run has, unless it is of a version that did not simulate the watch cache.
+pub(crate) const PROGRESS_REQUESTS: &str = "progress requests";
 
 #[cfg(test)]
 mod tests {

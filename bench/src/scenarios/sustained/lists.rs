@@ -11,10 +11,11 @@ use futures_util::future::try_join_all;
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
 
 use super::check::List;
+use super::clock::{Clock, Sample};
+use super::constants::MEMBERS;
 use super::endpoints::{Endpoints, RANGE};
-use super::figures::Sample;
+use super::shared::Shared;
 use super::workload::{NAMESPACES, NODE_LEASES, Prefix};
-use super::{Clock, MEMBERS, Shared};
 
 #[derive(Default)]
 pub(super) struct Lists {

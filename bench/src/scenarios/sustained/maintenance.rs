@@ -6,14 +6,16 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use proto::etcdserverpb::{DefragmentRequest, DefragmentResponse, SnapshotRequest, SnapshotResponse};
 
+use super::clock::Clock;
+use super::constants::NAME;
 use super::meter::Meter;
-use super::{Clock, NAME, Shared, join};
+use super::shared::{Shared, join};
 use crate::harness::client::Client;
-use crate::harness::process::Server;
+use crate::harness::server::Server;
 use crate::harness::target::Target;
 
 /// The name of each operation, and its start in seconds of a full run.
-pub(super) const SCHEDULE: [(&str, u32); 3] = [("snapshot", 45), ("defragmentation", 160), ("restart", 220)];
+pub(crate) const SCHEDULE: [(&str, u32); 3] = [("snapshot", 45), ("defragmentation", 160), ("restart", 220)];
 
 /// Returns when each operation of [`SCHEDULE`] ran.
 pub(super) async fn run(shared: &Shared, members: &mut [Server]) -> anyhow::Result<[Range<Duration>; 3]> {

@@ -7,10 +7,11 @@ use anyhow::Context;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use super::LEADER;
+use super::constants::LEADER;
 use crate::harness::process::{
-    Pid, Server, anonymous_and_resident_bytes, cpu_seconds, raft_thread_seconds, written_bytes,
+    Pid, anonymous_and_resident_bytes, cpu_seconds, raft_thread_seconds, written_bytes,
 };
+use crate::harness::server::Server;
 
 pub(super) struct Meter {
     leader: Pid,

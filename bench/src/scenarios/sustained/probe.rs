@@ -11,8 +11,8 @@ use anyhow::Context;
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
-use super::Shared;
-use super::figures::Sample;
+use super::clock::Sample;
+use super::shared::Shared;
 
 pub(super) struct Probes {
     pub(super) fsyncs: Vec<Sample>,

@@ -9,18 +9,18 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse, PutRequest, TxnRequest, TxnResponse};
 
-use super::LEADER;
+use super::constants::LEADER;
 use super::endpoints::{TXN, current_revision};
 use super::workload::{Name, Object, Workload};
 use crate::harness::client::Client;
+use crate::harness::cluster::leader;
+use crate::harness::dataset::wait_for_index_file;
 use crate::harness::disk::wait_for_disk;
-use crate::harness::objects::operation;
 use crate::harness::pki::Pki;
-use crate::harness::process::{NO_FSYNC, Server, Setting, THREE};
+use crate::harness::requests::operation;
 use crate::harness::run::Run;
+use crate::harness::server::{NO_FSYNC, Server, Setting, THREE};
 use crate::harness::target::{Target, runtime};
-use crate::scenarios::failover::leader;
-use crate::scenarios::large::wait_for_index_file;
 
 /// An object and the revision at which it was loaded.
 pub(super) type Loaded = (Name, i64);

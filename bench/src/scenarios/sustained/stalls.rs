@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use super::figures::Sample;
+use super::clock::Sample;
+use super::constants::{MEMBERS, NAME};
 use super::probe::Probes;
-use super::{MEMBERS, NAME};
 
 /// An operation's name, and when it ran.
 pub(super) type Activity = (&'static str, Range<Duration>);

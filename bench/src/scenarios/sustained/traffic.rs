@@ -13,13 +13,15 @@ use tokio::time::sleep;
 
 use super::api_server::{Acknowledged, ApiServer};
 use super::check::{Change, Event, History};
-use super::compaction::Compactions;
+use super::clock::Sample;
+use super::compaction::{self, Compactions};
+use super::constants::{LEADER, MEMBERS};
 use super::endpoints::Endpoints;
-use super::figures::{self, Sample};
 use super::meter::Reading;
 use super::setup::Loaded;
+use super::shared::Shared;
 use super::workload::{EVENTS, Name, Prefix, RESOURCES, Workload, Write};
-use super::{LEADER, MEMBERS, Shared, compaction, lists};
+use super::{lists, series};
 use crate::harness::pace::Pace;
 
 #[derive(Default)]
@@ -213,11 +215,11 @@ impl Driver<'_> {
         clock.sleep_until(Duration::ZERO).await;
         let mut readings = vec![meter.read().await?];
         let (mut writes, mut events) = (0, 0);
-        for (index, window) in figures::windows(*clock).enumerate() {
+        for (index, window) in series::windows(*clock).enumerate() {
             clock.sleep_until(window.end).await;
             readings.push(meter.read().await?);
             let traffic = self.traffic.borrow();
-            figures::print_progress(
+            series::print_progress(
                 window.end,
                 &traffic.writes[writes..],
                 &traffic.events[events..],

@@ -2,12 +2,11 @@
 
 use anyhow::{Context, ensure};
 
-use super::figures::{CURVES, START};
-use super::maintenance::SCHEDULE;
-use super::{FULL_SECONDS, NAME, compaction};
-use crate::harness::run::TIME;
-use crate::harness::svg::{COLOURS, begin, line, rectangle, short, text};
-use crate::report::data::{self, Row, SERIES};
+use crate::harness::figures::{SERIES, TIME};
+use crate::harness::svg::{begin, line, rectangle, text};
+use crate::report::chart::{COLOURS, short};
+use crate::report::data::{self, Row};
+use crate::scenarios::sustained::{COMPACTION_SECONDS, CURVES, FULL_SECONDS, NAME, SCHEDULE, START};
 
 pub(crate) fn render(rows: &[Row]) -> anyhow::Result<String> {
     let panels = CURVES.map(|figure| windows(rows, figure));
@@ -37,7 +36,7 @@ pub(crate) fn render(rows: &[Row]) -> anyhow::Result<String> {
             rectangle(&mut svg, (x, 50.0 + 7.0 * side as f64), (width, 5.0), COLOURS[side]);
         }
     }
-    for seconds in compaction::TIMES_SECONDS {
+    for seconds in COMPACTION_SECONDS {
         let x = x_of(f64::from(seconds) / FULL_SECONDS * length);
         line(&mut svg, &[(x, TOP), (x, BOTTOM)], "#ddd");
     }

@@ -1,14 +1,10 @@
-//! The budgets of the shapes: a share of Go's CPU time, and growth no faster than the work's.
+//! The tables of the scenario shapes, and its budgets: a share of Go's CPU time, and growth no faster than the work's.
 
 use anyhow::Context;
 
-use super::{NAME, shapes};
-use crate::report::data::{self, Row, shown};
-use crate::report::results::median;
-
-/// The figures of a shape in one role.
-pub(super) const FIGURES: [&str; 3] =
-    ["CPU at N, us per operation", "CPU at 10 N, us per operation", "growth of CPU from N to 10 N"];
+use crate::harness::figures::{median, shown};
+use crate::report::data::{self, Row};
+use crate::scenarios::shapes::{FIGURES, NAME, parts};
 
 /// The budgets that the shapes in `rows` miss.
 pub(crate) fn misses(rows: &[Row]) -> Vec<String> {
@@ -67,10 +63,9 @@ fn table_of<'a>(measured: impl Iterator<Item = Measured<'a>>) -> String {
 type Measured<'a> = (String, f64, [&'a Row; 3]);
 
 fn measured(rows: &[Row]) -> impl Iterator<Item = Measured<'_>> {
-    let all = shapes().flat_map(|shape| shape.roles.iter().map(|&role| (shape.part(role), shape.work)));
-    all.filter_map(|(part, work)| {
+    parts().filter_map(|(part, work)| {
         let [small, large, growth] = FIGURES.map(|it| data::find(rows, NAME, &format!("{part}: {it}")));
-        Some((part, work.growth() as f64, [small?, large?, growth?]))
+        Some((part, work as f64, [small?, large?, growth?]))
     })
 }
 
