@@ -42,6 +42,10 @@ impl Header {
         found
     }
 
+    pub(crate) fn is_at_start_of(bytes: &[u8]) -> bool {
+        Self::parse(bytes, None).is_some()
+    }
+
     fn parse(bytes: &[u8], flipped: Option<usize>) -> Option<Self> {
         let (word, record) = bytes.split_first_chunk::<WORD_LEN>()?;
         let ([TYPE_TAG, 1..=5, CRC_TAG], mut rest) = record.split_first_chunk()? else { return None };

@@ -26,6 +26,7 @@ mod bit_flip;
 mod error;
 mod frame;
 mod order;
+mod overwritten;
 mod read_back;
 mod reader;
 mod record;

@@ -2,7 +2,8 @@
 
 use crate::bit_flip::{self, Cause, HEADER_LEN_MAX, Header};
 use crate::error::{Error, Result};
-use crate::frame::{Length, WORD_LEN, has_unwritten_sector};
+use crate::frame::{Length, SECTOR_LEN, WORD_LEN, has_unwritten_sector};
+use crate::overwritten;
 use crate::record::Kind;
 use crate::segment::{Segment, SegmentName};
 use bytes::Bytes;
@@ -117,13 +118,13 @@ impl<'a> Reader<'a> {
             match self.next_frame()? {
                 Frame::Whole(length) => match self.decode(length)? {
                     Next::Record(record) if record.kind == Kind::Crc => {}
-                    Next::End(_) if self.check_for_flip()? => {}
+                    Next::End(_) if self.check_end()? => {}
                     next => return Ok(next),
                 },
                 Frame::None if !self.has_head => {
                     return Err(self.corrupt("a CRC and a METADATA record", "nothing"));
                 }
-                Frame::None | Frame::CutShort { .. } if self.check_for_flip()? => {}
+                Frame::None | Frame::CutShort { .. } if self.check_end()? => {}
                 Frame::None => match self.later.split_first() {
                     Some((segment, later)) => self.enter(segment, later)?,
                     None => return Ok(self.end(None)),
@@ -136,9 +137,9 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Fails if the records seem to end here only because a bit has flipped. Returns true if it restored the bit in the
+    /// Fails if the records seem to end here only because of corruption. Returns true if it restored a flipped bit in the
     /// window instead, so that the frame is to be read again.
-    fn check_for_flip(&mut self) -> Result<bool> {
+    fn check_end(&mut self) -> Result<bool> {
         let (offset, left) = (self.offset, self.segment_len.saturating_sub(self.offset));
         if left == 0 {
             return Ok(false);
@@ -163,7 +164,30 @@ impl<'a> Reader<'a> {
                 _ => return Err(self.corrupt("a valid record", format!("a flipped bit at offset {at}"))),
             }
         }
+        self.check_for_overwritten_header()?;
         Ok(false)
+    }
+
+    /// Fails if no crash explains the header at which the records seem to end, and a record follows it.
+    fn check_for_overwritten_header(&mut self) -> Result<()> {
+        let (offset, len) = (self.offset, SECTOR_LEN.min(self.segment_len - self.offset));
+        self.load(offset, len)?;
+        let frame = self.window.slice(offset, len);
+        if overwritten::can_be_unfinished(offset, frame) {
+            return Ok(());
+        }
+        if overwritten::has_record(frame) {
+            return Err(self.corrupt("the length of the record that follows", "another length"));
+        }
+        for from in (offset..self.segment_len).step_by(Window::CHUNK_LEN as usize) {
+            let len = (Window::CHUNK_LEN + HEADER_LEN_MAX).min(self.segment_len - from);
+            self.load(from, len)?;
+            if let Some(at) = overwritten::find_frame(self.window.slice(from, len)) {
+                let found = format!("other bytes, and a record at offset {}", from + at as u64);
+                return Err(self.corrupt("a record", found));
+            }
+        }
+        Ok(())
     }
 
     fn enter(&mut self, segment: &'a Segment, later: &'a [Segment]) -> Result<()> {

@@ -176,7 +176,7 @@ fn a_copy_that_does_not_fit_is_removed_and_the_error_says_how_much_space_it_need
 fn old_bytes_behind_a_zero_length_never_come_back() {
     let sample = sample();
     let mut bytes = sample.bytes.clone();
-    bytes[sample.ends[2]..sample.ends[2] + 8].fill(0);
+    bytes[sample.ends[2]..(sample.ends[2] + 1).next_multiple_of(512)].fill(0);
     let disk = sample.disk.kill();
     put_file(&disk, &sample.path, &bytes);
     let (mut log, replay) = Log::open(&disk, SMALL).unwrap();
@@ -185,6 +185,31 @@ fn old_bytes_behind_a_zero_length_never_come_back() {
     log.save(None, &[shapes()[3].clone()]).unwrap();
     drop(log);
     assert_eq!(Log::open(&disk, SMALL).unwrap().1.entries, after(4).0);
+}
+
+#[test]
+fn an_overwritten_header_does_not_hide_the_records_after_it() {
+    let sample = sample();
+    let mut rng = stdx::prng::Prng::new(1);
+    for start in &sample.ends[..sample.ends.len() - 1] {
+        let noise: Vec<u8> = (0..24).map(|_| rng.next_u64() as u8).collect();
+        // No length, one that ends in the reserved zeros, one beyond the file, and a whole header.
+        for garbage in [&[0; 8][..], &4096_u64.to_le_bytes(), &[0x7f; 8], &noise] {
+            let mut bytes = [&sample.bytes[..], &[0; 8192]].concat();
+            bytes[*start..start + garbage.len()].copy_from_slice(garbage);
+            let (disk, opened) = open_bytes(&sample, &bytes);
+            assert!(matches!(opened, Err(Error::Corrupt { .. })), "{garbage:?} at {start}");
+            assert_eq!(disk.content(&sample.path).unwrap(), bytes);
+        }
+    }
+}
+
+/// Some file systems show stale blocks at the end of a file after a crash.
+#[test]
+fn garbage_that_no_record_follows_is_a_torn_write() {
+    let sample = sample();
+    let replay = open_bytes(&sample, &[&sample.bytes[..], &[0x7f; 300_000]].concat()).1.unwrap();
+    assert_eq!((replay.entries, replay.torn.unwrap().offset), (shapes(), sample.bytes.len() as u64));
 }
 
 #[test]
@@ -271,7 +296,8 @@ fn cve_2020_15106_a_length_beyond_the_file_takes_no_memory() {
     for length in [1 << 30, 1 << 55, (1 << 56) - 1, u64::MAX] {
         let mut bytes = sample.bytes.clone();
         bytes[sample.ends[2]..sample.ends[2] + 8].copy_from_slice(&length.to_le_bytes());
-        let replay = open_bytes(&sample, &bytes).1.unwrap();
+        assert!(matches!(open_bytes(&sample, &bytes).1, Err(Error::Corrupt { .. })), "{length:x}");
+        let replay = open_bytes(&sample, &bytes[..sample.ends[2] + 8]).1.unwrap();
         assert_eq!((replay.entries, replay.torn.unwrap().offset), (after(3).0, sample.ends[2] as u64));
         bytes[..8].copy_from_slice(&length.to_le_bytes());
         assert!(matches!(open_bytes(&sample, &bytes).1, Err(Error::Corrupt { .. })), "{length:x}");
