@@ -231,16 +231,31 @@ async fn save_batch(
     persist: raft::Persist,
 ) -> Result<LogEvent, String> {
     let raft::Persist { hard_state, snapshot, entries, completion, .. } = persist;
-    let mut hard_state = hard_state;
-    if let Some(snapshot) = snapshot {
+    if let Some(snapshot) = &snapshot {
         // The received database is on disk already. The WAL record is the commit point: boot installs the database only if it finds that
         // record.
-        snap::save(cx, disk, snap_dir, &snapshot).await.map_err(|error| error.to_string())?;
-        let saved = wal.save_snapshot(cx, hard_state.take().as_ref(), &record_of(&snapshot)).await;
-        saved.map_err(|error| error.to_string())?;
+        snap::save(cx, disk, snap_dir, snapshot).await.map_err(|error| error.to_string())?;
     }
-    wal.save(cx, hard_state.as_ref(), &entries).await.map_err(|error| error.to_string())?;
+    let record = snapshot.as_ref().map(record_of);
+    append(cx, wal, record.as_ref(), &entries, hard_state).await.map_err(|error| error.to_string())?;
     Ok(LogEvent::Persisted(completion))
+}
+
+/// Appends in an order in which no prefix has a commit index beyond its end, which would stop the next boot.
+async fn append(
+    cx: &Cx,
+    wal: &mut Wal,
+    snapshot: Option<&walpb::Snapshot>,
+    entries: &[Entry],
+    mut hard_state: Option<HardState>,
+) -> wal::Result<()> {
+    if let Some(snapshot) = snapshot {
+        // The leader may have committed some of `entries` too, but they are not in the WAL yet.
+        let at_snapshot = hard_state.map(|state| HardState { commit: snapshot.index, ..state });
+        wal.save_snapshot(cx, at_snapshot.as_ref(), snapshot).await?;
+        hard_state.take_if(|state| Some(*state) == at_snapshot);
+    }
+    wal.save(cx, hard_state.as_ref(), entries).await
 }
 
 pub(crate) fn record_of(snapshot: &raftpb::Snapshot) -> walpb::Snapshot {
@@ -297,4 +312,42 @@ async fn save_snapshot(
         super::received_index::discard(disk, path);
     }
     Ok(LogEvent::SnapshotSaved { metadata: snapshot.metadata.clone(), until, set_aside })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use vfs::OpenMode;
+    use vfs::mem::MemDisk;
+
+    #[test]
+    fn no_prefix_of_a_snapshot_and_later_entries_commits_beyond_its_end() {
+        let (disk, dir) = (MemDisk::new(), Path::new("/member/wal"));
+        disk.create_dir_all(Path::new("/member"), 0o700).unwrap();
+        let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+        let write = async move |cx: Cx| {
+            let options = wal::Options { segment_size_bytes: 1024 };
+            let mut wal = Wal::create(&cx, &shared, dir, Default::default(), options).await?;
+            let snapshot = walpb::Snapshot { index: 10, term: 2, conf_state: Some(Default::default()) };
+            let entries = [11, 12].map(|index| Entry { index, term: 2, ..Entry::default() });
+            let state = HardState { term: 2, vote: 0, commit: 12 };
+            append(&cx, &mut wal, Some(&snapshot), &entries, Some(state)).await
+        };
+        vfs::drive(&disk, Job::new(write)).unwrap();
+        let path = dir.join("0000000000000000-0000000000000000.wal");
+        let (file, mut commits) = (disk.open(&path, OpenMode::ReadWrite).unwrap(), Vec::new());
+        for len in (0..=1024 / 8).rev().map(|words| 8 * words) {
+            file.set_len(len).unwrap();
+            let snapshot = wal::valid_snapshots(&disk, dir).unwrap().pop().unwrap();
+            if snapshot.index == 0 {
+                break;
+            }
+            let replay = wal::read_only(&disk, dir, &snapshot).unwrap();
+            let end = replay.entries.last().map_or(snapshot.index, |entry| entry.index);
+            assert!(replay.hard_state.commit <= end, "{len} bytes end at {end}: {:?}", replay.hard_state);
+            commits.push(replay.hard_state.commit);
+        }
+        commits.dedup();
+        assert_eq!(commits, [12, 10]);
+    }
 }
