@@ -144,30 +144,9 @@ fn end_to_end_tests() -> anyhow::Result<()> {
     tally::run_tests(interop::side_by_side(tests().arg("--test=e2e").env("OXETCD_BIN", bin)))
 }
 
-/// rustdoc would parse every library only to find that most have no example.
+/// `--doc` overrides `doctest = false`, and would build these libraries only to find no example in them.
 fn doc_tests() -> anyhow::Result<()> {
-    let mut grep = Command::new("git");
-    let fence = r"^\s*//[/!] *(```|~~~)|doc *= *include_str";
-    let files = process::output(grep.current_dir(process::root()).args([
-        "grep",
-        "--untracked",
-        "-lE",
-        fence,
-        "*.rs",
-    ]))?;
-    let mut command = tests();
-    for layer in ["core", "shell"] {
-        for entry in std::fs::read_dir(process::root().join(layer))? {
-            let name = entry?.file_name().to_string_lossy().into_owned();
-            let directory = format!("{layer}/{name}/");
-            let is_crate = process::root().join(&directory).join("Cargo.toml").exists();
-            if is_crate && !files.lines().any(|file| file.starts_with(&directory)) {
-                command.arg(format!("--exclude={name}"));
-            }
-        }
-    }
-    // `--doc` overrides `doctest = false`, and would build these two libraries.
-    tally::run_tests(command.args(["--doc", "--exclude=sim", "--exclude=fuzz"]))
+    tally::run_tests(tests().args(["--doc", "--exclude=sim", "--exclude=fuzz"]))
 }
 
 fn simulator_tests() -> anyhow::Result<()> {
