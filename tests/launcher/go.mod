@@ -1,0 +1,3 @@
+module oxetcd.test/launcher
+
+go 1.26
