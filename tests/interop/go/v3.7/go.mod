@@ -13,6 +13,7 @@ require (
 	golang.org/x/sys v0.50.0
 	google.golang.org/grpc v1.83.2
 	google.golang.org/protobuf v1.36.11
+	oxetcd.test/launcher v0.0.0
 )
 
 require (
@@ -90,3 +91,5 @@ tool (
 	go.etcd.io/etcd/etcdutl/v3
 	go.etcd.io/etcd/server/v3
 )
+
+replace oxetcd.test/launcher => ../../../launcher

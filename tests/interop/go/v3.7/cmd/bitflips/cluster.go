@@ -3,17 +3,20 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
-	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"oxetcd.test/launcher"
 )
 
 // A cluster is under constant writes. Each key is put once, so a store at revision r has exactly r-1 keys.
@@ -33,23 +36,22 @@ type cluster struct {
 
 func (c *cluster) begin(size, catchUpEntries int) {
 	c.values, c.acked = map[string][]byte{}, map[int64]string{}
-	var peers []string
+	var peers []launcher.Member
 	redial := backoff.Config{BaseDelay: 15 * time.Millisecond, Multiplier: 1, MaxDelay: 15 * time.Millisecond}
 	for i := range size {
-		name, client, peer := fmt.Sprint("m", i), freeAddress(), "http://"+freeAddress()
+		name, client, peer := fmt.Sprint("m", i), must(launcher.FreeAddress(launcher.OwnIP())), must(launcher.FreeAddress(launcher.OwnIP()))
 		m := &member{dir: filepath.Join(c.dir, name)}
 		m.args = []string{
-			"--name=" + name, "--data-dir=" + m.dir, "--heartbeat-interval=25", "--election-timeout=250",
-			"--listen-client-urls=http://" + client, "--advertise-client-urls=http://" + client,
-			"--listen-peer-urls=" + peer, "--initial-advertise-peer-urls=" + peer, "--backend-batch-interval=20ms",
+			"--heartbeat-interval=25", "--election-timeout=250", "--backend-batch-interval=20ms",
 			"--snapshot-count=25", fmt.Sprint("--snapshot-catchup-entries=", catchUpEntries),
 		}
 		m.conn = must(grpc.NewClient("passthrough:///"+client, grpc.WithTransportCredentials(insecure.NewCredentials()),
 			grpc.WithConnectParams(grpc.ConnectParams{Backoff: redial, MinConnectTimeout: timeout})))
-		c.members, peers = append(c.members, m), append(peers, name+"="+peer)
+		c.members = append(c.members, m)
+		peers = append(peers, launcher.Member{Name: name, DataDir: m.dir, ClientURL: "http://" + client, PeerURL: "http://" + peer})
 	}
-	for _, m := range c.members {
-		m.args = append(m.args, "--initial-cluster="+strings.Join(peers, ","))
+	for i, m := range c.members {
+		m.args = append(m.args, peers[i].Flags(launcher.InitialCluster(peers...))...)
 		m.start()
 	}
 	for _, m := range c.members {
@@ -74,8 +76,7 @@ func (c *cluster) close() {
 	for _, m := range c.members {
 		_ = m.conn.Close()
 		if m.process != nil {
-			_ = m.process.Process.Kill()
-			<-m.exited
+			_ = m.process.Stop(syscall.SIGKILL)
 		}
 	}
 }
@@ -134,17 +135,16 @@ func (c *cluster) read(m *member, serializable bool) bool {
 	return true
 }
 
-// serves reads from m until it has returned every acknowledged write; false if it exits instead.
-func (c *cluster) serves(m *member) bool {
-	for began := time.Now(); !m.exitsWithin(10 * time.Millisecond); {
+// awaitServing reads from m until it has returned every acknowledged write.
+func (c *cluster) awaitServing(m *member) error {
+	return m.process.Await(context.Background(), timeout, func() error {
 		if c.read(m, true) && c.read(m, false) {
-			return true
+			return nil
 		}
-		require(time.Since(began) < timeout, "%s: not serving after %v", m.logPath(), timeout)
-	}
-	return false
+		return errors.New("it serves no read")
+	})
 }
 
 func (c *cluster) mustServe(m *member) {
-	require(c.serves(m), "%s: exited", m.logPath())
+	check(c.awaitServing(m))
 }

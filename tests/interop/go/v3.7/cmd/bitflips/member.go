@@ -2,47 +2,32 @@ package main
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"sync/atomic"
+	"slices"
 	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
+
+	"oxetcd.test/launcher"
 )
 
 const timeout = 30 * time.Second
 
-var (
-	alarm    = regexp.MustCompile(`detected [a-zA-Z ]* corruption.*`)
-	nextPort atomic.Int32
-)
+var alarm = regexp.MustCompile(`detected [a-zA-Z ]* corruption.*`)
 
 // A member is a data directory and the process that currently runs on it.
 type member struct {
 	dir     string
 	args    []string
 	conn    *grpc.ClientConn
-	process *exec.Cmd
-	exited  chan struct{}
+	process *launcher.Process
 	starts  int
 	// Whether this process may report corruption.
 	isCorrupt bool
-}
-
-// freeAddress stays below the ephemeral ports, so that the port is still free after a restart.
-func freeAddress() string {
-	for range 2000 {
-		address := fmt.Sprintf("127.0.0.1:%d", 30000+(os.Getpid()*61+int(nextPort.Add(1)))%2000)
-		if listener, err := net.Listen("tcp", address); err == nil {
-			check(listener.Close())
-			return address
-		}
-	}
-	panic("no free port")
 }
 
 func (m *member) start() {
@@ -51,17 +36,7 @@ func (m *member) start() {
 
 func (m *member) spawn(program string, args ...string) {
 	m.starts++
-	log := must(os.Create(m.logPath()))
-	defer log.Close()
-	process, exited := exec.Command(program, append(args, m.args...)...), make(chan struct{})
-	process.Stdout, process.Stderr = log, log
-	process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	check(process.Start())
-	m.process, m.exited = process, exited
-	go func() {
-		_ = process.Wait()
-		close(exited)
-	}()
+	m.process = must(launcher.Command{Args: slices.Concat([]string{program}, args, m.args), LogPath: m.logPath()}.Start())
 }
 
 func (m *member) logPath() string {
@@ -72,23 +47,13 @@ func (m *member) log() string {
 	return string(must(os.ReadFile(m.logPath())))
 }
 
-func (m *member) exitsWithin(limit time.Duration) bool {
-	select {
-	case <-m.exited:
-		return true
-	case <-time.After(limit):
-		return false
-	}
-}
-
 // stop also checks the process's log for a false alarm.
 func (m *member) stop(kills bool) {
 	signal := syscall.SIGTERM
 	if kills {
 		signal = syscall.SIGKILL
 	}
-	require(m.process.Process.Signal(signal) == nil, "%s: exited by itself", m.logPath())
-	require(m.exitsWithin(timeout), "%s: does not stop", m.logPath())
+	check(m.process.Stop(signal))
 	found := alarm.FindString(m.log())
 	require(m.isCorrupt || found == "", "%s: false alarm: %s", m.logPath(), found)
 	m.isCorrupt = false

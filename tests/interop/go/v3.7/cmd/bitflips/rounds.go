@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -10,6 +11,8 @@ import (
 	"time"
 
 	bolt "go.etcd.io/bbolt"
+
+	"oxetcd.test/launcher"
 )
 
 // stop ends m at a random moment, by SIGKILL or SIGTERM.
@@ -126,12 +129,14 @@ func flipWAL(c *cluster, m *member) string {
 	undo := c.flip(path, bounds[frame], []int64{10, bounds[frame+1] - bounds[frame]}[c.rng.IntN(2)])
 	isSound, output := m.verify()
 	m.start()
-	serves := c.serves(m)
+	err := c.awaitServing(m)
+	serves := err == nil
+	require(serves || errors.Is(err, launcher.ErrExited), "%v", err)
 	require(serves == isSound, "%s: the member and etcdutl verify disagree: %s", m.logPath(), output)
 	if serves {
 		return "harmless"
 	}
-	require(m.process.ProcessState.ExitCode() == 1 && strings.Contains(m.log(), path), "%s: the file is not named", m.logPath())
+	require(m.process.State().ExitCode() == 1 && strings.Contains(m.log(), path), "%s: the file is not named", m.logPath())
 	undo()
 	m.start()
 	c.mustServe(m)
