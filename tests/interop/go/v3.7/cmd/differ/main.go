@@ -15,15 +15,10 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"runtime"
 	"strconv"
 	"strings"
 	"time"
 )
-
-func init() {
-	runtime.LockOSThread() // see startMember
-}
 
 func main() {
 	var c comparison

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"syscall"
@@ -13,6 +12,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"oxetcd.test/launcher"
 )
 
 const (
@@ -23,8 +24,7 @@ const (
 	// largestMessage is more than any answer of a script.
 	largestMessage = 256 << 20
 	// clientSocket is where a member listens, in its own directory, so that both have the same command line.
-	clientSocket  = "client.sock"
-	logLinesShown = 5
+	clientSocket = "client.sock"
 )
 
 // flags make two members alike: with the same addresses they have the same ids, so that their answers can be
@@ -44,7 +44,7 @@ var flags = []string{
 // member is a running server and a connection to it.
 type member struct {
 	logPath    string
-	command    *exec.Cmd
+	process    *launcher.Process
 	connection *grpc.ClientConn
 }
 
@@ -59,16 +59,9 @@ func launch(program, directory, logName, socket string, arguments []string) (*me
 	if err := os.MkdirAll(directory, 0o700); err != nil {
 		return nil, err
 	}
-	log, err := os.OpenFile(filepath.Join(directory, logName), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	logPath := filepath.Join(directory, logName)
+	process, err := launcher.Command{Args: append([]string{program}, arguments...), Dir: directory, LogPath: logPath}.Start()
 	if err != nil {
-		return nil, err
-	}
-	defer log.Close()
-	command := exec.Command(program, arguments...)
-	command.Dir, command.Stdout, command.Stderr = directory, log, log
-	// The kernel ends the server with the thread that started it, which is the one that main is locked to.
-	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := command.Start(); err != nil {
 		return nil, err
 	}
 	connection, err := grpc.NewClient("unix:"+filepath.Join(directory, socket),
@@ -78,7 +71,7 @@ func launch(program, directory, logName, socket string, arguments []string) (*me
 	if err != nil {
 		return nil, err
 	}
-	return &member{log.Name(), command, connection}, nil
+	return &member{logPath, process, connection}, nil
 }
 
 // settle waits until the member serves and has raised its versions, which it does by itself soon after.
@@ -86,38 +79,17 @@ func (m *member) settle() error {
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	client := pb.NewMaintenanceClient(m.connection)
-	for {
+	return m.process.Await(ctx, startTimeout, func() error {
 		status, err := client.Status(ctx, &pb.StatusRequest{})
-		if err == nil && status.StorageVersion == settledVersion {
-			return nil
+		if err == nil && status.StorageVersion != settledVersion {
+			return fmt.Errorf("the storage version is %q", status.StorageVersion)
 		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%s does not serve: %w; its log ends with\n%s", m.command.Path, err, m.lastLines())
-		case <-time.After(5 * time.Millisecond):
-		}
-	}
+		return err
+	})
 }
 
-func (m *member) kill() {
+// kill fails if the server has exited by itself.
+func (m *member) kill() error {
 	m.connection.Close()
-	_ = m.command.Process.Kill()
-	_ = m.command.Wait()
-}
-
-func (m *member) lastLines() string {
-	log, err := os.ReadFile(m.logPath)
-	if err != nil {
-		return err.Error()
-	}
-	start := len(log)
-	for range logLinesShown {
-		for start > 0 && log[start-1] == '\n' {
-			start--
-		}
-		for start > 0 && log[start-1] != '\n' {
-			start--
-		}
-	}
-	return string(log[start:])
+	return m.process.Stop(syscall.SIGKILL)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -14,14 +15,14 @@ import (
 const callsPerRestart = 700
 
 // compareMixed runs one script against a mixed cluster and compares the members' states after every few calls.
-func compareMixed(comparison comparison, calls, every int) error {
+func compareMixed(comparison comparison, calls, every int) (err error) {
 	start := time.Now()
 	c := &mixedCluster{comparison: comparison, tokens: map[string]string{}}
 	if err := os.Mkdir(c.directory, 0o700); err != nil {
 		return err
 	}
 	defer os.RemoveAll(c.directory)
-	defer c.kill()
+	defer func() { err = errors.Join(err, c.kill()) }()
 	if err := c.setUp(); err != nil {
 		return err
 	}
@@ -74,7 +75,9 @@ func (c *mixedCluster) setUp() error {
 func (c *mixedCluster) afterCall(d mixedDice, number int, comparesStates bool) error {
 	restarts := number%callsPerRestart == 0
 	if restarts {
-		c.members[oxetcd].kill()
+		if err := c.members[oxetcd].kill(); err != nil {
+			return err
+		}
 		if err := c.start(oxetcd); err != nil {
 			return err
 		}

@@ -3,14 +3,16 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
+
+	"oxetcd.test/launcher"
 )
 
 const (
@@ -39,27 +41,24 @@ func (c *mixedCluster) start(index int) (err error) {
 	if index == oxetcd {
 		program = c.ours
 	}
-	var peers []string
-	for peer := range mixedMembers {
-		peers = append(peers, fmt.Sprintf("m%d=unix://peer:%d", peer, peer+1))
+	socket := func(index int) string { return fmt.Sprintf("client:%d", index+1) }
+	var peers []launcher.Member
+	for n := range mixedMembers {
+		peers = append(peers, launcher.Member{Name: fmt.Sprint("m", n), ClientURL: "unix://" + socket(n), PeerURL: fmt.Sprint("unix://peer:", n+1)})
 	}
-	name, peerURL, _ := strings.Cut(peers[index], "=")
-	socket := fmt.Sprintf("client:%d", index+1)
-	c.members[index], err = launch(program, c.directory, name+".log", socket, []string{
-		"--name=" + name, "--initial-cluster=" + strings.Join(peers, ","),
-		"--listen-peer-urls=" + peerURL, "--initial-advertise-peer-urls=" + peerURL,
-		"--listen-client-urls=unix://" + socket, "--advertise-client-urls=unix://" + socket,
-		"--bcrypt-cost=4", "--max-txn-ops=1000", "--unsafe-no-fsync", "--log-level=error",
-	})
+	c.members[index], err = launch(program, c.directory, peers[index].Name+".log", socket(index), append(
+		peers[index].Flags(launcher.InitialCluster(peers...)), "--bcrypt-cost=4", "--max-txn-ops=1000", "--unsafe-no-fsync", "--log-level=error"))
 	return err
 }
 
-func (c *mixedCluster) kill() {
+// kill fails if a member has exited by itself.
+func (c *mixedCluster) kill() (err error) {
 	for _, member := range c.members {
 		if member != nil {
-			member.kill()
+			err = errors.Join(err, member.kill())
 		}
 	}
+	return err
 }
 
 // settle waits until the cluster version is that of the Go release.
@@ -113,7 +112,7 @@ func (c *mixedCluster) send(index int, token string, request call) *answer {
 func (c *mixedCluster) mustAsk(index int, request call) ([][]byte, error) {
 	response := c.ask(index, rootUser, request)
 	if response.code != codes.OK {
-		return nil, fmt.Errorf("m%d: %s: %s; its log ends with\n%s", index, request, response.text, c.members[index].lastLines())
+		return nil, fmt.Errorf("m%d: %s: %s; its log ends with\n%s", index, request, response.text, launcher.Tail(c.members[index].logPath))
 	}
 	return response.messages, nil
 }

@@ -28,9 +28,8 @@ func (c comparison) startPair() (*pair, error) {
 	return p, nil
 }
 
-func (p *pair) kill() {
-	p.ours.kill()
-	p.theirs.kill()
+func (p *pair) kill() error {
+	return errors.Join(p.ours.kill(), p.theirs.kill())
 }
 
 // exchange is a call with both answers.

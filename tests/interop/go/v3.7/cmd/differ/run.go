@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 )
@@ -61,14 +62,19 @@ func (c comparison) runSteps(numbers []uint64) (*run, error) {
 	})
 }
 
-func (c comparison) run(next func(*run) (uint64, bool)) (*run, error) {
+func (c comparison) run(next func(*run) (uint64, bool)) (r *run, err error) {
 	defer os.RemoveAll(c.directory)
 	pair, err := c.startPair()
 	if err != nil {
 		return nil, err
 	}
-	defer pair.kill()
-	r := &run{pair: pair, state: c.script.begin()}
+	defer func() {
+		// A crash that shows as a difference stays one, so that it is shrunk.
+		if exited := pair.kill(); r == nil || r.found == nil {
+			err = errors.Join(err, exited)
+		}
+	}()
+	r = &run{pair: pair, state: c.script.begin()}
 	if r.live, err = pair.openWatches(); err != nil {
 		return nil, err
 	}
