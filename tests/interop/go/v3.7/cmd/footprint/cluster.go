@@ -11,6 +11,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"oxetcd.test/launcher"
 )
 
 const (
@@ -41,21 +43,23 @@ type cluster struct {
 // newCluster only describes the members. The server logs go into `directory`.
 func newCluster(p program, given limits, directory string, onExit func(error)) *cluster {
 	c, number := &cluster{isReference: given.quota == 0}, clustersCreated.Add(1)
-	var peers []string
+	var peers []launcher.Member
 	for i := range clusterSize {
 		m := &member{name: memberName(i), host: fmt.Sprintf("127.%d.%d.%d", number>>8&255, number&255, i+1), program: p, onExit: onExit}
 		m.logPath = logPath(directory, m.name)
-		c.members, peers = append(c.members, m), append(peers, m.name+"="+m.peerURL())
+		c.members = append(c.members, m)
+		peers = append(peers, launcher.Member{Name: m.name, DataDir: filepath.Join(directory, m.name, "data"),
+			ClientURL: "http://" + m.host + ":2379", PeerURL: "http://" + m.host + ":2380"})
 	}
-	flags := []string{"--initial-cluster=" + strings.Join(peers, ",")}
+	var flags []string
 	if given.quota > 0 {
 		flags = append(flags, fmt.Sprint("--quota-backend-bytes=", given.quota))
 	}
 	if *electionTimeout > 0 {
 		flags = append(flags, fmt.Sprint("--election-timeout=", electionTimeout.Milliseconds()))
 	}
-	for _, m := range c.members {
-		m.flags = flags
+	for i, m := range c.members {
+		m.flags = append(peers[i].Flags(launcher.InitialCluster(peers...)), flags...)
 	}
 	return c
 }

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
-	"sync/atomic"
+	"sync"
 	"syscall"
 	"time"
 
@@ -17,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"oxetcd.interop/v3.7/internal/cgroup"
+	"oxetcd.test/launcher"
 )
 
 // A member is a volume, a memory limit, and the process that currently runs on them.
@@ -36,15 +35,10 @@ type member struct {
 	maintenance pb.MaintenanceClient
 
 	// Nil while the member is stopped.
-	process *process
-	peaks   peaks
-}
-
-type process struct {
-	*exec.Cmd
-	isStopping atomic.Bool
-	// Closed once the process has exited and is no longer sampled.
-	exited chan struct{}
+	process *launcher.Process
+	// Done once the exit of the process is checked and it is no longer sampled.
+	supervisor sync.WaitGroup
+	peaks      peaks
 }
 
 // A memberError names the member whose server log explains it.
@@ -83,63 +77,36 @@ func (m *member) provision(directory string, given limits) (err error) {
 	return err
 }
 
-func (m *member) peerURL() string {
-	return "http://" + m.host + ":2380"
-}
-
-func (m *member) command() *exec.Cmd {
+func (m *member) start() error {
 	words := []string{m.program.path}
 	if m.cgroup != nil {
 		words = m.cgroup.Command(m.program.path)
 	}
-	client := "http://" + m.host + ":2379"
-	words = append(words, "--name="+m.name, "--data-dir="+filepath.Join(m.volume.path, "data"), "--listen-client-urls="+client,
-		"--advertise-client-urls="+client, "--listen-peer-urls="+m.peerURL(), "--initial-advertise-peer-urls="+m.peerURL())
-	command := exec.Command(words[0], append(words[1:], m.flags...)...)
-	// No ETCD_* or GOGC may change the defaults.
-	command.Env = []string{"PATH=" + os.Getenv("PATH")}
-	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
-	return command
+	process, err := launcher.Command{Args: append(words, m.flags...), LogPath: m.logPath}.Start()
+	if err == nil {
+		m.process = process
+		m.supervisor.Go(func() { m.supervise(process) })
+	}
+	return err
 }
 
-func (m *member) start() error {
-	log, err := os.OpenFile(m.logPath, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
-	if err != nil {
-		return err
-	}
-	defer log.Close()
-	p := &process{Cmd: m.command(), exited: make(chan struct{})}
-	p.Stdout, p.Stderr = log, log
-	if err := p.Start(); err != nil {
-		return err
-	}
-	m.process = p
-	go m.supervise(p)
-	return nil
-}
-
-func (m *member) supervise(p *process) {
-	defer close(p.exited)
-	stopSampling := m.peaks.watch(p.Process.Pid, m.volume)
-	_ = p.Wait()
+func (m *member) supervise(p *launcher.Process) {
+	stopSampling := m.peaks.watch(p.Pid(), m.volume)
+	err := p.Wait()
 	stopSampling()
 	if m.cgroup != nil && m.cgroup.HadOOMKill() {
 		m.onExit(m.blame("killed", errors.New("out of memory")))
-	} else if !p.isStopping.Load() || p.ProcessState.ExitCode() > 0 {
-		m.onExit(m.blame("exited", errors.New(p.ProcessState.String())))
+	} else if err != nil {
+		m.onExit(m.blame("exited", errors.New(p.State().String())))
 	}
 }
 
+// stop fails only if ctx ends first. A wrong exit goes to onExit.
 func (m *member) stop(ctx context.Context, signal syscall.Signal) error {
-	m.process.isStopping.Store(true)
-	_ = m.process.Process.Signal(signal)
-	select {
-	case <-m.process.exited:
-		m.process = nil
-		return nil
-	case <-ctx.Done():
-		return m.blame("stop", context.Cause(ctx))
-	}
+	_ = m.process.StopContext(ctx, signal)
+	m.supervisor.Wait()
+	m.process = nil
+	return m.blame("stop", context.Cause(ctx))
 }
 
 // status also records the database size.

@@ -6,12 +6,11 @@ import (
 	"maps"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"time"
-)
 
-const logLinesShown = 6
+	"oxetcd.test/launcher"
+)
 
 // A report prints each comparison when it ends, and a summary of all.
 type report struct {
@@ -118,11 +117,7 @@ func explain(causes []error, logs string) (text string) {
 		text += fmt.Sprintf("     %v\n", cause)
 	}
 	if blamed, ok := errors.AsType[memberError](causes[0]); ok {
-		log, _ := os.ReadFile(logPath(logs, blamed.member))
-		lines := strings.Split(strings.TrimSpace(string(log)), "\n")
-		for _, line := range lines[max(0, len(lines)-logLinesShown):] {
-			text += fmt.Sprintf("     %s> %.400s\n", blamed.member, line)
-		}
+		text += launcher.Tail(logPath(logs, blamed.member)) + "\n"
 	}
 	return text + fmt.Sprintf("     server logs: %s\n", logs)
 }
