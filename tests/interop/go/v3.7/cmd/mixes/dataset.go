@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,8 +58,7 @@ func dataset(ctx context.Context, b bulk) (string, error) {
 	if err = s.awaitReady(ctx); err == nil {
 		err = fill(ctx, s.address, b)
 	}
-	s.stop(syscall.SIGTERM)
-	if err != nil {
+	if err := cmp.Or(err, s.StopContext(context.Background(), syscall.SIGTERM)); err != nil {
 		return "", err
 	}
 	if err := os.Rename(data, path); err != nil && !errors.Is(err, os.ErrExist) {

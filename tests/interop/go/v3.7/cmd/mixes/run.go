@@ -48,7 +48,7 @@ func runMix(ctx context.Context, m mix, p program, data string) (result outcome,
 	if startErr == nil {
 		failure = w.run()
 	}
-	survived := s.stop(syscall.SIGKILL)
+	survived := s.StopContext(context.Background(), syscall.SIGKILL) == nil
 	w.close()
 
 	result = outcome{status: served, peak: int(s.peak.Load()), duration: time.Since(began)}
@@ -60,7 +60,7 @@ func runMix(ctx context.Context, m mix, p program, data string) (result outcome,
 	case startErr != nil:
 		return result, startErr
 	case !survived:
-		result.status, result.reason = killed, s.process.ProcessState.String()
+		result.status, result.reason = killed, s.State().String()
 	case failure != nil:
 		result.status, result.reason = failed, failure.Error()
 	default:

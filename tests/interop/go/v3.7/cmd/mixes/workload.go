@@ -60,7 +60,7 @@ func newWorkload(ctx context.Context, m mix, s *server, stopsAtFailure bool) *wo
 		w.began[p] = make(chan struct{})
 	}
 	go func() {
-		<-s.exited
+		<-s.Exited()
 		w.cancel()
 	}()
 	return w
