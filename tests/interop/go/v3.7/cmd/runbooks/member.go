@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"syscall"
 	"time"
 
@@ -15,6 +14,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"oxetcd.test/launcher"
 )
 
 const (
@@ -24,10 +25,9 @@ const (
 
 // A member is a host, a volume, and the settings that its server starts with.
 type member struct {
-	name, address, volume string
-	host                  *host
-	disk                  disk
-	log                   *os.File
+	name, address, volume, logPath string
+	host                           *host
+	disk                           disk
 
 	release release
 	// For --initial-cluster.
@@ -46,15 +46,12 @@ type member struct {
 
 // addMember provisions a host. `label` names its log and its volume.
 func (r *run) addMember(name, label string) (m *member, err error) {
-	m = &member{name: name, volume: filepath.Join(r.data, label), release: current}
+	m = &member{name: name, volume: filepath.Join(r.data, label), logPath: filepath.Join(r.logs, label+".log"), release: current}
 	r.provisioned = append(r.provisioned, m)
 	if m.host, m.address, err = r.network.addHost(); err != nil {
 		return nil, err
 	}
 	if err := m.host.do(m.disk.attach); err != nil {
-		return nil, err
-	}
-	if m.log, err = os.OpenFile(filepath.Join(r.logs, label+".log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644); err != nil {
 		return nil, err
 	}
 	redial := backoff.Config{BaseDelay: pollInterval, Multiplier: 1, MaxDelay: pollInterval}
@@ -73,7 +70,6 @@ func (m *member) close() {
 	if m.connection != nil {
 		_ = m.connection.Close()
 	}
-	_ = m.log.Close()
 }
 
 func (m *member) String() string    { return m.name + "@" + m.address }
@@ -88,21 +84,26 @@ func (m *member) peerURL() string {
 	return "http://" + m.address + ":2380"
 }
 
-// identity gives the flags that the server and `etcdutl snapshot restore` share.
-func (r *run) identity(m *member) []string {
-	var peers []string
-	for _, peer := range m.peers {
-		peers = append(peers, peer.name+"="+peer.peerURL())
-	}
-	return []string{"--name=" + m.name, "--data-dir=" + m.volume, "--initial-advertise-peer-urls=" + m.peerURL(),
-		"--initial-cluster=" + cmp.Or(m.printedCluster, strings.Join(peers, ",")), fmt.Sprint("--initial-cluster-token=token-", r.token)}
+func (m *member) settings() launcher.Member {
+	return launcher.Member{Name: m.name, DataDir: m.volume, ClientURL: m.clientURL(), PeerURL: m.peerURL()}
 }
 
-func (r *run) command(m *member) []string {
+func (m *member) initialCluster() string {
+	var peers []launcher.Member
+	for _, peer := range m.peers {
+		peers = append(peers, peer.settings())
+	}
+	return cmp.Or(m.printedCluster, launcher.InitialCluster(peers...))
+}
+
+func (r *run) tokenFlag() string {
+	return fmt.Sprint("--initial-cluster-token=token-", r.token)
+}
+
+func (r *run) command(m *member) launcher.Command {
 	server := r.lineup[m.release]
-	words := append([]string{server.etcd, "--listen-peer-urls=" + m.peerURL(), "--listen-client-urls=" + m.clientURL(),
-		"--advertise-client-urls=" + m.clientURL(), fmt.Sprint("--heartbeat-interval=", heartbeatInterval.Milliseconds()),
-		fmt.Sprint("--election-timeout=", electionTimeout.Milliseconds())}, r.identity(m)...)
+	words := append([]string{server.etcd, r.tokenFlag(), fmt.Sprint("--heartbeat-interval=", heartbeatInterval.Milliseconds()),
+		fmt.Sprint("--election-timeout=", electionTimeout.Milliseconds())}, m.settings().Flags(m.initialCluster())...)
 	add := func(isWanted bool, flags ...string) {
 		if isWanted {
 			words = append(words, flags...)
@@ -114,14 +115,14 @@ func (r *run) command(m *member) []string {
 	add(r.plan.hasShortLog, "--snapshot-count=8", "--snapshot-catchup-entries=4")
 	add(isTested && r.plan.hasAutoRejoin, "--auto-rejoin", "--auto-rejoin-removed")
 	add(isTested && m.hasPriority, "--leader-priority=1")
-	return words
+	return launcher.Command{Args: words, LogPath: m.logPath, OnThread: m.host.do}
 }
 
 // start leaves a member alone that runs already.
 func (r *run) start(members ...*member) {
 	for _, m := range members {
 		if m.supervisor == nil && r.does("start %v with %s", m, m.release) {
-			m.supervisor = supervise(m.host, r.command(m), m.log, r.abort)
+			m.supervisor = supervise(r.command(m), r.abort)
 		}
 	}
 }
@@ -165,7 +166,7 @@ func (m *member) lastExit() string {
 	if m.supervisor == nil || m.supervisor.exits.Load() == 0 {
 		return ""
 	}
-	log, _ := os.ReadFile(m.log.Name())
+	log, _ := os.ReadFile(m.logPath)
 	text := fmt.Sprintf("it exited %d times", m.supervisor.exits.Load())
 	if lines := fatalLine.FindAllSubmatch(log, -1); len(lines) > 0 {
 		text += fmt.Sprintf(": %.500s", lines[len(lines)-1][1])

@@ -35,7 +35,8 @@ func (r *run) restoreSnapshot(tools release, m *member, peers []*member) {
 	r.empty(m)
 	m.peers, m.isExisting = peers, false
 	if r.does("restore the snapshot on %v", m) {
-		r.fail(r.tool(r.lineup[tools].etcdutl, append([]string{"snapshot", "restore", r.snapshotPath()}, r.identity(m)...)...))
+		flags := m.settings().RestoreFlags(m.initialCluster())
+		r.fail(r.tool(r.lineup[tools].etcdutl, append([]string{"snapshot", "restore", r.snapshotPath(), r.tokenFlag()}, flags...)...))
 	}
 }
 
