@@ -16,6 +16,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"oxetcd.test/launcher"
 )
 
 const eventTTL = 8 * time.Second
@@ -37,7 +39,7 @@ func startAPIServer(members cluster) *apiServer {
 
 // startAPIServerAt uses the address and the certificates of node.
 func startAPIServerAt(node *member, endpoints []string) *apiServer {
-	address := freeAddresses(node.ip, 1)[0]
+	address := must(launcher.FreeAddress(node.ip))
 	a := &apiServer{url: "https://" + address, token: rand.Text()}
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(must(os.ReadFile(node.pki("ca.crt"))))

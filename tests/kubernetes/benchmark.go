@@ -20,7 +20,7 @@ func benchmark() {
 		check(os.RemoveAll(m.path("data")))
 		m.process = spawn(m.name, *benchmarked, m.pods[upstream].flags)
 		defer m.process.kill()
-		pids = append(pids, m.process.command.Process.Pid)
+		pids = append(pids, m.process.Pid())
 	}
 	for _, m := range members {
 		m.awaitProbes(m.pods[upstream])

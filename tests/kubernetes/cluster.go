@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"oxetcd.test/launcher"
 )
 
 type program string
@@ -28,14 +30,16 @@ type member struct {
 	process                        *process
 }
 
+func newMember(name, ip string) *member {
+	url := func(scheme string) string { return scheme + "://" + must(launcher.FreeAddress(ip)) }
+	return &member{name: name, ip: ip, clientURL: url("https"), peerURL: url("https"), metricsURL: url("http")}
+}
+
 type cluster []*member
 
 func newCluster() (c cluster) {
 	for i := 1; i <= 3; i++ {
-		m := &member{name: fmt.Sprint("node", i), ip: fmt.Sprint("127.0.2.", i)}
-		free := freeAddresses(m.ip, 3)
-		m.clientURL, m.peerURL, m.metricsURL = "https://"+free[0], "https://"+free[1], "http://"+free[2]
-		c = append(c, m)
+		c = append(c, newMember(fmt.Sprint("node", i), fmt.Sprint("127.0.2.", i)))
 	}
 	for _, m := range c {
 		c.provision(m)

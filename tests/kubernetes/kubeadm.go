@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	"oxetcd.test/launcher"
 )
 
 type fields = map[string]any
@@ -44,9 +46,9 @@ func (m *member) patchPod() {
 // kubeadmConfig overrides only addresses and paths.
 func (c cluster) kubeadmConfig(m *member) []byte {
 	const apiVersion = "kubeadm.k8s.io/v1beta4"
-	var peers []string
+	var peers []launcher.Member
 	for _, peer := range c {
-		peers = append(peers, peer.name+"="+peer.peerURL)
+		peers = append(peers, launcher.Member{Name: peer.name, PeerURL: peer.peerURL})
 	}
 	initConfig := fields{
 		"apiVersion": apiVersion,
@@ -74,7 +76,7 @@ func (c cluster) kubeadmConfig(m *member) []byte {
 				{"name": "listen-peer-urls", "value": m.peerURL},
 				{"name": "initial-advertise-peer-urls", "value": m.peerURL},
 				{"name": "listen-metrics-urls", "value": m.metricsURL},
-				{"name": "initial-cluster", "value": strings.Join(peers, ",")},
+				{"name": "initial-cluster", "value": launcher.InitialCluster(peers...)},
 			},
 		}},
 	}

@@ -59,9 +59,7 @@ func (m *member) startWith(flags ...string) {
 
 // startStandby returns once it follows. It takes its certificates from the CA of primary.
 func startStandby(primary cluster, number int) *member {
-	m := &member{name: fmt.Sprint("standby", number), ip: fmt.Sprint("127.0.3.", number)}
-	free := freeAddresses(m.ip, 3)
-	m.clientURL, m.peerURL, m.metricsURL = "https://"+free[0], "https://"+free[1], "http://"+free[2]
+	m := newMember(fmt.Sprint("standby", number), fmt.Sprint("127.0.3.", number))
 	primary.provision(m)
 	m.patchPod()
 	m.startWith("--standby-url=file://"+filepath.Join(*directory, "archive"), "--initial-cluster="+m.name+"="+m.peerURL)
