@@ -85,7 +85,10 @@ impl Cluster {
         let disk = &self.nodes[place].disk;
         let content = disk.content(&backend_path())?;
         // Most of a small file is padding or free, so it takes a few flips to hit data.
-        let used: Vec<_> = (2 * PAGE_BYTES..content.len()).filter(|offset| content[*offset] != 0).collect();
+        let pages =
+            content.chunks(PAGE_BYTES).enumerate().skip(2).filter(|(_, page)| **page != [0; PAGE_BYTES]);
+        let offsets = pages.flat_map(|(number, page)| number * PAGE_BYTES..number * PAGE_BYTES + page.len());
+        let used: Vec<_> = offsets.filter(|offset| content[*offset] != 0).collect();
         let file = disk.open(&backend_path(), OpenMode::ReadWrite)?;
         for _ in 0..pick(&mut self.rng, &[1, 1, 4, 12]) {
             let offset = pick(&mut self.rng, &used);
