@@ -125,11 +125,11 @@ fn old_text_lines_have_a_letter_and_a_package() {
     });
     assert_eq!(
         text,
-        "2026-11-22 10:06:05.840105 I | tests: name = default\n\
-         2026-11-22 10:06:05.840105 W | tests: no data-dir provided {\"error\": \"x\"}\n\
-         2026-11-22 10:06:05.840105 D | tests: d\n\
+        "2026-11-22 10:06:05.840105 I | integration: name = default\n\
+         2026-11-22 10:06:05.840105 W | integration: no data-dir provided {\"error\": \"x\"}\n\
+         2026-11-22 10:06:05.840105 D | integration: d\n\
          raft2026/11/22 10:06:05 INFO: became leader\n\
-         2026-11-22 10:06:05.840105 C | tests: end\n"
+         2026-11-22 10:06:05.840105 C | integration: end\n"
     );
 }
 
