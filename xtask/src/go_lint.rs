@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 const EXEMPT: &str = include_str!("../go-lint-exempt.txt");
 
-/// Runs gofmt on each file, and `go vet` on the packages that they belong to.
+/// Runs gofmt on each file, and `go vet` on the packages that they belong to. Also tests the launcher that the harnesses share.
 ///
 /// # Errors
 /// The first finding.
@@ -21,6 +21,7 @@ pub fn run() -> anyhow::Result<()> {
     files.retain(|file| !EXEMPT.lines().any(|exempt| root.join(exempt) == *file));
     let unformatted = process::output(process::tool("gofmt").arg("-l").args(&files))?;
     ensure!(unformatted.is_empty(), "not formatted; run `gofmt -w` on:\n{unformatted}");
+    process::run(process::go(&root.join("tests/launcher")).args(["test", "."]))?;
     let packages: BTreeSet<&Path> = files.iter().filter_map(|file| file.parent()).collect();
     packages.into_iter().try_for_each(|package| process::run(process::go_compiler(package, "vet").arg(".")))
 }
