@@ -10,7 +10,7 @@ const SCRIPTS: [&str; 6] = [
     ".ci/install",
     ".cargo/rustc-wrapper",
     "packaging/debian/p*",
-    ":!*/e2e/cluster.sh",
+    ":!tests/e2e/src/cluster.sh",
     ":!*/dns_cluster.sh",
 ];
 
