@@ -143,13 +143,16 @@ mod tests {
 
     #[test]
     fn as_many_levels_as_operations_are_accepted_as_in_go() {
+        // The generated encoder recurses, and 5,000 levels would overflow this thread's stack.
+        let field = |tag, content: Vec<u8>| {
+            let mut message = Vec::new();
+            prost::encoding::bytes::encode(tag, &content, &mut message);
+            message
+        };
+        let (success, request_txn) = (2, 4);
         let levels = |levels| {
-            let mut txn = TxnRequest::default();
-            for _ in 1..levels {
-                let inner = RequestOp { request: Some(Request::RequestTxn(txn)) };
-                txn = TxnRequest { success: vec![inner], ..TxnRequest::default() };
-            }
-            accepted(&txn.encode_to_vec(), 128).map(drop)
+            let txn = (1..levels).fold(Vec::new(), |inner, _| field(success, field(request_txn, inner)));
+            accepted(&txn, 128).map(drop)
         };
         // The innermost is empty and costs nothing.
         assert_eq!(levels(129), Ok(()));
