@@ -379,7 +379,11 @@ impl Machine {
     pub(crate) fn hasten(&mut self, now: u64) {
         self.news_at = self.news_at.min(now);
         for ((at, _), due) in std::mem::take(&mut self.due) {
-            self.push(if matches!(due, Due::Wake | Due::Scrub) { at } else { at.min(now) }, due);
+            match due {
+                Due::Wake | Due::Scrub => self.push(at, due),
+                Due::LogTurn(turn, _sync_ns) => self.push(at.min(now), Due::LogTurn(turn, 0)),
+                _ => self.push(at.min(now), due),
+            }
         }
     }
 

@@ -100,14 +100,20 @@ impl Cluster {
         self.tend_rejoins()
     }
 
-    /// Ends the faults. While clients go on, a leader must be elected, and every member must get its data back and serve.
-    fn recover_under_load(&mut self) -> Result<(), Text> {
+    /// Ends the faults, also the delays of the messages and the I/O that are in flight.
+    pub(super) fn end_faults(&mut self) -> Result<(), Text> {
         self.world.iter().for_each(|world| world.enter(api::Phase::Recovery));
         self.heal();
         self.serve_hosts()?;
         self.clients.slow_down(self.now);
         self.hasten_network();
         self.nodes.iter_mut().flat_map(|node| &mut node.machine).for_each(|it| it.hasten(self.now));
+        Ok(())
+    }
+
+    /// Ends the faults. While clients go on, a leader must be elected, and every member must get its data back and serve.
+    fn recover_under_load(&mut self) -> Result<(), Text> {
+        self.end_faults()?;
         // Without pre-vote, a candidate that cannot win restarts the election timers of the others.
         let is_slow = !self.plan.timing.has_pre_vote || self.nodes.iter().any(SimNode::is_impaired);
         let elections = if is_slow { 40 } else { 15 };
