@@ -127,12 +127,13 @@ pub fn run(filter: Option<&str>) -> anyhow::Result<()> {
     tally::finish()
 }
 
-/// Runs clusters for so many minutes while everything happens to them that can happen to machines.
+/// Runs clusters for so many minutes while everything happens to them that can happen to machines. Tests their linearizability check first.
 ///
 /// # Errors
 /// As [`test()`].
 pub fn soak(minutes: u64) -> anyhow::Result<()> {
     let mut test = prepare()?;
+    process::run(process::go_compiler(&process::root().join("tests/suites"), "test").arg("./cmd/jury"))?;
     test.env("OXETCD_SOAK_MINUTES", minutes.to_string());
     tally::run_tests(test.args(["--", "soak::", "--nocapture"]))
 }

@@ -16,8 +16,6 @@ use std::time::{Duration, Instant};
 const MINUTES: &str = "OXETCD_SOAK_MINUTES";
 /// Set for the process in the network of its own.
 pub(crate) const INSIDE: &str = "OXETCD_SOAK_INSIDE";
-/// Faults in a round that etcd's own validator judges.
-const JURY_FAULTS_MAX: u64 = 12;
 const HOSTS: [&str; 3] = ["10.9.0.1", "10.9.0.2", "10.9.0.3"];
 /// Members call each other from their own addresses, so that each way between two can be cut.
 const FLAGS: [&str; 2] = ["--snapshot-count=500", "--feature-gates=SetMemberLocalAddr=true"];
@@ -39,8 +37,7 @@ fn clusters_outlive_what_happens_to_machines() {
         if round >= 2 && Instant::now() >= end {
             break;
         }
-        // The validator's search for an order of all operations grows with those whose outcome is unknown.
-        run(&programs, round, if is_for_jury(round) { faults.min(JURY_FAULTS_MAX) } else { faults });
+        run(&programs, round, faults);
     }
 }
 

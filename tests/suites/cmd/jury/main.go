@@ -26,6 +26,7 @@ import (
 
 	"go.etcd.io/etcd/tests/v3/robustness/client"
 	"go.etcd.io/etcd/tests/v3/robustness/identity"
+	"go.etcd.io/etcd/tests/v3/robustness/model"
 	"go.etcd.io/etcd/tests/v3/robustness/report"
 	"go.etcd.io/etcd/tests/v3/robustness/traffic"
 	"go.etcd.io/etcd/tests/v3/robustness/validate"
@@ -34,7 +35,7 @@ import (
 const (
 	// searchTimeout bounds the search for an order of all operations, and so its memory, which can grow by gigabytes per minute.
 	searchTimeout = 2 * time.Minute
-	// requestsPerSecond keeps that search short.
+	// requestsPerSecond leaves CPU time to the members.
 	requestsPerSecond = 200
 	// keys are few, so that operations meet.
 	keys = 10
@@ -113,8 +114,15 @@ func judge(reports []report.ClientReport, members []string) error {
 	if err != nil {
 		return err
 	}
-	dropped, began := dropIneffective(reports, persisted), time.Now()
-	delayFailed(reports, persisted)
+	return validateHistory(reports, persisted)
+}
+
+func validateHistory(reports []report.ClientReport, persisted []model.EtcdRequest) error {
+	began := time.Now()
+	dropped, err := linearize(reports, persisted)
+	if err != nil {
+		return fmt.Errorf("linearization: %w", err)
+	}
 	config := validate.Config{ExpectRevisionUnique: traffic.EtcdPutDeleteLease.ExpectUniqueRevision()}
 	result := validate.ValidateAndReturnVisualize(zap.NewNop(), config, reports, persisted, searchTimeout)
 	fmt.Printf("%d requests persisted, %d failed without effect, judged in %.1f s\n", len(persisted), dropped, time.Since(began).Seconds())
