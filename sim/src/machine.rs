@@ -375,13 +375,16 @@ impl Machine {
         self.slow_wal = (extra_ns, until);
     }
 
-    /// Lets the I/O in flight end at `now`, in its order.
+    /// Lets the I/O in flight end at `now`, in its order. An fsync that is still to follow it does not stall.
     pub(crate) fn hasten(&mut self, now: u64) {
+        const ORDINARY_FSYNC_NS_MAX: u64 = 100_000_000;
         self.news_at = self.news_at.min(now);
         for ((at, _), due) in std::mem::take(&mut self.due) {
             match due {
                 Due::Wake | Due::Scrub => self.push(at, due),
-                Due::LogTurn(turn, _sync_ns) => self.push(at.min(now), Due::LogTurn(turn, 0)),
+                Due::LogTurn(turn, sync_ns) => {
+                    self.push(at.min(now), Due::LogTurn(turn, sync_ns.min(ORDINARY_FSYNC_NS_MAX)))
+                }
                 _ => self.push(at.min(now), due),
             }
         }

@@ -265,7 +265,7 @@ impl Cluster {
 mod tests {
     use super::{Clients, DeleteRangeRequest, KEY, Request};
     use crate::cluster::{features::Drawn, script::*};
-    use crate::sweep::{assert_occurred, ci_sweep};
+    use crate::sweep::{assert_occurred, ci_sweep_with};
 
     #[test]
     fn later_writes_do_not_hide_one_that_a_newer_copy_lacks() {
@@ -297,7 +297,7 @@ mod tests {
 
     #[test]
     fn members_restored_to_old_copies_end_in_one_history() {
-        let total = ci_sweep("--history");
+        let total = ci_sweep_with("--history", &[341]);
         let faults = ["restores of different ages", "rollbacks in turn", "slow hashes"];
         let effects = [
             "differences found",
