@@ -1,5 +1,5 @@
 // Command jury loads a new cluster with etcd's own robustness traffic until its standard input ends, then has etcd's own
-// validator judge what its clients saw: whether some order of all operations explains it, and whether watches kept their
+// validator judge what its clients saw: whether the order of the WAL explains it, and whether watches kept their
 // promises.
 //
 //	jury --endpoints URL,URL,... --data DIR,DIR,...
