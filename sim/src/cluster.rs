@@ -529,4 +529,6 @@ mod script;
 #[cfg(test)]
 mod slow_disk_test;
 #[cfg(test)]
+mod sole_voter_test;
+#[cfg(test)]
 mod tests;

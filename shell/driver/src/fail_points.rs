@@ -161,7 +161,7 @@ pub(crate) fn shows(member: &Arc<Member>, view: &View) {
     let before = member.view().map(|view| (view.state.applied, view.state.store.revision()));
     let (applied, revision) = before.unwrap_or_default();
     if view.state.applied > applied {
-        // A sole voter sends nothing, but etcd reaches the point with every batch.
+        // A sole member sends nothing, but etcd reaches the point with every batch.
         if view.serves_linearizable {
             reach("raftBeforeLeaderSend");
         }

@@ -304,7 +304,23 @@ impl Cluster {
         node.view.is_some() && node.paused_until <= self.now && (!node.is_gone || self.fault_at.is_some())
     }
 
+    /// These clients always get a read index. A server skips that if its view says so, and then the view must be the newest.
+    fn check_shortcut(&self, place: usize) -> Result<(), Text> {
+        let (node, floor) = (&self.nodes[place], self.clients.floor);
+        let view = node.view.as_ref().filter(|view| view.serves_linearizable);
+        match view.map(|view| view.state.store.revision()) {
+            Some(revision) if revision < floor => Err(Text(format!(
+                "{} reads revision {revision} without a read index, and revision {floor} is known",
+                node.name
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     pub(super) fn ask(&mut self, client: usize, place: usize, what: Operation) -> Result<(), Text> {
+        if what.1.is_none() {
+            self.check_shortcut(place)?;
+        }
         let machine = self.nodes[place].machine.as_mut().expect("it has a view");
         machine.pass_to(self.now);
         let id = match &what {

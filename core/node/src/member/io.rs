@@ -223,8 +223,8 @@ pub struct View {
     pub commit: LogIndex,
     /// This member receives the Raft log but does not vote.
     pub is_learner: bool,
-    /// Whether a linearizable read may use this view without ReadIndex: this member is the sole voter, leads, and has applied an entry of
-    /// its term. That is safe because it publishes every write before it acknowledges it (contract C5).
+    /// Whether a linearizable read may use this view without ReadIndex: this member has no peer, leads, and has applied an entry of
+    /// its term and all that a former peer may have. That is safe because it publishes every write before it acknowledges it (contract C5).
     pub serves_linearizable: bool,
     /// The hashes of the last compactions since the start, oldest first.
     pub compaction_hashes: Arc<[CompactionHash]>,

@@ -103,6 +103,11 @@ impl Replica {
         })
     }
 
+    /// Whether this member is the sole voter, and has no learner either.
+    pub fn is_alone(&self) -> bool {
+        self.raft.is_sole_voter() && self.cluster().members().len() <= 1
+    }
+
     /// Whether this member leads and has applied all entries of earlier terms.
     pub fn is_established_leader(&self, status: &Status) -> bool {
         status.role == Role::Leader && self.applied() >= status.own_term_start

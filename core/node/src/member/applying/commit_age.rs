@@ -38,7 +38,7 @@ impl CommitAge {
     /// Call it before Raft's messages are taken.
     pub fn probe(&mut self, replica: &mut Replica, now: u64) {
         // Nothing is committed without a sole voter, but a learner may show an entry long before that has applied it.
-        if replica.raft.is_sole_voter() && replica.cluster().members().len() == 1 {
+        if replica.is_alone() {
             (self.current_at, self.next) = (Some(now), None);
             return;
         }
@@ -67,9 +67,6 @@ impl CommitAge {
             }
         }
         let reached = self.next.take_if(|(_, round)| round.reached(replica).is_some());
-        // A sole voter's round ends at its applied index, which may trail its commits.
-        let trails = || replica.raft.is_sole_voter() && applied < replica.raft.status().commit;
-        let reached = reached.filter(|_| !trails());
         self.current_at = reached.map(|(at, _)| at).or(self.current_at);
     }
 

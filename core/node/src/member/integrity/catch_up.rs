@@ -28,7 +28,7 @@ impl CatchUp {
         }
         let status = replica.raft.status();
         if replica.raft.is_sole_voter() {
-            self.index = replica.is_established_leader(&status).then(|| replica.applied());
+            self.index = replica.is_established_leader(&status).then_some(status.commit);
         } else if status.leader.is_some()
             && self.asked.is_none_or(|(term, at)| term != status.term || now >= at + RETRY_NS)
         {

@@ -192,7 +192,7 @@ impl InternalProposals {
     pub fn is_published(&self, replica: &Replica) -> bool {
         let version = replica.cluster().version();
         // With others it may take a while until all of them are there.
-        let is_enough = |version| !is_alone(replica) || Some(version) >= self.target_version(replica);
+        let is_enough = |version| !replica.is_alone() || Some(version) >= self.target_version(replica);
         self.is_published && (version.is_some_and(is_enough) || has_primarys_version(replica))
     }
 
@@ -206,7 +206,7 @@ impl InternalProposals {
     fn lowest_release(&self, replica: &Replica) -> Option<Version> {
         let own = replica.settings.target_version();
         match self.releases {
-            _ if is_alone(replica) => Some(own),
+            _ if replica.is_alone() => Some(own),
             Some((lowest, true)) => Some(lowest.min(own)),
             _ => None,
         }
@@ -297,7 +297,7 @@ impl InternalProposals {
 
     /// Whether it is known what the others understand.
     fn knows_dialect(&self, replica: &Replica) -> bool {
-        is_alone(replica) || settled_version(replica).is_some() || self.releases.is_some()
+        replica.is_alone() || settled_version(replica).is_some() || self.releases.is_some()
     }
 }
 
@@ -312,10 +312,6 @@ fn knows_itself(replica: &Replica) -> bool {
 fn has_primarys_version(replica: &Replica) -> bool {
     let applier = replica.apply.applier();
     applier.is_standby() && applier.standby().is_some_and(|record| record.position.is_some())
-}
-
-fn is_alone(replica: &Replica) -> bool {
-    replica.raft.is_sole_voter() && replica.cluster().members().len() <= 1
 }
 
 /// Published attributes tell a founder with nothing but bootstrap entries that it has lost its disk. So they must not precede its

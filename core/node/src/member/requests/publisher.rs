@@ -14,6 +14,8 @@ pub(crate) struct Publisher {
     has_current_file: bool,
     /// The last view serves linearizable reads by itself.
     serves_alone: bool,
+    /// The commit index when this member was first seen without peers. A former peer may have shown entries up to there.
+    alone_since: Option<LogIndex>,
     /// The applied index that readers saw before this boot. A repaired backend can be older, and is not published until it catches up.
     floor: LogIndex,
     /// The v2 store that they see until then: an older one would bring back old passwords and repeat events.
@@ -53,8 +55,7 @@ impl Publisher {
         if let Some(shared) = self.withheld_v2.take() {
             replica.apply.inherit_v2(shared);
         }
-        self.serves_alone =
-            replica.is_established_leader(status) && replica.raft.is_sole_voter() && !replica.is_over();
+        self.serves_alone = self.is_newest_view(replica, status) && !replica.is_over();
         let view = View {
             is_learner: replica.cluster().member(replica.settings.own).is_some_and(|own| own.is_learner),
             state: replica.apply.publish(),
@@ -65,5 +66,11 @@ impl Publisher {
             compaction_hashes: replica.apply.compaction_hashes().clone(),
         };
         replica.outbox.push(Output::Publish(Box::new(view)));
+    }
+
+    /// Whether no client can have seen a later entry than this member has applied. A learner may apply an entry before the voter does.
+    fn is_newest_view(&mut self, replica: &Replica, status: &Status) -> bool {
+        self.alone_since = replica.is_alone().then(|| self.alone_since.unwrap_or(status.commit));
+        replica.is_established_leader(status) && self.alone_since.is_some_and(|it| it <= replica.applied())
     }
 }

@@ -33,7 +33,8 @@ fn learners_are_added_updated_and_removed_and_outlive_a_restart() {
         let disk =
             if from_log { machine.disk.crash(Damage::LoseAll, &mut Prng::new(1)) } else { machine.stop() };
         machine = Machine::boot(disk, config()).unwrap();
-        assert!(is_member(&machine, 7) && machine.view.as_ref().unwrap().serves_linearizable);
+        assert!(is_member(&machine, 7));
+        assert!(!machine.view.as_ref().unwrap().serves_linearizable, "the learner may be ahead");
         assert_eq!(machine.get("k"), Some("with a learner".into()));
         machine.put("k", "with a learner");
         machine.after_commit_interval();
@@ -45,6 +46,7 @@ fn learners_are_added_updated_and_removed_and_outlive_a_restart() {
     assert_eq!(machine.change(Change::Remove(MemberId(7))), refused(Refusal::MemberNotFound));
     assert!(!is_member(&machine, 7));
     machine.put("k", "alone again");
+    assert!(machine.view.as_ref().unwrap().serves_linearizable);
 }
 
 #[test]
