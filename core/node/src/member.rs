@@ -447,6 +447,7 @@ impl Member {
             if let Err(reason) = applied {
                 return self.replica.halt(reason);
             }
+            self.primary_lessor.follow_leadership(&mut self.replica, now);
             self.gather_evidence(now);
             if self.replica.is_over() {
                 return;
@@ -594,7 +595,6 @@ impl Member {
         }
         replica.raft.applied(replica.applied());
         self.proposals.forwarded.fail_lost(replica);
-        self.primary_lessor.follow_leadership(replica, now);
         self.retention.iter_mut().for_each(|retention| retention.check_if_due(replica, now));
         replica.apply.tick(now);
         self.transfers.send_snapshots(replica, now);

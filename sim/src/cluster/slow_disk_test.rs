@@ -1,6 +1,7 @@
 //! Latency and leadership under slow disks, in virtual time.
 
 use super::script::*;
+use proto::raftpb::{Message, MessageType};
 use vfs::mem::Damage;
 
 #[test]
@@ -159,4 +160,28 @@ fn an_election_ends_although_votes_take_longer_than_its_timeout() {
         let new = cluster.leader().unwrap_or_else(|| panic!("{slow_followers} {has_pre_vote}: no leader"));
         assert!(!has_pre_vote || cluster.nodes[new].seen.term.0 <= term.0 + 2, "{slow_followers}");
     }
+}
+
+#[test]
+fn a_leader_is_deposed_while_apply_waits_for_the_wal_write_of_a_removal() {
+    let (mut cluster, leader) = steady(|plan| plan.checks_reconfiguration = false);
+    idle(&mut cluster, 1);
+    let [to, removed, from] = [0, 1, 2].map(|step| cluster.nodes[(leader + step) % 3].id);
+    cluster.cut = vec![(removed, to), (from, to)];
+    cluster.request_change(leader, membership::Change::Remove(removed)).unwrap();
+    cluster.run_for(50 * MS).unwrap();
+
+    // One pass takes both the acknowledgement that commits the removal and a later term.
+    let status = cluster.nodes[leader].member().unwrap().raft().status();
+    let response = |term, index| {
+        let r#type = MessageType::MsgAppResp.into();
+        let message = Message { r#type, from: from.0, to: to.0, term, index, ..Message::default() };
+        node::Input::Message(Box::new(message))
+    };
+    cluster.machine(leader).tell(response(status.term.0, status.last.0));
+    cluster.tell(leader, response(status.term.0 + 1, 0)).unwrap();
+    cluster.cut.clear();
+    run(&mut cluster, 6);
+    assert!(cluster.leader().is_some());
+    assert_eq!(cluster.voters().len(), 2);
 }
