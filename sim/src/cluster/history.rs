@@ -263,9 +263,12 @@ impl Cluster {
 
 #[cfg(test)]
 mod tests {
-    use super::{Clients, DeleteRangeRequest, KEY, Request};
+    use super::{Clients, DeleteRangeRequest, KEY, RangeRequest, Request, range};
     use crate::cluster::{features::Drawn, script::*};
+    use crate::shape::DATA_DIR;
     use crate::sweep::{assert_occurred, ci_sweep_with};
+    use std::path::Path;
+    use vfs::Disk;
 
     #[test]
     fn later_writes_do_not_hide_one_that_a_newer_copy_lacks() {
@@ -296,8 +299,41 @@ mod tests {
     }
 
     #[test]
+    fn a_newer_copy_without_its_digest_does_not_extend_the_quorums_log() {
+        let (mut it, _) = steady(|plan| plan.features.has_silent_member = false);
+        let put = |it: &mut Cluster, value: &'static str, times| {
+            let request = Clients::put(&KEY, &value.into());
+            (0..times).try_for_each(|_| it.propose_at_leader(&request).and(it.run_for(30 * MS))).unwrap();
+        };
+        it.stop_load();
+        run(&mut it, 9);
+        let old = [0, 1].map(|place| (place, it.nodes[place].disk.kill()));
+        it.move_leader((it.leader().unwrap() + 1) % 3);
+        put(&mut it, "lost", 30);
+        let term = it.nodes[2].view.as_ref().unwrap().term;
+        it.kill(2, None);
+        it.nodes[2].disk.remove_file(&Path::new(DATA_DIR).join("member/history")).unwrap();
+        it.stop_old_clients();
+        old.iter().for_each(|(place, copy)| it.restore(*place, copy, it.now));
+        run(&mut it, 6);
+        put(&mut it, "kept", 6);
+        assert_eq!(it.nodes[0].view.as_ref().unwrap().term, term, "the quorum uses the term again");
+
+        // Only the newer copy, whose Raft log is the longest, can win an election now.
+        it.cut_link(0, 1);
+        run(&mut it, 3);
+        (it.oracle().is_judging, it.nodes[2].starts_at) = (true, Some(it.now));
+        run(&mut it, 10);
+        for node in &it.nodes[..2] {
+            let request = RangeRequest { key: KEY, ..RangeRequest::default() };
+            assert_eq!(range(node.view.as_ref().unwrap(), &request).unwrap().kvs[0].value, "kept");
+        }
+        assert!(!it.nodes[2].serves());
+    }
+
+    #[test]
     fn members_restored_to_old_copies_end_in_one_history() {
-        let total = ci_sweep_with("--history", &[341]);
+        let total = ci_sweep_with("--history", &[341, 473, 853, 1173]);
         let faults = ["restores of different ages", "rollbacks in turn", "slow hashes"];
         let effects = [
             "differences found",

@@ -4,7 +4,7 @@ use crate::sweep::{assert_occurred, ci_sweep_with};
 
 #[test]
 fn members_serve_wherever_plain_raft_does() {
-    let total = ci_sweep_with("--liveness", &[121, 122]);
+    let total = ci_sweep_with("--liveness", &Vec::from_iter(121..=131));
     assert_occurred(&total, ["all disks slow", "a slow leader", "a slow member", "a broken link"]);
     assert_occurred(&total, ["a member down", "the leader down", "a hung leader with slow followers"]);
     assert_occurred(

@@ -491,17 +491,16 @@ impl History {
             }
             _ => None,
         };
+        // With the point before it, a peer of another lineage can compare the entry itself.
+        let (head, mark) = (digest.head(), digest.marks().next_back());
+        let indexes = [head.index.checked_sub(1), asked.and_then(|index| index.checked_sub(1)), asked];
+        let points = indexes.into_iter().flatten().filter_map(|index| digest.at(index));
         Report {
             conflicts: self.peers.iter().filter_map(conflict).collect(),
             boot: self.boot,
             lineage: digest.lineage(),
-            head: Some(digest.head()),
-            points: digest
-                .marks()
-                .next_back()
-                .into_iter()
-                .chain(asked.and_then(|at| digest.at(at)))
-                .collect(),
+            head: Some(head),
+            points: mark.into_iter().chain(points).collect(),
             asks_for: None,
             agreements: self.peers.iter().filter_map(agreement).collect(),
             last_index: replica.raft.status().last.0,

@@ -46,11 +46,20 @@ pub(crate) fn restore(
             let digest = state_hash(stage).map_err(|error| paths.bad_backend(error))?;
             (Digest::new(Lineage::default(), Point { digest, ..head }), None)
         }
-        None => (Digest::new(Lineage { index: head.index + 1, salt: boot }, head), None),
+        None => (new_digest(Lineage { index: head.index + 1, salt: boot }, head, log), None),
     };
     stage.digest = digest;
     stage.digest.set_revision(head.revision);
     Ok(History::new(file, reporters, boot, head, Tail::of(&log.entries, log.hard_state.commit)))
+}
+
+/// A digest that ends at `head`. It also covers the WAL's entries before that, so that a peer with fewer entries can be compared.
+fn new_digest(lineage: Lineage, head: Point, log: &LogContent) -> Digest {
+    let start = Point { index: log.snapshot.index, term: log.snapshot.term, ..Point::default() };
+    let mut digest = Digest::new(lineage, start);
+    log.entries.iter().take_while(|entry| entry.index <= head.index).for_each(|entry| digest.push(entry, 0));
+    let reaches_head = (digest.head().index, digest.head().term) == (head.index, head.term);
+    if reaches_head { digest } else { Digest::new(lineage, head) }
 }
 
 /// The history of a member without a backend, from the file and the committed part of `log`. It goes with each repair

@@ -118,6 +118,15 @@ impl Digest {
         }
     }
 
+    /// The index of one of a peer's `points` by which it has applied another entry since the oldest of them. Lineages do not matter:
+    /// over equal entries, two digests keep the same distance.
+    pub fn differs_between(&self, points: &[Point]) -> Option<u64> {
+        let distance = |it: &Point| Some((it.index, it.digest.wrapping_sub(self.at(it.index)?.digest)));
+        let distances = points.iter().filter_map(distance);
+        let (_, oldest) = distances.clone().min()?;
+        distances.filter(|(_, distance)| *distance != oldest).map(|(index, _)| index).min()
+    }
+
     /// Whether a log with the applied entries can have an entry of `term` at `index`. Terms only rise along a log.
     pub fn admits(&self, index: u64, term: u64) -> bool {
         if index > self.head.index {
@@ -190,6 +199,23 @@ mod tests {
             }
             assert!(!digest.admits(50_000, term - 1) && !digest.admits(1, term + 1));
         }
+    }
+
+    #[test]
+    fn digests_of_different_lineages_show_a_differing_entry() {
+        let digest_of = |start: u64, third| {
+            let mut digest = Digest::new(Lineage::default(), Point { digest: start, ..Point::default() });
+            (1..)
+                .zip(["a", "b", third, "d"])
+                .for_each(|(index, data)| digest.push(&entry(index, 2, data), 0));
+            digest
+        };
+        let points =
+            |digest: Digest, indexes: &[u64]| Vec::from_iter(indexes.iter().flat_map(|it| digest.at(*it)));
+        let own = digest_of(5, "c");
+        assert_eq!(own.differs_between(&points(digest_of(9, "c"), &[4, 1, 2, 3])), None);
+        assert_eq!(own.differs_between(&points(digest_of(9, "x"), &[4, 1, 2, 3])), Some(3));
+        assert_eq!(own.differs_between(&points(digest_of(9, "x"), &[3, 4])), None);
     }
 
     #[test]

@@ -151,7 +151,7 @@ impl Peer {
             None if self.difference().is_some_and(|it| !it.is_of_log()) => self.forget(),
             _ => {}
         }
-        let (head, points) = (report.head, report.points.clone());
+        let (head, points) = (report.head, Vec::from_iter(report.points.iter().copied().chain(report.head)));
         // The same process is still there.
         self.lapses_at = self.lapses_at.filter(|_| self.report.is_none());
         (self.report, self.reported_at, self.conflict) = (Some(report), now, conflict);
@@ -159,7 +159,10 @@ impl Peer {
         if let Some(index) = conflict {
             self.differ(Difference::Log { index: LogIndex(index.min(digest.head().index)) });
         }
-        points.into_iter().chain(head).for_each(|point| self.compare(digest, point));
+        points.iter().for_each(|point| self.compare(digest, *point));
+        if let Some(index) = digest.differs_between(&points) {
+            self.differ(Difference::Digest { index: LogIndex(index) });
+        }
         self.pending = self.pending.or(head.filter(|head| head.index > digest.head().index));
     }
 
