@@ -46,7 +46,7 @@ macro_rules! advice {
             $crate::advice!(compare),
             ". ",
             $crate::advice!(keep_others),
-            ". To keep this member's data, restore a new cluster from its member/snap/db (etcdutl snapshot restore \
+            ". To keep this member's data, or if it has no peers, restore a new cluster from its member/snap/db (etcdutl snapshot restore \
              --skip-hash-check) or from a newer backup. ",
             $crate::advice!(manual)
         )

@@ -41,7 +41,10 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let examined = Salvage::examine(&disk, &data_dir, &mut phases()).map_err(Failure::error)?;
     drop(lock);
     let Some(salvage) = examined else {
-        print(format!("{} passes verification; there is nothing to salvage.\n", db.display()));
+        print(format!(
+            "{} passes verification; there is nothing to salvage.\nIf the member does not start, check its WAL with etcdutl verify.\n",
+            db.display()
+        ));
         return Ok(());
     };
     print(report(&salvage));

@@ -2,8 +2,8 @@
 
 use crate::error::Result;
 use crate::format::{
-    ELEMENT_LEN, FIRST_DATA_PAGE, FLAG_BRANCH, FLAG_FREELIST, FLAG_LEAF, Meta, PAGE_HEADER_LEN, PageHeader,
-    PageId, u32_at, u64_at,
+    BUCKET_HEADER_LEN, ELEMENT_LEN, FIRST_DATA_PAGE, FLAG_BRANCH, FLAG_FREELIST, FLAG_LEAF, Meta,
+    PAGE_HEADER_LEN, PageHeader, PageId, u32_at, u64_at,
 };
 use crate::walk::PageSet;
 use bytes::Bytes;
@@ -91,6 +91,34 @@ impl Tree<'_> {
         Ok(())
     }
 
+    /// The beginning of the value of `key` in `bucket`. It searches the whole bucket, which should be small.
+    pub fn value(&self, bucket: &[u8], key: &[u8]) -> Result<Option<Vec<u8>>> {
+        let Some(stored) = self.search(self.node(self.meta.root, None)?, bucket)? else { return Ok(None) };
+        let bytes = self.read_prefix(&stored)?;
+        let root = match (u64_at(&bytes, 0), bytes.get(BUCKET_HEADER_LEN..).and_then(PageHeader::decode)) {
+            (Some(0), Some(inline)) => {
+                self.parse(inline, stored.start + BUCKET_HEADER_LEN as u64..stored.end, None)?
+            }
+            (id, _) => self.node(PageId(id.unwrap_or(0)), None)?,
+        };
+        self.search(root, key)?.map(|value| self.read_prefix(&value)).transpose()
+    }
+
+    /// Where the value of `key` is, in the tree below `root`.
+    fn search(&self, root: Option<Node>, key: &[u8]) -> Result<Option<Range<u64>>> {
+        let (queued, mut below, mut node) = (PageSet::new(self.meta.high_water), Vec::new(), root);
+        loop {
+            for Record { key: stored, value, .. } in node.iter().flat_map(|node| &node.records) {
+                if self.read_prefix(stored)? == key {
+                    return Ok(Some(value.clone()));
+                }
+            }
+            below.extend(node.iter().flat_map(|node| &node.children).filter(|id| queued.insert(**id, 1)));
+            let Some(id) = below.pop() else { return Ok(None) };
+            node = self.node(id, None)?;
+        }
+    }
+
     fn node(&self, id: PageId, bucket: Option<Bytes>) -> Result<Option<Node>> {
         if !(FIRST_DATA_PAGE..self.meta.high_water).contains(&id) {
             return Ok(None);
@@ -100,7 +128,12 @@ impl Tree<'_> {
         let header = PageHeader::decode(&self.read(start, PAGE_HEADER_LEN as u64)?)
             .filter(|header| header.id == id && u64::from(header.overflow) < self.meta.high_water.0 - id.0);
         let Some(header) = header else { return Ok(None) };
-        let end = start + (u64::from(header.overflow) + 1) * page_size;
+        self.parse(header, start..start + (u64::from(header.overflow) + 1) * page_size, bucket)
+    }
+
+    /// `extent` begins with `header`.
+    fn parse(&self, header: PageHeader, extent: Range<u64>, bucket: Option<Bytes>) -> Result<Option<Node>> {
+        let (Range { start, end }, page_size) = (extent, u64::from(self.meta.page_size));
         let (children, records) = Default::default();
         let mut node = Node { bucket, page_size, extent: start..end, used_end: end, children, records };
         if header.flags == FLAG_FREELIST {

@@ -5,8 +5,8 @@ use crate::recovery::boot::{BootError, LogContent, read_log};
 use crate::recovery::database::restore::Scan;
 use crate::recovery::database::verify_database::verify_and_scan;
 use crate::recovery::paths::Paths;
-use crate::recovery::wal_loss::foreign_wal;
 use crate::recovery::wal_loss::skew::Skew;
+use crate::recovery::wal_loss::{corrupt_ahead, foreign_wal};
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use snap::SnapshotName;
 use std::path::{Path, PathBuf};
@@ -124,6 +124,12 @@ pub fn data_dir(disk: &dyn Disk, dir: &Path, wal_dir: Option<&Path>, progress: P
             return checks;
         }
     };
+    if let [check @ Check { verdict: Verdict::Corrupt, .. }] = &mut checks[..]
+        && let Some(finding) = corrupt_ahead::find(disk, &paths, &log)
+    {
+        check.remedy = Some(corrupt_ahead::REMEDY);
+        checks.push(Check::corrupt(&paths.wal, finding, OTHER_WAL));
+    }
     match segments(disk, &paths.wal, &log, progress) {
         Ok(more) => checks.extend(more),
         Err(error) => checks.push(Check::of_wal(&paths.wal, error, REPLACE)),

@@ -11,7 +11,7 @@ use crate::recovery::database::index_file;
 use crate::recovery::fence::fence_review::FenceReview;
 use crate::recovery::repair::Repair;
 use crate::recovery::start::{Directory, Flag, Peers, Unbootable, Verdict, decide};
-use crate::recovery::wal_loss::lost_wal;
+use crate::recovery::wal_loss::{corrupt_ahead, lost_wal};
 use std::sync::Arc;
 use types::RequestIds;
 use vfs::{Cx, Disk};
@@ -57,7 +57,13 @@ impl Runtime {
             Directory::BackendLost if !wal::exists(&*disk, &paths.wal)? => paths.without_wal(),
             // A repair needs the WAL.
             Directory::BackendLost => match read_log(&*disk, &paths) {
-                Ok(_) => directory,
+                Ok(log) => match corrupt_ahead::find(&*disk, &paths, &log) {
+                    Some(finding) => {
+                        error = paths.inconsistent(format!("{finding}; {}", corrupt_ahead::REMEDY));
+                        Directory::WalLost
+                    }
+                    None => directory,
+                },
                 Err(unreadable) => {
                     error = unreadable;
                     Unbootable::from(error.clone()).directory

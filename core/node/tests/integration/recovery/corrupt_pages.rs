@@ -2,10 +2,12 @@
 
 use crate::common::{Machine, config};
 use crate::recovery::files::{
-    DB, boot, clone, corrupt, count, has_temporary, image, open_repair, put, restore, step, value, write,
+    DB, SNAP, WAL, boot, clone, copy, corrupt, count, has_temporary, image, open_repair, put, restore, step,
+    value, write,
 };
 use node::salvage::Salvage;
-use node::{BootError, RepairEvent, RepairStep, offline_check};
+use node::start::{Directory, Unbootable};
+use node::{BootError, Features, RepairEvent, RepairStep, Runtime, offline_check};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stdx::prng::Prng;
@@ -154,4 +156,60 @@ fn a_corrupt_meta_page_is_not_taken_for_an_older_copy() {
     let (result, _) = step(&disk, open_repair(&disk, config()).unwrap(), 0);
     assert!(matches!(result, Ok(RepairStep::Repaired { from: None })));
     assert_eq!(count(&Machine::boot(disk, config()).unwrap()), 3);
+}
+
+/// A WAL from the time of one key, and a database with `keys` keys.
+fn with_short_wal(keys: usize) -> MemDisk {
+    let (mut machine, disk) = (Machine::boot(MemDisk::new(), config()).unwrap(), MemDisk::new());
+    put(&mut machine, 0..1);
+    copy(&machine.disk, WAL, &disk);
+    put(&mut machine, 1..keys);
+    let stopped = machine.stop();
+    [SNAP, SUMS].into_iter().for_each(|path| copy(&stopped, path, &disk));
+    disk
+}
+
+fn start(disk: &MemDisk) -> Result<Runtime, Unbootable> {
+    let shared = Arc::new(disk.clone());
+    drive(disk, Job::new(async move |cx| Runtime::start(&cx, shared, config(), Features::default()).await))
+}
+
+#[test]
+fn a_short_wal_does_not_replace_a_corrupt_database() {
+    let no_meta = |bytes: &mut [u8], _| bytes[..8192].fill(0xa5);
+    // With two keys, they share a page with the consistent index.
+    for (keys, change) in
+        [2, 30].into_iter().flat_map(|keys| [one_bit, many_bits, no_meta].map(|it| (keys, it)))
+    {
+        let disk = with_short_wal(keys);
+        corrupt(&disk, 1, change);
+        let before = disk.digest();
+        let Err(Unbootable { directory, error, .. }) = start(&disk) else { panic!("{keys} keys: it starts") };
+        assert_eq!((directory, disk.digest()), (Directory::WalLost, before));
+        assert!(error.to_string().contains("etcdutl salvage"), "{error}");
+        let checks = offline_check::data_dir(&disk, Path::new("/data"), None, &mut |_, _, _| {});
+        assert!(checks.iter().any(|check| check.detail.contains("but the WAL ends")), "{checks:?}");
+        assert!(checks.iter().flat_map(|check| check.remedy).all(|it| !it.contains("start the member")));
+    }
+    let disk = with_short_wal(30);
+    corrupt(&disk, 1, one_bit);
+    salvage(&disk).unwrap();
+    assert_eq!(count(&Machine::boot(disk, config()).unwrap()), 30);
+}
+
+#[test]
+fn neither_changed_padding_nor_a_flip_in_the_consistent_index_prevents_a_repair() {
+    let disk = with_short_wal(30);
+    corrupt(&disk, 20, in_padding);
+    assert!(start(&disk).is_ok());
+
+    let mut machine = Machine::boot(MemDisk::new(), config()).unwrap();
+    put(&mut machine, 0..30);
+    let (disk, key) = (machine.stop(), b"consistent_index");
+    let mut bytes = disk.content(Path::new(DB)).unwrap();
+    let used = bolt::Root::open_read_only(&disk, Path::new(DB)).unwrap().size_bytes() as usize;
+    let copies = Vec::from_iter((0..used - key.len()).filter(|at| bytes[*at..].starts_with(key)));
+    copies.into_iter().for_each(|at| one_bit(&mut bytes, at + key.len() + 4));
+    write(&disk, Path::new(DB), &bytes);
+    assert!(boot(&disk, config()).is_err() && start(&disk).is_ok());
 }
