@@ -202,10 +202,20 @@ fn failed_endpoint(exam: &mut Exam, visit: &Visit, given: &[&Visit]) {
         _ => "Check that this is a client URL. If it has TLS, use https:// and --cacert",
     };
     let finding = Finding::warning(Check::Members, "endpoint-unreachable", format!("{}: {fault}", visit.url));
-    let step = Step::new(advice, []);
-    let step = if is_closed { step.on(Action::Start, std::slice::from_ref(&visit.url)) } else { step };
+    let members = || exam.cluster.members.iter();
+    let is_unlisted = exam.cluster.is_listed && members().all(|it| !it.client_urls.contains(&visit.url));
+    let unstarted = Vec::from_iter(members().filter(|it| it.presence == Presence::Unstarted));
+    let step = if is_closed && is_unlisted && !unstarted.is_empty() {
+        // A member that a restore has skipped has the same cluster ID and a later term, so it can replace the restored data.
+        let advice = "Correct --endpoints, or read the advice for";
+        Step::new(format!("{advice} {} before you start a member there", names(&unstarted)), [])
+    } else if is_closed {
+        Step::new(advice, []).on(Action::Start, std::slice::from_ref(&visit.url))
+    } else {
+        Step::new(advice, [])
+    };
     let mut finding = finding.step(step).if_it_lasts();
-    if exam.cluster.is_listed && exam.cluster.members.iter().all(|it| !it.client_urls.contains(&visit.url)) {
+    if is_unlisted {
         finding = finding.advise("No member advertises this URL. If a former member is there, its data may have writes that the cluster lacks");
     }
     // Without the member list, only the client URL suggests that the peers use TLS.

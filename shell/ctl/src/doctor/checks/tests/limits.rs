@@ -397,6 +397,9 @@ fn a_standby_is_behind_once_it_exceeds_its_own_limit() {
 fn a_member_that_a_restore_has_skipped_may_have_the_better_data() {
     let mut facts = with_survivors(3, 2);
     facts.visits.iter_mut().flat_map(|it| &mut it.list).for_each(|list| list.members[2].client_ur_ls.clear());
+    let refused = Fault::Failed(Cause::Unreachable, "connection refused".into());
+    facts.visits[2] = Visit::failed("http://m3:2379", true, &refused);
+    contains(&advice(&facts, "endpoint-unreachable"), &["advice for m3"], &["Start the member"]);
     let wanted = ["--name=m3 ", "snapshot status", "member replace 3", "continue from m3"];
     contains(&advice(&facts, "member-never-started"), &wanted, &["NAME"]);
 }
