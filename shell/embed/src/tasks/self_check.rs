@@ -25,6 +25,7 @@ pub fn examined_settings(config: &Config) -> Vec<(&'static str, String)> {
         ("requires-peer-certificate", flags.bool("peer-client-cert-auth") || is_set("peer-trusted-ca-file")),
         ("has-peer-client-certificate", is_set("peer-client-cert-file")),
         ("has-backup-url", is_set("backup-url")),
+        ("encrypts-backup", matches!(encryption::recipients(flags.text("backup-recipients")), Ok(Some(_)))),
     ];
     let mut settings: Vec<_> = switches.iter().map(|(name, is_on)| (*name, is_on.to_string())).collect();
     settings.push(("auth-token", flags.text("auth-token").split(',').next().unwrap_or_default().to_owned()));

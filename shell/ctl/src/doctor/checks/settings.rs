@@ -22,6 +22,8 @@ pub(super) fn check(exam: &mut Exam) {
     exam.findings.extend(differing_quotas(exam));
     exam.findings.extend(differing_timeouts(exam));
     exam.findings.extend(differing_clocks(exam));
+    exam.findings.extend(differing_encryption(exam));
+    exam.findings.extend(differing_audit_logs(exam));
     tokens(exam);
 }
 
@@ -98,6 +100,51 @@ fn differing_clocks(exam: &Exam) -> Option<Finding> {
     (seconds >= 1.0).then(|| {
         Finding::warning(Check::Settings, "clocks-differ", message).about(&[ahead, behind]).advise(advice)
     })
+}
+
+fn differing_encryption(exam: &Exam) -> Option<Finding> {
+    let (with, without) = with_and_without(exam, |member| {
+        let setting = member.host.values("encrypts-backup").next()?;
+        member.host.has("has-backup-url", "true").then_some(setting == "true")
+    })?;
+    let message = format!(
+        "the continuous backup is encrypted on {}, but not on {}, so the archive can get plaintext",
+        names(&with),
+        names(&without)
+    );
+    let advice =
+        format!("Give {} the same --backup-recipients, and restart one member at a time", names(&without));
+    let verify = "etcdutl backup verify BACKUP_URL --identity KEY_FILE".to_owned();
+    Some(
+        Finding::warning(Check::Settings, "backup-encryption-differs", message)
+            .about(&without)
+            .advise(advice)
+            .run("To see whether the archive has plaintext already", [verify]),
+    )
+}
+
+fn differing_audit_logs(exam: &Exam) -> Option<Finding> {
+    let (with, without) =
+        with_and_without(exam, |member| Some(member.metric("oxetcd_audit_written_lines_total").is_some()))?;
+    let message = format!(
+        "there is an audit log on {}, but requests to {} are not recorded",
+        names(&with),
+        names(&without)
+    );
+    let advice = format!("Set --audit-log on {}, and restart one member at a time", names(&without));
+    Some(Finding::warning(Check::Settings, "audit-logs-differ", message).about(&without).advise(advice))
+}
+
+/// The members that use a feature and those that do not, if there are both. Only a member's own report counts: the process of
+/// Go etcd may have variables that it ignores.
+fn with_and_without<'a>(
+    exam: &Exam<'a>,
+    uses: impl Fn(&Member) -> Option<bool>,
+) -> Option<(Vec<&'a Member<'a>>, Vec<&'a Member<'a>>)> {
+    let [with, without]: [Vec<_>; 2] = [true, false].map(|wanted| {
+        exam.cluster.examined().filter(|it| it.reports_host() && uses(it) == Some(wanted)).collect()
+    });
+    (!with.is_empty() && !without.is_empty()).then_some((with, without))
 }
 
 /// A URL that all members advertise is a load balancer's, or local to each host.
