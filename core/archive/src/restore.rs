@@ -2,6 +2,7 @@
 
 mod changes;
 mod error;
+mod plaintext;
 mod point;
 mod read;
 mod survey;
@@ -10,7 +11,9 @@ mod walk;
 
 pub use changes::{Change, Changed};
 pub use error::{Cause, Error};
+pub use plaintext::Plaintext;
 pub use point::Restoration;
+pub use verify::Examination;
 
 use crate::format::cipher::Identities;
 use crate::format::name::{Point, SegmentName};
@@ -45,6 +48,7 @@ pub struct Recovery<'a> {
     branch: Option<usize>,
     /// The segments read so far, with what is wrong with them.
     seen: BTreeMap<SegmentName, Option<Error>>,
+    forms: plaintext::Forms,
 }
 
 /// The outer error ends the work. The inner one names a bad object, which others may make up for.
@@ -67,6 +71,7 @@ impl<'a> Recovery<'a> {
             checks_digest: true,
             branch: None,
             seen: BTreeMap::new(),
+            forms: plaintext::Forms::default(),
         }
     }
 

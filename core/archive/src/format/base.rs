@@ -3,7 +3,7 @@
 mod download;
 mod encoder;
 
-pub(crate) use download::{Fault, download};
+pub(crate) use download::{Downloaded, Fault, download};
 pub(crate) use encoder::Encoding;
 
 use crate::archiving::feed::Feed;

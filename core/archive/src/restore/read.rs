@@ -1,8 +1,9 @@
 //! Fetches and checks single objects.
 
+use super::plaintext::Object;
 use super::walk::Walk;
 use super::{Cause, Checked, Error, Recovery};
-use crate::format::base::{self, Fault};
+use crate::format::base::{self, Downloaded, Fault};
 use crate::format::cipher;
 use crate::format::name::{BaseName, SegmentName};
 use crate::format::segment::{self, Segment};
@@ -31,8 +32,13 @@ impl Recovery<'_> {
             (&*self.disk, self.scratch),
             progress,
         ) {
-            Ok(false) if self.checks_digest => corrupt("its SHA-256 is wrong"),
-            Ok(_) => Ok(Ok(())),
+            Ok(Downloaded { has_right_digest: false, .. }) if self.checks_digest => {
+                corrupt("its SHA-256 is wrong")
+            }
+            Ok(Downloaded { is_encrypted, .. }) => {
+                self.forms.record(Object::Base(*base), is_encrypted);
+                Ok(Ok(()))
+            }
             Err(Fault::Corrupt(what)) => corrupt(&what),
             Err(Fault::Store(error)) => unread(&path, error),
             Err(Fault::Local(error)) => Err(Error::local(error)),
@@ -114,7 +120,11 @@ impl Recovery<'_> {
 
     /// [`Self::decode`], which also remembers the result.
     pub(super) fn check(&mut self, timeline: &Timeline, fetched: Fetched) -> Result<Option<Segment>, Error> {
+        let is_encrypted = fetched.1.as_ref().is_ok_and(|object| object.starts_with(cipher::MAGIC));
         let (name, decoded) = (fetched.0, self.decode(timeline, fetched)?);
+        if decoded.is_ok() {
+            self.forms.record(Object::Segment(name), is_encrypted);
+        }
         self.seen.insert(name, decoded.as_ref().err().cloned());
         Ok(decoded.ok())
     }

@@ -1,5 +1,6 @@
 //! A trial restore of everything that a timeline holds.
 
+use super::plaintext::{Forms, Plaintext};
 use super::walk::missing;
 use super::{Cause, Error, Recovery};
 use crate::format::name::BaseName;
@@ -7,6 +8,16 @@ use crate::timelines::catalog::Timeline;
 use crate::timelines::history::History;
 use crate::timelines::select::Target;
 use node::Contents;
+
+/// The result of [`Recovery::examine_timeline`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Examination {
+    /// The objects that are corrupt or missing.
+    pub problems: Vec<Error>,
+    /// The objects that should probably have been encrypted. They restore like any other.
+    pub plaintext: Option<Plaintext>,
+}
 
 /// What is wrong, with the index of the oldest object that it may be about.
 type Problem = (u64, Error);
@@ -18,7 +29,16 @@ impl Recovery<'_> {
     /// # Errors
     /// The check could not be completed.
     pub fn check_timeline(&mut self, timeline: &Timeline) -> Result<Vec<Error>, Error> {
+        self.examine_timeline(timeline).map(|found| found.problems)
+    }
+
+    /// [`Self::check_timeline`], which also finds unencrypted objects that follow encrypted ones.
+    ///
+    /// # Errors
+    /// The check could not be completed.
+    pub fn examine_timeline(&mut self, timeline: &Timeline) -> Result<Examination, Error> {
         let mut problems: Vec<Error> = Vec::new();
+        self.forms = Forms::default();
         for history in self.histories(std::slice::from_ref(timeline))? {
             for (index, problem) in self.check_history(&history)? {
                 if problem.cause() != Cause::Corrupt {
@@ -30,7 +50,7 @@ impl Recovery<'_> {
                 }
             }
         }
-        Ok(problems)
+        Ok(Examination { problems, plaintext: self.forms.late_plaintext(timeline.name) })
     }
 
     fn check_history(&mut self, history: &History) -> Result<Vec<Problem>, Error> {

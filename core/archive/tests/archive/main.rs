@@ -8,6 +8,7 @@ mod clocks;
 mod common;
 mod histories;
 mod lineage;
+mod plaintext;
 mod promotion;
 mod release_markers;
 mod restoring;

@@ -4,7 +4,7 @@ use super::scratch::Scratch;
 use super::source::{IDENTITY, RETRY_FOR, Source, TIMELINE, Terminal, now_us, time_text};
 use crate::cli::{Command, Failure, Flag, Invocation, print, warn};
 use crate::print::{Field, Format, records};
-use archive::Cause;
+use archive::{Cause, Plaintext};
 use std::time::Duration;
 
 pub(super) const COMMAND: Command = Command {
@@ -45,17 +45,34 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     for (position, timeline) in timelines.iter().enumerate() {
         let found = source
             .recovery(&path, &mut Terminal::default())
-            .check_timeline(timeline)
+            .examine_timeline(timeline)
             .map_err(Failure::error)?;
-        let status = || {
-            Field::text("status", "Status", "status", if found.is_empty() { "ok" } else { "corrupt" }.into())
+        let is_newest = position + 1 == timelines.len();
+        // Plaintext that has ended stays until it expires, and a rolling restart that turns encryption on leaves some too.
+        let leaks = is_newest && found.plaintext.as_ref().is_some_and(|it| it.is_at_end);
+        let status = match (found.problems.is_empty(), leaks) {
+            (false, _) => "corrupt",
+            (true, true) => "unencrypted",
+            (true, false) => "ok",
         };
+        let status = || Field::text("status", "Status", "status", status.into());
         let ranges = super::list::ranges(&source, timeline)?;
         rows.extend(ranges.into_iter().map(|row| [status()].into_iter().chain(row).collect()));
-        problems.extend(found.iter().map(ToString::to_string));
+        problems.extend(found.problems.iter().map(ToString::to_string));
+        match found.plaintext.as_ref().map(unencrypted) {
+            Some(text) if leaks => problems.push(format!(
+                "{text}. The archive still ends in plaintext: restart every member that lacks the flag with it (etcdctl doctor \
+                 names them). To stop encrypting, use a new --backup-url. {EXPOSURE}"
+            )),
+            Some(text) => warn(format!(
+                "Warning: {text}. That is expected while encryption is being turned on; otherwise check that every member has \
+                 the flag (etcdctl doctor does). {EXPOSURE}"
+            )),
+            None => {}
+        }
         if let Some(text) = timeline.missing_base() {
             // Otherwise an upload or a deletion was interrupted, and a later base has made up for it.
-            if timeline.bases.is_empty() && position + 1 == timelines.len() {
+            if timeline.bases.is_empty() && is_newest {
                 problems.push(text);
             } else {
                 warn(format!("Warning: {text}"));
@@ -65,6 +82,20 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     print(records(&rows, format)?);
     if problems.is_empty() { Ok(()) } else { Err(Failure::error(problems.join("\nError: "))) }
 }
+
+fn unencrypted(plaintext: &Plaintext) -> String {
+    let objects = match &plaintext.paths[..] {
+        [first, .., last] => format!("{} objects, from {first} to {last}", plaintext.paths.len()),
+        only => only.concat(),
+    };
+    format!(
+        "a member without --backup-recipients has written plaintext after encrypted objects, up to {}: {objects}",
+        time_text(plaintext.last.time_us)
+    )
+}
+
+const EXPOSURE: &str = "Anyone who can read the archive can read the values in these objects until they expire. Do not delete \
+                        them: restores need them";
 
 /// What is wrong with an archive last seen at `seen_us`, by a listing that took from `began_us` to `ended_us`.
 fn staleness(seen_us: u64, (began_us, ended_us): (u64, u64), max_age: Duration) -> Option<String> {

@@ -11,6 +11,12 @@ use vfs::{Disk, File, OpenMode};
 
 const LZ4_MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
 
+/// What the download has shown about the object.
+pub(crate) struct Downloaded {
+    pub has_right_digest: bool,
+    pub is_encrypted: bool,
+}
+
 /// Why there is no database.
 pub(crate) enum Fault {
     Store(StoreError),
@@ -26,7 +32,7 @@ impl From<vfs::Error> for Fault {
     }
 }
 
-/// Writes the database in the object `name` of `size` bytes to `path`. Returns whether its SHA-256 is right.
+/// Writes the database in the object `name` of `size` bytes to `path`.
 /// `progress` gets the phase and the bytes of the object that it has passed.
 pub(crate) fn download(
     store: &dyn Store,
@@ -34,7 +40,7 @@ pub(crate) fn download(
     identities: Option<&dyn Identities>,
     (disk, path): (&dyn Disk, &Path),
     progress: &mut dyn FnMut(&'static str, u64),
-) -> Result<bool, Fault> {
+) -> Result<Downloaded, Fault> {
     let create = || disk.open(path, OpenMode::Truncate { mode: 0o600 });
     let (object, mut len, mut fault) = (create()?, 0, None);
     let read = store.read(name, &mut |piece| {
@@ -91,7 +97,7 @@ pub(crate) fn download(
     let mut end = [1; 4];
     object.read_at(size.saturating_sub(4), &mut end)?;
     let is_whole = is_encrypted || !is_compressed || end == [0; 4];
-    Ok(is_whole && digest.finish().as_ref() == held)
+    Ok(Downloaded { has_right_digest: is_whole && digest.finish().as_ref() == held, is_encrypted })
 }
 
 /// Whether `reader` begins with `magic`, and a reader of all its bytes.

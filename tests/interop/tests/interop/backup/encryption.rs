@@ -57,6 +57,22 @@ fn an_encrypted_archive_hides_values_keeps_older_history_and_opens_with_age() {
 
     let server = archive.start(&place, &[]);
     wait_until("a member without recipients warns", || server.log().contains("writes it unencrypted"));
+    put(&programs, &endpoint, "exposed");
+    archived(&endpoint);
+    server.stop();
+    let verify = || archive.run("verify", &["--identity", &old, "--identity", &new]);
+    let failed = verify();
+    assert!(
+        failed.stdout.starts_with("unencrypted") && failed.stderr.contains("Error: a member without"),
+        "{failed:?}"
+    );
+
+    let _server = archive.start(&place, &[&format!("--backup-recipients={}", keygen(&["-y", &new]))]);
+    put(&programs, &endpoint, "hidden");
+    archived(&endpoint);
+    let warned = verify();
+    assert!(warned.stderr.contains("Warning: a member without --backup-recipients"), "{warned:?}");
+    warned.expect_success();
 }
 
 #[test]
