@@ -1,9 +1,9 @@
 //! Certificates that have expired, or will soon.
 
-use super::super::cluster::Member;
+use super::super::cluster::{Member, Presence};
 use super::super::facts::{Chain, Facts, Origin};
 use super::super::report::{Check, Finding, Gap, Severity};
-use super::Exam;
+use super::{Exam, names};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tls::Validity;
@@ -79,6 +79,24 @@ pub(super) fn is_invalid_at(facts: &Facts, url: &str) -> bool {
     };
     let mut findings = facts.chains.iter().filter(is_involved).filter_map(|chain| first_expiry(chain, facts));
     findings.any(|finding| finding.severity == Severity::Critical)
+}
+
+/// Whether there is a finding that a certificate of `member` is not valid now, which explains why it seems absent.
+pub(super) fn locks_out(member: &Member, facts: &Facts) -> bool {
+    let is_own = |chain: &&Chain| match &chain.origin {
+        Origin::ClientUrl(url) => member.presence != Presence::Examined && member.client_urls.contains(url),
+        origin => is_at(member, origin),
+    };
+    let seen = facts.chains.iter().filter(is_own).filter_map(|chain| first_expiry(chain, facts));
+    seen.chain(unseen_expiries(member, facts)).any(|finding| finding.severity == Severity::Critical)
+}
+
+/// Takes the place of the remedies that remove `members` or give up their data.
+pub(super) fn renew_first(finding: Finding, members: &[&Member]) -> Finding {
+    finding.advise(format!(
+        "A certificate of {} is not valid. Keep all data, renew it as above, and run doctor again",
+        names(members)
+    ))
 }
 
 fn first_expiry(chain: &Chain, facts: &Facts) -> Option<Finding> {

@@ -5,7 +5,7 @@ use super::super::cluster::{Member, Presence};
 use super::super::commands::quoted;
 use super::super::facts::{Read, Visit};
 use super::super::report::{Action, Finding, Step};
-use super::Exam;
+use super::{Exam, certificates};
 use proto::etcdserverpb as pb;
 
 /// A member of any cluster, running or not.
@@ -105,6 +105,9 @@ pub(super) fn for_absent(exam: &Exam, finding: Finding, member: &Member, conditi
     let (cluster, name) = (exam.cluster, &member.name);
     if exam.has_open_choice {
         return finding.advise(format!("Keep the data of {name} until you have chosen between the others"));
+    }
+    if certificates::locks_out(member, cluster.facts) {
+        return certificates::renew_first(finding, &[member]);
     }
     if cluster.voter_set().is_sole(types::MemberId(member.id)) {
         let restore = "etcdutl snapshot restore BACKUP --data-dir NEW_DIR".to_owned();

@@ -4,7 +4,7 @@ use super::super::cluster::{Member, Presence};
 use super::super::commands::quoted;
 use super::super::facts::Read;
 use super::super::report::{Action, Check, Finding, Step};
-use super::{Exam, choice, names, why_unreached};
+use super::{Exam, certificates, choice, names, why_unreached};
 use std::collections::BTreeMap;
 use types::Version;
 
@@ -28,7 +28,7 @@ fn down(exam: &Exam, member: &Member) -> Finding {
     let (name, cause) = (&member.name, why_unreached(exam.cluster, member));
     let message = format!("{name} is down or cut off: no peer is connected to it, and {cause}");
     let finding = Finding::warning(Check::Members, "member-down", message);
-    if exam.has_open_choice {
+    if exam.has_open_choice || certificates::locks_out(member, exam.cluster.facts) {
         return choice::for_absent(exam, finding, member, "");
     }
     let text =
@@ -59,6 +59,9 @@ fn silent(exam: &Exam, member: &Member) -> Finding {
     let message =
         format!("{name} accepts connections at {} but does not respond", member.client_urls.join(", "));
     let finding = Finding::warning(Check::Members, "member-not-responding", message);
+    if certificates::locks_out(member, exam.cluster.facts) {
+        return certificates::renew_first(finding, &[member]);
+    }
     if exam.cluster.has_quorum() != Some(true) {
         let advice =
             "A member does not respond until it has reached a quorum after its start. Start the others";

@@ -4,7 +4,7 @@ use super::super::cluster::{Member, Presence};
 use super::super::facts::Read;
 use super::super::report::{Action, Check, Finding, Gap};
 use super::membership::COPY_FIRST;
-use super::{Exam, choice, names};
+use super::{Exam, certificates, choice, names};
 use types::MemberId;
 
 pub(super) fn check(exam: &mut Exam) {
@@ -74,6 +74,14 @@ fn no_quorum(exam: &Exam) -> Finding {
 fn with_last_resort(exam: &Exam, finding: Finding, up: &[&Member]) -> Finding {
     if exam.has_open_choice {
         return finding.advise("The survivors hold different data. If the others are lost for good, choose as the finding above says");
+    }
+    let cluster = exam.cluster;
+    let is_locked_out = |member: &Member| certificates::locks_out(member, cluster.facts);
+    let locked_out: Vec<_> = cluster.voters().filter(|it| is_locked_out(it)).collect();
+    if !locked_out.is_empty()
+        && cluster.is_quorum(|it| is_locked_out(it) || up.iter().any(|up| up.id == it.id))
+    {
+        return certificates::renew_first(finding, &locked_out);
     }
     let known = up.iter().filter_map(|member| Some((member.vitals.as_ref()?.commit_index, member)));
     match known.max_by_key(|(index, _)| *index) {

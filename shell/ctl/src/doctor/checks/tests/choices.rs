@@ -95,6 +95,54 @@ fn a_restarted_sole_survivor_gets_a_way_on() {
     );
 }
 
+/// Gives the members in `ids` a certificate at their `place` that has `seconds_left`.
+fn with_certificates(mut facts: Facts, ids: &[u64], place: &str, seconds_left: i64) -> Facts {
+    for id in ids {
+        let mut it = Validity::default();
+        (it.subject, it.issuer) = (format!("m{id}"), "CA".into());
+        (it.not_before, it.not_after) = (NOW - 300 * DAY, NOW + seconds_left);
+        let origin = match place {
+            "peer" => Origin::PeerUrl(format!("http://m{id}:2380")),
+            _ => Origin::ClientUrl(format!("http://m{id}:2379")),
+        };
+        facts.chains.push(Chain { origin, certificates: Ok(vec![it]) });
+    }
+    facts
+}
+
+const DESTRUCTIVE: [&str; 4] = ["mv DATA_DIR", "member replace", "member remove", "--force-new-cluster"];
+
+#[test]
+fn an_expired_certificate_is_renewed_before_any_data_is_given_up() {
+    let (mut silent, mut cut_off) = (with_survivors(3, 2), healthy(3));
+    silent.visits[2] = Visit::failed("http://m3:2379", false, &Fault::Silent);
+    cut_off.visits[2].read = Read::Failed;
+    for (facts, place, code) in [
+        (with_survivors(3, 2), "peer", "member-down"),
+        (with_survivors(3, 2), "client", "member-down"),
+        (silent, "peer", "member-not-responding"),
+        (cut_off, "peer", "member-cut-off"),
+        (with_survivors(3, 1), "peer", "no-quorum"),
+    ] {
+        let expired = with_certificates(facts.clone(), &[3], place, -1);
+        contains(&advice(&expired, code), &["certificate of m3"], &DESTRUCTIVE);
+        contains(&advice(&with_certificates(facts, &[3], place, DAY), code), &["--force-new-cluster"], &[]);
+    }
+}
+
+#[test]
+fn an_expired_certificate_that_is_not_the_cause_hides_no_remedy() {
+    let mut cut_off = healthy(3);
+    cut_off.visits[2].read = Read::Failed;
+    for (facts, code) in [
+        (with_certificates(with_survivors(5, 3), &[1], "peer", -1), "member-down"),
+        (with_certificates(cut_off, &[3], "client", -1), "member-cut-off"),
+        (with_certificates(with_survivors(5, 1), &[5], "peer", -1), "no-quorum"),
+    ] {
+        contains(&advice(&facts, code), &["--force-new-cluster"], &[]);
+    }
+}
+
 fn set(facts: &mut Facts, id: u64, name: &str, value: &str) {
     facts.hosts.get_mut(&id).unwrap().settings.push((name.into(), value.into()));
 }
