@@ -47,32 +47,16 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
             .recovery(&path, &mut Terminal::default())
             .examine_timeline(timeline)
             .map_err(Failure::error)?;
-        let is_newest = position + 1 == timelines.len();
-        // Plaintext that has ended stays until it expires, and a rolling restart that turns encryption on leaves some too.
-        let leaks = is_newest && found.plaintext.as_ref().is_some_and(|it| it.is_at_end);
-        let status = match (found.problems.is_empty(), leaks) {
-            (false, _) => "corrupt",
-            (true, true) => "unencrypted",
-            (true, false) => "ok",
-        };
+        let status = if found.problems.is_empty() { "ok" } else { "corrupt" };
         let status = || Field::text("status", "Status", "status", status.into());
         let ranges = super::list::ranges(&source, timeline)?;
         rows.extend(ranges.into_iter().map(|row| [status()].into_iter().chain(row).collect()));
         problems.extend(found.problems.iter().map(ToString::to_string));
-        match found.plaintext.as_ref().map(unencrypted) {
-            Some(text) if leaks => problems.push(format!(
-                "{text}. The archive still ends in plaintext: restart every member that lacks the flag with it (etcdctl doctor \
-                 names them). To stop encrypting, use a new --backup-url. {EXPOSURE}"
-            )),
-            Some(text) => warn(format!(
-                "Warning: {text}. That is expected while encryption is being turned on; otherwise check that every member has \
-                 the flag (etcdctl doctor does). {EXPOSURE}"
-            )),
-            None => {}
-        }
+        // The objects restore, and the operator may have stopped encrypting on purpose.
+        found.plaintext.iter().map(unencrypted).for_each(warn);
         if let Some(text) = timeline.missing_base() {
             // Otherwise an upload or a deletion was interrupted, and a later base has made up for it.
-            if timeline.bases.is_empty() && is_newest {
+            if timeline.bases.is_empty() && position + 1 == timelines.len() {
                 problems.push(text);
             } else {
                 warn(format!("Warning: {text}"));
@@ -88,14 +72,18 @@ fn unencrypted(plaintext: &Plaintext) -> String {
         [first, .., last] => format!("{} objects, from {first} to {last}", plaintext.paths.len()),
         only => only.concat(),
     };
+    let state = if plaintext.is_at_end {
+        "The timeline ends in plaintext"
+    } else {
+        "That is expected while encryption is being turned on"
+    };
     format!(
-        "a member without --backup-recipients has written plaintext after encrypted objects, up to {}: {objects}",
+        "Warning: a member without --backup-recipients has written plaintext after encrypted objects, up to {}: {objects}. \
+         {state}; check that every member has the flag (etcdctl doctor does). Anyone who can read the archive can read the \
+         values in these objects until they expire. Do not delete them: restores need them",
         time_text(plaintext.last.time_us)
     )
 }
-
-const EXPOSURE: &str = "Anyone who can read the archive can read the values in these objects until they expire. Do not delete \
-                        them: restores need them";
 
 /// What is wrong with an archive last seen at `seen_us`, by a listing that took from `began_us` to `ended_us`.
 fn staleness(seen_us: u64, (began_us, ended_us): (u64, u64), max_age: Duration) -> Option<String> {

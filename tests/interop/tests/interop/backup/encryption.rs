@@ -60,18 +60,8 @@ fn an_encrypted_archive_hides_values_keeps_older_history_and_opens_with_age() {
     put(&programs, &endpoint, "exposed");
     archived(&endpoint);
     server.stop();
-    let verify = || archive.run("verify", &["--identity", &old, "--identity", &new]);
-    let failed = verify();
-    assert!(
-        failed.stdout.starts_with("unencrypted") && failed.stderr.contains("Error: a member without"),
-        "{failed:?}"
-    );
-
-    let _server = archive.start(&place, &[&format!("--backup-recipients={}", keygen(&["-y", &new]))]);
-    put(&programs, &endpoint, "hidden");
-    archived(&endpoint);
-    let warned = verify();
-    assert!(warned.stderr.contains("Warning: a member without --backup-recipients"), "{warned:?}");
+    let warned = archive.run("verify", &["--identity", &old, "--identity", &new]);
+    assert!(warned.stderr.contains("The timeline ends in plaintext"), "{warned:?}");
     warned.expect_success();
 }
 
