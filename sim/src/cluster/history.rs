@@ -177,8 +177,13 @@ impl Cluster {
                 self.nodes.iter().all(|it| it.is_silent || !it.is_up() || it.standing != Standing::Starting);
             let compacted = |it: &SimNode| Some(it.view.as_ref()?.state.store.compact_revision());
             let of_go = self.nodes.iter().find(|it| it.is_silent && it.serves()).and_then(compacted);
+            let newest_hash = |it: &SimNode| hash_at(it.view.as_ref()?, 0);
+            let go_hash = self.nodes.iter().find(|it| it.is_silent && it.serves()).and_then(newest_hash);
+            // Clients that were not stopped may still have written nothing.
+            let has_same_keys = |it: &SimNode| go_hash.is_some() && newest_hash(it) == go_hash;
             let mut stuck = self.nodes.iter().filter(|it| it.machine.is_some() && !it.serves()).peekable();
-            let is_incomparable = stuck.peek().is_some() && stuck.all(|it| compacted(it) < of_go);
+            let is_incomparable =
+                stuck.peek().is_some() && stuck.all(|it| compacted(it) < of_go || has_same_keys(it));
             let is_undecidable = is_incomparable || self.oracle().is_undecidable;
             self.excuse = (is_safe && is_undecidable).then_some(crate::excuses::GO_DECIDES);
             return Err(self.explain("the members are neither in one history nor fenced"));
