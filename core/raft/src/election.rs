@@ -23,8 +23,10 @@ enum Campaign {
 }
 
 impl Raft {
-    /// Starts a campaign if this member is eligible, with a pre-vote if that is configured.
+    /// Starts a campaign if this member is eligible, with a pre-vote if that is configured. In pipelined mode a learner tells
+    /// the voters its commit index instead.
     pub fn campaign(&mut self) {
+        self.announce_commit();
         self.stand(if self.config.has_pre_vote { Campaign::Pre } else { Campaign::Real });
     }
 

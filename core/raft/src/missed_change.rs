@@ -6,9 +6,10 @@
 
 use crate::config::Role;
 use crate::log::EntryId;
-use crate::message::is_vote_request;
+use crate::message::{is_vote_request, message};
 use crate::raft::Raft;
 use proto::raftpb::{ConfChangeType, Message, MessageType};
+use types::MemberId;
 
 impl Raft {
     /// Adds the last committed entry to an outgoing message of those kinds.
@@ -17,6 +18,15 @@ impl Raft {
             message.commit = self.log.committed();
             // Never 0, which marks a sender that tells nothing.
             message.reject_hint = self.log.term(message.commit).unwrap_or_default().max(1);
+        }
+    }
+
+    /// A learner takes part in no election, but may be the only member that knows of a removal, and it makes the removed voter exit.
+    pub(crate) fn announce_commit(&mut self) {
+        let response = |to: MemberId| message(MessageType::MsgHeartbeatResp, to.0);
+        let is_learner = self.tracker.progress(self.id).is_some_and(|own| own.is_learner);
+        if is_learner && self.shares_commit_in(&response(MemberId(self.id))) {
+            self.voters().clone().iter().for_each(|voter| self.send(response(voter)));
         }
     }
 

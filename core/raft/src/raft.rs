@@ -202,6 +202,9 @@ impl Raft {
         } else if self.is_promotable() && self.election_elapsed >= self.election_timeout {
             self.election_elapsed = 0;
             self.campaign();
+        } else if self.election_elapsed.is_multiple_of(self.election_timeout) {
+            // A learner's timer is not reset, which would renew the lease of its leader.
+            self.announce_commit();
         }
     }
 

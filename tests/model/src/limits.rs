@@ -12,7 +12,7 @@ pub enum Wait {
     UnknownChange,
     /// The only intact voter is Go etcd, which does not tell whether its learner is being promoted.
     GoWithLearner,
-    /// A removed voter has exited, and the others are no quorum without it. No intact voter knows of the removal, or one is Go etcd.
+    /// A removed voter has exited, and the others are no quorum without it. No intact member can tell them of the removal, or one is Go etcd.
     UnknownRemoval,
     /// The member that has lost its disk has become the only voter.
     SoleVoter,
@@ -71,9 +71,16 @@ fn is_learner(member: &Member) -> bool {
 
 fn misses_removed_voter(table: &Table, cluster: &Cluster, intact: &[&Member]) -> bool {
     let candidate = intact.iter().filter(|member| !is_learner(member)).max_by_key(|member| end_of(member));
-    let Some(voters) = candidate.map(|member| member.raft.voters()) else { return false };
+    let Some((candidate, voters)) = candidate.map(|it| (it, it.raft.voters())) else { return false };
     let has_go = intact.iter().any(|member| member.kind.is_go);
-    let is_told = |id| !has_go && intact.iter().any(|member| member.has_removed(id) && !is_learner(member));
+    // A learner can announce the commit of a removal, but cannot replicate it.
+    let has_removal = |id: Id| {
+        let mut changes =
+            cluster.history.committed.iter().filter(|it| candidate.disk.holds(it)).filter_map(change_in);
+        changes.any(|it| it.r#type() == ConfChangeType::ConfChangeRemoveNode && it.node_id == u64::from(id))
+    };
+    let can_tell = |member: &Member, id| member.has_removed(id) && (!is_learner(member) || has_removal(id));
+    let is_told = |id| !has_go && intact.iter().any(|member| can_tell(member, id));
     voters.iter().any(|id| cluster.member(table, id.0 as Id).has_exited() && !is_told(id.0 as Id))
         && !voters.is_quorum(|id| intact.iter().any(|member| u64::from(member.id) == id.0))
 }

@@ -137,6 +137,13 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("unaware-voter-and-go", [2, 3], unaware_third_voter, &[WRITE, Crash, Wipe], [3, 5])
         .with_go(&[2]),
     scenario("unaware-of-removal", [4, 4], unaware_of_removal, &[WRITE, Crash, Wipe], [3, 4]),
+    scenario(
+        "removal-beside-a-learner",
+        [2, 3],
+        with_learner::<3>,
+        &[WRITE, Crash, Change(Remove(1)), Change(Remove(2))],
+        [4, 5],
+    ),
     scenario("overwritten-promotion", [3, 4], overwritten_promotion, &[WRITE, Change(Promote(4))], [3, 4])
         .with_go(&[3]),
     scenario("recovering", [3, 3], recovering, &[WRITE, READ, Crash, Wipe], [3, 5]),

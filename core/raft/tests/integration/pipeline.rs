@@ -318,3 +318,22 @@ fn a_missed_change_ends_a_campaign_and_brings_the_term_of_its_sender() {
         assert_eq!((status.role, status.term.0, status.commit.0), expected);
     }
 }
+
+#[test]
+fn a_learner_without_a_leader_tells_the_voter_of_a_committed_change() {
+    let restored = Restored {
+        hard_state: HardState { term: 2, vote: 0, commit: 2 },
+        conf_state: ConfState { voters: vec![2], learners: vec![3], ..ConfState::default() },
+        snapshot: (Term(2), LogIndex(2)),
+        entries: Vec::new(),
+        applied: LogIndex(2),
+    };
+    let config = Config::new(MemberId(3));
+    let ticks = 2 * config.election_ticks;
+    let (mut learner, mut voter) = (Raft::new(config, restored).unwrap(), unaware_of_removal());
+    learner.enable_pipelining();
+    (0..ticks).for_each(|_| learner.tick());
+    voter.campaign();
+    learner.take_messages().into_iter().for_each(|message| voter.step(message).unwrap());
+    assert_eq!(voter.status().commit, LogIndex(2));
+}

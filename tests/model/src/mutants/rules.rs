@@ -63,6 +63,13 @@ pub const RULES: &[Rule] = &[
         without: "false",
         scenario: "unaware-of-removal",
     },
+    Rule {
+        name: "a learner without a leader tells the voters of a committed change",
+        file: "missed_change.rs",
+        expression: "own.is_learner",
+        without: "false",
+        scenario: "removal-beside-a-learner",
+    },
     // Decision 15.
     Rule {
         name: "responses wait for the fsync",
