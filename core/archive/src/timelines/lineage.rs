@@ -71,11 +71,22 @@ pub(crate) fn family(all: &[History], own: usize) -> Vec<usize> {
 
 /// Whether `new` is the same cluster's timeline after a gap.
 pub(crate) fn is_after_outage(new: &History, old: &History) -> bool {
+    begins_after(new, old, old.end().link.index)
+}
+
+/// The same, but `new` may also begin within a log of `old` that has no request, and so has no state that the first base lacks.
+/// A member cannot continue such a log, which has no history hash.
+pub(crate) fn is_after_last_request(new: &History, old: &History) -> bool {
+    let last = if old.end().link.hash == 0 { old.start() } else { old.end() };
+    begins_after(new, old, last.link.index)
+}
+
+fn begins_after(new: &History, old: &History, index: u64) -> bool {
     let is_restored = new.notes.0.iter().any(|note| matches!(note, Note::Parent { revision: 1.., .. }));
     let (start, end) = (new.start(), old.end());
     new.name().cluster == old.name().cluster
         && !is_restored
-        && start.link.index >= end.link.index
+        && start.link.index >= index
         && start.revision >= end.revision
 }
 

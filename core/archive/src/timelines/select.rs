@@ -4,7 +4,7 @@ use crate::format::name::Point;
 use crate::format::note::Note;
 use crate::timelines::dating::Place;
 use crate::timelines::history::History;
-use crate::timelines::lineage::{Descent, Lineage, is_after_outage};
+use crate::timelines::lineage::{Descent, Lineage, is_after_last_request};
 
 /// The state to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ pub(crate) fn by_position(all: &[History], lineage: &Lineage, target: Target) ->
     let is_duplicate = |own: usize, other: usize| {
         let continues = |new: usize, old: usize| match lineage.descent(new, old) {
             Descent::Contains => true,
-            Descent::Replaces => is_after_outage(&all[new], &all[old]),
+            Descent::Replaces => is_after_last_request(&all[new], &all[old]),
             _ => false,
         };
         let is_restored = all[own].notes.0.iter().any(|note| {
@@ -124,4 +124,33 @@ pub(crate) fn by_time(all: &[History], lineage: &Lineage, places: &[Place]) -> V
     let unborn = (0..all.len()).filter(|it| places[*it] == Place::Before);
     let hidden: Vec<_> = unborn.filter(|other| left.iter().any(|own| ran_beside(*other, *own))).collect();
     [left, hidden].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::name::{BaseName, Link, SegmentName, TimelineName};
+    use crate::format::note::Notes;
+    use crate::timelines::catalog::Timeline;
+
+    /// A base at index 11 and revision 3, and a segment up to `end` that keeps the revision.
+    fn history(number: u32, end: Link, notes: Vec<Note>) -> History {
+        let point = |link| Point { link, revision: 3, time_us: 0 };
+        let timeline = Timeline {
+            name: TimelineName { number, cluster: types::ClusterId(7), nonce: 0 },
+            bases: vec![BaseName { at: point(Link { index: 11, hash: 0 }), size: 1 }],
+            segments: vec![SegmentName { to: point(end), from_index: 11, from_revision: 3, crc: 0, size: 1 }],
+        };
+        History { timeline, notes: Notes(notes), branch: 0, fork: None }
+    }
+
+    #[test]
+    fn a_parent_without_a_request_does_not_make_a_revision_ambiguous() {
+        for (hash, expected) in [(0, vec![1]), (5, vec![0, 1])] {
+            let old = history(1, Link { index: 12, hash }, vec![Note::Start]);
+            let parent = Note::Parent { timeline: old.name(), end: 12, revision: 0 };
+            let all = [old, history(2, Link { index: 20, hash: 9 }, vec![Note::Start, parent])];
+            assert_eq!(by_position(&all, &Lineage::new(&all, &[]), Target::Revision(3)), expected);
+        }
+    }
 }
