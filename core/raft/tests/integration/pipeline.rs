@@ -267,7 +267,7 @@ fn the_cache_fills_only_with_entries_that_a_follower_or_apply_still_needs() {
     assert_eq!(cached(None, false), [8, 9]);
 }
 
-/// Member 2 of voters 1 and 2, in term 2. It does not know whether entry 2, which removes member 1, is committed.
+/// Member 2 of voters 1 and 2, with learner 3, in term 2. It does not know whether entry 2, which removes member 1, is committed.
 fn unaware_of_removal() -> Raft {
     let removal = ConfChange {
         r#type: ConfChangeType::ConfChangeRemoveNode as i32,
@@ -277,7 +277,7 @@ fn unaware_of_removal() -> Raft {
     let data = Some(prost::Message::encode_to_vec(&removal).into());
     let restored = Restored {
         hard_state: HardState { term: 2, vote: 0, commit: 1 },
-        conf_state: ConfState { voters: vec![1, 2], ..ConfState::default() },
+        conf_state: ConfState { voters: vec![1, 2], learners: vec![3], ..ConfState::default() },
         snapshot: (Term(2), LogIndex(1)),
         entries: vec![Entry { r#type: EntryType::EntryConfChange as i32, term: 2, index: 2, data }],
         applied: LogIndex(1),
