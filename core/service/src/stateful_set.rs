@@ -251,16 +251,21 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
             return Outcome::Underway;
         }
         match self.pods.next(spec, &members, &healthy, leader) {
-            Ok(Step::MoveLeader(to)) => {
-                self.host.transfer_leader(to);
-                timeout(self.host, self.host.settings().election_timeout, self.host.leader_change(leader))
-                    .await;
-                Outcome::Underway
-            }
+            Ok(Step::MoveLeader(to)) => self.move_leader(to).await,
             Ok(Step::Remove(id)) => self.remove(id).await,
             Ok(_) => Outcome::Settled,
+            Err(_) if self.must_lead(spec, &members, &healthy) => {
+                self.move_leader(self.host.settings().id).await
+            }
             Err(_) => self.delay(Outcome::Blocked, "too few of the members that stay are healthy"),
         }
+    }
+
+    async fn move_leader(&self, to: MemberId) -> Outcome {
+        let leader = self.host.leader();
+        self.host.transfer_leader(to);
+        timeout(self.host, self.host.settings().election_timeout, self.host.leader_change(leader)).await;
+        Outcome::Underway
     }
 
     async fn remove(&self, id: MemberId) -> Outcome {

@@ -6,6 +6,7 @@ use crate::wait::{all, timeout};
 use crate::{Host, propose};
 use api::Command;
 use membership::Member;
+use membership::stateful_set::Spec;
 use proto::etcdserverpb::AlarmRequest;
 use std::time::Duration;
 use types::MemberId;
@@ -26,6 +27,33 @@ impl<H: Host, P: Peers, K: Kubernetes> Pod<'_, H, P, K> {
         let followers = self.acknowledging(rest.collect()).await;
         healthy.extend(followers.into_iter().chain([settings.id]));
         healthy
+    }
+
+    /// Whether this member, which finds too few `healthy` ones for a removal, should ask for the leadership. Only a leader can
+    /// see that a pod behind a closed sidecar is healthy, and the current one may never remove anybody.
+    pub(super) fn must_lead(&self, spec: Spec, members: &[Member], healthy: &[MemberId]) -> bool {
+        let own = self.host.settings().id;
+        let stays =
+            !self.is_stopping.get() && !self.is_surplus() && self.own().is_some_and(|own| !own.is_learner);
+        let leader = members.iter().find(|member| Some(member.id) == self.host.leader());
+        let leader_may_not_act = leader.is_some_and(|leader| match self.pods.ordinal_at(&leader.peer_urls) {
+            // It does not read this StatefulSet.
+            None => leader.id != own,
+            // Behind a closed sidecar it cannot. Leadership only moves to earlier pods, or two that cannot dial each other
+            // would take turns.
+            Some(ordinal) => !healthy.contains(&leader.id) && ordinal > self.pods.own(),
+        });
+        if !stays || !leader_may_not_act {
+            return false;
+        }
+        // If the others are really down, a new leader changes nothing.
+        let has_stream = |id: &MemberId| {
+            let link = self.host.link(*id);
+            link.is_dialled || link.is_calling
+        };
+        let connected: Vec<_> =
+            members.iter().map(|member| member.id).filter(has_stream).chain([own]).collect();
+        self.pods.next(spec, members, &connected, Some(own)).is_ok()
     }
 
     /// Returns `id` if that member serves a linearizable read at `url`. Go etcd responds to both requests too, but in place of any

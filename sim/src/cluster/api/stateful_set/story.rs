@@ -55,7 +55,7 @@ impl Release {
         self.cluster.verify_archive()
     }
 
-    fn await_state(
+    pub fn await_state(
         &mut self,
         limit_ns: u64,
         otherwise: &str,
@@ -123,8 +123,7 @@ impl Release {
         let (what, fault) = match world.below(5) {
             0 => ("scale-downs under 429", ApiFault::Busy(self.cluster.now + world.below(120 * SECOND_NS))),
             1 => ("scale-downs under a crawling API", ApiFault::Crawls),
-            // Only a leader can see that a pod behind a closed sidecar is healthy, and the outsider removes nobody.
-            2 if self.slots.iter().all(|slot| slot.ordinal != OUTSIDER) => {
+            2 => {
                 self.shared.has_sidecars.set(true);
                 return self.note("scale-downs behind sidecars", 0);
             }
@@ -158,7 +157,7 @@ impl Release {
         Ok(())
     }
 
-    fn has_no_surplus(&self) -> bool {
+    pub fn has_no_surplus(&self) -> bool {
         self.cluster.listed().all(|member| self.is_wanted(ordinal_of(member)))
     }
 

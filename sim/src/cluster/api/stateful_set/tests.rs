@@ -1,8 +1,10 @@
-use super::{Release, run};
+use super::kubelet::GRACE_NS;
+use super::{OUTSIDER, Release, run};
 use crate::cluster::{SECOND_NS, Text};
 use crate::machine::{Delay, Pace};
 use crate::sweep::{assert_occurred, ci_sweep};
 use membership::Change;
+use service::Host;
 
 const SITUATIONS: [&str; 37] = [
     "addresses reused by a sibling",
@@ -122,4 +124,34 @@ fn a_minority_that_never_reaches_a_pod_only_delays_its_readiness() {
         assert_eq!(is_ready_after(&mut release, 30), becomes_ready);
         release.shared.world.shut_down();
     }
+}
+
+/// Only a leader can see that the pods behind closed sidecars are healthy, but these leaders cannot read the StatefulSet.
+#[test]
+fn a_scale_down_behind_sidecars_ends_under_a_leader_that_removes_nobody() {
+    let mut failures = Vec::new();
+    for (replicas, restarted, leader) in
+        [(3, Some(2), 2), (3, Some(1), 1), (3, Some(0), 0), (2, Some(1), 4), (1, None, OUTSIDER)]
+    {
+        let fits = |it: &Release| {
+            it.shared.replicas.get() == 5
+                && it.shared.slowness == 1
+                && it.cluster.nodes.len() == 5 + usize::from(leader == OUTSIDER)
+        };
+        let mut release = (1..).map(Release::new).find(fits).unwrap();
+        let mut story = || {
+            release.run_for(40 * SECOND_NS)?;
+            let place = release.slots.iter().find(|it| it.ordinal == leader).unwrap().volume.unwrap();
+            release.cluster.host(place).unwrap().transfer_leader(release.cluster.nodes[place].id);
+            release.run_for(SECOND_NS)?;
+            assert_eq!(release.cluster.leader(), Some(place));
+            release.shared.has_sidecars.set(true);
+            release.shared.replicas.set(replicas);
+            restarted.inspect(|slot| release.delete(*slot, GRACE_NS));
+            release.await_state(60 * SECOND_NS, "surplus members stay", Release::has_no_surplus)
+        };
+        failures.extend(story().err().map(|Text(what)| format!("leader {leader}: {what:.40}")));
+        release.shared.world.shut_down();
+    }
+    assert_eq!(failures, [""; 0]);
 }
