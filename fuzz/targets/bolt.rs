@@ -61,6 +61,7 @@ fn run(bytes: &[u8]) -> Outcome {
     let disk = disk_with([(Path::new(PATH), &file[..])]);
 
     let checked = read(&disk);
+    diagnose(&disk, checked.as_ref().is_some_and(Result::is_ok));
     let before = contents_of(&disk);
     let Ok((db, visited)) = open(&disk) else {
         assert_eq!(contents_of(&disk), before, "a file that is not opened is not changed");
@@ -176,6 +177,22 @@ fn read(disk: &MemDisk) -> Option<Result<bolt::Report>> {
     let checked = root.check();
     assert_eq!(checked, root.check(), "checked twice");
     Some(checked)
+}
+
+/// Reads the file as a repair does, which has its own parser. In a file that passes the check, both must find the same value.
+fn diagnose(disk: &MemDisk, has_passed_check: bool) {
+    let file = vfs::Disk::open(disk, Path::new(PATH), vfs::OpenMode::Read).expect("the file exists");
+    let checksums = Path::new("/data/db.checksums");
+    let diagnosis = bolt::diagnose(disk, &*file, checksums, &mut |_| {}, &mut |_, _| {}).unwrap_or_default();
+    let root = Root::open_read_only(disk, Path::new(PATH)).ok();
+    let root = root.filter(|_| has_passed_check && diagnosis.mismatches.is_empty());
+    for name in [&b"key"[..], b"meta", b"lease"] {
+        let found = diagnosis.value(disk, &*file, checksums, (name, b"k000"));
+        let bucket = root.as_ref().and_then(|root| root.bucket(name));
+        if let Some(Ok(Some(value))) = bucket.map(|bucket| bucket.get(b"k000")) {
+            assert_eq!(found, Ok(Some(value[..value.len().min(4096)].to_vec())), "a repair reads the same");
+        }
+    }
 }
 
 /// What cursors find, up to the first error.
