@@ -206,9 +206,7 @@ impl Start {
         let (peers, witness) = match self.own {
             _ if self.urls_to_ask.is_empty() => (Peers::Absent, None),
             Some(own) => testimony::of_lists(own, lists),
-            None if self.sought.is_some() && lists.iter().all(|list| list.members.is_empty()) => {
-                (Peers::Silent, None)
-            }
+            None if self.sought.is_some() => (testimony::of_lists_without_own(lists), None),
             None => (Peers::Absent, None),
         };
         let peers = if self.is_rejoining && peers != Peers::Quorum { Peers::HasRun } else { peers };

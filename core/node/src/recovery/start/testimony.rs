@@ -40,11 +40,22 @@ pub(super) fn of_lists(own: MemberId, lists: &[MemberList]) -> (Peers, Option<&M
         (Peers::HasRun, Some(list))
     } else if lists.iter().any(|list| has_run(own, &list.members).is_some()) {
         (Peers::Unconfirmed, None)
-    } else if lists.iter().any(|list| !list.members.is_empty()) {
-        (Peers::Absent, None)
     } else {
-        (Peers::Silent, None)
+        (of_lists_without_own(lists), None)
     }
+}
+
+/// What `lists` say of a member that none of them has. One list may be older than that member, such as that of a new learner
+/// which replays the Raft log. So it counts only if a quorum of its voters has responded too.
+pub(super) fn of_lists_without_own(lists: &[MemberList]) -> Peers {
+    let responds = |member: &Member| {
+        lists.iter().any(|list| !list.members.is_empty() && member.peer_urls.contains(&list.url))
+    };
+    let is_confirmed = |list: &MemberList| {
+        let is_up = |id| list.members.iter().any(|member| member.id == id && responds(member));
+        voters_in(&list.members).is_quorum(is_up)
+    };
+    if lists.iter().any(is_confirmed) { Peers::Absent } else { Peers::Silent }
 }
 
 /// Whether the `witnesses` are a quorum of `members` without `own`, or the other of two voters. This only tells when a recovery

@@ -184,3 +184,23 @@ fn a_recovery_begins_only_with_a_quorum_of_the_others_or_the_other_of_two() {
         assert_eq!(testimony::of_lists(MemberId(1), &lists).0, expected, "{responding:?} of {voters}");
     }
 }
+
+#[test]
+fn a_list_without_the_member_counts_only_with_a_quorum_of_its_voters() {
+    let member =
+        |id: &u64| Member { id: MemberId(*id), peer_urls: vec![id.to_string()], ..Member::default() };
+    let list = |(from, ids): &(u64, &[u64])| {
+        MemberList::new(&from.to_string(), ClusterId(1), ids.iter().map(member).collect())
+    };
+    for (responses, expected) in [
+        // A new learner has applied only the first entry.
+        (&[(5, &[2][..])][..], P::Silent),
+        (&[(2, &[2, 3, 4])], P::Silent),
+        (&[(2, &[2, 3, 4]), (3, &[])], P::Silent),
+        (&[(2, &[2, 3, 4]), (3, &[2, 3, 4])], P::Absent),
+        (&[(2, &[2])], P::Absent),
+    ] {
+        let lists: Vec<_> = responses.iter().map(list).collect();
+        assert_eq!(testimony::of_lists(MemberId(1), &lists).0, expected, "{responses:?}");
+    }
+}
