@@ -177,7 +177,12 @@ impl archive::Recipients for Mask {
 
 impl archive::Identities for Mask {
     fn decrypt<'a>(&self, mut input: Box<dyn Read + 'a>) -> io::Result<Option<Box<dyn Read + 'a>>> {
-        input.read_exact(&mut [0; HEADER.len()])?;
+        let mut header = [0; HEADER.len()];
+        input.read_exact(&mut header)?;
+        // age authenticates its header.
+        if header != HEADER {
+            return Err(io::Error::other("its age header is invalid"));
+        }
         Ok(Some(Box::new(Masked(input))))
     }
 }
