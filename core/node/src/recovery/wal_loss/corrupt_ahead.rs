@@ -14,7 +14,9 @@ pub(crate) const REMEDY: &str = "check --wal-dir. If no peer has the data, run `
 /// The finding, if what can be read of the corrupt backend shows that `log` is too short.
 pub(crate) fn find(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Option<String> {
     let (applied, last) = (index_beyond(disk, paths, log)?, log.last_index());
-    Some(format!("the backend is corrupt, and has applied index {applied}, but the WAL ends at index {last}"))
+    Some(format!(
+        "the backend is corrupt; its consistent index reads {applied}, but the WAL ends at index {last}"
+    ))
 }
 
 /// The backend's consistent index, if that is after the end of `log`.
@@ -26,6 +28,7 @@ fn index_beyond(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Option<u64>
         Some(u64::from_be_bytes(value.try_into().ok()?)).filter(|index| *index > log.last_index())
     };
     // A diagnosis reads the whole file, so it only confirms: the corruption may have changed the index itself.
+    // Where it cannot undo that, the index still counts, because trusting a short WAL loses acknowledged writes.
     read(&Diagnosis::default())?;
     let diagnosis = bolt::diagnose(disk, &*file, &checksums, &mut |_| {}, &mut |_, _| {}).unwrap_or_default();
     // A sole member undoes such a change in place, and then continues from its backend.
