@@ -418,6 +418,7 @@ impl Cluster {
     }
 
     fn start(&mut self, place: usize) -> Result<(), Text> {
+        self.follow_flipped_index(place);
         if self.nodes[place].has_lost_wal && !self.decide_start(place)? {
             return Ok(());
         }

@@ -103,7 +103,7 @@ impl Cluster {
     }
 
     /// Boots a copy of `disk`.
-    fn rejection_of(&self, place: usize, disk: &MemDisk) -> Option<Unbootable> {
+    pub(super) fn rejection_of(&self, place: usize, disk: &MemDisk) -> Option<Unbootable> {
         machine::open(&disk.kill(), self.nodes[place].config(&self.shape), Features::default()).err()
     }
 }

@@ -3,14 +3,16 @@
 //! The usual checks judge every response and view. A boot that reports corruption on an undamaged disk fails the run.
 
 use super::faults::Family;
+use super::promises::Promised;
 use super::{Cluster, Preset, Text};
 use crate::shape::{DATA_DIR, pick};
 use crate::state::{everything, range};
 use node::Input;
+use node::start::Directory;
 use proto::etcdserverpb::RangeRequest;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use vfs::{Disk, OpenMode};
+use vfs::{Disk, File, OpenMode};
 
 const PAGE_BYTES: usize = 4096;
 
@@ -27,6 +29,15 @@ pub fn run(seed: u64) -> Result<Counts, String> {
 
 fn backend_path() -> PathBuf {
     Path::new(DATA_DIR).join("member/snap/db")
+}
+
+/// Whether `offset` is in a copy of the consistent index, whose eight bytes follow its key.
+fn is_in_consistent_index(file: &dyn File, offset: u64) -> vfs::Result<bool> {
+    let key = backend::META_CONSISTENT_INDEX;
+    let start = offset.saturating_sub(key.len() as u64 + 7);
+    let mut before = vec![0; (offset - start) as usize];
+    file.read_at(start, &mut before)?;
+    Ok(before.windows(key.len()).any(|bytes| bytes == key))
 }
 
 impl From<vfs::Error> for Text {
@@ -53,7 +64,7 @@ impl Cluster {
             return Ok(());
         }
         earlier.truncate(self.backend_of(place)?.size_bytes() as usize);
-        self.nodes[place].is_damaged = true;
+        (self.nodes[place].is_damaged, self.nodes[place].has_flipped_index) = (true, false);
         self.nodes[place].damaged_at = self.nodes[place].seen.applied;
         if self.rng.chance(1, 3) {
             return self.rot_while_running(place);
@@ -72,6 +83,7 @@ impl Cluster {
         let offset = self.rng.below(bytes / PAGE_BYTES as u64) * PAGE_BYTES as u64 + self.rng.below(within);
         let mut byte = [0];
         file.read_at(offset, &mut byte)?;
+        self.nodes[place].has_flipped_index |= is_in_consistent_index(&*file, offset)?;
         Ok(file.write_at(offset, &[byte[0] ^ 1 << self.rng.below(8)])?)
     }
 
@@ -92,6 +104,7 @@ impl Cluster {
         let file = disk.open(&backend_path(), OpenMode::ReadWrite)?;
         for _ in 0..pick(&mut self.rng, &[1, 1, 4, 12]) {
             let offset = pick(&mut self.rng, &used);
+            self.nodes[place].has_flipped_index |= is_in_consistent_index(&*file, offset as u64)?;
             file.write_at(offset as u64, &[content[offset] ^ 1 << self.rng.below(8)])?;
         }
         self.count("bit flips in running members");
@@ -147,6 +160,27 @@ impl Cluster {
         Ok(())
     }
 
+    /// A raised consistent index that the checksums cannot undo looks like a short WAL. As in the server, the member then recovers
+    /// its Raft log too. No other corruption may have that effect.
+    pub(super) fn follow_flipped_index(&mut self, place: usize) {
+        let node = &self.nodes[place];
+        if !node.is_damaged || !node.has_flipped_index {
+            return;
+        }
+        let rejection = self.rejection_of(place, &node.disk);
+        if rejection.is_none_or(|rejection| rejection.directory != Directory::WalLost) {
+            return;
+        }
+        self.count("corrupt indexes that look like a short WAL");
+        if self.nodes.len() == 1 {
+            self.nodes[place].has_lost_only_copy = true;
+            return;
+        }
+        let node = &mut self.nodes[place];
+        (node.is_damaged, node.stopped_at) = Default::default();
+        (node.has_lost_wal, node.has_lost_log, node.promised) = (true, true, Promised::after_loss(self.now));
+    }
+
     /// Crashes repairs, and notes when a member is sound again.
     pub(super) fn tend_rot(&mut self) -> Result<(), Text> {
         for place in 0..self.nodes.len() {
@@ -169,8 +203,51 @@ impl Cluster {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+    use crate::cluster::SECOND_NS;
     use crate::cluster::features::Drawn;
+    use crate::cluster::rejoin::{Loss, inflict};
+    use crate::cluster::script::{calm, run};
     use crate::sweep::{assert_occurred, ci_sweep};
+
+    /// Flips `bits` in the byte at `position` of each copy of a stopped member's consistent index.
+    fn flip_index(cluster: &mut Cluster, place: usize, position: usize, bits: u8) {
+        let (node, key) = (&mut cluster.nodes[place], backend::META_CONSISTENT_INDEX);
+        let content = node.disk.content(&backend_path()).unwrap();
+        let file = node.disk.open(&backend_path(), OpenMode::ReadWrite).unwrap();
+        for start in (0..content.len().min(1 << 20)).filter(|at| content[*at..].starts_with(key)) {
+            let index = start + key.len();
+            let is_in = |offset: usize| is_in_consistent_index(&*file, offset as u64).unwrap();
+            assert_eq!([index - 1, index, index + 7, index + 8].map(is_in), [false, true, true, false]);
+            file.write_at((index + position) as u64, &[content[index + position] ^ bits]).unwrap();
+        }
+        (node.is_damaged, node.has_flipped_index) = (true, true);
+        node.disk.settle();
+    }
+
+    #[test]
+    fn a_member_recovers_its_raft_log_if_its_corrupt_backend_looks_newer_than_its_wal() {
+        // One flipped bit is undone, so that the true index is known.
+        for (bits, is_wal_short, recovers_log) in [(1, false, false), (1, true, true), (3, false, true)] {
+            let (mut cluster, leader) = calm();
+            let place = (leader + 1) % 3;
+            let earlier = cluster.nodes[place].disk.kill();
+            run(&mut cluster, 4);
+            cluster.kill(place, Some(1));
+            if is_wal_short {
+                let disk = cluster.nodes[place].disk.kill();
+                cluster.nodes[place].disk = inflict(Loss::WalRolledBack, disk, earlier).unwrap();
+            }
+            flip_index(&mut cluster, place, 4, bits);
+            let is_back = |it: &Cluster| it.nodes[place].serves() && it.nodes[place].must_reach.is_none();
+            cluster
+                .expect(30 * SECOND_NS, "no recovery", is_back)
+                .unwrap_or_else(|Text(what)| panic!("{what}"));
+            let is_set_aside =
+                cluster.nodes[place].disk.exists(&Path::new(DATA_DIR).join("member/replaced-1"));
+            assert_eq!(is_set_aside, Ok(recovers_log), "bits {bits}, short WAL {is_wal_short}");
+        }
+    }
 
     #[test]
     fn every_kind_of_rot_heals_from_every_source() {

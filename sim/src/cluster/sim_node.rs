@@ -86,7 +86,9 @@ pub struct SimNode {
     pub old_copy: Option<MemDisk>,
     /// It has lost its Raft log, and has not durably recovered.
     pub has_lost_log: bool,
-    /// It is a sole member, and the newest meta page of its backend was overwritten with an older one.
+    /// The latest corruption of its backend has changed a copy of the consistent index.
+    pub has_flipped_index: bool,
+    /// It is a sole member, and its corrupt backend looks older than it is, or newer than its WAL.
     pub has_lost_only_copy: bool,
     /// This process has ended a comparison by HashKV, or has replaced its backend while clients stayed connected.
     pub may_be_unverified: bool,
