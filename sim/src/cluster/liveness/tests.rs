@@ -70,6 +70,26 @@ fn a_hung_leader_is_replaced_while_followers_wait_for_its_disk() {
     }
 }
 
+/// The leader commits an entry only after its disk has hung, and cannot read it from the WAL to apply it. The followers lack later ones.
+#[test]
+fn a_hung_leader_is_replaced_while_a_committed_entry_waits_for_its_disk() {
+    for seed in 1..=6 {
+        let mut scene = Scene::of(seed, 0, empty_cache);
+        (1..3).for_each(|step| scene.set_disk(step, 500 * MS));
+        scene.wait(MS);
+        scene.put("acknowledged late", 30 * MS);
+        scene.cluster.plan.lost = 1000;
+        (0..3).for_each(|round| scene.put(&format!("missed {round}"), 30 * MS));
+        scene.set_pace(Pace { log_sync: HUNG, ..scene.cluster.pace });
+        scene.put("hung", 30 * MS);
+        scene.cluster.plan.lost = 0;
+        scene.load(15 * SECOND_NS);
+        scene.put("probe", 3 * SECOND_NS);
+        let followers = [scene.place(1), scene.place(2)].into();
+        assert!(scene.cluster.served("probe").unwrap().is_superset(&followers), "seed {seed}");
+    }
+}
+
 /// One read of the WAL returns 1 MiB. With only one or two of them per fsync, a follower never catches up with faster writes.
 #[test]
 fn a_slow_wal_does_not_limit_a_catch_up_to_one_read_per_fsync() {

@@ -120,16 +120,17 @@ impl SlowDisk {
         if self.newest.0 != status.last {
             self.newest = (status.last, now);
         }
-        let applied = replica.applied();
-        if self.unapplied.as_ref().is_none_or(|entry| entry.index <= applied) {
+        let (applied, stored) = (replica.applied(), status.commit.min(replica.raft.durable_index()));
+        // Apply may hang with the WAL, from which it reads or with which the backend shares a disk. Later entries then show the stall.
+        let passed = if self.is_hung { applied.max(stored) } else { applied };
+        if self.unapplied.as_ref().is_none_or(|entry| entry.index <= passed) {
             // It may have waited behind the previous one. Timed from now, a slow follower would seem to have stored it at once.
             let (index, appended_at) = self.newest;
             let entry = Unapplied { index, appended_at, alternative_ns: None, acknowledged: (0, 0) };
-            self.unapplied = (status.last > applied).then_some(entry);
+            self.unapplied = (status.last > passed).then_some(entry);
         }
         let Unapplied { index, appended_at, .. } = *self.unapplied.as_ref()?;
-        (index > status.commit.min(replica.raft.durable_index()))
-            .then_some((index, now.saturating_sub(appended_at)))
+        (index > stored).then_some((index, now.saturating_sub(appended_at)))
     }
 
     /// Whether a follower could probably have committed the stalled entry long ago. If all disks are slow, one of them is
