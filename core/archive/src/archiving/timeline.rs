@@ -281,7 +281,11 @@ impl Archiver {
         // Without a base: soon, but less often the longer that lasts.
         let baseless_ns = (self.feed.status(host.now()).lag_ns / 8).max(self.tenths(2));
         let pause_ns = base.map_or(baseless_ns, |_| u64::MAX).min(rounds * self.round_ns());
-        let due_at = host.now().saturating_add(pause_ns);
+        let mut due_at = host.now().saturating_add(pause_ns);
+        // Only the scheduled check also lists the log, where a clone shows. One before a base must not postpone it.
+        if host.now() < self.check_at {
+            due_at = due_at.min(self.check_at);
+        }
         let has_moved = self.check_newer(head, true, host)?;
         self.check_at = if has_moved { 0 } else { due_at };
         Ok(())

@@ -119,6 +119,28 @@ fn a_clone_that_has_stopped_does_not_take_the_place_of_an_idle_original() {
     }
 }
 
+/// Each time that the original's base is due, it finds a newer one of the clone.
+#[test]
+fn the_bases_of_a_clone_do_not_keep_an_idle_original_from_noticing_it() {
+    let mut original = World::new(|it| {
+        (it.settings.base_interval_ns, it.settings.retention_ns) = (40 * SECOND, 9000 * SECOND);
+    });
+    original.write_for(10);
+    original.pass(10);
+    let mut clone = World::new(|it| {
+        (it.store, it.config.now_ms, it.settings.base_interval_ns) = (original.store.clone(), 7, 10 * SECOND);
+    });
+    clone.node.now.set(original.node.now());
+    clone.boot(original.disk());
+    clone.write_for(12);
+    original.node.now.set(clone.node.now());
+    for _ in 0..50 {
+        clone.write_for(1);
+        original.pass(1);
+    }
+    assert_eq!(original.store.timelines().len(), 2);
+}
+
 #[test]
 fn a_clone_does_not_follow_an_idle_original_to_its_new_timeline() {
     for unarchived in [0, 2] {
