@@ -4,7 +4,7 @@
 //! pages are intact; this file tells which one is not. Format: `docs/internals/formats/checksums.md`.
 
 use crate::checksums::{BLOCK_ENTRIES, Checksums, NOT_LIVE};
-use crate::format::{PageId, u32_at};
+use crate::format::{PageId, u32_at, u64_at};
 use crate::seal::{HEAD_LEN, Head, MetaPages};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,6 +15,8 @@ const VERSION: u32 = 1;
 const PAYLOAD_LEN: usize = BLOCK_ENTRIES * 4;
 const BLOCK_LEN: usize = PAYLOAD_LEN + 4;
 const MODE: u32 = 0o600;
+/// In the header, after the two meta pages.
+const WATERMARK_OFFSET: usize = 16 + 2 * HEAD_LEN;
 
 /// The meta pages as they were after a durable commit.
 #[derive(PartialEq, Eq)]
@@ -70,6 +72,13 @@ impl Stored {
     }
 }
 
+/// What [`crate::Db::set_watermark`] has left in the checksum file `path`; 0 if nothing, or if its header is invalid.
+pub fn watermark(disk: &dyn Disk, path: &Path) -> u64 {
+    let header = disk.open(path, OpenMode::Read).ok().and_then(|file| read_block(&*file, 0));
+    let header = header.filter(|block| Header::decode(block).is_some());
+    header.and_then(|block| u64_at(&block, WATERMARK_OFFSET)).unwrap_or(0)
+}
+
 /// The writer of a checksum file.
 #[derive(Clone)]
 pub(crate) struct ChecksumFile {
@@ -78,12 +87,13 @@ pub(crate) struct ChecksumFile {
     file: Option<Arc<dyn File>>,
     /// The table that the file holds; empty if unknown.
     written: Checksums,
+    pub watermark: u64,
 }
 
 impl ChecksumFile {
     /// Touches nothing before the first write.
     pub fn new(disk: Arc<dyn Disk>, path: &Path, written: Checksums) -> Self {
-        Self { disk, path: path.to_owned(), file: None, written }
+        Self { disk, path: path.to_owned(), file: None, written, watermark: 0 }
     }
 
     /// Writes the blocks that have changed, then the header. After an error, the next call writes all blocks.
@@ -99,7 +109,9 @@ impl ChecksumFile {
         if old.is_empty() || old.len() > new.len() {
             file.set_len(((new.len() + 1) * BLOCK_LEN) as u64)?;
         }
-        write_block(&*file, 0, &Header::of(metas).encode())?;
+        let header = Header::of(metas).encode();
+        assert_eq!(header.len(), WATERMARK_OFFSET);
+        write_block(&*file, 0, &[&header[..], &self.watermark.to_le_bytes()].concat())?;
         self.written = table.without_records();
         Ok(file)
     }

@@ -383,6 +383,13 @@ impl Db {
         self.rebuild
     }
 
+    /// Sets a number that the following commits leave in the checksum file, where it outlasts the loss of the database.
+    pub fn set_watermark(&mut self, watermark: u64) {
+        if let Some(file) = &mut self.checksum_file {
+            file.watermark = watermark;
+        }
+    }
+
     /// Stops writing the checksum file, for a tool that may run as another user. Commits are still sealed.
     pub fn detach_checksum_file(&mut self) {
         self.checksum_file = None;

@@ -198,6 +198,31 @@ fn a_short_wal_does_not_replace_a_corrupt_database() {
 }
 
 #[test]
+fn a_short_wal_does_not_replace_a_database_that_is_unreadable_or_missing() {
+    let losses: [fn(&MemDisk, Vec<u8>); 4] = [
+        |disk, bytes| write(disk, Path::new(DB), &bytes[..8192]),
+        |disk, bytes| write(disk, Path::new(DB), &[&bytes[..8192], &vec![0; bytes.len() - 8192]].concat()),
+        |disk, _| write(disk, Path::new(DB), &[]),
+        |disk, _| vfs::Disk::remove_file(disk, Path::new(DB)).unwrap(),
+    ];
+    for (number, lose) in losses.into_iter().enumerate() {
+        let disk = with_short_wal(30);
+        lose(&disk, disk.content(Path::new(DB)).unwrap());
+        let before = disk.digest();
+        let Err(Unbootable { directory, error, .. }) = start(&disk) else {
+            panic!("loss {number}: it starts")
+        };
+        assert_eq!((directory, disk.digest()), (Directory::WalLost, before), "{error}");
+        let checks = offline_check::data_dir(&disk, Path::new("/data"), None, &mut |_, _, _| {});
+        assert!(checks.iter().any(|check| check.detail.contains("but the WAL ends")), "{checks:?}");
+        assert!(checks.iter().flat_map(|check| check.remedy).all(|it| !it.contains("start the member")));
+        // The operator accepts the loss.
+        vfs::Disk::remove_file(&disk, Path::new(SUMS)).unwrap();
+        assert!(start(&disk).is_ok(), "loss {number}");
+    }
+}
+
+#[test]
 fn neither_changed_padding_nor_a_flip_in_the_consistent_index_prevents_a_repair() {
     let disk = with_short_wal(30);
     corrupt(&disk, 20, in_padding);
