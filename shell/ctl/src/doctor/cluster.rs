@@ -79,15 +79,15 @@ impl<'a> Cluster<'a> {
         let list = newest_list(&visits);
         let listed = list.map_or_else(|| mentioned(&visits), |list| list.members.clone());
         let mut members: Vec<_> = listed.iter().map(|it| Member::new(it, &visits, &earlier, facts)).collect();
-        let witnesses: Vec<_> = members.iter().filter_map(|member| member.metrics).collect();
+        let has_witness = members.iter().any(|member| member.metrics.is_some());
+        let connected = connected_members(&members);
         for member in members.iter_mut().filter(|member| member.presence != Presence::Examined) {
             let is_silent = member.attempts(facts).any(|visit| visit.fault() == Some(&Fault::Silent));
-            let is_connected = witnesses.iter().any(|peer| peer.connected_peers().contains(&member.id));
             member.presence = match () {
                 () if list.is_some() && member.client_urls.is_empty() => Presence::Unstarted,
                 () if is_silent => Presence::Silent,
-                () if is_connected => Presence::SeenByPeers,
-                () if witnesses.is_empty() => Presence::Unknown,
+                () if connected.contains(&member.id) => Presence::SeenByPeers,
+                () if !has_witness => Presence::Unknown,
                 () => Presence::Down,
             };
             if let Some(relayed) = facts.relayed.get(&member.id) {
@@ -279,6 +279,14 @@ impl<'a> Member<'a> {
         matches!(self.presence, Presence::Examined | Presence::SeenByPeers)
     }
 
+    /// Whether it has received Raft messages from `peer` since the first round.
+    pub(super) fn has_heard(&self, peer: u64) -> bool {
+        let bytes = |metrics: Option<&Metrics>| {
+            metrics?.labelled("etcd_network_peer_received_bytes_total", "From", &format!("{peer:x}"))
+        };
+        self.earlier_metrics.is_some() && bytes(self.metrics) > bytes(self.earlier_metrics)
+    }
+
     pub(super) fn is_oxetcd(&self) -> bool {
         let compiler = self.metrics.and_then(|it| it.active("etcd_server_go_version", "server_go_version"));
         compiler.is_some_and(|name| name.starts_with("rustc"))
@@ -304,6 +312,23 @@ impl<'a> Member<'a> {
         let own = || (self.metric("etcd_server_is_leader") == Some(1.0)).then_some(self.id);
         self.status.map(|status| status.leader).filter(|id| *id != 0).or_else(own)
     }
+}
+
+/// The members with which some other has a Raft connection.
+///
+/// Go etcd can count a connection from its join for the rest of its run, so its word needs traffic. While there is a leader, every
+/// running voter causes some: it responds to heartbeats, or it campaigns.
+fn connected_members(members: &[Member]) -> BTreeSet<u64> {
+    let leads =
+        |metrics: Option<&Metrics>| metrics.and_then(|it| it.value("etcd_server_is_leader")) == Some(1.0);
+    let has_leader = members.iter().any(|member| leads(member.earlier_metrics) && leads(member.metrics));
+    let mut connected = BTreeSet::new();
+    for witness in members {
+        let needs_traffic = has_leader && !witness.is_oxetcd() && witness.earlier_metrics.is_some();
+        let peers = witness.metrics.map(Metrics::connected_peers).unwrap_or_default();
+        connected.extend(peers.into_iter().filter(|peer| !needs_traffic || witness.has_heard(*peer)));
+    }
+    connected
 }
 
 /// The ID that most given endpoints have; of equals, the first.

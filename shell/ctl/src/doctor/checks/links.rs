@@ -1,7 +1,7 @@
 //! Slow or broken links between members. One slow probe is normal, so the rules use medians.
 
 use super::super::cluster::{Cluster, Member};
-use super::super::metrics::{Histogram, Metrics};
+use super::super::metrics::Histogram;
 use super::super::report::{Action, Check, Finding, Gap};
 use super::{Exam, names};
 use std::time::Duration;
@@ -51,16 +51,10 @@ pub(super) fn check(exam: &mut Exam) {
 /// A broken link counts as connected until its read timeout. So it must have carried something, or have outlasted that timeout.
 /// Returns the time since the first round at which another round can tell, if one is needed.
 pub(super) fn next_look(cluster: &Cluster) -> Option<Duration> {
-    let has_heard = |member: &Member, peer: &Member| {
-        let bytes = |metrics: Option<&Metrics>| {
-            metrics?.labelled("etcd_network_peer_received_bytes_total", "From", &format!("{:x}", peer.id))
-        };
-        member.earlier_metrics.is_some() && bytes(member.metrics) > bytes(member.earlier_metrics)
-    };
     let working = || cluster.examined().filter(|member| member.is_working());
     let pairs = working().flat_map(|a| working().filter(|b| a.id < b.id).map(move |b| (a, b)));
     let quiet = pairs.filter(|(a, b)| {
-        !matches!(link(a, b), Link::Broken | Link::Unknown) && !has_heard(a, b) && !has_heard(b, a)
+        !matches!(link(a, b), Link::Broken | Link::Unknown) && !a.has_heard(b.id) && !b.has_heard(a.id)
     });
     // Go etcd does not count keep-alives by peer.
     let wait = |(a, b): (&Member, &Member)| {

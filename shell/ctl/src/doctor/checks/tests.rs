@@ -60,6 +60,31 @@ fn only_an_odd_number_of_up_to_seven_voters_is_healthy() {
     check(&healthy(9), Verdict::Warning, &["too-many-voters"]);
 }
 
+/// Member 1 leads, and member 3 does not respond. `claimant` runs Go etcd, and reports a connection to it.
+#[test]
+fn a_connection_that_go_etcd_reports_needs_traffic_while_there_is_a_leader() {
+    let presence = |claimant: u64, received: [u32; 2], has_leader: bool| {
+        let mut facts = healthy(3);
+        for (round, bytes) in [&mut facts.earlier, &mut facts.visits].into_iter().zip(received) {
+            for (id, visit) in (1..=2).zip(round) {
+                let peers = if id == claimant { vec![3 - id, 3] } else { vec![3 - id] };
+                let changes = format!(
+                    "etcd_server_is_leader {}\netcd_network_peer_received_bytes_total{{From=\"3\"}} {bytes}",
+                    u8::from(has_leader && id == 1)
+                );
+                visit.metrics = Ok(metrics(id, &peers, &changes));
+            }
+        }
+        unreachable(&mut facts, 2);
+        diagnose(&facts, &Etcdctl::default()).members[2].presence
+    };
+    for claimant in [1, 2] {
+        assert_eq!(presence(claimant, [500, 500], true), Presence::Down);
+        assert_eq!(presence(claimant, [500, 540], true), Presence::SeenByPeers);
+        assert_eq!(presence(claimant, [500, 500], false), Presence::SeenByPeers);
+    }
+}
+
 #[test]
 fn a_learner_does_not_count_and_is_offered_for_promotion() {
     let with_learner = |count| {
