@@ -26,6 +26,36 @@ fn an_emptied_founder_elects_no_leader_that_lacks_its_writes() {
     assert!(what.contains("commit"), "{what}");
 }
 
+/// Two members commit writes. One of them loses its backend, gets an old WAL, and then meets only the third, which lacks them.
+fn short_wal_without_backend_meets_lagging_peer(has_checksum_file: bool) -> Result<(), Text> {
+    let (mut cluster, leader) = calm();
+    let [damaged, lagging] = [1, 2].map(|step| (leader + step) % 3);
+    let earlier = cluster.nodes[damaged].disk.kill();
+    cluster.kill(lagging, Some(4));
+    run(&mut cluster, 3);
+    cluster.kill(leader, Some(12));
+    cluster.kill(damaged, Some(0));
+    let (node, snap) = (&mut cluster.nodes[damaged], crate::cluster::sim_node::snap_dir());
+    node.disk = inflict(Loss::WalRolledBack, node.disk.kill(), earlier)?;
+    vfs::Disk::remove_file(&node.disk, &snap.join("db"))?;
+    if !has_checksum_file {
+        vfs::Disk::remove_file(&node.disk, &snap.with_file_name("db.checksums"))?;
+    }
+    (node.has_lost_wal, node.has_lost_log, node.is_damaged) = (true, true, !has_checksum_file);
+    (node.promised, node.stopped_at) = Default::default();
+    guarded(|| cluster.run_for(10 * SECOND_NS))?;
+    assert_eq!(cluster.leader(), None);
+    cluster.expect(30 * SECOND_NS, "no recovery", |cluster| cluster.nodes.iter().all(|node| node.serves()))
+}
+
+#[test]
+fn a_member_with_a_short_wal_and_no_backend_elects_no_leader_that_lacks_its_writes() {
+    short_wal_without_backend_meets_lagging_peer(true).unwrap_or_else(|Text(what)| panic!("{what}"));
+    let Text(what) =
+        short_wal_without_backend_meets_lagging_peer(false).expect_err("nothing else shows the loss");
+    assert!(what.contains("commit"), "{what}");
+}
+
 #[test]
 fn a_founder_that_starts_late_completes_a_quorum_while_another_is_down() {
     let mut cluster = scripted(1, 3, |_| {});
