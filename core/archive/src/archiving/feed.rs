@@ -30,8 +30,10 @@ pub struct Status {
     pub failures: u64,
     /// What this member has uploaded.
     pub uploaded_bytes: u64,
-    /// The oldest problem.
+    /// The oldest problem, but [`Problem::HistoryLost`] only if there is no other.
     pub problem: Option<Problem>,
+    /// Whether [`Problem::HistoryLost`] applies, alone or with another problem.
+    pub has_lost_history: bool,
     /// Timelines at the same URL that make a restore ambiguous.
     pub other_histories: u64,
 }
@@ -134,7 +136,8 @@ impl Feed {
         let problem = state.health.oldest(now);
         let since = [state.baseless_since, state.unarchived_since(), problem.map(|(since, _)| since)];
         let lag_ns = since.into_iter().flatten().min().map_or(0, |since| now.saturating_sub(since));
-        Status { lag_ns, problem: problem.map(|(_, problem)| problem), ..state.status }
+        let (problem, has_lost_history) = (state.health.most_urgent(now), state.health.has_lost_history(now));
+        Status { lag_ns, problem, has_lost_history, ..state.status }
     }
 
     /// What this member knows to be archived, for its peers.

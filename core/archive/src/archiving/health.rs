@@ -56,6 +56,18 @@ impl Health {
         (problem != Problem::HistoryLost || now < last.saturating_add(LOSS_NS)).then_some(since)
     }
 
+    /// The oldest problem that lasts. A past loss is named only if there is none, because it would hide them for an hour.
+    pub fn most_urgent(&self, now: u64) -> Option<Problem> {
+        let rank = |problem: &Problem| {
+            Some((*problem == Problem::HistoryLost, self.since(*problem, now)?, *problem))
+        };
+        Problem::ALL.iter().filter_map(rank).min().map(|(.., problem)| problem)
+    }
+
+    pub fn has_lost_history(&self, now: u64) -> bool {
+        self.since(Problem::HistoryLost, now).is_some()
+    }
+
     pub fn oldest(&self, now: u64) -> Option<(u64, Problem)> {
         Problem::ALL.iter().filter_map(|problem| Some((self.since(*problem, now)?, *problem))).min()
     }

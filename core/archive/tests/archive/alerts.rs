@@ -119,6 +119,18 @@ fn a_target_that_forgets_everything_gets_few_timelines() {
 }
 
 #[test]
+fn a_recent_loss_does_not_hide_a_failing_target() {
+    let mut world = World::new(|_| {});
+    world.write_for(10);
+    world.store.objects.lock().clear();
+    world.pass(120);
+    assert_eq!(world.status(0).problem, Some(Problem::HistoryLost));
+    *world.store.fault.lock() = Fault::Full;
+    alerts_with(&mut world, Problem::Target);
+    assert!(world.status(0).has_lost_history);
+}
+
+#[test]
 fn a_base_that_has_changed_raises_the_alert_and_does_not_outlive_the_sound_ones() {
     for is_truncated in [true, false] {
         let mut world = World::new(|it| {

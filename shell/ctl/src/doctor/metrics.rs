@@ -36,6 +36,14 @@ impl Metrics {
         self.named(name).find(|sample| sample.value == 1.0)?.label(label)
     }
 
+    /// The `label` of every series of `name` that is 1.
+    pub(super) fn all_active(&self, name: &str, label: &str) -> Vec<&str> {
+        self.named(name)
+            .filter(|sample| sample.value == 1.0)
+            .filter_map(|sample| sample.label(label))
+            .collect()
+    }
+
     /// The series of `name` whose `label` has `value`.
     pub(super) fn labelled(&self, name: &str, label: &str, value: &str) -> Option<f64> {
         self.named(name).find(|sample| sample.label(label) == Some(value)).map(|sample| sample.value)

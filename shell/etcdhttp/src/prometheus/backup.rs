@@ -18,9 +18,12 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
         "When the newest base snapshot was taken; 0 if none.",
     )
     .value(status.base_time_us as f64 / 1e6);
-    let problems = page.gauge("oxetcd_backup_problem", "1 for the oldest problem that counts as lag.");
+    let problems =
+        page.gauge("oxetcd_backup_problem", "1 for the oldest problem that lasts, and for a recent loss.");
     for problem in archive::Problem::ALL {
-        problems.labelled(&[("problem", problem.name())], u64::from(status.problem == Some(*problem)));
+        let is_lost = *problem == archive::Problem::HistoryLost && status.has_lost_history;
+        problems
+            .labelled(&[("problem", problem.name())], u64::from(is_lost || status.problem == Some(*problem)));
     }
     page.gauge("oxetcd_backup_other_histories", "Timelines at the backup URL that make a restore ambiguous.")
         .value(status.other_histories);

@@ -17,6 +17,7 @@ pub(super) fn check(exam: &mut Exam) {
             rejections(exam, member),
             file_descriptors(exam, member),
             backup(member),
+            lost_backup_history(member),
             ambiguous_backup(member),
             standby(exam, member),
         ];
@@ -206,30 +207,41 @@ fn file_descriptors(exam: &Exam, member: &Member) -> Option<Finding> {
 fn backup(member: &Member) -> Option<Finding> {
     let lag = member.metric(BACKUP_LAG)?;
     let log = "Its server log has the cause, as \"failed to archive\"";
-    let (code, what, advice) = match member.metrics?.active("oxetcd_backup_problem", "problem") {
+    // A recent loss counts as lag, and has a finding of its own.
+    let has_loss = backup_problems(member).any(|problem| problem == HISTORY_LOST);
+    let lasting = backup_problems(member).find(|problem| *problem != HISTORY_LOST);
+    let (code, what, advice) = match lasting {
         Some("no_quorum") => {
             ("backup-failing", "cannot tell whether it is complete", "Restore the quorum".to_owned())
         }
-        Some("history_lost") => (
-            "backup-history-lost",
-            "has lost objects",
-            "Find what deletes or changes objects at its --backup-url, such as a lifecycle rule".to_owned(),
-        ),
         Some(_) => (
             "backup-failing",
             "fails",
             format!("Check the address, credentials and free space of its --backup-url. {log}"),
         ),
-        None if lag > LAG_SECONDS_MAX => (
+        None if lag > LAG_SECONDS_MAX && !has_loss => (
             "backup-behind",
             "is behind",
             "Check that its --backup-url responds, and is fast enough".to_owned(),
         ),
         None => return None,
     };
-    let age = if code == "backup-history-lost" { "that has been known for" } else { "its lag is" };
-    let message = format!("the continuous backup of {} {what}; {age} {lag:.0} s", member.name);
+    let age = if has_loss { String::new() } else { format!("; its lag is {lag:.0} s") };
+    let message = format!("the continuous backup of {} {what}{age}", member.name);
     Some(Finding::warning(Check::Backup, code, message).advise(advice).if_it_lasts())
+}
+
+fn lost_backup_history(member: &Member) -> Option<Finding> {
+    backup_problems(member).find(|problem| *problem == HISTORY_LOST)?;
+    let message = format!("the continuous backup of {} has lost objects within the last hour", member.name);
+    let advice = "Find what deletes or changes objects at its --backup-url, such as a lifecycle rule";
+    Some(Finding::warning(Check::Backup, "backup-history-lost", message).advise(advice).if_it_lasts())
+}
+
+const HISTORY_LOST: &str = "history_lost";
+
+fn backup_problems<'a>(member: &Member<'a>) -> impl Iterator<Item = &'a str> {
+    member.metrics.into_iter().flat_map(|metrics| metrics.all_active("oxetcd_backup_problem", "problem"))
 }
 
 fn standby_backup(exam: &mut Exam, outcome: &Result<(), Fault>) {

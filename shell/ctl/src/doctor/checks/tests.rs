@@ -333,6 +333,14 @@ fn a_certificate_gets_notice_in_proportion_to_its_lifetime_and_unused_cas_are_ig
 }
 
 #[test]
+fn a_loss_of_backup_history_does_not_hide_that_the_backup_fails() {
+    let lost = "oxetcd_backup_lag_seconds 200\noxetcd_backup_problem{problem=\"history_lost\"} 1";
+    assert_eq!(codes_with(lost), ["backup-history-lost"]);
+    let both = format!("{lost}\noxetcd_backup_problem{{problem=\"target_failing\"}} 1");
+    assert_eq!(codes_with(&both), ["backup-failing", "backup-history-lost"]);
+}
+
+#[test]
 fn what_a_member_says_about_itself_is_reported() {
     for (changes, code) in [
         ("oxetcd_member_state{state=\"serving\"} 1\noxetcd_backup_lag_seconds 60", None),
