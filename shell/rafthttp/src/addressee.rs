@@ -39,11 +39,13 @@ pub fn reject_misdirected(
 
 /// Why `response` is not from the member of `cluster` that was dialled, if it shows that.
 pub(crate) fn objection<B>(response: &Response<B>, cluster: Option<ClusterId>) -> Option<String> {
-    const STALE: &str = "another member has this address; its DNS record may be stale";
+    const CAUSES: &str = "its DNS record may be stale, or one of the two was bootstrapped or restored apart from the other; \
+        run `etcdctl doctor` on both";
     if differs(response.headers().get(CLUSTER_ID), cluster) {
-        return Some(format!("{}: {STALE}", Mismatch::Cluster.text()));
+        return Some(format!("{}: another cluster has this address; {CAUSES}", Mismatch::Cluster.text()));
     }
-    (response.status() == StatusCode::MISDIRECTED_REQUEST).then(|| STALE.to_owned())
+    (response.status() == StatusCode::MISDIRECTED_REQUEST)
+        .then(|| format!("another member or cluster has this address; {CAUSES}"))
 }
 
 pub(crate) fn differs(header: Option<&HeaderValue>, cluster: Option<ClusterId>) -> bool {
