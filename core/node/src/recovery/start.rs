@@ -293,6 +293,12 @@ impl Start {
         self.rejection.as_ref()
     }
 
+    /// Whether the peers have responded, and do not list a member whose WAL is unusable.
+    pub fn is_unlisted(&self) -> bool {
+        let has_asked = !self.urls_to_ask.is_empty() && (self.own.is_some() || self.sought.is_some());
+        self.directory == Directory::WalLost && self.peers == Peers::Absent && has_asked
+    }
+
     /// Whether the directory has neither a WAL nor data.
     pub fn is_blank(&self) -> bool {
         matches!(self.directory, Directory::Empty | Directory::Cleared)

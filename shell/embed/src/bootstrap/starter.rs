@@ -315,6 +315,14 @@ impl<'a> Starter<'a> {
             Reason::SeveralRestore => StartError::Flags(
                 "for several members, --initial-restore-url needs --initial-cluster and --auto-rejoin".into(),
             ),
+            // A program that embeds the member gets the error of the boot, which it may match on.
+            Reason::Unbootable if self.start.is_unlisted() && self.options.extensions.settings.waits_for_peers => {
+                StartError::Failed(
+                    "this member's WAL is unusable, and its peers do not list the member, so it was probably permanently removed. To add \
+                     it again, move its data directory away and keep it, run `etcdctl member add`, and start it with the settings that \
+                     the command prints. `etcdutl verify` shows what is wrong with its files".into(),
+                )
+            }
             _ => self.start.rejection().expect("only boot finds the other reasons").clone().into(),
         }
     }

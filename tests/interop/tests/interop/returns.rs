@@ -249,6 +249,23 @@ fn a_short_wal_stays_in_place_until_a_quorum_is_up_and_is_then_recovered() {
 }
 
 #[test]
+fn a_removed_member_with_a_short_wal_is_told_to_be_added_again() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let etcd = ours("etcd");
+    let mut cluster = Cluster::start("removed-short-wal", &[&*etcd; 3], &FLAGS);
+    let [wal, old] = ["member/wal", "old"].map(|it| cluster.data(0).join(it));
+    let id = id_of(&programs, &cluster, 0);
+    copy(&programs, &wal, &old);
+    put_at_last(&programs, &cluster.endpoint(0), "later");
+    cluster.stop(0);
+    fs::remove_dir_all(&wal).unwrap();
+    fs::rename(old, wal).unwrap();
+    put_at_last(&programs, &cluster.endpoint(1), "without it");
+    ask(&programs, &cluster.endpoint(1), &["member", "remove", &id]);
+    assert_rejected(&mut cluster, 0, &[], &["permanently removed", "etcdctl member add"]);
+}
+
+#[test]
 fn a_wiped_founder_of_a_grown_cluster_returns_unless_it_has_taken_writes() {
     let Some(programs) = Programs::find(&PROGRAMS) else { return };
     let (go, etcd) = (programs.path("etcd-3.7"), ours("etcd"));
