@@ -104,13 +104,17 @@ impl<'a> Certificate<'a> {
     }
 
     pub(crate) fn check_validity(&self, now: UnixTime) -> Result<(), CertificateError> {
-        let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-        let validity = self.0.validity();
-        if now < validity.not_before.timestamp() {
-            return Err(CertificateError::NotValidYet);
+        let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+        let [first, last] =
+            [self.0.validity().not_before, self.0.validity().not_after].map(|it| it.timestamp());
+        let unix = |seconds: i64| {
+            UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds.max(0).cast_unsigned()))
+        };
+        if seconds < first {
+            return Err(CertificateError::NotValidYetContext { time: now, not_before: unix(first) });
         }
-        if now > validity.not_after.timestamp() {
-            return Err(CertificateError::Expired);
+        if seconds > last {
+            return Err(CertificateError::ExpiredContext { time: now, not_after: unix(last) });
         }
         Ok(())
     }

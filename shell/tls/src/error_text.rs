@@ -2,8 +2,10 @@
 
 use std::io;
 
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{ServerName, UnixTime};
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 /// The words for `error`, which ended a handshake.
 pub(crate) fn words(error: &io::Error) -> String {
@@ -141,16 +143,26 @@ pub(crate) fn of_certificate(error: &CertificateError) -> String {
             &of_wrong_name(expected, presented)
         }
         CertificateError::UnknownIssuer => "certificate signed by unknown authority",
-        CertificateError::Expired
-        | CertificateError::ExpiredContext { .. }
-        | CertificateError::NotValidYet
-        | CertificateError::NotValidYetContext { .. } => "certificate has expired or is not yet valid",
+        CertificateError::Expired | CertificateError::NotValidYet => INVALID_TIME,
+        CertificateError::ExpiredContext { time, not_after } => {
+            &format!("{INVALID_TIME}: current time {} is after {}", rfc3339(*time), rfc3339(*not_after))
+        }
+        CertificateError::NotValidYetContext { time, not_before } => {
+            &format!("{INVALID_TIME}: current time {} is before {}", rfc3339(*time), rfc3339(*not_before))
+        }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "certificate specifies an incompatible key usage"
         }
         error => &spelled(error),
     };
     format!("x509: {text}")
+}
+
+const INVALID_TIME: &str = "certificate has expired or is not yet valid";
+
+fn rfc3339(time: UnixTime) -> String {
+    let date = i64::try_from(time.as_secs()).ok().and_then(|it| OffsetDateTime::from_unix_timestamp(it).ok());
+    date.and_then(|date| date.format(&Rfc3339).ok()).unwrap_or_else(|| time.as_secs().to_string())
 }
 
 fn of_wrong_name(expected: &ServerName<'_>, presented: &[String]) -> String {

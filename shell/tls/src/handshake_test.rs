@@ -258,11 +258,9 @@ fn the_limits_of_a_trusted_ca_apply() {
         "too many intermediates for path length constraint",
         false,
     );
-    check(
-        |root| root.not_after = rcgen::date_time_ymd(2001, 1, 1),
-        "certificate has expired or is not yet valid",
-        false,
-    );
+    let (reason, admits_client) = below_root(|root| root.not_after = rcgen::date_time_ymd(2001, 1, 1));
+    assert!(reason.starts_with("certificate has expired or is not yet valid: current time 2"), "{reason}");
+    assert!(reason.ends_with("Z is after 2001-01-01T00:00:00Z") && !admits_client, "{reason}");
     check(|root| root.extended_key_usages = vec![Usage::ServerAuth], "", false);
     check(
         |root| root.extended_key_usages = vec![Usage::ClientAuth],
