@@ -1,6 +1,6 @@
 //! The audit of an archive by a member that writes it: what is lost, what has expired, and who else writes there.
 
-use crate::archiving::continuity::{has_met_rival, passes_through};
+use crate::archiving::continuity::passes_through;
 use crate::archiving::retention::{self, Births, Now};
 use crate::format::base::Uploaded;
 use crate::format::name::{BaseName, Link, Point, TimelineName};
@@ -118,9 +118,9 @@ impl Audit {
 /// then be unable to note that the next contains it. As in a restore, the archived logs show it.
 fn lineage_of(store: &dyn Store, all: &[History]) -> StoreResult<Lineage> {
     let (noted, newest, mut contained) = (Lineage::new(all, &[]), all.len() - 1, Vec::new());
-    for old in (0..newest).filter(|old| !noted.supersedes(newest, *old) && !has_met_rival(&all[*old].notes)) {
+    for old in (0..newest).filter(|old| !noted.supersedes(newest, *old) && !all[*old].notes.has_met_rival()) {
         for new in (old + 1..=newest).filter(|new| all[*new].name().cluster == all[old].name().cluster) {
-            if !has_met_rival(&all[new].notes) && passes_through(store, all[new].name(), all[old].end().link)?
+            if !all[new].notes.has_met_rival() && passes_through(store, all[new].name(), all[old].end().link)?
             {
                 contained.push((new, old));
             }

@@ -99,11 +99,6 @@ pub(crate) fn is_followed_by_peer(name: TimelineName, host: &dyn Host) -> bool {
     host.peer_progress().iter().any(|progress| progress.0.name == name)
 }
 
-/// Whether a member that wrote `notes` has found a second cluster at its URL.
-pub(crate) fn has_met_rival(notes: &Notes) -> bool {
-    notes.0.iter().any(|note| matches!(note, Note::Saw(_) | Note::Left(_)))
-}
-
 /// Whether only gaps lead from `ancestor` to the timeline `name`: no restore, and no second cluster.
 pub(crate) fn descends(
     store: &dyn Store,
@@ -114,7 +109,7 @@ pub(crate) fn descends(
         let notes = Notes::list(store, name)?;
         let is_restored = notes.0.iter().any(|note| matches!(note, Note::Parent { revision: 1.., .. }));
         match notes.parents().filter(|parent| (ancestor..name).contains(parent)).min() {
-            _ if has_met_rival(&notes) => return Ok(false),
+            _ if notes.has_met_rival() => return Ok(false),
             Some(parent) if !is_restored => name = parent,
             _ => return Ok(name == ancestor),
         }

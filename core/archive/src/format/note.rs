@@ -216,6 +216,11 @@ impl Notes {
         self.0.binary_search(&note).is_ok()
     }
 
+    /// Whether a member that wrote `notes` has found a second cluster at its URL.
+    pub fn has_met_rival(&self) -> bool {
+        self.0.iter().any(|note| matches!(note, Note::Saw(_) | Note::Left(_)))
+    }
+
     pub fn heartbeats(&self) -> impl Iterator<Item = Heartbeat> {
         self.0.iter().filter_map(|note| if let Note::Alive(beat) = note { Some(*beat) } else { None })
     }

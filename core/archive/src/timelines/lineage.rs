@@ -90,13 +90,27 @@ fn begins_after(new: &History, old: &History, index: u64) -> bool {
         && start.revision >= end.revision
 }
 
+/// Whether `child` began within the log of `parent`, which has grown since, and has no request of its own. A member that was sent
+/// a snapshot begins such a timeline, and may be lost before it can note its return.
+fn adds_nothing_to_parent(child: &History, parent: &History) -> bool {
+    let (start, end) = (child.start(), child.end());
+    let began_within = |note: &Note| {
+        matches!(*note, Note::Parent { timeline, end, revision: 0 }
+            if timeline == parent.name() && (start.link.index..parent.end().link.index).contains(&end))
+    };
+    let has_no_request = end.link.hash == 0 && end.revision == start.revision;
+    let is_undisputed = parent.branch == 0 && !child.notes.has_met_rival();
+    has_no_request && is_undisputed && child.notes.0.iter().any(began_within)
+}
+
 fn direct(new: &History, old: &History) -> Descent {
     let (end, mut ended_at) = (old.end().link.index, None::<u64>);
     if new.name() <= old.name() {
         // A member may have begun `old` needlessly, and then found that its cluster still writes `new`.
         let has_returned =
             old.end().link.hash == 0 && new.notes.has(Note::Contains { timeline: old.name(), index: end });
-        return if has_returned && new.end().link.index >= end { Descent::Contains } else { Descent::None };
+        let is_prefix = has_returned || adds_nothing_to_parent(old, new);
+        return if is_prefix && new.end().link.index >= end { Descent::Contains } else { Descent::None };
     }
     for note in &new.notes.0 {
         match *note {
@@ -139,4 +153,38 @@ fn follows_in_format_1(new: &History, old: &History) -> bool {
     let is_later = start.link.index >= end.link.index && start.revision >= end.revision;
     let is_restored = start.revision > 1 && start.time_us > end.time_us;
     new.name().cluster == old.name().cluster && !old.notes.has(Note::Start) && (is_later || is_restored)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::name::{BaseName, Link, Point, TimelineName};
+    use crate::format::note::Notes;
+    use crate::timelines::catalog::Timeline;
+
+    /// A timeline with a base at each index and hash.
+    fn history(number: u32, links: &[(u64, u64)], notes: &[Note]) -> History {
+        let name = TimelineName { number, cluster: types::ClusterId(1), nonce: 0 };
+        let base = |&(index, hash)| BaseName {
+            at: Point { link: Link { index, hash }, revision: 30, time_us: 0 },
+            size: 1,
+        };
+        let timeline = Timeline { name, bases: links.iter().map(base).collect(), segments: Vec::new() };
+        History { timeline, notes: Notes([&[Note::Start], notes].concat()), branch: 0, fork: None }
+    }
+
+    #[test]
+    fn a_parent_that_goes_on_supersedes_a_child_that_began_at_its_end_and_has_no_request() {
+        let current = |parent_end, child: &[(u64, u64)], revision, other: &[Note]| {
+            let parent = history(2, &[(50, 7), (parent_end, 8)], &[]);
+            let note = Note::Parent { timeline: parent.name(), end: 95, revision };
+            Lineage::new(&[parent, history(3, child, &[&[note], other].concat())], &[]).current(&[0, 1])
+        };
+        assert_eq!(current(200, &[(95, 0), (96, 0)], 0, &[]), [0]);
+        assert_eq!(current(95, &[(95, 0), (96, 0)], 0, &[]), [1], "the parent has ended");
+        assert_eq!(current(200, &[(95, 0), (96, 9)], 0, &[]), [0, 1], "the child has a request");
+        assert_eq!(current(200, &[(99, 0)], 0, &[]), [0, 1], "it began after a gap");
+        assert_eq!(current(200, &[(95, 0)], 30, &[]), [0, 1], "it was restored");
+        assert_eq!(current(200, &[(95, 0)], 0, &[Note::Saw(4)]), [0, 1], "it has met a rival");
+    }
 }
