@@ -203,7 +203,7 @@ fn a_short_wal_does_not_replace_a_database_that_is_unreadable_or_missing() {
         |disk, bytes| write(disk, Path::new(DB), &bytes[..8192]),
         |disk, bytes| write(disk, Path::new(DB), &[&bytes[..8192], &vec![0; bytes.len() - 8192]].concat()),
         |disk, _| write(disk, Path::new(DB), &[]),
-        |disk, _| vfs::Disk::remove_file(disk, Path::new(DB)).unwrap(),
+        |disk, _| disk.remove_file(Path::new(DB)).unwrap(),
     ];
     for (number, lose) in losses.into_iter().enumerate() {
         let disk = with_short_wal(30);
@@ -217,7 +217,7 @@ fn a_short_wal_does_not_replace_a_database_that_is_unreadable_or_missing() {
         assert!(checks.iter().any(|check| check.detail.contains("but the WAL ends")), "{checks:?}");
         assert!(checks.iter().flat_map(|check| check.remedy).all(|it| !it.contains("start the member")));
         // The operator accepts the loss.
-        vfs::Disk::remove_file(&disk, Path::new(SUMS)).unwrap();
+        disk.remove_file(Path::new(SUMS)).unwrap();
         assert!(start(&disk).is_ok(), "loss {number}");
     }
 }
