@@ -338,7 +338,8 @@ mod tests {
 
     #[test]
     fn members_restored_to_old_copies_end_in_one_history() {
-        let total = ci_sweep_with("--history", &[341, 473, 853, 1173]);
+        // In the last seed, a quorum elects a newer copy and then rejects its snapshots.
+        let total = ci_sweep_with("--history", &[341, 473, 853, 1173, 1_149_789_195]);
         let faults = ["restores of different ages", "rollbacks in turn", "slow hashes"];
         let effects = [
             "differences found",

@@ -40,6 +40,8 @@ pub(crate) struct Peer {
     pub(super) relation: Relation,
     /// The peer may have been replaced: the relation lapses then, unless it is found again.
     pub lapses_at: Option<u64>,
+    /// As leader it has sent a snapshot, which this member has rejected because their states differ.
+    pub(super) has_sent_other_state: bool,
     /// The difference is in the server log.
     pub is_logged: bool,
     pub(super) admission: Admission,

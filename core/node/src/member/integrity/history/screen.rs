@@ -42,6 +42,9 @@ impl History {
             }
             return false;
         }
+        if self.cannot_follow(replica, id, message) {
+            return false;
+        }
         match message.r#type() {
             // Raft repeats its own messages, but a dropped request makes a client wait for a timeout. A request
             // carries no term and no log position, so it cannot bring another history in.
@@ -68,6 +71,19 @@ impl History {
             }
             _ => true,
         }
+    }
+
+    /// Whether `message` would make `id` this member's leader or keep it so, although only its snapshot could bring this member up to date.
+    /// That is rejected for its state. If a quorum rejects it, nothing is committed, not even an alarm, until another member leads.
+    fn cannot_follow(&mut self, replica: &Replica, id: MemberId, message: &Message) -> bool {
+        let (peer, kind) = (self.peers.entry(id).or_default(), message.r#type());
+        // A suspended member is no better leader.
+        let has_better_state = peer.difference().is_some() && !replica.supervisor.state().is_suspended();
+        peer.has_sent_other_state =
+            has_better_state && (peer.has_sent_other_state || kind == MessageType::MsgSnap);
+        let would_lead = evidence::is_from_leader(message)
+            || matches!(kind, MessageType::MsgVote | MessageType::MsgPreVote);
+        peer.has_sent_other_state && would_lead
     }
 
     /// Whether this member is suspended, and cannot compare its digest with that of the oxetcd member `id`. That one may have
