@@ -281,10 +281,19 @@ impl<'a> Member<'a> {
 
     /// Whether it has received Raft messages from `peer` since the first round.
     pub(super) fn has_heard(&self, peer: u64) -> bool {
-        let bytes = |metrics: Option<&Metrics>| {
-            metrics?.labelled("etcd_network_peer_received_bytes_total", "From", &format!("{peer:x}"))
+        self.has_counted("etcd_network_peer_received_bytes_total", "From", peer)
+    }
+
+    /// Whether it has lost its connection to `peer` since the first round.
+    fn has_lost(&self, peer: u64) -> bool {
+        self.has_counted("etcd_network_disconnected_peers_total", "Remote", peer)
+    }
+
+    fn has_counted(&self, counter: &str, label: &str, peer: u64) -> bool {
+        let count = |metrics: Option<&Metrics>| {
+            metrics?.labelled(counter, label, &format!("{peer:x}")).filter(|it| *it > 0.0)
         };
-        self.earlier_metrics.is_some() && bytes(self.metrics) > bytes(self.earlier_metrics)
+        self.earlier_metrics.is_some() && count(self.metrics) > count(self.earlier_metrics)
     }
 
     pub(super) fn is_oxetcd(&self) -> bool {
@@ -314,7 +323,7 @@ impl<'a> Member<'a> {
     }
 }
 
-/// The members with which some other has a Raft connection.
+/// The members with which some other has a lasting Raft connection. One in a restart loop connects briefly at each start.
 ///
 /// Go etcd can count a connection from its join for the rest of its run, so its word needs traffic. While there is a leader, every
 /// running voter causes some: it responds to heartbeats, or it campaigns.
@@ -326,7 +335,8 @@ fn connected_members(members: &[Member]) -> BTreeSet<u64> {
     for witness in members {
         let needs_traffic = has_leader && !witness.is_oxetcd() && witness.earlier_metrics.is_some();
         let peers = witness.metrics.map(Metrics::connected_peers).unwrap_or_default();
-        connected.extend(peers.into_iter().filter(|peer| !needs_traffic || witness.has_heard(*peer)));
+        let lasts = |peer: &u64| !witness.has_lost(*peer) && (!needs_traffic || witness.has_heard(*peer));
+        connected.extend(peers.into_iter().filter(lasts));
     }
     connected
 }

@@ -26,7 +26,7 @@ pub(super) fn check(exam: &mut Exam) {
 
 fn down(exam: &Exam, member: &Member) -> Finding {
     let (name, cause) = (&member.name, why_unreached(exam.cluster, member));
-    let message = format!("{name} is down or cut off: no peer is connected to it, and {cause}");
+    let message = format!("{name} is down or cut off: no peer stays connected to it, and {cause}");
     let finding = Finding::warning(Check::Members, "member-down", message);
     if exam.has_open_choice || certificates::locks_out(member, exam.cluster.facts) {
         return choice::for_absent(exam, finding, member, "");

@@ -86,6 +86,21 @@ fn a_connection_that_go_etcd_reports_needs_traffic_while_there_is_a_leader() {
 }
 
 #[test]
+fn a_member_in_a_restart_loop_is_not_up_although_its_peers_are_connected_at_the_moment() {
+    for (losses, presence) in [([4, 4], Presence::SeenByPeers), ([4, 5], Presence::Down)] {
+        let mut facts = healthy(3);
+        for (round, count) in [&mut facts.earlier, &mut facts.visits].into_iter().zip(losses) {
+            let changes = format!("etcd_network_disconnected_peers_total{{Remote=\"3\"}} {count}");
+            (1..=2)
+                .zip(round)
+                .for_each(|(id, visit)| visit.metrics = Ok(metrics(id, &[3 - id, 3], &changes)));
+        }
+        unreachable(&mut facts, 2);
+        assert_eq!(diagnose(&facts, &Etcdctl::default()).members[2].presence, presence);
+    }
+}
+
+#[test]
 fn a_learner_does_not_count_and_is_offered_for_promotion() {
     let with_learner = |count| {
         let mut facts = healthy(count);
