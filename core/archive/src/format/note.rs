@@ -216,7 +216,7 @@ impl Notes {
         self.0.binary_search(&note).is_ok()
     }
 
-    /// Whether a member that wrote `notes` has found a second cluster at its URL.
+    /// Whether a member that wrote these notes has found a second cluster at its URL.
     pub fn has_met_rival(&self) -> bool {
         self.0.iter().any(|note| matches!(note, Note::Saw(_) | Note::Left(_)))
     }
