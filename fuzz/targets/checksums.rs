@@ -41,7 +41,10 @@ fn run(bytes: &[u8]) -> Outcome {
     let with = |db: &[u8]| disk_with([(Path::new(DB), db), (Path::new(CHECKSUMS), &file[..])]);
     let [mut db, _] = sample();
     let disk = with(&db);
+    let watermark = bolt::watermark(&disk, Path::new(CHECKSUMS));
+    assert!(watermark == 0 || file.starts_with(b"oxetcdck") && file[208..216] == watermark.to_le_bytes());
     let opened = open(&disk);
+    assert_eq!(bolt::watermark(&disk, Path::new(CHECKSUMS)), watermark, "a rebuild keeps it");
     match &opened {
         Ok(_) => assert_eq!(open(&disk), Ok(None), "it was rebuilt"),
         // A valid header is believed about the meta pages.

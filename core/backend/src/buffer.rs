@@ -179,8 +179,10 @@ impl Frozen {
 
     /// Commits it as one transaction. The records of a large entry are written as they are read, in bounded memory.
     pub(crate) async fn commit(&self, db: &mut bolt::Db, cx: &vfs::Cx) -> bolt::Result<bolt::Root> {
-        // If the database is lost, this shows how far the WAL must reach.
-        db.set_watermark(self.consistent.index.0);
+        // If the database is lost, this shows how far the WAL must reach. A buffer without an index leaves the stored one.
+        if self.consistent.index > LogIndex(0) {
+            db.set_watermark(self.consistent.index.0);
+        }
         let (batch, batched) = self.to_batch();
         if batched == self.segment.len() {
             return db.commit(cx, batch).await;

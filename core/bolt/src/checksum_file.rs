@@ -48,6 +48,7 @@ impl Header {
 pub(crate) struct Stored {
     pub header: Option<Header>,
     pub table: Checksums,
+    pub watermark: u64,
 }
 
 impl Stored {
@@ -58,9 +59,7 @@ impl Stored {
         if file.read_at(0, &mut start).is_ok() && start == *b"accept" {
             return None;
         }
-        let Some(header) = read_block(&*file, 0).and_then(|block| Header::decode(&block)) else {
-            return Some(Self::default());
-        };
+        let Some((header, watermark)) = read_header(&*file) else { return Some(Self::default()) };
         let mut entries = vec![NOT_LIVE; high_water.0 as usize];
         for (number, entries) in (1..).zip(entries.chunks_mut(BLOCK_ENTRIES)) {
             let Some(block) = read_block(&*file, number) else { continue };
@@ -68,15 +67,19 @@ impl Stored {
                 *entry = u32::from_le_bytes(*bytes);
             }
         }
-        Some(Self { header: Some(header), table: Checksums::from_entries(&entries) })
+        Some(Self { header: Some(header), table: Checksums::from_entries(&entries), watermark })
     }
 }
 
 /// What [`crate::Db::set_watermark`] has left in the checksum file `path`; 0 if nothing, or if its header is invalid.
 pub fn watermark(disk: &dyn Disk, path: &Path) -> u64 {
-    let header = disk.open(path, OpenMode::Read).ok().and_then(|file| read_block(&*file, 0));
-    let header = header.filter(|block| Header::decode(block).is_some());
-    header.and_then(|block| u64_at(&block, WATERMARK_OFFSET)).unwrap_or(0)
+    let header = disk.open(path, OpenMode::Read).ok().and_then(|file| read_header(&*file));
+    header.map_or(0, |(_, watermark)| watermark)
+}
+
+fn read_header(file: &dyn File) -> Option<(Header, u64)> {
+    let block = read_block(file, 0)?;
+    Header::decode(&block).zip(u64_at(&block, WATERMARK_OFFSET))
 }
 
 /// The writer of a checksum file.

@@ -279,10 +279,13 @@ impl Db {
         let ((mut state, stored_freelist), rebuild, checksum_file) = match how {
             Checksummed::No | Checksummed::InMemory => (walked?, None, None),
             Checksummed::InFile(disk, path, _) => {
+                let watermark = stored.as_ref().map_or(0, |stored| stored.watermark);
                 let expected = Expected { file: &*file, meta, metas: &metas, stored };
                 let (walked, rebuild) = expected.check(walked, &found)?;
                 let written = if rebuild.is_none() { found.clone() } else { Checksums::default() };
-                (walked, rebuild, Some(ChecksumFile::new(disk.clone(), path, written)))
+                let mut checksum_file = ChecksumFile::new(disk.clone(), path, written);
+                checksum_file.watermark = watermark;
+                (walked, rebuild, Some(checksum_file))
             }
         };
         state.pages.checksums = has_checksums.then_some(found);
@@ -387,6 +390,17 @@ impl Db {
     pub fn set_watermark(&mut self, watermark: u64) {
         if let Some(file) = &mut self.checksum_file {
             file.watermark = watermark;
+        }
+    }
+
+    /// As [`Db::set_watermark`], for the state that was found, which must be [settled](Db::settle). A checksum file with another
+    /// watermark is updated without a commit, unless it awaits [`Db::rebuild_checksums`].
+    pub fn save_watermark(&mut self, watermark: u64) {
+        assert!(!self.must_settle, "the checksum file must not lead the database");
+        let has_changed = self.checksum_file.as_ref().is_some_and(|file| file.watermark != watermark);
+        self.set_watermark(watermark);
+        if has_changed && self.rebuild.is_none() {
+            self.update_checksum_file();
         }
     }
 

@@ -517,6 +517,8 @@ async fn restart(
     if db.checksum_rebuild().is_some() || config.forces_new_cluster || gap.is_some() {
         history::forget(&*disk, paths)?;
     }
+    // An idle member may not commit for long, and a rebuild, a salvage or a received snapshot leaves no watermark.
+    db.save_watermark(consistent.0);
     let rebuilt = checksums::rebuild(cx, &mut db, paths).await?;
     // A new member's first checksums are not worth a log line.
     let rebuilt = rebuilt.filter(|event| consistent.0 > 0 || matches!(event, Event::ChecksumsNotSaved(_)));

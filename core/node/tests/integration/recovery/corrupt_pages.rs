@@ -223,6 +223,28 @@ fn a_short_wal_does_not_replace_a_database_that_is_unreadable_or_missing() {
 }
 
 #[test]
+fn a_start_without_a_commit_leaves_the_watermark() {
+    let histories: [fn(&MemDisk); 3] = [
+        |_| {},
+        |disk| disk.remove_file(Path::new(SUMS)).unwrap(),
+        |disk| {
+            corrupt(disk, 1, one_bit);
+            salvage(disk).unwrap();
+        },
+    ];
+    for (number, history) in histories.into_iter().enumerate() {
+        let mut machine = Machine::boot(MemDisk::new(), config()).unwrap();
+        put(&mut machine, 0..30);
+        let disk = machine.stop();
+        let applied = bolt::watermark(&disk, Path::new(SUMS));
+        assert!(applied > 30);
+        history(&disk);
+        drop(start(&disk).map_err(|it| it.error).unwrap());
+        assert_eq!(bolt::watermark(&disk, Path::new(SUMS)), applied, "history {number}");
+    }
+}
+
+#[test]
 fn neither_changed_padding_nor_a_flip_in_the_consistent_index_prevents_a_repair() {
     let disk = with_short_wal(30);
     corrupt(&disk, 20, in_padding);
