@@ -127,8 +127,8 @@ pub fn data_dir(disk: &dyn Disk, dir: &Path, wal_dir: Option<&Path>, progress: P
     if let [check @ Check { verdict: Verdict::Corrupt, .. }] = &mut checks[..]
         && let Some(finding) = corrupt_ahead::find(disk, &paths, &log)
     {
-        check.remedy = Some(corrupt_ahead::REMEDY);
-        checks.push(Check::corrupt(&paths.wal, finding, OTHER_WAL));
+        check.remedy = Some(finding.remedy);
+        checks.push(Check::corrupt(&paths.wal, finding.evidence, OTHER_WAL));
     }
     match segments(disk, &paths.wal, &log, progress) {
         Ok(more) => checks.extend(more),

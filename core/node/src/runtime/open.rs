@@ -58,8 +58,8 @@ impl Runtime {
             // A repair needs the WAL.
             Directory::BackendLost => match read_log(&*disk, &paths) {
                 Ok(log) => match corrupt_ahead::find(&*disk, &paths, &log) {
-                    Some(finding) => {
-                        error = paths.inconsistent(format!("{finding}; {}", corrupt_ahead::REMEDY));
+                    Some(corrupt_ahead::Finding { evidence, remedy }) => {
+                        error = paths.inconsistent(format!("{evidence}; {remedy}"));
                         Directory::WalLost
                     }
                     None => directory,

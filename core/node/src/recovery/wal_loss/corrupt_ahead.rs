@@ -8,11 +8,18 @@ use crate::recovery::repair::members_of;
 use bolt::Diagnosis;
 use vfs::{Disk, OpenMode};
 
-pub(crate) const REMEDY: &str = "check --wal-dir. If no peer has the data, run `etcdutl salvage`, which lists the affected keys \
+const SALVAGE_OR_RESTORE: &str = "check --wal-dir. If no peer has the data, run `etcdutl salvage`, which lists the affected keys \
     and can keep the data, or move the data directory away, keep it, and restore a backup with `etcdutl snapshot restore`";
+const RESTORE: &str = "check --wal-dir. If no peer has the data, move the data directory away, keep it, and restore a backup \
+    with `etcdutl snapshot restore`";
+
+pub(crate) struct Finding {
+    pub evidence: String,
+    pub remedy: &'static str,
+}
 
 /// The finding, if what is left of the corrupt or missing backend shows that `log` is too short.
-pub(crate) fn find(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Option<String> {
+pub(crate) fn find(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Option<Finding> {
     let (last, checksums) = (log.last_index(), checksums::path(paths));
     let file = disk.open(&paths.db, OpenMode::Read).ok();
     let index_beyond = |diagnosis: &Diagnosis| {
@@ -28,7 +35,10 @@ pub(crate) fn find(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Option<S
     // A diagnosis reads the whole file, so it only confirms: the corruption may have changed the index itself.
     // Where it cannot undo that, the index still counts, because trusting a short WAL loses acknowledged writes.
     let diagnose = |file| bolt::diagnose(disk, file, &checksums, &mut |_| {}, &mut |_, _| {}).ok();
-    let diagnosis = file.as_deref().and_then(diagnose).unwrap_or_default();
+    let diagnosis = file.as_deref().and_then(diagnose);
+    // A salvage begins with the same diagnosis.
+    let remedy = if diagnosis.is_some() { SALVAGE_OR_RESTORE } else { RESTORE };
+    let diagnosis = diagnosis.unwrap_or_default();
     // A sole member undoes a harmless change in place, and then continues from its backend.
     if diagnosis.is_harmless() && members_of(log).into_iter().eq([log.own().0]) {
         return None;
@@ -40,5 +50,5 @@ pub(crate) fn find(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Option<S
     } else {
         format!("the backend is corrupt; its consistent index reads {}", index_beyond(&diagnosis)?)
     };
-    Some(format!("{evidence}, but the WAL ends at index {last}"))
+    Some(Finding { evidence: format!("{evidence}, but the WAL ends at index {last}"), remedy })
 }

@@ -174,6 +174,20 @@ fn start(disk: &MemDisk) -> Result<Runtime, Unbootable> {
     drive(disk, Job::new(async move |cx| Runtime::start(&cx, shared, config(), Features::default()).await))
 }
 
+/// The start and the offline check both suggest a salvage exactly if it can read the database.
+fn assert_advises_on_a_short_wal(disk: &MemDisk, error: &BootError) {
+    let can_salvage = matches!(examine(disk), Ok(Some(_)));
+    assert_eq!(error.to_string().contains("etcdutl salvage"), can_salvage, "{error}");
+    let checks = offline_check::data_dir(disk, Path::new("/data"), None, &mut |_, _, _| {});
+    assert!(checks.iter().any(|check| check.detail.contains("but the WAL ends")), "{checks:?}");
+    let suggests = |step| checks.iter().flat_map(|check| check.remedy).any(|it| it.contains(step));
+    assert_eq!(
+        (suggests("etcdutl salvage"), suggests("start the member")),
+        (can_salvage, false),
+        "{checks:?}"
+    );
+}
+
 #[test]
 fn a_short_wal_does_not_replace_a_corrupt_database() {
     let no_meta = |bytes: &mut [u8], _| bytes[..8192].fill(0xa5);
@@ -186,10 +200,7 @@ fn a_short_wal_does_not_replace_a_corrupt_database() {
         let before = disk.digest();
         let Err(Unbootable { directory, error, .. }) = start(&disk) else { panic!("{keys} keys: it starts") };
         assert_eq!((directory, disk.digest()), (Directory::WalLost, before));
-        assert!(error.to_string().contains("etcdutl salvage"), "{error}");
-        let checks = offline_check::data_dir(&disk, Path::new("/data"), None, &mut |_, _, _| {});
-        assert!(checks.iter().any(|check| check.detail.contains("but the WAL ends")), "{checks:?}");
-        assert!(checks.iter().flat_map(|check| check.remedy).all(|it| !it.contains("start the member")));
+        assert_advises_on_a_short_wal(&disk, &error);
     }
     let disk = with_short_wal(30);
     corrupt(&disk, 1, one_bit);
@@ -213,9 +224,7 @@ fn a_short_wal_does_not_replace_a_database_that_is_unreadable_or_missing() {
             panic!("loss {number}: it starts")
         };
         assert_eq!((directory, disk.digest()), (Directory::WalLost, before), "{error}");
-        let checks = offline_check::data_dir(&disk, Path::new("/data"), None, &mut |_, _, _| {});
-        assert!(checks.iter().any(|check| check.detail.contains("but the WAL ends")), "{checks:?}");
-        assert!(checks.iter().flat_map(|check| check.remedy).all(|it| !it.contains("start the member")));
+        assert_advises_on_a_short_wal(&disk, &error);
         // The operator accepts the loss.
         disk.remove_file(Path::new(SUMS)).unwrap();
         assert!(start(&disk).is_ok(), "loss {number}");
