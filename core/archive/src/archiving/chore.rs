@@ -12,7 +12,7 @@ use crate::format::name::{BaseName, Link, Point, TimelineName};
 use crate::format::note::{Note, Notes};
 use crate::store::{Store, StoreError, StoreResult};
 use node::standby::Record;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use vfs::Disk;
@@ -53,6 +53,8 @@ pub(super) struct Schedule {
     audited: Option<(TimelineName, Births, BTreeSet<u64>)>,
     /// Timelines of other histories.
     pub others: BTreeSet<TimelineName>,
+    /// Ancestors of the audited timeline that have grown since it began, with the time at which they count as other histories.
+    grown: BTreeMap<TimelineName, u64>,
 }
 
 impl Schedule {
@@ -172,7 +174,9 @@ impl Archiver {
     ) {
         self.chores.unverified = None;
         let before = self.chores.audited.replace((timeline, findings.births, findings.gaps));
-        let is_first = before.is_none_or(|(audited, ..)| audited != timeline);
+        if before.is_none_or(|(audited, ..)| audited != timeline) {
+            self.chores.grown.clear();
+        }
         if let Some(what) = findings.lost {
             self.report_loss(host, what);
         }
@@ -183,6 +187,7 @@ impl Archiver {
         if head.is_some() {
             self.chores.others.retain(|name| *name > timeline && findings.names.contains(name));
             self.feed.count(|status| status.other_histories = self.chores.others.len() as u64);
+            self.chores.grown.retain(|name, _| findings.others.iter().any(|(other, _)| other == name));
             for (name, end) in findings.others {
                 let is_comparable = name.cluster == timeline.cluster;
                 match is_comparable.then(|| relate(end, &mut self.log, &self.feed, host)) {
@@ -191,12 +196,13 @@ impl Archiver {
                     }
                     Some(Ok(Relation::Later) | Err(_)) => {}
                     // The peer notes the link when it moves to this timeline.
-                    Some(Ok(Relation::Unknown)) if is_followed_by_peer(name, host) => {}
-                    // A peer that has extended this ancestor may be between the two, and follow neither. The next audit tells.
+                    Some(Ok(Relation::Unknown)) if is_followed_by_peer(name, host) => {
+                        self.chores.grown.remove(&name);
+                    }
                     Some(Ok(Relation::Unknown))
-                        if is_first && descends(&*self.store, timeline, name).unwrap_or(false) =>
+                        if descends(&*self.store, timeline, name).unwrap_or(false) =>
                     {
-                        self.chores.audit_at = self.chores.audit_at.min(host.now() + self.round_ns());
+                        self.judge_grown_ancestor(name, host);
                     }
                     _ => self.report_other_history(name, host),
                 }
@@ -209,6 +215,18 @@ impl Archiver {
                 host.record(Event::Pruned(deleted));
             }
             Err(error) => self.fail(host, error),
+        }
+    }
+
+    /// A peer that has extended the ancestor `name` may be between the two timelines, and follow neither. It can note the link once
+    /// this member has archived entries that its WAL still has, so it gets a round, however often the audits come.
+    fn judge_grown_ancestor(&mut self, name: TimelineName, host: &dyn Host) {
+        let after_round = host.now().saturating_add(self.round_ns());
+        let due_at = *self.chores.grown.entry(name).or_insert(after_round);
+        if host.now() < due_at {
+            self.chores.audit_at = self.chores.audit_at.min(due_at);
+        } else {
+            self.report_other_history(name, host);
         }
     }
 

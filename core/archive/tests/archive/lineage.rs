@@ -258,20 +258,27 @@ fn a_timeline_that_ends_in_the_archived_log_is_no_other_history_when_the_wal_is_
 }
 
 #[test]
-fn an_extended_ancestor_is_another_history_only_at_the_second_audit() {
-    let (mut world, _) = pair();
-    let (short, disk) = (world.store.objects.lock().clone(), world.disk());
-    world.write_for(130);
-    let extended = std::mem::replace(&mut *world.store.objects.lock(), short);
-    outage(&mut world, |world| world.boot(disk));
-    resume(&mut world);
-    world.write_for(130);
-    world.store.objects.lock().extend(extended);
-    world.restart();
-    world.pass(2);
-    assert_eq!(world.status(0).other_histories, 0);
-    world.pass(70);
-    assert_eq!(world.status(0).other_histories, 1);
+fn an_extended_ancestor_is_another_history_only_after_a_round() {
+    // The audit that finds it is the first of the process or a later one, and the next is due soon or much later.
+    for (is_first, base_interval) in [(true, 3600), (true, 4), (false, 4)] {
+        let (mut world, _) = pair();
+        let (short, disk) = (world.store.objects.lock().clone(), world.disk());
+        world.write_for(130);
+        let extended = std::mem::replace(&mut *world.store.objects.lock(), short);
+        outage(&mut world, |world| world.boot(disk));
+        resume(&mut world);
+        world.write_for(130);
+        world.settings.base_interval_ns = base_interval * SECOND;
+        world.restart();
+        if !is_first {
+            world.pass(70);
+        }
+        world.store.objects.lock().extend(extended);
+        world.pass(50);
+        assert_eq!(world.status(0).other_histories, 0, "{is_first}, {base_interval} s");
+        world.pass(22);
+        assert_eq!(world.status(0).other_histories, 1, "{is_first}, {base_interval} s");
+    }
 }
 
 #[test]
