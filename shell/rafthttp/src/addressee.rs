@@ -54,9 +54,27 @@ pub(crate) fn differs(header: Option<&HeaderValue>, cluster: Option<ClusterId>) 
 
 #[cfg(test)]
 mod tests {
+    use super::{CLUSTER_ID, ClusterId, Response, objection};
     use crate::{Client, Dialing};
     use std::time::Duration;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    #[test]
+    fn an_objection_names_who_has_the_address_and_the_next_step() {
+        for (status, cluster, cause) in [
+            (200, "9", None),
+            (503, "9", None),
+            (200, "8", Some("cluster ID mismatch: another cluster has this address")),
+            (421, "8", Some("cluster ID mismatch: another cluster has this address")),
+            (421, "9", Some("another member or cluster has this address")),
+        ] {
+            let response = Response::builder().status(status).header(CLUSTER_ID, cluster).body(()).unwrap();
+            let text = objection(&response, Some(ClusterId(9)));
+            let parts = text.as_deref().and_then(|text| text.split_once("; "));
+            assert_eq!(parts.map(|(cause, _)| cause), cause, "{status} from cluster {cluster}");
+            assert!(parts.is_none_or(|(_, remedy)| remedy.contains("`etcdctl doctor`")), "{text:?}");
+        }
+    }
 
     #[tokio::test]
     async fn an_empty_member_counts_only_if_it_confirms_the_url_and_is_of_no_other_cluster() {
@@ -77,8 +95,7 @@ mod tests {
                 socket
             };
             let dialing = Dialing { timeout: Duration::from_secs(5), source: None, tls: None };
-            let (client, tasks) =
-                (Client::of_cluster(dialing, types::ClusterId(9)), tokio::task::LocalSet::new());
+            let (client, tasks) = (Client::of_cluster(dialing, ClusterId(9)), tokio::task::LocalSet::new());
             let (status, _socket) = tokio::join!(tasks.run_until(client.confirmed_status(&url)), peer);
             assert_eq!(status.is_ok(), counts, "{headers}");
         }
