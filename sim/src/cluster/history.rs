@@ -337,6 +337,45 @@ mod tests {
     }
 
     #[test]
+    fn a_quorum_replaces_a_newer_copy_whose_snapshot_it_rejects() {
+        let (mut it, _) = steady(|plan| {
+            (plan.features.has_silent_member, plan.features.has_corruption_checks) = (false, true);
+            (plan.features.catch_up_bytes_max, plan.snapshots) = (None, (10, 2));
+        });
+        let put = |it: &mut Cluster, value: &'static str, times| {
+            let request = Clients::put(&KEY, &value.into());
+            (0..times).try_for_each(|_| it.propose_at_leader(&request).and(it.run_for(30 * MS))).unwrap();
+        };
+        it.stop_load();
+        run(&mut it, 9);
+        let old = [0, 1].map(|place| (place, it.nodes[place].disk.kill()));
+        it.move_leader((it.leader().unwrap() + 1) % 3);
+        put(&mut it, "lost", 60);
+        it.kill(2, None);
+        // Go etcd has no digest, and there are no common entries, so only the keys show the difference.
+        it.nodes[2].is_silent = true;
+        it.stop_old_clients();
+        old.iter().for_each(|(place, copy)| it.restore(*place, copy, it.now));
+        run(&mut it, 6);
+        put(&mut it, "kept", 6);
+
+        // Only the newer copy can win an election now, and it has compacted the entries that the others lack.
+        it.cut_link(0, 1);
+        run(&mut it, 3);
+        (it.oracle().is_judging, it.nodes[2].starts_at) = (true, Some(it.now));
+        let is_elected =
+            |it: &Cluster| it.nodes[2].member().is_some_and(|it| it.status().role == raft::Role::Leader);
+        assert!(it.reaches(10 * SECOND_NS, is_elected).unwrap());
+        it.cut.clear();
+        run(&mut it, 15);
+        put(&mut it, "later", 3);
+        for node in &it.nodes[..2] {
+            let request = RangeRequest { key: KEY, ..RangeRequest::default() };
+            assert_eq!(range(node.view.as_ref().unwrap(), &request).unwrap().kvs[0].value, "later");
+        }
+    }
+
+    #[test]
     fn members_restored_to_old_copies_end_in_one_history() {
         // In the last seed, a quorum elects a newer copy and then rejects its snapshots.
         let total = ci_sweep_with("--history", &[341, 473, 853, 1173, 1_149_789_195]);
