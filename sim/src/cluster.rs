@@ -249,7 +249,15 @@ impl Cluster {
 
     /// The same, where slow hashes extend the time.
     fn wait_for(&mut self, span_ns: u64, what: &str, is_done: impl Fn(&Self) -> bool) -> Result<(), Text> {
-        self.expect(span_ns + self.plan.features.hash_rounds_ns(), what, is_done)
+        let (began_at, rounds_ns) = (self.now, self.plan.features.hash_rounds_ns());
+        if self.reaches(span_ns + rounds_ns, &is_done)? {
+            return Ok(());
+        }
+        // A snapshot replaces the state that a starting member was comparing, so its rounds begin again. That is allowed for once.
+        let starting =
+            self.nodes.iter().filter(|node| node.standing == node::Standing::Starting && rounds_ns > 0);
+        let restarted_at = starting.map(|node| node.restarted_at).max().filter(|at| *at > began_at);
+        self.expect(restarted_at.map_or(0, |at| (at + rounds_ns).saturating_sub(self.now)), what, is_done)
     }
 
     fn next_event(&self) -> Option<(u64, Event)> {
@@ -398,7 +406,10 @@ impl Cluster {
         let was_removed = self.is_removed(self.nodes[place].id);
         let node = &mut self.nodes[place];
         match end {
-            End::Restarts => self.begin_recovery(place),
+            End::Restarts => {
+                node.restarted_at = self.now;
+                self.begin_recovery(place)
+            }
             End::Halted(reason) if node.has_faults && is_one_line(reason) => {
                 self.summary.halts += 1;
                 self.crash(place);

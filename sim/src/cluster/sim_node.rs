@@ -62,6 +62,8 @@ pub struct SimNode {
     pub seen: Progress,
     /// Nothing happens in it until then.
     pub paused_until: u64,
+    /// When its member last restarted within the process, as for a snapshot.
+    pub restarted_at: u64,
     /// How much longer messages to it take, and until when.
     pub slow_link: (u64, u64),
     /// At this time it takes all inputs before its next pass, as the server does with a backlog.
