@@ -337,6 +337,37 @@ mod tests {
     }
 
     #[test]
+    fn a_former_leader_does_not_elect_a_go_member_with_more_entries_of_its_term() {
+        let (mut it, _) = steady(|plan| plan.features.has_silent_member = false);
+        let nothing = Request::Delete(DeleteRangeRequest { key: KEY, ..Default::default() });
+        it.stop_load();
+        run(&mut it, 9);
+        let old = [0, 1].map(|place| (place, it.nodes[place].disk.kill()));
+        it.move_leader((it.leader().unwrap() + 1) % 3);
+        // These change no key in their own history, so HashKV shows nothing.
+        (0..30).try_for_each(|_| it.propose_at_leader(&nothing).and(it.run_for(30 * MS))).unwrap();
+        let term = it.nodes[2].view.as_ref().unwrap().term;
+        it.kill(2, None);
+        it.nodes[2].is_silent = true;
+        it.stop_old_clients();
+        old.iter().for_each(|(place, copy)| it.restore(*place, copy, it.now));
+        run(&mut it, 6);
+        let leader = it.leader().unwrap();
+        assert_eq!(it.nodes[leader].view.as_ref().unwrap().term, term, "the quorum uses the term again");
+
+        // The leader is left with an uncommitted put, and only it reaches the Go member.
+        let ids = [0, 1, 2].map(|place| it.nodes[place].id);
+        it.cut = ids.into_iter().flat_map(|id| [(id, ids[1 - leader]), (ids[1 - leader], id)]).collect();
+        it.propose_at_leader(&Clients::put(&KEY, &"kept".into())).unwrap();
+        run(&mut it, 3);
+        let last = it.nodes[leader].member().unwrap().status().last;
+        it.nodes[2].starts_at = Some(it.now);
+        run(&mut it, 10);
+        assert_eq!(it.nodes[leader].member().unwrap().status().last, last);
+        assert!(it.oracle().differing.contains(&ids[2]));
+    }
+
+    #[test]
     fn a_quorum_replaces_a_newer_copy_whose_snapshot_it_rejects() {
         let (mut it, _) = steady(|plan| {
             (plan.features.has_silent_member, plan.features.has_corruption_checks) = (false, true);

@@ -60,6 +60,7 @@ pub(crate) struct History {
     reporters: Vec<u64>,
     boot: u64,
     tail: evidence::Tail,
+    led: evidence::LedTerm,
     peers: BTreeMap<MemberId, Peer>,
     /// The time of the last pass, and of the next one that has to check timers.
     now: u64,
@@ -97,6 +98,7 @@ impl History {
             reporters: reporters.unwrap_or_default(),
             boot,
             tail,
+            led: evidence::LedTerm::default(),
             peers: BTreeMap::new(),
             now: 0,
             check_at: 0,

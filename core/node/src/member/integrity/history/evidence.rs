@@ -32,6 +32,37 @@ pub(super) fn contradiction(raft: &Raft, digest: &Digest, message: &Message) -> 
     Some(Difference::Log { index: LogIndex(index) })
 }
 
+/// The last term that this member has led since its boot. It has made every entry of that term, so it knows the last one.
+#[derive(Debug, Default)]
+pub(super) struct LedTerm {
+    /// 0 if it has led none.
+    term: u64,
+    last_index: u64,
+}
+
+impl LedTerm {
+    /// To be called before Raft sees a message, which may truncate the log.
+    pub fn follow(&mut self, raft: &Raft) {
+        let status = raft.status();
+        if status.role == Role::Leader {
+            *self = Self { term: status.term.0, last_index: status.last.0 };
+        }
+        if raft.term_of(status.last).is_some_and(|term| term.0 == self.term) {
+            self.last_index = self.last_index.max(status.last.0);
+        }
+    }
+
+    /// A peer has a later entry of that term if a restored quorum has used the term again. As leader, it would append the rest of its
+    /// Raft log to this member's.
+    pub fn contradiction(&self, message: &Message) -> Option<Difference> {
+        use MessageType::{MsgApp, MsgPreVote, MsgSnap, MsgVote};
+        let shows_log = matches!(message.r#type(), MsgPreVote | MsgVote | MsgApp | MsgSnap);
+        let is_foreign = |(index, term)| term == self.term && index > self.last_index;
+        (self.term != 0 && shows_log && entries_of(message).any(is_foreign))
+            .then_some(Difference::Log { index: LogIndex(self.last_index) })
+    }
+}
+
 /// The end of the Raft log that a member has booted with.
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
@@ -69,7 +100,7 @@ pub(super) fn admits(raft: &Raft, digest: &Digest, index: u64, term: u64) -> boo
     raft.term_of(LogIndex(index)).map_or_else(|| digest.admits(index, term), |own| own.0 == term)
 }
 
-/// Index and term of the entries that an append or a snapshot shows its sender to have, in order.
+/// Index and term of the entries that an append, a snapshot or a vote request shows its sender to have, in order.
 pub(crate) fn entries_of(message: &Message) -> impl Iterator<Item = (u64, u64)> {
     let first = match &message.snapshot {
         Some(snapshot) if message.r#type() == MessageType::MsgSnap => {

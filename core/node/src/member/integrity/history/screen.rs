@@ -16,6 +16,7 @@ impl History {
     /// Returns whether Raft may see `message`.
     pub fn screen(&mut self, replica: &mut Replica, message: &Message) -> bool {
         let id = MemberId(message.from);
+        self.led.follow(&replica.raft);
         // A proposal or read may come back under this member's own ID.
         if id == replica.settings.own {
             return true;
@@ -24,7 +25,8 @@ impl History {
             return admits_stranger(replica, message);
         }
         let of_terms = evidence::contradiction(&replica.raft, &replica.apply.digest, message);
-        if let Some(difference) = of_terms.or_else(|| self.tail.contradiction(message)) {
+        let of_entries = self.tail.contradiction(message).or_else(|| self.led.contradiction(message));
+        if let Some(difference) = of_terms.or(of_entries) {
             self.peers.entry(id).or_default().differ(difference);
             self.check_at = 0;
         }
