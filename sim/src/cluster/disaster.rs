@@ -49,7 +49,17 @@ impl Cluster {
                 started => started?,
             }
             let Some(machine) = &mut alone.machine else { continue };
-            machine.run_until(self.now + 2 * SECOND_NS);
+            // A new member may have thousands of entries to apply, each with an fsync. It gets more time as long as it applies some.
+            let mut until = self.now;
+            loop {
+                let before = machine.member().applier().applied().0;
+                until += 2 * SECOND_NS;
+                machine.run_until(until);
+                let is_applying = machine.member().applier().applied().0 > before;
+                if machine.member().status().role == Role::Leader || !is_applying {
+                    break;
+                }
+            }
             let (status, applier) = (machine.member().status(), machine.member().applier());
             let leads = status.role == Role::Leader && applier.applied().0 == status.last;
             if !leads || applier.cluster().members().len() != 1 || status.last.0 < kept {
