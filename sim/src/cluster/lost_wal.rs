@@ -74,9 +74,21 @@ impl Cluster {
                     self.nodes[place].starts_at = None;
                     return Ok(false);
                 }
+                // Its backend is from a time as the only voter, when no peer had all its writes. This is the manual's remedy.
+                Verdict::Refuse(Reason::Unbootable) if self.records_sole_voter(place, &disk) => {
+                    self.count("former sole voters emptied");
+                    self.empty(place, SECOND_NS / 4);
+                    return Ok(false);
+                }
                 verdict => return Err(format!("{} decides on {verdict:?}: {start:?}", config.name).into()),
             }
         }
+    }
+
+    /// Whether the backend on `disk` lists the member at `place` as the only voter.
+    fn records_sole_voter(&self, place: usize, disk: &MemDisk) -> bool {
+        let members = node::recorded::members(disk, crate::shape::DATA_DIR.as_ref());
+        members.iter().filter(|member| !member.is_learner).map(|member| member.id).eq([self.nodes[place].id])
     }
 
     /// Performs [`node::Action::AskPeers`].
