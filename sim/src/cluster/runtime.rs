@@ -116,6 +116,13 @@ impl Cluster {
         if self.rolled_back.is_some() && message.r#type() == MessageType::MsgAppResp && !message.reject {
             return go.and_then(SimNode::member).is_some_and(|it| message.index > it.status().last.0);
         }
+        // So would a vote request with more entries of its term than it has made. Go etcd, as leader, drops that request and goes on.
+        let is_vote_request = matches!(message.r#type(), MessageType::MsgPreVote | MessageType::MsgVote);
+        if self.rolled_back.is_some() && is_vote_request {
+            return go.and_then(SimNode::member).map(node::Member::status).is_some_and(|it| {
+                it.role == raft::Role::Leader && message.log_term == it.term.0 && message.index > it.last.0
+            });
+        }
         message.r#type() == MessageType::MsgSnapStatus && (self.nodes[place].is_silent || go.is_some())
     }
 
