@@ -249,15 +249,17 @@ impl Cluster {
 
     /// The same, where slow hashes extend the time.
     fn wait_for(&mut self, span_ns: u64, what: &str, is_done: impl Fn(&Self) -> bool) -> Result<(), Text> {
-        let (began_at, rounds_ns) = (self.now, self.plan.features.hash_rounds_ns());
-        if self.reaches(span_ns + rounds_ns, &is_done)? {
-            return Ok(());
-        }
-        // A snapshot replaces the state that a starting member was comparing, so its rounds begin again. That is allowed for once.
-        let starting =
-            self.nodes.iter().filter(|node| node.standing == node::Standing::Starting && rounds_ns > 0);
-        let restarted_at = starting.map(|node| node.restarted_at).max().filter(|at| *at > began_at);
-        self.expect(restarted_at.map_or(0, |at| (at + rounds_ns).saturating_sub(self.now)), what, is_done)
+        let began_at = self.now;
+        self.reaches(span_ns + self.plan.features.hash_rounds_ns(), &is_done)?;
+        self.expect(self.restarted_rounds_ns(began_at), what, is_done)
+    }
+
+    /// The time left for slow hashes of starting members that have installed a snapshot after `since`. That replaces the state which they
+    /// were comparing, so their rounds begin again. A wait adds this once, at its end.
+    fn restarted_rounds_ns(&self, since: u64) -> u64 {
+        let starting = self.nodes.iter().filter(|node| node.standing == node::Standing::Starting);
+        let restarted_at = starting.map(|node| node.restarted_at).max().filter(|at| *at > since);
+        restarted_at.map_or(0, |at| (at + self.plan.features.hash_rounds_ns()).saturating_sub(self.now))
     }
 
     fn next_event(&self) -> Option<(u64, Event)> {

@@ -142,6 +142,7 @@ impl Cluster {
         self.oracle().is_judging = true;
         // A slow client leaves the new history shorter than the one that was lost.
         let pause = if self.rng.chance(1, 2) { SECOND_NS / 30 } else { SECOND_NS / 2 };
+        let began_at = self.now;
         let until = self.now + 20 * SECOND_NS + self.plan.features.hash_rounds_ns();
         let writes_from = pick(&mut self.rng, &[0, u64::MAX, self.now + 2 * SECOND_NS, u64::MAX]);
         let busy_until = self.now + 10 * SECOND_NS;
@@ -172,7 +173,7 @@ impl Cluster {
                     node.serves() || node.is_gone || node.is_fenced || cluster.must_stay_out(node)
                 })
         };
-        if !self.reaches(5 * SECOND_NS, is_settled)? {
+        if !self.reaches(5 * SECOND_NS + self.restarted_rounds_ns(began_at), is_settled)? {
             let is_safe =
                 self.nodes.iter().all(|it| it.is_silent || !it.is_up() || it.standing != Standing::Starting);
             let compacted = |it: &SimNode| Some(it.view.as_ref()?.state.store.compact_revision());

@@ -127,10 +127,17 @@ impl Cluster {
             // A successor starts only once the others serve.
             let starts = 1 + self.rejoining.len() as u64;
             let span_ns = 60 * SECOND_NS + starts * self.plan.features.hash_rounds_ns();
-            self.await_recovery(span_ns, "a member does not recover", |it| {
+            let has_recovered = |it: &Self| {
                 let is_sound = |node: &SimNode| !node.is_impaired() && !node.is_stopping;
                 it.rejoining.is_empty() && it.is_converged() && it.members().all(is_sound)
-            })?;
+            };
+            let began_at = self.now;
+            self.reaches(span_ns, has_recovered)?;
+            self.await_recovery(
+                self.restarted_rounds_ns(began_at),
+                "a member does not recover",
+                has_recovered,
+            )?;
         }
         Ok(())
     }
