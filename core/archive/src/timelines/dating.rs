@@ -226,7 +226,9 @@ impl<'a> Search<'a> {
         }
         let (mut lowest, mut later) = (u64::MAX, times.len());
         for (position, &(low, high)) in times.iter().enumerate().skip(earlier.map_or(0, |it| it + 1)).rev() {
-            if low > time_us && low.saturating_sub(lowest) <= TOLERANCE_US {
+            // The tolerance is for the clocks of two members. After a known step, a lower time is the new setting's, and counts.
+            let is_overtaken = lowest <= time_us && doubts.is_in_doubt(&items[position]);
+            if low > time_us && low.saturating_sub(lowest) <= TOLERANCE_US && !is_overtaken {
                 later = position;
             }
             lowest = lowest.min(high);

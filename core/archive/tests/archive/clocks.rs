@@ -2,6 +2,7 @@
 
 use crate::world::{Content, Fault, SECOND, World};
 use archive::{Host, Target};
+use proto::etcdserverpb::{DeleteRangeRequest, InternalRaftRequest};
 
 const HOUR_US: i64 = 3_600_000_000;
 
@@ -77,6 +78,31 @@ fn a_time_that_the_clock_showed_twice_or_skipped_fails_with_the_choices() {
         let time_us = points[29].0.saturating_add_signed(error_us / 2);
         let error = world.store.restore(Target::Time(time_us)).unwrap_err();
         assert!(error.contains("one of the revisions") && error.contains("--to-revision"), "{error}");
+    }
+}
+
+#[test]
+fn a_change_soon_after_a_step_back_counts_although_its_time_is_close_to_the_previous_one() {
+    for pause in 2..=4 {
+        let mut world = World::new(|it| {
+            it.node.now.set(1_000_000 * SECOND);
+            it.node.clock_error_us = 4_000_000;
+        });
+        write(&mut world, 4_000_000, 3);
+        world.pass(2);
+        // The last entry before the step changes nothing.
+        let delete_range = Some(DeleteRangeRequest { key: "none".into(), ..Default::default() });
+        world.propose(InternalRaftRequest { delete_range, ..Default::default() });
+        world.node.clock_error_us = 0;
+        world.pass(pause);
+        let after = write(&mut world, 0, 5);
+        world.pass(20);
+        for (time_us, content) in after {
+            let restored = world.store.restore(Target::Time(time_us));
+            let is_right =
+                restored.as_ref().map_or_else(|error| error.contains("exactly"), |it| *it == content);
+            assert!(is_right, "{pause} {time_us}");
+        }
     }
 }
 

@@ -81,6 +81,11 @@ impl Doubts {
         self.all.iter().find(|it| applies(it, index, time_us, kind))
     }
 
+    /// Whether a clock dated `item` that was stepped later, and either of its settings may be the right one.
+    pub fn is_in_doubt(&self, Item { mark, kind, .. }: &Item) -> bool {
+        self.find(mark.index, mark.time_us, *kind).is_some_and(|it| !it.is_certain)
+    }
+
     pub fn corrected(&self, index: u64, time_us: u64, kind: Kind) -> u64 {
         let certain = self.find(index, time_us, kind).filter(|it| it.is_certain);
         time_us.saturating_add_signed(certain.map_or(0, |it| it.shift_us))
