@@ -275,6 +275,9 @@ impl Member {
     /// Works until nothing more can be done without an input, then returns the outputs one by one. `now` is in
     /// nanoseconds of the caller's monotonic clock.
     pub fn poll_output(&mut self, now: u64) -> Option<Output> {
+        while let Some(message) = self.history.release_held() {
+            self.handle(Input::Message(Box::new(message)));
+        }
         if !self.has_output() && !self.replica.is_over() {
             let wal = self.persistence.load(now);
             let awaits_report = || self.history.awaits_report(now);

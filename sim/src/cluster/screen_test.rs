@@ -35,6 +35,28 @@ fn the_first_vote_of_a_go_follower_counts() {
     cluster.expect(ELECTION_NS / 10, "no transfer", |it| it.leader() == Some(restarted)).unwrap();
 }
 
+/// The leader stops after it has begun the transfer, so that the election needs both followers.
+#[test]
+fn a_transfer_right_after_a_restart_needs_no_second_election() {
+    for (is_restarted_the_target, is_other_go) in [(true, false), (true, true), (false, false), (false, true)]
+    {
+        let (mut cluster, _) = steady(|plan| plan.features.has_silent_member = is_other_go);
+        let [other, leader, restarted] = [0, 1, 2];
+        cluster.move_leader(leader);
+        idle(&mut cluster, 2);
+        cluster.cut_link(restarted, other);
+        cluster.kill(restarted, Some(0));
+        run(&mut cluster, 3);
+        // The followers reach each other again, but have not exchanged a report yet.
+        (cluster.connections_at, cluster.cut) = (u64::MAX, Vec::new());
+        let target = if is_restarted_the_target { restarted } else { other };
+        cluster.tell(leader, Input::TransferLeader(cluster.nodes[target].id)).unwrap();
+        cluster.nodes[leader].paused_until = u64::MAX;
+        let outcome = cluster.expect(ELECTION_NS / 2, "no transfer", |it| it.leader() == Some(target));
+        assert!(outcome.is_ok(), "{is_restarted_the_target}, {is_other_go}");
+    }
+}
+
 #[test]
 fn a_deposed_leader_that_wakes_up_does_not_fence_a_starting_member() {
     let (mut cluster, old) = calm();

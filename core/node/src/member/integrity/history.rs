@@ -27,6 +27,7 @@ use digest::Point;
 use file::HistoryFile;
 use hashes::{Extent, Round};
 use peer::{Admission, Peer, Relation};
+use proto::raftpb::Message;
 use quorum::{Electorate, Verdict};
 use raft::ReadState;
 use report::{Agreement, Compaction, Conflict, Report};
@@ -62,6 +63,8 @@ pub(crate) struct History {
     tail: evidence::Tail,
     led: evidence::LedTerm,
     peers: BTreeMap<MemberId, Peer>,
+    /// The last election message of each peer whose report is awaited.
+    held: Vec<Message>,
     /// The time of the last pass, and of the next one that has to check timers.
     now: u64,
     check_at: u64,
@@ -100,6 +103,7 @@ impl History {
             tail,
             led: evidence::LedTerm::default(),
             peers: BTreeMap::new(),
+            held: Vec::new(),
             now: 0,
             check_at: 0,
             caught_up: None,
@@ -203,6 +207,8 @@ impl History {
             if previous != since {
                 peer.report_at = 0;
                 if previous.is_some() {
+                    // The next report may come from another process, and would say nothing about this message.
+                    self.held.retain(|message| message.from != id.0);
                     peer.lapses_at = Some(now + LAPSE_ELECTIONS * replica.settings.timing.election_ns());
                 }
             }

@@ -58,7 +58,10 @@ impl History {
             {
                 true
             }
-            _ if !self.admits(replica, id) => false,
+            _ if !self.admits(replica, id) => {
+                self.hold_if_of_election(message);
+                false
+            }
             MessageType::MsgSnap => difference.is_none() && !self.awaits_lineage(replica, id),
             // As leader it would send its state to members that do not know of the difference yet.
             MessageType::MsgVote | MessageType::MsgPreVote => {
@@ -171,6 +174,27 @@ impl History {
             _ => Admission::Admitted,
         };
         peer.admission == Admission::Admitted
+    }
+
+    /// Raft does not repeat the messages of an election. Dropping one could leave the cluster without a leader for an election timeout.
+    fn hold_if_of_election(&mut self, message: &Message) {
+        use MessageType::{MsgPreVote, MsgPreVoteResp, MsgTimeoutNow, MsgVote, MsgVoteResp};
+        if matches!(message.r#type(), MsgPreVote | MsgPreVoteResp | MsgTimeoutNow | MsgVote | MsgVoteResp) {
+            self.held.retain(|held| held.from != message.from);
+            self.held.push(message.clone());
+        }
+    }
+
+    /// Takes a held message whose sender is no longer awaited. It must be screened again, as if the network had delayed it.
+    pub fn release_held(&mut self) -> Option<Message> {
+        let is_due =
+            |message: &Message| match self.peers.get(&MemberId(message.from)).map(|peer| peer.admission) {
+                Some(Admission::NoContact) => false,
+                Some(Admission::Waits(until)) => self.now >= until,
+                Some(Admission::Admitted) | None => true,
+            };
+        let place = self.held.iter().position(is_due)?;
+        Some(self.held.swap_remove(place))
     }
 
     /// Whether some peer's messages are dropped until its report arrives.
