@@ -10,7 +10,7 @@ use std::process::Command;
 const MODES: [(&str, u64); 14] = [
     ("", 50),
     ("--cluster", 100),
-    ("--api", 8),
+    ("--api", 50),
     ("--rot", 50),
     ("--history", 100),
     ("--rejoin", 50),
