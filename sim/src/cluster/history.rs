@@ -369,6 +369,44 @@ mod tests {
     }
 
     #[test]
+    fn an_uncommitted_entry_does_not_keep_a_quorum_from_outvoting_a_newer_copy() {
+        let (mut it, _) = steady(|plan| {
+            (plan.features.has_silent_member, plan.features.has_corruption_checks) = (false, false);
+            (plan.features.catch_up_bytes_max, plan.snapshots) = (None, (10, 2));
+        });
+        let put = |it: &mut Cluster, value: &'static str, times| {
+            let request = Clients::put(&KEY, &value.into());
+            (0..times).try_for_each(|_| it.propose_at_leader(&request).and(it.run_for(30 * MS))).unwrap();
+        };
+        it.stop_load();
+        run(&mut it, 9);
+        let old = [0, 1].map(|place| (place, it.nodes[place].disk.kill()));
+        it.move_leader((it.leader().unwrap() + 1) % 3);
+        // The newer copy compacts all entries at which the follower could compare itself with it.
+        put(&mut it, "lost", 60);
+        let term = it.nodes[2].view.as_ref().unwrap().term;
+        it.kill(2, None);
+        it.nodes[2].disk.remove_file(&Path::new(DATA_DIR).join("member/history")).unwrap();
+        it.stop_old_clients();
+        old.iter().for_each(|(place, copy)| it.restore(*place, copy, it.now));
+        run(&mut it, 6);
+        put(&mut it, "kept", 6);
+        let leader = it.leader().unwrap();
+        assert_eq!(it.nodes[leader].view.as_ref().unwrap().term, term, "the quorum uses the term again");
+
+        // The leader is left with an uncommitted put, so its follower can neither agree with that nor win an election.
+        let ids = [0, 1, 2].map(|place| it.nodes[place].id);
+        it.cut = ids.into_iter().flat_map(|id| [(id, ids[1 - leader]), (ids[1 - leader], id)]).collect();
+        put(&mut it, "kept", 1);
+        run(&mut it, 3);
+        (it.oracle().is_judging, it.nodes[2].starts_at) = (true, Some(it.now));
+        run(&mut it, 10);
+        it.cut.clear();
+        let is_settled = |it: &Cluster| it.nodes[2].is_fenced && it.nodes[..2].iter().all(|it| it.serves());
+        it.expect(15 * SECOND_NS, "the quorum does not prevail", is_settled).unwrap();
+    }
+
+    #[test]
     fn a_quorum_replaces_a_newer_copy_whose_snapshot_it_rejects() {
         let (mut it, _) = steady(|plan| {
             (plan.features.has_silent_member, plan.features.has_corruption_checks) = (false, true);

@@ -25,11 +25,17 @@ pub(super) fn contradiction(raft: &Raft, digest: &Digest, message: &Message) -> 
             let (index, _) = entries.find(|&(index, term)| {
                 index > 0 && is_binding(index) && !admits(raft, digest, index, term)
             })?;
-            index.min(status.commit.0)
+            index
         }
         _ => return None,
     };
-    Some(Difference::Log { index: LogIndex(index) })
+    Some(difference_at(raft, index))
+}
+
+/// Places a difference no later than the commit index. No peer can agree with an uncommitted entry, so the dispute would keep this
+/// member suspended, although it may be the only voter that can be elected and commit that entry.
+fn difference_at(raft: &Raft, index: u64) -> Difference {
+    Difference::Log { index: LogIndex(index).min(raft.status().commit) }
 }
 
 /// The last term that this member has led since its boot. It has made every entry of that term, so it knows the last one.
@@ -54,12 +60,12 @@ impl LedTerm {
 
     /// A peer has a later entry of that term if a restored quorum has used the term again. As leader, it would append the rest of its
     /// Raft log to this member's.
-    pub fn contradiction(&self, message: &Message) -> Option<Difference> {
+    pub fn contradiction(&self, raft: &Raft, message: &Message) -> Option<Difference> {
         use MessageType::{MsgApp, MsgPreVote, MsgSnap, MsgVote};
         let shows_log = matches!(message.r#type(), MsgPreVote | MsgVote | MsgApp | MsgSnap);
         let is_foreign = |(index, term)| term == self.term && index > self.last_index;
         (self.term != 0 && shows_log && entries_of(message).any(is_foreign))
-            .then_some(Difference::Log { index: LogIndex(self.last_index) })
+            .then(|| difference_at(raft, self.last_index))
     }
 }
 

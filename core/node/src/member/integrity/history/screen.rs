@@ -25,7 +25,8 @@ impl History {
             return admits_stranger(replica, message);
         }
         let of_terms = evidence::contradiction(&replica.raft, &replica.apply.digest, message);
-        let of_entries = self.tail.contradiction(message).or_else(|| self.led.contradiction(message));
+        let of_entries =
+            self.tail.contradiction(message).or_else(|| self.led.contradiction(&replica.raft, message));
         if let Some(difference) = of_terms.or(of_entries) {
             self.peers.entry(id).or_default().differ(difference);
             self.check_at = 0;
