@@ -183,8 +183,8 @@ impl Cluster {
             // Clients that were not stopped may still have written nothing.
             let has_same_keys = |it: &SimNode| go_hash.is_some() && newest_hash(it) == go_hash;
             let mut stuck = self.nodes.iter().filter(|it| it.machine.is_some() && !it.serves()).peekable();
-            let is_incomparable =
-                stuck.peek().is_some() && stuck.all(|it| compacted(it) < of_go || has_same_keys(it));
+            let is_incomparable = stuck.peek().is_some()
+                && stuck.all(|it| compacted(it) < of_go || has_same_keys(it) || self.had_same_keys(it));
             let is_undecidable = is_incomparable || self.oracle().is_undecidable;
             self.excuse = (is_safe && is_undecidable).then_some(crate::excuses::GO_DECIDES);
             return Err(self.explain("the members are neither in one history nor fenced"));
@@ -196,6 +196,17 @@ impl Cluster {
             return Err(self.explain("no write succeeds after the rollback"));
         }
         Ok(())
+    }
+
+    /// Whether a quorum serves without `node`, names it as having another history, and has only added to its keys since the restore.
+    /// The Go member's hash at the revision of `node` then fits both histories.
+    fn had_same_keys(&self, node: &SimNode) -> bool {
+        let serving = self.nodes.iter().filter(|it| it.serves());
+        let go = serving.clone().find(|it| it.is_silent).and_then(|it| it.view.as_ref());
+        let own = node.view.as_ref().and_then(|view| hash_at(view, 0));
+        serving.count() > self.voters().len() / 2
+            && self.rolled_back.as_ref().is_some_and(|oracle| oracle.differing.contains(&node.id))
+            && own.zip(go).is_some_and(|(own, go)| hash_at(go, own.hash_revision) == Some(own))
     }
 
     /// Whether `node` has another history and cannot be fenced: nobody can tell Go etcd, and etcd's corruption checks need a running
