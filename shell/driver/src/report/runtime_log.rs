@@ -59,8 +59,8 @@ pub(crate) fn history(event: &HistoryEvent, member: &Member) {
         }
         HistoryEvent::PeerUnverified(peer) => warn!(
             "remote-peer-id" = %peer,
-            "could not compare history with a peer, which gives no comparable HashKV; unless another peer gives one, \
-             this member serves unverified, and retries"
+            "could not compare history with a peer, which gives no comparable HashKV; will retry. If no other \
+             peer confirms or contradicts its history, this member serves unverified"
         ),
         HistoryEvent::Linked => info!("verified the keys against a peer, and adopted its history digest"),
         HistoryEvent::Suspended => error!(
