@@ -173,9 +173,15 @@ impl Raft {
         self.log.term(index.0).map(Term)
     }
 
-    /// Commits up to an entry that another member knows to be committed, if this log has it with the same term.
+    /// Commits up to an entry that another member knows to be committed, if this log has it with the same term. If that
+    /// commits a configuration change, a campaign ends.
     pub fn learn_commit(&mut self, index: LogIndex, term: Term) {
         self.log.maybe_commit(EntryId { term: term.0, index: index.0 });
+        // The votes are those of the old voters (contract C13).
+        let has_outdated_voters = self.log.has_unapplied_conf_change();
+        if has_outdated_voters && matches!(self.role, Role::PreCandidate | Role::Candidate) {
+            self.become_follower(self.term, 0);
+        }
     }
 
     /// Entries in memory.

@@ -7,13 +7,16 @@ use proto::raftpb::{
     ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType, Snapshot, SnapshotMetadata,
 };
 use raft::{CommitUpdates, Config, Error, LogRecovery, Participation, Persist, Raft, Role};
-use types::{LogIndex, MemberId};
+use types::{LogIndex, MemberId, Term};
 
 /// Members are numbered from 1.
 pub type Id = u8;
 
 /// The private message that asks a leader for [`Raft::reset_progress`] travels in this type, as in production.
 pub const RESET: MessageType = MessageType::MsgSnapStatus;
+
+/// Stands for the private message of a member under repair, which names a committed entry for [`Raft::learn_commit`].
+pub const REPAIR_REQUEST: MessageType = MessageType::MsgUnreachable;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Change {
@@ -43,6 +46,8 @@ pub enum Action {
     Wipe,
     /// The same with the state `new`, before any of so many founders responds.
     WipeAsFounder(u8),
+    /// Its repair request tells that member of its last applied entry. The repair itself is left out.
+    AskForRepair(Id),
     /// A peer has rejected its connection, because it was removed.
     Exit,
 }
@@ -192,6 +197,12 @@ impl Member {
         self.raft.status().role == Role::Leader && !self.has_exited()
     }
 
+    /// Whether it counts votes, although it knows a committed change of the voters that it has not applied (contract C13).
+    pub fn campaigns_with_outdated_voters(&self) -> bool {
+        matches!(self.raft.status().role, Role::PreCandidate | Role::Candidate)
+            && self.unapplied.iter().any(|entry| change_in(entry).is_some())
+    }
+
     pub fn list(&self) -> MemberList {
         let set = |is_learner| {
             let members = self.raft.progress().iter().filter(|it| it.is_learner == is_learner);
@@ -208,13 +219,21 @@ impl Member {
         }
     }
 
-    pub fn act(&mut self, action: Action) -> Result<(), Error> {
+    pub fn act(&mut self, action: Action, effects: &mut Effects) -> Result<(), Error> {
         match action {
             Action::Timeout => self.time_out(),
             Action::Write(number) => drop(self.raft.propose(vec![b'w', b'0' + number].into())),
             Action::Read(number) => self.raft.read_index(vec![number].into()),
             Action::Change(change) => self.propose_change(change),
             Action::Transfer(to) => self.raft.transfer_leader(MemberId(to.into())),
+            Action::AskForRepair(to) => effects.messages.push(Message {
+                r#type: REPAIR_REQUEST as i32,
+                from: self.id.into(),
+                to: to.into(),
+                index: self.applied,
+                log_term: self.raft.term_of(LogIndex(self.applied)).unwrap_or_default().0,
+                ..Message::default()
+            }),
             Action::Exit => self.removed |= 1 << self.id,
             Action::StepDown => self.raft.step_down(),
             Action::Compact => self.compact(),
@@ -296,9 +315,15 @@ impl Member {
             }
             return Ok(());
         }
+        if kind == REPAIR_REQUEST {
+            if !self.kind.is_go {
+                self.raft.learn_commit(LogIndex(message.index), Term(message.log_term));
+            }
+            return Ok(());
+        }
         if !self.kind.is_go && self.raft.must_ask_sender_of(&message) && list.have_run && self.disk.is_founder
         {
-            return self.act(Action::Wipe);
+            return self.act(Action::Wipe, effects);
         }
         if matches!(kind, MessageType::MsgVote | MessageType::MsgPreVote) {
             // Safety must not rest on clocks, so the leader's lease has always expired.

@@ -4,7 +4,7 @@
 
 use crate::cluster::Move;
 use crate::member::Action::{
-    self, Change, Compact, Crash, Restart, StepDown, Timeout, Transfer, Wipe, WipeAsFounder,
+    self, AskForRepair, Change, Compact, Crash, Restart, StepDown, Timeout, Transfer, Wipe, WipeAsFounder,
 };
 use crate::member::Change::{AddLearner, AddVoter, Promote, Remove};
 use crate::member::{Id, Kind, Work};
@@ -132,6 +132,7 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("elected-by-the-removed", [3, 3], elected_by_the_removed, &[WRITE, Wipe, Crash], [4, 6]),
     scenario("write-after-removal", [3, 3], write_after_removal, &[WRITE, Wipe, Crash], [4, 6]),
     scenario("unannounced-removal", [3, 3], unannounced_removal, &[WRITE, READ, Wipe, Crash], [4, 6]),
+    scenario("repair-after-removal", [3, 3], unannounced_removal, &[WRITE, Crash, AskForRepair(2)], [4, 6]),
     scenario("unannounced-promotion", [2, 3], unannounced_promotion, &[WRITE, READ, Wipe, Crash], [4, 6]),
     scenario("unaware-voter", [1, 2], unaware_voter, &[WRITE, READ, Crash, Crash], [4, 6]),
     scenario("unaware-voter-and-go", [2, 3], unaware_third_voter, &[WRITE, Crash, Wipe], [3, 5])

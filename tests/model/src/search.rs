@@ -161,6 +161,7 @@ impl<'a> Search<'a> {
             | Action::Transfer(_)
             | Action::StepDown
             | Action::Compact => member.leads(),
+            Action::AskForRepair(to) => to != member.id,
             Action::Read(_) => member.raft.status().leader.is_some(),
             Action::Wipe | Action::WipeAsFounder(_) => limits::may_wipe(self.table, cluster, member.id),
             Action::Timeout | Action::Crash | Action::Restart | Action::Exit => true,

@@ -73,7 +73,7 @@ impl Table {
         Step::Deliver { from, to, message }
     }
 
-    /// What `input` does to a member. The error is a fatal one of Raft, or a failed assertion.
+    /// What `input` does to a member. The error is a fatal one of Raft, a failed assertion, or a violation of contract C13.
     pub fn outcome(&mut self, state: StateId, input: Input) -> Result<Rc<Outcome>, String> {
         if let Some(known) = self.outcomes.get(&(state, input)) {
             return Ok(known.clone());
@@ -83,6 +83,9 @@ impl Table {
         catch_unwind(AssertUnwindSafe(|| self.run(&mut member, input, &mut effects)))
             .map_err(|_| format!("member {id} fails an assertion"))?
             .map_err(|error| format!("member {id} exits: {error}"))?;
+        if member.campaigns_with_outdated_voters() {
+            return Err(format!("member {id} campaigns with voters that it knows to be outdated"));
+        }
         let Effects { messages, work, committed, reads } = effects;
         let mut steps: Vec<_> = messages.into_iter().map(|message| self.add_message(id, message)).collect();
         steps.extend(work.into_iter().map(|work| Step::Work(id, work)));
@@ -94,7 +97,7 @@ impl Table {
 
     fn run(&self, member: &mut Member, input: Input, effects: &mut Effects) -> Result<(), raft::Error> {
         match input {
-            Input::Action(action) => member.act(action)?,
+            Input::Action(action) => member.act(action, effects)?,
             Input::Message(id, list) => member.receive(self.message(id).clone(), list, effects)?,
             Input::Work(work) => member.work(work, effects)?,
         }

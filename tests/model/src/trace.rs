@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, Move, STEPS_MAX};
 use crate::heal::Healer;
-use crate::member::{Action, Change, Member, RESET, Work, change_in};
+use crate::member::{Action, Change, Member, REPAIR_REQUEST, RESET, Work, change_in};
 use crate::search::Violation;
 use crate::table::{Step, Table};
 use proto::raftpb::{ConfChangeType, Entry};
@@ -84,6 +84,7 @@ fn shown_action(member: &Member, action: Action) -> String {
         Action::Change(Change::Promote(id)) => format!("promotes {id}"),
         Action::Change(Change::Remove(id)) => format!("removes {id}"),
         Action::Transfer(to) => format!("transfers the leadership to {to}"),
+        Action::AskForRepair(to) => format!("asks {to} for a repair"),
         Action::Exit => "learns of its removal".into(),
         Action::StepDown => "steps down".into(),
         Action::Compact => "takes a snapshot, and compacts its log".into(),
@@ -101,8 +102,11 @@ fn shown_step(table: &Table, step: Step) -> String {
         Step::Work(id, Work::CommitUpdate) => format!("the commit update of {id}"),
         Step::Deliver { from, to, message } => {
             let message = table.message(message);
-            let kind =
-                if message.r#type() == RESET { "reset".into() } else { format!("{:?}", message.r#type()) };
+            let kind = match message.r#type() {
+                RESET => "reset".into(),
+                REPAIR_REQUEST => "repair request".into(),
+                other => format!("{other:?}"),
+            };
             let numbers = [("term", message.term), ("index", message.index), ("commit", message.commit)];
             let mut parts: Vec<_> = numbers
                 .iter()

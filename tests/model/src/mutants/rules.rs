@@ -70,6 +70,13 @@ pub const RULES: &[Rule] = &[
         without: "false",
         scenario: "removal-beside-a-learner",
     },
+    Rule {
+        name: "a change that a repair request commits ends a campaign",
+        file: "raft.rs",
+        expression: "has_outdated_voters && matches!(self.role, Role::PreCandidate | Role::Candidate)",
+        without: "false",
+        scenario: "repair-after-removal",
+    },
     // Decision 15.
     Rule {
         name: "responses wait for the fsync",
