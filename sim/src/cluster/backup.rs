@@ -55,6 +55,10 @@ fn has_origin(node: &super::SimNode) -> bool {
     node.disk.content(&snap_dir().with_file_name("backup-origin")).is_ok()
 }
 
+fn timeline_names(store: &Objects) -> Vec<archive::TimelineName> {
+    store.timelines().iter().map(|timeline| timeline.name).collect()
+}
+
 /// A member looks a token up by what precedes its first dot.
 fn has_usable_token(entry: &Entry) -> bool {
     let Ok(apply::Payload::Request(request)) = apply::decode_payload(entry) else { return false };
@@ -138,7 +142,7 @@ impl Cluster {
             unflushed: (flushed < index).then(|| (flushed, archive.store.clone())),
             ..Host::default()
         };
-        let is_unlinked = !has_origin(node);
+        let known_to_unlinked = (!has_origin(node)).then(|| timeline_names(&archive.store));
         let node = &mut self.nodes[place];
         let mut writer = node.backup.take().expect("its member has published a view");
         if let (None, Some((settings, _))) = (&writer.archiver, &archive.drawn) {
@@ -150,7 +154,12 @@ impl Cluster {
         writer.step(&host);
         let reported = node.backup.insert(writer).feed.status(now).revision;
         let events = host.events.take();
-        let checked = archive.check_report(is_unlinked, reported, &events, &mut self.counts);
+        // The target shows a new timeline before its creator does, if the response is lost.
+        if let Some(known) = known_to_unlinked {
+            let names = timeline_names(&archive.store);
+            archive.has_orphan |= names.iter().any(|name| name.number > 1 && !known.contains(name));
+        }
+        let checked = archive.check_report(reported, &events, &mut self.counts);
         let machine = node.machine.as_mut().expect("it serves");
         let applier = machine.member().applier();
         if applier.applied().0.0 == index
@@ -265,17 +274,10 @@ fn is_exact(
 
 impl Archive {
     /// A member has logged `events`, and reports `revision` as restorable.
-    fn check_report(
-        &mut self,
-        is_unlinked: bool,
-        revision: i64,
-        events: &[Event],
-        counts: &mut Counts,
-    ) -> Result<(), String> {
-        use Event::{ClockStepped, HistoryLost, OtherHistory, TimelineStarted, TimelineTaken};
+    fn check_report(&mut self, revision: i64, events: &[Event], counts: &mut Counts) -> Result<(), String> {
+        use Event::{ClockStepped, HistoryLost, OtherHistory, TimelineTaken};
         for event in events {
             match event {
-                TimelineStarted(name, _) => self.has_orphan |= is_unlinked && name.number > 1,
                 OtherHistory(_) if self.has_orphan => UNLINKED_TIMELINE.grant(counts),
                 HistoryLost(_) | OtherHistory(_) | TimelineTaken(..) | ClockStepped(_) => {
                     return Err(format!("raises a false alarm about the archive: {event:?}"));
