@@ -14,6 +14,8 @@ pub(super) struct Outbox {
     pub timeline: Option<TimelineName>,
     /// This member is starting the timeline, and has not stored its first segment.
     pub is_unborn: bool,
+    /// The timeline that this one replaces because its log has disappeared, until that is reported.
+    pub lost_parent: Option<TimelineName>,
     pending: VecDeque<Note>,
     added: BTreeSet<Note>,
     /// As last added, without their serials.

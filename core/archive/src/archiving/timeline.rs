@@ -171,6 +171,8 @@ impl Archiver {
         notes.extend(self.departure.map(Note::Left));
         self.notes.switch_to(name, notes.into_iter());
         (self.unattached, self.unsent, self.check_at, self.notes.is_unborn) = (None, None, 0, true);
+        let predecessor = parent.filter(|it| self.is_own(it)).map(|it| it.timeline);
+        self.notes.lost_parent = predecessor.filter(|_| has_lost_log);
         // The first segment, even if empty, shows the timeline to the other members while its base is uploaded.
         self.write_segment(head, self.feed.applied().0.0, true, host)?;
         if self.head.is_some() {
@@ -182,10 +184,7 @@ impl Archiver {
             let pause_ns =
                 if is_repeated { 2 * self.next_start.1 } else { 0 }.max(self.tenths(10)).min(self.round_ns());
             self.next_start = (host.now().saturating_add(pause_ns), pause_ns);
-            self.predecessor = parent.filter(|it| self.is_own(it)).map(|it| it.timeline);
-            if let Some(lost) = self.predecessor.filter(|_| has_lost_log) {
-                self.report_loss(host, format!("the log of timeline {lost} has disappeared"));
-            }
+            self.predecessor = predecessor;
             self.follow(name, host);
         }
         Ok(())
@@ -248,6 +247,10 @@ impl Archiver {
     }
 
     fn follow(&mut self, timeline: TimelineName, host: &dyn Host) {
+        // A member also joins the timeline that it has begun, if the response to its first segment was lost.
+        if let Some(lost) = self.notes.lost_parent.take() {
+            self.report_loss(host, format!("the log of timeline {lost} has disappeared"));
+        }
         let (origin, settings) =
             (Origin { timeline, revision: 0, target: self.settings.target }, &self.settings);
         self.checked = Some(timeline);

@@ -37,6 +37,21 @@ fn a_vanished_archive_raises_the_alert_for_an_hour_also_across_a_restart() {
 }
 
 #[test]
+fn a_lost_response_to_the_next_first_segment_does_not_hide_a_vanished_archive() {
+    let mut world = World::new(|_| {});
+    world.write_for(30);
+    world.store.objects.lock().clear();
+    world.restart();
+    *world.store.fault.lock() = Fault::LosesResponsesToSegments;
+    world.pass(10);
+    assert_eq!(world.store.names(".log").len(), 1);
+    *world.store.fault.lock() = Fault::None;
+    world.pass(120);
+    assert_eq!(world.store.restore(Target::Latest), Ok(world.content()));
+    alerts_with(&mut world, Problem::HistoryLost);
+}
+
+#[test]
 fn old_bases_that_a_lifecycle_rule_deletes_raise_the_alert() {
     let mut world = World::new(|it| {
         (it.settings.base_interval_ns, it.settings.retention_ns) = (20 * SECOND, 9000 * SECOND)

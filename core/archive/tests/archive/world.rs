@@ -24,6 +24,7 @@ pub enum Fault {
     Unreachable,
     Full,
     LosesResponses,
+    LosesResponsesToSegments,
     CorruptsBases,
     DeniesReads,
     RejectsBases,
@@ -129,6 +130,9 @@ impl Store for Memory {
         object[0] ^= u8::from(name.contains("/base/") && self.unless(Fault::CorruptsBases).is_err());
         let old = self.objects.lock().insert(name.into(), object.clone());
         assert!(old.is_none_or(|old| old == object), "{name} was overwritten");
+        if name.ends_with(".log") {
+            self.unless(Fault::LosesResponsesToSegments)?;
+        }
         self.unless(Fault::LosesResponses)
     }
 
