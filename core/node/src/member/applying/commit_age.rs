@@ -27,6 +27,8 @@ pub(crate) struct CommitAge {
     /// Times within the last [`AGE_NS_MAX`], oldest first, each with the last index of the Raft log then.
     log_ends: VecDeque<(u64, LogIndex)>,
     late_until: LogIndex,
+    /// It has had a peer since its boot.
+    has_had_peer: bool,
 }
 
 impl CommitAge {
@@ -39,9 +41,14 @@ impl CommitAge {
     pub fn probe(&mut self, replica: &mut Replica, now: u64) {
         // Nothing is committed without a sole voter, but a learner may show an entry long before that has applied it.
         if replica.is_alone() {
-            (self.current_at, self.next) = (Some(now), None);
+            // A leader that was removed may have committed the rest of the Raft log long before this member learned of the removal.
+            if !self.has_had_peer || replica.is_established_leader(&replica.raft.status()) {
+                self.current_at = Some(now);
+            }
+            self.next = None;
             return;
         }
+        self.has_had_peer = true;
         if self.next.is_none() && replica.timers.restart_if_due(Timer::CommitAge, now, PROBE_INTERVAL_NS) {
             self.next = Some((now, CatchUp::default()));
         }
