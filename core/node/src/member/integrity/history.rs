@@ -486,6 +486,15 @@ impl History {
         }
     }
 
+    /// The peers that this member ignores for a difference of that kind.
+    fn conflicts(&self, is_of_kind: fn(&Difference) -> bool) -> Vec<Conflict> {
+        let conflict = |(id, peer): (&MemberId, &Peer)| {
+            let difference = peer.difference().filter(|it| is_of_kind(it) && peer.lapses_at.is_none())?;
+            Some(Conflict { member: id.0, boot: peer.boot()?, index: difference.index().0 })
+        };
+        self.peers.iter().filter_map(conflict).collect()
+    }
+
     /// This member's report, with its point at `asked` if it keeps that.
     fn report(&self, replica: &Replica, asked: Option<u64>) -> Report {
         let digest = &replica.apply.digest;
@@ -493,18 +502,13 @@ impl History {
             Relation::Agrees(index) => Some(Agreement { member: id.0, index }),
             _ => None,
         };
-        let conflict = |(id, peer): (&MemberId, &Peer)| match (peer.difference()?, peer.lapses_at) {
-            (Difference::Log { index }, None) => {
-                Some(Conflict { member: id.0, boot: peer.boot()?, index: index.0 })
-            }
-            _ => None,
-        };
         // With the point before it, a peer of another lineage can compare the entry itself.
         let (head, mark) = (digest.head(), digest.marks().next_back());
         let indexes = [head.index.checked_sub(1), asked.and_then(|index| index.checked_sub(1)), asked];
         let points = indexes.into_iter().flatten().filter_map(|index| digest.at(index));
         Report {
-            conflicts: self.peers.iter().filter_map(conflict).collect(),
+            conflicts: self.conflicts(|it| matches!(it, Difference::Log { .. })),
+            digest_conflicts: self.conflicts(|it| matches!(it, Difference::Digest { .. })),
             boot: self.boot,
             lineage: digest.lineage(),
             head: Some(head),

@@ -140,8 +140,8 @@ impl Peer {
         *self = Self { admission, connected_since, ..Self::default() };
     }
 
-    /// `conflict` is the index at which the peer has found this member's log to conflict with its own.
-    pub fn take_report(&mut self, digest: &Digest, report: Report, conflict: Option<u64>, now: u64) {
+    /// `conflict` is how the peer has found this member's log to conflict with its own.
+    pub fn take_report(&mut self, digest: &Digest, report: Report, conflict: Option<Difference>, now: u64) {
         match &self.report {
             Some(last) if last.boot != report.boot => self.forget(),
             Some(last) if last.lineage != report.lineage => {
@@ -156,10 +156,14 @@ impl Peer {
         let (head, points) = (report.head, Vec::from_iter(report.points.iter().copied().chain(report.head)));
         // The same process is still there.
         self.lapses_at = self.lapses_at.filter(|_| self.report.is_none());
-        (self.report, self.reported_at, self.conflict) = (Some(report), now, conflict);
+        (self.report, self.reported_at, self.conflict) = (Some(report), now, conflict.map(|it| it.index().0));
         // First, so that equal digests overrule it.
-        if let Some(index) = conflict {
-            self.differ(Difference::Log { index: LogIndex(index.min(digest.head().index)) });
+        if let Some(conflict) = conflict {
+            let index = conflict.index().min(LogIndex(digest.head().index));
+            self.differ(match conflict {
+                Difference::Digest { .. } => Difference::Digest { index },
+                _ => Difference::Log { index },
+            });
         }
         points.iter().for_each(|point| self.compare(digest, *point));
         if let Some(index) = digest.differs_between(&points) {
@@ -237,7 +241,10 @@ mod tests {
         };
         let before_the_digest = Point { index: 284, ..head };
         assert_eq!(difference(before_the_digest, None), None);
-        assert_eq!(difference(before_the_digest, Some(259)), Some(Difference::Log { index: LogIndex(259) }));
-        assert_eq!(difference(head, Some(259)), None);
+        let index = LogIndex(259);
+        for conflict in [Some(Difference::Log { index }), Some(Difference::Digest { index })] {
+            assert_eq!(difference(before_the_digest, conflict), conflict);
+            assert_eq!(difference(head, conflict), None);
+        }
     }
 }

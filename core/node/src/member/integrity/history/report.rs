@@ -1,6 +1,8 @@
 //! What oxetcd members tell each other about their history; see `docs/internals/formats/history.md`.
 
+use super::Difference;
 use super::digest::{Lineage, Point};
+use types::{LogIndex, MemberId};
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Report {
@@ -27,6 +29,20 @@ pub(crate) struct Report {
     pub compaction: Option<Compaction>,
     #[prost(message, repeated, tag = 9)]
     pub conflicts: Vec<Conflict>,
+    /// Those in which only the digests differ, and not the terms. Release 0.4.0 sends none.
+    #[prost(message, repeated, tag = 10)]
+    pub digest_conflicts: Vec<Conflict>,
+}
+
+impl Report {
+    /// How the sender has found the Raft log of this boot of `member` to differ from its own.
+    pub fn conflict_with(&self, member: MemberId, boot: u64) -> Option<Difference> {
+        let index_in = |conflicts: &[Conflict]| {
+            conflicts.iter().find(|it| (it.member, it.boot) == (member.0, boot)).map(|it| LogIndex(it.index))
+        };
+        let of_terms = index_in(&self.conflicts).map(|index| Difference::Log { index });
+        of_terms.or(index_in(&self.digest_conflicts).map(|index| Difference::Digest { index }))
+    }
 }
 
 /// The sender ignores this boot of `member`, whose Raft log conflicts with its own. Often only one side has the evidence.

@@ -138,8 +138,7 @@ impl History {
         let relation = peer.relation;
         // A fenced member asks, and has no history to compare.
         if report.head.is_some() {
-            let own = (replica.settings.own.0, self.boot);
-            let conflict = report.conflicts.iter().find(|it| (it.member, it.boot) == own).map(|it| it.index);
+            let conflict = report.conflict_with(replica.settings.own, self.boot);
             peer.take_report(&replica.apply.digest, report, conflict, self.now);
             peer.compare_compaction(replica.apply.compaction_hashes());
             if asked.is_none() {
