@@ -299,7 +299,9 @@ mod times_test;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::script::{calm, run, voter_and_learner};
+    use crate::cluster::clients::Clients;
+    use crate::cluster::script::{MS, calm, run, steady, voter_and_learner};
+    use proto::raftpb::{Message, MessageType};
 
     /// Gives the member at `place` a store of its own, as if its peers were Go etcd.
     fn archive_alone(cluster: &mut Cluster, place: usize) -> Arc<Objects> {
@@ -347,6 +349,40 @@ mod tests {
         cluster.machine(0).set_pace(pace);
         run(&mut cluster, 15);
         assert!(cluster.machine(0).member().late_until() > before);
+    }
+
+    #[test]
+    fn the_last_voter_does_not_date_what_its_removed_leader_has_committed() {
+        let (mut cluster, leader) = steady(|plan| {
+            (plan.members, plan.features.archives, plan.checks_reconfiguration) = (2, true, false)
+        });
+        cluster.stop_load();
+        run(&mut cluster, 9);
+        let (follower, leaders_id) = (1 - leader, cluster.nodes[leader].id);
+        let before = cluster.machine(follower).member().status();
+        cluster.request_change(leader, membership::Change::Remove(leaders_id)).unwrap();
+        cluster.propose_at_leader(&Clients::put(&"key".into(), &"value".into())).unwrap();
+        let (removal, put) = (before.last.next(), before.last.next().next());
+        for _ in 0..1000 {
+            cluster.run_for(MS / 20).unwrap();
+            if cluster.machine(follower).member().status().last >= put {
+                break;
+            }
+        }
+        cluster.cut = vec![(leaders_id, cluster.nodes[follower].id)];
+        cluster.run_for(50 * MS).unwrap();
+        assert!(cluster.checker.last_committed() >= put.0);
+        cluster.kill(leader, None);
+        run(&mut cluster, 4);
+
+        // The follower learns only of the removal.
+        let (from, to, term) = (leaders_id.0, cluster.nodes[follower].id.0, before.term.0);
+        let r#type = MessageType::MsgHeartbeat.into();
+        let heartbeat = Message { r#type, from, to, term, commit: removal.0, ..Message::default() };
+        cluster.tell(follower, Input::Message(Box::new(heartbeat))).unwrap();
+        run(&mut cluster, 1);
+        let member = cluster.machine(follower).member();
+        assert!(member.applier().applied().0 > put && member.late_until() >= put);
     }
 
     fn check_dating(mut cluster: Cluster, follower: usize, fault: fn(&mut Cluster, usize)) {

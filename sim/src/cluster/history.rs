@@ -418,6 +418,38 @@ mod tests {
     }
 
     #[test]
+    fn a_newer_copy_learns_of_a_digest_that_only_its_peers_can_compare() {
+        let (mut it, _) = steady(|plan| {
+            (plan.features.has_silent_member, plan.features.has_corruption_checks) = (false, false);
+            (plan.features.catch_up_bytes_max, plan.snapshots) = (None, (1, 0));
+        });
+        // These change no key, so the revisions show nothing.
+        let delete = |it: &mut Cluster, key: &'static str, times| {
+            let request = Request::Delete(DeleteRangeRequest { key: key.into(), ..Default::default() });
+            (0..times).try_for_each(|_| it.propose_at_leader(&request).and(it.run_for(30 * MS))).unwrap();
+        };
+        it.stop_load();
+        run(&mut it, 9);
+        let old = [0, 1].map(|place| (place, it.nodes[place].disk.kill()));
+        it.move_leader((it.leader().unwrap() + 1) % 3);
+        delete(&mut it, "lost", 20);
+        run(&mut it, 1);
+        let term = it.nodes[2].view.as_ref().unwrap().term;
+        it.kill(2, None);
+        it.stop_old_clients();
+        for (place, copy) in &old {
+            // The quorum begins another lineage, so that a comparison takes two common points.
+            copy.remove_file(&Path::new(DATA_DIR).join("member/history")).unwrap();
+            it.restore(*place, copy, it.now);
+        }
+        run(&mut it, 6);
+        delete(&mut it, "kept", 80);
+        assert_eq!(it.nodes[0].view.as_ref().unwrap().term, term, "the quorum uses the term again");
+        (it.oracle().is_judging, it.nodes[2].starts_at) = (true, Some(it.now));
+        it.expect(15 * SECOND_NS, "the newer copy is not fenced", |it| it.nodes[2].is_fenced).unwrap();
+    }
+
+    #[test]
     fn a_quorum_replaces_a_newer_copy_whose_snapshot_it_rejects() {
         let (mut it, _) = steady(|plan| {
             (plan.features.has_silent_member, plan.features.has_corruption_checks) = (false, true);
