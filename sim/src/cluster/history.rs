@@ -174,8 +174,8 @@ impl Cluster {
                 })
         };
         if !self.reaches(5 * SECOND_NS + self.restarted_rounds_ns(began_at), is_settled)? {
-            let is_safe =
-                self.nodes.iter().all(|it| it.is_silent || !it.is_up() || it.standing != Standing::Starting);
+            let is_starting = |it: &SimNode| it.is_up() && !it.is_fenced && it.standing == Standing::Starting;
+            let is_safe = self.nodes.iter().all(|it| it.is_silent || !is_starting(it));
             let compacted = |it: &SimNode| Some(it.view.as_ref()?.state.store.compact_revision());
             let of_go = self.nodes.iter().find(|it| it.is_silent && it.serves()).and_then(compacted);
             let newest_hash = |it: &SimNode| hash_at(it.view.as_ref()?, 0);
