@@ -246,7 +246,7 @@ mod tests {
         for (conflict, is_quorum) in [(9, true), (10, false)] {
             let [mut one, other] = [3, 2].map(|other| peer(Relation::Unknown, 2, &[(other, 9)]));
             let report = one.report.clone().unwrap();
-            one.take_report(&digest, report, Some(conflict), 0);
+            one.take_report(&digest, report, Some(Difference::Log { index: LogIndex(conflict) }), 0);
             let difference = one.difference().unwrap();
             assert_eq!(sides_with((MemberId(2), &one), difference, (MemberId(3), &other)), is_quorum);
         }
