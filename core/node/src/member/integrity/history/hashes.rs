@@ -251,6 +251,14 @@ impl Round {
             && hashed.unwrap_or(peer.revision) == self.point.revision
     }
 
+    /// Whether this member has no hash of its own, or a compaction has made those of the peers incomparable. `now` is its extent.
+    fn would_fail_with_any_peer(&self, results: &HashResults, now: Extent) -> bool {
+        let Some(own) = &results.own else { return true };
+        now.compacted > self.extent.compacted
+            && !results.peers.is_empty()
+            && !results.peers.iter().any(|peer| self.is_comparable(own, peer))
+    }
+
     /// A hash names no index. If a restored quorum has used a term again, the peer may have made its further revisions at indexes
     /// where this member has other entries. Only a revision that both have made since then would show that.
     fn may_miss_writes_of(&self, peer: &PeerHash) -> bool {
@@ -270,9 +278,9 @@ impl Round {
         let tick_ns = replica.settings.timing.tick_ns;
         let (took, Point { index, revision, .. }) = (now.saturating_sub(self.began_at), self.point);
         let (mut hopeless, logged) = (Vec::new(), if is_serving { FAILURES_LOGGED } else { FAILURES_MAX });
-        if results.own.is_none() && !is_serving {
-            // A round asks only some peers, but without this member's own hash it would have failed with any of them. Counting it
-            // for all keeps the wait of a starting member from growing with the size of the cluster.
+        if !is_serving && self.would_fail_with_any_peer(results, Extent::of(replica.apply.applier())) {
+            // A round asks only some peers. Counting it for all keeps the wait of a starting member from growing with the size of
+            // the cluster.
             for (_, peer) in peers.iter_mut().filter(|(id, _)| !self.request.peers.contains(id)) {
                 if peer.hashes.is_awaited(peer.link.is_some()) && !peer.shares_lineage(&replica.apply.digest)
                 {
@@ -363,6 +371,24 @@ fn is_empty_at(replica: &Replica, revision: i64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_round_that_a_compaction_spoils_counts_for_every_peer() {
+        let (point, began) =
+            (Point { revision: 26, ..Point::default() }, Extent { revision: 26, compacted: 17 });
+        let round = Round::new(1, point, began, &Digest::new(Lineage::default(), point), &[], 0);
+        let own = HashAnswer { hash: 7, hash_revision: 26, compact_revision: 17 };
+        let counts = |peers_compaction: Option<i64>, compacted| {
+            let answer = peers_compaction.map(|compact_revision| HashAnswer { compact_revision, ..own });
+            let peers = answer.map(|answer| PeerHash { member: MemberId(2), revision: 26, answer });
+            let results = round.request.results(Some(own), peers.into_iter().collect());
+            round.would_fail_with_any_peer(&results, Extent { compacted, ..began })
+        };
+        assert!(counts(Some(20), 20));
+        assert!(!counts(Some(17), 20), "the hashes are comparable");
+        assert!(!counts(Some(20), 17), "only that peer has compacted");
+        assert!(!counts(None, 20), "that peer gave no hash");
+    }
 
     #[test]
     fn a_peer_with_an_equal_hash_is_not_awaited() {
