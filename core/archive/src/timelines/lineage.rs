@@ -90,13 +90,19 @@ fn begins_after(new: &History, old: &History, index: u64) -> bool {
         && start.revision >= end.revision
 }
 
-/// Whether `child` began within the log of `parent`, which has grown since, and has no request of its own. A member that was sent
-/// a snapshot begins such a timeline, and may be lost before it can note its return.
+/// Whether `child` began within the log of `parent` or with the keys of its end, and has no request of its own, while `parent` has
+/// grown since. A member that was sent a snapshot begins such a timeline, and may be lost before it can note its return.
 fn adds_nothing_to_parent(child: &History, parent: &History) -> bool {
     let (start, end) = (child.start(), child.end());
+    // The name of a segment has only a lower bound of its revision, so equality shows that no key has changed since.
+    let has_keys_of = |index: u64| {
+        let ends = parent.timeline.segments.iter().map(|segment| segment.to);
+        let mut points = ends.chain(parent.timeline.bases.iter().map(|base| base.at));
+        points.any(|point| (point.link.index, point.revision) == (index, start.revision))
+    };
     let began_within = |note: &Note| {
         matches!(*note, Note::Parent { timeline, end, revision: 0 }
-            if timeline == parent.name() && (start.link.index..parent.end().link.index).contains(&end))
+            if timeline == parent.name() && end < parent.end().link.index && (start.link.index <= end || has_keys_of(end)))
     };
     let has_no_request = end.link.hash == 0 && end.revision == start.revision;
     let is_undisputed = parent.branch == 0 && !child.notes.has_met_rival();
@@ -186,5 +192,19 @@ mod tests {
         assert_eq!(current(200, &[(99, 0)], 0, &[]), [0, 1], "it began after a gap");
         assert_eq!(current(200, &[(95, 0)], 30, &[]), [0, 1], "it was restored");
         assert_eq!(current(200, &[(95, 0)], 0, &[Note::Saw(4)]), [0, 1], "it has met a rival");
+    }
+
+    #[test]
+    fn a_gap_before_such_a_child_does_not_matter_if_it_changed_no_key() {
+        let current = |revision| {
+            let mut parent = history(2, &[(95, 7), (200, 8)], &[]);
+            parent.timeline.bases[1].at.revision = 40;
+            let mut child =
+                history(3, &[(99, 0)], &[Note::Parent { timeline: parent.name(), end: 95, revision: 0 }]);
+            child.timeline.bases[0].at.revision = revision;
+            Lineage::new(&[parent, child], &[]).current(&[0, 1])
+        };
+        assert_eq!(current(30), [0]);
+        assert_eq!(current(31), [0, 1]);
     }
 }
