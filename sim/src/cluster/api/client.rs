@@ -169,6 +169,9 @@ impl Client {
             && error != error::TOO_MANY_REQUESTS;
         let is_outage = must_respond && is_healthy && is_unavailable;
         let is_cut_short = error == error::TIMEOUT_LEADER_FAILED && host.install_began_at.get() >= began;
+        if phase == Phase::Setup && is_cut_short && world.has_short_raft_log.get() {
+            world.is_setup_cut_short.set(true);
+        }
         if is_outage && is_cut_short && world.has_short_raft_log.get() {
             crate::excuses::SHORT_RAFT_LOG.grant(&mut world.summary.borrow_mut().reached);
         } else if is_outage {

@@ -3,6 +3,7 @@
 use super::host::SimHost;
 use super::world::Phase;
 use crate::cluster::{Cluster, Text};
+use crate::excuses::SHORT_RAFT_LOG;
 use crate::machine::Seen;
 use node::{Completion, Input};
 use std::rc::Rc;
@@ -80,7 +81,8 @@ impl Cluster {
         if self.stateful_set.is_none() {
             self.follow_membership();
         }
-        Ok(world.check()?)
+        let is_excused = world.phase() == Phase::Setup && world.is_setup_cut_short.get();
+        Ok(world.check().inspect_err(|_| self.excuse = is_excused.then_some(SHORT_RAFT_LOG))?)
     }
 
     /// After every event: members take what their hosts have queued, and hosts end with their process.

@@ -72,6 +72,8 @@ pub struct World {
     pub has_stopped: Cell<bool>,
     /// See [`crate::excuses::SHORT_RAFT_LOG`].
     pub has_short_raft_log: Cell<bool>,
+    /// That has happened to a write of the setup, which cannot go on without its outcome.
+    pub is_setup_cut_short: Cell<bool>,
     phase: Cell<Phase>,
     serial: Cell<u64>,
     violation: RefCell<Option<String>>,
@@ -100,6 +102,7 @@ impl World {
             has_stopped: Cell::new(false),
             changes_members: Cell::new(true),
             has_short_raft_log: Cell::new(false),
+            is_setup_cut_short: Cell::new(false),
             phase: Cell::new(Phase::Setup),
             serial: Cell::new(1),
             violation: RefCell::default(),
