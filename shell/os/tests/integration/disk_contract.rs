@@ -129,20 +129,23 @@ fn names_are_listed_renamed_and_removed() {
 
 #[test]
 fn locks_of_both_families_exclude_other_handles_but_not_each_other() {
-    check(|disk, dir| {
-        let (first, second) = (create(disk, &dir.join("a")), create(disk, &dir.join("a")));
-        first.try_lock(LockKind::OpenFileDescription).unwrap();
-        first.try_lock(LockKind::OpenFileDescription).unwrap();
-        assert_eq!(kind(second.try_lock(LockKind::OpenFileDescription)), ErrorKind::Locked);
-        second.try_lock(LockKind::FlockShared).unwrap();
-        first.try_lock(LockKind::FlockShared).unwrap();
-        assert_eq!(kind(first.try_lock(LockKind::FlockExclusive)), ErrorKind::Locked);
-        first.unlock();
-        second.try_lock(LockKind::FlockExclusive).unwrap();
-        assert_eq!(kind(second.try_lock(LockKind::OpenFileDescription)), ErrorKind::Locked);
-        drop(first);
-        second.try_lock(LockKind::FlockExclusive).unwrap();
-        second.try_lock(LockKind::OpenFileDescription).unwrap();
+    // A child that another test forks shares every open file until its exec, and so would keep the lock of a dropped handle.
+    crate::own_process::in_own_process(|| {
+        check(|disk, dir| {
+            let (first, second) = (create(disk, &dir.join("a")), create(disk, &dir.join("a")));
+            first.try_lock(LockKind::OpenFileDescription).unwrap();
+            first.try_lock(LockKind::OpenFileDescription).unwrap();
+            assert_eq!(kind(second.try_lock(LockKind::OpenFileDescription)), ErrorKind::Locked);
+            second.try_lock(LockKind::FlockShared).unwrap();
+            first.try_lock(LockKind::FlockShared).unwrap();
+            assert_eq!(kind(first.try_lock(LockKind::FlockExclusive)), ErrorKind::Locked);
+            first.unlock();
+            second.try_lock(LockKind::FlockExclusive).unwrap();
+            assert_eq!(kind(second.try_lock(LockKind::OpenFileDescription)), ErrorKind::Locked);
+            drop(first);
+            second.try_lock(LockKind::FlockExclusive).unwrap();
+            second.try_lock(LockKind::OpenFileDescription).unwrap();
+        })
     });
 }
 
