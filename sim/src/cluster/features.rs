@@ -118,6 +118,12 @@ impl Drawn {
         5 * self.hash_ns
     }
 
+    /// The time from the last write until a member has a hash, if automatic compactions have spoiled its slow rounds until then: two
+    /// more spoiled rounds, a pause as long as ten, and two for a result and its confirmation.
+    pub fn hash_retry_ns(&self) -> u64 {
+        if self.auto_compaction { 14 * self.hash_ns } else { 0 }
+    }
+
     pub fn of_node(&self) -> Features {
         let mut features = Features::default();
         features.fast_failover = self.fast_failover;

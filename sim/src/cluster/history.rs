@@ -173,7 +173,8 @@ impl Cluster {
                     node.serves() || node.is_gone || node.is_fenced || cluster.must_stay_out(node)
                 })
         };
-        if !self.reaches(5 * SECOND_NS + self.restarted_rounds_ns(began_at), is_settled)? {
+        let for_hashes = self.restarted_rounds_ns(began_at).max(self.plan.features.hash_retry_ns());
+        if !self.reaches(5 * SECOND_NS + for_hashes, is_settled)? {
             let is_starting = |it: &SimNode| it.is_up() && !it.is_fenced && it.standing == Standing::Starting;
             let is_safe = self.nodes.iter().all(|it| it.is_silent || !is_starting(it));
             let compacted = |it: &SimNode| Some(it.view.as_ref()?.state.store.compact_revision());
