@@ -126,7 +126,18 @@ impl Cluster {
         let node = &mut self.nodes[place];
         node.end(copies[place].kill(), Some(self.now));
         node.is_rolled_back = true;
-        self.expect(2 * SECOND_NS, "the rollback is not found", |it| it.nodes[place].is_fenced)?;
+        let began_at = self.now;
+        let is_over = |it: &Self| {
+            let node = &it.nodes[place];
+            node.is_fenced || node.restarted_at > began_at
+        };
+        self.expect(2 * SECOND_NS, "the rollback is not found", is_over)?;
+        if !self.nodes[place].is_fenced {
+            // A snapshot came before the heartbeat that would have shown the rollback. The member must now have all that it has promised.
+            self.nodes[place].is_rolled_back = false;
+            self.count("rollbacks undone by a snapshot");
+            return Ok(());
+        }
         let disk = self.nodes[place].disk.crash(Damage::LoseAll, &mut self.rng);
         self.retire(place, disk)
     }
