@@ -286,53 +286,62 @@ mod tests {
     use crate::shape::DATA_DIR;
     use crate::sweep::{assert_occurred, ci_sweep_with};
     use std::path::Path;
+    use types::Term;
     use vfs::Disk;
+
+    fn propose(it: &mut Cluster, request: &Request, times: u32) {
+        (0..times).try_for_each(|_| it.propose_at_leader(request).and(it.run_for(30 * MS))).unwrap();
+    }
+
+    fn put(it: &mut Cluster, value: &'static str, times: u32) {
+        propose(it, &Clients::put(&KEY, &value.into()), times);
+    }
+
+    /// Deletes a key that does not exist, which makes entries but no revision.
+    fn delete_nothing(it: &mut Cluster, key: &'static str, times: u32) {
+        propose(it, &Request::Delete(DeleteRangeRequest { key: key.into(), ..Default::default() }), times);
+    }
+
+    /// Restores members 0 and 1 to copies from before an election and `lost_writes`. Member 2 keeps both and stays down. Returns its term.
+    fn roll_back_quorum(it: &mut Cluster, lost_writes: impl FnOnce(&mut Cluster)) -> Term {
+        it.stop_load();
+        run(it, 9);
+        let old = [0, 1].map(|place| (place, it.nodes[place].disk.kill()));
+        it.move_leader((it.leader().unwrap() + 1) % 3);
+        lost_writes(it);
+        let term = it.nodes[2].view.as_ref().unwrap().term;
+        it.kill(2, None);
+        it.stop_old_clients();
+        old.iter().for_each(|(place, copy)| it.restore(*place, copy, it.now));
+        term
+    }
+
+    fn lose_digest(it: &Cluster, place: usize) {
+        it.nodes[place].disk.remove_file(&Path::new(DATA_DIR).join("member/history")).unwrap();
+    }
 
     #[test]
     fn later_writes_do_not_hide_one_that_a_newer_copy_lacks() {
         let (mut it, _) =
             steady(|plan| (plan.features.has_silent_member, plan.features.hash_ns) = (true, SECOND_NS));
-        let nothing = Request::Delete(DeleteRangeRequest { key: "none".into(), ..Default::default() });
-        let propose = |it: &mut Cluster, request: &Request, times| {
-            (0..times).try_for_each(|_| it.run_for(30 * MS).and(it.propose_at_leader(request))).unwrap();
-        };
-        it.stop_load();
-        run(&mut it, 9);
-        let old = [0, 1].map(|place| (place, it.nodes[place].disk.kill()));
-        it.move_leader((it.leader().unwrap() + 1) % 3);
-        propose(&mut it, &nothing, 9);
-        it.kill(2, None);
-        it.stop_old_clients();
-        old.iter().for_each(|(place, copy)| it.restore(*place, copy, it.now));
+        roll_back_quorum(&mut it, |it| delete_nothing(it, "none", 9));
         run(&mut it, 6);
         // The same term and indexes again, with one write among them.
-        propose(&mut it, &Clients::put(&KEY, &"first".into()), 1);
-        propose(&mut it, &nothing, 9);
+        put(&mut it, "first", 1);
+        delete_nothing(&mut it, "none", 9);
         it.move_leader(0);
         it.cut_link(1, 2);
         (it.oracle().is_judging, it.nodes[2].starts_at) = (true, Some(it.now));
         run(&mut it, 1);
-        propose(&mut it, &Clients::put(&KEY, &"later".into()), 250);
+        put(&mut it, "later", 250);
         assert_eq!(it.nodes[2].standing, node::Standing::Suspended);
     }
 
     #[test]
     fn a_newer_copy_without_its_digest_does_not_extend_the_quorums_log() {
         let (mut it, _) = steady(|plan| plan.features.has_silent_member = false);
-        let put = |it: &mut Cluster, value: &'static str, times| {
-            let request = Clients::put(&KEY, &value.into());
-            (0..times).try_for_each(|_| it.propose_at_leader(&request).and(it.run_for(30 * MS))).unwrap();
-        };
-        it.stop_load();
-        run(&mut it, 9);
-        let old = [0, 1].map(|place| (place, it.nodes[place].disk.kill()));
-        it.move_leader((it.leader().unwrap() + 1) % 3);
-        put(&mut it, "lost", 30);
-        let term = it.nodes[2].view.as_ref().unwrap().term;
-        it.kill(2, None);
-        it.nodes[2].disk.remove_file(&Path::new(DATA_DIR).join("member/history")).unwrap();
-        it.stop_old_clients();
-        old.iter().for_each(|(place, copy)| it.restore(*place, copy, it.now));
+        let term = roll_back_quorum(&mut it, |it| put(it, "lost", 30));
+        lose_digest(&it, 2);
         run(&mut it, 6);
         put(&mut it, "kept", 6);
         assert_eq!(it.nodes[0].view.as_ref().unwrap().term, term, "the quorum uses the term again");
@@ -352,18 +361,9 @@ mod tests {
     #[test]
     fn a_former_leader_does_not_elect_a_go_member_with_more_entries_of_its_term() {
         let (mut it, _) = steady(|plan| plan.features.has_silent_member = false);
-        let nothing = Request::Delete(DeleteRangeRequest { key: KEY, ..Default::default() });
-        it.stop_load();
-        run(&mut it, 9);
-        let old = [0, 1].map(|place| (place, it.nodes[place].disk.kill()));
-        it.move_leader((it.leader().unwrap() + 1) % 3);
         // These change no key in their own history, so HashKV shows nothing.
-        (0..30).try_for_each(|_| it.propose_at_leader(&nothing).and(it.run_for(30 * MS))).unwrap();
-        let term = it.nodes[2].view.as_ref().unwrap().term;
-        it.kill(2, None);
+        let term = roll_back_quorum(&mut it, |it| delete_nothing(it, "owner", 30));
         it.nodes[2].is_silent = true;
-        it.stop_old_clients();
-        old.iter().for_each(|(place, copy)| it.restore(*place, copy, it.now));
         run(&mut it, 6);
         let leader = it.leader().unwrap();
         assert_eq!(it.nodes[leader].view.as_ref().unwrap().term, term, "the quorum uses the term again");
@@ -386,21 +386,9 @@ mod tests {
             (plan.features.has_silent_member, plan.features.has_corruption_checks) = (false, false);
             (plan.features.catch_up_bytes_max, plan.snapshots) = (None, (10, 2));
         });
-        let put = |it: &mut Cluster, value: &'static str, times| {
-            let request = Clients::put(&KEY, &value.into());
-            (0..times).try_for_each(|_| it.propose_at_leader(&request).and(it.run_for(30 * MS))).unwrap();
-        };
-        it.stop_load();
-        run(&mut it, 9);
-        let old = [0, 1].map(|place| (place, it.nodes[place].disk.kill()));
-        it.move_leader((it.leader().unwrap() + 1) % 3);
         // The newer copy compacts all entries at which the follower could compare itself with it.
-        put(&mut it, "lost", 60);
-        let term = it.nodes[2].view.as_ref().unwrap().term;
-        it.kill(2, None);
-        it.nodes[2].disk.remove_file(&Path::new(DATA_DIR).join("member/history")).unwrap();
-        it.stop_old_clients();
-        old.iter().for_each(|(place, copy)| it.restore(*place, copy, it.now));
+        let term = roll_back_quorum(&mut it, |it| put(it, "lost", 60));
+        lose_digest(&it, 2);
         run(&mut it, 6);
         put(&mut it, "kept", 6);
         let leader = it.leader().unwrap();
@@ -425,26 +413,14 @@ mod tests {
             (plan.features.catch_up_bytes_max, plan.snapshots) = (None, (1, 0));
         });
         // These change no key, so the revisions show nothing.
-        let delete = |it: &mut Cluster, key: &'static str, times| {
-            let request = Request::Delete(DeleteRangeRequest { key: key.into(), ..Default::default() });
-            (0..times).try_for_each(|_| it.propose_at_leader(&request).and(it.run_for(30 * MS))).unwrap();
-        };
-        it.stop_load();
-        run(&mut it, 9);
-        let old = [0, 1].map(|place| (place, it.nodes[place].disk.kill()));
-        it.move_leader((it.leader().unwrap() + 1) % 3);
-        delete(&mut it, "lost", 20);
-        run(&mut it, 1);
-        let term = it.nodes[2].view.as_ref().unwrap().term;
-        it.kill(2, None);
-        it.stop_old_clients();
-        for (place, copy) in &old {
-            // The quorum begins another lineage, so that a comparison takes two common points.
-            copy.remove_file(&Path::new(DATA_DIR).join("member/history")).unwrap();
-            it.restore(*place, copy, it.now);
-        }
+        let term = roll_back_quorum(&mut it, |it| {
+            delete_nothing(it, "lost", 20);
+            run(it, 1);
+        });
+        // The quorum begins another lineage, so that a comparison takes two common points.
+        (0..2).for_each(|place| lose_digest(&it, place));
         run(&mut it, 6);
-        delete(&mut it, "kept", 80);
+        delete_nothing(&mut it, "kept", 80);
         assert_eq!(it.nodes[0].view.as_ref().unwrap().term, term, "the quorum uses the term again");
         (it.oracle().is_judging, it.nodes[2].starts_at) = (true, Some(it.now));
         it.expect(15 * SECOND_NS, "the newer copy is not fenced", |it| it.nodes[2].is_fenced).unwrap();
@@ -456,20 +432,9 @@ mod tests {
             (plan.features.has_silent_member, plan.features.has_corruption_checks) = (false, true);
             (plan.features.catch_up_bytes_max, plan.snapshots) = (None, (10, 2));
         });
-        let put = |it: &mut Cluster, value: &'static str, times| {
-            let request = Clients::put(&KEY, &value.into());
-            (0..times).try_for_each(|_| it.propose_at_leader(&request).and(it.run_for(30 * MS))).unwrap();
-        };
-        it.stop_load();
-        run(&mut it, 9);
-        let old = [0, 1].map(|place| (place, it.nodes[place].disk.kill()));
-        it.move_leader((it.leader().unwrap() + 1) % 3);
-        put(&mut it, "lost", 60);
-        it.kill(2, None);
+        roll_back_quorum(&mut it, |it| put(it, "lost", 60));
         // Go etcd has no digest, and there are no common entries, so only the keys show the difference.
         it.nodes[2].is_silent = true;
-        it.stop_old_clients();
-        old.iter().for_each(|(place, copy)| it.restore(*place, copy, it.now));
         run(&mut it, 6);
         put(&mut it, "kept", 6);
 
