@@ -69,11 +69,15 @@ impl Scrub {
     /// Verifies about `bytes`, and at least one record; returns how many it did.
     ///
     /// # Errors
-    /// [`Error::Corrupt`], also for an unreadable sector, or [`Error::Disk`]. The pass continues with the next segment.
+    /// [`Error::Corrupt`], also if a read fails twice, or [`Error::Disk`]. The pass continues with the next segment.
     pub fn step(&mut self, disk: &dyn Disk, bytes: u64) -> Result<u64> {
         let Some(&(name, len)) = self.left.front() else { return Ok(0) };
         let start = self.offset;
-        let outcome = self.read(disk, name, len, bytes);
+        let outcome = match self.read(disk, name, len, bytes) {
+            // One failure may be that of a network volume's link, and a repair would give up the WAL's older segments for it.
+            Err(Error::Disk(error)) if error.operation == "read" => self.read(disk, name, len, bytes),
+            outcome => outcome,
+        };
         if outcome == Ok(false) {
             return Ok(self.offset - start);
         }

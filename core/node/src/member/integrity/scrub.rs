@@ -138,7 +138,7 @@ impl Scrubber {
         let page_size = u64::from(root.page_size());
         let bytes = self.database_pacer.step_bytes().max(page_size) as usize;
         let scrubbed = self.database.step(root, bytes, &mut |file, offset, buffer| {
-            file.read_uncached_at(offset, buffer).inspect_err(|error| {
+            twice(|| file.read_uncached_at(offset, buffer)).inspect_err(|error| {
                 if is_unreadable(error) {
                     root.report_corruption(
                         bolt::PageId(offset / page_size),
@@ -204,7 +204,7 @@ impl Scrubber {
 
     fn read_snapshot(&self, disk: &dyn Disk) -> Result<Option<Finding>, String> {
         let Some(name) = *self.files.snapshot.lock() else { return Ok(None) };
-        match snap::verify(disk, &self.files.snap_dir, name) {
+        match twice(|| snap::verify(disk, &self.files.snap_dir, name)) {
             // Otherwise it was superseded, and may be purged.
             Err(error) if *self.files.snapshot.lock() == Some(name) => {
                 Finding::of_snap(&error).map(Some).ok_or_else(|| error.to_string())
@@ -212,6 +212,11 @@ impl Scrubber {
             _ => Ok(None),
         }
     }
+}
+
+/// Repeats a read that fails. One failure, as of a network volume's link, does not show that a file is corrupt.
+fn twice<T, E>(mut read: impl FnMut() -> Result<T, E>) -> Result<T, E> {
+    read().or_else(|_| read())
 }
 
 fn percent(done: u64, total: u64) -> u64 {

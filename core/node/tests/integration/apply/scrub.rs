@@ -116,14 +116,50 @@ fn the_scrub_keeps_its_rate_and_rests_between_passes() {
     assert!(passes == 3 && (20..100).contains(&steps), "{passes} passes in {steps} steps");
 }
 
+/// Makes the disk's next operations with these numbers fail, counted from 1.
+fn fail(disk: &MemDisk, ops: &[u64]) {
+    ops.iter().for_each(|op| disk.fail_at(disk.op_count() + op, vfs::ErrorKind::Other));
+}
+
 #[test]
-fn an_unreadable_database_is_corrupt() {
+fn a_database_is_corrupt_if_a_read_fails_twice() {
+    for (ops, is_corrupt) in [(&[1][..], false), (&[1, 2], true)] {
+        let machine = filled();
+        let root = &machine.member.applier().file().root;
+        let mut scrubber = machine.member.scrubber(ScrubPace { interval_ns: 1, bytes_per_second: 0 }, 0);
+        fail(&machine.disk, ops);
+        assert_eq!(scrubber.step_database(Some(root), 1).unwrap().has_found_corruption, is_corrupt);
+        assert_eq!(root.corruption().is_some(), is_corrupt);
+    }
+}
+
+#[test]
+fn a_segment_or_snap_file_is_corrupt_if_a_read_fails_twice() {
+    let finding = |ops: &[u64]| {
+        let mut machine = filled();
+        let mut scrubber = machine.member.scrubber(ScrubPace { interval_ns: 1, bytes_per_second: 0 }, 0);
+        fail(&machine.disk, ops);
+        let end = machine.disk.op_count() + ops.last().unwrap();
+        for now in (1..).take_while(|_| machine.disk.op_count() < end) {
+            scrubber.step_wal(&machine.disk, now).unwrap();
+        }
+        machine.pass(1);
+        std::iter::from_fn(|| machine.member.poll_event()).find_map(|event| match event {
+            Event::WalCorrupt { .. } => Some("wal"),
+            Event::SnapFileCorrupt { .. } => Some("snap"),
+            _ => None,
+        })
+    };
     let machine = filled();
-    let root = &machine.member.applier().file().root;
-    let mut scrubber = machine.member.scrubber(ScrubPace { interval_ns: 1, bytes_per_second: 0 }, 0);
-    (0..2).for_each(|op| machine.disk.fail_at(machine.disk.op_count() + op, vfs::ErrorKind::Other));
-    assert!(scrubber.step_database(Some(root), 1).unwrap().has_found_corruption);
-    assert!(root.corruption().is_some());
+    let before = machine.disk.op_count();
+    scrub_wal(&machine);
+    let pass = 1..=machine.disk.op_count() - before;
+    for op in pass.clone() {
+        assert_eq!(finding(&[op]), None, "operation {op}");
+    }
+    // The second attempt opens the files again before it reads.
+    let mut found = pass.flat_map(|op| (1..8).filter_map(move |later| finding(&[op, op + later])));
+    assert!(found.any(|it| it == "wal") && found.any(|it| it == "snap"));
 }
 
 #[test]
