@@ -381,6 +381,28 @@ mod tests {
     }
 
     #[test]
+    fn a_follower_does_not_elect_a_go_member_that_its_leader_has_found_in_conflict() {
+        let (mut it, _) = steady(|plan| plan.features.has_silent_member = false);
+        // These change no key in their own history, so HashKV shows nothing.
+        let term = roll_back_quorum(&mut it, |it| delete_nothing(it, "owner", 30));
+        it.nodes[2].is_silent = true;
+        run(&mut it, 6);
+        let leader = it.leader().unwrap();
+        assert_eq!(it.nodes[leader].view.as_ref().unwrap().term, term, "the quorum uses the term again");
+        it.nodes[2].starts_at = Some(it.now);
+        run(&mut it, 5);
+        put(&mut it, "kept", 1);
+        run(&mut it, 1);
+
+        // Only the leader could tell from the Go member's messages that its Raft log is too long.
+        let last = |it: &Cluster| it.nodes[1 - leader].member().unwrap().status().last;
+        let before = last(&it);
+        it.kill(leader, None);
+        run(&mut it, 10);
+        assert_eq!(last(&it), before);
+    }
+
+    #[test]
     fn an_uncommitted_entry_does_not_keep_a_quorum_from_outvoting_a_newer_copy() {
         let (mut it, _) = steady(|plan| {
             (plan.features.has_silent_member, plan.features.has_corruption_checks) = (false, false);

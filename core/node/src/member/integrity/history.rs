@@ -30,7 +30,7 @@ use peer::{Admission, Peer, Relation};
 use proto::raftpb::Message;
 use quorum::{Electorate, Verdict};
 use raft::ReadState;
-use report::{Agreement, Compaction, Conflict, Report};
+use report::{Agreement, Compaction, Conflict, NO_BOOT, Report};
 use std::collections::BTreeMap;
 use types::{LogIndex, MemberId};
 
@@ -490,7 +490,7 @@ impl History {
     fn conflicts(&self, is_of_kind: fn(&Difference) -> bool) -> Vec<Conflict> {
         let conflict = |(id, peer): (&MemberId, &Peer)| {
             let difference = peer.difference().filter(|it| is_of_kind(it) && peer.lapses_at.is_none())?;
-            Some(Conflict { member: id.0, boot: peer.boot()?, index: difference.index().0 })
+            Some(Conflict { member: id.0, boot: peer.boot().unwrap_or(NO_BOOT), index: difference.index().0 })
         };
         self.peers.iter().filter_map(conflict).collect()
     }

@@ -42,6 +42,9 @@ pub(crate) struct Peer {
     pub lapses_at: Option<u64>,
     /// As leader it has sent a snapshot, which this member has rejected because their states differ.
     pub(super) has_sent_other_state: bool,
+    /// A peer of this member's history has found its Raft log in conflict. That is kept apart from the relation, which is reported:
+    /// two members could otherwise keep telling each other after the peer has been replaced.
+    pub(super) is_said_to_conflict: bool,
     /// The difference is in the server log.
     pub is_logged: bool,
     pub(super) admission: Admission,

@@ -4,6 +4,9 @@ use super::Difference;
 use super::digest::{Lineage, Point};
 use types::{LogIndex, MemberId};
 
+/// The boot in a [`Conflict`] with a member that sends no reports, such as Go etcd.
+pub(super) const NO_BOOT: u64 = 0;
+
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Report {
     /// Changes whenever the sender's state may have been replaced.

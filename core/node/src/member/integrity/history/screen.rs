@@ -1,13 +1,14 @@
 //! Which messages from peers reach Raft. A member of another history must not vote, acknowledge or overwrite anything.
 
 use super::peer::{Admission, Challenge};
-use super::report::Report;
-use super::{Difference, History, Trust, evidence};
+use super::report::{NO_BOOT, Report};
+use super::{Difference, History, HistoryEvent, Trust, evidence};
+use crate::member::event::Event;
 use crate::member::peer_message::{PeerMessage, challenge_id};
 use crate::member::replica::Replica;
 use crate::member::supervisor::{Bar, Evidence};
 use proto::raftpb::{Message, MessageType};
-use types::MemberId;
+use types::{LogIndex, MemberId};
 
 /// How long a started member waits for the report of a peer that has never sent one, and may be Go etcd.
 pub(super) const UNKNOWN_PEER_TICKS: u64 = 2;
@@ -66,7 +67,9 @@ impl History {
             MessageType::MsgSnap => difference.is_none() && !self.awaits_lineage(replica, id),
             // As leader it would send its state to members that do not know of the difference yet.
             MessageType::MsgVote | MessageType::MsgPreVote => {
-                difference.is_none() || self.leaves_state_to_alarm
+                let peer = &self.peers[&id];
+                let has_other_log = peer.is_said_to_conflict && peer.report.is_none();
+                !has_other_log && (difference.is_none() || self.leaves_state_to_alarm)
             }
             // A read index is an entry of the leader's own term.
             MessageType::MsgReadIndexResp => {
@@ -152,8 +155,33 @@ impl History {
         if peer.relation != relation || self.trust == Trust::Pending || self.disputed_since.is_some() {
             self.check_at = 0;
         }
+        self.take_conflicts_with_go(replica, id);
         if asked.is_some() {
             replica.tell(id, &PeerMessage::History(self.report(replica, asked)));
+        }
+    }
+
+    /// Notes the Go members whose Raft logs conflict with that of `reporter`, if that shares this member's history. Often only a
+    /// leader has the evidence, and Go etcd cannot be told. Elected by the others, it would append the end of its log to theirs.
+    fn take_conflicts_with_go(&mut self, replica: &mut Replica, reporter: MemberId) {
+        let reporter = &self.peers[&reporter];
+        let reported = reporter.report.iter().flat_map(|report| report.conflicts.iter().copied());
+        let conflicts: Vec<_> =
+            reported.filter(|it| it.boot == NO_BOOT && reporter.agrees_at(it.index)).collect();
+        for conflict in conflicts {
+            let id = MemberId(conflict.member);
+            // The note lapses with a connection. Without one, it would also apply to whatever process connects later.
+            let Some(peer) = self.peers.get_mut(&id).filter(|it| it.connected_since.is_some()) else {
+                continue;
+            };
+            if peer.report.is_some() {
+                continue;
+            }
+            peer.is_said_to_conflict = true;
+            if !std::mem::replace(&mut peer.is_logged, true) {
+                let difference = Difference::Log { index: LogIndex(conflict.index) };
+                replica.events.push(Event::History(HistoryEvent::PeerDiffers(id, difference)));
+            }
         }
     }
 
