@@ -393,12 +393,12 @@ impl World {
                     Ok(OUTSIDE)
                 }
                 // Two clusters had begun, and one never replaced the other, or the timeline that links them was left out.
-                // Or a wrong clock hides which of them ran at the time, or whether a later timeline had begun. Or nothing in
-                // the archive shows that the time precedes the first change that the original and its clone do not share.
+                // Or a wrong clock hides which cluster or timeline has the time, or whether a later timeline had begun. Or nothing
+                // in the archive shows that the time precedes the first change that the original and its clone do not share.
                 Cause::SeveralHistories
                     if begun.len() > 1 && (self.has_had_rivals || has_left_out)
                         || sites.len() > 1 && is_doubtful
-                        || timelines.len() > 1 && (may_have_begun || precedes_clone) =>
+                        || timelines.len() > 1 && (is_doubtful || may_have_begun || precedes_clone) =>
                 {
                     Ok(AMBIGUOUS)
                 }
