@@ -108,8 +108,7 @@ impl Recovery<'_> {
             [chosen] => chosen,
             _ => {
                 let choices = self.choices(candidates.iter().map(|it| &all[*it]));
-                let clock =
-                    if dated.is_empty() { "" } else { ", or if a wrong clock dated the start of one" };
+                let clock = if dated.is_empty() { "" } else { ", or if a wrong clock dated one of them" };
                 let text = format!(
                     "several timelines hold {name}, as after a restore drill or an empty start with the same \
                      --backup-url{clock}: choose one with --timeline{choices}"
