@@ -193,8 +193,8 @@ impl Model {
     }
 
     /// As in Go etcd, a compaction removes a put of its own revision that the same transaction has deleted or overwritten.
-    pub(crate) fn keeps(&self, event: &Event) -> bool {
-        let put = event.kv.as_ref().filter(|kv| kv.version > 0 && kv.mod_revision == self.compact_revision);
+    pub(crate) fn keeps(&self, event: &Event, compaction: i64) -> bool {
+        let put = event.kv.as_ref().filter(|kv| kv.version > 0 && kv.mod_revision == compaction);
         put.is_none_or(|kv| self.find(&kv.key, kv.mod_revision).is_some_and(|record| record.pair == *kv))
     }
 

@@ -41,6 +41,8 @@ struct Watcher {
     wants: Wants,
     /// Everything that concerns it up to this revision was told.
     told: i64,
+    /// The compacted revision when it was created.
+    compacted_before: i64,
     is_ended: bool,
 }
 
@@ -103,7 +105,7 @@ impl Watching {
         // Whoever heard nothing at the end has to be told nothing.
         let newest = model.revision();
         for (id, watcher) in &self.clients.watchers {
-            let missing = watcher.events(model, newest).filter(|event| model.keeps(event)).count();
+            let missing = watcher.events(model, newest).filter(|event| watcher.is_owed(event, model)).count();
             if missing > 0 && !watcher.is_ended {
                 return Err(format!("{id:?} was not told of {missing} events up to {newest}: {watcher:?}"));
             }
@@ -138,7 +140,9 @@ impl Watching {
         let spec = Spec { range: range.clone(), wants, wants_progress, ..everything_from(start_revision) };
         let watch_id = self.hub.create(stream, spec).expect("an id that the hub chooses is free");
         let told = if start_revision == 0 { newest } else { start_revision - 1 };
-        self.clients.watchers.insert((stream, watch_id), Watcher { range, wants, told, is_ended: false });
+        let watcher =
+            Watcher { range, wants, told, compacted_before: model.compact_revision(), is_ended: false };
+        self.clients.watchers.insert((stream, watch_id), watcher);
     }
 
     fn step(&mut self, model: &Model) -> Result<bool, String> {
@@ -185,7 +189,7 @@ impl Watcher {
                 response.map_err(|error| format!("got a message that does not decode: {error}"))?.events
             }
         };
-        let is_due = |event: &Event| model.keeps(event) || told.iter().any(|it| it.kv == event.kv);
+        let is_due = |event: &Event| self.is_owed(event, model) || told.iter().any(|it| it.kv == event.kv);
         let expected: Vec<Event> = self.events(model, message.revision).filter(is_due).collect();
         let is_same = |told: &Event, expected: &Event| {
             // A compaction may have removed the previous KV.
@@ -198,6 +202,11 @@ impl Watcher {
         }
         self.told = self.told.max(message.revision);
         Ok(())
+    }
+
+    /// Whether no compaction has removed `event`. A watcher that a later compaction overtakes still reads what the earlier one left.
+    fn is_owed(&self, event: &Event, model: &Model) -> bool {
+        model.keeps(event, self.compacted_before) && model.keeps(event, model.compact_revision())
     }
 
     /// What it is to be told of behind `told`, up to `until`.
