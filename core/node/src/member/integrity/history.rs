@@ -26,7 +26,7 @@ use crate::member::supervisor::{Bar, Evidence};
 use digest::Point;
 use file::HistoryFile;
 use hashes::{Extent, Round};
-use peer::{Admission, Peer, Relation};
+use peer::{Admission, Link, Peer, Relation};
 use proto::raftpb::Message;
 use quorum::{Electorate, Verdict};
 use raft::ReadState;
@@ -381,7 +381,12 @@ impl History {
                 let link = peer.link.filter(|link| link.index >= needed && !peer.shares_lineage(digest))?;
                 (is_urgent || link.lineage < digest.lineage()).then_some((link, id, peer))
             });
-        let linked = linkable.min_by_key(|(link, id, _)| (link.lineage, leader == Some(*id)));
+        // A start should take one round, however many lineages there are. The leader is spared if a follower will do.
+        let is_starting = self.trust == Trust::Pending && disputed.is_none();
+        let linked = linkable.min_by_key(|(link, id, _)| {
+            let needs_more = is_starting && !self.would_verify(replica, *id, link, needed);
+            (needs_more, link.lineage, leader == Some(*id))
+        });
         let extent = Extent::of(replica.apply.applier());
         let older = if is_urgent { digest.at(needed) } else { Some(self.settled[0]) };
         let inherited = self.inherited_revision(digest, needed);
@@ -412,7 +417,7 @@ impl History {
         chosen.extend(opponents.collect::<Vec<_>>());
         let mut round = Round::new(replica.ids.next_id().0, point, extent, digest, &chosen, now);
         round.is_inherited = point.revision <= inherited;
-        if self.trust == Trust::Pending && disputed.is_none() {
+        if is_starting {
             round.request.set_sufficient(replica.settings.own, leader, voters);
         }
         if self.can_hash {
@@ -421,6 +426,19 @@ impl History {
             self.results = Some(round.request.results(None, Vec::new()));
         }
         self.round = Some(round);
+    }
+
+    /// Whether an equal hash from `asked` would show agreement at `index` with the leader or a quorum. A lower lineage is adopted, and
+    /// makes the digests of all its members comparable.
+    fn would_verify(&self, replica: &Replica, asked: MemberId, link: &Link, index: u64) -> bool {
+        let is_adopted = link.lineage < replica.apply.digest.lineage();
+        let will_agree = |id: MemberId| {
+            let Some(peer) = self.peers.get(&id) else { return false };
+            let has_lineage = peer.report.as_ref().is_some_and(|report| report.lineage == link.lineage);
+            id == asked || peer.agrees_at(index) || is_adopted && has_lineage
+        };
+        replica.raft.status().leader.is_some_and(will_agree)
+            || replica.voters().is_quorum(|id| id == replica.settings.own || will_agree(id))
     }
 
     /// The last revision that may stem from the Raft log which this member has booted with, or 0 if that is long past. The log's
