@@ -285,6 +285,7 @@ mod tests {
     use crate::cluster::{features::Drawn, script::*};
     use crate::shape::DATA_DIR;
     use crate::sweep::{assert_occurred, ci_sweep_with};
+    use proto::etcdserverpb::CompactionRequest;
     use std::path::Path;
     use types::Term;
     use vfs::Disk;
@@ -318,6 +319,37 @@ mod tests {
 
     fn lose_digest(it: &Cluster, place: usize) {
         it.nodes[place].disk.remove_file(&Path::new(DATA_DIR).join("member/history")).unwrap();
+    }
+
+    #[test]
+    fn a_follower_needs_one_equal_hash_however_many_lineages_there_are() {
+        let (mut it, _) = steady(|plan| (plan.members, plan.features.has_silent_member) = (5, false));
+        (it.plan.features.loses_history_files, it.clients.have_stopped) = (false, true);
+        run(&mut it, 1);
+        for place in 0..5 {
+            it.kill(place, None);
+        }
+        for place in [0, 1, 2, 4] {
+            lose_digest(&it, place);
+        }
+        // The first four compare for the rest of the test, so each keeps its lineage. Member 3, a follower, has the lowest.
+        it.plan.features.hash_ns = 600 * SECOND_NS;
+        for places in [0..3, 3..4] {
+            it.nodes[places].iter_mut().for_each(|node| node.starts_at = Some(it.now));
+            run(&mut it, 6);
+        }
+        assert!(it.leader().unwrap() < 3);
+
+        (it.plan.features.hash_ns, it.nodes[4].starts_at) = (20 * SECOND_NS, Some(it.now));
+        // The first round asks whichever peer reports first. A compaction spoils it.
+        run(&mut it, 3);
+        put(&mut it, "new", 2);
+        let revision = it.nodes[it.leader().unwrap()].view.as_ref().unwrap().state.store.revision() - 1;
+        propose(&mut it, &Request::Compact(CompactionRequest { revision, physical: false }), 1);
+        run(&mut it, 32);
+        assert_eq!(it.nodes[4].standing, node::Standing::Starting);
+        run(&mut it, 10);
+        assert_eq!(it.nodes[4].standing, node::Standing::Serving);
     }
 
     #[test]
