@@ -390,8 +390,8 @@ mod tests {
         assert!(!it.nodes[2].serves());
     }
 
-    #[test]
-    fn a_former_leader_does_not_elect_a_go_member_with_more_entries_of_its_term() {
+    /// A restored quorum and its leader. Member 2 plays Go etcd, is down, and has more entries of that leader's term.
+    fn quorum_behind_stopped_go_member() -> (Cluster, usize) {
         let (mut it, _) = steady(|plan| plan.features.has_silent_member = false);
         // These change no key in their own history, so HashKV shows nothing.
         let term = roll_back_quorum(&mut it, |it| delete_nothing(it, "owner", 30));
@@ -399,6 +399,12 @@ mod tests {
         run(&mut it, 6);
         let leader = it.leader().unwrap();
         assert_eq!(it.nodes[leader].view.as_ref().unwrap().term, term, "the quorum uses the term again");
+        (it, leader)
+    }
+
+    #[test]
+    fn a_former_leader_does_not_elect_a_go_member_with_more_entries_of_its_term() {
+        let (mut it, leader) = quorum_behind_stopped_go_member();
 
         // The leader is left with an uncommitted put, and only it reaches the Go member.
         let ids = [0, 1, 2].map(|place| it.nodes[place].id);
@@ -414,13 +420,7 @@ mod tests {
 
     #[test]
     fn a_follower_does_not_elect_a_go_member_that_its_leader_has_found_in_conflict() {
-        let (mut it, _) = steady(|plan| plan.features.has_silent_member = false);
-        // These change no key in their own history, so HashKV shows nothing.
-        let term = roll_back_quorum(&mut it, |it| delete_nothing(it, "owner", 30));
-        it.nodes[2].is_silent = true;
-        run(&mut it, 6);
-        let leader = it.leader().unwrap();
-        assert_eq!(it.nodes[leader].view.as_ref().unwrap().term, term, "the quorum uses the term again");
+        let (mut it, leader) = quorum_behind_stopped_go_member();
         it.nodes[2].starts_at = Some(it.now);
         run(&mut it, 5);
         put(&mut it, "kept", 1);
