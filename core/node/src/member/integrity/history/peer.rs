@@ -45,6 +45,8 @@ pub(crate) struct Peer {
     /// A peer of this member's history has found its Raft log in conflict. That is kept apart from the relation, which is reported:
     /// two members could otherwise keep telling each other after the peer has been replaced.
     pub(super) is_said_to_conflict: bool,
+    /// It has sent messages as leader, in a term that was not behind this member's.
+    pub(super) has_led: bool,
     /// The difference is in the server log.
     pub is_logged: bool,
     pub(super) admission: Admission,

@@ -1,6 +1,6 @@
 //! Which messages from peers reach Raft. A member of another history must not vote, acknowledge or overwrite anything.
 
-use super::peer::{Admission, Challenge};
+use super::peer::{Admission, Challenge, Peer};
 use super::report::{NO_BOOT, Report};
 use super::{Difference, History, HistoryEvent, Trust, evidence};
 use crate::member::event::Event;
@@ -24,6 +24,9 @@ impl History {
         }
         if !self.knows(replica, id) {
             return admits_stranger(replica, message);
+        }
+        if evidence::is_from_leader(message) && message.term >= replica.raft.status().term.0 {
+            self.peers.entry(id).or_default().has_led = true;
         }
         let of_terms = evidence::contradiction(&replica.raft, &replica.apply.digest, message);
         let of_entries =
@@ -236,11 +239,21 @@ impl History {
         let fresh_ns = 2 * replica.settings.timing.election_ns();
         let mut voters = replica.cluster().voters().filter_map(|voter| self.peers.get(&voter.id));
         replica.supervisor.state().may_lead()
+            && !self.would_splice_logs()
             && !voters.any(|peer| {
                 peer.difference().is_none()
                     && self.now < peer.reported_at + fresh_ns
                     && peer.head().is_some_and(|head| head.index > replica.raft.status().last.0)
             })
+    }
+
+    /// Whether this member is starting, and a peer has led with other entries of the same term. The Go members that followed that peer
+    /// have those entries. They would vote for a longer log, and append its end to theirs. Suspension prevents that too, but comes only
+    /// after the hashes, which can take minutes.
+    fn would_splice_logs(&self) -> bool {
+        let is_rival =
+            |peer: &Peer| peer.has_led && matches!(peer.difference(), Some(Difference::Digest { .. }));
+        self.trust == Trust::Pending && self.disputed_since.is_some() && self.peers.values().any(is_rival)
     }
 
     /// Asks a leader of another history for a read index, which it can give only if a quorum follows it.
