@@ -390,6 +390,28 @@ mod tests {
         assert!(!it.nodes[2].serves());
     }
 
+    #[test]
+    fn a_newer_copy_that_awaits_its_hashes_does_not_extend_a_go_members_log() {
+        let (mut it, _) = steady(|plan| {
+            (plan.features.has_silent_member, plan.features.loses_history_files) = (false, false);
+        });
+        let term = roll_back_quorum(&mut it, |it| put(it, "lost", 30));
+        run(&mut it, 6);
+        let leader = it.leader().unwrap();
+        assert_eq!(it.nodes[leader].view.as_ref().unwrap().term, term, "the quorum uses the term again");
+        let go = 1 - leader;
+        swap_to_go(&mut it, go);
+        put(&mut it, "kept", 3);
+
+        // The copy meets the leader, which then loses its link to the Go member.
+        (it.plan.features.hash_ns, it.nodes[2].starts_at) = (60 * SECOND_NS, Some(it.now));
+        run(&mut it, 2);
+        it.cut_link(0, 1);
+        run(&mut it, 15);
+        let request = RangeRequest { key: KEY, ..RangeRequest::default() };
+        assert_eq!(range(it.nodes[go].view.as_ref().unwrap(), &request).unwrap().kvs[0].value, "kept");
+    }
+
     /// A restored quorum and its leader. Member 2 plays Go etcd, is down, and has more entries of that leader's term.
     fn quorum_behind_stopped_go_member() -> (Cluster, usize) {
         let (mut it, _) = steady(|plan| plan.features.has_silent_member = false);
