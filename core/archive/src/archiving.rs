@@ -180,8 +180,8 @@ pub struct Archiver {
     pinned: Option<Pinned>,
     /// Since when no timeline fits, and the end of the one that might.
     unattached: Option<(u64, Option<Link>)>,
-    /// An archived end after which the WAL lacks entries, as when the member was sent a snapshot.
-    dead_end: Option<Link>,
+    /// The last few archived ends after which the WAL lacks entries, as when the member was sent a snapshot.
+    dead_ends: Vec<Link>,
     /// When it may start another timeline, and the pause before the one after that.
     next_start: (u64, u64),
     paused_until: u64,
@@ -225,7 +225,7 @@ impl Archiver {
             unsent: None,
             pinned: None,
             unattached: None,
-            dead_end: None,
+            dead_ends: Vec::new(),
             next_start: (0, 0),
             paused_until: 0,
             check_at: 0,

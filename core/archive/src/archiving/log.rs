@@ -143,7 +143,7 @@ impl Archiver {
             let Some((mut entries, link)) =
                 self.log.read(from.link, step.map_or(until, |step| step.min(until)))?
             else {
-                self.dead_end = Some(from.link);
+                self.note_dead_end(from.link);
                 self.detach();
                 return Ok(false);
             };

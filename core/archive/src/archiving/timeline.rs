@@ -6,7 +6,7 @@ use crate::archiving::continuity;
 use crate::archiving::log_reader::Seek;
 use crate::archiving::succession;
 use crate::format::base::failed;
-use crate::format::name::{Point, TimelineName};
+use crate::format::name::{Link, Point, TimelineName};
 use crate::format::note::{Note, Notes};
 use crate::format::origin::Origin;
 use crate::store::StoreResult;
@@ -24,7 +24,7 @@ impl Archiver {
         for head in own.filter_map(|name| Head::list(&*store, *name).transpose()).take(CANDIDATES) {
             let head = head?;
             match relate(head.end.link, &mut self.log, &self.feed, host)? {
-                Relation::Same if self.dead_end != Some(head.end.link) => {
+                Relation::Same if !self.dead_ends.contains(&head.end.link) => {
                     return self.join(head, &names, host);
                 }
                 Relation::Later => {
@@ -57,6 +57,12 @@ impl Archiver {
         // Repeated attempts must not leave a directory of notes each.
         let name = self.notes.timeline.filter(|it| Some(*it) == highest && self.notes.is_unborn);
         self.start(name.unwrap_or(TimelineName { number, cluster, nonce }), parent, &written, host)
+    }
+
+    /// Remembers that the WAL lacks the entries after `link`. Each candidate may end at another gap.
+    pub(super) fn note_dead_end(&mut self, link: Link) {
+        self.dead_ends.insert(0, link);
+        self.dead_ends.truncate(CANDIDATES);
     }
 
     /// The newest timeline that this cluster has written, or several if members began them at the same moment. This member's WAL
@@ -305,8 +311,10 @@ impl Archiver {
             let Some(newer) = Head::list(&*self.store, name)? else { continue };
             let relation = self.relate_newer(head, newer, host)?;
             let is_established = newer.base.is_some() || newer.end.time_us < quiet_since;
+            // This member would only return from a timeline that it cannot extend, and then try again.
+            let can_extend = !self.dead_ends.contains(&newer.end.link);
             match relation {
-                Relation::Same if may_move && is_established && is_first => {
+                Relation::Same if may_move && is_established && is_first && can_extend => {
                     // The new one may begin after the end of the old one.
                     self.archive_log(host, true)?;
                     self.join(newer, &names, host)?;
