@@ -258,6 +258,33 @@ fn a_timeline_that_ends_in_the_archived_log_is_no_other_history_when_the_wal_is_
 }
 
 #[test]
+fn a_member_stays_away_from_newer_timelines_that_end_at_gaps_in_its_wal() {
+    for numbers in [&["000002-"][..], &["000002-", "000003-"]] {
+        let mut world = World::new(|it| it.config.retention.wals = 1000);
+        let (mut short, dir) = (Vec::new(), Path::new("/data/member/wal"));
+        world.write_for(10);
+        for number in numbers {
+            let objects = world.store.objects.lock().clone().into_iter();
+            short.extend(objects.map(|(name, it)| (name.replacen("000001-", number, 1), it)));
+            world.write_for(100);
+            // A snapshot from the leader leaves such a gap.
+            let disk = world.node.machine.borrow().disk.clone();
+            let gap = wal::segments(&disk, dir).unwrap().into_iter().nth_back(3).unwrap();
+            disk.remove_file(&dir.join(gap.to_string())).unwrap();
+        }
+        world.store.objects.lock().extend(short);
+        world.archivers = vec![world.archiver(0)];
+        world.write_for(20);
+        world.node.events.get_mut().clear();
+        world.write_for(150);
+        let moves = world.node.events.get_mut().iter().filter(|it| matches!(it, Event::TimelineFound(..)));
+        assert_eq!(moves.count(), 0, "{numbers:?}");
+        world.pass(6);
+        assert_eq!(world.status(0).revision, world.revision(), "{numbers:?}");
+    }
+}
+
+#[test]
 fn an_extended_ancestor_is_another_history_only_after_a_round() {
     // The audit that finds it is the first of the process or a later one, and the next is due soon or much later.
     for (is_first, base_interval) in [(true, 3600), (true, 4), (false, 4)] {
