@@ -11,6 +11,7 @@
 //! time, or never) and steps again with the result. So a crash or a stall can fall between any two steps.
 //! [`Effect::perform`] is for drivers only. There is no runtime: the future is polled by `step` alone.
 
+mod aside;
 mod disk;
 mod error;
 mod job;
@@ -20,6 +21,7 @@ pub mod pacing;
 mod rewrite;
 mod workers;
 
+pub use aside::Aside;
 pub use disk::{Disk, File, LockKind, OpenMode, Page, UNREADABLE_PAGE_FILE, View};
 pub use error::{Error, ErrorKind, Result};
 pub use job::{Cx, Effect, Job, Step, drive};
