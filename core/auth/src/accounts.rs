@@ -5,7 +5,7 @@ use crate::interval_tree::Ties;
 use crate::ranges::is_well_formed;
 use crate::refusal::Refusal;
 use crate::reliance::Reliance;
-use crate::{name, password, permission_order, user_record};
+use crate::{digest, name, password, permission_order, user_record};
 use backend::{AUTH_ENABLED, AUTH_REVISION, Bucket, Buffer};
 use base64::Engine;
 use base64::engine::general_purpose::{GeneralPurpose, PAD};
@@ -78,6 +78,8 @@ pub struct Auth {
     /// Role and user.
     holders: RedBlackTreeSetSync<(String, String)>,
     ties: Ties,
+    /// The sum of the hashes of all users and roles.
+    records: u64,
 }
 
 /// Without the shape of the trees, which depends on the order of the changes: the simulator compares members by this text.
@@ -108,7 +110,7 @@ impl Auth {
         let mut auth = Self { is_enabled, revision, ..Self::default() };
         for record in roles {
             let role = Role::decode(record).ok()?;
-            auth.roles.insert_mut(name(&role.name), Arc::new(role));
+            auth.keep_role(role);
         }
         for record in users {
             let user = user_record::decode(record)?;
@@ -131,6 +133,12 @@ impl Auth {
     /// Goes up by one with every change.
     pub fn revision(&self) -> u64 {
         self.revision
+    }
+
+    /// A hash of the users, the roles and whether auth is enabled, which members compare. While auth is enabled it also covers the
+    /// revision, and so the changes of passwords.
+    pub fn digest(&self) -> u64 {
+        stdx::mix::mix(self.records, if self.is_enabled { self.revision.max(1) } else { 0 })
     }
 
     /// A user, with the stored form of its password.
@@ -304,7 +312,9 @@ impl Auth {
         if self.is_enabled && name == ROOT {
             return Err(Refusal::InvalidManagement);
         }
-        for role in &self.accounts.get(name).ok_or(Refusal::UserNotFound)?.user.roles {
+        let user = &self.accounts.get(name).ok_or(Refusal::UserNotFound)?.user;
+        self.records = self.records.wrapping_sub(digest::of_user(user));
+        for role in &user.roles {
             self.holders.remove_mut(&(role.clone(), name.to_owned()));
         }
         self.accounts.remove_mut(name);
@@ -395,9 +405,9 @@ impl Auth {
         if self.is_enabled && name == ROOT {
             return Err(Refusal::InvalidManagement);
         }
-        if !self.roles.remove_mut(name) {
-            return Err(Refusal::RoleNotFound);
-        }
+        let role = self.roles.get(name).ok_or(Refusal::RoleNotFound)?;
+        self.records = self.records.wrapping_sub(digest::of_role(role));
+        self.roles.remove_mut(name);
         buffer.delete(Bucket::AuthRoles, name::to_bytes(name).into_owned());
         let users: Vec<User> = self.holders_of(name).filter_map(|user| without_role(user, name)).collect();
         for user in &users {
@@ -498,8 +508,14 @@ impl Auth {
     }
 
     fn put_role(&mut self, role: Role, buffer: &mut Buffer) {
-        let name = name::from_bytes(&role.name).into_owned();
         buffer.put(Bucket::AuthRoles, role.name.clone(), role.encode_to_vec());
+        self.keep_role(role);
+    }
+
+    fn keep_role(&mut self, role: Role) {
+        let name = name::from_bytes(&role.name).into_owned();
+        let replaced = self.role(&name).map_or(0, digest::of_role);
+        self.records = self.records.wrapping_sub(replaced).wrapping_add(digest::of_role(&role));
         self.roles.insert_mut(name, Arc::new(role));
     }
 
@@ -516,6 +532,8 @@ impl Auth {
     /// Keeps the user with the ranges that its roles give it.
     fn update_account(&mut self, user: User) {
         let name = name::from_bytes(&user.name).into_owned();
+        let replaced = self.user(&name).map_or(0, digest::of_user);
+        self.records = self.records.wrapping_sub(replaced).wrapping_add(digest::of_user(&user));
         let roles: Arc<[_]> = user.roles.iter().filter_map(|name| self.roles.get(name).cloned()).collect();
         let account = Account {
             is_root: user.roles.iter().any(|role| role == ROOT),

@@ -6,6 +6,7 @@
 //! decided in `apply`. Source: `docs/internals/formats/auth.md`.
 
 mod accounts;
+mod digest;
 mod grants;
 mod interval_tree;
 pub mod name;

@@ -5,5 +5,6 @@
 pub mod fnv;
 pub mod hex;
 pub mod json;
+pub mod mix;
 pub mod password_file;
 pub mod prng;
