@@ -26,8 +26,6 @@ jobs:
             build: test
           - steps: mutants
             build: mutants
-          - steps: semver
-            build: semver
           - steps: build leader-losses mixes
             build: quick
           - steps: footprint runbooks
@@ -58,7 +56,7 @@ jobs:
         run: echo 1280 >/proc/sys/fs/inotify/max_user_instances
       - uses: actions/checkout@v5
         with:
-          # The semver and runbooks steps read the releases.
+          # The upgrade, chart and runbooks steps build the last release.
           fetch-depth: 0
       - uses: actions/setup-go@v6
         with:

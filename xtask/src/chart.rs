@@ -63,7 +63,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         node.args(["env", "--chdir"]).arg(process::root()).arg("bash");
     } else {
         node.arg(tools::go_program("chart")?).arg("--root").arg(process::root());
-        node.arg(format!("--jobs={}", options.jobs)).args(["--last-release", crate::semver::LAST_RELEASE]);
+        node.arg(format!("--jobs={}", options.jobs)).args(["--last-release", crate::runbooks::LAST_RELEASE]);
         node.arg(format!("--image=localhost/oxetcd:{}", dist::etcd_tag()?)).args(&options.scenarios);
     }
     process::run(&mut node)

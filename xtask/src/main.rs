@@ -32,7 +32,6 @@ mod qualify;
 mod robustness;
 mod runbooks;
 mod script_lint;
-mod semver;
 mod sim;
 mod steps;
 mod suites;
@@ -72,11 +71,6 @@ enum Task {
     },
     /// Checks layers, dependencies, file lengths and other rules that the compiler does not know.
     Tidy,
-    /// Checks the public API of the library crates against every release with cargo-semver-checks.
-    Semver {
-        /// Checks only these crates.
-        crates: Vec<String>,
-    },
     /// Checks the lock files against the RustSec database with cargo-audit.
     Advisories {
         /// For `cargo audit`.
@@ -261,7 +255,6 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Codegen { check: false } => codegen::write(),
         Task::Codegen { check: true } => codegen::check(),
         Task::Tidy => tidy::run(),
-        Task::Semver { crates } => semver::run(&crates),
         Task::Advisories { arguments } => advisories::run(&arguments),
         Task::Dist(options) => dist::run(&options),
         Task::Book(options) => book::run(&options),

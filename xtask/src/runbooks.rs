@@ -1,9 +1,13 @@
 //! Runs `tests/interop/go/v3.7/cmd/runbooks`: seeded operator actions, after which oxetcd must serve wherever Go etcd does.
 
 use crate::prerequisites::{GO, NETWORKS};
-use crate::{mixes, process, semver, tools};
-use std::path::PathBuf;
+use crate::{mixes, process, tools};
+use anyhow::Context;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+
+/// The commit of the newest release.
+pub const LAST_RELEASE: &str = "8e299e4";
 
 /// Which plans to run, and how.
 #[derive(clap::Args)]
@@ -60,14 +64,14 @@ pub fn ci() -> anyhow::Result<()> {
 /// # Errors
 /// When the build fails.
 pub fn last_release() -> anyhow::Result<PathBuf> {
-    let output = process::target().join("runbooks").join(semver::LAST_RELEASE);
+    let output = process::target().join("runbooks").join(LAST_RELEASE);
     let (bin, partial, target) = (output.join("bin"), output.join("bin.partial"), output.join("target"));
     if bin.exists() {
         return Ok(bin);
     }
     let programs = ["etcd", "etcdctl", "etcdutl"];
     let mut build = process::cargo(&["build", "--locked"]);
-    build.current_dir(semver::export(semver::LAST_RELEASE, &output)?);
+    build.current_dir(export(LAST_RELEASE, &output)?);
     build.args(programs.map(|name| format!("--package={name}"))).arg("--target-dir").arg(&target);
     process::run(build.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0"))?;
     std::fs::create_dir_all(&partial)?;
@@ -77,4 +81,21 @@ pub fn last_release() -> anyhow::Result<PathBuf> {
     std::fs::rename(partial, &bin)?;
     std::fs::remove_dir_all(target)?;
     Ok(bin)
+}
+
+/// Writes the files of `commit` below `output`, once, and returns their directory.
+fn export(commit: &str, output: &Path) -> anyhow::Result<PathBuf> {
+    let (source, partial, archive) =
+        (output.join("source"), output.join("partial"), output.join("source.tar"));
+    if !source.exists() {
+        std::fs::create_dir_all(&partial)?;
+        process::run(
+            Command::new("git").current_dir(process::root()).args(["archive", commit, "-o"]).arg(&archive),
+        )
+        .context("a shallow clone lacks the releases: git fetch --unshallow")?;
+        process::run(Command::new("tar").current_dir(&partial).arg("-xf").arg(&archive))?;
+        std::fs::remove_file(archive)?;
+        std::fs::rename(partial, &source)?;
+    }
+    Ok(source)
 }

@@ -1,7 +1,7 @@
 //! The values that oxetcd's own durations and sizes may have, from flag, environment and file alike.
 //!
-//! Go's flags have no entry here: they take what Go etcd takes. A value that a release accepted stays accepted, with a warning if it
-//! is unusual, unless it would destroy data.
+//! Go's flags have no entry here: they take what Go etcd takes. A value that the user docs of 0.5.0 allow stays accepted, with a
+//! warning if it is unusual, unless it would destroy data.
 
 use crate::flag::{Flag, Kind};
 use crate::go::GoDuration;

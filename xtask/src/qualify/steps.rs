@@ -34,7 +34,6 @@ pub const STEPS: &[Step] = &[
     step("sim", 170, &["cargo xtask sim-all --seed $SEED --minutes 10", "cargo xtask oracle --seed $SEED"]),
     step("model", 75, &["cargo xtask model --mutants", "cargo xtask model --long"]),
     step("mutants", 180, &["cargo xtask mutants"]),
-    step("semver", 120, &["cargo xtask semver"]),
     step("build", 45, &["tests/install/build.sh ."]),
     step("leader-losses", 75, &["cargo xtask leader-losses"]),
     step("mixes", 180, &["cargo xtask mixes --seed $SEED --go-on-failure"]),

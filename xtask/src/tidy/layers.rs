@@ -80,7 +80,6 @@ const TOP: &[&str] = &[
     "fuzz",
     "interop",
     "e2e",
-    "compat",
     "library-user",
     "raft-model",
     "raft-oracle",
