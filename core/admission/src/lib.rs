@@ -13,7 +13,6 @@ mod account;
 mod audit;
 mod bypass;
 mod clients;
-mod deprecated;
 mod fair_queue;
 mod pool;
 mod queue;
@@ -26,8 +25,6 @@ mod write_window;
 pub use account::{Account, Charge};
 pub use audit::Imbalance;
 pub use clients::{Client, Clients, Origin};
-#[allow(deprecated)]
-pub use deprecated::WAIT_MAX;
 pub use fair_queue::FairQueue;
 pub use pool::{BUDGET_BYTES_MIN, MemoryBudget};
 pub use rate::{RateLimits, RateLimitsError};

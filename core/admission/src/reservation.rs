@@ -15,8 +15,6 @@ pub struct Reservation {
     bytes: u64,
     purpose: Purpose,
     pass: Pass,
-    /// For how long the deprecated methods have polled.
-    pub(crate) polled_us: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +77,7 @@ impl Reservation {
 
     #[inline]
     fn with_purpose(account: &Rc<Account>, purpose: Purpose) -> Self {
-        Self { account: account.clone(), bytes: 0, purpose, pass: Pass::default(), polled_us: 0 }
+        Self { account: account.clone(), bytes: 0, purpose, pass: Pass::default() }
     }
 
     /// What it holds.
@@ -188,7 +186,7 @@ impl Reservation {
         self.wait_for(self.ample(bytes)).await
     }
 
-    pub(crate) fn ample(&self, bytes: u64) -> u64 {
+    fn ample(&self, bytes: u64) -> u64 {
         bytes.max((2 * bytes).min(self.account.client().budget.present_share_bytes()))
     }
 
