@@ -44,14 +44,6 @@ impl Level {
         }
     }
 
-    pub(crate) fn rank(self) -> u8 {
-        self as u8
-    }
-
-    pub(crate) fn from_rank(rank: u8) -> Self {
-        Self::ALL.get(usize::from(rank)).copied().unwrap_or(Self::Fatal)
-    }
-
     /// The level of an event; `None` below debug, which etcd does not have.
     pub(crate) fn of_event(level: tracing::Level) -> Option<Self> {
         match level {
@@ -92,10 +84,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_and_ranks_round_trip() {
+    fn words_round_trip() {
         for level in Level::ALL {
             assert_eq!(level.as_str().to_uppercase().parse(), Ok(level));
-            assert_eq!(Level::from_rank(level.rank()), level);
         }
         assert_eq!("".parse(), Ok(Level::Info));
         assert_eq!("x".parse::<Level>().unwrap_err().to_string(), "unrecognized level: \"x\"");

@@ -32,7 +32,6 @@ mod size;
 use std::io;
 use std::panic::Location;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
 
 use tracing_subscriber::layer::SubscriberExt as _;
 
@@ -116,7 +115,7 @@ pub struct Log {
 
 #[derive(Debug)]
 struct Shared {
-    level: AtomicU8,
+    level: Level,
     encoder: Encoder,
     queue: Arc<Queue>,
 }
@@ -159,8 +158,7 @@ impl Log {
             .name("log".to_owned())
             .spawn(move || writing.write_to(outputs, report))
             .map_err(Error::Thread)?;
-        let level = AtomicU8::new(options.level.rank());
-        Ok(Self { shared: Arc::new(Shared { level, encoder, queue }) })
+        Ok(Self { shared: Arc::new(Shared { level: options.level, encoder, queue }) })
     }
 
     /// Makes this the log of the whole program.
@@ -180,13 +178,7 @@ impl Log {
 
     /// Least level that is written.
     pub fn level(&self) -> Level {
-        Level::from_rank(self.shared.level.load(Ordering::Relaxed))
-    }
-
-    /// Changes the least level that is written, from now on.
-    pub fn set_level(&self, level: Level) {
-        self.shared.level.store(level.rank(), Ordering::Relaxed);
-        tracing::callsite::rebuild_interest_cache();
+        self.shared.level
     }
 
     /// Writes a line whose fields are known only at run time. Everything else uses the macros of `tracing`.

@@ -158,25 +158,6 @@ fn lines_with_fields_of_run_time_go_the_same_way() {
 }
 
 #[test]
-fn the_level_can_change_while_running() {
-    let text = written(Level::Warn, Style::Json, utc(), |log| {
-        for level in [Level::Debug, Level::Error, Level::Fatal] {
-            tracing::info!("before {level}");
-            log.set_level(level);
-            assert_eq!(log.level(), level);
-            tracing::debug!("debug at {level}");
-            tracing::error!("error at {level}");
-            tracing::trace!("trace at {level}");
-        }
-    });
-    let messages: Vec<_> = text.lines().filter_map(|line| line.split("\"msg\":").nth(1)).collect();
-    assert_eq!(
-        messages,
-        [r#""debug at debug"}"#, r#""error at debug"}"#, r#""before error"}"#, r#""error at error"}"#]
-    );
-}
-
-#[test]
 fn libraries_are_heard_from_warnings_on() {
     let text = written(Level::Debug, Style::Json, utc(), |_| {
         tracing::debug!(target: "h2::codec", "frame");
