@@ -223,7 +223,7 @@ fn open(disk: &MemDisk) -> Result<(Db, Model)> {
             assert!(earlier.is_none(), "visited twice");
         };
         let options = Options { page_size: PAGE_SIZE_MIN as u32, ..Options::default() };
-        let db = Db::open(&cx, &disk, Path::new(PATH), options, &mut visit).await?;
+        let db = Db::open(&cx, &disk, Path::new(PATH), options, &mut bolt::Sequential(&mut visit)).await?;
         let mut visited = visited.into_inner().expect("nobody panics with it");
         for name in db.root().bucket_names() {
             visited.entry(name.to_vec()).or_default();

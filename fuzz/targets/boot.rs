@@ -124,7 +124,9 @@ fn add(disk: &MemDisk, batch: Batch, entries: Vec<(u8, Vec<u8>)>) {
     drive_job(disk, async move |cx, disk| {
         let db = Path::new("/data/member/snap/db");
         let mut db =
-            Db::open(&cx, &disk, db, bolt::Options::default(), &mut |_, _, _| {}).await.expect("its own");
+            Db::open(&cx, &disk, db, bolt::Options::default(), &mut bolt::Sequential(&mut |_, _, _| {}))
+                .await
+                .expect("its own");
         db.commit(&cx, batch).await.expect("the disk takes everything");
         let (dir, options) = (Path::new("/data/member/wal"), wal::Options { segment_size_bytes: 16 << 10 });
         let (mut wal, read) =

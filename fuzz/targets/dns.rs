@@ -10,8 +10,8 @@ const NAME_LEN_MAX: usize = 255;
 
 fn run(answer: &[u8]) -> Outcome {
     dial::fuzz_text(&String::from_utf8_lossy(answer));
-    let services = os::services_of_answer(answer);
-    assert_eq!(services, os::services_of_answer(answer), "read twice");
+    let services = dial::services_of_response(answer);
+    assert_eq!(services, dial::services_of_response(answer), "read twice");
     for service in services.iter().flatten() {
         assert!(service.host.len() <= NAME_LEN_MAX, "a name has an end");
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);

@@ -27,7 +27,7 @@ fn run(bytes: &[u8]) -> Outcome {
     let received = bytes
         .chunks(100)
         .try_for_each(|part| receiver.write(part))
-        .and_then(|()| receiver.verify(LogIndex(1)));
+        .and_then(|()| receiver.verify(LogIndex(1), None));
     assert!(received.is_ok() || disk.files().is_empty());
     // The seed is a sound file without etcd's buckets.
     Outcome::of(match received {

@@ -114,12 +114,60 @@ pub mod client {
 #[doc(inline)]
 pub use {grpc, proto, tls, types};
 
-/// The crates whose types appear in the low-level API: [`server::Options`], [`server::Running::member`] and error causes.
+/// The types in the fields of [`server::Options`], in [`server::Running`] and in error causes, and `config::parse`, whose
+/// result [`server::options_from`] takes.
+#[expect(missing_docs, reason = "each module only groups re-exports")]
 pub mod components {
-    pub use {
-        api, apply, auth, backend, bolt, config, dial, etcdhttp, jwt, lease, membership, metrics, mvcc, net,
-        node, raft, rafthttp, service, snap, spans, v3rpc, vfs, wal,
-    };
+    pub mod apply {
+        pub use ::apply::Quota;
+    }
+    pub mod backend {
+        pub use ::backend::{Defragmentation, Limits};
+    }
+    pub mod bolt {
+        pub use ::bolt::{Error, PageId};
+    }
+    pub mod config {
+        pub use ::config::{
+            Action, ClusterState, Config, Failure, Field, Level, Logging, Notice, Origin, Quota, ReadFile,
+            Rotation, Scheme, Setting, Settings, Style, Url, Value, parse,
+        };
+    }
+    pub mod etcdhttp {
+        pub use ::etcdhttp::{Cors, Feature, Hosts, Pages, SiteSettings};
+    }
+    pub mod jwt {
+        pub use ::jwt::Tokens;
+    }
+    pub mod mvcc {
+        pub use ::mvcc::ViewBudget;
+    }
+    pub mod node {
+        pub use ::node::{BootConfig, BootError, BootInfo, HistoryKept, Joining, Policy, Retention, Timing};
+    }
+    pub mod rafthttp {
+        pub use ::rafthttp::{Dialing, PeerTimeouts};
+    }
+    pub mod service {
+        pub mod join {
+            pub use ::service::join::Rejection;
+        }
+    }
+    pub mod snap {
+        pub use ::snap::Error;
+    }
+    pub mod spans {
+        pub use ::spans::Options;
+    }
+    pub mod v3rpc {
+        pub use ::shared::{Limits, LoginSettings, Member, TokenKind};
+    }
+    pub mod vfs {
+        pub use ::vfs::{Error, ErrorKind};
+    }
+    pub mod wal {
+        pub use ::wal::Error;
+    }
 }
 
 #[cfg(doctest)]

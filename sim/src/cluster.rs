@@ -35,7 +35,6 @@ mod watchers;
 
 use crate::crash::{Panicked, is_one_line};
 use crate::machine::{Driving, End, Machine, Pace, Seen};
-pub use crate::retired::ClusterBug as Bug;
 use crate::shape::Shape;
 use checker::Checker;
 use clients::Clients;
@@ -59,9 +58,8 @@ const ELECTION_NS: u64 = SECOND_NS;
 /// Runs the cluster of `seed`.
 ///
 /// # Errors
-/// The first thing that is wrong, or that a mutant has replaced `bug`.
-pub fn run(seed: u64, bug: Option<Bug>) -> Result<Summary, Failed> {
-    crate::retired::reject(bug.map(Bug::name)).map_err(|what| Failed { seed, bug, at_ms: 0, what })?;
+/// The first thing that is wrong.
+pub fn run(seed: u64) -> Result<Summary, Failed> {
     Ok(Cluster::play(Preset::Any, seed)?.summary())
 }
 
@@ -455,7 +453,7 @@ impl Cluster {
     }
 
     fn driving(&mut self) -> Driving {
-        Driving { pace: self.pace, planted: None, rng: Prng::new(self.rng.next_u64()) }
+        Driving { pace: self.pace, rng: Prng::new(self.rng.next_u64()) }
     }
 
     fn count(&mut self, what: &'static str) {

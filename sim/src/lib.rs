@@ -25,8 +25,6 @@ pub mod member;
 pub mod model;
 pub mod modes;
 pub mod request;
-#[doc(hidden)]
-pub mod retired;
 pub mod session;
 pub mod shape;
 pub mod state;

@@ -8,8 +8,8 @@ use crate::audit::audit;
 use crate::cluster::rot::Counts;
 use crate::crash::{Crash, Stop, guarded, is_one_line};
 use crate::history::History;
-use crate::machine::{Delay, Planted};
-use crate::member::{plant, recover};
+use crate::machine::Delay;
+use crate::member::recover;
 use crate::session::{Digest, Session, Start};
 use crate::shape::{Flags, Shape};
 use crate::steps::{Step, resolve};
@@ -120,8 +120,6 @@ pub struct Summary {
 pub struct Failed {
     /// The seed.
     pub seed: u64,
-    /// The bug that was planted.
-    pub planted: Option<Planted>,
     /// Which life, from 0.
     pub life: u64,
     /// What was wrong.
@@ -131,7 +129,7 @@ pub struct Failed {
 impl Failed {
     /// The command that does it again.
     pub fn replay(&self) -> String {
-        format!("cargo xtask sim --seed {}{}", self.seed, plant(self.planted))
+        format!("cargo xtask sim --seed {}", self.seed)
     }
 }
 
@@ -139,28 +137,27 @@ impl Failed {
 ///
 /// # Errors
 /// The first thing that is wrong.
-pub fn live(seed: u64, planted: Option<Planted>) -> Result<Summary, Failed> {
-    live_counting(seed, planted).map(|(summary, _)| summary)
+pub fn live(seed: u64) -> Result<Summary, Failed> {
+    live_counting(seed).map(|(summary, _)| summary)
 }
 
 pub(crate) fn run(seed: u64) -> Result<Counts, String> {
-    let (summary, mut counts) = live_counting(seed, None).map_err(|failed| failed.to_string())?;
+    let (summary, mut counts) = live_counting(seed).map_err(|failed| failed.to_string())?;
     counts.extend([("lives", summary.lives), ("responses", summary.answers)]);
     Ok(counts)
 }
 
 /// As [`live`], with the faults that occurred.
-fn live_counting(seed: u64, planted: Option<Planted>) -> Result<(Summary, Counts), Failed> {
-    let mut lives = Lives::new(seed, planted);
+fn live_counting(seed: u64) -> Result<(Summary, Counts), Failed> {
+    let mut lives = Lives::new(seed);
     let count = 2 + lives.rng.below(8);
     let outcome = guarded(|| (0..count).try_for_each(|_| lives.live_one()).and_then(|()| lives.look_back()));
-    outcome.map_err(|what| Failed { seed, planted, life: lives.summary.lives, what })?;
+    outcome.map_err(|what| Failed { seed, life: lives.summary.lives, what })?;
     Ok((lives.summary, lives.counts))
 }
 
 struct Lives {
     seed: u64,
-    planted: Option<Planted>,
     rng: Prng,
     shape: Shape,
     disk: MemDisk,
@@ -170,11 +167,11 @@ struct Lives {
 }
 
 impl Lives {
-    fn new(seed: u64, planted: Option<Planted>) -> Self {
+    fn new(seed: u64) -> Self {
         let mut rng = Prng::new(seed);
         let shape = Shape::draw(&mut rng);
         let (disk, history) = (MemDisk::new(), History::default());
-        Self { seed, planted, rng, shape, disk, history, summary: Summary::default(), counts: Counts::new() }
+        Self { seed, rng, shape, disk, history, summary: Summary::default(), counts: Counts::new() }
     }
 
     fn live_one(&mut self) -> Result<(), String> {
@@ -185,8 +182,7 @@ impl Lives {
         let until = Delay { min_ns: 1_000_000, max_ns: 20_000_000_000 }.draw(&mut self.rng);
         audit(&self.disk).map_err(|what| format!("on the disk as it was found: {what}"))?;
         fate.prepare(&self.disk);
-        let start =
-            Start { shape: &self.shape, life: self.summary.lives, planted: self.planted, seed: self.seed };
+        let start = Start { shape: &self.shape, life: self.summary.lives, seed: self.seed };
         let outcome = match Session::open(&self.disk, &start, &mut self.history) {
             Ok(mut session) => {
                 let outcome = session.run(requests, until);
@@ -240,11 +236,11 @@ impl Lives {
 
     /// Two more starts at the end must find the same.
     fn look_back(&mut self) -> Result<(), String> {
-        let first = recover(&self.disk, &self.shape, self.planted, &mut self.rng)?;
+        let first = recover(&self.disk, &self.shape, &mut self.rng)?;
         let resolved = resolve(&self.history.at(0), &first, self.shape.has_quota())?;
         first.verify(&resolved.model, u64::MAX)?;
         let left = self.disk.crash(Damage::LoseAll, &mut self.rng);
-        let second = recover(&left, &self.shape, self.planted, &mut self.rng)?;
+        let second = recover(&left, &self.shape, &mut self.rng)?;
         let loses_alarm = first.has_no_space_alarm() && !second.has_no_space_alarm();
         if first != second || loses_alarm {
             return Err(format!("a second recovery found {second:?}, the first one {first:?}"));

@@ -10,8 +10,6 @@ mod scrub;
 
 pub(crate) use index_file::index_policy;
 
-pub use crate::retired::Planted;
-
 use backend::{Event, Writer, WriterStep};
 use node::{
     Action, BackendEvent, BootConfig, BootError, BootInfo, Completion, Event as MemberEvent, Features,
@@ -82,8 +80,6 @@ impl Pace {
 pub struct Driving {
     /// How long things take.
     pub pace: Pace,
-    /// Must be `None`.
-    pub planted: Option<Planted>,
     /// Where every draw comes from.
     pub rng: Prng,
 }
@@ -237,10 +233,12 @@ impl Machine {
     /// # Errors
     /// As [`node::boot()`].
     pub fn boot(disk: &MemDisk, config: BootConfig, driving: Driving) -> Result<(Self, BootInfo), BootError> {
-        let mut features = Features::default();
-        features.index_file = Some(index_policy());
-        // A sole voter then holds no proposal back, and the model learns each one's index as it is made.
-        features.batch_interval = Some(std::time::Duration::from_millis(3));
+        let features = Features {
+            index_file: Some(index_policy()),
+            // A sole voter then holds no proposal back, and the model learns each one's index as it is made.
+            batch_interval: Some(std::time::Duration::from_millis(3)),
+            ..Features::default()
+        };
         let mut runtime = open(disk, config, features)?;
         if let Some((cause, _)) = runtime.obstacle() {
             return Err(cause.clone());
@@ -259,7 +257,6 @@ impl Machine {
         driving: Driving,
         now: u64,
     ) -> Self {
-        assert_eq!(crate::retired::reject(driving.planted.map(Planted::name)), Ok(()));
         let (writer, corrected) = (booted.0, &booted.1.corrected_members);
         assert!(corrected.is_empty(), "the database has wrong records of members {corrected:?}");
         let (member, features) = (runtime.member().expect("it has booted"), runtime.features());

@@ -34,9 +34,6 @@ struct Arguments {
     /// Prints a cluster's plan, faults and messages.
     #[arg(long)]
     trace: bool,
-    /// Names the mutant that has replaced this planted bug.
-    #[arg(long, hide = true)]
-    plant: Option<String>,
     /// Crashes one workload after each of its disk operations, in every way.
     #[arg(long, conflicts_with = "faults", group = "mode")]
     crash_points: bool,
@@ -82,9 +79,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     TRACE.store(arguments.trace, std::sync::atomic::Ordering::Relaxed);
     let mut progress = Progress::new();
-    let outcome = if let Some(name) = &arguments.plant {
-        Err(found("mutants have replaced --plant", &sim::retired::replacement(name)))
-    } else if arguments.crash_points || arguments.faults {
+    let outcome = if arguments.crash_points || arguments.faults {
         enumerations(&arguments, &mut progress)
     } else {
         let mode = flagged.iter().find(|mode| matches.get_flag(mode.flag)).unwrap_or(single);

@@ -3,7 +3,7 @@
 use crate::audit::audit;
 use crate::crash::{Finding, Stop, Workload};
 use crate::history::{History, Request};
-use crate::machine::{Delay, Pace, Planted};
+use crate::machine::{Delay, Pace};
 use crate::session::{Session, Start, Started};
 use crate::shape::Shape;
 use crate::state::State;
@@ -24,7 +24,6 @@ pub struct MemberWorkload {
     shape: Shape,
     seed: u64,
     requests: u64,
-    planted: Option<Planted>,
 }
 
 impl MemberWorkload {
@@ -32,23 +31,13 @@ impl MemberWorkload {
     /// them and a stop in order after three fifths.
     pub fn new(seed: u64, requests: u64) -> Self {
         let pace = Shape::draw(&mut Prng::new(seed)).pace;
-        Self { shape: Shape { pace, ..Shape::small() }, seed, requests, planted: None }
+        Self { shape: Shape { pace, ..Shape::small() }, seed, requests }
     }
 
     /// The command that does again what was found.
     pub fn replay(&self, finding: &Finding) -> String {
         let Self { seed, requests, .. } = self;
-        format!(
-            "cargo xtask sim {} --seed {seed} --requests {requests}{}",
-            finding.place(),
-            plant(self.planted)
-        )
-    }
-
-    /// With a bug it fails, and names the mutant to run instead.
-    #[must_use]
-    pub fn with(self, planted: Option<Planted>) -> Self {
-        Self { planted, ..self }
+        format!("cargo xtask sim {} --seed {seed} --requests {requests}", finding.place())
     }
 
     fn lives(&self) -> [(u64, Ending); 3] {
@@ -67,8 +56,7 @@ impl Workload for MemberWorkload {
 
     fn run(&self, disk: &MemDisk, history: &mut History<Step>) -> Result<(), Stop> {
         for (life, (requests, ending)) in self.lives().into_iter().enumerate() {
-            let start =
-                Start { shape: &self.shape, life: life as u64, planted: self.planted, seed: self.seed };
+            let start = Start { shape: &self.shape, life: life as u64, seed: self.seed };
             let mut session = Session::open(disk, &start, history)?;
             session.run(requests, u64::MAX)?;
             match ending {
@@ -80,7 +68,7 @@ impl Workload for MemberWorkload {
     }
 
     fn recover(&self, disk: &MemDisk, rng: &mut Prng) -> Result<State, String> {
-        recover(disk, &self.shape, self.planted, rng)
+        recover(disk, &self.shape, rng)
     }
 
     fn check(&self, requests: &[Request<'_, Step>], state: &State) -> Result<(), String> {
@@ -89,21 +77,11 @@ impl Workload for MemberWorkload {
     }
 }
 
-/// A planted bug as an argument of the command line.
-pub(crate) fn plant(planted: Option<Planted>) -> String {
-    planted.map_or_else(String::new, |planted| format!(" --plant {}", planted.name()))
-}
-
 /// Starts a member with the flags of `shape` on `disk` as it was found, looks at it, and stops it without a word.
 ///
 /// # Errors
 /// Why it does not start, or what is wrong with its files.
-pub fn recover(
-    disk: &MemDisk,
-    shape: &Shape,
-    planted: Option<Planted>,
-    rng: &mut Prng,
-) -> Result<State, String> {
+pub fn recover(disk: &MemDisk, shape: &Shape, rng: &mut Prng) -> Result<State, String> {
     audit(disk).map_err(|what| format!("on the disk as it was found: {what}"))?;
     let mut shape = Shape { pace: quick(rng), ..*shape };
     if rng.chance(1, 2) {
@@ -113,7 +91,7 @@ pub fn recover(
     // Half of them end where clients would come, with nothing synced that needs not be; the others go on until the
     // member has nothing left to do.
     let settles = rng.chance(1, 2);
-    let start = Start { shape: &shape, life: RECOVERY, planted, seed: rng.next_u64() };
+    let start = Start { shape: &shape, life: RECOVERY, seed: rng.next_u64() };
     let Started { mut machine, view, .. } = start.boot(disk).map_err(|stop| stop.to_string())?;
     let newest = if settles { machine.settle(view)? } else { view };
     audit(disk).map_err(|what| format!("on the disk of the recovered member: {what}"))?;

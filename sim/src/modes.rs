@@ -16,7 +16,6 @@ pub(crate) fn trace(now: u64, line: impl FnOnce() -> String) {
 }
 
 /// A mode of `cargo xtask sim`.
-#[non_exhaustive]
 pub struct Mode {
     /// Its flag, without the dashes; empty for a single member.
     pub flag: &'static str,
@@ -47,11 +46,11 @@ pub const MODES: &[Mode] = &[
     mode("backup", 40, backup::run, "Restores after wrong clocks, clones and faults of the target"),
     mode("standby", 190, backup::site_loss::run, "Standbys through faults and the loss of their primary"),
     mode("switchover", 45, switch_over, "Switchovers under load and faults, with a distant target"),
-    mode("stateful-set", 33, |seed| stateful_set::run(seed, None), "Members that follow a StatefulSet"),
+    mode("stateful-set", 33, stateful_set::run, "Members that follow a StatefulSet"),
 ];
 
 fn switch_over(seed: u64) -> Result<Counts, String> {
-    switchover::run(seed, None).map(|summary| summary.counts)
+    switchover::run(seed).map(|summary| summary.counts)
 }
 
 /// The sum of many runs.

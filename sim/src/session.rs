@@ -11,7 +11,7 @@ use crate::audit::consistent_index_on;
 use crate::cluster::durable::Durable;
 use crate::crash::Stop;
 use crate::history::{History, RequestNumber};
-use crate::machine::{Driving, End, Machine, Planted, Seen};
+use crate::machine::{Driving, End, Machine, Seen};
 use crate::model::{Model, Outcome};
 use crate::request::Request;
 use crate::shape::Shape;
@@ -56,8 +56,6 @@ pub struct Start<'a> {
     pub shape: &'a Shape,
     /// Number of the start, from 0.
     pub life: u64,
-    /// Must be `None`.
-    pub planted: Option<Planted>,
     /// Where every draw comes from.
     pub seed: u64,
 }
@@ -73,8 +71,7 @@ impl Start<'_> {
     /// # Errors
     /// [`Stop::Halted`] if it does not come so far, [`Stop::Wrong`] if it stands still.
     pub fn boot(&self, disk: &MemDisk) -> Result<Started> {
-        crate::retired::reject(self.planted.map(Planted::name)).map_err(Stop::Wrong)?;
-        let driving = Driving { pace: self.shape.pace, planted: self.planted, rng: self.rng("pace") };
+        let driving = Driving { pace: self.shape.pace, rng: self.rng("pace") };
         let booted = Machine::boot(disk, self.shape.config(self.life), driving);
         let (mut machine, info) = booted.map_err(|error| Stop::Halted(error.to_string()))?;
         // Contract C3: what a boot builds on survives a power loss.
@@ -219,7 +216,7 @@ impl<'a> Session<'a> {
             traffic: Traffic::new(load, start.rng("traffic"), start.life),
             rng: start.rng("clients"),
             model: resolved.model,
-            watching: Watching::new(&view.state.store, start.rng("watchers"), start.planted),
+            watching: Watching::new(&view.state.store, start.rng("watchers")),
             view,
             durable: Durable::default(),
             placed: VecDeque::new(),

@@ -4,7 +4,6 @@
 //! between, of its keys, in order. That is all that etcd promises of watches (ordered, unique, atomic, reliable,
 //! resumable, bookmarkable, filtered, with the right previous pairs) in one rule.
 
-use crate::machine::Planted;
 use crate::model::Model;
 use mvcc::{KeyRange, View};
 use prost::Message as _;
@@ -53,12 +52,11 @@ pub(crate) fn everything_from(start_revision: i64) -> Spec {
 
 impl Watching {
     /// Nobody watches `view` yet.
-    pub fn new(view: &View, rng: Prng, planted: Option<Planted>) -> Self {
+    pub fn new(view: &View, rng: Prng) -> Self {
         let mut hub = Hub::new(view.clone());
         let streams: Vec<StreamId> = (0..STREAMS).map(|_| hub.open()).collect();
         let room = streams.iter().map(|stream| (*stream, 1)).collect();
-        let wrong = crate::retired::reject(planted.map(Planted::name)).err();
-        let clients = Clients { room, watchers: BTreeMap::new(), wrong };
+        let clients = Clients { room, watchers: BTreeMap::new(), wrong: None };
         Self { hub, rng, streams, clients }
     }
 
@@ -147,7 +145,9 @@ impl Watching {
 
     fn step(&mut self, model: &Model) -> Result<bool, String> {
         let clients = &mut self.clients;
-        let more = self.hub.step(&mut |stream, message| clients.take(stream, &message, model));
+        let more = self.hub.step(&mut |_, batch, _| Some(batch.clone()), &mut |stream, message| {
+            clients.take(stream, &message, model)
+        });
         if let Some(wrong) = self.clients.wrong.take() {
             return Err(wrong);
         }

@@ -271,10 +271,6 @@ impl Drop for Place<'_> {
     }
 }
 
-// As the budget of 0.2.0, which had no lock. A panic stops the member, so nobody sees a half-done operation.
-impl std::panic::UnwindSafe for Queue {}
-impl std::panic::RefUnwindSafe for Queue {}
-
 /// Its clients refer back to the budget.
 impl std::fmt::Debug for Queue {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

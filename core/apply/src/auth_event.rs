@@ -8,7 +8,6 @@ use proto::etcdserverpb::InternalRaftRequest;
 
 /// An applied change. `roles` are the user's roles before it.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 #[allow(missing_docs)]
 pub enum AuthEvent {
     Enabled,

@@ -16,7 +16,7 @@ use prost::Message;
 use proto::etcdserverpb::{LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest};
 use proto::leasepb::Lease;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use types::{LeaseId, RequestId};
 
 /// All leases and the keys attached to them.
@@ -27,14 +27,12 @@ pub struct Leases {
     leases: BTreeMap<i64, Lease>,
     attached: Arc<LeaseKeys>,
     keys: BTreeMap<Bytes, i64>,
-    /// What [`Leases::keys`] lends from, until the next change.
-    copy: OnceLock<BTreeMap<i64, BTreeSet<Bytes>>>,
 }
 
 impl Clone for Leases {
     fn clone(&self) -> Self {
         let attached = Arc::new(LeaseKeys::clone(&self.attached));
-        Self { leases: self.leases.clone(), attached, keys: self.keys.clone(), copy: OnceLock::new() }
+        Self { leases: self.leases.clone(), attached, keys: self.keys.clone() }
     }
 }
 
@@ -46,19 +44,13 @@ impl Leases {
     }
 
     fn insert(&mut self, lease: Lease) {
-        self.copy.take();
         self.leases.insert(lease.id, lease);
     }
 
     /// Removes a lease, and returns its keys.
     fn remove(&mut self, lease: LeaseId) -> Option<BTreeSet<Bytes>> {
         self.leases.remove(&lease.0)?;
-        Some(self.attached_mut().replace(lease, BTreeSet::new()))
-    }
-
-    fn attached_mut(&mut self) -> &LeaseKeys {
-        self.copy.take();
-        &self.attached
+        Some(self.attached.replace(lease, BTreeSet::new()))
     }
 
     /// Attaches `key` to `lease` (0: to none) and detaches it from what it had. An unknown lease detaches only.
@@ -72,7 +64,7 @@ impl Leases {
         self.detach(key);
         if is_known {
             let key = Bytes::copy_from_slice(key);
-            self.attached_mut().insert(LeaseId(lease), key.clone());
+            self.attached.insert(LeaseId(lease), key.clone());
             self.keys.insert(key, lease);
         }
     }
@@ -83,7 +75,6 @@ impl Leases {
     /// If a key is attached already.
     pub fn attach_all(&mut self, mut keys: Vec<(Bytes, i64)>) {
         assert!(self.keys.is_empty(), "the keys of a store are attached once");
-        self.copy.take();
         keys.retain(|(_, lease)| *lease != 0 && self.leases.contains_key(lease));
         // A tree that is collected has full nodes; ascending inserts leave them half empty.
         self.keys = keys.into_iter().collect();
@@ -97,7 +88,7 @@ impl Leases {
     /// Detaches `key` from its lease, if it has one.
     pub fn detach(&mut self, key: &[u8]) {
         if let Some(lease) = self.keys.remove(key) {
-            self.attached_mut().remove(LeaseId(lease), key);
+            self.attached.remove(LeaseId(lease), key);
         }
     }
 
@@ -119,13 +110,6 @@ impl Leases {
     /// The keys of the leases, which other threads may read too.
     pub fn attached(&self) -> &Arc<LeaseKeys> {
         &self.attached
-    }
-
-    /// The keys attached to a lease, ascending; `None` if there is no such lease.
-    #[deprecated(note = "copies the keys of all leases after each change; use `attached` and `contains`")]
-    pub fn keys(&self, lease: i64) -> Option<&BTreeSet<Bytes>> {
-        let copy_of = |id: &i64| (*id, self.attached.read(LeaseId(*id), BTreeSet::clone));
-        self.copy.get_or_init(|| self.leases.keys().map(copy_of).collect()).get(&lease)
     }
 }
 
@@ -228,10 +212,11 @@ mod tests {
     }
 
     #[test]
-    #[allow(deprecated)]
-    fn promise_the_keys_of_a_lease_follow_each_change_and_no_clone() {
+    fn the_keys_of_a_lease_follow_each_change_and_no_clone() {
         let mut leases = Leases::default();
-        let keys = |leases: &Leases| [1, 2].map(|id| leases.keys(id).map(BTreeSet::len));
+        let keys = |leases: &Leases| {
+            [1, 2].map(|id| leases.contains(id).then(|| leases.attached.read(LeaseId(id), BTreeSet::len)))
+        };
         leases.insert(Lease { id: 1, ..Lease::default() });
         assert_eq!(keys(&leases), [Some(0), None]);
         leases.attach_all(vec![("a".into(), 1), ("b".into(), 1)]);

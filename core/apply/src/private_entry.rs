@@ -17,7 +17,6 @@ const RANGE_TAG: u8 = 3 << 3 | 2;
 
 /// An entry that only oxetcd reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum PrivateEntry {
     /// It changes nothing. Its proposer recognizes it by these bytes.
     Noop(Bytes),

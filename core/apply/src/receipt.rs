@@ -16,7 +16,6 @@ const NAMED_BYTES_MAX: usize = 64 << 10;
 
 /// The effect of one entry on keys and leases.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Receipt {
     /// The ID of its proposal.
     pub id: RequestId,

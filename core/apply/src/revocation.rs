@@ -10,7 +10,6 @@ const LEGACY_ID_TAG: u8 = 1 << 3;
 
 /// Why a lease is revoked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Revocation {
     /// Its TTL has expired.
     Expired = 1,

@@ -4,7 +4,6 @@ use bytes::Bytes;
 
 /// A failure of the store. The text names cause and remedy, and holds no credentials.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum StoreError {
     /// No object has this name.
     #[error("{0} does not exist")]

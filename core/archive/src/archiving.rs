@@ -70,7 +70,6 @@ pub trait Host {
 
 /// What goes into the server log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Event {
     /// No timeline could be continued, so this one begins.
     TimelineStarted(TimelineName, Point),
@@ -100,7 +99,6 @@ pub enum Event {
 
 /// The member and its `--backup-*` flags.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Settings {
     /// The member.
     pub member: MemberId,

@@ -13,7 +13,6 @@
 //! | `standby` | following an archive continuously |
 
 mod archiving;
-mod deprecated;
 mod format;
 mod restore;
 mod standby;

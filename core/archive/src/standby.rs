@@ -43,7 +43,6 @@ pub trait FollowerHost {
 
 /// What goes into the server log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum FollowerEvent {
     /// It begins to read this base, of so many bytes.
     ReadsBase(String, u64),
@@ -59,7 +58,6 @@ pub enum FollowerEvent {
 
 /// The `--standby-*` flags that concern the archive.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct FollowerSettings {
     /// The member's `member/snap`.
     pub snap_dir: PathBuf,

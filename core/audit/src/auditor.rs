@@ -9,7 +9,6 @@ use types::RequestId;
 
 /// `--audit-level`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Level {
     /// Writes, administration, logins, denials, snapshots and lease expiries.
     Writes,

@@ -38,9 +38,6 @@ pub struct Segment {
     records: RwLock<Records>,
 }
 
-// Promised by release 0.1.0. A panic stops the member, so no caller sees a half-done operation.
-impl std::panic::UnwindSafe for Segment {}
-
 /// Ordinary records and packed tombstones. Their revisions interleave.
 #[derive(Debug, Default)]
 struct Records {

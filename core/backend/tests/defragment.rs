@@ -46,7 +46,14 @@ impl Fixture {
         let job_disk = shared.clone();
         let job = Job::new(|cx| async move {
             let options = bolt::Options::default();
-            let opened = bolt::Db::open(&cx, &job_disk, Path::new(PATH), options, &mut |_, _, _| {}).await;
+            let opened = bolt::Db::open(
+                &cx,
+                &job_disk,
+                Path::new(PATH),
+                options,
+                &mut bolt::Sequential(&mut |_, _, _| {}),
+            )
+            .await;
             let mut db = opened.unwrap();
             let mut batch = bolt::Batch::default();
             Bucket::ALL.into_iter().for_each(|bucket| batch.ensure_bucket(bucket.name().as_bytes()));
@@ -439,7 +446,14 @@ fn a_tool_makes_the_file_anew_or_leaves_it() {
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let job = Job::new(|cx| async move {
             let options = bolt::Options::default();
-            let mut db = bolt::Db::open(&cx, &shared, Path::new(PATH), options, &mut |_, _, _| {}).await?;
+            let mut db = bolt::Db::open(
+                &cx,
+                &shared,
+                Path::new(PATH),
+                options,
+                &mut bolt::Sequential(&mut |_, _, _| {}),
+            )
+            .await?;
             backend::defragment(&cx, &shared, &mut db, Defragmentation { step_bytes: 4000 }, || {}).await
         });
         drive(disk, job)

@@ -130,8 +130,8 @@ enum Checksummed<'a> {
 impl Db {
     /// Opens the file, or creates it if it is missing or its creation was interrupted.
     ///
-    /// Reads and checks every page of the trees once, which also tells the free pages, and calls
-    /// `visit(bucket, key, value)` for every KV, in order (contract C22). Yields now and then.
+    /// Reads and checks every page of the trees once, which also tells the free pages, and gives `loader` every KV, in order
+    /// (contract C22). The buckets that `loader` chooses are read on the workers of `cx`. Yields now and then.
     ///
     /// # Errors
     /// [`Error::Disk`], with [`vfs::ErrorKind::Locked`] if another program has the file open; [`Error::NotBolt`],
@@ -144,24 +144,13 @@ impl Db {
         disk: &Arc<dyn Disk>,
         path: &Path,
         options: Options,
-        visit: &mut Visit<'_>,
-    ) -> Result<Self> {
-        Self::open_with(cx, disk, path, options, &mut Sequential(visit)).await
-    }
-
-    /// As [`Db::open`], with its errors and panics, but reads the buckets that `loader` chooses on the workers of `cx`.
-    pub async fn open_with(
-        cx: &Cx,
-        disk: &Arc<dyn Disk>,
-        path: &Path,
-        options: Options,
         loader: &mut impl Loader,
     ) -> Result<Self> {
         let (file, is_new) = open_or_create(cx, disk, path, options).await?;
         Self::load(cx, file, is_new, Checksummed::No, loader).await
     }
 
-    /// As [`Db::open_with`], with its errors and panics, but verifies every live page and maintains the checksum file
+    /// As [`Db::open`], with its errors and panics, but verifies every live page and maintains the checksum file
     /// `checksums`. That file is only read until the first commit or [`Db::rebuild_checksums`].
     pub async fn open_checksummed(
         cx: &Cx,

@@ -23,7 +23,6 @@ const CHUNK_BYTES: usize = 1 << 20;
 
 /// What changed in a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Change {
     /// Only bytes after its content: with zeros there, the checksum matches.
     Padding,
@@ -44,7 +43,6 @@ impl Change {
 
 /// A page that differs from what was committed.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Mismatch {
     /// What changed.
     pub change: Change,
@@ -56,7 +54,6 @@ pub struct Mismatch {
 
 /// A record with bytes on a page whose data may have changed.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Affected<'a> {
     /// The page.
     pub page: PageId,
@@ -70,7 +67,6 @@ pub struct Affected<'a> {
 
 /// The result of [`diagnose`].
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Diagnosis {
     /// By page.
     pub mismatches: BTreeMap<PageId, Mismatch>,

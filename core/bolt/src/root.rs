@@ -287,14 +287,6 @@ impl<'a> Bucket<'a> {
         self.find(key, NodePage::verify)
     }
 
-    /// The same as [`Bucket::get`].
-    ///
-    /// # Errors
-    /// [`Error::Corrupt`].
-    pub fn get_verified(&self, key: &[u8]) -> Result<Option<Value<'a>>> {
-        self.get(key)
-    }
-
     /// The length of the value of `key`, without reading the value and therefore without verification: for planning a read
     /// that then checks it.
     ///

@@ -20,7 +20,6 @@ pub struct Scrub {
 
 /// What a step of a [`Scrub`] did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Scrubbed {
     /// Bytes read.
     pub bytes: u64,

@@ -18,7 +18,6 @@ use vfs::{Disk, File, LockKind, OpenMode};
 
 /// Why a checksum file has to be rebuilt. None of these is a fault of the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Rebuild {
     /// The operator has written `accept` into the checksum file. The pages are accepted as they are.
     Accepted,
@@ -108,7 +107,6 @@ impl Expected<'_> {
 }
 
 /// A file that passed [`verify`].
-#[non_exhaustive]
 pub struct Verified {
     /// Its newest state, which holds the shared lock.
     pub root: Root,

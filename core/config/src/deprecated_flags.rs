@@ -4,7 +4,7 @@
 //! itself wins.
 
 use crate::error::Error;
-use crate::flag::{Class, Flag, Successor, Warn};
+use crate::flag::{Class, Flag, Successor};
 use crate::flags;
 use crate::notice::Notice;
 use crate::settings::{Origin, Settings, Value};
@@ -24,12 +24,7 @@ pub(crate) fn apply(settings: &mut Settings, notices: &mut Vec<Notice>) -> Resul
                 notices.push(deprecated(flag, &text, &successor_text(successor, &text)));
                 hand_over(settings, flag, successor, &text)?;
             }
-            Class::Retired(warn) => {
-                let text = &settings.get(flag.name).text;
-                if warn == Warn::Always || text != flag.default {
-                    notices.push(deprecated(flag, text, "none"));
-                }
-            }
+            Class::Retired => notices.push(deprecated(flag, &settings.get(flag.name).text, "none")),
             Class::Honoured | Class::NotYet | Class::Ignored => {}
         }
     }

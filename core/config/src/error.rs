@@ -83,8 +83,6 @@ pub enum Error {
     #[error("--election-timeout[{0}ms] is too long, and should be set less than 50000ms")]
     ElectionTooLong(u64),
 
-    #[error("undefined auto-compaction-mode")]
-    CompactionModeMissing,
     #[error("unknown auto-compaction-mode {}", quote(.0))]
     CompactionMode(String),
     #[error("error parsing CompactionRetention: {0}")]

@@ -131,7 +131,7 @@ pub enum Class {
     /// The flag is old; the value goes to its successor and a line of the log says so.
     Deprecated(Successor),
     /// The flag is old and means nothing any more; a line of the log says so.
-    Retired(Warn),
+    Retired,
     /// Accepted in silence, as etcd does.
     Ignored,
 }
@@ -145,15 +145,6 @@ pub enum Successor {
     Gate(&'static str),
     /// `--log-level=debug` when true.
     DebugLevel,
-}
-
-/// When a retired flag earns a line of the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Warn {
-    /// Whenever it is given.
-    Always,
-    /// Only with a value that once changed something.
-    UnlessDefault,
 }
 
 impl Flag {
@@ -207,11 +198,10 @@ impl Flag {
         name: &'static str,
         kind: Kind,
         default: &'static str,
-        warn: Warn,
         help: &'static str,
     ) -> Self {
         let mut flag = Self::new(Section::Old, name, kind, default, help);
-        flag.class = Class::Retired(warn);
+        flag.class = Class::Retired;
         flag
     }
 

@@ -72,17 +72,6 @@ impl Gates {
         self.said.contains_key(name)
     }
 
-    /// The gates in force that were said, or follow from `AllAlpha` or `AllBeta`: what the start line of etcd prints.
-    pub fn explicit(&self) -> String {
-        let follows = |gate: &&Gate| {
-            let all = if gate.stage == Stage::Alpha { ALL_ALPHA } else { ALL_BETA };
-            self.says(gate.name) || self.says(all)
-        };
-        let pairs =
-            GATES.iter().filter(follows).map(|gate| format!("{}={}", gate.name, self.is_on(gate.name)));
-        pairs.collect::<Vec<_>>().join(",")
-    }
-
     /// The gates that are not at their default.
     pub fn changed(&self) -> impl Iterator<Item = &'static Gate> {
         let is_group = |gate: &&Gate| gate.name == ALL_ALPHA || gate.name == ALL_BETA;
@@ -138,7 +127,6 @@ mod tests {
         assert!(gates.is_on("CompactHashCheck") && !gates.is_on("LeaseCheckpoint"));
         assert!(!gates.is_on("FastLeaseKeepAlive") && Gates::default().is_on("FastLeaseKeepAlive"));
         assert_eq!(gates.to_string(), "AllAlpha=true,AllBeta=false,LeaseCheckpoint=false");
-        assert!(gates.explicit().contains("StopGRPCServiceOnDefrag=true"));
         let changed: Vec<_> = gates.changed().map(|gate| gate.name).collect();
         assert_eq!(
             changed.len(),

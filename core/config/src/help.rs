@@ -96,7 +96,7 @@ fn push_flag(out: &mut String, flag: &Flag) {
         Class::Deprecated(Successor::Gate(name)) => format!("Use --feature-gates={name}=true|false."),
         Class::Deprecated(Successor::DebugLevel) => "Use --log-level=debug.".to_owned(),
         Class::NotYet => format!("{} (Accepted, but has no effect.)", flag.help),
-        Class::Honoured | Class::Retired(_) | Class::Ignored => flag.help.to_owned(),
+        Class::Honoured | Class::Retired | Class::Ignored => flag.help.to_owned(),
     };
     let _ = writeln!(out, "    {help}");
     if flag.name == "feature-gates" {

@@ -35,7 +35,7 @@ pub use config::{
 };
 pub use error::Error;
 pub use file::decode_file;
-pub use flag::{Class, Flag, Kind, Section, Successor, Warn};
+pub use flag::{Class, Flag, Kind, Section, Successor};
 pub use flags::{all as all_flags, find as find_flag};
 pub use gates::{GATES, Gate, Gates, Stage};
 pub use go::GoDuration;

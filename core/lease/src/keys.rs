@@ -35,9 +35,6 @@ impl LeaseKeys {
     }
 }
 
-// `Lessor` and `apply::Leases` were released as unwind safe. Each change here is complete when its lock is released.
-impl std::panic::RefUnwindSafe for LeaseKeys {}
-
 impl Clone for LeaseKeys {
     fn clone(&self) -> Self {
         Self(RwLock::new(self.0.read().clone()))

@@ -9,7 +9,6 @@ use types::{LogIndex, MemberId, Term};
 
 /// What the Raft streams have shown about a peer. Both ends of a stream check the cluster ID and the member IDs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Link {
     /// A stream that this process has opened to the peer's URL is up.
     pub is_dialled: bool,
@@ -37,7 +36,6 @@ pub fn is_for_another<'a>(
 
 /// How far a starting process may assume that its peer URLs are its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Claim {
     /// Unless another process responds as their member. Behind NAT or a stale DNS record, a member cannot dial itself.
     Presumed,

@@ -9,7 +9,6 @@ use types::Voters;
 
 /// Why a member that cannot vote is waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Waiting {
     /// It knows of no cluster, and would bootstrap one.
     ToBootstrap,
@@ -42,7 +41,6 @@ impl Waiting {
 
 /// What another member responds at its peer URLs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Status {
     /// Nothing, so it may have data.
     Silent,
@@ -54,7 +52,6 @@ pub enum Status {
 
 /// Another member of `--initial-cluster`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Peer {
     /// Its name there.
     pub name: String,

@@ -10,7 +10,6 @@ use crate::replace::shares_url;
 
 /// What a request to the member's recorded peer URLs has reached, before the member itself serves them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Responder {
     /// This process.
     Itself,
@@ -39,7 +38,6 @@ pub struct Observation<'a> {
 
 /// What the member does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Verdict {
     /// It starts.
     Start,

@@ -4,7 +4,6 @@ use types::Version;
 
 /// What a peer says about itself in its requests. Unlike the rest of this crate, it is not replicated state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum PeerRelease {
     /// Go etcd of this release.
     Etcd(Version),

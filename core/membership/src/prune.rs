@@ -12,7 +12,6 @@ use types::MemberId;
 
 /// What the driver does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Step {
     /// MoveLeader to this member.
     MoveLeader(MemberId),
@@ -27,7 +26,6 @@ pub enum Step {
 #[error(
     "{healthy} of the voters to keep are healthy, but their quorum is {needed}; check the list, or bring them back"
 )]
-#[non_exhaustive]
 pub struct NoQuorum {
     pub(crate) healthy: usize,
     pub(crate) needed: usize,

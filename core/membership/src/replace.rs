@@ -45,7 +45,6 @@ pub enum Step {
 
 /// Why no step is taken.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Obstacle {
     /// The member to replace works.
     #[error("member {0} is healthy; stop it first, or use etcdctl member replace --force")]

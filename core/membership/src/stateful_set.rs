@@ -36,7 +36,6 @@ pub struct Pods {
 
 /// The flags of a member are not those of a pod of its StatefulSet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum NotAPod {
     /// Its name.
     #[error("--stateful-set={0} needs the pod's name as --name, such as {0}-0")]
@@ -51,7 +50,6 @@ pub enum NotAPod {
 
 /// A pod that one without data asks for the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Sibling {
     /// Its name.
     pub name: String,

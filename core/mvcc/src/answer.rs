@@ -100,11 +100,6 @@ impl RangeAnswer {
         self.packed.is_empty() && self.unread.is_empty()
     }
 
-    /// Whether KVs are left that have to be read from a view.
-    pub fn needs_records(&self) -> bool {
-        !self.unread.is_empty()
-    }
-
     /// Bytes that are not read yet.
     pub fn unread_bytes(&self) -> usize {
         self.unread.len

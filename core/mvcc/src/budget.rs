@@ -13,10 +13,6 @@ pub struct Budget {
     disk: DiskUse,
 }
 
-// Promised by release 0.1.0. A panic stops the member, so no caller sees a half-done operation.
-impl std::panic::UnwindSafe for Budget {}
-impl std::panic::RefUnwindSafe for Budget {}
-
 /// What a step does about records that are not in the page cache (contract C33).
 #[derive(Debug)]
 enum DiskUse {

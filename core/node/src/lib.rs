@@ -13,7 +13,6 @@
 //! [`Output::Publish`] shows it and [`Output::Replies`] replies, in this order (contract C5).
 
 mod backoff;
-mod deprecated;
 mod member;
 mod offline;
 mod recovery;
@@ -23,7 +22,7 @@ pub mod standby;
 
 pub use backoff::Backoff;
 pub use member::Member;
-pub use member::carry_over::{CarryOver, CarryOver as Heritage};
+pub use member::carry_over::CarryOver;
 pub use member::durability::log::Retention;
 pub use member::durability::log_retention::{CatchUpLimits, ReleaseReason};
 pub use member::durability::wal_repair::LiveWal;
@@ -42,8 +41,8 @@ pub use member::requests::early_reads::EarlyReads;
 pub use member::supervisor::Condition;
 pub use offline::backup::{BackupConfig, backup, lacks_v2_store};
 pub use offline::from_snapshot::{
-    Copied, RestoreConfig, RestoreError, Restored, RestoredFile, SnapshotFile, is_sealed_database,
-    restore_database, restore_file, restore_point, restore_snapshot,
+    Copied, RestoreConfig, RestoreError, Restored, SnapshotFile, is_sealed_database, restore_file,
+    restore_point,
 };
 pub use offline::migrate::{
     MigrateError, STORAGE_VERSION_MIN, STORAGE_VERSION_STORED, migrate, set_storage_version,
@@ -53,20 +52,16 @@ pub use offline::preflight;
 pub use offline::replay::{Contents, Replay, ReplayError, position_of};
 pub use offline::salvage;
 pub use offline::stored_keys::{StoredKeys, StoredKeysError};
-pub use offline::survey::{survey, survey_directory, survey_wal, survey_with_topology};
+pub use offline::survey::{survey, survey_wal, survey_with_topology};
 pub use recovery::boot;
 pub use recovery::boot::v2_keys::V2Keys;
-pub use recovery::boot::{BootConfig, BootError, BootInfo, Booted, Joining, boot, renew};
+pub use recovery::boot::{BootConfig, BootError, BootInfo, Booted, Joining, Newcomer, boot, renew};
 pub use recovery::database::checksums::checksums_path;
 pub use recovery::database::sent_ahead::advance_to_received;
-pub use recovery::database::verify_database::{
-    VerifiedDatabase, verify_database, verify_received, verify_received_indexing,
-};
+pub use recovery::database::verify_database::{VerifiedDatabase, verify_database, verify_received};
 pub use recovery::recorded;
 pub use recovery::repair::{Repair, RepairEvent, RepairStep};
 pub use recovery::start;
-#[allow(deprecated, reason = "released items")]
-pub use recovery::start::rejoin::{Founding, RejoinStep, Rejoining};
 pub use recovery::wal_loss::lost_wal;
 pub use runtime::{Action, Completion, End, Recovery, RepairSource, Runtime, RuntimeEvent, Standing};
 pub use snapshot_stream::{HeldChunks, ReceiveError, SnapshotReceiver, SnapshotSender};

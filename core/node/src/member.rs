@@ -53,7 +53,7 @@ use crate::member::requests::proposals::Proposals;
 use crate::member::requests::publisher::Publisher;
 use crate::member::requests::reads::Reads;
 use crate::member::requests::write_batch::WriteBatch;
-use crate::member::supervisor::{Bar, Defect, Ending, Evidence, State, Supervisor, shutdown};
+use crate::member::supervisor::{Defect, Ending, Evidence, State, Supervisor, shutdown};
 use crate::member::timers::Timer;
 use auth::Tokens;
 use lease::Lessor;
@@ -165,7 +165,7 @@ impl Member {
     }
 
     /// Applies the settings that differ from the default.
-    pub(crate) fn enable(&mut self, features: &Features) {
+    pub fn enable(&mut self, features: &Features) {
         self.lost_log.iter_mut().for_each(|lost_log| lost_log.add_entropy(features.entropy));
         self.persistence.lends_turns = features.runs_wal_turns;
         self.failover.is_disabled |= !features.fast_failover;
@@ -319,11 +319,7 @@ impl Member {
     }
 
     /// Takes the entry that needed the most work among those applied since the last call: the one to name if apply was slow.
-    pub fn take_costliest_entry(&mut self) -> Option<Entry> {
-        self.take_costliest().map(|(entry, _)| entry)
-    }
-
-    /// As [`Member::take_costliest_entry`], with the entry's error or the bytes of the response that apply has built, without
+    /// With it comes the entry's error or the bytes of the response that apply has built, without
     /// its header.
     pub fn take_costliest(&mut self) -> Option<(Entry, Result<usize, apply::Refusal>)> {
         self.replica.apply.take_costliest()
@@ -350,11 +346,6 @@ impl Member {
             Some(Defect::Corrupt(cause)) => Some(cause),
             _ => self.applier().file().root.corruption(),
         }
-    }
-
-    /// The reason to fence the data directory, if the member halts for one.
-    pub(crate) fn bar(&self) -> Option<&Bar> {
-        self.supervisor().bar()
     }
 
     pub(crate) fn id(&self) -> MemberId {

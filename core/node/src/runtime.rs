@@ -109,7 +109,7 @@ impl Runtime {
         }
     }
 
-    /// What [`Runtime::open`] found.
+    /// What [`Runtime::start`] found.
     pub fn info(&self) -> &BootInfo {
         &self.info
     }

@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// What a standby does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum State {
     /// Its first base is not complete.
     Bootstrapping,
@@ -43,7 +42,6 @@ impl State {
 
 /// What the archive shows of the primary.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Primary {
     /// Nothing, as the archive cannot be read.
     #[default]
@@ -73,7 +71,6 @@ impl Primary {
 
 /// How far a switchover has come, by the entries that the standby has applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Seal {
     /// The primary accepts writes.
     #[default]
@@ -104,7 +101,6 @@ const HANDED_TO_OTHER: &str = "a switchover has handed the primary over to anoth
 
 /// What the follower knows. Times in microseconds are on the primary's clock, and the others on the member's monotonic one.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Source {
     /// When the last complete look at the archive began.
     pub checked_at: Option<u64>,
@@ -160,7 +156,6 @@ pub struct Source {
 
 /// A standby at one moment.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Status {
     /// What it does.
     pub state: State,

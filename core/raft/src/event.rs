@@ -12,7 +12,6 @@ const EVENTS_MAX: usize = 1024;
 
 /// A state change. It displays as the log message of Go's raft library.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Event {
     /// What happened.
     pub kind: EventKind,
@@ -26,7 +25,6 @@ pub struct Event {
 
 /// The header of the message that caused an event; the fields are those of [`Message`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 #[allow(missing_docs)]
 pub struct Cause {
     pub kind: MessageType,
@@ -45,7 +43,6 @@ impl From<&Message> for Cause {
 
 /// What an [`Event`] reports. `from` and `to` are member IDs.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 #[allow(missing_docs)]
 pub enum EventKind {
     /// Raft was restored from disk.

@@ -10,13 +10,10 @@ use types::{LogIndex, MemberId};
 
 /// What a member may promise to its peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Participation {
     /// All that Raft asks for.
     #[default]
     Full,
-    /// It votes and acknowledges, but does not campaign.
-    NeverLeads,
     /// It only receives the log. It confirms no read, acknowledges only entries that are committed already, and votes only
     /// for a candidate that is part of every quorum.
     Abstains,
@@ -44,10 +41,6 @@ impl Raft {
 
     pub(crate) fn abstains(&self) -> bool {
         self.participation == Participation::Abstains
-    }
-
-    pub(crate) fn is_restricted(&self) -> bool {
-        self.participation != Participation::Full
     }
 
     /// Removes from an outgoing response what a quorum could count on.

@@ -53,7 +53,7 @@ impl Raft {
             MessageType::MsgVoteResp | MessageType::MsgPreVoteResp => message.reject,
             kind => is_vote_request(kind) || kind == MessageType::MsgHeartbeatResp,
         };
-        is_carrier && self.pipeline.is_some() && !self.is_restricted()
+        is_carrier && self.pipeline.is_some() && !self.abstains()
     }
 
     /// The last change in this log that the sender of `message` knows to be committed, unless this member knows that too.

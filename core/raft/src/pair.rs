@@ -99,7 +99,7 @@ impl Raft {
     ///
     /// A leader sends entries before its own fsync, so a crash can leave it behind. Those entries were not committed.
     pub(crate) fn defers_to(&self, request: &Message) -> bool {
-        self.is_restricted()
+        self.abstains()
             && request.context.as_deref() == Some(IN_EVERY_QUORUM)
             // A candidate with nothing but its bootstrap may have lost its log too.
             && request.log_term > FIRST_TERM

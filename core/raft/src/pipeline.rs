@@ -54,16 +54,6 @@ impl Raft {
         self.log.looks_ahead = is_enabled;
     }
 
-    /// Lowers [`crate::Config::cache_bytes_max`].
-    pub fn limit_cache(&mut self, bytes_max: u64) {
-        self.config.cache_bytes_max = self.config.cache_bytes_max.min(bytes_max);
-    }
-
-    /// Lowers [`crate::Config::uncommitted_bytes_max`].
-    pub fn limit_uncommitted(&mut self, bytes_max: u64) {
-        self.config.uncommitted_bytes_max = self.config.uncommitted_bytes_max.min(bytes_max);
-    }
-
     /// Sets both of these limits, and drops from the cache what it no longer has room for.
     pub fn set_memory_limits(&mut self, cache_bytes_max: u64, uncommitted_bytes_max: u64) {
         self.config.cache_bytes_max = cache_bytes_max;

@@ -81,7 +81,6 @@ pub enum Event<'a> {
 
 /// What the server log and the audit log say beyond an [`Event`]; see [`crate::Host::describe`].
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub enum Detail<'a> {
     /// The request, result and duration of an [`Event::Range`].
     Range(&'a RangeRequest, &'a crate::Result<crate::kv::FoundRange>, Duration),

@@ -84,19 +84,6 @@ pub enum Rejection {
     Bootstrapped(MemberId),
 }
 
-/// Checks `--initial-cluster-state=new`. A member that starts again without its WAL could vote twice in a term.
-///
-/// # Errors
-/// [`Rejection::Bootstrapped`].
-#[deprecated(since = "0.5.0", note = "give the result of `ask_for_lists` to `node::start::Start`")]
-pub async fn check_new(peers: &impl Peers, flags: &Flags<'_>) -> Result<(), Rejection> {
-    let Some((_, urls)) = flags.initial_cluster.iter().find(|(name, _)| *name == flags.name) else {
-        return Ok(());
-    };
-    let own = membership::member_id(urls, flags.token, None);
-    check_never_ran(own, &member_lists(peers, other_urls(flags)).await.concat())
-}
-
 /// The member lists of those peers at `urls` that respond promptly.
 pub async fn member_lists(peers: &impl Peers, urls: Vec<&str>) -> Vec<Vec<Member>> {
     ask_for_lists(peers, urls, BOOTSTRAP_TIMEOUT).await.into_iter().map(|list| list.members).collect()
@@ -119,7 +106,6 @@ fn check_never_ran(own: MemberId, known: &[Member]) -> Result<(), Rejection> {
 
 /// The place of a member without data in a cluster that exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Place {
     /// Its identity.
     pub joining: Joining,
@@ -168,20 +154,6 @@ pub async fn find_place(peers: &impl Peers, flags: &Flags<'_>) -> Result<Place, 
     let others: Vec<_> = members.iter().filter(|member| member.id != joining.member).cloned().collect();
     check_versions(peers, &others, downgrades.into_iter().flatten().next() == Some(true)).await?;
     Ok(Place { joining, members, has_run })
-}
-
-/// [`find_place`] for a member that has never run; returns its identity, and the other members.
-///
-/// # Errors
-/// [`Rejection`].
-#[deprecated(
-    since = "0.4.0",
-    note = "use `find_place`, with which a member that has lost its data can return"
-)]
-pub async fn join(peers: &impl Peers, flags: &Flags<'_>) -> Result<(Joining, Vec<Member>), Rejection> {
-    let Place { joining, mut members, has_run } = find_place(peers, flags).await?;
-    members.retain(|member| member.id != joining.member);
-    if has_run { Err(Rejection::Bootstrapped(joining.member)) } else { Ok((joining, members)) }
 }
 
 /// Whether one of `members` is in `--initial-cluster` under its peer URLs, or under names for the same addresses.
@@ -309,7 +281,6 @@ fn shown(cluster: ClusterId, members: &[Member]) -> String {
 }
 
 #[cfg(test)]
-#[allow(deprecated, reason = "the shim is tested with what it wraps")]
 mod tests {
     use super::*;
     use std::cell::Cell;
@@ -388,7 +359,7 @@ mod tests {
             let (peers, flags) =
                 (cluster(), Flags { name: "c", initial_cluster: &listed(&[host, "b", "c"]), token: "" });
             let outcome =
-                ready(join(&peers, &flags)).map_or_else(|error| error.to_string(), |_| "joined".into());
+                ready(find_place(&peers, &flags)).map_or_else(|error| error.to_string(), |_| "joined".into());
             assert!(outcome.ends_with(ending), "{outcome}");
             assert_eq!(peers.seconds.get(), seconds, "{host}");
         }
@@ -399,10 +370,8 @@ mod tests {
         let (mut peers, initial_cluster) = (cluster(), &listed(&["a", "b", "c"]));
         let flags = Flags { name: "c", initial_cluster, token: "t" };
         peers.members[1].client_urls = vec!["http://b:2".into()];
-        assert_eq!(ready(check_new(&peers, &flags)), Ok(()));
+        assert_eq!(ready(find_place(&peers, &flags)).map(|place| place.has_run), Ok(false));
         peers.members[2].client_urls = vec!["http://c:2".into()];
-        assert_eq!(ready(check_new(&peers, &flags)), Err(Rejection::Bootstrapped(peers.members[2].id)));
-        assert_eq!(ready(join(&peers, &flags)), Err(Rejection::Bootstrapped(peers.members[2].id)));
         let place = ready(find_place(&peers, &flags)).unwrap();
         assert_eq!((place.joining.member, place.has_run), (peers.members[2].id, true));
     }
@@ -411,9 +380,9 @@ mod tests {
     fn a_member_joins_only_the_cluster_of_its_flags_at_a_version_that_it_serves() {
         let joins = |peers: Scripted, names: &[&str]| {
             let flags = Flags { name: "c", initial_cluster: &listed(names), token: "" };
-            ready(join(&peers, &flags)).map(|(joining, others)| (joining.member, others.len()))
+            ready(find_place(&peers, &flags)).map(|place| (place.joining.member, place.members.len()))
         };
-        assert_eq!(joins(cluster(), &["alias", "b", "c"]), Ok((cluster().members[2].id, 2)));
+        assert_eq!(joins(cluster(), &["alias", "b", "c"]), Ok((cluster().members[2].id, 3)));
         assert_eq!(joins(cluster(), &["a", "x", "c"]), Err(Rejection::Unreachable));
         for names in [&["b", "c"][..], &["x", "b", "c"]] {
             assert!(matches!(joins(cluster(), names), Err(Rejection::Mismatch { .. })), "{names:?}");

@@ -190,13 +190,8 @@ async fn run_range(host: &impl Host, view: &View, request: &RangeRequest) -> mvc
     in_steps(host, view, || read.step(STEP_KEYS)).await
 }
 
-/// Writes a key.
-pub async fn put(caller: &Caller<impl Host>, request: &PutRequest) -> Result<Answer> {
-    put_reporting(caller, request, |_, _| {}).await
-}
-
-/// As [`put`]. `proposes` gets the ID and the user of the proposal before it is made.
-pub async fn put_reporting(
+/// Writes a key. `proposes` gets the ID and the user of the proposal before it is made.
+pub async fn put(
     caller: &Caller<impl Host>,
     request: &PutRequest,
     proposes: impl FnOnce(types::RequestId, &str),

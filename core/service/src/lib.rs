@@ -12,7 +12,6 @@ mod caller;
 pub mod cluster;
 pub mod corruption;
 mod credentials;
-mod deprecated;
 pub mod downgrade;
 mod early_read;
 pub mod election;

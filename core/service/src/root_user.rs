@@ -14,7 +14,6 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What the member has found or done. Auth is enabled in each case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Outcome {
     /// It has enabled auth.
     Enabled,

@@ -32,7 +32,6 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(32);
 
 /// Why the StatefulSet is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Unreadable {
     /// It is deleted, or this pod may not read it.
     #[error("{0}")]
@@ -47,7 +46,6 @@ pub enum Unreadable {
 
 /// What a member has seen or done.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Report {
     /// It has read the StatefulSet.
     Read {

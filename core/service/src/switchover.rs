@@ -13,7 +13,6 @@ use switchover::{Report, Request};
 
 /// Whether a member would honour a seal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Support {
     /// It does not respond.
     Unknown,
@@ -49,7 +48,6 @@ pub async fn serve(caller: &Caller<impl Host>, request: Request) -> Result<Repor
         Request::Promote { seals, revision } => take_over(host, &seals, revision).await?,
         Request::Complete => complete(host).await?,
         Request::CheckBackup => host.check_backup_target().await.map_err(refusal)?,
-        _ => return Err(error::UNKNOWN_METHOD.into()),
     }
     let mut report = report(host)?;
     report.can_check_backup = report.is_standby && archives(host).await?;
@@ -193,10 +191,14 @@ async fn take_over(host: &impl Host, seals: &[u32], revision: i64) -> Result<()>
         }
         let applied = seal::seals(&host.view()?.state.alarms);
         let seal = applied.into_iter().find(|seal| seals.contains(seal));
-        let mut promotion = Promotion::default();
-        promotion.seal =
-            Some(seal.ok_or_else(|| refusal("it has not applied the seal; see etcdctl standby status"))?);
-        (promotion.revision, promotion.is_complete) = (revision, true);
+        let promotion = Promotion {
+            seal: Some(
+                seal.ok_or_else(|| refusal("it has not applied the seal; see etcdctl standby status"))?,
+            ),
+            revision,
+            is_complete: true,
+            ..Promotion::default()
+        };
         standby::commit(host, standby, promotion).await?;
     }
     if standby.record().promotion.is_none_or(|promotion| promotion.seal.is_none()) {

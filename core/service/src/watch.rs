@@ -84,7 +84,6 @@ pub trait Responses: 'static {
 
 /// What the streams of a thread report for metrics and the server log.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Activity<'a> {
     /// The present numbers of streams and watchers.
     Counts(Counts),

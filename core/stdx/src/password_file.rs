@@ -7,7 +7,6 @@ pub const BYTES_MAX: usize = 1 << 16;
 
 /// Why a file holds no password. Its text completes "the file ...".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Error {
     /// It has a UTF-16 byte order mark, or NUL bytes.
     Utf16,

@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 /// One step. Each may be repeated, and needs the root role while auth is enabled.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-#[non_exhaustive]
 pub enum Request {
     /// To either site: changes nothing. A primary responds with its state after a linearizable read.
     Inspect,
@@ -40,7 +39,6 @@ pub enum Request {
 /// The state of a site after a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Report {
     /// Its cluster ID, in hex.
     pub cluster_id: String,

@@ -8,7 +8,6 @@ const POLLS_PER_INSPECTION: u32 = 25;
 
 /// Where a request goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Site {
     /// Any member of the primary.
     Primary,
@@ -18,7 +17,6 @@ pub enum Site {
 
 /// What a switchover is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Step {
     /// It waits until an entry has passed through the archive. The primary still serves.
     CatchingUp,
@@ -53,7 +51,6 @@ pub trait Sites {
 
 /// A complete switchover.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Outcome {
     /// The promoted standby.
     pub standby: Report,
@@ -63,7 +60,6 @@ pub struct Outcome {
 
 /// What is known of the primary after a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Primary {
     /// This run has changed nothing, and has seen no seal.
     Unchanged,
@@ -77,7 +73,6 @@ pub enum Primary {
 
 /// Why a switchover or an abort has stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Error {
     /// In words.
     pub cause: String,

@@ -4,7 +4,6 @@
 /// A finding of a restore.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RestoreNotice {
     /// The snapshot file is that of a sealed cluster.
     SealedSnapshot,

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 /// A report with its details. Its JSON is that of [`Report`], with more fields in each member and each large prefix.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "Json", into = "Json")]
-#[non_exhaustive]
 pub struct DetailedReport {
     /// The fields that all releases have.
     pub report: Report,
@@ -19,7 +18,6 @@ pub struct DetailedReport {
 
 /// What a [`DetailedReport`] adds.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct Details {
     /// By [`Member::id`].
     pub members: BTreeMap<String, MemberDetails>,
@@ -30,7 +28,6 @@ pub struct Details {
 /// Further figures of a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct MemberDetails {
     /// As the reporting member finds it.
     pub reachability: Option<Reachability>,
@@ -59,7 +56,6 @@ pub struct MemberDetails {
 
 /// What a member responds to a peer that asks for its vitals.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct DetailedVitals {
     /// The fields that all releases have.
     #[serde(flatten)]
@@ -72,7 +68,6 @@ pub struct DetailedVitals {
 /// Whether a member is up, and why it has no vitals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Reachability {
     /// It sent its vitals.
     Ok,
@@ -94,7 +89,6 @@ pub enum Reachability {
 /// A state of the metric `oxetcd_member_state` in which a member sends vitals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum MemberState {
     /// It has lost its Raft log, and does not vote yet.
     Recovering,
@@ -115,7 +109,6 @@ pub enum MemberState {
 
 /// What the peer at the other end of an open Raft stream runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Implementation {
     /// Go etcd.
     Go,

@@ -45,13 +45,8 @@ impl Sizes {
         }
     }
 
-    /// The largest prefixes. Each row includes the longer prefixes under it.
-    pub fn finish(self) -> Vec<PrefixSize> {
-        self.finish_with_history().into_iter().map(|(row, _)| row).collect()
-    }
-
-    /// As [`Sizes::finish`], each with the bytes of its history.
-    pub fn finish_with_history(mut self) -> Vec<(PrefixSize, u64)> {
+    /// The largest prefixes, each with the bytes of its history. Each row includes the longer prefixes under it.
+    pub fn finish(mut self) -> Vec<(PrefixSize, u64)> {
         self.close(0);
         // All keys of these may be deleted.
         for prefix in self.stored.keys() {
@@ -115,7 +110,7 @@ mod tests {
                 assert!(sizes.passed.len() < PREFIXES_MAX);
             }
             assert!(sizes.floor_bytes > 0);
-            let rows = sizes.finish();
+            let rows: Vec<_> = sizes.finish().into_iter().map(|(row, _)| row).collect();
             assert!(rows.is_sorted_by(|a, b| a.bytes >= b.bytes) && rows.len() <= ROWS_MAX);
             for row in &rows {
                 let under = keys.iter().filter(|(key, _)| key.starts_with(&row.prefix));
@@ -135,7 +130,7 @@ mod tests {
         keys.sort_unstable();
         let mut sizes = Sizes::default();
         keys.iter().for_each(|key| sizes.add(key, 100));
-        assert_eq!(sizes.finish().iter().take(4).map(|row| row.keys).sum::<u64>(), 20_000);
+        assert_eq!(sizes.finish().iter().take(4).map(|(row, _)| row.keys).sum::<u64>(), 20_000);
     }
 
     #[test]
@@ -149,7 +144,7 @@ mod tests {
         let mut sizes = Sizes::with_stored(&stored);
         live.iter().for_each(|(key, bytes)| sizes.add(key.as_bytes(), *bytes));
         assert!(sizes.floor_bytes > 1000, "by its live size, the hot prefix would be dropped");
-        let rows = sizes.finish_with_history();
+        let rows = sizes.finish();
         let rows: Vec<_> = rows.iter().map(|(row, old)| (&*row.prefix, row.keys, row.bytes, *old)).collect();
         let expected = [
             ("/ns/", 8001, 32_001_000, 153_000_000),

@@ -8,7 +8,6 @@ pub const SERVICE: &str = "oxetcd.Standby";
 /// The request of `Promote`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct PromoteRequest {
     /// `--force`.
     pub force: bool,
@@ -24,7 +23,6 @@ pub struct PromoteRequest {
 /// The response of both.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct StandbyStatus {
     /// `bootstrapping`, `following`, `stalled`, `forked` or `promoted`.
     pub state: String,
@@ -65,7 +63,6 @@ pub struct StandbyStatus {
 /// A standby's state in the usage report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum StandbyState {
     /// Its first base is not complete.
     Bootstrapping,

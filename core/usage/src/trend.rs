@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// The recent figures of the members that sent them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Trends {
     /// What the ages count from, in milliseconds since 1970.
     pub time_ms: u64,
@@ -17,7 +16,6 @@ pub struct Trends {
 /// One member at one time. The fields are those of [`DetailedVitals`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Point {
     /// An age, because the members' clocks may differ.
     pub age_ms: u64,

@@ -36,7 +36,6 @@ pub trait Backend {
 
 /// What a request's method, path and status do not show.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Detail<'a> {
     /// It has a password for this user.
     Login(&'a str),

@@ -39,7 +39,6 @@ impl HttpRequest<'_> {
 }
 
 /// A response.
-#[non_exhaustive]
 pub struct HttpResponse {
     /// The status code.
     pub status: u16,

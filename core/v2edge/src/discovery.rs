@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 
 /// Why discovery fails for good. Each text begins as Go's does.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the messages say it")]
 pub enum Error {
     #[error("discovery: size key not found; set _config/size below the discovery URL")]

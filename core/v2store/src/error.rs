@@ -5,7 +5,6 @@ use bytes::Bytes;
 
 /// The `errorCode` of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Code {
     /// The key or an ancestor is missing.
     KeyNotFound = 100,

@@ -161,7 +161,7 @@ mod tests {
         let (dir, mut random) = (Path::new("/wal"), Prng::new(seed));
         let (metadata, options) =
             (walpb::Metadata { node_id: 1, cluster_id: 1 }, Options { segment_size_bytes: 512 });
-        let mut wal = Wal::create_with(&cx, &disk, dir, metadata, None, &[], options).await.unwrap();
+        let mut wal = Wal::create(&cx, &disk, dir, metadata, None, &[], options).await.unwrap();
         let (mut tail, mut expected, mut found) = (Tail::new(SegmentName::FIRST), Vec::new(), Vec::new());
         let (mut uncommitted, mut applied) = (Vec::<Entry>::new(), (0, 0));
         let mut state = HardState { term: 1, vote: 0, commit: 0 };

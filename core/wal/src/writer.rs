@@ -64,30 +64,15 @@ pub struct Wal {
 impl Wal {
     /// Creates a WAL in `dir`, which must not contain one. The parent of `dir` must exist durably.
     ///
-    /// `dir` may exist, as a mount point or with other files, which are kept. The first segment is renamed into place after its fsync, so a
-    /// crash leaves a complete WAL or none.
+    /// `dir` may exist, as a mount point or with other files, which are kept. The first segment, with `entries` and `hard_state`, is renamed
+    /// into place after its fsync. So a crash leaves a complete WAL or none, and never a member ID without its bootstrap entries.
     ///
     /// # Errors
     /// [`Error::AlreadyExists`], [`Error::Disk`].
-    pub async fn create(
-        cx: &Cx,
-        disk: &Arc<dyn Disk>,
-        dir: &Path,
-        metadata: walpb::Metadata,
-        options: Options,
-    ) -> Result<Self> {
-        Self::create_with(cx, disk, dir, metadata, None, &[], options).await
-    }
-
-    /// Like [`Wal::create`], and writes the first entries and hard state in the same atomic step. A crash therefore cannot leave a WAL with
-    /// a member ID but without its bootstrap entries.
-    ///
-    /// # Errors
-    /// As [`Wal::create`].
     ///
     /// # Panics
     /// As [`Wal::save`].
-    pub async fn create_with(
+    pub async fn create(
         cx: &Cx,
         disk: &Arc<dyn Disk>,
         dir: &Path,

@@ -34,7 +34,7 @@ where
         let (state, entries) = (state(3, 5), entries(1..=9, 3));
         let metadata = walpb::Metadata::default();
         let wal =
-            Wal::create_with(&cx, &own, Path::new("/wal"), metadata, Some(&state), &entries, OPTIONS).await?;
+            Wal::create(&cx, &own, Path::new("/wal"), metadata, Some(&state), &entries, OPTIONS).await?;
         test(cx, wal, own).await
     });
     vfs::drive(&*disk, job).unwrap();

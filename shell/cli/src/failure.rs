@@ -46,9 +46,4 @@ impl Failure {
     pub fn input(message: impl ToString) -> Self {
         Self { code: code::INVALID_INPUT, message: message.to_string() }
     }
-
-    /// A command or an option that does not exist here yet.
-    pub fn not_implemented(what: &str) -> Self {
-        Self::error(format!("{what}: not implemented yet"))
-    }
 }

@@ -36,7 +36,6 @@ pub enum Resolved {
 
 /// Why a command line asks for nothing that can be done.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Rejection {
     /// The reason alone.
     pub reason: String,

@@ -5,7 +5,7 @@ use grpc::{
     mailbox,
 };
 use node::{Input, View};
-use rafthttp::{PeerReleases, Settings, ToPeers, Transport, lowest_release_with};
+use rafthttp::{PeerReleases, Settings, ToPeers, Transport, lowest_release};
 use shared::{Member, ToNode};
 use std::cell::RefCell;
 use std::num::NonZeroUsize;
@@ -115,7 +115,7 @@ async fn answer(
         transport().limit_writes(&connection);
         response
     } else if rafthttp::serves(request.uri().path()) {
-        let news = RELEASES.with_borrow_mut(|releases| releases.record_news(&transport(), request.headers()));
+        let news = RELEASES.with_borrow_mut(|releases| releases.record(&transport(), request.headers()));
         if let Some((peer, membership::PeerRelease::Etcd(release))) = news
             && let Some(warning) = node::preflight::peer_warning(release)
         {
@@ -165,7 +165,7 @@ async fn watch_releases(transport: Rc<Transport>, member: Arc<Member>) {
                 tracing::warn!("remote-member-id" = %id, %error, "failed to get version");
             }
         };
-        let (lowest, is_complete) = lowest_release_with(transport.client(), urls, failed).await;
+        let (lowest, is_complete) = lowest_release(transport.client(), urls, failed).await;
         // If no peer responded, use the versions that peers have sent with their own requests.
         let lowest = lowest.or_else(|| transport.lowest_caller());
         if let Some(lowest) = lowest {

@@ -66,7 +66,7 @@ async fn route(
     } else if settings.has_gateway && gateway::serves(path) {
         audited::note(audit::Record::discard);
         let cluster_version = local.member().view().and_then(|view| view.state.cluster.version());
-        gateway::handle_at_version(request, connection, cluster_version).await
+        gateway::handle(request, connection, cluster_version).await
     } else if site.v2.is_some()
         && v2http::serves(path)
         && local.member().standing() == node::Standing::Suspended

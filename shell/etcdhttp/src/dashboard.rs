@@ -34,7 +34,7 @@ pub(crate) async fn handle(
     let caller = || credentials(headers, &connection.peer, local.member().logins.are_by_certificate());
     let mut response = match request.uri().path().strip_prefix(ROOT).unwrap_or_default() {
         _ if ![Method::GET, Method::HEAD].contains(request.method()) => not_allowed("GET, HEAD"),
-        "/report" => json_reply(v3rpc::usage::detailed_report(local, caller()).await),
+        "/report" => json_reply(v3rpc::usage::usage_report(local, caller()).await),
         "/trends" => json_reply(v3rpc::usage::cluster_trends(local, caller()).await),
         "/token" => json_reply(log_in(headers, connection).await.map(|token| json!({ "token": token }))),
         // The page's links are relative, so that it works below a reverse proxy's prefix.

@@ -30,9 +30,9 @@ pub(crate) async fn handle(
     let response = if let Some(prefix) = v3_prefix {
         let (kv, member) = (v3rpc::AnonymousKv(local), Replicated(local));
         let emulation = v2v3::Emulation::new(prefix.clone(), &kv, &member);
-        v2http::handle_within(&account, request, connection, api, &emulation).await
+        v2http::handle(&account, request, connection, api, &emulation).await
     } else {
-        v2http::handle_within(&account, request, connection, api, &Replicated(local)).await
+        v2http::handle(&account, request, connection, api, &Replicated(local)).await
     };
     // On a server error the v2 client tries the next endpoint.
     response.unwrap_or_else(|rejection| net::text_error(503, &connection.reject(&account, rejection).message))
@@ -76,7 +76,6 @@ impl Backend for Replicated<'_> {
             }
             Detail::Key(key, is_recursive) => record.set_v2_key(key, is_recursive),
             Detail::Index(index) => record.set_v2_index(index),
-            _ => {}
         });
     }
 

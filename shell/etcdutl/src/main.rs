@@ -3,6 +3,6 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    utl::cli::exit_on_stop_signals();
+    cli::exit_on_stop_signals();
     utl::main()
 }

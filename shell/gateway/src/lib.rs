@@ -37,14 +37,9 @@ pub fn serves(path: &str) -> bool {
     path.starts_with("/v3/") || path.starts_with(BETA)
 }
 
-/// As [`handle_at_version`] in a cluster of the newest version.
-pub async fn handle(request: HttpRequest, connection: Rc<HttpConnection>) -> HttpResponse {
-    handle_at_version(request, connection, None).await
-}
-
 /// Responds to a request that [`serves`] is true for, which came by `connection`. Where the gateways of etcd 3.5 and 3.7
 /// conflict, `cluster_version` decides; `None` counts as the newest.
-pub async fn handle_at_version(
+pub async fn handle(
     request: HttpRequest,
     connection: Rc<HttpConnection>,
     cluster_version: Option<Version>,

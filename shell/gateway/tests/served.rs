@@ -81,7 +81,7 @@ fn served<F: Future<Output = ()>>(test: impl FnOnce(Served) -> F) {
         let (client, io) = duplex(16 << 10);
         let waiters = Waiters::new();
         let mut services = services(&waiters);
-        services.http(gateway::handle);
+        services.http(|request, connection| gateway::handle(request, connection, None));
         let (services, drain) = (Rc::new(services), Drain::new());
         let (serving, following) = (services.clone(), drain.clone());
         let connection = tokio::task::spawn_local(async move {

@@ -24,7 +24,6 @@ const SECOND_NS: u64 = 1_000_000_000;
 
 /// The lines of requests so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct AuditCounts {
     /// In the file.
     pub written: u64,

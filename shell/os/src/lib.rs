@@ -35,7 +35,7 @@ mod workers;
 mod write_back;
 mod zeros_ahead;
 
-pub use dial::{Service, services_of_response as services_of_answer};
+pub use dial::Service;
 pub use disk::{RealDisk, usable_bytes};
 pub use errno::words;
 pub use job::{Job, Watchdog};

@@ -6,7 +6,6 @@ use std::os::fd::{AsRawFd as _, BorrowedFd};
 
 /// The memory of a socket's queues, with the kernel's overhead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Queues {
     /// Received and not read. On a unix socket that counts for the sender.
     pub input_bytes: u64,

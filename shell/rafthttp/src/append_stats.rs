@@ -5,7 +5,6 @@ use parking_lot::Mutex;
 
 /// `MsgApp` messages exchanged with one peer, and its round-trip times.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct PeerAppends {
     /// Messages queued for it.
     pub sent: Counter,
@@ -17,7 +16,6 @@ pub struct PeerAppends {
 
 /// A summary of round-trip times, in milliseconds.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Latency {
     /// The last one.
     pub current: f64,

@@ -37,7 +37,7 @@ pub use addressee::{confirm_addressee, reject_misdirected};
 pub use append_stats::{Latency, PeerAppends};
 pub use client::{Client, Dialing, Error};
 pub use headers::{CLUSTER_ID, Identity};
-pub use peer_api::{HOLD, PeerVersion, WAITING, lowest_release, lowest_release_with};
+pub use peer_api::{HOLD, PeerVersion, WAITING, lowest_release};
 pub use peer_releases::PeerReleases;
 pub use stats::{OnePeer, PeerStats, PeerTransfers};
 pub use transport::{Deliver, PeerTimeouts, Settings, ToPeers, Transport, serves};

@@ -175,7 +175,7 @@ pub(crate) fn store(
         turn.discard();
     }
     decoded?;
-    receiver.verify_indexing(index, index_file).map_err(failed)?;
+    receiver.verify(index, index_file).map_err(failed)?;
     let began = Instant::now();
     vfs::drive(&*turn.disk, Job::new(async move |cx| receiver.finish(&cx, index).await)).map_err(failed)?;
     Ok((decoder.get_ref().bytes, u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX)))

@@ -240,12 +240,8 @@ impl HashJson {
 }
 
 /// The lowest release among members that have `urls`, and whether all of them have said theirs.
-pub async fn lowest_release(client: &Rc<Client>, members: Vec<Vec<String>>) -> (Option<Version>, bool) {
-    lowest_release_with(client, members, |_, _| {}).await
-}
-
-/// As [`lowest_release`]; `failed` gets the position and the error of each member that did not respond.
-pub async fn lowest_release_with(
+/// `failed` gets the position and the error of each member that did not respond.
+pub async fn lowest_release(
     client: &Rc<Client>,
     members: Vec<Vec<String>>,
     failed: impl Fn(usize, &Error),

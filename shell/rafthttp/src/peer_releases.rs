@@ -15,16 +15,8 @@ pub struct PeerReleases(Vec<(MemberId, PeerRelease)>);
 
 impl PeerReleases {
     /// Takes the headers of a request to `transport`. Those of another cluster are ignored.
-    pub fn record(&mut self, transport: &Transport, headers: &HeaderMap) {
-        self.record_news(transport, headers);
-    }
-
-    /// As [`PeerReleases::record`]; returns the sender if it is new or has changed its release.
-    pub fn record_news(
-        &mut self,
-        transport: &Transport,
-        headers: &HeaderMap,
-    ) -> Option<(MemberId, PeerRelease)> {
+    /// Returns the sender if it is new or has changed its release.
+    pub fn record(&mut self, transport: &Transport, headers: &HeaderMap) -> Option<(MemberId, PeerRelease)> {
         self.record_in(transport.identity().cluster, headers)
     }
 

@@ -321,7 +321,7 @@ fn store(
     completed.blocking_recv().map_err(io::Error::other)?;
     node::advance_to_received(&**disk, path, metadata);
     let index = LogIndex(metadata.index);
-    node::verify_received_indexing(disk, path, index, index_file).map_err(|error| {
+    node::verify_received(disk, path, index, index_file).map_err(|error| {
         io::Error::other(format!(
             "the received database failed verification: {error}; check the sender's data directory"
         ))

@@ -28,12 +28,8 @@ struct Dialling {
     foreign_requests: Counter,
 }
 
-// Promised by release 0.1.0. A panic stops the member, so no caller sees a half-done operation.
-impl std::panic::RefUnwindSafe for PeerStats {}
-
 /// Snapshots in flight to and from one peer, and what could not be received from it.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct PeerTransfers {
     /// Snapshots being sent.
     pub sending: Counter,

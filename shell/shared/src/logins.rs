@@ -126,7 +126,6 @@ const VERIFIED_MAX: usize = 100_000;
 
 /// What is known of a login whose client has left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Abandoned {
     /// It was still waiting for a CPU.
     Unchecked,
@@ -176,20 +175,6 @@ impl Logins {
     /// Whether a verified certificate names a user.
     pub fn are_by_certificate(&self) -> bool {
         self.settings.by_certificate
-    }
-
-    /// As [`Logins::verify`], without a report of abandoned logins.
-    ///
-    /// # Errors
-    /// None: a login waits until it is checked or cancelled.
-    pub async fn is_right(
-        &self,
-        user: &str,
-        of: Option<IpAddr>,
-        password: String,
-        stored: Bytes,
-    ) -> Result<bool, Error> {
-        Ok(self.verify(user, of, password.into_bytes(), stored, |_, _| {}).await)
     }
 
     /// Whether `password`, sent from the address `of`, matches the `stored` hash of `user`. Runs bcrypt on another
@@ -314,7 +299,7 @@ mod tests {
         let [old, new] = ["old", "new"].map(|password| logins.stored_form(password.to_owned(), [1; 16]));
         let [old, new] = [Bytes::from(old.await.unwrap()), Bytes::from(new.await.unwrap())];
         let is_right = async |password: &str, stored: &Bytes| {
-            logins.is_right("alice", None, password.to_owned(), stored.clone()).await.unwrap()
+            logins.verify("alice", None, password.into(), stored.clone(), |_, _| {}).await
         };
         assert!(is_right("old", &old).await && !is_right("new", &old).await);
         // No permit is free now: a repeated login needs none.
@@ -328,14 +313,15 @@ mod tests {
     async fn the_cache_tells_a_guesser_nothing_without_a_turn() {
         let logins = logins();
         let stored = Bytes::from(logins.stored_form("right".to_owned(), [1; 16]).await.unwrap());
-        let log_in = |user, password: &str| logins.is_right(user, None, password.to_owned(), stored.clone());
-        assert!(log_in("alice", "right").await.unwrap() && log_in("bob", "right").await.unwrap());
+        let log_in =
+            |user, password: &str| logins.verify(user, None, password.into(), stored.clone(), |_, _| {});
+        assert!(log_in("alice", "right").await && log_in("bob", "right").await);
         let turn = logins.checks.turn.acquire().await.unwrap();
         assert!(log_in("alice", "wrong").now_or_never().is_none());
         assert!(log_in("alice", "right").now_or_never().is_none(), "the second guess waits like a wrong one");
         assert!(log_in("bob", "right").now_or_never().is_some());
         drop(turn);
-        assert!(log_in("alice", "right").await.unwrap());
+        assert!(log_in("alice", "right").await);
     }
 
     #[tokio::test]
@@ -387,9 +373,10 @@ mod tests {
         for name in (0..150).map(|number| format!("user{number}")) {
             users.push((Bytes::from(logins.stored_form(name.clone(), [1; 16]).await.unwrap()), name));
         }
-        let all =
-            users.iter().map(|(stored, name)| logins.is_right(name, None, name.clone(), stored.clone()));
-        assert!(join_all(all).await.into_iter().all(Result::unwrap));
+        let all = users.iter().map(|(stored, name)| {
+            logins.verify(name, None, name.clone().into_bytes(), stored.clone(), |_, _| {})
+        });
+        assert!(join_all(all).await.into_iter().all(|is_right| is_right));
     }
 
     #[tokio::test]
@@ -398,7 +385,8 @@ mod tests {
         let stored = Bytes::from(logins.stored_form("right".to_owned(), [1; 16]).await.unwrap());
         let enqueue = |host: u8, password: &str| {
             let address = Some(IpAddr::from([10, 0, 0, host]));
-            let mut login = Box::pin(logins.is_right("alice", address, password.to_owned(), stored.clone()));
+            let mut login =
+                Box::pin(logins.verify("alice", address, password.into(), stored.clone(), |_, _| {}));
             assert!((&mut login).now_or_never().is_none());
             login
         };
@@ -406,17 +394,18 @@ mod tests {
         let mut guesses: Vec<_> = (0..20).map(|_| enqueue(1, "wrong")).collect();
         let login = enqueue(2, "right");
         drop(turn);
-        assert!(!guesses.remove(0).await.unwrap());
+        assert!(!guesses.remove(0).await);
         // The other guesses are never polled again, so one that is ahead of the login blocks it forever.
         let login = tokio::time::timeout(std::time::Duration::from_secs(60), login);
-        assert!(login.await.expect("only one guess is ahead of the login").unwrap());
+        assert!(login.await.expect("only one guess is ahead of the login"));
     }
 
     #[tokio::test]
     async fn one_address_gets_every_cpu_and_cancelled_logins_leave_the_queue() {
         let logins = Logins::with_cpus(LoginSettings::default(), [7; 32], 4);
         let turns = logins.checks.turn.acquire_many(4).await.unwrap();
-        let mut all = join_all((0..9).map(|_| logins.is_right("alice", None, String::new(), Bytes::new())));
+        let mut all =
+            join_all((0..9).map(|_| logins.verify("alice", None, Vec::new(), Bytes::new(), |_, _| {})));
         assert!((&mut all).now_or_never().is_none());
         drop(turns);
         assert_eq!(logins.checks.turn.available_permits(), 0);
@@ -430,11 +419,11 @@ mod tests {
         let logins = logins();
         let stored = Bytes::from(logins.stored_form("right".to_owned(), [1; 16]).await.unwrap());
         let turn = logins.checks.turn.acquire().await.unwrap();
-        let mut guess = Box::pin(logins.is_right("alice", None, "wrong".to_owned(), stored));
+        let mut guess = Box::pin(logins.verify("alice", None, "wrong".into(), stored, |_, _| {}));
         assert!((&mut guess).now_or_never().is_none());
         drop(turn);
         assert!(logins.checks.turn.try_acquire().is_err(), "the guess has the permit");
-        assert!(!guess.await.unwrap());
+        assert!(!guess.await);
         assert!(logins.checks.waiting.lock().is_empty());
     }
 }

@@ -2,7 +2,6 @@
 
 /// The member as a pod.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct PodStatus {
     /// Those of the StatefulSet; `None` while it cannot be read.
     pub replicas: Option<u32>,

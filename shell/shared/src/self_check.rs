@@ -2,7 +2,6 @@
 
 /// The result of the member's last look at its files.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct SelfCheck {
     /// The settings that `etcdctl doctor` judges, by name. A list has one entry for each value.
     pub settings: Vec<(&'static str, String)>,
@@ -14,7 +13,6 @@ pub struct SelfCheck {
 
 /// The state of one certificate with its key and CA.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct TlsFiles {
     /// Whether a start could load the files as they are now.
     pub are_usable: bool,

@@ -16,7 +16,6 @@ use std::time::Duration;
 
 /// Progress of the background scrub over one kind of file.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct ScrubStats {
     /// Bytes verified.
     pub bytes: Counter,
@@ -59,12 +58,8 @@ pub struct Stats {
     pub last_index: std::sync::atomic::AtomicU64,
 }
 
-// Promised by release 0.1.0. A panic stops the member, so no caller sees a half-done operation.
-impl std::panic::UnwindSafe for Stats {}
-
 /// Counters of backend corruption.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct RepairStats {
     /// Times that the backend was found corrupt or missing.
     pub detected: Counter,
@@ -76,7 +71,6 @@ pub struct RepairStats {
 
 /// Counters of automatic maintenance.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct MaintenanceStats {
     /// Defragmentations started.
     pub defragmentations: Counter,

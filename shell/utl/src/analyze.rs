@@ -3,11 +3,11 @@
 mod output;
 mod tally;
 
-use crate::cli::{Arguments, Command, Failure, Flag, Invocation, Progress, print};
 use crate::database;
 use crate::print::Format;
 use backend::{Bucket, META_FINISHED_COMPACT, META_SCHEDULED_COMPACT};
 use bolt::Root;
+use cli::{Arguments, Command, Failure, Flag, Invocation, Progress, print};
 use mvcc::RecordHead;
 use os::RealDisk;
 use std::path::Path;

@@ -12,7 +12,7 @@ mod source;
 mod time;
 mod verify;
 
-use crate::cli::{Command, Failure, Flag, Invocation, warning};
+use cli::{Command, Failure, Flag, Invocation, warning};
 use node::{BackupConfig, BootError, RestoreError};
 use std::fs;
 use std::sync::Arc;

@@ -23,7 +23,7 @@ mod tests;
 mod text;
 mod transaction;
 
-use crate::cli::{Command, Failure, Flag, Flags, Kind};
+use cli::{Command, Failure, Flag, Flags, Kind};
 
 pub(crate) use init::COMMAND as INIT;
 

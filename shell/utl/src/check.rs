@@ -1,6 +1,6 @@
 //! `check v2store` of etcd 3.5, which upgrade scripts run to learn whether v2 keys would be lost.
 
-use crate::cli::{Command, Failure, Flag, Invocation, print};
+use cli::{Command, Failure, Flag, Invocation, print};
 
 pub(crate) const COMMAND: Command = Command {
     name: "check",

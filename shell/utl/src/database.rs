@@ -1,7 +1,7 @@
 //! Opening a database file: a `db` of a stopped member or a saved snapshot.
 
-use crate::cli::{Failure, Progress};
 use bolt::{Db, Root};
+use cli::{Failure, Progress};
 use os::RealDisk;
 use std::path::Path;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ pub(crate) fn open_to_write(
                 Some(checksums) => {
                     Db::open_checksummed(&cx, &shared, &path, &checksums, options, loader).await?
                 }
-                None => Db::open_with(&cx, &shared, &path, options, loader).await?,
+                None => Db::open(&cx, &shared, &path, options, loader).await?,
             };
             db.detach_checksum_file();
             Ok(db)

@@ -1,10 +1,10 @@
 //! `defrag`: the database file of a stopped member made anew, without its free pages.
 
-use crate::cli::{Command, Failure, Flag, Invocation, Progress};
 use crate::database::open_to_write;
-use crate::format::{duration_text, size_text};
 use crate::log;
 use backend::{Defragmentation, FileState};
+use cli::format::{duration_text, size_text};
+use cli::{Command, Failure, Flag, Invocation, Progress};
 use os::RealDisk;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;

@@ -1,8 +1,8 @@
 //! `snapshot get`: `etcdctl get` on a snapshot or a stopped member's database.
 
-use crate::cli::{Command, Failure, Flag, Flags, Invocation, Progress, warning};
 use crate::responses::{Format, Style, answer};
 use crate::{database, range_flags};
+use cli::{Command, Failure, Flag, Flags, Invocation, Progress, warning};
 use node::{StoredKeys, StoredKeysError};
 use os::RealDisk;
 use proto::etcdserverpb::RangeRequest;

@@ -1,10 +1,10 @@
 //! `hashkv`: the hash of the keys of a file, as a member started on it would answer.
 
-use crate::cli::{Arguments, Command, Failure, Flag, Invocation, Progress, print};
 use crate::database::{open, verified};
 use crate::print::{Field, Format, record};
 use backend::{Bucket, META_FINISHED_COMPACT, META_SCHEDULED_COMPACT};
 use bolt::Root;
+use cli::{Arguments, Command, Failure, Flag, Invocation, Progress, print};
 use mvcc::{HashKv, Index, Record, RecordHead, Restorer};
 use types::Revision;
 

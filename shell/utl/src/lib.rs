@@ -1,6 +1,6 @@
 //! `etcdutl`: work on the files of a stopped member, and what both command-line tools share.
 //!
-//! Layer: shell. [`cli`] and [`mod@format`] are re-exports of the `cli` crate.
+//! Layer: shell.
 //! Commands that look at a database file open it for reading only, where the original writes to what it hashes. Those that
 //! make or change files do it by jobs of core, and report success only when everything is durable.
 
@@ -17,12 +17,7 @@ mod login;
 mod migrate;
 mod preflight;
 mod print;
-#[doc(hidden)]
-// Shared with etcdctl, and not part of the API.
-#[doc(hidden)]
 pub mod range_flags;
-#[doc(hidden)]
-#[doc(hidden)]
 pub mod responses;
 mod restore;
 mod salvage;
@@ -36,12 +31,9 @@ mod verify;
 mod version;
 
 pub use backup::backup as backup_directory;
-pub use cli::discovery;
-pub use cli::{self, format};
 pub use defrag::defragment_directory;
 pub use login::credentials;
 pub use restore::{FLAGS as SNAPSHOT_RESTORE_FLAGS, restore as snapshot_restore};
-#[doc(hidden)]
 pub use sealed::warn_if_sealed;
 pub use security::Security;
 pub use status::status as snapshot_status;

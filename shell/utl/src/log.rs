@@ -1,6 +1,6 @@
 //! Lines on stderr about what was done, in the console form of the original's log.
 
-use crate::cli::warn;
+use cli::warn;
 use std::path::Path;
 use time::OffsetDateTime;
 

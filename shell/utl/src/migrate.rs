@@ -1,10 +1,10 @@
 //! `migrate`: the storage version of a stopped member changed.
 
-use crate::cli::{Command, Failure, Flag, Invocation};
 use crate::database::open_to_write;
-use crate::format::parse_int;
 use crate::log;
 use bolt::Db;
+use cli::format::parse_int;
+use cli::{Command, Failure, Flag, Invocation};
 use node::{STORAGE_VERSION_MIN, STORAGE_VERSION_STORED, migrate, set_storage_version};
 use os::RealDisk;
 use std::sync::Arc;

@@ -3,8 +3,8 @@
 mod member;
 mod running;
 
-use crate::cli::{Command, Failure, Flag, Invocation, Kind, code, print};
 use crate::print::Format;
+use cli::{Command, Failure, Flag, Invocation, Kind, code, print};
 use gostd::arg::to_path;
 use node::preflight::{ClusterFacts, Finding, Grade, Survey, Topology};
 use os::RealDisk;
@@ -132,8 +132,7 @@ fn printable(text: &str) -> String {
 
 fn stopped(directory: &str, wal_dir: Option<&str>) -> Result<Survey, Failure> {
     progress("reading the database and the WAL");
-    let surveyed =
-        node::survey_directory(&RealDisk::new(), &to_path(directory), wal_dir.map(to_path).as_deref());
+    let surveyed = node::survey(&RealDisk::new(), &to_path(directory), wal_dir.map(to_path).as_deref());
     let mut survey = surveyed.map_err(Failure::error)?;
     let Survey { facts, findings, .. } = &mut survey;
     findings.splice(..0, facts.common_findings());

@@ -1,7 +1,7 @@
 //! One record in the four output formats.
 
-use crate::cli::{Failure, Flags};
-use crate::format::Table;
+use cli::format::Table;
+use cli::{Failure, Flags};
 
 /// An output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

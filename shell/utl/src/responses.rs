@@ -4,7 +4,7 @@ pub mod fields;
 pub mod json;
 pub mod simple;
 
-use crate::cli::Failure;
+use cli::Failure;
 use prost::Message;
 use proto::etcdserverpb::response_op::Response;
 

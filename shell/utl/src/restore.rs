@@ -1,9 +1,9 @@
 //! `snapshot restore`: the data directory of a new member from a snapshot.
 
-use crate::cli::{Command, Failure, Flag, Invocation, Progress, warn};
 use crate::log;
+use cli::{Command, Failure, Flag, Invocation, Progress, warn};
 use config::{Founder, Url};
-use node::{Copied, RestoreConfig, RestoreError, Restored, RestoredFile, SnapshotFile, restore_file};
+use node::{Copied, RestoreConfig, RestoreError, Restored, SnapshotFile, restore_file};
 use os::RealDisk;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -57,9 +57,9 @@ pub fn restore(invocation: &Invocation) -> Result<(), Failure> {
 }
 
 /// Logs the new members, and warns of a seal.
-pub(crate) fn report_file(RestoredFile { restored, was_sealed, .. }: RestoredFile) -> Restored {
+pub(crate) fn report_file(restored: Restored) -> Restored {
     log_members(&restored);
-    if was_sealed {
+    if restored.was_sealed {
         let sealed = types::RestoreNotice::SealedSnapshot.text();
         warn(format!(
             "{sealed}, so another site may have later writes; the restored cluster accepts writes too"
@@ -114,7 +114,7 @@ pub(crate) fn read(invocation: &Invocation) -> Result<RestoreConfig, Failure> {
     })
 }
 
-fn make(config: RestoreConfig) -> Result<RestoredFile, Failure> {
+fn make(config: RestoreConfig) -> Result<Restored, Failure> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
     let shared = disk.clone();
     let mut progress = Progress::new("restoring the snapshot");

@@ -1,9 +1,9 @@
 //! `salvage`: keeps the data of a stopped member whose database fails its checksums.
 
-use crate::cli::{Command, Failure, Flag, Invocation, Progress, print};
 use crate::database;
 use crate::print::Format;
 use bolt::{Change, Mismatch};
+use cli::{Command, Failure, Flag, Invocation, Progress, print};
 use gostd::quote;
 use node::salvage::{Record, Salvage};
 use os::RealDisk;

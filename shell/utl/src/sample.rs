@@ -52,7 +52,10 @@ pub(crate) fn sample(compaction: Compaction) -> Root {
         &*disk,
         Job::new(|cx| async move {
             let ignore = &mut |_: &[u8], _: &[u8], _: &[u8]| {};
-            let mut db = Db::open(&cx, &writing, Path::new("/db"), Options::default(), ignore).await.unwrap();
+            let mut db =
+                Db::open(&cx, &writing, Path::new("/db"), Options::default(), &mut bolt::Sequential(ignore))
+                    .await
+                    .unwrap();
             db.commit(&cx, batch).await.unwrap()
         }),
     )

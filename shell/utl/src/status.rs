@@ -1,11 +1,11 @@
 //! `snapshot status`: what a database file holds.
 
-use crate::cli::{Command, Failure, Invocation, Progress, print};
 use crate::database::{open, verified};
-use crate::format::size_text;
 use crate::print::{Field, Format, record};
 use backend::{Bucket, META_STORAGE_VERSION};
 use bolt::Root;
+use cli::format::size_text;
+use cli::{Command, Failure, Invocation, Progress, print};
 use mvcc::{DbHash, RecordHead, Skips};
 use std::collections::HashSet;
 use std::time::Duration;

@@ -1,10 +1,10 @@
 //! Every command of the original, and the global flags.
 
-use crate::cli::{COMPLETION, Command, Flag, Program};
 use crate::{
     analyze, backup, cert, check, defrag, get, hashkv, migrate, preflight, restore, salvage, status, verify,
     version,
 };
+use cli::{COMPLETION, Command, Flag, Program};
 
 /// `etcdutl`.
 pub(crate) static PROGRAM: Program =
@@ -48,7 +48,7 @@ static ROOT: Command = Command {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::{Resolved, resolve, validate};
+    use cli::{Resolved, resolve, validate};
 
     #[test]
     fn the_table_is_consistent() {

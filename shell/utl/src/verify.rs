@@ -1,8 +1,8 @@
 //! `verify`: looks for corruption in a stopped data directory or a snapshot file.
 
-use crate::cli::{Command, Failure, Flag, Invocation, Progress, print};
 use crate::database;
 use crate::print::Format;
+use cli::{Command, Failure, Flag, Invocation, Progress, print};
 use node::offline_check::{self, Check, Verdict};
 use os::RealDisk;
 

@@ -1,6 +1,6 @@
 //! `version`.
 
-use crate::cli::{Command, Failure, Invocation, print};
+use cli::{Command, Failure, Invocation, print};
 use types::ETCD_VERSION;
 
 pub(crate) const COMMAND: Command =

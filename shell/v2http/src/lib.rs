@@ -28,9 +28,6 @@ pub struct Api {
     logins: passwords::SharedLogins,
 }
 
-// It was released as unwind safe. A panic stops the member, so nobody sees a half-done login.
-impl std::panic::UnwindSafe for Api {}
-
 impl Api {
     /// With `client_cert_auth`, the CN of a client certificate names a v2 user.
     pub fn new(client_cert_auth: bool) -> Self {
@@ -38,22 +35,12 @@ impl Api {
     }
 }
 
-/// Handles a request for a path that [`serves`] accepts.
-pub async fn handle(
-    request: HttpRequest,
-    connection: &HttpConnection,
-    api: &Api,
-    backend: &dyn Backend,
-) -> HttpResponse {
-    let response = handle_within(&Account::detached(), request, connection, api, backend).await;
-    response.expect("a detached account has no limit")
-}
-
-/// As [`handle`], within the memory budget of the client of `account`. A large request or response waits for its turn.
+/// Handles a request for a path that [`serves`] accepts, within the memory budget of the client of `account`.
+/// A large request or response waits for its turn.
 ///
 /// # Errors
 /// It would never fit. Nothing was changed.
-pub async fn handle_within(
+pub async fn handle(
     account: &Rc<Account>,
     mut request: HttpRequest,
     connection: &HttpConnection,

@@ -134,7 +134,7 @@ async fn the_peer_port_promotes_and_renews_only_for_permitted_users() {
         let header = proto::etcdserverpb::RequestHeader { id: 7, username: user.into(), auth_revision };
         let body = prost::Message::encode_to_vec(&header).into();
         let request = PeerRequest { route, token: token.map(Into::into), body };
-        let response = harness.run(async { Ok(serve(local.host(), request).await) }).await.unwrap();
+        let response = harness.run(async { Ok::<_, ()>(serve(local.host(), request).await) }).await.unwrap();
         assert_eq!(response.body, expected, "{route:?}");
     }
 }

@@ -4,7 +4,7 @@ use crate::caller::Caller;
 use crate::local::{Local, ToNet};
 use apply::Answer;
 use backend::{Limits as BufferLimits, Task, WriterStep};
-use grpc::{Status, Ticket};
+use grpc::Ticket;
 use node::{BackendEvent, BootConfig, Booted, Failure, Input, Output, Retention, boot};
 use service::Credentials;
 use shared::{Limits, Member, Memory, ToNode};
@@ -82,7 +82,8 @@ impl Harness {
             now_ms: 1_700_000_000_000,
         };
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-        let job = Job::new(move |cx| async move { boot(&cx, shared, config).await });
+        let job =
+            Job::new(move |cx| async move { boot(&cx, shared, &config, node::Newcomer::Plain, false).await });
         let Booted { member: mut node, writer, info } = drive(&disk, job).unwrap();
         let limits = Limits {
             request_bytes_max: 1 << 20,
@@ -106,8 +107,7 @@ impl Harness {
             (Memory::of(&node), virtual_ns),
         );
         member.overload = service::overload::Overload::new(clients, &BufferLimits::default());
-        #[allow(deprecated, reason = "the harness drives a bare member")]
-        member.overload.attach(&mut node);
+        node.enable(&node::Features { offload: Some(member.overload.offload()), ..Default::default() });
         let member = Arc::new(member);
         let mut harness = Self {
             caller: Caller::new(&Rc::new(Local::new(member, 0)), Credentials::None),
@@ -129,15 +129,15 @@ impl Harness {
     }
 
     /// Runs a handler to its end, with the member beside it.
-    pub async fn run<T>(&mut self, handler: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    pub async fn run<T, E>(&mut self, handler: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         self.go_on(&mut std::pin::pin!(handler)).await
     }
 
     /// As [`Harness::run`], for one that was begun before.
-    pub async fn go_on<T>(
+    pub async fn go_on<T, E>(
         &mut self,
-        handler: &mut Pin<&mut impl Future<Output = Result<T, Status>>>,
-    ) -> Result<T, Status> {
+        handler: &mut Pin<&mut impl Future<Output = Result<T, E>>>,
+    ) -> Result<T, E> {
         std::future::poll_fn(|cx| {
             loop {
                 if let Poll::Ready(result) = handler.as_mut().poll(cx) {

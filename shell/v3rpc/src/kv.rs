@@ -34,7 +34,7 @@ pub(crate) async fn serve_put(
     record: &mut Option<audit::PutRecord>,
 ) -> Result<Frame, Status> {
     let proposes = |id, user: &str| record.iter_mut().for_each(|record| record.proposes(id, user));
-    caller.respond(&kv::put_reporting(caller, request, proposes).await.map_err(status)?)
+    caller.respond(&kv::put(caller, request, proposes).await.map_err(status)?)
 }
 
 pub(crate) async fn serve_delete_range(
@@ -182,13 +182,14 @@ mod tests {
         let mut harness = Harness::new(0);
         let caller = harness.caller.clone();
         for failure in [node::Failure::LeaderChanged, node::Failure::Stopped] {
-            let change = caller.change(membership::Change::Remove(types::MemberId(7)));
+            let change =
+                service::propose::change(&*caller.host, membership::Change::Remove(types::MemberId(7)));
             let (put, change, ()) = tokio::join!(biased; put(put_of("k"), caller.clone()), change, async { harness.fail_queued(&failure) });
-            for error in [put.unwrap_err(), change.unwrap_err()] {
+            for error in [put.unwrap_err(), status(change.unwrap_err())] {
                 assert!(error.message.starts_with(api::error::TIMEOUT.text), "{failure:?}: {error:?}");
             }
         }
-        let mut read = std::pin::pin!(caller.confirmed_view());
+        let mut read = std::pin::pin!(service::read::confirmed_view(&*caller.host));
         assert!(timeout(REQUEST_TIMEOUT / 2, &mut read).await.is_err());
         harness.fail_queued(&node::Failure::LeaderChanged);
         harness.go_on(&mut read).await.unwrap();

@@ -2,7 +2,7 @@
 //!
 //! Layer: shell, above `grpc` and `service`.
 //!
-//! [`Member`], from the crate `shared`, is what all threads share; [`Local`] is one net thread's access to it.
+//! [`shared::Member`] is what all threads share; [`Local`] is one net thread's access to it.
 
 mod accounting;
 mod admission;
@@ -51,8 +51,6 @@ pub use lease::{lifetime as lease_lifetime, renew as renew_lease};
 pub use local::{Local, ToNet, error_of};
 pub use register::register;
 pub use service::kv::ReadKind;
-pub use shared::{Clock, Limits, LoginSettings, Logins, Member, Memory, Proposer, ToNode, TokenKind, stats};
 pub use standby::{SEAL_SUPPORT_PATH, seal_support_text};
-pub use usage::usage_report;
 pub use v2_host::probe_v2_store;
 pub use v2v3_kv::AnonymousKv;

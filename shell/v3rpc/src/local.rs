@@ -3,18 +3,16 @@
 use crate::caller::JwtCache;
 use crate::forward_limit::ForwardLimit;
 use crate::watch_responses::WatchReplies;
-use api::{Command, Header};
+use api::Header;
 use apply::Answer;
 use bytes::BytesMut;
 use grpc::{Code, Frame, Status, Ticket, Waiters};
-use membership::Change;
 use mvcc::HashAnswer;
 use node::{Failure, View};
-use prost::Message;
 use rafthttp::Client;
 use service::kv::ReadKind;
 use service::watch::Sessions;
-use service::{Host, Settings, kv, maintenance, propose, read};
+use service::{Host, Settings, kv, maintenance, read};
 use shared::Member;
 use shared::TokenKind;
 use shared::stats::{ThreadStats, WatchStats};
@@ -22,7 +20,6 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
-use types::LeaseId;
 
 /// Reads of one net thread that wait for the disk at once, each on a thread of its own.
 const DISK_WAITS_MAX: usize = 8;
@@ -121,44 +118,9 @@ impl Local {
         read::linearizable_view(self).await.map_err(status)
     }
 
-    /// [`read::confirmed_view`], with its errors as gRPC statuses.
-    pub async fn confirmed_view(&self) -> Result<Arc<View>, Status> {
-        read::confirmed_view(self).await.map_err(status)
-    }
-
-    /// [`read::lease_keys`], with its errors as gRPC statuses.
-    pub async fn lease_keys(&self, lease: LeaseId) -> Result<Option<Answer>, Status> {
-        read::lease_keys(self, lease).await.map_err(status)
-    }
-
-    /// [`read::flush`], with its errors as gRPC statuses.
-    pub async fn flush(&self) -> Result<(), Status> {
-        read::flush(self).await.map_err(status)
-    }
-
     /// [`maintenance::defragment_backend`], with its errors as gRPC statuses.
     pub async fn defragment(&self) -> Result<(), Status> {
         maintenance::defragment_backend(self).await.map_err(status)
-    }
-
-    /// [`propose::internal`], with its errors as gRPC statuses.
-    pub async fn propose_own(&self, command: Command, request: &impl Message) -> Result<Answer, Status> {
-        propose::internal(self, command, request).await.map_err(status)
-    }
-
-    /// [`propose::change`], with its errors as gRPC statuses.
-    pub async fn change(&self, change: Change) -> Result<(), Status> {
-        propose::change(self, change).await.map_err(status)
-    }
-
-    /// [`propose::check_quota`], with its errors as gRPC statuses.
-    pub async fn check_quota(&self, cost: u64) -> Result<(), Status> {
-        propose::check_quota(self, cost).await.map_err(status)
-    }
-
-    /// [`read::catch_up`], with its errors as gRPC statuses.
-    pub async fn catch_up(&self) -> Result<(), Status> {
-        read::catch_up(self).await.map_err(status)
     }
 
     /// [`kv::try_read`], with its errors as gRPC statuses.

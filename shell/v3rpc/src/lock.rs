@@ -90,7 +90,7 @@ mod tests {
             harness
                 .run(async {
                     tokio::time::sleep(LONG / 50).await;
-                    Ok(())
+                    Ok::<_, ()>(())
                 })
                 .await
                 .unwrap();

@@ -64,7 +64,7 @@ mod tests {
             let answer = harness.run(kv::range(all, caller.clone())).await.unwrap();
             assert!(matches!(answer, Reply::Long(_)));
             harness.run(kv::put(put("other".to_owned()), caller.clone())).await.unwrap();
-            harness.run(caller.flush()).await.unwrap();
+            harness.run(service::read::flush(&*caller.host)).await.unwrap();
             assert!(view.upgrade().is_some());
             tokio::time::sleep(Duration::from_secs(2)).await;
             assert!(view.upgrade().is_none(), "the view of the answer is still held");
@@ -80,10 +80,10 @@ mod tests {
         for number in 0..bytes / VALUE_BYTES {
             write(harness, format!("k{number:03}")).await;
         }
-        harness.run(caller.flush()).await.unwrap();
+        harness.run(service::read::flush(&*caller.host)).await.unwrap();
         let view = Arc::downgrade(caller.view().unwrap().state.store.data());
         let all = RangeRequest { key: "k".into(), range_end: "l".into(), ..RangeRequest::default() };
-        let found = harness.run(async { Ok(service::kv::range(&caller, &all, 0).await.unwrap()) }).await;
+        let found = harness.run(service::kv::range(&caller, &all, 0)).await;
         let pieces = Pieces::new(&caller, found.unwrap().into_streamed(&all));
         let deletion = DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: false };
         harness.run(kv::delete_range(deletion, caller.clone())).await.unwrap();
@@ -124,7 +124,8 @@ mod tests {
             let (pieces, view) = overtaken(&mut harness, 40 * VALUE_BYTES).await;
             for number in 0..40 {
                 write(&mut harness, format!("other{number}")).await;
-                harness.run(harness.caller.clone().flush()).await.unwrap();
+                let host = harness.caller.host.clone();
+                harness.run(service::read::flush(&*host)).await.unwrap();
                 tokio::time::sleep(Duration::from_millis(200)).await;
                 let size = harness.caller.view().unwrap().state.store.data().file().size_bytes();
                 assert!(size > 45_000_000 || view.upgrade().is_some(), "it is given up at {size} bytes");

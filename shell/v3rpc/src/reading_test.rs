@@ -77,7 +77,7 @@ async fn filled() -> Harness {
             PutRequest { key: vec![1, key].into(), value: vec![key; 10_000].into(), ..PutRequest::default() };
         harness.run(kv::put(put, caller.clone())).await.unwrap();
     }
-    harness.run(caller.flush()).await.unwrap();
+    harness.run(service::read::flush(&*caller.host)).await.unwrap();
     harness
 }
 
@@ -123,7 +123,7 @@ async fn a_slow_hash_ends_and_keeps_no_old_pages() {
         was_released |= first.upgrade().is_none();
         let put = PutRequest { key: "later".into(), ..PutRequest::default() };
         harness.run(kv::put(put, caller.clone())).await.unwrap();
-        harness.run(caller.flush()).await.unwrap();
+        harness.run(service::read::flush(&*caller.host)).await.unwrap();
         waits += 1;
     };
     assert_eq!(answer.unwrap(), expected);

@@ -12,7 +12,7 @@ mod vitals;
 
 pub use ::usage::{Holding, Kind, Lag, Levels, Sample};
 pub(crate) use report::register;
-pub use report::{detailed_report, usage_report};
+pub use report::usage_report;
 pub use trends::{TREND_PATH, cluster_trends, trend_json};
 pub use vitals::{VITALS_PATH, sample_vitals, vitals_json};
 
@@ -24,12 +24,6 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
-
-/// As [`sample_vitals`].
-#[deprecated(note = "renamed to `sample_vitals`")]
-pub async fn sample_fsyncs(member: Arc<Member>) {
-    sample_vitals(member).await;
-}
 
 impl Local {
     /// Counts a unary RPC at its end, or messages on a stream.

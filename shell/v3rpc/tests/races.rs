@@ -17,6 +17,7 @@ use proto::etcdserverpb::{
     RequestHeader, RequestOp, TxnRequest, TxnResponse,
 };
 use proto::mvccpb::KeyValue;
+use shared::{Limits, LoginSettings, Logins, Member, Memory};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,7 +27,6 @@ use std::thread;
 use std::time::Duration;
 use stdx::prng::Prng;
 use types::{RequestIds, Revision};
-use v3rpc::{Limits, LoginSettings, Logins, Member, Memory};
 use vfs::mem::MemDisk;
 use vfs::{Disk, Job, drive};
 
@@ -366,7 +366,8 @@ fn config() -> BootConfig {
 fn readers_on_other_threads_find_whole_revisions() {
     let disk = MemDisk::new();
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let job = Job::new(move |cx| async move { boot(&cx, shared, config()).await });
+    let job =
+        Job::new(move |cx| async move { boot(&cx, shared, &config(), node::Newcomer::Plain, false).await });
     let Booted { member: mut node, writer, info } = drive(&disk, job).unwrap();
     let limits = Limits {
         request_bytes_max: 1 << 20,

@@ -143,7 +143,10 @@ pub(crate) fn verify(store: &Objects, timeline: &Timeline) -> Result<Vec<Error>,
     let mut quiet = Quiet::default();
     let mut recovery = Recovery::new(store, Arc::new(MemDisk::new()), Path::new("/scratch"), &mut quiet);
     recovery.decrypt_with(&Mask);
-    recovery.check_timeline(timeline).map_err(|error| format!("a verification fails: {error}"))
+    recovery
+        .check_timeline(timeline)
+        .map(|found| found.problems)
+        .map_err(|error| format!("a verification fails: {error}"))
 }
 
 fn wall_us(now: u64) -> u64 {

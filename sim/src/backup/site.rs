@@ -158,7 +158,6 @@ impl Site {
         let config = shape.config(100 * self.number as u64 + self.boots);
         let driving = Driving {
             pace: Pace { stall_one_in: u64::MAX, ..Pace::steady() },
-            planted: None,
             rng: Prng::new(rng.next_u64()),
         };
         let (mut machine, info) =

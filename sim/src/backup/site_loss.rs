@@ -50,9 +50,7 @@ pub fn run(seed: u64) -> Result<Counts, String> {
 }
 
 pub(crate) fn forced() -> Wish {
-    let mut wish = Wish::default();
-    wish.is_forced = true;
-    wish
+    Wish { is_forced: true, ..Wish::default() }
 }
 
 impl Sites {
@@ -247,8 +245,7 @@ impl Sites {
             return Err(format!("the lag must grow while the primary is stopped: {status:?}"));
         }
         self.expect_refusal(Wish::default(), "may have run since")?;
-        let mut wish = Wish::default();
-        wish.final_revision = Some(0);
+        let mut wish = Wish { final_revision: Some(0), ..Wish::default() };
         self.expect_refusal(wish, "went on from revision 0")?;
         wish.final_revision = self.world.sites[0].states.last().map(|(_, state)| state.revision);
         Ok(if self.world.rng.chance(1, 2) { ("switchovers", wish) } else { ("site losses", forced()) })

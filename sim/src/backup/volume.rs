@@ -60,7 +60,7 @@ impl Volume {
             match runtime.poll(now).ok_or("it does not boot")? {
                 Action::Recover(_) => runtime = recover(&self.disk, runtime, now, now / 1_000_000),
                 Action::Booted(writer, info) => {
-                    let driving = Driving { pace, planted: None, rng: Prng::new(self.rng.next_u64()) };
+                    let driving = Driving { pace, rng: Prng::new(self.rng.next_u64()) };
                     let machine = Machine::drive(&self.disk, runtime, (*writer, &info), driving, now);
                     return Ok((machine, BootInfo::clone(&info)));
                 }

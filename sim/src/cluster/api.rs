@@ -38,14 +38,12 @@ mod world;
 
 use crate::cluster::sim_node::SimNode;
 use crate::cluster::{Cluster, ELECTION_NS, Preset, SECOND_NS, Text};
-pub use crate::retired::ApiBug as Bug;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 pub(super) use world::{Phase, World};
 
 /// What happened in a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Summary {
     /// Successful requests, by RPC method or check.
     pub succeeded: BTreeMap<&'static str, u64>,
@@ -76,9 +74,8 @@ impl std::fmt::Display for Summary {
 /// Runs the cluster of `seed`.
 ///
 /// # Errors
-/// The first broken invariant, or that a mutant has replaced `bug`.
-pub fn run(seed: u64, bug: Option<Bug>) -> Result<Summary, String> {
-    crate::retired::reject(bug.map(Bug::name))?;
+/// The first broken invariant.
+pub fn run(seed: u64) -> Result<Summary, String> {
     let cluster = Cluster::play(Preset::Api, seed).map_err(|failed| failed.to_string())?;
     let mut summary = cluster.world.map(|world| world.summary.take()).unwrap_or_default();
     summary.reached.extend(cluster.counts);
@@ -86,7 +83,7 @@ pub fn run(seed: u64, bug: Option<Bug>) -> Result<Summary, String> {
 }
 
 pub(crate) fn run_counting(seed: u64) -> Result<super::rot::Counts, String> {
-    run(seed, None).map(|summary| summary.reached)
+    run(seed).map(|summary| summary.reached)
 }
 
 /// Starts as many of `client` as one of the `counts` says.

@@ -125,24 +125,25 @@ impl Drawn {
     }
 
     pub fn of_node(&self) -> Features {
-        let mut features = Features::default();
-        features.fast_failover = self.fast_failover;
-        features.slow_disk_transfer = self.slow_disk_transfer;
-        features.auto_maintenance = self.auto_maintenance;
-        // The default is left unset, so that the wait follows the rounds.
-        features.batch_interval = Some(self.batch_interval).filter(|it| *it != BATCH_INTERVAL);
-        features.raft_cache_bytes_max = self.raft_cache_bytes_max;
-        features.asks_peers = true;
-        features.is_archived = self.archives;
-        features.scrub = self.scrubs.then_some(SCRUB);
-        features.auto_rejoin = self.auto_rejoin;
-        features.has_corruption_checks = self.has_corruption_checks;
-        features.index_file = self.has_index_file.then(crate::machine::index_policy);
-        features.catch_up = self.catch_up_bytes_max.map(|bytes_max| {
-            let mut limits = node::CatchUpLimits::default();
-            (limits.bytes_max, limits.database_bytes_min, limits.free_bytes_min) = (bytes_max, 0, 0);
-            limits
-        });
-        features
+        Features {
+            fast_failover: self.fast_failover,
+            slow_disk_transfer: self.slow_disk_transfer,
+            auto_maintenance: self.auto_maintenance,
+            // The default is left unset, so that the wait follows the rounds.
+            batch_interval: Some(self.batch_interval).filter(|it| *it != BATCH_INTERVAL),
+            raft_cache_bytes_max: self.raft_cache_bytes_max,
+            asks_peers: true,
+            is_archived: self.archives,
+            scrub: self.scrubs.then_some(SCRUB),
+            auto_rejoin: self.auto_rejoin,
+            has_corruption_checks: self.has_corruption_checks,
+            index_file: self.has_index_file.then(crate::machine::index_policy),
+            catch_up: self.catch_up_bytes_max.map(|bytes_max| node::CatchUpLimits {
+                bytes_max,
+                database_bytes_min: 0,
+                free_bytes_min: 0,
+            }),
+            ..Features::default()
+        }
     }
 }

@@ -163,7 +163,7 @@ impl Cluster {
 
     /// Either its directory or its peers must keep the member from starting.
     fn check_barred(&self, place: usize) -> Result<(), Text> {
-        let driving = Driving { pace: Pace::steady(), planted: None, rng: Prng::new(1) };
+        let driving = Driving { pace: Pace::steady(), rng: Prng::new(1) };
         let is_new = awaits_first_start(&self.peer_urls_of(place), &[self.listed().cloned().collect()]);
         match Machine::boot(&self.nodes[place].disk.kill(), self.shape.config(1), driving) {
             Err(error) if error.is_lost_wal() => Ok(()),

@@ -305,7 +305,7 @@ impl SimNode {
                 node::SnapshotReceiver::open(std::sync::Arc::new(self.disk.clone()), &snap_dir())?;
             receiver.write(stream)?;
             if is_whole {
-                receiver.verify_indexing(LogIndex(index), index_file)?;
+                receiver.verify(LogIndex(index), index_file)?;
                 let job = vfs::Job::new(async move |cx| receiver.finish(&cx, LogIndex(index)).await);
                 vfs::drive(&self.disk, job)?;
             }

@@ -24,7 +24,7 @@ impl Cluster {
             (Ok(()), _) => {}
             (Err(_), Some(excuse)) => excuse.grant(&mut cluster.counts),
             (Err(Text(what)), None) => {
-                return Err(Failed { seed, bug: None, at_ms: cluster.now / 1_000_000, what });
+                return Err(Failed { seed, at_ms: cluster.now / 1_000_000, what });
             }
         }
         Ok(cluster)

@@ -1,7 +1,5 @@
 //! The outcome of a run.
 
-use super::Bug;
-
 macro_rules! summary {
     ($($field:ident: $name:literal,)*) => {
         /// What happened in a cluster.
@@ -65,8 +63,6 @@ impl std::fmt::Display for Summary {
 pub struct Failed {
     /// The seed.
     pub seed: u64,
-    /// The bug that was planted.
-    pub bug: Option<Bug>,
     /// Virtual time.
     pub at_ms: u64,
     /// What was wrong.
@@ -76,7 +72,6 @@ pub struct Failed {
 impl Failed {
     /// The command that does it again.
     pub fn replay(&self) -> String {
-        let plant = self.bug.map_or_else(String::new, |bug| format!(" --plant {}", bug.name()));
-        format!("cargo xtask sim --cluster --seed {}{plant}", self.seed)
+        format!("cargo xtask sim --cluster --seed {}", self.seed)
     }
 }

@@ -6,7 +6,7 @@ use crate::machine::{Delay, Pace};
 use crate::sweep::{assert_occurred, ci_sweep};
 
 fn check(seed: u64) -> Summary {
-    run(seed, None).unwrap_or_else(|failed| panic!("{failed}\nagain: {}", failed.replay()))
+    run(seed).unwrap_or_else(|failed| panic!("{failed}\nagain: {}", failed.replay()))
 }
 
 #[test]

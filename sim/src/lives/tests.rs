@@ -3,14 +3,14 @@ use crate::sweep::{assert_occurred, sweep};
 
 /// The lives of `seed`, which must be as they should.
 fn check(seed: u64) -> Summary {
-    live(seed, None).unwrap_or_else(|failed| panic!("{failed}\nagain: {}", failed.replay()))
+    live(seed).unwrap_or_else(|failed| panic!("{failed}\nagain: {}", failed.replay()))
 }
 
 #[test]
 fn members_of_many_seeds_live_and_lose_nothing() {
     let mut total = Summary::default();
     let counts = sweep("", 1..=SEEDS, |seed| {
-        let (lives, counts) = live_counting(seed, None).map_err(|failed| failed.to_string())?;
+        let (lives, counts) = live_counting(seed).map_err(|failed| failed.to_string())?;
         total.lives += lives.lives;
         total.stillborn += lives.stillborn;
         total.halts += lives.halts;

@@ -14,7 +14,6 @@ const NAME_BYTES_MAX: usize = 64;
 
 /// A state of the primary.
 #[derive(Clone, PartialEq, Eq, Message)]
-#[non_exhaustive]
 pub struct Position {
     /// The archive's timeline that holds it.
     #[prost(string, tag = 1)]
@@ -42,7 +41,6 @@ impl Position {
 
 /// How a standby became a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
-#[non_exhaustive]
 pub struct Promotion {
     /// What was added to the revision, which is then compacted; 0 keeps the history.
     #[prost(uint64, tag = 1)]
@@ -69,7 +67,6 @@ pub struct Promotion {
 
 /// The state of a standby besides its data.
 #[derive(Clone, PartialEq, Eq, Message)]
-#[non_exhaustive]
 pub struct Record {
     /// The standby. A copy of the database does not make another member one.
     #[prost(fixed64, tag = 1)]

@@ -47,7 +47,6 @@ impl Step {
 
 /// An archived entry of the primary.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Source {
     /// The entry as it is in the primary's WAL.
     pub entry: Entry,

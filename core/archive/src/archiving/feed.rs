@@ -18,7 +18,6 @@ const MARKS_MAX: usize = 1 << 16;
 
 /// The state of a member's backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Status {
     /// The age of the oldest applied entry that is not known to be restorable, or of the oldest [`Problem`].
     pub lag_ns: u64,
@@ -125,10 +124,6 @@ impl Feed {
             state.last_late = state.last_late.max(late_until.min(mark.index));
         }
     }
-
-    /// Does nothing.
-    #[deprecated(since = "0.5.0", note = "the member notices a freeze by itself")]
-    pub fn pulse(&self, _now: u64) {}
 
     /// The state at the monotonic time `now`; it is current also while the archiver is blocked.
     pub fn status(&self, now: u64) -> Status {

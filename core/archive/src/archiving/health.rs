@@ -5,7 +5,6 @@ const LOSS_NS: u64 = 3600 * 1_000_000_000;
 
 /// Why a backup needs attention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Problem {
     /// Requests to the target fail.
     Target,

@@ -15,7 +15,6 @@ use proto::raftpb::Entry;
 use std::ops::ControlFlow;
 
 /// One revision.
-#[non_exhaustive]
 pub struct Change<'a> {
     /// Its timeline, as `--timeline` takes it.
     pub timeline: &'a str,
@@ -37,7 +36,6 @@ pub struct Change<'a> {
 
 /// One key of a [`Change`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Changed {
     /// Of a deletion, only the key.
     pub pair: KeyValue,

@@ -4,7 +4,6 @@ use crate::store::StoreError;
 
 /// The kind of a failure, for callers that react to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Cause {
     /// The archive does not have the point.
     NotHeld,

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 /// The unencrypted bases and segments that follow the first encrypted one of a timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Plaintext {
     /// Their names, the oldest first. There is at least one.
     pub paths: Vec<String>,

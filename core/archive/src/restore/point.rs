@@ -22,7 +22,6 @@ type Bounds = (Bound, Bound);
 
 /// What a restore has left in the scratch file.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Restoration {
     /// The timeline that it came from.
     pub timeline: TimelineName,

@@ -9,9 +9,8 @@ use crate::timelines::history::History;
 use crate::timelines::select::Target;
 use node::Contents;
 
-/// The result of [`Recovery::examine_timeline`].
+/// The result of [`Recovery::check_timeline`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Examination {
     /// The objects that are corrupt or missing.
     pub problems: Vec<Error>,
@@ -23,20 +22,12 @@ pub struct Examination {
 type Problem = (u64, Error);
 
 impl Recovery<'_> {
-    /// Reads every object of `timeline`, replays the log from each base to the next, and compares the result with that.
-    /// Returns what is wrong with the archive. Objects that expire meanwhile are left out.
+    /// Reads every object of `timeline`, replays the log from each base to the next, and compares the result with that. Also finds
+    /// unencrypted objects that follow encrypted ones. Objects that expire meanwhile are left out.
     ///
     /// # Errors
     /// The check could not be completed.
-    pub fn check_timeline(&mut self, timeline: &Timeline) -> Result<Vec<Error>, Error> {
-        self.examine_timeline(timeline).map(|found| found.problems)
-    }
-
-    /// [`Self::check_timeline`], which also finds unencrypted objects that follow encrypted ones.
-    ///
-    /// # Errors
-    /// The check could not be completed.
-    pub fn examine_timeline(&mut self, timeline: &Timeline) -> Result<Examination, Error> {
+    pub fn check_timeline(&mut self, timeline: &Timeline) -> Result<Examination, Error> {
         let mut problems: Vec<Error> = Vec::new();
         self.forms = Forms::default();
         for history in self.histories(std::slice::from_ref(timeline))? {

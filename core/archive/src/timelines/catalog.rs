@@ -16,7 +16,6 @@ pub struct Timeline {
 
 /// States that can all be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Range {
     /// That of its oldest base.
     pub first: Point,

@@ -69,7 +69,6 @@ impl History {
 
 /// What the notes of a timeline say about it.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Overview {
     /// The timeline that its cluster followed before, or was restored from.
     pub parent: Option<TimelineName>,

@@ -8,7 +8,6 @@ use crate::timelines::lineage::{Descent, Lineage, is_after_last_request};
 
 /// The state to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Target {
     /// The newest.
     Latest,

@@ -58,7 +58,7 @@ fn run(world: &mut World, encrypts: bool) -> (Vec<String>, Option<Plaintext>) {
     let (timelines, mut report) = (world.store.timelines(), &*world.store);
     let mut recovery = Recovery::new(&*world.store, Arc::new(MemDisk::new()), Path::new("/s"), &mut report);
     recovery.decrypt_with(&Header);
-    let found = recovery.examine_timeline(&timelines[0]).unwrap();
+    let found = recovery.check_timeline(&timelines[0]).unwrap();
     assert_eq!((timelines.len(), found.problems), (1, vec![]));
     (objects(world).into_iter().filter(|name| !before.contains(name)).collect(), found.plaintext)
 }

@@ -36,8 +36,7 @@ impl Host for Promoted {
 
 /// Promotes it, and archives to the store of `target` before the backend has committed that.
 fn promote_and_archive(mut second: Second, revisions_added: u64, target: &World) -> Second {
-    let mut promotion = Promotion::default();
-    promotion.revisions_added = revisions_added;
+    let promotion = Promotion { revisions_added, ..Promotion::default() };
     second.submit(|id| Input::Propose { id, data: apply::standby::promotion_entry(id, promotion) });
     let (mut settings, feed) = (target.settings.clone(), Arc::<Feed>::default());
     settings.member = second.host.view.as_ref().unwrap().leader.unwrap();

@@ -148,7 +148,7 @@ fn objects_that_expire_after_the_listing_are_not_called_corrupt() {
     world.write_for(15);
     let (disk, mut report) = (Arc::new(MemDisk::new()), &*world.store);
     let mut recovery = Recovery::new(&*world.store, disk, Path::new("/s"), &mut report);
-    assert_eq!(recovery.check_timeline(&listed[0]), Ok(vec![]));
+    assert_eq!(recovery.check_timeline(&listed[0]).map(|found| found.problems), Ok(vec![]));
     let error = recovery.restore_to(&listed, Target::Revision(listed[0].bases[0].at.revision)).unwrap_err();
     assert_eq!(error.cause(), Cause::Expired, "{error}");
 }

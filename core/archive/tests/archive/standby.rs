@@ -43,8 +43,7 @@ pub struct Second {
 }
 
 fn follower(world: &World, disk: &MemDisk, standby: &Arc<Standby>) -> Follower {
-    let mut settings = FollowerSettings::default();
-    settings.snap_dir = "/data/member/snap".into();
+    let settings = FollowerSettings { snap_dir: "/data/member/snap".into(), ..FollowerSettings::default() };
     Follower::new(settings, world.store.clone(), Arc::new(disk.clone()), standby.clone())
 }
 
@@ -57,7 +56,7 @@ impl Second {
         let (shared, config) =
             (Arc::new(disk.clone()), node::BootConfig { min_lease_ttl: 9, ..common::config() });
         let runtime =
-            drive(&disk, Job::new(async move |cx| Runtime::open(&cx, shared, config, features).await));
+            drive(&disk, Job::new(async move |cx| Runtime::start(&cx, shared, config, features).await));
         let follower = follower(world, &disk, &standby);
         let mut second = Self {
             disk,

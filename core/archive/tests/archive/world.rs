@@ -82,6 +82,7 @@ impl Memory {
         let verify = |timeline| {
             Recovery::new(self, Arc::new(MemDisk::new()), Path::new("/s"), &mut &*self)
                 .check_timeline(&timeline)
+                .map(|found| found.problems)
         };
         self.timelines()
             .into_iter()

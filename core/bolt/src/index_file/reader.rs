@@ -22,7 +22,6 @@ const CACHED_BLOCKS: usize = 8;
 
 /// What the index file did for [`crate::Db::open_indexed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct IndexUse {
     /// The valid length of the index file.
     pub index_bytes: u64,

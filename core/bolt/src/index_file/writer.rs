@@ -22,7 +22,6 @@ pub type Summarize = fn(&[u8], &[u8], &mut Vec<u8>) -> bool;
 
 /// When an index file is written. Change the fields of the default.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct IndexPolicy {
     /// A smaller database has none.
     pub database_bytes_min: u64,
@@ -50,7 +49,6 @@ impl Default for IndexPolicy {
 
 /// The result of [`IndexWriter::step`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum IndexStep {
     /// Step again soon.
     Busy,

@@ -201,7 +201,7 @@ fn rot_in_an_open_file_is_never_copied_and_then_fails_everything() {
             1 => read_all(&root).map(drop),
             2 => root.image().pieces(PAGE).try_for_each(|piece| piece.map(drop)),
             3 => root.image().pieces(77).try_for_each(|piece| piece.map(drop)),
-            4 => [20, 40].iter().try_for_each(|key| bucket.get_verified(&[*key]).map(drop)),
+            4 => [20, 40].iter().try_for_each(|key| bucket.get(&[*key]).map(drop)),
             _ => {
                 let committed;
                 (db, committed) = commit(&disk, db, batch(b'c'));

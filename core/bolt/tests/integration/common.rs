@@ -20,11 +20,18 @@ pub fn open_visited(disk: &MemDisk, page_size: u32) -> Result<(Db, Model)> {
     let job = Job::new(|cx| async move {
         let visited = Mutex::new(Model::new());
         let options = Options { page_size, ..Options::default() };
-        let db = Db::open(&cx, &shared, Path::new(PATH), options, &mut |bucket, key, value| {
-            let mut visited = visited.lock().unwrap();
-            let earlier = visited.entry(bucket.to_vec()).or_default().insert(key.to_vec(), value.to_vec());
-            assert!(earlier.is_none(), "visited twice");
-        })
+        let db = Db::open(
+            &cx,
+            &shared,
+            Path::new(PATH),
+            options,
+            &mut bolt::Sequential(&mut |bucket, key, value| {
+                let mut visited = visited.lock().unwrap();
+                let earlier =
+                    visited.entry(bucket.to_vec()).or_default().insert(key.to_vec(), value.to_vec());
+                assert!(earlier.is_none(), "visited twice");
+            }),
+        )
         .await?;
         Ok((db, visited.into_inner().unwrap()))
     });

@@ -236,8 +236,7 @@ fn open_in_parts(bytes: &[u8], threads: usize) -> Result<(Parts, bolt::Stats), E
     let shared: std::sync::Arc<dyn vfs::Disk> = std::sync::Arc::new(disk.clone());
     let job = vfs::Job::new(|cx| async move {
         let (cx, mut parts) = (cx.with_workers(workers), Parts::default());
-        let db =
-            bolt::Db::open_with(&cx, &shared, Path::new(PATH), bolt::Options::default(), &mut parts).await?;
+        let db = bolt::Db::open(&cx, &shared, Path::new(PATH), bolt::Options::default(), &mut parts).await?;
         Ok((parts, db.stats()))
     });
     vfs::drive(&disk, job)

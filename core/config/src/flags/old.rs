@@ -2,7 +2,7 @@
 //!
 //! Old scripts use them, so none is an error: see `docs/compat.md`, flags.
 
-use crate::flag::{Flag, Kind, Section, Successor, Warn};
+use crate::flag::{Flag, Kind, Section, Successor};
 
 const fn moved(name: &'static str, kind: Kind, default: &'static str, to: &'static str) -> Flag {
     Flag::old(name, kind, default, Successor::Flag(to), "")
@@ -119,12 +119,11 @@ pub(super) const RETIRED: &[Flag] = &[
         "",
         "With --enable-v2, keep v2 keys in the v3 store under this prefix.",
     ),
-    Flag::retired("log-package-levels", Kind::Text, "", Warn::Always, "Ignored: use --log-level."),
+    Flag::retired("log-package-levels", Kind::Text, "", "Ignored: use --log-level."),
     Flag::retired(
         "next-cluster-version-compatible",
         Kind::Bool,
         "false",
-        Warn::Always,
         "Ignored: applies to etcd 3.4 only.",
     ),
 ];

@@ -8,7 +8,6 @@ use types::{ServerError, StatusAlarm};
 
 /// What the requests to one URL have shown.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Probe {
     /// A given endpoint, or a client URL of a member.
     pub url: String,
@@ -39,7 +38,6 @@ impl Probe {
 
 /// One way in which the cluster is not as listed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Difference {
     /// What differs, and the remedy. It quotes the servers, so it may contain control characters.
     pub text: String,

@@ -35,8 +35,15 @@ impl Fixture {
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let job = Job::new(|cx| async move {
             let options = bolt::Options::default();
-            let mut db =
-                bolt::Db::open(&cx, &shared, Path::new("/db"), options, &mut |_, _, _| {}).await.unwrap();
+            let mut db = bolt::Db::open(
+                &cx,
+                &shared,
+                Path::new("/db"),
+                options,
+                &mut bolt::Sequential(&mut |_, _, _| {}),
+            )
+            .await
+            .unwrap();
             let mut batch = bolt::Batch::default();
             Bucket::ALL.into_iter().for_each(|bucket| batch.ensure_bucket(bucket.name().as_bytes()));
             db.commit(&cx, batch).await.unwrap();

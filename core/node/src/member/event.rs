@@ -18,7 +18,6 @@ const FAILURES_MAX: usize = 100;
 
 /// See [`crate::Member::poll_event`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 #[allow(missing_docs)]
 pub enum Event {
     /// An election, a vote, or another state change of Raft.
@@ -117,7 +116,6 @@ pub enum Event {
 
 /// A snapshot from the leader, and the state that it replaces.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct SnapshotInstall {
     /// Its last entry.
     pub index: LogIndex,

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 /// The settings of [`crate::Runtime`] that etcd has no flag for. Change the fields of the default.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct Features {
     /// Campaign at once when the leader's process has exited (`--fast-failover`).
     pub fast_failover: bool,

@@ -4,7 +4,6 @@ use crate::member::Member;
 
 /// See [`Member::queues`].
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Queues {
     /// Data of the committed entries that wait for apply, but for the last one.
     pub committed_bytes: u64,

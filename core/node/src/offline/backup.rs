@@ -19,7 +19,6 @@ use vfs::{Cx, Disk};
 
 /// What is backed up, and where.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct BackupConfig {
     /// The member's data directory.
     pub data_dir: PathBuf,

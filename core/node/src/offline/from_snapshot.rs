@@ -70,27 +70,18 @@ pub struct Restored {
     pub members: Vec<membership::Member>,
     /// The newest revision of the store.
     pub revision: i64,
+    /// A switchover had sealed the snapshot's cluster, so another site may have later writes. The new cluster is not sealed.
+    pub was_sealed: bool,
 }
 
 /// The file that [`restore_file`] reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SnapshotFile {
     /// The user's file, which is copied.
     Original,
     /// A bare database that the caller has put into the data directory after [`RestoreConfig::check`]. It is moved, and may be
     /// gone after an error.
     Staged,
-}
-
-/// The result of [`restore_file`].
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct RestoredFile {
-    /// The new member.
-    pub restored: Restored,
-    /// A switchover had sealed the snapshot's cluster, so another site may have later writes. The new cluster is not sealed.
-    pub was_sealed: bool,
 }
 
 /// How much of the snapshot has been copied.
@@ -165,44 +156,19 @@ pub async fn restore_file(
     mut config: RestoreConfig,
     file: SnapshotFile,
     report: impl FnMut(Copied) + Send,
-) -> Result<RestoredFile, RestoreError> {
+) -> Result<Restored, RestoreError> {
     let moves_database = file == SnapshotFile::Staged;
     config.checks_digest &= !moves_database;
     restore_with(cx, disk, config, Additions { moves_database, ..Additions::default() }, report).await
 }
 
-/// [`restore_file`] of a [`SnapshotFile::Original`], for callers that report no seal.
-///
-/// # Errors
-/// As [`restore_file`].
-pub async fn restore_snapshot(
-    cx: &Cx,
-    disk: Arc<dyn Disk>,
-    config: RestoreConfig,
-    report: impl FnMut(Copied) + Send,
-) -> Result<Restored, RestoreError> {
-    Ok(restore_file(cx, disk, config, SnapshotFile::Original, report).await?.restored)
-}
-
-/// [`restore_file`] of a [`SnapshotFile::Staged`], for callers that report no seal.
-///
-/// # Errors
-/// [`RestoreError`]; the file may be gone.
-pub async fn restore_database(
-    cx: &Cx,
-    disk: Arc<dyn Disk>,
-    config: RestoreConfig,
-) -> Result<Restored, RestoreError> {
-    Ok(restore_file(cx, disk, config, SnapshotFile::Staged, |_| {}).await?.restored)
-}
-
-/// [`restore_database`] for a point in a continuous backup, which has these `contents`.
+/// [`restore_file`] of a [`SnapshotFile::Staged`], for a point in a continuous backup, which has these `contents`.
 ///
 /// The cluster ID also depends on the state, so that members that were restored to different points reject each other,
 /// under Go etcd too. Alarms are dropped: they are about the members that are gone.
 ///
 /// # Errors
-/// As [`restore_database`].
+/// As [`restore_file`].
 pub async fn restore_point(
     cx: &Cx,
     disk: Arc<dyn Disk>,
@@ -212,7 +178,7 @@ pub async fn restore_point(
     let additions =
         Additions { moves_database: true, point: Some(contents.fingerprint()), ..Additions::default() };
     let config = RestoreConfig { checks_digest: false, ..config };
-    Ok(restore_with(cx, disk, config, additions, |_| {}).await?.restored)
+    restore_with(cx, disk, config, additions, |_| {}).await
 }
 
 /// What a backup has that a snapshot file lacks.
@@ -235,7 +201,7 @@ pub(crate) async fn restore_with(
     config: RestoreConfig,
     additions: Additions,
     report: impl FnMut(Copied) + Send,
-) -> Result<RestoredFile, RestoreError> {
+) -> Result<Restored, RestoreError> {
     let mut identity = Identity::of_founder(&config.name, &config.initial_cluster, &config.token)?;
     if let Some(point) = additions.point {
         let words = [identity.cluster.0, point, config.revisions_added].map(u64::to_le_bytes);
@@ -266,7 +232,7 @@ pub(crate) async fn restore_with(
     }
     let (revision, was_sealed) = made?;
     let Identity { member, cluster, founders: members, .. } = identity;
-    Ok(RestoredFile { restored: Restored { member, cluster, members, revision }, was_sealed })
+    Ok(Restored { member, cluster, members, revision, was_sealed })
 }
 
 fn check_free(disk: &dyn Disk, config: &RestoreConfig, paths: &Paths) -> Result<(), RestoreError> {
@@ -428,8 +394,7 @@ async fn make_log(
     }
     // Go's `etcdutl` writes this vote too. It has no effect, because every election is in a later term.
     hard_state.vote = identity.founders.first().map_or(0, |member| member.id.0);
-    let mut log =
-        Wal::create_with(cx, disk, &paths.wal, metadata, Some(&hard_state), &entries, options).await?;
+    let mut log = Wal::create(cx, disk, &paths.wal, metadata, Some(&hard_state), &entries, options).await?;
     let conf_state = Some(cluster.conf_state());
     let snapshot = walpb::Snapshot { index, term: FIRST_TERM, conf_state };
     log.save_snapshot(cx, None, &snapshot).await?;

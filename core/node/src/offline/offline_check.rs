@@ -43,7 +43,6 @@ pub enum Verdict {
 
 /// A statement about one file or directory.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 #[allow(missing_docs)]
 pub struct Check {
     pub path: PathBuf,

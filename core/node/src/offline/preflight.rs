@@ -253,7 +253,6 @@ impl ClusterFacts {
 
 /// Everything that was learned from a data directory or a running cluster.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Survey {
     /// The members, versions and alarms.
     pub facts: ClusterFacts,

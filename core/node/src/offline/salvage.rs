@@ -23,7 +23,6 @@ const COPY_BYTES: usize = 1 << 20;
 
 /// A record with bytes on a page that has changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Record {
     /// The page.
     pub page: PageId,
@@ -36,7 +35,6 @@ pub struct Record {
 }
 
 /// A corrupt database that was examined. Until it is dropped, no member can start on it.
-#[non_exhaustive]
 pub struct Salvage {
     /// Why it fails verification.
     pub error: bolt::Error,
@@ -143,7 +141,7 @@ async fn check_usable(
     kept: Option<&Path>,
 ) -> Result<(), BootError> {
     let mut scan = Scan::default();
-    let opened = bolt::Db::open_with(cx, disk, &paths.db, bolt::Options::default(), &mut scan).await;
+    let opened = bolt::Db::open(cx, disk, &paths.db, bolt::Options::default(), &mut scan).await;
     let reason = match opened.and_then(|db| check_content(&db.root(), &mut scan, &Bucket::ALL)) {
         Ok(()) => return Ok(()),
         Err(error @ bolt::Error::Disk(_)) => return Err(error.into()),

@@ -19,7 +19,6 @@ use vfs::Disk;
 
 /// Why keys cannot be read.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum StoredKeysError {
     /// The file does not end with the SHA-256 of its content.
     #[error("{0}")]

@@ -25,19 +25,6 @@ use vfs::Disk;
 /// Free space below which no member should start: two segments of the WAL, and what the database grows by.
 const FREE_BYTES_MIN: u64 = 150 << 20;
 
-/// Looks at a data directory; `wal_dir` is that of `--wal-dir`, if the WAL is elsewhere. With the facts about the cluster
-/// come the findings that only a directory can give.
-///
-/// # Errors
-/// [`BootError`] if it cannot be read: no directory of a member, a member that runs, damage.
-pub fn survey(
-    disk: &dyn Disk,
-    data_dir: &Path,
-    wal_dir: Option<&Path>,
-) -> Result<(ClusterFacts, Vec<Finding>), BootError> {
-    survey_directory(disk, data_dir, wal_dir).map(|survey| (survey.facts, survey.findings))
-}
-
 /// Reads what needs no lock, so the member may be running: the IDs in its WAL, free space, and v2 keys.
 ///
 /// # Errors
@@ -71,18 +58,15 @@ pub fn survey_with_topology(
     data_dir: &Path,
     wal_dir: Option<&Path>,
 ) -> Result<(ClusterFacts, Topology, Vec<Finding>), BootError> {
-    survey_directory(disk, data_dir, wal_dir).map(|survey| (survey.facts, survey.topology, survey.findings))
+    survey(disk, data_dir, wal_dir).map(|survey| (survey.facts, survey.topology, survey.findings))
 }
 
-/// [`survey`], with all that the directory tells.
+/// Looks at a data directory; `wal_dir` is that of `--wal-dir`, if the WAL is elsewhere. With the facts about the cluster
+/// come the findings that only a directory can give.
 ///
 /// # Errors
-/// As [`survey`].
-pub fn survey_directory(
-    disk: &dyn Disk,
-    data_dir: &Path,
-    wal_dir: Option<&Path>,
-) -> Result<Survey, BootError> {
+/// [`BootError`] if it cannot be read: no directory of a member, a member that runs, damage.
+pub fn survey(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path>) -> Result<Survey, BootError> {
     let paths = Paths::new(data_dir, wal_dir);
     let mut log = read_existing_log(disk, &paths)?;
     let (root, scan) = read_backend(disk, &paths, &log)?;

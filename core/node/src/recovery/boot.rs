@@ -287,27 +287,22 @@ struct Opened {
     corrected_members: Vec<String>,
 }
 
-/// Starts a member on `disk`.
-///
-/// # Errors
-/// [`BootError`]; with [`BootError::Refused`] and [`BootError::InUse`] nothing was changed.
-pub async fn boot(cx: &Cx, disk: Arc<dyn Disk>, config: BootConfig) -> Result<Booted, BootError> {
-    let demands = BootLimits::of(&config);
-    Ok(open(cx, disk, &config, &demands, Newcomer::Plain).await?)
-}
-
 /// The kind of member to create if the data directory is empty.
 #[derive(Clone, Copy)]
-pub(crate) enum Newcomer<'a> {
+pub enum Newcomer<'a> {
     /// A founder, or a member that was added.
     Plain,
+    /// The sole member of a standby cluster.
     Standby(&'a crate::standby::Standby),
     /// A member that has lost its Raft log, of a cluster with these members.
     Returning(&'a [membership::Member]),
 }
 
-/// Like [`boot`]; `newcomer` selects what to create if the directory is empty.
-pub(crate) async fn boot_as(
+/// Starts a member on `disk`. `newcomer` selects what to create if the directory is empty.
+///
+/// # Errors
+/// [`Unbootable`]; with [`BootError::Refused`] and [`BootError::InUse`] nothing was changed.
+pub async fn boot(
     cx: &Cx,
     disk: Arc<dyn Disk>,
     config: &BootConfig,
@@ -332,16 +327,6 @@ pub async fn renew(
     disk: Arc<dyn Disk>,
     config: BootConfig,
     carry_over: CarryOver,
-) -> Result<Booted, BootError> {
-    renew_as(cx, disk, config, carry_over, Newcomer::Plain).await
-}
-
-/// Like [`renew`]; `newcomer` selects what to create if the directory is empty.
-pub(crate) async fn renew_as(
-    cx: &Cx,
-    disk: Arc<dyn Disk>,
-    config: BootConfig,
-    carry_over: CarryOver,
     newcomer: Newcomer<'_>,
 ) -> Result<Booted, BootError> {
     let mut booted = open_again(cx, disk, config, carry_over.is_first, newcomer).await?;
@@ -349,7 +334,7 @@ pub(crate) async fn renew_as(
     Ok(booted)
 }
 
-/// [`renew_as`] for a caller that still needs its [`CarryOver`] if the boot fails.
+/// [`renew`] for a caller that still needs its [`CarryOver`] if the boot fails.
 pub(crate) async fn open_again(
     cx: &Cx,
     disk: Arc<dyn Disk>,
@@ -459,7 +444,7 @@ async fn create(
     let options = wal::Options { segment_size_bytes: config.segment_size_bytes };
     let metadata = walpb::Metadata { node_id: identity.member.0, cluster_id: identity.cluster.0 };
     let (hard_state, entries) = identity.bootstrap();
-    drop(Wal::create_with(cx, &disk, &paths.wal, metadata, Some(&hard_state), &entries, options).await?);
+    drop(Wal::create(cx, &disk, &paths.wal, metadata, Some(&hard_state), &entries, options).await?);
     let log = read_log(&*disk, paths)?;
     let mut booted = restart(cx, expendable, config, demands, paths, (db, scan, log)).await?;
     booted.info.is_restart = false;

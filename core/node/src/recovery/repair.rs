@@ -39,7 +39,6 @@ use wal::Wal;
 
 /// The result of [`Repair::step`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum RepairStep {
     /// Send these, and step again with the next input or after a tick.
     Send(Vec<Message>),

@@ -4,7 +4,6 @@
 //! learns on the way with the `take_` methods.
 
 mod evidence;
-pub(crate) mod rejoin;
 mod table;
 pub(crate) mod testimony;
 #[cfg(test)]

@@ -5,7 +5,7 @@ use super::recover::paths;
 use super::{End, Runtime, RuntimeEvent, State};
 use crate::member::Member;
 use crate::member::supervisor::{Bar, Evidence};
-use crate::recovery::boot::{BootConfig, BootError, Joining, Newcomer, read_log, renew_as};
+use crate::recovery::boot::{BootConfig, BootError, Joining, Newcomer, read_log, renew};
 use crate::recovery::start::testimony::has_run;
 use crate::recovery::start::{Directory, Peers, Verdict, decide};
 use crate::recovery::wal_loss::foreign_wal::is_client_write;
@@ -141,8 +141,7 @@ impl Runtime {
         self.events.push_back(RuntimeEvent::FounderReset(aside));
         let joining = Some(Joining { cluster: self.info.cluster, member: self.info.member });
         let config = BootConfig { joining, ..self.config.clone() };
-        let booted =
-            renew_as(cx, self.disk.clone(), config, carry_over, Newcomer::Returning(&members)).await?;
+        let booted = renew(cx, self.disk.clone(), config, carry_over, Newcomer::Returning(&members)).await?;
         if std::mem::take(&mut self.was_ready) && self.features.is_archived {
             let reason = "the backup has begun with the history that was set aside; restart the member, and it recovers";
             self.end(End::Failed(reason.to_owned()));

@@ -11,7 +11,6 @@ use std::time::Duration;
 use types::MemberId;
 
 /// What the driver is to do, in this order.
-#[non_exhaustive]
 pub enum Action {
     /// Perform this output. Outputs that end a member never appear here.
     Output(Output),
@@ -37,7 +36,6 @@ pub enum Action {
 
 /// What [`Action::Recover`] is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Recovery {
     /// A snapshot from the leader replaces the state (decision 7).
     Install,
@@ -51,7 +49,6 @@ pub enum Recovery {
 
 /// Whether a member serves clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Standing {
     /// It has not yet caught up and compared its history.
     #[default]
@@ -66,7 +63,6 @@ pub enum Standing {
 
 /// Why a runtime has ended.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum End {
     /// A graceful shutdown has completed, and everything is durable.
     Stopped,
@@ -83,7 +79,6 @@ pub enum End {
 
 /// The result of work that the driver has done on another thread.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Completion {
     /// The result of [`Output::PerformLog`].
     Wal(vfs::Result<()>),
@@ -121,7 +116,6 @@ pub enum Completion {
 
 /// What a runtime reports for the server log.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 #[allow(missing_docs)]
 pub enum RuntimeEvent {
     /// An event of the running member.
@@ -153,7 +147,6 @@ pub enum RuntimeEvent {
 
 /// Where a repaired backend came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RepairSource {
     /// This peer's snapshot.
     Peer(MemberId),

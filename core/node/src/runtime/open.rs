@@ -6,7 +6,7 @@ use crate::member::carry_over::CarryOver;
 use crate::member::durability::received_index;
 use crate::member::features::Features;
 use crate::member::supervisor::Condition;
-use crate::recovery::boot::{BootConfig, BootError, Booted, Newcomer, boot_as, read_log};
+use crate::recovery::boot::{BootConfig, Booted, Newcomer, boot, read_log};
 use crate::recovery::database::index_file;
 use crate::recovery::fence::fence_review::FenceReview;
 use crate::recovery::repair::Repair;
@@ -17,19 +17,6 @@ use types::RequestIds;
 use vfs::{Cx, Disk};
 
 impl Runtime {
-    /// [`Runtime::start`] for a driver that does not act on a rejection.
-    ///
-    /// # Errors
-    /// Those of [`boot`](crate::boot()), except for a corrupt backend that may be repaired and a fence that may be lifted.
-    pub async fn open(
-        cx: &Cx,
-        disk: Arc<dyn Disk>,
-        config: BootConfig,
-        features: Features,
-    ) -> Result<Self, BootError> {
-        Ok(Self::start(cx, disk, config, features).await?)
-    }
-
     /// Opens a data directory, or creates it. Performs [`Verdict::Repair`] and [`Verdict::Review`], and with
     /// [`Features::returns_to`] also [`Verdict::Recover`].
     ///
@@ -47,7 +34,7 @@ impl Runtime {
             received_index::discard(&*disk, &paths.snap);
         }
         let Unbootable { directory, mut error } =
-            match boot_as(cx, disk.clone(), &config, newcomer(&features), features.auto_rejoin).await {
+            match boot(cx, disk.clone(), &config, newcomer(&features), features.auto_rejoin).await {
                 Ok(booted) => return Self::running(disk, config, features, booted),
                 Err(rejection) => rejection,
             };
@@ -98,7 +85,7 @@ impl Runtime {
                 lost_wal::check_replaceable(&*disk, data_dir, wal_dir)?;
                 let aside = lost_wal::set_aside(cx, &*disk, data_dir, wal_dir).await?;
                 let booted =
-                    boot_as(cx, disk.clone(), &config, newcomer(&features), features.auto_rejoin).await?;
+                    boot(cx, disk.clone(), &config, newcomer(&features), features.auto_rejoin).await?;
                 let mut runtime = Self::running(disk, config, features, booted)?;
                 runtime.events.extend(aside.map(RuntimeEvent::FilesSetAside));
                 Ok(runtime)

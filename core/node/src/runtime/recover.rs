@@ -4,7 +4,7 @@ use super::{End, Next, RepairSource, Repairing, Runtime, RuntimeEvent, State};
 use crate::member::carry_over::CarryOver;
 use crate::member::io::{Input, Output};
 use crate::recovery::boot::history;
-use crate::recovery::boot::{BootConfig, BootError, Newcomer, open_again, renew_as};
+use crate::recovery::boot::{BootConfig, BootError, Newcomer, open_again, renew};
 use crate::recovery::database::index_file;
 use crate::recovery::fence::fence_review::Outcome;
 use crate::recovery::paths::Paths;
@@ -110,8 +110,7 @@ impl Runtime {
 
     async fn boot_again(&mut self, cx: &Cx, carry_over: CarryOver) -> Result<(), BootError> {
         let is_first = carry_over.is_first;
-        let booted =
-            renew_as(cx, self.disk.clone(), self.config.clone(), carry_over, Newcomer::Plain).await?;
+        let booted = renew(cx, self.disk.clone(), self.config.clone(), carry_over, Newcomer::Plain).await?;
         self.begin(booted, is_first)
     }
 

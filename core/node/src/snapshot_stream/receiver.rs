@@ -5,7 +5,7 @@
 
 use super::{BEGIN, CHUNK, CHUNKS_MAX, DATA, END, FRAME_LEN, HeldChunks};
 use crate::member::durability::reclaiming_disk::INDEX_FILE_NAME;
-use crate::recovery::database::verify_database::verify_received_indexing;
+use crate::recovery::database::verify_database::verify_received;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use types::LogIndex;
@@ -23,7 +23,6 @@ const WRITE_BACK_BYTES: u64 = 1 << 20;
 
 /// Why a transfer has failed. The unfinished file is removed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ReceiveError {
     /// The receiver's disk.
     #[error(transparent)]
@@ -143,22 +142,13 @@ impl SnapshotReceiver {
         self.take(bytes).inspect_err(|_| Self::discard(&*self.disk, &self.dir))
     }
 
-    /// After the stream's end: checks that a member can boot from the file as the snapshot at `index`.
+    /// After the stream's end: checks that a member can boot from the file as the snapshot at `index`. See [`verify_received`].
     ///
     /// # Errors
     /// [`ReceiveError`].
-    pub fn verify(&self, index: LogIndex) -> Result<(), ReceiveError> {
-        self.verify_indexing(index, None)
-    }
-
-    /// As [`SnapshotReceiver::verify`], with its errors; see [`verify_received_indexing`].
-    pub fn verify_indexing(
-        &self,
-        index: LogIndex,
-        index_file: Option<bolt::IndexPolicy>,
-    ) -> Result<(), ReceiveError> {
+    pub fn verify(&self, index: LogIndex, index_file: Option<bolt::IndexPolicy>) -> Result<(), ReceiveError> {
         let verified = if self.has_ended {
-            verify_received_indexing(&self.disk, &self.dir.join(DATABASE), index, index_file)
+            verify_received(&self.disk, &self.dir.join(DATABASE), index, index_file)
                 .map_err(ReceiveError::from)
         } else {
             Err(ReceiveError::Malformed("it ends early"))

@@ -90,7 +90,7 @@ pub struct Machine {
 impl Machine {
     pub fn boot(disk: MemDisk, config: BootConfig) -> Result<Self, BootError> {
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-        let job = Job::new(move |cx| async move { boot(&cx, shared, config).await });
+        let job = boot_job(shared, config);
         let Booted { member, writer, info } = drive(&disk, job)?;
         assert!(info.corrected_members.is_empty(), "{:?}", info.corrected_members);
         let mut machine = Self {
@@ -262,4 +262,9 @@ impl Machine {
         self.member.handle(Input::Wake);
         self.run();
     }
+}
+
+/// The boot of an ordinary member.
+pub fn boot_job(disk: Arc<dyn Disk>, config: BootConfig) -> Job<Result<Booted, BootError>> {
+    Job::new(async move |cx| Ok(boot(&cx, disk, &config, node::Newcomer::Plain, false).await?))
 }

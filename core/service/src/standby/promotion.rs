@@ -20,7 +20,6 @@ const POLL: Duration = Duration::from_millis(5);
 
 /// The options of `etcdctl standby promote`.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Wish {
     /// `--force`: promote even if the primary may still be running.
     pub is_forced: bool,

@@ -184,7 +184,7 @@ impl AuthorizedHub {
         lend: watch::Lender<'_>,
         sink: &mut dyn FnMut(StreamId, Message) -> Room,
     ) -> mvcc::Result<bool> {
-        self.hub.step_lending(lend, sink)
+        self.hub.step(lend, sink)
     }
 }
 

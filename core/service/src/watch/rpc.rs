@@ -20,7 +20,6 @@ use std::time::Duration;
 
 /// Why a Watch RPC has ended.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum StreamError<E> {
     /// The member has ended it.
     Member(Error),

@@ -44,7 +44,8 @@ pub struct Log {
 
 impl Log {
     pub fn create(disk: &MemDisk, options: Options) -> Result<Self> {
-        let wal = run(disk, async move |cx, disk| Wal::create(&cx, &disk, dir(), NODE, options).await)?;
+        let wal =
+            run(disk, async move |cx, disk| Wal::create(&cx, &disk, dir(), NODE, None, &[], options).await)?;
         Ok(Self { disk: disk.clone(), wal: Some(wal) })
     }
 

@@ -51,7 +51,7 @@ fn a_log_made_with_its_first_entries_has_them() {
     let disk = new_disk();
     let made = run(&disk, async |cx, disk| {
         let state = state(1, 0, 1);
-        wal::Wal::create_with(&cx, &disk, dir(), NODE, Some(&state), &entries(1..=2, 1), SMALL).await
+        wal::Wal::create(&cx, &disk, dir(), NODE, Some(&state), &entries(1..=2, 1), SMALL).await
     });
     assert_eq!(made.unwrap().last_index(), LogIndex(2));
     let (_, replay) = Log::open(&disk, SMALL).unwrap();

@@ -6,7 +6,6 @@ use std::ops::Bound;
 
 /// A stream whose client lacks events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StreamLag<'a> {
     /// The stream.
     pub stream: StreamId,

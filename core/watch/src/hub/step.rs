@@ -9,16 +9,11 @@ use mvcc::{Result, View};
 
 impl Hub {
     /// Reads a bounded piece of history for one group and hands the messages to `sink`, or hands over some that were
-    /// queued. Returns whether there is more to do now.
+    /// queued. Large events stay in history for a stream that `lend` refuses. Returns whether there is more to do now.
     ///
     /// # Errors
     /// The backend is unreadable or corrupt. The hub cannot be used afterwards.
-    pub fn step(&mut self, sink: Sink<'_>) -> Result<bool> {
-        self.step_lending(&mut |_, batch, _| Some(batch.clone()), sink)
-    }
-
-    /// As [`Hub::step`], with its errors. Large events stay in history for a stream that `lend` refuses.
-    pub fn step_lending(&mut self, lend: Lender<'_>, sink: Sink<'_>) -> Result<bool> {
+    pub fn step(&mut self, lend: Lender<'_>, sink: Sink<'_>) -> Result<bool> {
         let has_closed = self.step_closing();
         let Some(view) = self.view.clone() else { return Ok(false) };
         self.find_live();

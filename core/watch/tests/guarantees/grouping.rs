@@ -47,7 +47,7 @@ impl Watching {
             messages.push(message);
             if messages.len() < room { Room::Left } else { Room::Full }
         };
-        while self.hub.step(&mut sink).unwrap() {}
+        while self.hub.step(&mut |_, batch, _| Some(batch.clone()), &mut sink).unwrap() {}
         messages
     }
 
@@ -141,7 +141,11 @@ fn retained_history_serves_no_new_watcher_and_none_after_its_release() {
     it.read(1);
     it.compact();
     it.watch("a", 3);
-    while it.hub.step(&mut |_, message| panic!("no room for {message:?}")).unwrap() {}
+    while it
+        .hub
+        .step(&mut |_, batch, _| Some(batch.clone()), &mut |_, message| panic!("no room for {message:?}"))
+        .unwrap()
+    {}
     let cancelled =
         |watch_id| Message { watch_id, revision: 0, content: Content::Compacted { compact_revision: 6 } };
     assert_eq!((it.read(1), it.hub.retained_history()), (vec![cancelled(1)], Some(6)));

@@ -42,8 +42,15 @@ impl Fixture {
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let job = Job::new(|cx| async move {
             let options = bolt::Options::default();
-            let mut db =
-                bolt::Db::open(&cx, &shared, Path::new("/db"), options, &mut |_, _, _| {}).await.unwrap();
+            let mut db = bolt::Db::open(
+                &cx,
+                &shared,
+                Path::new("/db"),
+                options,
+                &mut bolt::Sequential(&mut |_, _, _| {}),
+            )
+            .await
+            .unwrap();
             let mut batch = bolt::Batch::default();
             Bucket::ALL.into_iter().for_each(|bucket| batch.ensure_bucket(bucket.name().as_bytes()));
             db.commit(&cx, batch).await.unwrap();
@@ -292,7 +299,7 @@ impl World {
 
     fn step(&mut self) -> bool {
         let Self { hub, clients, room, .. } = self;
-        hub.step(&mut |stream, message| {
+        hub.step(&mut |_, batch, _| Some(batch.clone()), &mut |stream, message| {
             let left = room.get_mut(&stream).unwrap();
             assert!(*left > 0, "nothing is sent to a client without room");
             *left = left.saturating_sub(1);
@@ -419,7 +426,7 @@ fn many_events_of_one_revision_are_made_again_for_each_watcher() {
     hub.advance(fixture.view());
     let mut told = BTreeMap::new();
     while hub
-        .step(&mut |_, message| {
+        .step(&mut |_, batch, _| Some(batch.clone()), &mut |_, message| {
             told.insert(message.watch_id, message.content);
             Room::Left
         })
@@ -463,7 +470,7 @@ fn progress_is_told_although_new_revisions_never_end() {
         txn.put(Put { key, value, lease: 0, keeps_value, keeps_lease, wants_previous }).unwrap();
         txn.finish();
         hub.advance(fixture.view());
-        hub.step(&mut |stream, message| {
+        hub.step(&mut |_, batch, _| Some(batch.clone()), &mut |stream, message| {
             told.extend((message.content == Content::Progress).then_some((stream, message.revision)));
             Room::Left
         })
@@ -503,7 +510,7 @@ fn replay(fixture: &Fixture, range: KeyRange, start_revision: i64) -> Vec<Messag
         messages.push(message);
         Room::Left
     };
-    while hub.step(&mut sink).unwrap() {}
+    while hub.step(&mut |_, batch, _| Some(batch.clone()), &mut sink).unwrap() {}
     messages
 }
 

@@ -58,6 +58,5 @@ pub(crate) fn write(event: AuthEvent) {
             "range-end" = text(&range_end),
             "revoked a permission on range"
         ),
-        event => info!(?event, "changed the auth store"),
     }
 }

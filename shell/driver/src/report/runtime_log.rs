@@ -78,7 +78,6 @@ pub(crate) fn history(event: &HistoryEvent, member: &Member) {
             "stopped serving keys; the leader's corruption check will raise the CORRUPT alarm"
         ),
         HistoryEvent::Resumed => info!("serving again: no voter contradicts this member's history"),
-        _ => {}
     }
 }
 
@@ -105,6 +104,5 @@ fn repair(event: &RepairEvent) {
         RepairEvent::PagesRewritten { pages } => {
             warn!(?pages, "rewrote backend pages that had changed outside their data; no key was affected")
         }
-        _ => {}
     }
 }

@@ -179,7 +179,6 @@ impl<'a> Starter<'a> {
             }
             Question::Statuses => self.ask_for_statuses()?,
             Question::QuorumLoss => self.start.take_quorum_loss(survivor::has_lost_quorum(&self.options)?),
-            _ => unreachable!("{question:?} is not in the table"),
         }
         Ok(())
     }
@@ -254,7 +253,6 @@ impl<'a> Starter<'a> {
                     );
                 }
             }
-            _ => unreachable!("{awaited:?} is not in the table"),
         }
         std::thread::sleep(if awaited == Awaited::Founders { POLL_INTERVAL } else { RETRY_INTERVAL });
         self.start.ask_again();

@@ -64,20 +64,23 @@ impl Settings {
         let stateful_set = StatefulSet::of(config)?;
         let rejoin = Rejoin::of(config, stateful_set.as_ref())?;
         let interval_ns = shared::stats::nanoseconds(flags.duration("scrub-interval").as_duration());
-        let mut features = Features::default();
-        features.fast_failover = flags.bool("fast-failover");
-        features.slow_disk_transfer = flags.bool("slow-disk-transfer");
-        features.leader_priority = flags.int("leader-priority");
-        features.auto_maintenance = flags.bool("auto-maintenance");
-        features.batch_interval =
-            flags.is_given("batch-interval").then(|| flags.duration("batch-interval").as_duration());
-        features.raft_cache_bytes_max = client_limits.raft_cache_bytes_max();
-        features.scrub = (interval_ns > 0)
-            .then(|| ScrubPace { interval_ns, bytes_per_second: flags.uint("scrub-bytes-per-second") });
-        features.scrub_follows_size = !flags.is_given("scrub-bytes-per-second");
-        features.index_file = flags.bool("index-file").then(Default::default);
-        features.catch_up = catch_up_limits(config);
-        features.auto_rejoin = rejoin.is_some();
+        let features = Features {
+            fast_failover: flags.bool("fast-failover"),
+            slow_disk_transfer: flags.bool("slow-disk-transfer"),
+            leader_priority: flags.int("leader-priority"),
+            auto_maintenance: flags.bool("auto-maintenance"),
+            batch_interval: flags
+                .is_given("batch-interval")
+                .then(|| flags.duration("batch-interval").as_duration()),
+            raft_cache_bytes_max: client_limits.raft_cache_bytes_max(),
+            scrub: (interval_ns > 0)
+                .then(|| ScrubPace { interval_ns, bytes_per_second: flags.uint("scrub-bytes-per-second") }),
+            scrub_follows_size: !flags.is_given("scrub-bytes-per-second"),
+            index_file: flags.bool("index-file").then(Default::default),
+            catch_up: catch_up_limits(config),
+            auto_rejoin: rejoin.is_some(),
+            ..Features::default()
+        };
         let prefix = gostd::arg::to_path(flags.text("experimental-enable-v2v3")).into_os_string();
         let listed = membership::InitialCluster::parse(&config.initial_cluster());
         let listed = listed.iter().flat_map(membership::InitialCluster::iter);
@@ -108,8 +111,8 @@ impl Settings {
 }
 
 fn catch_up_limits(config: &Config) -> Option<CatchUpLimits> {
-    let mut limits = CatchUpLimits::default();
-    limits.bytes_max = config.settings.uint("catch-up-max-bytes");
+    let limits =
+        CatchUpLimits { bytes_max: config.settings.uint("catch-up-max-bytes"), ..CatchUpLimits::default() };
     // An operator who has lowered `--snapshot-catchup-entries` wants a short Raft log.
     let is_wanted = config.snapshot_catchup_entries >= 5000 || config.settings.is_given("catch-up-max-bytes");
     (is_wanted && limits.bytes_max > 0).then_some(limits)

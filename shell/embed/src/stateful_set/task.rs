@@ -22,8 +22,10 @@ pub(crate) struct Task(Mailbox<Sender<()>>);
 impl Task {
     pub fn start(set: StatefulSet, member: &Arc<Member>, net: &NetPool) -> Self {
         let (stops, received) = mailbox::<Sender<()>>();
-        let mut status = PodStatus::default();
-        status.unreachable = Some("it has not yet checked that the other pods can reach it".to_owned());
+        let status = PodStatus {
+            unreachable: Some("it has not yet checked that the other pods can reach it".to_owned()),
+            ..PodStatus::default()
+        };
         *member.pod.lock() = Some(status);
         let member = member.clone();
         let shell = move || Shell {

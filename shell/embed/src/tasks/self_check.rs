@@ -133,9 +133,10 @@ impl Checker {
         }
         for (name, loaded) in USES.into_iter().zip(&loaded) {
             let Some(loaded) = loaded else { continue };
-            let mut files = TlsFiles::default();
-            files.are_usable = loaded.are_files_usable;
-            files.validity = loaded.certificate.as_ref().map(|it| (it.not_before, it.not_after));
+            let files = TlsFiles {
+                are_usable: loaded.are_files_usable,
+                validity: loaded.certificate.as_ref().map(|it| (it.not_before, it.not_after)),
+            };
             found.tls_files.push((name, files));
         }
         *self.member.self_check.lock() = found;

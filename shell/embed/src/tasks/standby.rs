@@ -38,8 +38,10 @@ impl StandbyFlags {
             ));
         }
         let target = objects::Target::parse(url).map_err(|error| format!("--standby-url: {error}"))?;
-        let mut settings = FollowerSettings::default();
-        settings.timeline = Some(flags.text("standby-timeline").to_owned()).filter(|it| !it.is_empty());
+        let mut settings = FollowerSettings {
+            timeline: Some(flags.text("standby-timeline").to_owned()).filter(|it| !it.is_empty()),
+            ..FollowerSettings::default()
+        };
         if let Some(path) = Some(flags.text("standby-identity")).filter(|it| !it.is_empty()) {
             let keys = encryption::IdentityFile::open(&gostd::arg::to_path(path))
                 .map_err(|error| format!("--standby-identity: {error}"))?;
@@ -138,7 +140,6 @@ impl FollowerHost for Host {
             FollowerEvent::Stalled(error) => tracing::warn!(error, "the standby is stalled"),
             FollowerEvent::Forked(error) => tracing::error!(error, "the standby has stopped at a fork"),
             FollowerEvent::Resumed => tracing::info!("the standby follows again"),
-            _ => {}
         }
     }
 }

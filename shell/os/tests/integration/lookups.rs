@@ -28,7 +28,10 @@ fn pairs(prng: &mut Prng) -> Vec<(Bytes, Bytes)> {
 fn write(disk: &Arc<dyn Disk>, path: &Path, pairs: &[(Bytes, Bytes)]) {
     let (opened, path, pairs) = (disk.clone(), path.to_owned(), pairs.to_vec());
     let written = Job::new(|cx| async move {
-        let mut db = Db::open(&cx, &opened, &path, Options::default(), &mut |_, _, _| {}).await.unwrap();
+        let mut db =
+            Db::open(&cx, &opened, &path, Options::default(), &mut bolt::Sequential(&mut |_, _, _| {}))
+                .await
+                .unwrap();
         for some in pairs.chunks(700) {
             let mut batch = Batch::new();
             batch.ensure_bucket(b"key");

@@ -50,7 +50,9 @@ fn readers_see_their_state_whole_while_its_pages_are_replaced() {
     let job = Job::new(|cx| {
         let (disk, path) = (disk.clone(), path.clone());
         async move {
-            let mut db = Db::open(&cx, &disk, &path, Options::default(), &mut |_, _, _| ()).await?;
+            let mut db =
+                Db::open(&cx, &disk, &path, Options::default(), &mut bolt::Sequential(&mut |_, _, _| ()))
+                    .await?;
             db.commit(&cx, batch(1)).await?;
             Ok::<_, bolt::Error>(db)
         }

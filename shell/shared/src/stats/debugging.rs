@@ -9,7 +9,6 @@ static PAUSE_NS: [u64; 14] = doubling(500_000);
 
 /// Measurements of the Raft and backend threads; each public field has one writer.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct DebuggingStats {
     /// ReadIndex rounds that timed out, or whose response came too late.
     pub slow_read_rounds: Counter,
@@ -60,7 +59,6 @@ impl DebuggingStats {
 
 /// The streams whose failures etcd counts.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum StreamApi {
     /// `Lease/LeaseKeepAlive`
     LeaseKeepAlive,
@@ -83,7 +81,6 @@ impl StreamApi {
 
 /// The sums of [`apply::Counts`] over all boots, so that a snapshot install resets no metric.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 #[allow(missing_docs)]
 pub struct AppliedStats {
     pub puts: Counter,
@@ -111,7 +108,6 @@ impl AppliedStats {
 
 /// Timings of the watch streams of one network thread.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct WatchStats {
     /// Steps that sent events.
     pub sends: Histogram,

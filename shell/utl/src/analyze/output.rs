@@ -2,8 +2,8 @@
 
 use super::tally::Counts;
 use super::{Analysis, BucketSize};
-use crate::format::{Table, size_text};
 use crate::log::text as json_string;
+use cli::format::{Table, size_text};
 
 /// Aligned columns, with the names last.
 pub(super) fn simple(analysis: &Analysis) -> String {

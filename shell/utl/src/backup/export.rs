@@ -3,8 +3,8 @@
 use super::point;
 use super::scratch::Scratch;
 use super::source::Source;
-use crate::cli::{Command, Failure, Invocation, Progress, warn};
 use aws_lc_rs::digest::{Context, SHA256};
+use cli::{Command, Failure, Invocation, Progress, warn};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::path::Path;

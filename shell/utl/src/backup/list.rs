@@ -1,10 +1,10 @@
 //! `backup list`: what can be restored.
 
 use super::source::{IDENTITY, RETRY_FOR, Source, TIMELINE, time_text};
-use crate::cli::{Command, Failure, Flag, Invocation, print, warn};
-use crate::format::size_text;
 use crate::print::{Field, Format, records};
 use archive::Timeline;
+use cli::format::size_text;
+use cli::{Command, Failure, Flag, Invocation, print, warn};
 
 pub(super) const COMMAND: Command = Command {
     name: "list",

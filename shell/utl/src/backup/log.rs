@@ -2,11 +2,11 @@
 
 use super::scratch::Scratch;
 use super::source::{IDENTITY, RETRY_FOR, Source, TIMELINE, Terminal, now_us, time_text};
-use crate::cli::{Command, Failure, Flag, Invocation, Progress, print};
 use crate::print::{Field, Format, record, records};
 use archive::{Change, Changed};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use cli::{Command, Failure, Flag, Invocation, Progress, print};
 use std::ops::ControlFlow;
 
 pub(super) const COMMAND: Command = Command {

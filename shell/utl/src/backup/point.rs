@@ -1,8 +1,8 @@
 //! The database at the point that `--to-revision` or `--to-time` names, for the commands that use one.
 
 use super::source::{IDENTITY, RETRY_FOR, Source, TIMELINE, Terminal, now_us, time_text};
-use crate::cli::{Failure, Flag, Flags, Progress, warn};
 use archive::{Cause, Restoration, Target};
+use cli::{Failure, Flag, Flags, Progress, warn};
 use std::path::Path;
 use std::time::Duration;
 

@@ -3,8 +3,8 @@
 use super::scratch::Scratch;
 use super::source::{self, Listing, Source, time_text};
 use super::{point, snapshot};
-use crate::cli::{Command, Failure, Invocation, Progress, warn};
 use crate::{log, restore};
+use cli::{Command, Failure, Invocation, Progress, warn};
 use os::RealDisk;
 use std::sync::Arc;
 use vfs::{Job, drive};

@@ -1,6 +1,6 @@
 //! The temporary database of a restore. It holds secrets, so an error or a signal removes it.
 
-use crate::cli::Failure;
+use cli::Failure;
 use os::signals::{Signals, end_by};
 use parking_lot::Mutex;
 use std::fs::{self, DirBuilder, File};

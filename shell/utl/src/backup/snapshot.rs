@@ -2,10 +2,10 @@
 
 use super::scratch::Scratch;
 use super::source::open_store;
-use crate::cli::{Failure, Invocation, Progress};
 use crate::{log, restore};
 use archive::{Store, StoreError};
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
+use cli::{Failure, Invocation, Progress};
 use node::{RestoreConfig, RestoreError, SnapshotFile};
 use objects::Target;
 use os::RealDisk;

@@ -1,7 +1,7 @@
 //! What the commands on an archive share: its URL, keys and timelines, retries, and output on the terminal.
 
-use crate::cli::{Failure, Flag, Flags, Invocation, Kind, Progress, warn};
 use archive::{Recovery, Retrying, Store, StoreError, Timeline};
+use cli::{Failure, Flag, Flags, Invocation, Kind, Progress, warn};
 use encryption::PrivateKeys;
 use objects::Target;
 use parking_lot::Mutex;

@@ -2,9 +2,9 @@
 
 use super::scratch::Scratch;
 use super::source::{IDENTITY, RETRY_FOR, Source, TIMELINE, Terminal, now_us, time_text};
-use crate::cli::{Command, Failure, Flag, Invocation, print, warn};
 use crate::print::{Field, Format, records};
 use archive::{Cause, Plaintext};
+use cli::{Command, Failure, Flag, Invocation, print, warn};
 use std::time::Duration;
 
 pub(super) const COMMAND: Command = Command {
@@ -45,7 +45,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     for (position, timeline) in timelines.iter().enumerate() {
         let found = source
             .recovery(&path, &mut Terminal::default())
-            .examine_timeline(timeline)
+            .check_timeline(timeline)
             .map_err(Failure::error)?;
         let status = if found.problems.is_empty() { "ok" } else { "corrupt" };
         let status = || Field::text("status", "Status", "status", status.into());

@@ -4,7 +4,7 @@ use super::certificate::Certificate;
 use super::pem::{PemFile, key_next_to};
 use super::sign::Identity;
 use super::text::{bad_file, cannot, shown};
-use crate::cli::Failure;
+use cli::Failure;
 use std::path::{Path, PathBuf};
 
 pub(super) struct Ca {

@@ -5,8 +5,8 @@ use super::member::{Advertised, Member};
 use super::pem::read_text;
 use super::text::{bad_file, exact, path_word, word};
 use super::transaction::files_below;
-use crate::cli::Failure;
 use crate::log::text as quoted;
+use cli::Failure;
 use config::{Action, Config, Url};
 use std::path::{Path, PathBuf};
 

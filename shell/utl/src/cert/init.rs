@@ -7,7 +7,7 @@ use super::sign::{Identity, random_id};
 use super::text::{cannot, exact, path_word};
 use super::transaction::{self, PUBLIC, SECRET, Transaction};
 use super::{DAYS, DAYS_DEFAULT, SAN, days};
-use crate::cli::{Arguments, Command, Failure, Flag, Flags, Invocation, Kind, warning};
+use cli::{Arguments, Command, Failure, Flag, Flags, Invocation, Kind, warning};
 use std::path::PathBuf;
 
 pub(crate) const COMMAND: Command = Command {

@@ -5,7 +5,7 @@ use super::layout::{CA_DIRECTORY, CLIENT_CA, PEER_CA};
 use super::pem::{PemFile, read_bytes};
 use super::text::{bad_file, cannot, shown};
 use super::transaction::files_below;
-use crate::cli::{Failure, Flags, warning};
+use cli::{Failure, Flags, warning};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 

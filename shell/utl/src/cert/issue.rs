@@ -9,7 +9,7 @@ use super::pem::PemFile;
 use super::text::{bad_file, is_printable, path_word, word};
 use super::transaction::{self, PUBLIC, Transaction};
 use super::{CA, DAYS, DAYS_DEFAULT, DIR, PEER_CA, SAN, days};
-use crate::cli::{Arguments, Command, Failure, Flag, Flags, Invocation, Kind};
+use cli::{Arguments, Command, Failure, Flag, Flags, Invocation, Kind};
 
 pub(super) const COMMAND: Command = Command {
     name: "issue",

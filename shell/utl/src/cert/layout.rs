@@ -5,7 +5,7 @@ use super::member::Member;
 use super::sign::{Identity, Subject};
 use super::text::{bad_file, path_word, word};
 use super::transaction::{PUBLIC, SECRET, Transaction, files_below};
-use crate::cli::{Failure, warning};
+use cli::{Failure, warning};
 use std::path::Path;
 
 /// How the certificates of one port are issued.

@@ -1,7 +1,7 @@
 //! The members that `--member` and `--san` describe.
 
 use super::layout::{ADMIN_DIRECTORY, CA_DIRECTORY, USERS_DIRECTORY};
-use crate::cli::{Failure, Flags, warning};
+use cli::{Failure, Flags, warning};
 use std::net::IpAddr;
 
 pub(super) struct Member {

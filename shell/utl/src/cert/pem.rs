@@ -2,7 +2,7 @@
 
 use super::certificate::Certificate;
 use super::text::{bad_file, cannot};
-use crate::cli::Failure;
+use cli::Failure;
 use rcgen::{KeyPair, PublicKeyData as _};
 use std::path::{Path, PathBuf};
 

@@ -6,7 +6,7 @@ use super::member::Advertised;
 use super::probe_targets::{Targets, address_of, has, is_tls};
 use super::sign::{Identity, Subject};
 use super::transaction::Transaction;
-use crate::cli::{Failure, Flags, warning};
+use cli::{Failure, Flags, warning};
 use dial::Address;
 use membership::Member;
 use std::collections::BTreeSet;

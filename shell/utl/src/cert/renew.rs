@@ -8,7 +8,7 @@ use super::sign::{Identity, new_key_like};
 use super::text::{bad_file, cannot, date, shown};
 use super::transaction::{self, SECRET, Transaction};
 use super::{CA, DAYS_DEFAULT, DAYS_MAX, DIR, NEW_KEYS, PEER_CA, days};
-use crate::cli::{Command, Failure, Flag, Flags, Invocation, note};
+use cli::{Command, Failure, Flag, Flags, Invocation, note};
 use std::path::{Path, PathBuf};
 
 pub(super) const COMMAND: Command = Command {

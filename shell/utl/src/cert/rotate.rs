@@ -9,7 +9,7 @@ use super::sign::{Identity, random_id};
 use super::text::{bad_file, shown};
 use super::transaction::{self, SECRET, Transaction};
 use super::{CA, DAYS_DEFAULT, DIR, NEW_KEYS, PEER_CA, days};
-use crate::cli::{Command, Failure, Flag, Flags, Invocation, Kind};
+use cli::{Command, Failure, Flag, Flags, Invocation, Kind};
 
 pub(super) const COMMAND: Command = Command {
     name: "rotate",

@@ -2,9 +2,9 @@
 
 use super::certificate::Certificate;
 use super::text::date;
-use crate::cli::{Failure, warning};
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::signature::Ed25519KeyPair;
+use cli::{Failure, warning};
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
     IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, PublicKeyData as _, RsaKeySize, SigningKey as _,

@@ -3,8 +3,8 @@
 use super::certificate::Certificate;
 use super::pem::PemFile;
 use super::transaction::{Transaction, files_below};
-use crate::cli::{Failure, Invocation, Resolved, resolve};
 use crate::print::{Format, record};
+use cli::{Failure, Invocation, Resolved, resolve};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};

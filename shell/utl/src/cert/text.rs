@@ -1,6 +1,6 @@
 //! Paths and names as text for terminals, shells and configuration files.
 
-use crate::cli::Failure;
+use cli::Failure;
 use std::fmt::Display;
 use std::path::Path;
 use time::OffsetDateTime;

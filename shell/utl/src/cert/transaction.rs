@@ -7,8 +7,8 @@
 use super::tests::print;
 use super::text::{bad_file, cannot, shown};
 #[cfg(not(test))]
-use crate::cli::print;
-use crate::cli::{Failure, Invocation, note};
+use cli::print;
+use cli::{Failure, Invocation, note};
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File, OpenOptions};

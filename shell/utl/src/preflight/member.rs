@@ -48,13 +48,15 @@ pub(super) async fn check(
         Some(Err(why)) => return vec![would_not_start(&why)],
         None => {}
     }
-    let mut setup = Setup::default();
-    setup.is_live = is_live;
-    setup.hold = config.hold_cluster_version;
-    setup.forces_new_cluster = config.settings.bool("force-new-cluster");
-    // The emulation on v3 proposes no v2 entries.
-    setup.enables_v2 =
-        config.settings.bool("enable-v2") && config.settings.text("experimental-enable-v2v3").is_empty();
+    let mut setup = Setup {
+        is_live,
+        hold: config.hold_cluster_version,
+        forces_new_cluster: config.settings.bool("force-new-cluster"),
+        // The emulation on v3 proposes no v2 entries.
+        enables_v2: config.settings.bool("enable-v2")
+            && config.settings.text("experimental-enable-v2v3").is_empty(),
+        ..Setup::default()
+    };
     let mut findings = read_wal(config, &mut setup);
     match off_runtime(|| DryRun::new(config, is_live)) {
         Err(why) => findings.push(would_not_start(&why)),

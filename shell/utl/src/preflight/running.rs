@@ -1,7 +1,7 @@
 //! What the members of a running cluster say.
 
-use crate::cli::{Failure, Flags};
 use crate::{Security, credentials};
+use cli::{Failure, Flags};
 use client::{Client, Config, Credentials};
 use node::preflight::{ClientAccess, ClusterFacts, Finding, MemberFacts, Survey, Topology};
 use proto::etcdserverpb as pb;

@@ -143,7 +143,7 @@ impl SizeScan {
     }
 
     fn finish(self, member: &Member) {
-        let rows = self.sizes.unwrap_or_default().finish_with_history();
+        let rows = self.sizes.unwrap_or_default().finish();
         let mut largest = member.attachment::<Usage>().largest.lock();
         (largest.rows, largest.revision, largest.is_scanning) = (rows, self.revision, false);
         (largest.records, largest.compact_revision) = (Some(self.records), self.compact_revision);

@@ -21,15 +21,7 @@ use usage::{Lag, Summary};
 ///
 /// # Errors
 /// Auth is enabled and the caller lacks the root role, or the member has not started or is being repaired.
-pub async fn usage_report(local: &Rc<Local>, credentials: Credentials) -> Result<Report, Status> {
-    Ok(detailed_report(local, credentials).await?.report)
-}
-
-/// As [`usage_report`], with the details.
-///
-/// # Errors
-/// As [`usage_report`].
-pub async fn detailed_report(local: &Rc<Local>, credentials: Credentials) -> Result<DetailedReport, Status> {
+pub async fn usage_report(local: &Rc<Local>, credentials: Credentials) -> Result<DetailedReport, Status> {
     Ok(Arc::unwrap_or_clone(report_for(Caller::new(local, credentials)).await?))
 }
 

@@ -1,6 +1,6 @@
 //! Reports of a member on a disk in memory.
 
-use super::{Kind, Sample, cluster_trends, detailed_report, usage_report};
+use super::{Kind, Sample, cluster_trends, usage_report};
 use crate::advisories_test::{DENIED, guarded};
 use crate::harness::Harness;
 use crate::kv;
@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use usage::report::Report;
 
 async fn report(harness: &Harness) -> Report {
-    usage_report(&harness.caller.host, Credentials::None).await.unwrap()
+    usage_report(&harness.caller.host, Credentials::None).await.unwrap().report
 }
 
 fn sizes(report: &Report) -> Vec<(&str, u64)> {
@@ -32,7 +32,7 @@ async fn only_root_gets_a_report_while_auth_is_enabled() {
     let outcome = async |credentials| {
         let report = usage_report(&local, credentials).await;
         report
-            .map(|report| report.members[0].vitals.as_ref().unwrap().leases)
+            .map(|found| found.report.members[0].vitals.as_ref().unwrap().leases)
             .map_err(|status| status.message)
     };
     let checks = async {
@@ -142,7 +142,7 @@ async fn history_counts_once_and_until_it_is_compacted() {
     }
     /// Each prefix with its live kilobytes and those of its history.
     async fn rows(harness: &Harness) -> Vec<String> {
-        let found = detailed_report(&harness.caller.host, Credentials::None).await.unwrap();
+        let found = usage_report(&harness.caller.host, Credentials::None).await.unwrap();
         let rows = found.report.largest_prefixes.iter().zip(found.details.history_bytes);
         rows.map(|(row, history)| format!("{} {} {}", row.prefix, row.bytes / 1000, history / 1000)).collect()
     }

@@ -60,22 +60,24 @@ impl Fsyncs {
 /// This member's vitals. This runs on the Raft thread, so its cost must not grow with clients or connections.
 pub(super) fn own(member: &Member, view: &View) -> DetailedVitals {
     let backup = member.active_backup().map(|feed| feed.status(os::clock::monotonic_ns()));
-    let mut details = MemberDetails::default();
-    details.reachability = Some(Reachability::Ok);
-    details.state = match member.condition() {
-        node::Condition::Recovering => Some(MemberState::Recovering),
-        node::Condition::Starting => Some(MemberState::Starting),
-        node::Condition::Unverified => Some(MemberState::Unverified),
-        node::Condition::Suspended => Some(MemberState::Suspended),
-        node::Condition::Stopping => Some(MemberState::Stopping),
-        _ if service::seal::reason(view).is_some() && !member.is_standby() => Some(MemberState::Sealed),
-        _ => None,
+    let mut details = MemberDetails {
+        reachability: Some(Reachability::Ok),
+        state: match member.condition() {
+            node::Condition::Recovering => Some(MemberState::Recovering),
+            node::Condition::Starting => Some(MemberState::Starting),
+            node::Condition::Unverified => Some(MemberState::Unverified),
+            node::Condition::Suspended => Some(MemberState::Suspended),
+            node::Condition::Stopping => Some(MemberState::Stopping),
+            _ if service::seal::reason(view).is_some() && !member.is_standby() => Some(MemberState::Sealed),
+            _ => None,
+        },
+        has_leader: Some(view.leader.is_some()),
+        leader_changes: Some(member.stats.member.leader_changes.get()),
+        rss_bytes: rss_bytes(),
+        has_backup: Some(backup.is_some()),
+        backup_lag_seconds: backup.map(|status| status.lag_ns as f64 / 1e9),
+        ..MemberDetails::default()
     };
-    details.has_leader = Some(view.leader.is_some());
-    details.leader_changes = Some(member.stats.member.leader_changes.get());
-    details.rss_bytes = rss_bytes();
-    details.has_backup = Some(backup.is_some());
-    details.backup_lag_seconds = backup.map(|status| status.lag_ns as f64 / 1e9);
     if let Some(status) = member.standby_status().filter(|_| member.is_standby()) {
         details.standby = Some(match status.state {
             State::Bootstrapping => StandbyState::Bootstrapping,

@@ -33,8 +33,8 @@ const BLOCKING: [&str; 2] = ["Lock", "Campaign"];
 
 /// [`Client::call`] for a handler that takes one request.
 macro_rules! send {
-    ($client:expr, $method:literal, $handler:path, $request:expr) => {
-        $client.call($method, async |caller| $handler(caller, $request).await).await
+    ($client:expr, $method:literal, $handler:path, $($argument:expr),+) => {
+        $client.call($method, async |caller| $handler(caller, $($argument),+).await).await
     };
 }
 pub(super) use send;

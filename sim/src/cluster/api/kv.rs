@@ -82,7 +82,7 @@ async fn put(client: &mut Client, id: RequestId, request: PutRequest, is_long: b
     } else if client.world.below(3) == 0 {
         send!(client, "Txn", put_and_read, request)
     } else {
-        send!(client, "Put", kv::put, &request)
+        send!(client, "Put", kv::put, &request, |_, _| {})
     };
     if result.as_ref().is_err_and(is_outcome_unknown) {
         return Ok(());

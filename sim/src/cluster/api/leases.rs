@@ -52,7 +52,7 @@ async fn grant(client: &mut Client) -> Option<(i64, HeldLease)> {
     });
     let known_from = granted.await.ok()?;
     let put = PutRequest { key: format!("lease{id}").into(), lease: id, ..PutRequest::default() };
-    send!(client, "Put", kv::put, &put).ok()?;
+    send!(client, "Put", kv::put, &put, |_, _| {}).ok()?;
     Some((id, HeldLease { known_from, lives_until }))
 }
 

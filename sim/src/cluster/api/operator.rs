@@ -69,7 +69,8 @@ async fn alarms(root: &mut Client) -> Result<()> {
     let mut expects_alarm = false;
     if root.world.below(8) == 0 {
         let put = crate::request::put_of("big", vec![0; QUOTA_BYTES]);
-        expects_alarm = send!(root, "Put", kv::put, &put).is_err_and(|error| error == api::error::NO_SPACE);
+        expects_alarm =
+            send!(root, "Put", kv::put, &put, |_, _| {}).is_err_and(|error| error == api::error::NO_SPACE);
     }
     disarm(root, expects_alarm).await
 }

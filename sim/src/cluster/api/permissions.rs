@@ -43,7 +43,13 @@ pub async fn episode(root: &mut Client, name: &str) -> Result<()> {
     let mut user = connect(&world, name);
     add_user_with_role(root, name).await?;
     send!(root, "LeaseGrant", lease::grant, pb::LeaseGrantRequest { id: lease, ttl: 3600 })?;
-    send!(root, "Put", kv::put, &pb::PutRequest { key: episode.key(0), lease, ..Default::default() })?;
+    send!(
+        root,
+        "Put",
+        kv::put,
+        &pb::PutRequest { key: episode.key(0), lease, ..Default::default() },
+        |_, _| {}
+    )?;
     for _ in 0..CHANGES {
         if episode.change(root).await.is_err() {
             break;
@@ -182,7 +188,7 @@ impl Episode<'_> {
                     .await
                     .map(drop),
                 (_, Request::RequestRange(range)) => kv::range(caller, &range, usize::MAX).await.map(drop),
-                (_, Request::RequestPut(put)) => kv::put(caller, &put).await.map(drop),
+                (_, Request::RequestPut(put)) => kv::put(caller, &put, |_, _| {}).await.map(drop),
                 (_, Request::RequestDeleteRange(delete)) => kv::delete_range(caller, &delete).await.map(drop),
                 (_, Request::RequestTxn(txn)) => kv::txn(caller, &txn.into()).await.map(drop),
             }

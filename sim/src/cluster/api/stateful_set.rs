@@ -20,7 +20,6 @@ use crate::cluster::sim_node::SimNode;
 use crate::cluster::{Cluster, Plan, SECOND_NS, Text};
 use crate::crash::guarded;
 use crate::machine::Delay;
-pub use crate::retired::StatefulSetBug as Bug;
 use kubelet::Slot;
 use membership::stateful_set::Pods;
 use process::ApiFault;
@@ -56,9 +55,8 @@ fn pods_of(ordinal: u32) -> Pods {
 /// Runs the StatefulSet of `seed`.
 ///
 /// # Errors
-/// The first broken invariant, or that a mutant has replaced `bug`.
-pub fn run(seed: u64, bug: Option<Bug>) -> Result<Counts, String> {
-    crate::retired::reject(bug.map(Bug::name))?;
+/// The first broken invariant.
+pub fn run(seed: u64) -> Result<Counts, String> {
     let mut counts = guarded(|| founding::run(seed))
         .map_err(|what: String| format!("StatefulSet seed {seed}, founding: {what}"))?;
     let mut release = Release::new(seed);

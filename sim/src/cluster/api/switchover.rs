@@ -25,7 +25,6 @@ use crate::cluster::sim_node::SimNode;
 use crate::cluster::{Cluster, SECOND_NS, Text};
 use crate::crash::guarded;
 use crate::machine::{Delay, Seen};
-pub use crate::retired::SwitchoverBug as Bug;
 use bucket::{Distance, Target};
 use checks::Checks;
 use faults::Incident;
@@ -65,9 +64,8 @@ impl std::fmt::Display for Summary {
 /// Runs the sites of `seed`.
 ///
 /// # Errors
-/// The first broken invariant, or that a mutant has replaced `bug`.
-pub fn run(seed: u64, bug: Option<Bug>) -> Result<Summary, String> {
-    crate::retired::reject(bug.map(Bug::name))?;
+/// The first broken invariant.
+pub fn run(seed: u64) -> Result<Summary, String> {
     let mut sites = TwoSites::new(seed);
     let outcome = guarded(|| sites.run());
     let (shared, at_ms) = (&sites.shared, sites.cluster.now / 1_000_000);

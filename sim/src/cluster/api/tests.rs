@@ -37,7 +37,7 @@ const SITUATIONS: [&str; 27] = [
 ];
 
 fn check(seed: u64) -> Summary {
-    run(seed, None).unwrap_or_else(|what| panic!("{what}\nagain: cargo xtask sim --api --seed {seed}"))
+    run(seed).unwrap_or_else(|what| panic!("{what}\nagain: cargo xtask sim --api --seed {seed}"))
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn every_kind_of_request_keeps_its_promises() {
     let seeds = MODES.iter().find(|mode| mode.flag == "api").unwrap().ci_seeds;
     // The last two seeds have a MemberPromote that succeeds, and an applied put whose future is dropped.
     sweep("--api", (1..=seeds).chain([132, 5_000_046]), |seed| {
-        let summary = run(seed, None)?;
+        let summary = run(seed)?;
         total.add(summary.clone());
         Ok(summary.reached)
     });

@@ -230,5 +230,5 @@ fn watch_of(prefix: &Bytes) -> pb::WatchCreateRequest {
 /// Returns the revision. All values of a run differ.
 async fn put(root: &mut Client, key: &Bytes, value: &str) -> Result<i64> {
     let request = put_of(key.clone(), format!("{value}{}", root.world.serial()));
-    Ok(send!(root, "Put", kv::put, &request)?.revision)
+    Ok(send!(root, "Put", kv::put, &request, |_, _| {})?.revision)
 }

@@ -42,7 +42,7 @@ fn row(flag: &Flag) -> String {
         Class::Deprecated(Successor::Gate(name)) => format!("Sets the feature gate `{name}`."),
         Class::Deprecated(Successor::DebugLevel) => "Acts as `--log-level=debug`.".to_owned(),
         _ if flag.kind == Kind::Gates => format!("{help} [see below](#feature-gates)."),
-        Class::Honoured | Class::Retired(_) | Class::Ignored => help,
+        Class::Honoured | Class::Retired | Class::Ignored => help,
     };
     let key = match flag.file_key {
         None => " No file key.".to_owned(),

@@ -287,7 +287,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         name: "the survivor gets a vote",
         file: "pair.rs",
-        expression: "self.is_restricted()",
+        expression: "self.abstains()",
         without: "false",
         scenario: "two",
     },

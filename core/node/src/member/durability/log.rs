@@ -327,7 +327,7 @@ mod tests {
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let write = async move |cx: Cx| {
             let options = wal::Options { segment_size_bytes: 1024 };
-            let mut wal = Wal::create(&cx, &shared, dir, Default::default(), options).await?;
+            let mut wal = Wal::create(&cx, &shared, dir, Default::default(), None, &[], options).await?;
             let snapshot = walpb::Snapshot { index: 10, term: 2, conf_state: Some(Default::default()) };
             let entries = [11, 12].map(|index| Entry { index, term: 2, ..Entry::default() });
             let state = HardState { term: 2, vote: 0, commit: 12 };

@@ -23,7 +23,6 @@ const RELEASE_BYTES_MAX: u64 = 256 << 20;
 
 /// Bounds on the Raft log that is kept for lagging members. Change the fields of the default.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct CatchUpLimits {
     /// The cap. Below it, the limit is half of the database's bytes in use.
     pub bytes_max: u64,
@@ -41,7 +40,6 @@ impl Default for CatchUpLimits {
 
 /// Why the Raft log is no longer kept for a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ReleaseReason {
     /// It has caught up, or was removed.
     Unneeded,

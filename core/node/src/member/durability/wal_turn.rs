@@ -12,14 +12,6 @@ use vfs::{Effect, Job, Step};
 // The mutex only keeps `Completion` `Sync`.
 pub struct WalTurn(Box<Mutex<Turn>>);
 
-// `Completion` was released as unwind safe. A panic stops the member, so no half-done turn is resumed.
-impl std::panic::UnwindSafe for WalTurn {}
-impl std::panic::RefUnwindSafe for WalTurn {}
-const _: () = {
-    const fn is_unwind_safe<T: std::panic::UnwindSafe + std::panic::RefUnwindSafe>() {}
-    is_unwind_safe::<crate::Completion>();
-};
-
 struct Turn {
     job: Job<Done>,
     stop: Stop,

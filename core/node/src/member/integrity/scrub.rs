@@ -27,7 +27,6 @@ pub struct ScrubPace {
 
 /// What one step did for the database or the WAL.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ScrubProgress {
     /// Bytes verified.
     pub bytes: u64,

@@ -2,7 +2,6 @@
 
 /// What a member does, and why. See [`crate::RuntimeEvent::Condition`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "`reason` describes each")]
 pub enum Condition {
     Fenced,

@@ -25,7 +25,6 @@ pub enum Handshake {
 
 /// What a member's flags, files and network amount to.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Setup {
     /// The cluster was reached through its client ports, so its peers must be up.
     pub is_live: bool,

@@ -10,7 +10,6 @@ use types::Revision;
 
 /// The replicated state in a database.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Contents {
     /// The revision.
     pub revision: i64,

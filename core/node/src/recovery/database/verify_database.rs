@@ -13,7 +13,6 @@ use vfs::{Disk, OpenMode};
 
 /// A database that passed [`verify_database`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct VerifiedDatabase {
     /// Live pages.
     pub pages: u64,
@@ -59,18 +58,14 @@ pub(crate) fn verify_and_scan(
     Ok((verified, scan))
 }
 
-/// Checks that a member can boot from the temporary file `path` as the snapshot at `index`. Then seals it, so that checksums
-/// cover a Go peer's snapshot too. The caller fsyncs and renames it.
+/// Checks that a member can boot from the temporary file `path`, in its `snap` directory, as the snapshot at `index`. Then seals it,
+/// so that checksums cover a Go peer's snapshot too. The caller fsyncs and renames it.
+///
+/// With a policy for the `index_file`, the same pass writes that, and the member boots on the snapshot without reading it again.
 ///
 /// # Errors
 /// As [`verify_database`]; [`bolt::Error::Unsupported`] for another index or a newer version.
-pub fn verify_received(disk: &dyn Disk, path: &Path, index: LogIndex) -> bolt::Result<()> {
-    verify_and_seal(disk, path, index, None).map(drop)
-}
-
-/// As [`verify_received`], with its errors, for a file in a member's `snap` directory. With a policy for the `index_file`, the
-/// same pass writes that, and the member boots on the snapshot without reading it again.
-pub fn verify_received_indexing(
+pub fn verify_received(
     disk: &Arc<dyn Disk>,
     path: &Path,
     index: LogIndex,

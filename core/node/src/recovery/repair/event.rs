@@ -9,7 +9,6 @@ const EVENTS_MAX: usize = 16;
 
 /// See [`crate::Repair::poll_event`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 #[allow(missing_docs)]
 pub enum RepairEvent {
     /// No snapshot has come yet from the connected `peers`.

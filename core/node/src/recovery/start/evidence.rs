@@ -2,7 +2,6 @@
 
 /// What the data directory holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Directory {
     /// No WAL and no data.
     Empty,
@@ -42,7 +41,6 @@ pub enum Directory {
 
 /// What the operator has asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Flag {
     /// `--force-new-cluster`.
     Force,

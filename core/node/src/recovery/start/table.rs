@@ -19,7 +19,6 @@ use Verdict::{
 
 /// What the member does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Verdict {
     /// Gather more evidence.
     Ask(Question),
@@ -51,7 +50,6 @@ pub enum Verdict {
 
 /// What a driver asks the peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Question {
     /// Who responds at the recorded peer URLs? See [`super::Start::take_address`].
     Address,
@@ -69,7 +67,6 @@ pub enum Question {
 
 /// What a member waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Awaited {
     /// Evidence of whether its directory is a copy.
     Original,
@@ -83,7 +80,6 @@ pub enum Awaited {
 
 /// Why a member does not start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Reason {
     /// Boot has rejected the directory, and its error names the remedy.
     Unbootable,

@@ -9,7 +9,6 @@ use types::{ClusterId, MemberId};
 
 /// A peer's response to `GET /members`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MemberList {
     /// Where the peer was asked.
     pub url: String,

@@ -1,12 +1,14 @@
-//! Boot's error, with what it shows about the directory. [`BootError`] is exhaustive, and has no variants for that.
+//! Boot's error, with what it shows about the directory.
 
 use super::Directory;
+use crate::member::supervisor::Bar;
 use crate::recovery::boot::BootError;
+use crate::recovery::paths::BAD_BACKEND;
+use crate::recovery::wal_loss::lost_wal;
 
 /// Why a data directory does not boot.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{error}")]
-#[non_exhaustive]
 pub struct Unbootable {
     /// The evidence, for [`super::Start::take_rejection`].
     pub directory: Directory,
@@ -24,6 +26,26 @@ impl Unbootable {
 impl BootError {
     pub(crate) fn showing(self, directory: Directory) -> Unbootable {
         Unbootable { directory, error: self }
+    }
+
+    /// Whether the backend is corrupt or missing, so that a [`crate::Repair`] may help.
+    pub fn is_backend_corrupt(&self) -> bool {
+        match self {
+            Self::Inconsistent { reason, .. } => reason.starts_with(BAD_BACKEND),
+            _ => Unbootable::from(self.clone()).directory == Directory::BackendLost,
+        }
+    }
+
+    /// Whether the WAL is lost, corrupt or rolled back, so that the member must not vote with this directory.
+    pub fn is_lost_wal(&self) -> bool {
+        match self {
+            Self::Refused { reason, .. } | Self::Inconsistent { reason, .. } => {
+                reason.ends_with(lost_wal::REMEDY)
+                    || reason.ends_with(Bar::DIVERGED_REMEDY)
+                    || reason.ends_with(lost_wal::SOLE_VOTER_REMEDY)
+            }
+            _ => Unbootable::from(self.clone()).directory == Directory::WalLost,
+        }
     }
 }
 

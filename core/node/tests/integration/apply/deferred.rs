@@ -16,8 +16,9 @@ use vfs::mem::MemDisk;
 
 fn deferring() -> (Machine, Arc<DeferredResponses>) {
     let (mut machine, responses) = (boot(MemDisk::new(), 7), Arc::<DeferredResponses>::default());
-    #[allow(deprecated, reason = "the test drives a bare member")]
-    machine.member.share(responses.clone(), Arc::default());
+    machine
+        .member
+        .enable(&node::Features { offload: Some((responses.clone(), Arc::default())), ..Default::default() });
     (machine, responses)
 }
 

@@ -16,8 +16,9 @@ const LEASE: i64 = 7;
 /// Has `a`, `z`, and so many leased keys under `k` that deleting them takes several steps.
 fn filled() -> (Machine, Arc<EarlyReads>) {
     let (mut machine, reads) = (boot(MemDisk::new(), 7), Arc::<EarlyReads>::default());
-    #[allow(deprecated, reason = "the test drives a bare member")]
-    machine.member.share(Arc::default(), reads.clone());
+    machine
+        .member
+        .enable(&node::Features { offload: Some((Arc::default(), reads.clone())), ..Default::default() });
     machine.forwarded("", request!(lease_grant: LeaseGrantRequest { id: LEASE, ttl: 1000 }));
     let leased = (0..30_000).map(|number| PutRequest { lease: LEASE, ..put(&format!("k{number:05}")) });
     machine.forwarded("", request!(txn: txn(leased.chain([put("a"), put("z")]).map(RequestPut))));

@@ -74,9 +74,9 @@ fn successful_writes_record_nothing_but_the_costliest_is_known() {
     machine.propose(InternalRaftRequest { delete_range, ..Default::default() });
     machine.put("later", "v");
     assert!(events(&mut machine).is_empty());
-    let request = apply::summarize(&machine.member.take_costliest_entry().unwrap());
+    let request = apply::summarize(&machine.member.take_costliest().unwrap().0);
     assert!(request.ends_with("delete_range:<key:\"k\" range_end:\"l\" >"), "{request}");
-    assert!(machine.member.take_costliest_entry().is_none());
+    assert!(machine.member.take_costliest().is_none());
 }
 
 #[test]

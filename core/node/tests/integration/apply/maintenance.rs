@@ -21,8 +21,7 @@ fn maintained(auto_compaction: Option<HistoryKept>) -> Machine {
     let policy = Policy { auto_compaction, ..Policy::default() };
     let config = BootConfig { quota_bytes: QUOTA as i64, policy, ..config() };
     let mut machine = Machine::boot(MemDisk::new(), config).unwrap();
-    #[allow(deprecated, reason = "the test drives a bare member")]
-    machine.member.enable_auto_maintenance();
+    machine.member.enable(&node::Features { auto_maintenance: true, ..Default::default() });
     machine
 }
 
@@ -172,7 +171,9 @@ fn a_restored_cluster_disarms_inherited_alarms_but_not_later_ones() {
         segment_size_bytes: 1 << 20,
     };
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let job = Job::new(move |cx| async move { node::restore_snapshot(&cx, shared, restore, |_| {}).await });
+    let job = Job::new(move |cx| async move {
+        node::restore_file(&cx, shared, restore, node::SnapshotFile::Original, |_| {}).await
+    });
     drive(&disk, job).unwrap();
     let mut machine = Machine::boot(disk, config.clone()).unwrap();
     assert_eq!(machine.alarmed(), [0]);

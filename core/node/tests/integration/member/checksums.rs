@@ -115,17 +115,21 @@ fn a_received_snapshot_is_verified_and_covered_from_then_on() {
         receive(&store(&Machine::boot(stopped(), config()).unwrap()).data().file().root);
     assert!(has_checksums);
     rot(&disk, "/received");
-    assert!(verify_received(&disk, path, index).unwrap_err().to_string().contains("checksum mismatch"));
+    let verify = |disk: &MemDisk, index| {
+        let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+        verify_received(&shared, path, index, None)
+    };
+    assert!(verify(&disk, index).unwrap_err().to_string().contains("checksum mismatch"));
 
     // Without a seal, as from Go etcd.
     let (disk, index, has_checksums) =
         receive(&bolt::Root::open_read_only(&stopped(), Path::new(DB)).unwrap());
     assert!(!has_checksums);
-    assert!(verify_received(&disk, path, LogIndex(index.0 + 1)).is_err());
+    assert!(verify(&disk, LogIndex(index.0 + 1)).is_err());
     let malformed = disk.kill();
     overwrite(&malformed, "/received", b"\x0a\x03key", 0x0f);
-    assert!(verify_received(&malformed, path, index).unwrap_err().to_string().contains("malformed record"));
-    verify_received(&disk, path, index).unwrap();
+    assert!(verify(&malformed, index).unwrap_err().to_string().contains("malformed record"));
+    verify(&disk, index).unwrap();
     rot(&disk, "/received");
     assert!(verify_database(&disk, path, &mut |_, _| {}).is_err());
 }
@@ -163,8 +167,15 @@ fn a_malformed_user_is_rejected_before_it_is_checksummed() {
     let disk = stopped();
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let job = Job::new(async move |cx| {
-        let mut db =
-            bolt::Db::open(&cx, &shared, Path::new(DB), Default::default(), &mut |_, _, _| {}).await.unwrap();
+        let mut db = bolt::Db::open(
+            &cx,
+            &shared,
+            Path::new(DB),
+            Default::default(),
+            &mut bolt::Sequential(&mut |_, _, _| {}),
+        )
+        .await
+        .unwrap();
         let mut batch = bolt::Batch::new();
         batch.put(b"authUsers", "user".into(), vec![0xff].into());
         db.commit(&cx, batch).await.unwrap();

@@ -1,9 +1,10 @@
 //! A member of three, whose messages the test carries.
 
+use crate::common::boot_job;
 use crate::common::config;
 use backend::WriterStep;
 use membership::{Change, Member};
-use node::{BootConfig, Booted, Input, Output, Timing, boot};
+use node::{BootConfig, Booted, Input, Output, Timing};
 use prost::Message as _;
 use proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
 use proto::raftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot, SnapshotMetadata};
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use stdx::prng::Prng;
 use types::{LogIndex, MemberId, Version};
 use vfs::mem::{Damage, MemDisk};
-use vfs::{Disk, Job, drive};
+use vfs::{Disk, drive};
 
 /// A member, and the time at which it wants to be woken.
 struct One {
@@ -44,8 +45,7 @@ impl One {
 
     fn boot_on(disk: MemDisk, config: BootConfig) -> Result<Self, node::BootError> {
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-        let Booted { member, writer, .. } =
-            drive(&disk, Job::new(move |cx| async move { boot(&cx, shared, config).await }))?;
+        let Booted { member, writer, .. } = drive(&disk, boot_job(shared, config))?;
         let mut one = Self {
             disk,
             member,
@@ -433,8 +433,7 @@ fn a_leader_whose_process_has_ended_is_followed_by_another_one_at_once() {
 #[test]
 fn without_fast_failover_a_member_waits_for_the_election_timeout() {
     let mut one = One::boot();
-    #[allow(deprecated, reason = "the test drives a bare member")]
-    one.member.disable_fast_failover();
+    one.member.enable(&node::Features { fast_failover: false, ..Default::default() });
     one.member.handle(Input::Message(Box::new(heartbeat())));
     for _ in 0..10 {
         one.member.handle(Input::Gone(member_id("m2")));
@@ -599,7 +598,7 @@ fn a_member_that_does_not_know_itself_yet_cannot_go_on_alone() {
     let start = |disk: &MemDisk, forces_new_cluster| {
         let (shared, config) =
             (Arc::new(disk.clone()), BootConfig { joining, forces_new_cluster, ..config() });
-        drive(disk, Job::new(move |cx| async move { boot(&cx, shared, config).await }))
+        drive(disk, boot_job(shared, config))
     };
     let disk = MemDisk::new();
     drop(start(&disk, false).unwrap());

@@ -267,11 +267,10 @@ fn the_verification_of_a_snapshot_writes_files_that_spare_its_boot_the_read() {
     let image: Vec<u8> = member.root().image().pieces(1 << 20).flat_map(Result::unwrap).collect();
     let (disk, index) = (member.machine.disk.kill(), member.machine.member.applier().durable_index());
     disk.open(Path::new(DB), OpenMode::Truncate { mode: 0o600 }).unwrap().write_at(0, &image).unwrap();
-    let mut policy = IndexPolicy::default();
-    policy.database_bytes_min = 0;
+    let policy = IndexPolicy { database_bytes_min: 0, ..IndexPolicy::default() };
     let verify = |index| {
         let shared: std::sync::Arc<dyn Disk> = std::sync::Arc::new(disk.clone());
-        let is_valid = node::verify_received_indexing(&shared, Path::new(DB), index, Some(policy)).is_ok();
+        let is_valid = node::verify_received(&shared, Path::new(DB), index, Some(policy)).is_ok();
         (is_valid, STAGED.map(|path| disk.exists(Path::new(path)).unwrap()))
     };
     assert_eq!(verify(index.next()), (false, [false; 2]));

@@ -131,7 +131,9 @@ fn a_lease_that_ends_behind_all_time_does_no_harm() {
     let disk: Arc<dyn Disk> = Arc::new(stopped.clone());
     let job = Job::new(async move |cx| {
         let path = Path::new("/data/member/snap/db");
-        let opened = Db::open(&cx, &disk, path, bolt::Options::default(), &mut |_, _, _| {}).await;
+        let opened =
+            Db::open(&cx, &disk, path, bolt::Options::default(), &mut bolt::Sequential(&mut |_, _, _| {}))
+                .await;
         let lease = Lease { id: 5, ttl: i64::MAX, ..Lease::default() };
         let mut batch = Batch::new();
         batch.put(b"lease", 5_i64.to_be_bytes().to_vec().into(), lease.encode_to_vec().into());

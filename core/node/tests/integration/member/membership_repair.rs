@@ -1,10 +1,10 @@
 //! Records of members that older releases of etcd have left wrong in the database.
 
-use crate::common::{Machine, config};
+use crate::common::{Machine, boot_job, config};
 use backend::{Bucket, META_CONF_STATE};
 use bolt::{Batch, Db, Options};
 use membership::{Change, Member};
-use node::{BootConfig, Booted, Input, Output, Policy, boot};
+use node::{BootConfig, Booted, Input, Output, Policy};
 use std::path::Path;
 use std::sync::Arc;
 use types::{MemberId, Version};
@@ -27,8 +27,15 @@ fn write(disk: &MemDisk, batch: Batch) {
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let job = Job::new(async move |cx| {
         let mut ignore = |_: &[u8], _: &[u8], _: &[u8]| {};
-        let mut db =
-            Db::open(&cx, &shared, Path::new(DATABASE), Options::default(), &mut ignore).await.unwrap();
+        let mut db = Db::open(
+            &cx,
+            &shared,
+            Path::new(DATABASE),
+            Options::default(),
+            &mut bolt::Sequential(&mut ignore),
+        )
+        .await
+        .unwrap();
         db.commit(&cx, batch).await.map(drop)
     });
     drive(disk, job).unwrap();
@@ -79,11 +86,11 @@ fn start_with_wrong_record(
     if !wrong.is_learner {
         forget_learners(&disk);
     }
-    let (facts, _) = node::survey(&disk, Path::new("/data"), None).unwrap();
+    let facts = node::survey(&disk, Path::new("/data"), None).unwrap().facts;
     assert_eq!(facts.members.iter().map(|member| member.is_learner).collect::<Vec<_>>(), [is_learner, false]);
 
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let job = Job::new(async move |cx| boot(&cx, shared, config()).await);
+    let job = boot_job(shared, config());
     let Booted { mut member, info, writer } = drive(&disk, job).unwrap();
     assert_eq!(info.corrected_members, if level == 5 { &["9", "a"][..] } else { &["9"] });
     while let Some(output) = member.poll_output(0) {

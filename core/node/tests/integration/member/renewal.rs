@@ -25,7 +25,10 @@ fn what_was_asked_of_the_start_is_not_asked_again_and_nobody_has_to_log_in() {
     let started = Machine::boot(disk.kill(), demanding.clone());
     assert!(started.is_err_and(|error| error.to_string().contains("cannot be held")));
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let job = Job::new(move |cx| async move { renew(&cx, shared, demanding, carry_over).await });
+    let job =
+        Job::new(
+            move |cx| async move { renew(&cx, shared, demanding, carry_over, node::Newcomer::Plain).await },
+        );
     let mut booted = drive(&disk, job).unwrap();
     assert!(Arc::ptr_eq(&v2, booted.member.applier().v2_shared()), "v2 watchers go on");
     assert!(booted.member.request_ids().next_id() > drawn);

@@ -40,7 +40,7 @@ fn transfer(machine: &Machine, disk: &MemDisk) -> Result<usize, ReceiveError> {
     let (stream, index) = (stream(machine, SnapshotReceiver::held(disk, Path::new(DIR))), index(machine));
     let mut receiver = SnapshotReceiver::open(Arc::new(disk.clone()), Path::new(DIR))?;
     stream.chunks(30_011).try_for_each(|bytes| receiver.write(bytes))?;
-    receiver.verify(index)?;
+    receiver.verify(index, None)?;
     drive(disk, Job::new(async move |cx| receiver.finish(&cx, index).await))?;
     assert_received(disk, index);
     Ok(stream.len())
@@ -117,7 +117,10 @@ fn a_failed_transfer_leaves_no_file() {
         let mut bytes = sound.clone();
         bytes[at] ^= 0x40;
         let mut receiver = SnapshotReceiver::open(Arc::new(disk.clone()), Path::new(DIR)).unwrap();
-        assert!(receiver.write(&bytes).and_then(|()| receiver.verify(index(&machine))).is_err(), "byte {at}");
+        assert!(
+            receiver.write(&bytes).and_then(|()| receiver.verify(index(&machine), None)).is_err(),
+            "byte {at}"
+        );
         assert_eq!(disk.files(), []);
     }
 }

@@ -177,7 +177,14 @@ fn a_record_of_a_revision_that_no_store_reaches_is_refused_and_nothing_is_touche
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let job = Job::new(async move |cx| {
             let path = Path::new("/data/member/snap/db");
-            let opened = Db::open(&cx, &shared, path, bolt::Options::default(), &mut |_, _, _| {}).await;
+            let opened = Db::open(
+                &cx,
+                &shared,
+                path,
+                bolt::Options::default(),
+                &mut bolt::Sequential(&mut |_, _, _| {}),
+            )
+            .await;
             let mut batch = Batch::new();
             batch.put(b"key", Revision::new(revision, 0).to_key().to_vec().into(), "\x0a\x01l".into());
             opened.unwrap().commit(&cx, batch).await.map(drop).unwrap();

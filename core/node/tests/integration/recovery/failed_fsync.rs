@@ -1,6 +1,6 @@
 //! A member restarts without a reboot after an fsync has failed, so the page cache shows more than the disk has.
 
-use crate::common::{Machine, config};
+use crate::common::{Machine, boot_job, config};
 use crate::recovery::files::{DB, SNAP, WAL, boot, clone, copy, count, put, write};
 use node::{BootConfig, BootError};
 use proto::raftpb::{Entry, HardState};
@@ -77,7 +77,7 @@ fn a_member_does_not_run_with_entries_that_were_evicted_during_its_boot() {
     drive(&disk, job).unwrap_err();
 
     let shared = Arc::new(disk.clone());
-    let mut job = Job::new(async move |cx| node::boot(&cx, shared, config()).await);
+    let mut job = boot_job(shared, config());
     let Step::Perform(lock_of_backend) = job.step(Ok(())) else { panic!("it opens the backend") };
     lock_of_backend.perform(&disk).unwrap();
     disk.evict_unwritten_data();

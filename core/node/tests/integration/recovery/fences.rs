@@ -1,6 +1,6 @@
 //! A fence holds for the WAL and the member list that it was written for, and for no others.
 
-use crate::common::{Machine, config};
+use crate::common::{Machine, boot_job, config};
 use crate::recovery::files::write;
 use membership::Member;
 use node::preflight::Grade;
@@ -38,7 +38,7 @@ fn boot_and_preflight_agree_on_whether_a_fence_still_holds() {
         let disk = stopped.kill();
         write(&disk, Path::new(FENCE), text.as_bytes());
         let running = node::survey_wal(&disk, Path::new("/data"), None).unwrap().1;
-        for findings in [running, node::survey(&disk, Path::new("/data"), None).unwrap().1] {
+        for findings in [running, node::survey(&disk, Path::new("/data"), None).unwrap().findings] {
             let is_named = findings.iter().any(|it| it.grade == Grade::Obstacle && it.text.contains("fence"));
             assert_eq!(is_named, holds, "{case}: {findings:?}");
         }
@@ -57,13 +57,13 @@ fn the_record_of_a_lost_log_holds_until_another_program_has_voted() {
     for (written_in, holds) in [(term, true), (term - 1, false)] {
         let disk = stopped.kill();
         write(&disk, path, format!("{own}\n{written_in}").as_bytes());
-        let findings = node::survey(&disk, Path::new("/data"), None).unwrap().1;
+        let findings = node::survey(&disk, Path::new("/data"), None).unwrap().findings;
         assert_eq!(
             findings.iter().any(|it| it.grade == Grade::Obstacle && it.text.contains("recovering")),
             holds
         );
         let shared = std::sync::Arc::new(disk.clone());
-        let job = vfs::Job::new(async move |cx| node::boot(&cx, shared, config()).await);
+        let job = boot_job(shared, config());
         let mut member = vfs::drive(&disk, job).unwrap().member;
         member.poll_output(0);
         assert_eq!(

@@ -1,6 +1,6 @@
 //! What an operator does to the files of a member.
 
-use crate::common::{Machine, config};
+use crate::common::{Machine, boot_job, config};
 use node::{BootConfig, BootError, Booted, Repair, RepairStep, RestoreConfig};
 use std::path::Path;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ pub fn count(machine: &Machine) -> usize {
 
 pub fn boot(disk: &MemDisk, config: BootConfig) -> Result<Booted, BootError> {
     let shared = Arc::new(disk.clone());
-    drive(disk, Job::new(async move |cx| node::boot(&cx, shared, config).await))
+    drive(disk, boot_job(shared, config))
 }
 
 /// The error of a boot, which must change nothing.
@@ -84,7 +84,13 @@ pub fn restore(disk: &MemDisk, image: &[u8], wal_dir: Option<&str>) {
         segment_size_bytes,
     };
     let shared = Arc::new(disk.clone());
-    drive(disk, Job::new(async move |cx| node::restore_snapshot(&cx, shared, config, |_| {}).await)).unwrap();
+    drive(
+        disk,
+        Job::new(async move |cx| {
+            node::restore_file(&cx, shared, config, node::SnapshotFile::Original, |_| {}).await
+        }),
+    )
+    .unwrap();
 }
 
 /// A database with the first `keys` keys.

@@ -12,7 +12,7 @@ use vfs::{Disk, ErrorKind, Job, drive};
 fn open_failing(disk: &MemDisk, op: u64) -> Option<Runtime> {
     (op..op + 2).for_each(|op| disk.fail_at(disk.op_count() + op, ErrorKind::Other));
     let shared = Arc::new(disk.clone());
-    drive(disk, Job::new(async move |cx| Runtime::open(&cx, shared, config(), Features::default()).await))
+    drive(disk, Job::new(async move |cx| Runtime::start(&cx, shared, config(), Features::default()).await))
         .ok()
 }
 

@@ -68,8 +68,7 @@ async fn probe_all(session: &Session, urls: &[String]) -> Result<Vec<Probe>, Fai
 }
 
 async fn probe(session: Session, url: String) -> Probe {
-    let mut probe = Probe::default();
-    probe.url = url;
+    let mut probe = Probe { url, ..Probe::default() };
     match ask(&session.config, &mut probe).await {
         Ok(()) => {}
         Err(error) if error.is_access_denied() => probe.denial = Some(session.explain(&error)),

@@ -1,8 +1,8 @@
 //! The keys that a restored database has under a prefix. Only hashes and revisions are kept in memory, no keys or values.
 
-use crate::cli::{Failure, Progress};
 use backend::Bucket;
 use bolt::Root;
+use cli::{Failure, Progress};
 use mvcc::RecordHead;
 use prost::Message as _;
 use proto::mvccpb::KeyValue;

@@ -1,8 +1,8 @@
 //! The connection to the live cluster, from etcdctl's flags and variables.
 
 use super::rejection::explain;
-use crate::cli::{Failure, Flags, code, warn};
 use crate::{Security, credentials};
+use cli::{Failure, Flags, code, warn};
 use client::{Client, Config, Credentials, ServerError};
 use proto::etcdserverpb as pb;
 use std::io::{IsTerminal as _, Read as _, stdin};

@@ -1,9 +1,9 @@
 //! What a recovery prints: each key as its outcome is known, then the counts.
 
 use super::plan::Outcome;
-use crate::cli::{Failure, Flags, Progress, print, warn};
 use crate::log;
 use crate::print::Format;
+use cli::{Failure, Flags, Progress, print, warn};
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, stdout};
 use usage::text::escape;

@@ -4,7 +4,7 @@ use super::batch::{self, Limits};
 use super::plan::{Outcome, Pending, Policy, Put, Step};
 use super::rejection::{Rejection, explain};
 use super::report::Report;
-use crate::cli::{Failure, Flags};
+use cli::{Failure, Flags};
 use client::{Client, Code, Error};
 use proto::etcdserverpb as pb;
 use proto::mvccpb::KeyValue;

@@ -53,7 +53,7 @@ fn the_voters_come_to_equal_the_pods_and_no_write_is_lost() {
 
 #[test]
 fn the_same_seed_is_the_same_run() {
-    assert_eq!(run(2, None).unwrap(), run(2, None).unwrap());
+    assert_eq!(run(2).unwrap(), run(2).unwrap());
 }
 
 /// Runs `story` on `count` clusters of two voters. It gets the leader's place and returns that of the voter that must lead in the end.

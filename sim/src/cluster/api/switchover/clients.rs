@@ -125,7 +125,7 @@ impl Shared {
                 Write::Put { key, value } if is_txn => {
                     kv::txn(caller, &txn_of([Request::RequestPut(put_of(key, value))]).into()).await
                 }
-                Write::Put { key, value } => kv::put(caller, &put_of(key, value)).await,
+                Write::Put { key, value } => kv::put(caller, &put_of(key, value), |_, _| {}).await,
                 Write::Grant(id) => lease::grant(caller, LeaseGrantRequest { id, ttl: LONG_TTL }).await,
                 Write::Revoke(id) => lease::revoke(caller, LeaseRevokeRequest { id }).await,
                 Write::AddRole(name) => auth::role_add(caller, AuthRoleAddRequest { name }).await,
@@ -241,7 +241,7 @@ impl Shared {
         self.call(place, "LeaseGrant", async |caller| lease::grant(caller, grant).await).await?;
         self.checks.borrow_mut().hold(id, began + ttl * SECOND_NS);
         let put = PutRequest { key: format!("lease{id}").into(), lease: id, ..PutRequest::default() };
-        self.call(place, "Put", async |caller| kv::put(caller, &put).await).await.map(|_| id)
+        self.call(place, "Put", async |caller| kv::put(caller, &put, |_, _| {}).await).await.map(|_| id)
     }
 
     async fn renew(&self, place: Place, id: i64) -> Result<()> {

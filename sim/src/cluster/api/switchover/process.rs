@@ -116,8 +116,7 @@ impl archive::Host for ArchiverHost {
 pub fn start_follower(shared: &Shared, host: &Rc<SimHost>, disk: MemDisk, listed: Arc<AtomicU64>) {
     let (process, store) = (host.process.clone(), Arc::new(Bucket::new(&shared.target, listed)));
     let standby = process.standby.clone().expect("only a standby follows");
-    let mut settings = FollowerSettings::default();
-    settings.snap_dir = snap_dir();
+    let settings = FollowerSettings { snap_dir: snap_dir(), ..FollowerSettings::default() };
     threads::spawn(host, move || {
         let mut follower = Follower::new(settings, store, Arc::new(disk), standby.clone());
         while !standby.is_over() {

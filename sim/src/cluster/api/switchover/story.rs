@@ -338,7 +338,7 @@ async fn expect_sealed(shared: Rc<Shared>) -> Result<(), String> {
     let range = RangeRequest { key: "k".into(), ..RangeRequest::default() };
     for host in hosts {
         let results = [
-            call_at(&host, "Put", async |caller| kv::put(caller, &put).await.map(drop)).await,
+            call_at(&host, "Put", async |caller| kv::put(caller, &put, |_, _| {}).await.map(drop)).await,
             call_at(&host, "Range", async |caller| kv::range(caller, &range, usize::MAX).await.map(drop))
                 .await,
         ];

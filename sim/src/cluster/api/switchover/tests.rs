@@ -38,5 +38,5 @@ fn a_switchover_loses_no_write_and_only_one_site_serves() {
 
 #[test]
 fn the_same_seed_is_the_same_run() {
-    assert_eq!(run(2, None).unwrap(), run(2, None).unwrap());
+    assert_eq!(run(2).unwrap(), run(2).unwrap());
 }

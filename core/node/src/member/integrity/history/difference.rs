@@ -5,7 +5,6 @@ use types::{LogIndex, MemberId};
 
 /// A difference between this member and a peer. `index` is an entry at or before which they parted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 #[allow(missing_docs)]
 pub enum Difference {
     /// Their committed entries have different terms, or one has committed entries that the other, as leader, lacks.
@@ -66,7 +65,6 @@ impl fmt::Display for Difference {
 
 /// What the comparison of histories has found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum HistoryEvent {
     /// This peer has another history.
     PeerDiffers(MemberId, Difference),

@@ -28,7 +28,6 @@ const EMPTY_STORE_NS: u64 = 60_000_000_000;
 /// The driver is to fetch the HashKV of `revision` from this member and from each of `peers`, and to report
 /// [`HashResults`] whatever happens.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct HashRequest {
     /// Identifies the request, also across boots.
     pub id: u64,
@@ -53,7 +52,6 @@ struct Sufficient {
 
 /// The outcome of a [`HashRequest`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct HashResults {
     id: u64,
     own: Option<HashAnswer>,
