@@ -485,7 +485,7 @@ impl Member {
         shutdown::hand_over(&mut self.replica, now);
         self.proposals.propose_parked(&mut self.replica, now);
         loop {
-            self.replica.raft.flush(raft::CommitUpdates::All);
+            self.replica.raft.flush();
             self.take_from_raft(now);
             if !self.persistence.advance(&mut self.replica, &mut self.transfers, now) {
                 break;
@@ -526,7 +526,7 @@ impl Member {
             priority.advance(replica, self.persistence.load(now), fsync_ns, now);
         }
         // A follower's watchers wait for every commit index, so none is left to the next append.
-        replica.raft.flush(raft::CommitUpdates::All);
+        replica.raft.flush();
     }
 
     /// Routes Raft's messages, committed entries, WAL work and read indexes. Returns whether there were any.

@@ -50,7 +50,6 @@ impl Raft {
         match kind {
             MessageType::MsgProp => {
                 self.append_proposals(received.entries)?;
-                self.awaits(received.from, self.log.last());
                 return Ok(());
             }
             MessageType::MsgReadIndex => {
@@ -403,7 +402,6 @@ impl Raft {
             self.read_states.push(ReadState { index: LogIndex(index), context });
             return;
         }
-        self.awaits(request.from, index);
         let answer = message(MessageType::MsgReadIndexResp, request.from);
         self.send(Message { index, entries: request.entries, ..answer });
     }

@@ -44,7 +44,6 @@ pub use bootstrap::{Peer, bootstrap};
 pub use config::{Completion, Config, DiskRead, Error, Persist, ReadState, Restored, Role, Status};
 pub use event::{Cause, Event, EventKind};
 pub use lost_log::Participation;
-pub use pipeline::CommitUpdates;
 pub use progress::{InflightLimits, Inflights, Progress, ProgressState};
 pub use raft::Raft;
 pub use recovery::LogRecovery;

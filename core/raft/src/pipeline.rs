@@ -7,17 +7,7 @@ use crate::late_votes::Election;
 use crate::progress::ProgressState;
 use crate::raft::Raft;
 use proto::raftpb::Message;
-use std::collections::BTreeMap;
 use types::LogIndex;
-
-/// Who gets a commit index when there are no entries to carry it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CommitUpdates {
-    /// Every follower.
-    All,
-    /// Only followers whose own proposals or reads wait for it.
-    Awaited,
-}
 
 /// State of one term.
 #[derive(Clone, Debug, Default)]
@@ -26,8 +16,6 @@ pub(crate) struct Pipeline {
     pub has_entries: bool,
     /// Reads were queued since the last flush.
     pub has_reads: bool,
-    /// By follower, the highest index that its clients wait for.
-    awaited: BTreeMap<u64, u64>,
     /// Followers that were checked for lost appends in this tick.
     pub checked: Vec<u64>,
     /// As a follower, the highest index acknowledged or about to be.
@@ -78,16 +66,15 @@ impl Raft {
         self.pipeline.is_some() && self.log.has_volatile_entries() && self.log.is_full()
     }
 
-    /// Queues the messages for all inputs since the last call. Returns whether a commit update was held back.
-    pub fn flush(&mut self, updates: CommitUpdates) -> bool {
+    /// Queues the messages for all inputs since the last call.
+    pub fn flush(&mut self) {
         let Some(pipeline) = self.pipeline.as_mut().filter(|_| self.role == Role::Leader) else {
-            return false;
+            return;
         };
         let has_entries = std::mem::take(&mut pipeline.has_entries);
         if std::mem::take(&mut pipeline.has_reads) {
             self.broadcast_heartbeat();
         }
-        let mut is_holding = false;
         for position in 0..self.tracker.members().len() {
             let id = self.tracker.members()[position].id;
             if id == self.id {
@@ -97,33 +84,12 @@ impl Raft {
                 self.send_all(id);
             }
             let progress = &self.tracker.members()[position];
-            if progress.state != ProgressState::Replicate
-                || progress.is_paused
-                || !progress.can_raise_commit(self.log.committed())
-            {
-                continue;
-            }
-            let awaited = self.pipeline.as_ref().and_then(|pipeline| pipeline.awaited.get(&id));
-            // A follower that is being removed cannot be told after apply.
-            if updates == CommitUpdates::All
-                || awaited.is_some_and(|index| *index > progress.sent_commit)
-                || self.log.has_unapplied_conf_change()
+            if progress.state == ProgressState::Replicate
+                && !progress.is_paused
+                && progress.can_raise_commit(self.log.committed())
             {
                 self.send_append(id);
-            } else {
-                is_holding = true;
             }
-        }
-        is_holding
-    }
-
-    /// A client of `follower` waits until `index` is applied there.
-    pub(crate) fn awaits(&mut self, follower: u64, index: u64) {
-        if let Some(pipeline) = &mut self.pipeline
-            && self.tracker.progress(follower).is_some()
-        {
-            let awaited = pipeline.awaited.entry(follower).or_default();
-            *awaited = index.max(*awaited);
         }
     }
 

@@ -6,7 +6,7 @@ use prost::Message as _;
 use proto::raftpb::{
     ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType, Snapshot, SnapshotMetadata,
 };
-use raft::{CommitUpdates, Config, Error, LogRecovery, Participation, Persist, Raft, Role};
+use raft::{Config, Error, LogRecovery, Participation, Persist, Raft, Role};
 use types::{LogIndex, MemberId, Term};
 
 /// Members are numbered from 1.
@@ -58,7 +58,6 @@ pub enum Work {
     Fsync,
     /// Only membership changes wait for this step: Raft does not care when other entries are applied.
     Apply,
-    CommitUpdate,
 }
 
 /// What a peer's member list says at this moment.
@@ -104,7 +103,6 @@ pub struct Member {
     writing: Option<Persist>,
     unapplied: Vec<Entry>,
     pub applied: u64,
-    owes_commit_update: bool,
     /// The state machine: the removed members, and [`MemberList::have_run`].
     removed: u8,
     have_run: bool,
@@ -134,7 +132,6 @@ impl Member {
             writing: None,
             unapplied: raft.take_committed(),
             applied: disk.snapshot.metadata.index,
-            owes_commit_update: false,
             removed: state[0],
             have_run: state[1] == 1,
             raft,
@@ -164,24 +161,11 @@ impl Member {
             writing,
             unapplied,
             applied,
-            owes_commit_update,
             removed,
             have_run,
         } = self;
         let opaque = fingerprint::of_debug(&(raft, recovery, writing));
-        fingerprint::of(&(
-            opaque,
-            id,
-            kind,
-            disk,
-            nonce,
-            proposed_in,
-            unapplied,
-            applied,
-            owes_commit_update,
-            removed,
-            have_run,
-        ))
+        fingerprint::of(&(opaque, id, kind, disk, nonce, proposed_in, unapplied, applied, removed, have_run))
     }
 
     pub fn has_removed(&self, id: Id) -> bool {
@@ -215,7 +199,6 @@ impl Member {
         match work {
             Work::Fsync => self.writing.is_some(),
             Work::Apply => !self.unapplied.is_empty(),
-            Work::CommitUpdate => self.owes_commit_update,
         }
     }
 
@@ -369,7 +352,6 @@ impl Member {
                 }
             }
             Work::Apply => self.apply()?,
-            Work::CommitUpdate => drop(self.raft.flush(CommitUpdates::All)),
         }
         Ok(())
     }
@@ -398,7 +380,7 @@ impl Member {
                 self.apply()?;
             }
             self.advance_recovery();
-            self.owes_commit_update = self.raft.flush(CommitUpdates::Awaited);
+            self.raft.flush();
             let mut messages = self.raft.take_messages();
             self.recovery.iter().for_each(|recovery| recovery.withhold(&mut messages));
             effects.messages.extend(messages);
@@ -418,7 +400,7 @@ impl Member {
                 effects.messages.extend(self.raft.persisted(batch.completion)?);
             }
         }
-        let all = [Work::Fsync, Work::Apply, Work::CommitUpdate];
+        let all = [Work::Fsync, Work::Apply];
         effects.work.extend(all.into_iter().filter(|work| self.is_due(*work) && !self.has_exited()));
         self.raft.forget_history();
         Ok(())

@@ -99,7 +99,6 @@ fn shown_step(table: &Table, step: Step) -> String {
     match step {
         Step::Work(id, Work::Fsync) => format!("the fsync of {id}"),
         Step::Work(id, Work::Apply) => format!("apply on {id}"),
-        Step::Work(id, Work::CommitUpdate) => format!("the commit update of {id}"),
         Step::Deliver { from, to, message } => {
             let message = table.message(message);
             let kind = match message.r#type() {

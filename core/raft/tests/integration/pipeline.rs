@@ -3,7 +3,7 @@
 use proto::raftpb::{
     ConfChange, ConfChangeType, ConfState, Entry, EntryType, HardState, Message, MessageType as Kind,
 };
-use raft::{CommitUpdates, Config, Participation, Raft, Restored, Role};
+use raft::{Config, Participation, Raft, Restored, Role};
 use types::{LogIndex, MemberId, Term};
 
 /// Member 1 leads; `stalled` completes no fsync.
@@ -34,19 +34,19 @@ impl Group {
         };
         let mut group = Self { members: (1..=voters + learners).map(member).collect(), stalled: None };
         group.members[0].campaign();
-        group.settle(CommitUpdates::All);
+        group.settle();
         assert_eq!(group.members[0].take_committed().len(), 1);
         group.members[0].applied(LogIndex(1));
         group
     }
 
     /// Delivers everything, and returns each message's kind and receiver.
-    fn settle(&mut self, updates: CommitUpdates) -> Vec<(Kind, u64)> {
+    fn settle(&mut self) -> Vec<(Kind, u64)> {
         let mut log = Vec::new();
         for _ in 0..12 {
             let mut messages = Vec::new();
             for (place, raft) in self.members.iter_mut().enumerate() {
-                raft.flush(updates);
+                raft.flush();
                 messages.extend(raft.take_messages());
                 if self.stalled != Some(place)
                     && let Some(persist) = raft.take_persist()
@@ -68,21 +68,9 @@ fn a_batch_takes_one_append_and_one_acknowledgement_per_follower() {
     let mut group = Group::new(3, 0);
     (0..10).for_each(|_| group.members[0].propose("x".into()).unwrap());
     let appends = [(Kind::MsgApp, 2), (Kind::MsgApp, 3)];
-    assert_eq!(group.settle(CommitUpdates::Awaited), [appends, [(Kind::MsgAppResp, 1); 2]].concat());
-    assert!(group.members[0].flush(CommitUpdates::Awaited), "the commit index is held back");
-    assert_eq!(group.settle(CommitUpdates::All), appends);
+    // The second append carries the commit index, and is not acknowledged.
+    assert_eq!(group.settle(), [appends, [(Kind::MsgAppResp, 1); 2], appends].concat());
     assert!(group.members.iter().all(|raft| raft.status().commit == LogIndex(11)));
-}
-
-#[test]
-fn a_commit_index_that_a_request_waits_for_is_not_held_back() {
-    let mut group = Group::new(3, 0);
-    group.members[1].propose("x".into()).unwrap();
-    group.settle(CommitUpdates::Awaited);
-    assert_eq!([1, 2].map(|place| group.members[place].status().commit.0), [2, 1]);
-    group.members[2].read_index("r".into());
-    group.settle(CommitUpdates::Awaited);
-    assert_eq!(group.members[2].status().commit.0, 2);
 }
 
 #[test]
@@ -92,7 +80,7 @@ fn only_a_voter_that_completes_the_quorum_reads_without_heartbeats() {
     {
         let mut group = Group::new(voters, 1);
         group.members[reader].read_index("r".into());
-        let sent = group.settle(CommitUpdates::All);
+        let sent = group.settle();
         assert_eq!(sent.contains(&(Kind::MsgHeartbeat, 2)), needs_heartbeats, "{voters} {reader}");
         assert_eq!(group.members[reader].take_reads().len(), 1);
     }
@@ -104,7 +92,7 @@ fn a_follower_in_a_later_term_drops_the_read_index_of_a_deposed_leader() {
     group.members[1].read_index("r".into());
     let newer = Message { r#type: Kind::MsgHeartbeat as i32, from: 3, to: 2, term: 3, ..Message::default() };
     group.members[1].step(newer).unwrap();
-    assert!(group.settle(CommitUpdates::All).contains(&(Kind::MsgReadIndexResp, 2)));
+    assert!(group.settle().contains(&(Kind::MsgReadIndexResp, 2)));
     assert!(group.members[1].take_reads().is_empty());
 }
 
@@ -113,9 +101,9 @@ fn a_candidate_wins_no_term_that_it_could_forget() {
     let mut group = Group::new(3, 0);
     group.stalled = Some(1);
     group.members[0].transfer_leader(MemberId(2));
-    assert_eq!(group.settle(CommitUpdates::All), [(Kind::MsgTimeoutNow, 2)]);
+    assert_eq!(group.settle(), [(Kind::MsgTimeoutNow, 2)]);
     group.stalled = None;
-    group.settle(CommitUpdates::All);
+    group.settle();
     assert_eq!(group.members[1].status().role, Role::Leader);
 }
 
@@ -125,7 +113,7 @@ fn apply_passes_the_local_wal_but_not_with_a_configuration_change_or_unbounded_m
         let mut group = Group::new(3, 0);
         group.stalled = Some(0);
         group.members[0].propose("x".into()).unwrap();
-        group.settle(CommitUpdates::All);
+        group.settle();
         let leader = &mut group.members[0];
         assert_eq!((leader.take_committed().len(), leader.durable_index()), (1, LogIndex(1)));
         if is_change {
@@ -133,7 +121,7 @@ fn apply_passes_the_local_wal_but_not_with_a_configuration_change_or_unbounded_m
         } else {
             leader.propose(vec![0; 20_000].into()).unwrap();
         }
-        group.settle(CommitUpdates::All);
+        group.settle();
         assert_eq!((group.members[0].status().commit.0, group.members[0].take_committed().len()), (3, 0));
     }
 }
@@ -144,7 +132,7 @@ fn the_cache_follows_its_limit_up_and_down_without_a_further_entry() {
     group.members[0].set_memory_limits(1 << 20, u64::MAX);
     for _ in 0..30 {
         group.members[0].propose(vec![0; 1000].into()).unwrap();
-        group.settle(CommitUpdates::All);
+        group.settle();
         let index = group.members[0].take_committed().last().unwrap().index;
         group.members[0].applied(LogIndex(index));
     }
@@ -159,19 +147,19 @@ fn a_follower_with_a_hung_disk_takes_bounded_memory_and_catches_up_later() {
     group.stalled = Some(2);
     for _ in 0..30 {
         group.members[0].propose(vec![0; 1000].into()).unwrap();
-        group.settle(CommitUpdates::All);
+        group.settle();
     }
     assert!(group.members[2].cached_entries() <= 21);
     group.stalled = None;
-    group.settle(CommitUpdates::All);
+    group.settle();
     group.members[0].tick();
-    group.settle(CommitUpdates::All);
+    group.settle();
     assert_eq!(group.members[0].take_disk_read().unwrap().from, group.members[2].status().last.next());
 }
 
 /// Completes the fsync of `raft`, and returns all that it sends.
 fn drain(raft: &mut Raft) -> Vec<Message> {
-    raft.flush(CommitUpdates::All);
+    raft.flush();
     let mut messages = raft.take_messages();
     while let Some(persist) = raft.take_persist() {
         messages.extend(raft.persisted(persist.completion).unwrap());
@@ -255,7 +243,7 @@ fn the_cache_fills_only_with_entries_that_a_follower_or_apply_still_needs() {
     let cached = |stalled, applies| {
         let mut group = Group { stalled, ..Group::new(3, 0) };
         (0..8).for_each(|_| group.members[0].propose(vec![0; 1000].into()).unwrap());
-        group.settle(CommitUpdates::All);
+        group.settle();
         for raft in group.members.iter_mut().filter(|_| applies) {
             let last = raft.take_committed().last().unwrap().index;
             raft.applied(LogIndex(last));

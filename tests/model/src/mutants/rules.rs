@@ -107,9 +107,9 @@ pub const RULES: &[Rule] = &[
         scenario: "slow-disk",
     },
     Rule {
-        name: "a timer sends a commit index that no append carries",
+        name: "a flush sends a commit index that no append carries",
         file: "pipeline.rs",
-        expression: "updates == CommitUpdates::All",
+        expression: "progress.can_raise_commit(self.log.committed())",
         without: "false",
         scenario: "three",
     },
