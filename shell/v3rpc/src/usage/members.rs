@@ -105,8 +105,7 @@ mod tests {
     fn the_vitals_of_release_0_2_leave_the_details_unknown() {
         let sent = Vitals { db_bytes: 7, fsync_p99_ms: Some(1.5), ..Vitals::default() };
         let json = serde_json::to_vec(&sent).unwrap();
-        let mut expected = MemberDetails::default();
-        expected.reachability = Some(Reachability::Ok);
+        let expected = MemberDetails { reachability: Some(Reachability::Ok), ..MemberDetails::default() };
         assert_eq!(of_peer(MemberId(2), Ok(json.into()), &PeerStats::default()), (Some(sent), expected));
     }
 }
