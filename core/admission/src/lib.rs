@@ -67,7 +67,7 @@ pub enum Rejection {
 
 impl Rejection {
     /// The values of [`Rejection::reason`].
-    pub const REASONS: [&str; 4] = ["memory", "rate", "too_large", "leases"];
+    pub(crate) const REASONS: [&str; 4] = ["memory", "rate", "too_large", "leases"];
 
     /// A label for metrics and the server log.
     pub fn reason(self) -> &'static str {

@@ -217,7 +217,7 @@ impl MemoryBudget {
     }
 
     /// The most that one client can hold in received requests.
-    pub fn incoming_bytes_max(&self) -> u64 {
+    pub(crate) fn incoming_bytes_max(&self) -> u64 {
         self.share_bytes() / 4 * 3
     }
 

@@ -3,7 +3,7 @@
 use std::io::{self, Read, Write};
 
 /// The public keys that a member encrypts to.
-pub trait Recipients: Send + Sync + std::panic::RefUnwindSafe + std::fmt::Debug {
+pub trait Recipients: Send + Sync + std::fmt::Debug {
     /// Equal for equal sets of keys.
     fn fingerprint(&self) -> u64;
 

@@ -102,7 +102,7 @@ impl Segment {
     }
 
     /// The record at `revision` or the first after it.
-    pub fn at_or_after(&self, revision: Revision) -> Option<Record> {
+    pub(crate) fn at_or_after(&self, revision: Revision) -> Option<Record> {
         let Records { plain, packed } = &*self.records.read();
         let next = plain.get(plain.partition_point(|record| record.revision < revision));
         packed.first_within(revision, next.map(|next| next.revision)).or_else(|| next.cloned())

@@ -37,7 +37,7 @@ pub(crate) struct Change {
 
 impl Batch {
     /// How full pages are left when they are split unless [`Batch::set_fill_percent`] says otherwise.
-    pub const FILL_PERCENT_DEFAULT: u32 = 50;
+    pub(crate) const FILL_PERCENT_DEFAULT: u32 = 50;
 
     /// Returns a batch without changes.
     pub fn new() -> Self {

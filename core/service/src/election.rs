@@ -58,7 +58,7 @@ pub async fn leader(caller: &Caller<impl Host>, request: LeaderRequest) -> Resul
 }
 
 /// Checks that an observer may still read a proclamation.
-pub async fn permit_read(caller: &Caller<impl Host>, kv: &KeyValue) -> Result<()> {
+pub(crate) async fn permit_read(caller: &Caller<impl Host>, kv: &KeyValue) -> Result<()> {
     let read = RangeRequest { key: kv.key.clone(), ..RangeRequest::default() };
     caller.permit(&*caller.view()?, Access::Range(&read)).await.map_err(plain)
 }

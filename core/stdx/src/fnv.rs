@@ -1,7 +1,7 @@
 //! FNV-1a, 64 bits: the checksum of bolt's meta pages.
 
 /// The hash of no bytes.
-pub const OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+pub(crate) const OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
 const PRIME: u64 = 0x0000_0100_0000_01b3;
 
 /// Returns the 64-bit FNV-1a hash of `bytes`.

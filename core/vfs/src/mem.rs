@@ -37,9 +37,9 @@ use stdx::prng::Prng;
 use tree::{Failure, Node, NodeId, ROOT, Standing, Tree};
 
 /// What the device writes whole or not at all.
-pub const SECTOR_SIZE_BYTES: u64 = 512;
+pub(crate) const SECTOR_SIZE_BYTES: u64 = 512;
 /// What the cache hands to the device, and what space is counted in.
-pub const PAGE_SIZE_BYTES: u64 = 4096;
+pub(crate) const PAGE_SIZE_BYTES: u64 = 4096;
 
 /// Which function an operation called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ pub enum OpKind {
 
 impl OpKind {
     /// Whether it can change the disk; a crash behind one that cannot equals a crash in front of it.
-    pub fn can_change(self) -> bool {
+    pub(crate) fn can_change(self) -> bool {
         !matches!(self, Self::Read | Self::Len | Self::Lock | Self::View | Self::List | Self::Exists)
     }
 }

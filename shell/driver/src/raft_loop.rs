@@ -164,7 +164,7 @@ impl RaftLoop {
                         return Ok(Pause::Recover);
                     }
                     Action::End(end) => return Ok(Pause::Ended(ended(end))),
-                    _ => unreachable!("a member boots on the WAL thread"),
+                    Action::Booted(..) => unreachable!("a member boots on the WAL thread"),
                 }
                 if began > polled_at + BUSY_MAX {
                     tokio::task::yield_now().await;

@@ -10,7 +10,6 @@ pub use identity_file::IdentityFile;
 use age::{Decryptor, Encryptor, pq, x25519};
 use archive_store::{Encrypting, Identities, Recipients};
 use std::io::{self, Read, Write};
-use std::panic::AssertUnwindSafe;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -19,8 +18,7 @@ const RECIPIENTS_MAX: usize = 32;
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 struct PublicKeys {
-    /// They are never changed.
-    keys: AssertUnwindSafe<Vec<Box<dyn age::Recipient + Send + Sync>>>,
+    keys: Vec<Box<dyn age::Recipient + Send + Sync>>,
     fingerprint: u64,
 }
 
@@ -61,10 +59,7 @@ pub fn recipients(text: &str) -> Result<Option<Arc<dyn Recipients>>, String> {
     }
     words.sort_unstable();
     words.dedup();
-    let keys = PublicKeys {
-        keys: AssertUnwindSafe(keys),
-        fingerprint: stdx::fnv::fnv1a_64(words.join(",").as_bytes()),
-    };
+    let keys = PublicKeys { keys, fingerprint: stdx::fnv::fnv1a_64(words.join(",").as_bytes()) };
     keys.encryptor()
         .map_err(|_| "post-quantum keys cannot be combined with others; give keys of one kind")?;
     Ok(Some(Arc::new(keys)))

@@ -20,7 +20,7 @@ pub fn wall_ms() -> u64 {
 }
 
 /// Nanoseconds of processor time that all threads of this process have used.
-pub fn process_cpu_ns() -> u64 {
+pub(crate) fn process_cpu_ns() -> u64 {
     nanoseconds(clock_gettime(ClockId::ProcessCPUTime))
 }
 

@@ -152,7 +152,7 @@ impl Local {
     }
 
     /// The response of a header at `revision` and `body_len` bytes that `body` appends; errors as [`Local::respond`].
-    pub fn respond_with(
+    pub(crate) fn respond_with(
         &self,
         revision: i64,
         body_len: usize,

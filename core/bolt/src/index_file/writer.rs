@@ -20,7 +20,7 @@ const LAG_DIVISOR: u64 = 100;
 /// Appends to its third argument what [`crate::Loader::extract_summary`] needs of a key and its value; false if they are malformed.
 pub type Summarize = fn(&[u8], &[u8], &mut Vec<u8>) -> bool;
 
-/// When an index file is written. Change the fields of the default.
+/// When an index file is written.
 #[derive(Clone, Copy, Debug)]
 pub struct IndexPolicy {
     /// A smaller database has none.

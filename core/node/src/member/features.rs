@@ -5,7 +5,7 @@ use crate::member::requests::early_reads::EarlyReads;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The settings of [`crate::Runtime`] that etcd has no flag for. Change the fields of the default.
+/// The settings of [`crate::Runtime`] that etcd has no flag for.
 #[derive(Clone)]
 pub struct Features {
     /// Campaign at once when the leader's process has exited (`--fast-failover`).

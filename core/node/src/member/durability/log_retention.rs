@@ -21,7 +21,7 @@ const CATCH_UP_NS: u64 = 60 * SECOND_NS;
 /// The most that one snapshot releases. WAL writes wait while segments are purged, each with an fsync.
 const RELEASE_BYTES_MAX: u64 = 256 << 20;
 
-/// Bounds on the Raft log that is kept for lagging members. Change the fields of the default.
+/// Bounds on the Raft log that is kept for lagging members.
 #[derive(Clone, Copy, Debug)]
 pub struct CatchUpLimits {
     /// The cap. Below it, the limit is half of the database's bytes in use.
