@@ -7,7 +7,7 @@
 //!
 //! The parts: [`Raft`] with the rules of terms (`raft.rs`), elections (`election.rs`), the leader's work
 //! (`leader.rs`) and the follower's (`follower.rs`); the log and what of it is in memory (`log.rs`); the members and
-//! what is known of each (`tracker.rs`, `progress.rs`); linearizable reads (`read_index.rs`); the return of a member that has lost
+//! what is known of each (`tracker.rs`, `progress.rs`); linearizable reads (`read_index.rs`); leaders of another history (`fork.rs`); the return of a member that has lost
 //! its log (`recovery.rs`, `lost_log.rs`, `pair.rs`, `founder.rs`).
 //!
 //! Order of one round: inputs change the state in memory. [`Raft::take_messages`] are messages that may leave at once.
@@ -25,6 +25,7 @@ pub mod describe;
 mod election;
 mod event;
 mod follower;
+mod fork;
 mod founder;
 mod late_votes;
 mod leader;
@@ -43,6 +44,7 @@ mod tracker;
 pub use bootstrap::{Peer, bootstrap};
 pub use config::{Completion, Config, DiskRead, Error, Persist, ReadState, Restored, Role, Status};
 pub use event::{Cause, Event, EventKind};
+pub use fork::{AppliedEntries, ForkGuard, entries_of, has_request};
 pub use lost_log::Participation;
 pub use progress::{InflightLimits, Inflights, Progress, ProgressState};
 pub use raft::Raft;

@@ -406,6 +406,11 @@ impl Log {
         take_while_indexed(disk.iter().chain(in_memory), fits)
     }
 
+    /// The entry at `index`, if it is in memory.
+    pub fn cached(&self, index: u64) -> Option<&Entry> {
+        self.entries.get(usize::try_from(index.checked_sub(self.cached_first)?).ok()?)
+    }
+
     /// Where the entry of `index` is in `entries`; it must be in memory or one past the end.
     fn position(&self, index: u64) -> usize {
         usize::try_from(index - self.cached_first).expect("the log fits into memory")
