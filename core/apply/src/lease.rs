@@ -27,12 +27,14 @@ pub struct Leases {
     leases: BTreeMap<i64, Lease>,
     attached: Arc<LeaseKeys>,
     keys: BTreeMap<Bytes, i64>,
+    /// See [`Leases::digest`].
+    digest: u64,
 }
 
 impl Clone for Leases {
     fn clone(&self) -> Self {
         let attached = Arc::new(LeaseKeys::clone(&self.attached));
-        Self { leases: self.leases.clone(), attached, keys: self.keys.clone() }
+        Self { leases: self.leases.clone(), attached, keys: self.keys.clone(), digest: self.digest }
     }
 }
 
@@ -44,12 +46,15 @@ impl Leases {
     }
 
     fn insert(&mut self, lease: Lease) {
-        self.leases.insert(lease.id, lease);
+        if self.leases.insert(lease.id, lease).is_none() {
+            self.digest = self.digest.wrapping_add(hash_of(lease.id));
+        }
     }
 
     /// Removes a lease, and returns its keys.
     fn remove(&mut self, lease: LeaseId) -> Option<BTreeSet<Bytes>> {
         self.leases.remove(&lease.0)?;
+        self.digest = self.digest.wrapping_sub(hash_of(lease.0));
         Some(self.attached.replace(lease, BTreeSet::new()))
     }
 
@@ -97,6 +102,11 @@ impl Leases {
         self.keys.remove(key);
     }
 
+    /// A hash of the IDs of all leases, which members compare. A TTL depends on each member's flags.
+    pub fn digest(&self) -> u64 {
+        self.digest
+    }
+
     /// Whether the lease exists.
     pub fn contains(&self, lease: i64) -> bool {
         self.leases.contains_key(&lease)
@@ -111,6 +121,10 @@ impl Leases {
     pub fn attached(&self) -> &Arc<LeaseKeys> {
         &self.attached
     }
+}
+
+fn hash_of(id: i64) -> u64 {
+    stdx::mix::mix(0, id.cast_unsigned())
 }
 
 impl Applier {
