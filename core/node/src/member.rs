@@ -223,10 +223,9 @@ impl Member {
         self.catch_up.reached(&self.replica).is_some()
     }
 
-    /// Tells the member that its driver performs [`HashRequest`]s. At the start of the process it also screens its peers.
-    pub(crate) fn compare_histories(&mut self, is_first_boot: bool) {
+    /// Tells the member that its driver performs [`HashRequest`]s.
+    pub(crate) fn compare_histories(&mut self) {
         self.history.can_hash = true;
-        self.history.screens_peers = is_first_boot && self.replica.applied() > LogIndex(0);
     }
 
     pub(crate) fn take_hash_request(&mut self) -> Option<HashRequest> {
@@ -275,13 +274,13 @@ impl Member {
     /// Works until nothing more can be done without an input, then returns the outputs one by one. `now` is in
     /// nanoseconds of the caller's monotonic clock.
     pub fn poll_output(&mut self, now: u64) -> Option<Output> {
-        while let Some(message) = self.history.release_held() {
-            self.handle(Input::Message(Box::new(message)));
+        if let Some(message) = self.history.compared_snapshot(&mut self.replica) {
+            self.handle(Input::Snapshot(Box::new(message)));
+            self.history.forget_snapshot();
         }
         if !self.has_output() && !self.replica.is_over() {
             let wal = self.persistence.load(now);
-            let awaits_report = || self.history.awaits_report(now);
-            self.ticker.tick_if_due(&mut self.replica, wal, self.slow_disk.is_silent(), awaits_report, now);
+            self.ticker.tick_if_due(&mut self.replica, wal, self.slow_disk.is_silent(), now);
             self.work(now);
         }
         if self.supervisor().state().ending() == Some(Ending::Fenced) {
@@ -592,6 +591,7 @@ impl Member {
         self.retention.iter_mut().for_each(|retention| retention.check_if_due(replica, now));
         replica.apply.tick(now);
         self.transfers.send_snapshots(replica, now);
+        self.history.check_snapshot(replica, |replica| !self.internal.markers.holds_up_apply(replica));
         // Yield after each step, so that inputs do not wait for a whole compaction or a very large entry.
         if !replica.outbox.has_yielded() {
             let is_compacting = replica.apply.step_compaction(now);
@@ -607,7 +607,7 @@ impl Member {
             replica.outbox.push(Output::Backend(task));
         }
         if !self.persistence.stage().has_queued_snapshot()
-            && let Some(snapshot) = replica.apply.take_snapshot()
+            && let Some((snapshot, checkpoint)) = replica.apply.take_snapshot()
         {
             let mut hard_state = replica.raft.hard_state_of_log();
             hard_state.commit = hard_state.commit.max(snapshot.metadata.index);
@@ -616,7 +616,7 @@ impl Member {
             replica.apply.wal_budget.released(until, now);
             let until =
                 self.retention.as_mut().map_or(until, |it| it.at_snapshot(replica, (index, until), now));
-            self.history.save(replica);
+            self.history.save(replica, checkpoint);
             self.persistence
                 .submit(replica, LogTask::Snapshot { hard_state, snapshot: Box::new(snapshot), until });
         }

@@ -368,7 +368,7 @@ impl Runtime {
             self.founder = Founder::of(&member);
         }
         member.enable(&self.features);
-        member.compare_histories(is_first);
+        member.compare_histories();
         if !self.connections.is_empty() {
             member.handle(Input::Connections(self.connections.clone()));
         }

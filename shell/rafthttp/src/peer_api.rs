@@ -151,6 +151,9 @@ impl Client {
     /// [`Error`]; members of 3.4 do not know the question.
     pub async fn downgrade_is_enabled(&self, url: &str) -> Result<bool, Error> {
         let response = self.get(url, "/downgrade/enabled").await?;
+        if !response.status().is_success() {
+            return Err(Error::Status(response.status().as_u16()));
+        }
         match response.body().trim_ascii() {
             b"true" => Ok(true),
             b"false" => Ok(false),

@@ -76,6 +76,8 @@ pub enum Event {
     SnapshotReceived(SnapshotInstall),
     /// The boot replaced the backend with that of a received snapshot.
     SnapshotBackendRecovered { consistent: LogIndex, snapshot: LogIndex },
+    /// Nothing shows that this snapshot contains the history of the database that it has replaced, which is now at `path`.
+    DatabaseKept { path: PathBuf, consistent: LogIndex },
     /// A WAL segment is corrupt or unreadable at or after this offset; its repair begins.
     WalCorrupt { path: PathBuf, offset: u64, reason: String },
     /// The same for the newest `.snap` file.

@@ -1,8 +1,9 @@
 //! The state that all parts of a member share: Raft, the state machine, the supervisor and the timers.
 
 use crate::member::applying::apply_stage::ApplyStage;
-use crate::member::durability::small_file::SmallFile;
+use crate::member::durability::log::LogTask;
 use crate::member::event::Events;
+use crate::member::integrity::history::task::Compared;
 use crate::member::internal::marker_guard::MarkerGuard;
 use crate::member::io::{Failure, Settings};
 use crate::member::leadership::ack_times::AckTimes;
@@ -29,8 +30,10 @@ pub(crate) struct Replica {
     pub raft: Raft,
     pub apply: ApplyStage,
     pub outbox: Outbox,
-    /// For the WAL stage to write.
-    pub small_files: Vec<SmallFile>,
+    /// For the WAL stage, before its next batch.
+    pub log_tasks: Vec<LogTask>,
+    /// Its last comparison of a received snapshot.
+    pub compared_snapshot: Option<Compared>,
     pub events: Events,
     /// The connected peers, and since when.
     pub connections: Vec<(MemberId, u64)>,
@@ -54,7 +57,8 @@ impl Replica {
             raft,
             apply,
             outbox,
-            small_files: Vec::new(),
+            log_tasks: Vec::new(),
+            compared_snapshot: None,
             events: Events::default(),
             connections,
             peers: Peers::default(),

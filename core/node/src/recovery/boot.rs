@@ -224,6 +224,8 @@ pub(crate) struct LogContent {
     last_v2: Option<LogIndex>,
     /// The last applied entry that set a cluster version above the current one, as before a downgrade.
     last_above: Option<LogIndex>,
+    /// This boot has installed the database of the snapshot.
+    is_backend_received: bool,
     repaired: Option<String>,
     /// The WAL as it was found; boot may change the fields above.
     reading: reopen::Reading,
@@ -366,15 +368,14 @@ async fn open(
         let old = open_to_read(&*disk, &paths, &paths.db)?;
         let mut log = read_log_on(cx.workers(), &*disk, &paths)?;
         let recovered = finish_install(cx, &disk, config, &paths, &mut log, old).await?;
-        if recovered.is_some() {
-            // A received backend may bring a matching checksum file, so `restart` would not notice that the backend was replaced.
-            history::forget(&*disk, &paths)?;
+        log.is_backend_received = !recovered.is_empty();
+        if log.is_backend_received {
             index_file::forget(&*disk, &paths);
             received_index::install(&*disk, &paths.snap, &checksums::path(&paths), &index_file::path(&paths));
         }
         let (mut db, mut scan, indexed) = open_indexed(cx, &disk, config, &paths).await?;
         // A received backend replaces one that has passed this check.
-        if recovered.is_none() {
+        if !log.is_backend_received {
             let is_sealed = db.checksum_rebuild() != Some(bolt::Rebuild::ForeignCommit);
             foreign_wal::check(&*disk, &paths, &scan, is_sealed, &log)?;
         }
@@ -499,8 +500,8 @@ async fn restart(
     // The last commit may be only in the page cache, and a snapshot may be recorded at its index (contract C2).
     db.settle(cx).await?;
     // Another program has written the backend, or it may be another file than the one that the checksums were kept for.
-    if db.checksum_rebuild().is_some() || config.forces_new_cluster || gap.is_some() {
-        history::forget(&*disk, paths)?;
+    if db.checksum_rebuild().is_some() && !log.is_backend_received || config.forces_new_cluster {
+        history::doubt_backend(cx, &*disk, paths, &log, (consistent.0, config.now_ms)).await?;
     }
     // An idle member may not commit for long, and a rebuild, a salvage or a received snapshot leaves no watermark.
     db.save_watermark(consistent.0);
@@ -551,10 +552,11 @@ async fn finish_install(
     paths: &Paths,
     log: &mut LogContent,
     old: bolt::Root,
-) -> Result<Option<Event>, BootError> {
+) -> Result<Vec<Event>, BootError> {
     let received = paths.snap.join(snap::database_name(LogIndex(log.snapshot.index)));
+    let mut events = Vec::new();
     if !disk.exists(&received)? {
-        return Ok(None);
+        return Ok(events);
     }
     let mut scan = Scan::default();
     if let Some(meta) = old.bucket(Bucket::Meta.name().as_bytes())
@@ -565,12 +567,17 @@ async fn finish_install(
     if scan.consistent().0 < log.snapshot.index {
         // The snapshot record may be only in the page cache, and without it the backend would be ahead of the WAL.
         drop(log.reopen_wal(cx, disk, config, paths).await?);
+        let (consistent, snapshot) = (scan.consistent(), LogIndex(log.snapshot.index));
+        if consistent.0 > 0 && !history::is_continuation(&**disk, paths, log) {
+            // After a crash before the next rename, the repair of the missing backend completes the install.
+            let path = vfs::Aside::new(&paths.member).keep(cx, &**disk, &paths.db).await?;
+            events.push(Event::DatabaseKept { path, consistent });
+        }
         cx.rename(&received, &paths.db).await?;
         cx.sync_dir(&paths.snap).await?;
-        let (consistent, snapshot) = (scan.consistent(), LogIndex(log.snapshot.index));
-        return Ok(Some(Event::SnapshotBackendRecovered { consistent, snapshot }));
+        events.push(Event::SnapshotBackendRecovered { consistent, snapshot });
     }
-    Ok(None)
+    Ok(events)
 }
 
 /// Opens a database read-only, under a shared lock.
@@ -612,6 +619,7 @@ pub(crate) fn read_log_at(
         entries,
         last_v2: None,
         last_above: None,
+        is_backend_received: false,
         repaired: None,
         reading,
     })

@@ -13,6 +13,7 @@ mod sources;
 pub use event::RepairEvent;
 
 use crate::member::carry_over::CarryOver;
+use crate::member::integrity::history::snapshot::checkpoint_of;
 use crate::member::io::Input;
 use crate::member::supervisor::Bar;
 use crate::recovery::boot::{BootConfig, BootError, BootInfo, LogContent, read_log};
@@ -200,7 +201,7 @@ impl Repair {
             Input::Message(message) => outgoing = self.take_message(cx, *message).await?,
             Input::Snapshot(message) => {
                 let snapshot = message.snapshot.unwrap_or_default();
-                if self.install(cx, &snapshot).await? {
+                if self.install(cx, &snapshot, message.context.as_deref()).await? {
                     return Ok(RepairStep::Repaired { from: Some(MemberId(message.from)) });
                 }
             }
@@ -304,7 +305,12 @@ impl Repair {
 
     /// Installs a received snapshot, unless the WAL begins after it. From any sender it holds only committed entries. WAL
     /// entries after it stay, unless they conflict with it.
-    async fn install(&mut self, cx: &Cx, snapshot: &Snapshot) -> Result<bool, BootError> {
+    async fn install(
+        &mut self,
+        cx: &Cx,
+        snapshot: &Snapshot,
+        digest: Option<&[u8]>,
+    ) -> Result<bool, BootError> {
         let (index, term) = (snapshot.metadata.index, snapshot.metadata.term);
         let received = self.paths.snap.join(snap::database_name(LogIndex(index)));
         let commit = self.raft.status().commit;
@@ -327,6 +333,9 @@ impl Repair {
             saved => saved?,
         }
         if index > self.log.snapshot.index {
+            let sent = checkpoint_of(snapshot, digest, self.config.now_ms);
+            crate::recovery::boot::history::accept_snapshot(cx, &*self.disk, &self.paths, &self.log, sent)
+                .await?;
             let state = self.raft.hard_state_of_log();
             let vote = if term > state.term { 0 } else { state.vote };
             let state = HardState { term: term.max(state.term), vote, commit: index.max(state.commit) };

@@ -3,7 +3,6 @@
 use super::{End, Next, RepairSource, Repairing, Runtime, RuntimeEvent, State};
 use crate::member::carry_over::CarryOver;
 use crate::member::io::{Input, Output};
-use crate::recovery::boot::history;
 use crate::recovery::boot::{BootConfig, BootError, Newcomer, open_again, renew};
 use crate::recovery::database::index_file;
 use crate::recovery::fence::fence_review::Outcome;
@@ -121,8 +120,6 @@ impl Runtime {
         cause: BootError,
         is_corrupt: bool,
     ) -> Result<(), BootError> {
-        // The new backend may come from any peer, and has to be compared.
-        history::forget(&*self.disk, &paths(&self.config))?;
         index_file::forget(&*self.disk, &paths(&self.config));
         let inputs = vec![Input::Connections(self.connections.clone())];
         self.state = State::Repairing(Box::new(Repairing {

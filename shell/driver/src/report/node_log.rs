@@ -97,6 +97,12 @@ pub(crate) fn write(event: Event, took: Duration, member: &Member, config: &Boot
             "snapshot-index" = snapshot.0,
             "Recovering from snapshot backend"
         ),
+        Event::DatabaseKept { path, consistent } => warn!(
+            path = %path.display(),
+            "consistent-index" = consistent.0,
+            "kept the database that a snapshot has replaced, because nothing shows that the snapshot has all its writes. If no \
+             member was restored from an old copy, delete it; otherwise list its keys with etcdutl snapshot get"
+        ),
         Event::ChecksumsRebuilt { path, reason } => {
             info!(path = %path.display(), %reason, "rebuilt backend checksums")
         }

@@ -66,7 +66,7 @@ pub(crate) fn history(event: &HistoryEvent, member: &Member) {
         HistoryEvent::Suspended => error!(
             "local-member-id" = %own,
             "stopped serving: no quorum agrees with this member's history; nothing is discarded. Start the missing \
-             members, or stop all, compare them (etcdutl snapshot status -w table DIR/member/snap/db), and keep a copy of \
+             members, or stop the peer that has another history, or stop all, compare them (etcdutl snapshot status -w table DIR/member/snap/db), and keep a copy of \
              each data directory. Then start the one that you choose with --force-new-cluster, and add the others again. {}{}",
             types::advice!(if_keys_differ),
             types::advice!(manual)
@@ -76,6 +76,13 @@ pub(crate) fn history(event: &HistoryEvent, member: &Member) {
             error = finding,
             remedy = types::advice!(member_differs),
             "stopped serving keys; the leader's corruption check will raise the CORRUPT alarm"
+        ),
+        HistoryEvent::AwaitsEntry(peer, index) => error!(
+            "local-member-id" = %own,
+            "remote-peer-id" = %peer,
+            index = index.0,
+            "not electing a leader that lacks an entry which this peer had applied; a member runs on an old copy of its \
+             directory. Start the missing members. To go on without that entry, restart the members that log this"
         ),
         HistoryEvent::Resumed => info!("serving again: no voter contradicts this member's history"),
     }

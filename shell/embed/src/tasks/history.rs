@@ -45,11 +45,19 @@ pub(crate) async fn serve(local: Rc<Local>, mut requests: grpc::MailboxReceiver<
 
 /// What a peer has responded.
 enum Response {
-    /// The hash, and whether the peer made a linearizable read before it.
-    Hash(PeerHash, bool),
+    Hash(PeerHash, Read),
     /// It cannot hash that revision, or does not know the request.
     Rejected,
     Unreachable,
+}
+
+/// The linearizable read that a peer was to make before its hash.
+#[derive(Clone, Copy, PartialEq)]
+enum Read {
+    Made,
+    /// None was needed, or the peer lacks the route, as etcd 3.4 does.
+    Skipped,
+    Failed,
 }
 
 async fn fetch(local: &Local, request: &HashRequest, is_progress: bool) -> HashResults {
@@ -73,10 +81,11 @@ async fn fetch(local: &Local, request: &HashRequest, is_progress: bool) -> HashR
                 deadline = deadline.max(Instant::now() + PEER_SLOWNESS_MAX * began.elapsed());
             }
             Some((peer, response)) = asking.next() => {
-                unreachable.retain(|id| *id != peer || matches!(response, Response::Unreachable));
-                if let Response::Hash(hash, is_caught_up) = response {
+                let has_failed = matches!(response, Response::Unreachable | Response::Hash(_, Read::Failed));
+                unreachable.retain(|id| *id != peer || has_failed);
+                if let Response::Hash(hash, read) = response {
                     hashes.push(hash);
-                    caught_up.extend(is_caught_up.then_some(peer));
+                    caught_up.extend((read == Read::Made).then_some(peer));
                 }
             }
             () = sleep_until(deadline), if own.is_some() => break,
@@ -91,10 +100,17 @@ async fn fetch(local: &Local, request: &HashRequest, is_progress: bool) -> HashR
 
 /// Requests a peer's hash. The caller enforces the timeout.
 async fn ask(local: &Local, peer: &membership::Member, request: &HashRequest) -> Response {
-    let mut is_caught_up = false;
+    let mut read = Read::Skipped;
     // Make the peer catch up. Since etcd 3.5, this is the only route of the peer port that makes a linearizable read.
     for url in peer.peer_urls.iter().filter(|_| request.is_thorough) {
-        is_caught_up = is_caught_up || local.client().downgrade_is_enabled(url).await.is_ok();
+        read = match local.client().downgrade_is_enabled(url).await {
+            Ok(_) => Read::Made,
+            Err(rafthttp::Error::Status(400..500)) => Read::Skipped,
+            Err(_) => Read::Failed,
+        };
+        if read != Read::Failed {
+            break;
+        }
     }
     let hash_at = async |revision| {
         local
@@ -103,13 +119,13 @@ async fn ask(local: &Local, peer: &membership::Member, request: &HashRequest) ->
             .await
     };
     let hash = match hash_at(request.revision).await {
-        Err(_) if is_caught_up && request.revision != 0 => hash_at(0).await,
+        Err(_) if read == Read::Made && request.revision != 0 => hash_at(0).await,
         hash => hash,
     };
     match hash
         .inspect_err(|error| tracing::debug!("remote-peer-id" = %peer.id, %error, "failed to fetch a hash"))
     {
-        Ok(hash) => Response::Hash(hash, is_caught_up),
+        Ok(hash) => Response::Hash(hash, read),
         Err(rafthttp::Error::Refused(_) | rafthttp::Error::Answer(_)) => Response::Rejected,
         Err(_) => Response::Unreachable,
     }

@@ -4,7 +4,8 @@ use crate::member::applying::compactions::Compactions;
 use crate::member::applying::growth::{Growth, Sizes, Wait};
 use crate::member::durability::wal_budget::WalBudget;
 use crate::member::event::{Event, Events};
-use crate::member::integrity::history::digest::{Digest, Lineage, Point};
+use crate::member::integrity::history::digest::{Digest, Lineage, Point, access_of};
+use crate::member::integrity::history::file::Checkpoint;
 use crate::member::internal::alarms::FIRST_TERM;
 use crate::member::io::{Failure, Reply, Settings};
 use crate::member::queues::Queues;
@@ -20,8 +21,11 @@ use types::{LeaseId, LogIndex, RequestId, Term};
 /// A snapshot that waits for the backend to hold its state durably.
 struct PendingSnapshot {
     index: LogIndex,
-    snapshot: raftpb::Snapshot,
+    snapshot: Described,
 }
+
+/// A snapshot, and the history digest at its last entry.
+type Described = (raftpb::Snapshot, Checkpoint);
 
 /// An action that waits until the backend has committed all entries up to `index` (contract C8).
 struct Barrier {
@@ -34,7 +38,7 @@ enum Then {
     Answer(RequestId),
     Reply(Reply),
     /// Pin the committed state as the image of this snapshot for a peer.
-    TakeImage(Box<raftpb::Snapshot>),
+    TakeImage(Box<Described>),
 }
 
 /// The requests that wait for a defragmentation.
@@ -65,7 +69,7 @@ pub struct ApplyStage {
     has_hurried: bool,
     snapshot: Option<PendingSnapshot>,
     barriers: VecDeque<Barrier>,
-    image: Option<(raftpb::Snapshot, FileState)>,
+    image: Option<(Described, FileState)>,
     defragmentations: Defragmentations,
     last_snapshot: LogIndex,
     /// Forces a snapshot, even at the index of the last one.
@@ -112,7 +116,7 @@ impl ApplyStage {
         let tokens = Arc::new(Tokens::new(settings.policy.token_life_ns));
         let ((LogIndex(index), Term(term)), revision) = (applier.applied(), applier.revision());
         Self {
-            digest: Digest::new(Lineage::default(), Point { index, term, digest: 0, revision }),
+            digest: Digest::new(Lineage::default(), Point { index, term, revision, ..Point::default() }),
             applier,
             settings,
             waiting: VecDeque::new(),
@@ -254,7 +258,7 @@ impl ApplyStage {
         self.wal_budget.applied(&entry);
         let bytes = entry.data.as_ref().map_or(0, |data| data.len());
         self.growth.iter_mut().for_each(|growth| growth.applied(LogIndex(entry.index), bytes as u64));
-        self.digest.push(&entry, self.applier.revision());
+        self.digest.push(&entry, self.applier.revision(), access_of(&self.applier));
         let cost = (effort, bytes);
         if self.costliest.as_ref().is_none_or(|(most, ..)| cost > *most) {
             self.costliest = Some((cost, entry, outcome));
@@ -456,7 +460,7 @@ impl ApplyStage {
     }
 
     /// A snapshot whose state is durable in the backend now, to be written into the WAL.
-    pub fn take_snapshot(&mut self) -> Option<raftpb::Snapshot> {
+    pub fn take_snapshot(&mut self) -> Option<Described> {
         let durable = self.applier.durable_index();
         self.snapshot.take_if(|pending| pending.index <= durable).map(|pending| {
             assert!(pending.index >= self.last_snapshot, "C2: the snapshot index never decreases");
@@ -482,7 +486,7 @@ impl ApplyStage {
     }
 
     /// Takes the image once it is committed.
-    pub fn take_image(&mut self) -> Option<(raftpb::Snapshot, FileState)> {
+    pub fn take_image(&mut self) -> Option<(Described, FileState)> {
         self.image.take()
     }
 
@@ -504,7 +508,7 @@ impl ApplyStage {
                 Then::Reply(reply) => replies.push(reply),
                 Then::TakeImage(snapshot) => {
                     assert_eq!(
-                        snapshot.metadata.index, durable.0,
+                        snapshot.0.metadata.index, durable.0,
                         "C8: an image is at the index that it claims"
                     );
                     self.image = Some((*snapshot, self.applier.file().clone()));
@@ -685,18 +689,19 @@ impl ApplyStage {
         self.snapshot = Some(PendingSnapshot { index, snapshot: self.make_snapshot(index, term) });
     }
 
-    fn make_snapshot(&self, index: LogIndex, term: Term) -> raftpb::Snapshot {
+    fn make_snapshot(&self, index: LogIndex, term: Term) -> Described {
         assert!(
             !self.applier.is_amid_entry(),
             "C27: a snapshot has the v2 store and the members after a whole entry"
         );
         let cluster = self.applier.cluster();
         let conf_state: ConfState = cluster.conf_state();
-        raftpb::Snapshot {
+        let snapshot = raftpb::Snapshot {
             // Limit the v2 event history: its 1,000 events may be far larger than the keys, and saving makes several copies.
             data: Some(self.applier.v2_store().to_json_within(self.settings.limits.bytes_hard).into()),
             metadata: SnapshotMetadata { conf_state, index: index.0, term: term.0 },
-        }
+        };
+        (snapshot, Checkpoint::of(&self.digest))
     }
 }
 

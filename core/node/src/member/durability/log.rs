@@ -4,6 +4,7 @@ use crate::member::durability::reclaiming_disk::{Expendable, ReclaimingDisk};
 use crate::member::durability::small_file::SmallFile;
 use crate::member::durability::wal_repair::{Finding, LogFiles};
 use crate::member::durability::wal_turn::WalTurn;
+use crate::member::integrity::history::task::{self, Compared};
 use parking_lot::Mutex;
 use proto::raftpb::{self, Entry, HardState, SnapshotMetadata};
 use proto::walpb;
@@ -37,6 +38,7 @@ pub(crate) enum LogTask {
     EndRecovery(PathBuf),
     /// Overwrite a file that the member can do without.
     Overwrite(SmallFile),
+    History(Box<task::Task>),
     /// Before a graceful shutdown: write the last hard state and make everything durable.
     Close(HardState),
     /// Write a local snapshot whose state the backend already holds durably.
@@ -52,13 +54,15 @@ pub(crate) enum LogTask {
 
 /// What the WAL has finished.
 #[derive(Debug)]
-pub enum LogEvent {
+pub(crate) enum LogEvent {
     /// The batch is durable.
     Persisted(raft::Completion),
     /// Entries that were read back; none if they are gone.
     Read(Vec<Entry>),
     /// A task is done whose result nothing waits for.
     Unawaited,
+    /// A received snapshot was compared with the backend.
+    Compared(Compared),
     /// [`LogTask::EndRecovery`] is done.
     Recovered,
     /// Everything is durable, and the WAL can be dropped.
@@ -205,6 +209,10 @@ impl LogStage {
             LogTask::Overwrite(file) => Job::new(move |_| async move {
                 let _ = file.write();
                 (wal, Ok(LogEvent::Unawaited))
+            }),
+            LogTask::History(task) => Job::new(move |cx| async move {
+                let compared = task.run(&cx, &*disk, &files.snap_dir).await;
+                (wal, Ok(compared.map_or(LogEvent::Unawaited, LogEvent::Compared)))
             }),
             LogTask::Close(hard_state) => Job::new(move |cx| async move {
                 let mut closed = wal.save(&cx, Some(&hard_state), &[]).await;

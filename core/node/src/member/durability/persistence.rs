@@ -96,14 +96,14 @@ impl Persistence {
         WalLoad { is_busy: !self.is_idle(), last_fsync_ns: self.last_fsync_ns }
     }
 
-    /// Queues `task`, after the small files that were to be written before it.
+    /// Queues `task`, after those that the other parts have asked for.
     pub fn submit(&mut self, replica: &mut Replica, task: LogTask) {
-        self.take_small_files(replica);
+        self.take_tasks(replica);
         self.stage.submit(task);
     }
 
-    fn take_small_files(&mut self, replica: &mut Replica) {
-        replica.small_files.drain(..).for_each(|file| self.stage.submit(LogTask::Overwrite(file)));
+    fn take_tasks(&mut self, replica: &mut Replica) {
+        replica.log_tasks.drain(..).for_each(|task| self.stage.submit(task));
     }
 
     /// A commit index usually goes to the WAL with the next entries. That of a removal must not wait: the removed member acknowledges
@@ -114,6 +114,7 @@ impl Persistence {
 
     /// Takes what Raft wants written or read back; returns whether there was anything.
     pub fn take_from_raft(&mut self, replica: &mut Replica, transfers: &mut Transfers, now: u64) -> bool {
+        self.take_tasks(replica);
         // With one read per batch, a follower would never catch up while batches are larger than a read, as on a slow disk.
         let mut has_news = now < self.reads_first_until && self.take_read(replica);
         // What arrives during one batch becomes the next.
@@ -201,7 +202,7 @@ impl Persistence {
     /// Hands the driver its next turn or effect; returns whether Raft has news. That happens only here, at the end of a
     /// pass, so that a leader sends heartbeats between the fsyncs of a snapshot.
     pub fn advance(&mut self, replica: &mut Replica, transfers: &mut Transfers, now: u64) -> bool {
-        self.take_small_files(replica);
+        self.take_tasks(replica);
         let mut has_news = self.repair.advance(replica, &mut self.stage);
         if !self.lends_turns {
             has_news |= self.run_here(replica, transfers);
@@ -296,6 +297,7 @@ fn take_event(replica: &mut Replica, transfers: &mut Transfers, event: LogEvent)
             replica.raft.compact(Snapshot { data: None, metadata }, until);
         }
         LogEvent::Unawaited => {}
+        LogEvent::Compared(compared) => replica.compared_snapshot = Some(compared),
         LogEvent::Closed => drop(replica.supervisor.report(Evidence::WalClosed)),
         LogEvent::Recovered => lost_log::resume(replica),
     }

@@ -5,6 +5,7 @@ use crate::member::io::{OutgoingSnapshot, Output};
 use crate::member::replica::Replica;
 use apply::PrivateEntry;
 use bytes::Bytes;
+use prost::Message as _;
 use proto::raftpb::{Message, MessageType};
 use raft::Role;
 use std::collections::BTreeMap;
@@ -115,7 +116,10 @@ impl Transfers {
         if self.waiting.is_empty() {
             return;
         }
-        let Some((snapshot, file)) = replica.apply.take_image() else { return replica.apply.begin_image() };
+        let Some(((snapshot, checkpoint), file)) = replica.apply.take_image() else {
+            return replica.apply.begin_image();
+        };
+        let context = Some(Bytes::from(checkpoint.encode_to_vec()));
         let status = replica.raft.status();
         self.image_index = LogIndex(snapshot.metadata.index);
         for message in std::mem::take(&mut self.waiting) {
@@ -124,7 +128,8 @@ impl Transfers {
                 // Raft continues after the snapshot that it knows of, which is older than the image.
                 let known = message.snapshot.as_ref().unwrap_or(&snapshot).metadata.index;
                 self.in_progress.push((MemberId(message.to), LogIndex(known)));
-                let message = Message { snapshot: Some(snapshot.clone()), ..message };
+                let message =
+                    Message { snapshot: Some(snapshot.clone()), context: context.clone(), ..message };
                 let outgoing = OutgoingSnapshot { message, file: file.clone() };
                 replica.outbox.push(Output::SendSnapshot(Box::new(outgoing)));
             }

@@ -1,21 +1,23 @@
 //! One history (contract C31): a member compares its history with its peers' before it serves and while it does.
 //!
-//! Three sources show a difference: [Raft messages](evidence) from any peer, the [reports](report) of oxetcd peers with
-//! their [digests](digest), and [HashKV](hashes) where digests are not comparable. [`quorum`] decides who is wrong.
+//! Four sources show a difference: [Raft messages](raft::ForkGuard) and [snapshots](snapshot) from any peer, the [reports](report) of
+//! oxetcd peers with their [digests](digest), and [HashKV](hashes) where digests are not comparable. [`quorum`] decides who is wrong.
 
 mod difference;
 pub(crate) mod digest;
-pub(crate) mod evidence;
 pub(crate) mod file;
 mod hashes;
 pub(crate) mod peer;
 mod quorum;
 pub(crate) mod report;
 mod screen;
+pub(crate) mod snapshot;
+pub(crate) mod task;
 
 pub use difference::{Difference, HistoryEvent};
 pub use hashes::{HashRequest, HashResults};
 
+use crate::member::durability::log::LogTask;
 use crate::member::event::Event;
 use crate::member::integrity::catch_up::CatchUp;
 use crate::member::io::Output;
@@ -23,19 +25,21 @@ use crate::member::leadership::arbiter::{self, Motive};
 use crate::member::peer_message::PeerMessage;
 use crate::member::replica::Replica;
 use crate::member::supervisor::{Bar, Evidence};
-use digest::Point;
-use file::HistoryFile;
+use digest::{Lineage, Point};
+use file::{Checkpoint, HistoryFile};
 use hashes::{Extent, Round};
-use peer::{Admission, Link, Peer, Relation};
-use proto::raftpb::Message;
+use peer::{Link, Peer, Relation};
 use quorum::{Electorate, Verdict};
-use raft::ReadState;
-use report::{Agreement, Compaction, Conflict, NO_BOOT, Report};
+use raft::{ForkGuard, ReadState};
+use report::{Agreement, Compaction, Conflict, Report};
 use std::collections::BTreeMap;
+use task::Task;
 use types::{LogIndex, MemberId};
 
 /// Election timeouts for which a relation outlasts the peer's connection.
 const LAPSE_ELECTIONS: u64 = 2;
+/// Ticks for which a member expects a first report before it asks the peer for HashKV, as it must with Go etcd.
+const FIRST_REPORT_TICKS: u64 = 2;
 
 /// How far this member's history is known to be the cluster's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,18 +57,19 @@ pub(crate) struct History {
     pub can_hash: bool,
     /// etcd's periodic corruption checks are on: they need a member with a wrong state to keep running.
     pub leaves_state_to_alarm: bool,
-    /// Whether a peer's Raft messages wait for its report. They do on the first boot of a member that has entries.
-    pub screens_peers: bool,
     file: HistoryFile,
-    is_saved: bool,
-    /// The peers that have sent reports, as far as the file knows.
-    reporters: Vec<u64>,
+    /// The lineage of the newest checkpoint that this member has written itself.
+    saved: Option<Lineage>,
     boot: u64,
-    tail: evidence::Tail,
-    led: evidence::LedTerm,
+    /// The end of the Raft log that the member has booted with.
+    boot_last_index: u64,
+    guard: ForkGuard,
+    incoming: Option<snapshot::Incoming>,
     peers: BTreeMap<MemberId, Peer>,
-    /// The last election message of each peer whose report is awaited.
-    held: Vec<Message>,
+    /// The last [`HistoryEvent::AwaitsEntry`] named this entry.
+    awaited: LogIndex,
+    /// The last leader outside the member list that was logged as having another history.
+    stranger: Option<MemberId>,
     /// The time of the last pass, and of the next one that has to check timers.
     now: u64,
     check_at: u64,
@@ -84,26 +89,26 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// `reporters` comes from the file; without them the file is written at once.
+    /// Without a `saved` lineage the file is written at once.
     pub fn new(
         file: HistoryFile,
-        reporters: Option<Vec<u64>>,
+        saved: Option<Lineage>,
         boot: u64,
         head: Point,
-        tail: evidence::Tail,
+        boot_last_index: u64,
     ) -> Self {
         Self {
             can_hash: false,
             leaves_state_to_alarm: false,
-            screens_peers: false,
             file,
-            is_saved: reporters.is_some(),
-            reporters: reporters.unwrap_or_default(),
+            saved,
             boot,
-            tail,
-            led: evidence::LedTerm::default(),
+            boot_last_index,
+            guard: ForkGuard::default(),
+            incoming: None,
             peers: BTreeMap::new(),
-            held: Vec::new(),
+            awaited: LogIndex(0),
+            stranger: None,
             now: 0,
             check_at: 0,
             caught_up: None,
@@ -137,11 +142,12 @@ impl History {
         }
     }
 
-    /// Writes the file. A boot needs a checkpoint at or after the WAL's newest snapshot.
-    pub fn save(&mut self, replica: &mut Replica) {
-        self.is_saved = true;
-        // A failure costs the next boot a comparison of hashes.
-        replica.small_files.push(self.file.with(&replica.apply.digest, self.reporters.clone()));
+    /// Queues `checkpoint` for the file. A boot needs one at or after the WAL's newest snapshot, so it precedes that record.
+    pub fn save(&mut self, replica: &mut Replica, checkpoint: Checkpoint) {
+        if checkpoint.is_continuation.is_none() {
+            self.saved = Some(checkpoint.lineage);
+        }
+        replica.log_tasks.push(LogTask::History(Box::new(Task::Save(self.file.clone(), checkpoint))));
     }
 
     pub fn connections_changed(&mut self) {
@@ -185,8 +191,13 @@ impl History {
         self.decide(replica);
         self.begin_round(replica);
         self.send_reports(replica);
-        if !self.is_saved {
-            self.save(replica);
+        // A boot can use only a checkpoint that the WAL reaches.
+        let (digest, durable) = (&replica.apply.digest, replica.raft.durable_index().0);
+        if self.saved != Some(digest.lineage())
+            && let Some(point) = digest.at(digest.head().index.min(durable))
+        {
+            let checkpoint = Checkpoint::at(digest, point);
+            self.save(replica, checkpoint);
         }
     }
 
@@ -199,7 +210,6 @@ impl History {
     fn follow_members(&mut self, replica: &mut Replica) {
         let (cluster, now) = (replica.apply.applier().cluster(), self.now);
         self.peers.retain(|id, _| cluster.member(*id).is_some());
-        self.reporters.retain(|id| !cluster.is_removed(MemberId(*id)));
         for id in cluster.members().map(|member| member.id).filter(|id| *id != replica.settings.own) {
             let peer = self.peers.entry(id).or_default();
             let since = replica.connections.iter().find(|(other, _)| *other == id).map(|(_, since)| *since);
@@ -207,27 +217,14 @@ impl History {
             if previous != since {
                 peer.report_at = 0;
                 if previous.is_some() {
-                    // The next report may come from another process, and would say nothing about this message.
-                    self.held.retain(|message| message.from != id.0);
                     peer.lapses_at = Some(now + LAPSE_ELECTIONS * replica.settings.timing.election_ns());
                 }
             }
-            // Go etcd never responds to a report. Two followers exchange their first Raft message in an election, so a
-            // wait that began only then would drop its votes.
-            let may_be_go = self.screens_peers && since.is_some() && !self.reporters.contains(&id.0);
-            peer.admission = match peer.admission {
-                Admission::NoContact if may_be_go => {
-                    Admission::Waits(now + screen::UNKNOWN_PEER_TICKS * replica.settings.timing.tick_ns)
-                }
-                // Another process may come back on the next connection.
-                Admission::Waits(_) if previous.is_some() && previous != since => Admission::NoContact,
-                unchanged => unchanged,
-            };
             if peer.lapses_at.is_some_and(|at| at <= now) {
                 peer.forget();
             }
             if since.is_some() || replica.raft.status().leader == Some(id) {
-                let wait_ns = screen::UNKNOWN_PEER_TICKS * replica.settings.timing.tick_ns;
+                let wait_ns = FIRST_REPORT_TICKS * replica.settings.timing.tick_ns;
                 peer.first_report_by.get_or_insert(now + wait_ns);
             }
             peer.compare_pending(&replica.apply.digest);
@@ -241,13 +238,16 @@ impl History {
 
     fn electorate(&self, replica: &Replica) -> Electorate<'_> {
         let status = replica.raft.status();
-        let leader =
-            status.leader.filter(|id| self.peers.get(id).is_none_or(|peer| peer.difference().is_none()));
+        // Go etcd follows any leader, so it proves nothing about one that has just started.
+        let has_same_log = |id| match self.peers.get(&id) {
+            Some(peer) => peer.difference().is_none() && self.guard.follows(&replica.raft),
+            None => self.trust != Trust::Pending,
+        };
         Electorate {
             own: replica.settings.own,
             voters: replica.voters(),
-            is_led: leader.is_some() && replica.raft.term_of(status.commit) == Some(status.term),
-            is_starting: self.trust == Trust::Pending,
+            is_led: status.leader.is_some_and(has_same_log)
+                && replica.raft.term_of(status.commit) == Some(status.term),
             revision: replica.apply.applier().revision(),
             peers: &self.peers,
         }
@@ -339,7 +339,7 @@ impl History {
         let names: Vec<_> = by.iter().map(MemberId::to_string).collect();
         let finding =
             format!("its history differs from the quorum's (member {}): {difference}", names.join(", "));
-        if difference.is_of_log() || !self.leaves_state_to_alarm {
+        if !difference.is_of_keys() || !self.leaves_state_to_alarm {
             // The first words are etcd's.
             let (own, remedy) = (replica.settings.own, Bar::DIVERGED_REMEDY);
             let revision = replica.apply.applier().revision();
@@ -406,18 +406,14 @@ impl History {
             peer.report.is_none() && voters.contains(*id) && is_news(peer)
                 || peer.hashes.is_wanted && peer.shares_lineage(digest)
         });
-        let mut chosen: Vec<_> = unlinkable.chain(linked.map(|(_, id, peer)| (id, peer))).collect();
+        let chosen: Vec<_> = unlinkable.chain(linked.map(|(_, id, peer)| (id, peer))).collect();
         if chosen.is_empty() {
             return;
         }
-        // Their hashes at the same revision show whether a Go member sides with them.
-        let opponents = self.peers.iter().map(|(id, peer)| (*id, peer)).filter(|(id, peer)| {
-            disputed.is_some() && peer.difference().is_some() && chosen.iter().all(|(other, _)| other != id)
-        });
-        chosen.extend(opponents.collect::<Vec<_>>());
         let mut round = Round::new(replica.ids.next_id().0, point, extent, digest, &chosen, now);
         round.is_inherited = point.revision <= inherited;
         if is_starting {
+            round.request.is_thorough = true;
             round.request.set_sufficient(replica.settings.own, leader, voters);
         }
         if self.can_hash {
@@ -444,7 +440,7 @@ impl History {
     /// The last revision that may stem from the Raft log which this member has booted with, or 0 if that is long past. The log's
     /// uncommitted end may have been dropped, so entries after `needed` count as new.
     fn inherited_revision(&self, digest: &digest::Digest, needed: u64) -> i64 {
-        let index = self.tail.last_index.min(needed).min(digest.head().index);
+        let index = self.boot_last_index.min(needed).min(digest.head().index);
         digest.at(index).map_or(0, |point| point.revision)
     }
 
@@ -458,7 +454,6 @@ impl History {
         if replica.apply.digest.lineage() != lineage {
             // Their offsets are those of the old lineage.
             self.peers.values_mut().for_each(|peer| peer.link = None);
-            self.is_saved = false;
             self.hurry();
             replica.events.push(Event::History(HistoryEvent::Linked));
         }
@@ -486,10 +481,9 @@ impl History {
             self.caught_up.is_some() && self.trust == Trust::Pending || self.disputed_since.is_some();
         let mut due = Vec::new();
         for (id, peer) in &mut self.peers {
-            let is_awaited = matches!(peer.admission, Admission::Waits(until) if now < until);
-            let is_present = peer.connected_since.is_some() || leader == Some(*id) || is_awaited;
+            let is_present = peer.connected_since.is_some() || leader == Some(*id);
             if is_present && now >= peer.report_at {
-                let is_frequent = is_awaited || is_urgent && !replica.supervisor.state().is_suspended();
+                let is_frequent = is_urgent && !replica.supervisor.state().is_suspended();
                 peer.report_at = now + if is_frequent { timing.tick_ns / 2 } else { timing.election_ns() };
                 due.push(*id);
             }
@@ -508,7 +502,7 @@ impl History {
     fn conflicts(&self, is_of_kind: fn(&Difference) -> bool) -> Vec<Conflict> {
         let conflict = |(id, peer): (&MemberId, &Peer)| {
             let difference = peer.difference().filter(|it| is_of_kind(it) && peer.lapses_at.is_none())?;
-            Some(Conflict { member: id.0, boot: peer.boot().unwrap_or(NO_BOOT), index: difference.index().0 })
+            Some(Conflict { member: id.0, boot: peer.boot()?, index: difference.index().0 })
         };
         self.peers.iter().filter_map(conflict).collect()
     }
@@ -521,16 +515,19 @@ impl History {
             _ => None,
         };
         // With the point before it, a peer of another lineage can compare the entry itself.
-        let (head, mark) = (digest.head(), digest.marks().next_back());
+        let head = digest.head();
         let indexes = [head.index.checked_sub(1), asked.and_then(|index| index.checked_sub(1)), asked];
         let points = indexes.into_iter().flatten().filter_map(|index| digest.at(index));
+        // Marks outlast the other points, so two of them compare a peer that is far behind.
+        let marks_until = |last: u64| digest.marks().rev().filter(move |mark| mark.index <= last).take(2);
+        let marks = [Some(head.index), asked].into_iter().flatten().flat_map(marks_until);
         Report {
             conflicts: self.conflicts(|it| matches!(it, Difference::Log { .. })),
             digest_conflicts: self.conflicts(|it| matches!(it, Difference::Digest { .. })),
             boot: self.boot,
             lineage: digest.lineage(),
             head: Some(head),
-            points: mark.into_iter().chain(points).collect(),
+            points: marks.chain(points).collect(),
             asks_for: None,
             agreements: self.peers.iter().filter_map(agreement).collect(),
             last_index: replica.raft.status().last.0,

@@ -5,6 +5,7 @@
 
 mod hold;
 
+use crate::member::durability::log::LogTask;
 use crate::member::durability::small_file::SmallFile;
 use crate::member::event::Event;
 use crate::member::leadership::arbiter::{self, LAG_ENTRIES_MAX, Motive};
@@ -213,7 +214,7 @@ impl LeaderPriority {
         if std::mem::replace(&mut self.transfers, transfers) != transfers {
             // A failure only shortens the wait after the next start.
             let (disk, path) = (self.disk.clone(), self.path.clone());
-            replica.small_files.push(SmallFile { disk, path, content: vec![transfers] });
+            replica.log_tasks.push(LogTask::Overwrite(SmallFile { disk, path, content: vec![transfers] }));
         }
     }
 }

@@ -36,14 +36,7 @@ impl Ticker {
     /// At most one tick, however late it is, and only after the messages that came before. A sole member needs none.
     ///
     /// Election timeouts pause while the WAL is busy: a vote waits for its fsync, and must not time out by that alone.
-    pub fn tick_if_due(
-        &mut self,
-        replica: &mut Replica,
-        wal: WalLoad,
-        is_leader_silent: bool,
-        awaits_report: impl FnOnce() -> bool,
-        now: u64,
-    ) {
+    pub fn tick_if_due(&mut self, replica: &mut Replica, wal: WalLoad, is_leader_silent: bool, now: u64) {
         let (status, timing) = (replica.raft.status(), replica.settings.timing);
         if status.leader.is_some() {
             (self.may_advance, self.stretch) = (false, 1);
@@ -61,10 +54,6 @@ impl Ticker {
         replica.ack_times.tick(&replica.raft, is_reached, now);
         let is_paused = if status.role == Role::Leader { is_leader_silent } else { wal.is_busy };
         if is_paused {
-            return;
-        }
-        // It may be dropping the heartbeats of a healthy leader, which a campaign without pre-vote would depose.
-        if status.leader.is_none() && !timing.has_pre_vote && awaits_report() {
             return;
         }
         // Only a member that has voted waits for an election. One that has rejected the candidate may be the only one that can win,

@@ -3,18 +3,18 @@
 
 use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::integrity::history::History;
-use crate::member::integrity::history::digest::{Digest, Lineage, Point, mix};
-use crate::member::integrity::history::evidence::Tail;
-use crate::member::integrity::history::file::HistoryFile;
+use crate::member::integrity::history::digest::{Digest, Lineage, Point, access_of};
+use crate::member::integrity::history::file::{Checkpoint, HistoryFile};
 use crate::member::integrity::history::report::Report;
 use crate::member::internal::alarms::FIRST_TERM;
 use crate::recovery::boot::LogContent;
 use crate::recovery::paths::Paths;
 use crate::recovery::start::Unbootable;
-use prost::Message;
+use prost::Message as _;
 use std::sync::Arc;
 use stdx::fnv::fnv1a_64;
-use vfs::Disk;
+use stdx::mix::mix;
+use vfs::{Cx, Disk};
 
 const REPORTED_MARKS: usize = 32;
 
@@ -26,8 +26,6 @@ pub(crate) fn restore(
     stage: &mut ApplyStage,
     now_ms: u64,
 ) -> Result<History, Unbootable> {
-    let file =
-        HistoryFile::new(disk.clone(), &paths.member, types::ClusterId(log.metadata.cluster_id), log.own());
     let head = stage.digest.head();
     // The wall clock may stand still or be set back; the log's end makes a repeat unlikely even then.
     let boot = [log.own().0, now_ms, head.index, log.entries.len() as u64].into_iter().fold(0, mix);
@@ -35,13 +33,12 @@ pub(crate) fn restore(
         log.snapshot.term <= FIRST_TERM && log.entries.iter().all(|entry| entry.term <= FIRST_TERM);
     // A member that was restored alone has no peer to compare its initial state with, so that state is not hashed.
     let has_origin = never_ran && (head.index == 0 || stage.applier().cluster().members().len() > 1);
-    let saved = file.load().filter(|_| !never_ran).and_then(|checkpoint| {
-        let digest =
-            checkpoint.digest_at(head.index, (log.snapshot.index, log.snapshot.term), &log.entries)?;
-        Some((digest, checkpoint.peers))
-    });
-    let (digest, reporters) = match saved {
-        Some((digest, reporters)) => (digest, Some(reporters)),
+    let saved = saved_digest(&**disk, paths, log, head.index).filter(|_| !never_ran);
+    let (digest, saved) = match saved {
+        // The next snapshot from a leader overwrites a received checkpoint.
+        Some((digest, checkpoint)) => {
+            (digest, checkpoint.is_continuation.is_none().then_some(checkpoint.lineage))
+        }
         None if has_origin => {
             let digest = state_hash(stage).map_err(|error| paths.bad_backend(error))?;
             (Digest::new(Lineage::default(), Point { digest, ..head }), None)
@@ -49,15 +46,35 @@ pub(crate) fn restore(
         None => (new_digest(Lineage { index: head.index + 1, salt: boot }, head, log), None),
     };
     stage.digest = digest;
-    stage.digest.set_revision(head.revision);
-    Ok(History::new(file, reporters, boot, head, Tail::of(&log.entries, log.hard_state.commit)))
+    stage.digest.set_state(head.revision, access_of(stage.applier()));
+    Ok(History::new(file_of(paths, log), saved, boot, head, log.last_index()))
+}
+
+fn file_of(paths: &Paths, log: &LogContent) -> HistoryFile {
+    HistoryFile::new(&paths.member, types::ClusterId(log.metadata.cluster_id), log.own())
+}
+
+/// The digest at entry `index`, and the newest checkpoint that leads there.
+fn saved_digest(
+    disk: &dyn Disk,
+    paths: &Paths,
+    log: &LogContent,
+    index: u64,
+) -> Option<(Digest, Checkpoint)> {
+    let snapshot = (log.snapshot.index, log.snapshot.term);
+    let mut checkpoints = file_of(paths, log).load(disk).into_iter();
+    checkpoints
+        .find_map(|checkpoint| Some((checkpoint.digest_at(index, snapshot, &log.entries)?, checkpoint)))
 }
 
 /// A digest that ends at `head`. It also covers the WAL's entries before that, so that a peer with fewer entries can be compared.
 fn new_digest(lineage: Lineage, head: Point, log: &LogContent) -> Digest {
     let start = Point { index: log.snapshot.index, term: log.snapshot.term, ..Point::default() };
     let mut digest = Digest::new(lineage, start);
-    log.entries.iter().take_while(|entry| entry.index <= head.index).for_each(|entry| digest.push(entry, 0));
+    log.entries
+        .iter()
+        .take_while(|entry| entry.index <= head.index)
+        .for_each(|entry| digest.push(entry, 0, 0));
     let reaches_head = (digest.head().index, digest.head().term) == (head.index, head.term);
     if reaches_head { digest } else { Digest::new(lineage, head) }
 }
@@ -88,15 +105,47 @@ pub(crate) fn report_of_log(
 
 /// The digest at the commit index of `log`, without a backend.
 pub(crate) fn digest_of_log(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Option<Digest> {
-    let checkpoint =
-        HistoryFile::read(disk, &paths.member, types::ClusterId(log.metadata.cluster_id), log.own())?;
     let last = log.hard_state.commit.clamp(log.snapshot.index, log.last_index());
-    checkpoint.digest_at(last, (log.snapshot.index, log.snapshot.term), &log.entries)
+    saved_digest(disk, paths, log, last).map(|(digest, _)| digest)
 }
 
-/// Removes the history file, because the backend may no longer follow from the entries that the digest covers.
-pub(crate) fn forget(disk: &dyn Disk, paths: &Paths) -> vfs::Result<()> {
-    HistoryFile::remove(disk, &paths.member)
+/// Moves the digest to a new lineage, because the backend may not follow from the entries that it covers. The digest goes on showing
+/// which entries those were, and one comparison of HashKV restores the lineage.
+pub(crate) async fn doubt_backend(
+    cx: &Cx,
+    disk: &dyn Disk,
+    paths: &Paths,
+    log: &LogContent,
+    (applied, now_ms): (u64, u64),
+) -> vfs::Result<()> {
+    let Some((mut digest, _)) = saved_digest(disk, paths, log, log.snapshot.index) else { return Ok(()) };
+    let (file, lineage) =
+        (file_of(paths, log), Lineage { index: applied + 1, salt: mix(log.own().0, now_ms) });
+    digest.adopt(lineage, 0);
+    match file.save(cx, disk, Checkpoint::of(&digest)).await {
+        Err(error) if error.kind == vfs::ErrorKind::NoSpace => file.remove(disk),
+        saved => saved,
+    }
+}
+
+/// Records the digest that came with a snapshot, for a caller that has decided itself what to keep.
+pub(crate) async fn accept_snapshot(
+    cx: &Cx,
+    disk: &dyn Disk,
+    paths: &Paths,
+    log: &LogContent,
+    mut checkpoint: Checkpoint,
+) -> vfs::Result<()> {
+    checkpoint.is_continuation = Some(true);
+    match file_of(paths, log).save(cx, disk, checkpoint).await {
+        Err(error) if error.kind == vfs::ErrorKind::NoSpace => Ok(()),
+        saved => saved,
+    }
+}
+
+/// Whether the received snapshot at which `log` begins is known to contain the history of the database that it replaces.
+pub(crate) fn is_continuation(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> bool {
+    saved_digest(disk, paths, log, log.snapshot.index).is_some_and(|(_, it)| it.is_continuation == Some(true))
 }
 
 /// Hashes keys, auth store and lease IDs, so that snapshots of one state hash equally on all members. Passwords are covered only by the

@@ -1,6 +1,7 @@
 //! The data directory of a standby. It starts empty, and each base is installed like a snapshot from a leader.
 
 use crate::member::durability::log::record_of;
+use crate::member::integrity::history::snapshot::checkpoint_of;
 use crate::member::io::View;
 use crate::recovery::boot::{BootConfig, BootError, read_log};
 use crate::recovery::database::foreign_database::{membership_changes, open};
@@ -114,6 +115,9 @@ impl Base {
         cx.rename(&self.path, &paths.snap.join(snap::database_name(LogIndex(*index)))).await?;
         cx.sync_dir(&paths.snap).await?;
         snap::save(cx, &**disk, &paths.snap, &self.snapshot).await?;
+        // The follower has checked the base against the standby's position.
+        let sent = checkpoint_of(&self.snapshot, None, config.now_ms);
+        super::history::accept_snapshot(cx, &**disk, &paths, &log, sent).await?;
         let state = HardState { commit: *index, ..log.hard_state };
         Ok(wal.save_snapshot(cx, Some(&state), &record_of(&self.snapshot)).await?)
     }

@@ -124,7 +124,7 @@ impl FenceReview {
             Question::Divergence { digest, peers, .. } => {
                 if let Some(PeerMessage::History(report)) = PeerMessage::decode(message).filter(|_| is_listed)
                 {
-                    peers.entry(from).or_default().take_report(digest, report, None, 0);
+                    peers.entry(from).or_default().take_report(digest, report, None);
                 }
             }
             Question::Stranger { is_heard, is_founder } => {

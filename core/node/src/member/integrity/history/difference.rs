@@ -7,9 +7,9 @@ use types::{LogIndex, MemberId};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum Difference {
-    /// Their committed entries have different terms, or one has committed entries that the other, as leader, lacks.
+    /// Their entries differ, or one has committed entries that the other, as leader, lacks.
     Log { index: LogIndex },
-    /// They began from different states, or applied different entries.
+    /// Their digests differ: they began from different states, or applied different entries long ago.
     Digest { index: LogIndex },
     /// The same entry left them at different revisions.
     Revision { index: LogIndex, own: i64, peer: i64 },
@@ -17,6 +17,10 @@ pub enum Difference {
     Compaction { index: LogIndex, own: i64, peer: i64 },
     /// Their HashKV at `revision` differs.
     Hash { index: LogIndex, revision: i64, own: u32, peer: u32 },
+    /// The peer's snapshot has another change at `revision`.
+    Snapshot { index: LogIndex, revision: i64 },
+    /// The same entry left them with different users, roles or leases, or with auth enabled on only one.
+    Access { index: LogIndex },
 }
 
 impl Difference {
@@ -26,13 +30,20 @@ impl Difference {
             | Self::Digest { index }
             | Self::Revision { index, .. }
             | Self::Compaction { index, .. }
-            | Self::Hash { index, .. } => index,
+            | Self::Hash { index, .. }
+            | Self::Snapshot { index, .. }
+            | Self::Access { index } => index,
         }
     }
 
     /// Whether the two must not replicate to each other. A member that only has a wrong state still has a valid Raft log.
     pub(super) fn is_of_log(self) -> bool {
         matches!(self, Self::Log { .. } | Self::Digest { .. })
+    }
+
+    /// Whether HashKV covers it.
+    pub(super) fn is_of_keys(self) -> bool {
+        !self.is_of_log() && !matches!(self, Self::Access { .. })
     }
 }
 
@@ -59,6 +70,18 @@ impl fmt::Display for Difference {
             Self::Hash { revision, own, peer, .. } => {
                 write!(f, "HashKV at revision {revision} is {own} on this member and {peer} on the peer")
             }
+            Self::Snapshot { revision, .. } => {
+                write!(
+                    f,
+                    "the peer's snapshot has another change at revision {revision}, and was not installed"
+                )
+            }
+            Self::Access { index } => {
+                write!(
+                    f,
+                    "after index {index} the users, roles or leases differ, or only one has auth enabled"
+                )
+            }
         }
     }
 }
@@ -76,6 +99,8 @@ pub enum HistoryEvent {
     Suspended,
     /// A quorum differs from this member, which stops serving and leaves the rest to etcd's corruption checks.
     AwaitsAlarm(String),
+    /// This peer had applied the entry, which a candidate lacks. The member does not help to elect that candidate.
+    AwaitsEntry(MemberId, LogIndex),
     /// It serves again.
     Resumed,
 }

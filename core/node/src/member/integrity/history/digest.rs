@@ -4,7 +4,9 @@
 
 use crate::member::internal::alarms::FIRST_TERM;
 use proto::raftpb::Entry;
+use raft::AppliedEntries;
 use std::collections::VecDeque;
+use stdx::mix::mix;
 
 /// The newest entries, for each of which the digest is kept.
 const RECENT_MAX: usize = 16_384;
@@ -23,9 +25,23 @@ pub(crate) struct Point {
     /// The store revision; 0 if the entry was applied before this boot.
     #[prost(int64, tag = 4)]
     pub revision: i64,
+    /// A hash of the auth store and the lease IDs; 0 if it is unknown too, as from release 0.5.0.
+    #[prost(fixed64, tag = 5)]
+    pub access: u64,
 }
 
-/// Where a digest began. Only digests of one lineage are comparable; of two, members adopt the lower.
+/// The newest applied entry with a request; see [`raft::ForkGuard`].
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct Anchor {
+    #[prost(uint64, tag = 1)]
+    pub index: u64,
+    #[prost(fixed64, tag = 2)]
+    hash: u64,
+    #[prost(uint64, tag = 3)]
+    term: u64,
+}
+
+/// Names a state that was verified once. Equal digests of one lineage show equal states; of two lineages, members adopt the lower.
 ///
 /// The default is the origin of the cluster: its bootstrap, or its restore from a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
@@ -42,11 +58,11 @@ pub(crate) struct Lineage {
 pub(crate) struct Digest {
     lineage: Lineage,
     head: Point,
-    /// Digest and revision.
-    recent: VecDeque<(u64, i64)>,
+    recent: VecDeque<Point>,
     /// The first entry of each term, and those 1, 2, 4, 8... entries later: histories part at an election.
     marks: VecDeque<Point>,
     term_start: Option<u64>,
+    pub anchor: Option<Anchor>,
 }
 
 impl Digest {
@@ -62,7 +78,7 @@ impl Digest {
         }
         let first_of_term = marks.iter().position(|mark| mark.term == head.term);
         let term_start = first_of_term.filter(|first| *first > 0).map(|first| marks[first].index);
-        Self { lineage, head, recent: [(head.digest, head.revision)].into(), marks, term_start }
+        Self { lineage, head, recent: [head].into(), marks, term_start, anchor: None }
     }
 
     pub fn lineage(&self) -> Lineage {
@@ -77,45 +93,52 @@ impl Digest {
         self.marks.iter().copied()
     }
 
-    /// Adds the next entry, after which the store is at `revision`.
-    pub fn push(&mut self, entry: &Entry, revision: i64) {
+    /// Adds the next entry, after which the state has this `revision` and `access`.
+    pub fn push(&mut self, entry: &Entry, revision: i64, access: u64) {
         assert_eq!(entry.index, self.head.index + 1, "the digest covers every entry");
         if entry.term != self.head.term {
             self.term_start = Some(entry.index);
         }
-        let digest = self.head.digest.wrapping_add(hash_of(entry));
-        self.head = Point { index: entry.index, term: entry.term, digest, revision };
-        push_bounded(&mut self.recent, (digest, revision), RECENT_MAX);
+        let hash = hash_of(entry);
+        if raft::has_request(entry) {
+            self.anchor = Some(Anchor { index: entry.index, hash, term: entry.term });
+        }
+        let digest = self.head.digest.wrapping_add(hash);
+        self.head = Point { index: entry.index, term: entry.term, digest, revision, access };
+        push_bounded(&mut self.recent, self.head, RECENT_MAX);
         let offset = self.term_start.map(|start| entry.index - start);
         if offset.is_some_and(|offset| offset == 0 || offset.is_power_of_two()) {
             push_bounded(&mut self.marks, self.head, MARKS_MAX);
         }
     }
 
-    /// Supplies the revision of the head, which a digest rebuilt from the WAL lacks.
-    pub fn set_revision(&mut self, revision: i64) {
-        self.head.revision = revision;
+    /// Supplies what a digest rebuilt from the WAL does not know of the state at its head.
+    pub fn set_state(&mut self, revision: i64, access: u64) {
+        self.head = Point { revision, access, ..self.head };
         self.recent.pop_back();
-        self.recent.push_back((self.head.digest, revision));
+        self.recent.push_back(self.head);
     }
 
     /// Continues a peer's digest, which is this one plus `offset`.
     pub fn adopt(&mut self, lineage: Lineage, offset: u64) {
         self.lineage = lineage;
-        let marks = self.marks.iter_mut().chain([&mut self.head]).map(|point| &mut point.digest);
-        for digest in marks.chain(self.recent.iter_mut().map(|(digest, _)| digest)) {
-            *digest = digest.wrapping_add(offset);
+        for point in self.marks.iter_mut().chain(&mut self.recent).chain([&mut self.head]) {
+            point.digest = point.digest.wrapping_add(offset);
         }
     }
 
     /// The point at `index`, if it is kept.
     pub fn at(&self, index: u64) -> Option<Point> {
         let age = usize::try_from(self.head.index.checked_sub(index)?).ok()?;
-        let mark = self.mark_before(index)?;
-        match self.recent.iter().nth_back(age) {
-            Some(&(digest, revision)) => Some(Point { index, term: mark.term, digest, revision }),
-            None => (mark.index == index).then_some(mark),
-        }
+        let recent = self.recent.iter().nth_back(age).copied();
+        recent.or_else(|| self.mark_before(index).filter(|mark| mark.index == index))
+    }
+
+    /// Whether a history that equals this one up to `index` came from the same leader of this one's last term. Histories part
+    /// only at elections, so equal terms then mean equal entries. The first entry of a term is empty, and shows nothing.
+    pub fn identifies_last_term(&self, index: u64) -> bool {
+        let before = index.checked_sub(1).and_then(|index| self.mark_before(index));
+        index >= self.head.index || before.is_some_and(|mark| mark.term == self.head.term)
     }
 
     /// The index of one of a peer's `points` by which it has applied another entry since the oldest of them. Lineages do not matter:
@@ -127,18 +150,38 @@ impl Digest {
         distances.filter(|(_, distance)| *distance != oldest).map(|(index, _)| index).min()
     }
 
-    /// Whether a log with the applied entries can have an entry of `term` at `index`. Terms only rise along a log.
-    pub fn admits(&self, index: u64, term: u64) -> bool {
+    fn mark_before(&self, index: u64) -> Option<Point> {
+        let after = self.marks.partition_point(|mark| mark.index <= index);
+        after.checked_sub(1).map(|position| self.marks[position])
+    }
+}
+
+impl AppliedEntries for Digest {
+    fn anchor(&self) -> Option<u64> {
+        self.anchor.map(|anchor| anchor.index)
+    }
+
+    fn differs_from(&self, entry: &Entry) -> bool {
+        if let Some(anchor) = self.anchor.filter(|it| (it.index, it.term) == (entry.index, entry.term)) {
+            return anchor.hash != hash_of(entry);
+        }
+        let own = self.at(entry.index).filter(|own| own.term == entry.term);
+        let before = entry.index.checked_sub(1).and_then(|index| self.at(index));
+        own.zip(before).is_some_and(|(own, before)| own.digest.wrapping_sub(before.digest) != hash_of(entry))
+    }
+
+    /// Terms only rise along a Raft log.
+    fn admits(&self, index: u64, term: u64) -> bool {
         if index > self.head.index {
             return term >= self.head.term;
         }
         self.mark_before(index).map_or(term <= self.marks[0].term, |mark| mark.term == term)
     }
+}
 
-    fn mark_before(&self, index: u64) -> Option<Point> {
-        let after = self.marks.partition_point(|mark| mark.index <= index);
-        after.checked_sub(1).map(|position| self.marks[position])
-    }
+/// The hash of what HashKV does not cover. It is never 0.
+pub(crate) fn access_of(applier: &apply::Applier) -> u64 {
+    mix(applier.auth().digest(), applier.leases().digest()) | 1
 }
 
 /// What `entry` adds to a digest. Bootstrap entries add nothing: each founder encodes its own, and a restore has none.
@@ -149,14 +192,6 @@ pub(crate) fn hash_of(entry: &Entry) -> u64 {
     let data = entry.data.as_deref().unwrap_or_default();
     let content = u64::from(crc32c::crc32c(data)) | (data.len() as u64) << 32;
     [entry.index, entry.term, content].into_iter().fold(0, mix)
-}
-
-/// Folds `value` into `hash` with SplitMix64's finalizer. It is part of the file format and the protocol.
-pub(crate) fn mix(hash: u64, value: u64) -> u64 {
-    let mixed = (hash ^ value).wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let mixed = (mixed ^ mixed >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ mixed >> 31
 }
 
 fn push_bounded<T>(queue: &mut VecDeque<T>, item: T, len_max: usize) {
@@ -183,7 +218,7 @@ mod tests {
             let (mut all, mut term) = (vec![Point::default()], 2);
             for index in 1..40_000 {
                 term += u64::from(rng.chance(1, 10u64.pow(1 + seed as u32)));
-                digest.push(&entry(index, term, "x"), index.cast_signed());
+                digest.push(&entry(index, term, "x"), index.cast_signed(), 0);
                 all.push(digest.head());
             }
             for point in &all {
@@ -207,7 +242,7 @@ mod tests {
             let mut digest = Digest::new(Lineage::default(), Point { digest: start, ..Point::default() });
             (1..)
                 .zip(["a", "b", third, "d"])
-                .for_each(|(index, data)| digest.push(&entry(index, 2, data), 0));
+                .for_each(|(index, data)| digest.push(&entry(index, 2, data), 0, 0));
             digest
         };
         let points =

@@ -35,8 +35,8 @@ pub struct HashRequest {
     pub revision: i64,
     /// The peers to ask.
     pub peers: Vec<MemberId>,
-    /// An earlier round had no result. Each peer is first to make a linearizable read, and one that cannot hash `revision`
-    /// is to hash its newest.
+    /// The member is starting, or an earlier round had no result. Each peer is first to make a linearizable read, and one that
+    /// cannot hash `revision` is to hash its newest.
     pub is_thorough: bool,
     /// A starting member needs an equal hash only from some of them.
     sufficient: Option<Box<Sufficient>>,
@@ -67,7 +67,7 @@ impl HashResults {
         Self { caught_up, ..self }
     }
 
-    /// Adds the peers that could not be reached or timed out. Others without a hash are soon asked again.
+    /// Adds the peers that could not be reached, timed out, or failed their linearizable read. Others without a hash are soon asked again.
     #[must_use]
     pub fn with_unreachable(self, unreachable: Vec<MemberId>) -> Self {
         Self { unreachable, ..self }
@@ -303,7 +303,8 @@ impl Round {
                 let is_inconclusive = if theirs.differs_from(own) {
                     may_be_compacting()
                 } else {
-                    boot.is_none() && self.may_miss_writes_of(theirs)
+                    // A peer that has not caught up may lack the very entries in which the two differ.
+                    boot.is_none() && (self.may_miss_writes_of(theirs) || results.unreachable.contains(&id))
                 };
                 self.is_comparable(own, theirs) && !is_inconclusive
             });

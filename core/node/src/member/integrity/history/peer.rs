@@ -3,7 +3,8 @@
 use super::digest::{Digest, Lineage, Point};
 use super::report::Report;
 use super::{Difference, hashes};
-use types::{LogIndex, MemberId};
+use raft::AppliedEntries as _;
+use types::{LogIndex, MemberId, Term};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) enum Relation {
@@ -25,16 +26,6 @@ pub(super) struct Link {
     pub offset: u64,
 }
 
-/// Whether a started member takes the peer's Raft messages yet.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) enum Admission {
-    #[default]
-    NoContact,
-    /// For the peer's response to a report, at most until this time.
-    Waits(u64),
-    Admitted,
-}
-
 #[derive(Debug, Default)]
 pub(crate) struct Peer {
     pub(super) relation: Relation,
@@ -42,18 +33,15 @@ pub(crate) struct Peer {
     pub lapses_at: Option<u64>,
     /// As leader it has sent a snapshot, which this member has rejected because their states differ.
     pub(super) has_sent_other_state: bool,
-    /// A peer of this member's history has found its Raft log in conflict. That is kept apart from the relation, which is reported:
-    /// two members could otherwise keep telling each other after the peer has been replaced.
-    pub(super) is_said_to_conflict: bool,
-    /// It has sent messages as leader, in a term that was not behind this member's.
-    pub(super) has_led: bool,
+    /// The newest entry that it has applied, also before a restart, unless it is of another history.
+    pub(super) applied: (Term, LogIndex),
+    /// The last index at which its digest equalled this member's.
+    pub(super) equal_at: Option<u64>,
     /// The difference is in the server log.
     pub is_logged: bool,
-    pub(super) admission: Admission,
     pub connected_since: Option<u64>,
     /// Its last report; Go etcd and oxetcd 0.2.0 send none.
     pub report: Option<Report>,
-    pub reported_at: u64,
     /// Until when its first report is expected. Set once it can be reached.
     pub first_report_by: Option<u64>,
     /// Where that report has this member's log in conflict with the peer's. This member may not have applied that entry.
@@ -133,7 +121,8 @@ impl Peer {
 
     /// A difference of the Raft logs outranks one of the states.
     pub fn differ(&mut self, difference: Difference) {
-        self.lapses_at = None;
+        (self.lapses_at, self.equal_at) = (None, None);
+        self.applied = Default::default();
         if self.difference().is_none_or(|known| !known.is_of_log() && difference.is_of_log()) {
             self.relation = Relation::Differs(difference);
         }
@@ -141,12 +130,12 @@ impl Peer {
 
     /// Forgets what concerned a process that may be gone.
     pub fn forget(&mut self) {
-        let Self { admission, connected_since, .. } = *self;
-        *self = Self { admission, connected_since, ..Self::default() };
+        let Self { applied, connected_since, .. } = *self;
+        *self = Self { applied, connected_since, ..Self::default() };
     }
 
     /// `conflict` is how the peer has found this member's log to conflict with its own.
-    pub fn take_report(&mut self, digest: &Digest, report: Report, conflict: Option<Difference>, now: u64) {
+    pub fn take_report(&mut self, digest: &Digest, report: Report, conflict: Option<Difference>) {
         match &self.report {
             Some(last) if last.boot != report.boot => self.forget(),
             Some(last) if last.lineage != report.lineage => {
@@ -161,7 +150,7 @@ impl Peer {
         let (head, points) = (report.head, Vec::from_iter(report.points.iter().copied().chain(report.head)));
         // The same process is still there.
         self.lapses_at = self.lapses_at.filter(|_| self.report.is_none());
-        (self.report, self.reported_at, self.conflict) = (Some(report), now, conflict.map(|it| it.index().0));
+        (self.report, self.conflict) = (Some(report), conflict.map(|it| it.index().0));
         // First, so that equal digests overrule it.
         if let Some(conflict) = conflict {
             let index = conflict.index().min(LogIndex(digest.head().index));
@@ -172,7 +161,10 @@ impl Peer {
         }
         points.iter().for_each(|point| self.compare(digest, *point));
         if let Some(index) = digest.differs_between(&points) {
-            self.differ(Difference::Digest { index: LogIndex(index) });
+            self.differ(Difference::Log { index: LogIndex(index) });
+        }
+        if let Some(head) = head.filter(|_| self.difference().is_none()) {
+            self.applied = self.applied.max((Term(head.term), LogIndex(head.index)));
         }
         self.pending = self.pending.or(head.filter(|head| head.index > digest.head().index));
     }
@@ -204,10 +196,16 @@ impl Peer {
         let has_revisions = own.revision != 0 && point.revision != 0;
         // A member that joins has no state until the leader sends it one.
         let has_state = point.index > 0;
+        // A digest that was lost starts from 0, which shows nothing.
+        if own.digest == point.digest && own.digest != 0 {
+            self.equal_at = self.equal_at.max(Some(point.index));
+        }
         if lineage == digest.lineage() && own.digest != point.digest {
             self.differ(Difference::Digest { index });
         } else if has_revisions && own.revision != point.revision {
             self.differ(Difference::Revision { index, own: own.revision, peer: point.revision });
+        } else if own.access != 0 && point.access != 0 && own.access != point.access {
+            self.differ(Difference::Access { index });
         } else if lineage == digest.lineage() {
             // Equal digests after the disputed entry prove that the logs were equal after all.
             if self.difference().is_some_and(|known| known.is_of_log() && known.index().0 < point.index) {
@@ -230,18 +228,30 @@ mod tests {
         let (mut peer, digest) = (Peer::default(), Digest::new(Lineage::default(), Point::default()));
         for is_first in [true, false] {
             peer.differ(Difference::Revision { index: LogIndex(30), own: 12, peer: 1 });
-            peer.take_report(&digest, Report::default(), None, 0);
+            peer.take_report(&digest, Report::default(), None);
             assert_eq!(peer.difference().is_none(), is_first);
         }
     }
 
     #[test]
+    fn other_users_or_leases_keep_two_lineages_from_being_linked() {
+        let head = Point { index: 9, term: 2, digest: 7, revision: 3, access: 1 };
+        let digest = Digest::new(Lineage { index: 5, salt: 1 }, head);
+        for (access, differs) in [(1, false), (0, false), (3, true)] {
+            let (mut peer, head) = (Peer::default(), Some(Point { access, digest: 8, ..head }));
+            peer.take_report(&digest, Report { head, ..Report::default() }, None);
+            assert_eq!(peer.difference() == Some(Difference::Access { index: LogIndex(9) }), differs);
+            assert_eq!(peer.link.is_none(), differs);
+        }
+    }
+
+    #[test]
     fn a_conflict_that_only_the_peer_has_seen_counts_unless_the_digests_are_equal() {
-        let head = Point { index: 337, term: 3, digest: 7, revision: 300 };
+        let head = Point { index: 337, term: 3, digest: 7, revision: 300, access: 1 };
         let digest = Digest::new(Lineage::default(), head);
         let difference = |head, conflict| {
             let mut peer = Peer::default();
-            peer.take_report(&digest, Report { head: Some(head), ..Report::default() }, conflict, 0);
+            peer.take_report(&digest, Report { head: Some(head), ..Report::default() }, conflict);
             peer.difference()
         };
         let before_the_digest = Point { index: 284, ..head };

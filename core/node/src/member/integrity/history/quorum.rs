@@ -1,4 +1,7 @@
 //! What the comparisons with single peers say about this member.
+//!
+//! Say members 1 and 2 differ. If member 3 has the digest of 1, then 1 is clear and 2 is outvoted. If 3 is down, both are in dispute.
+//! If 3 is Go etcd, only its keys and Raft messages are known: they can clear a member, but never outvote one.
 
 use super::Difference;
 use super::peer::Peer;
@@ -20,10 +23,8 @@ pub(super) struct Electorate<'a> {
     pub own: MemberId,
     /// One that recovers a lost Raft log abstains: its history is outdated, or a copy of its leader's.
     pub voters: Voters,
-    /// This member has a leader, and an entry of that leader's term is committed here: a quorum has this member's terms.
+    /// The leader has this member's Raft log, and a quorum has committed an entry of its term.
     pub is_led: bool,
-    /// This member has not served since its boot.
-    pub is_starting: bool,
     /// This member's revision.
     pub revision: i64,
     pub peers: &'a BTreeMap<MemberId, Peer>,
@@ -55,7 +56,8 @@ impl Electorate<'_> {
         let is_empty = self.revision == 1;
 
         // Two quorums intersect, so a quorum that agrees with this member rules out one against it.
-        let agrees = |peer: &Peer| peer.agrees_at(index) && !(self.is_starting && self.fits_both_sides(peer));
+        let is_about_keys = self.differing().all(|(.., difference)| difference.is_of_keys());
+        let agrees = |peer: &Peer| peer.agrees_at(index) && (is_about_keys || peer.report.is_some());
         if self.has_quorum_with(agrees) && !(faces_empty_store && is_empty) {
             return Verdict::Clear;
         }
@@ -64,25 +66,17 @@ impl Electorate<'_> {
         }
 
         // Voters that merely all differ from this member may each be wrong. They outvote it only with one history.
-        for (id, peer, difference) in self.differing() {
+        for (id, peer, difference) in self.differing().filter(|(_, peer, _)| peer.report.is_some()) {
             let group = self.group_around(id, peer, difference);
             if self.voters.is_quorum(|id| group.contains(&id)) {
                 return Verdict::Outvoted(group, difference);
             }
         }
 
-        // A committed entry of the present leader shows that a quorum has this member's terms, also if it sends no reports.
-        let is_about_terms =
+        // A quorum follows this member's Raft log, also if it sends no reports.
+        let is_about_logs =
             self.differing().all(|(.., difference)| matches!(difference, Difference::Log { .. }));
-        if self.is_led && is_about_terms && !faces_empty_store { Verdict::Clear } else { Verdict::Disputed }
-    }
-
-    /// Whether all that is known of `peer` is a hash of its keys, which a voter with another Raft log has too. Their leases or users
-    /// may differ. A member that serves already goes on, or any old copy could stop it.
-    fn fits_both_sides(&self, peer: &Peer) -> bool {
-        let Some(hash) = peer.hashes.last.filter(|_| peer.report.is_none()) else { return false };
-        self.differing()
-            .any(|(_, other, difference)| difference.is_of_log() && other.hashes.last == Some(hash))
+        if self.is_led && is_about_logs && !faces_empty_store { Verdict::Clear } else { Verdict::Disputed }
     }
 
     fn differing(&self) -> impl Iterator<Item = (MemberId, &Peer, Difference)> {
@@ -110,21 +104,10 @@ fn sides_with(
     // Agreement before the histories parted says nothing.
     let index = difference.index().0.max(other.difference().map_or(0, |it| it.index().0));
     let index = index.max(opponent.conflict.max(other.conflict).unwrap_or(0));
-    let is_vouched_for = opponent.vouches_for(other_id, index);
-    let sends_reports = other.report.is_some();
-
-    if other.difference().is_some() {
-        // A hash covers only the keys up to one revision, so it stands in for a digest only where there is none.
-        let has_same_hash = other.hashes.last.is_some() && other.hashes.last == opponent.hashes.last;
-        return is_vouched_for || !sends_reports && has_same_hash;
-    }
-    // This member could not compare itself with `other`. The opponent's word counts, if `other` confirms it where it can.
-    // Of Go etcd the opponent knows only a hash of the keys, which both Raft logs may have produced.
-    // If the opponent has fewer revisions, a Go member that lags has its hash in either history.
-    let is_hash_ambiguous =
-        difference.is_of_log() || matches!(difference, Difference::Revision { own, peer, .. } if peer < own);
-    let is_confirmed = if sends_reports { other.vouches_for(opponent_id, index) } else { !is_hash_ambiguous };
-    is_vouched_for && !other.agrees_at(index) && is_confirmed
+    // If this member could not compare itself with `other`, the opponent's word needs its confirmation.
+    let is_confirmed =
+        other.difference().is_some() || !other.agrees_at(index) && other.vouches_for(opponent_id, index);
+    other.report.is_some() && opponent.vouches_for(other_id, index) && is_confirmed
 }
 
 #[cfg(test)]
@@ -209,27 +192,9 @@ mod tests {
         ] {
             let (voters, peers) =
                 ((1..=3).map(MemberId).collect(), [2, 3].map(MemberId).into_iter().zip(peers).collect());
-            let electorate = Electorate {
-                own: MemberId(1),
-                voters,
-                is_led,
-                is_starting: true,
-                revision: own_revision,
-                peers: &peers,
-            };
+            let electorate =
+                Electorate { own: MemberId(1), voters, is_led, revision: own_revision, peers: &peers };
             assert_eq!(electorate.verdict(), expected, "{case}");
-        }
-    }
-
-    #[test]
-    fn an_opponent_with_fewer_revisions_does_not_speak_for_go() {
-        for (revision, is_quorum) in [(4, false), (6, true)] {
-            let difference = Difference::Revision { index: LogIndex(9), own: 5, peer: revision };
-            let opponent = peer(Relation::Differs(difference), revision, &[(3, 9)]);
-            assert_eq!(
-                sides_with((MemberId(2), &opponent), difference, (MemberId(3), &Peer::default())),
-                is_quorum
-            );
         }
     }
 
@@ -246,29 +211,30 @@ mod tests {
         for (conflict, is_quorum) in [(9, true), (10, false)] {
             let [mut one, other] = [3, 2].map(|other| peer(Relation::Unknown, 2, &[(other, 9)]));
             let report = one.report.clone().unwrap();
-            one.take_report(&digest, report, Some(Difference::Log { index: LogIndex(conflict) }), 0);
+            one.take_report(&digest, report, Some(Difference::Log { index: LogIndex(conflict) }));
             let difference = one.difference().unwrap();
             assert_eq!(sides_with((MemberId(2), &one), difference, (MemberId(3), &other)), is_quorum);
         }
     }
 
     #[test]
-    fn a_hash_that_both_histories_have_clears_no_starting_member() {
-        let verdict = |is_starting, opponents_hash| {
-            let hash = |hash| Some(mvcc::HashAnswer { hash, hash_revision: 2, compact_revision: -1 });
-            let mut opponent = peer(Relation::Differs(Difference::Digest { index: LogIndex(5) }), 2, &[]);
+    fn an_equal_hash_of_a_go_member_decides_only_a_dispute_about_keys() {
+        let index = LogIndex(5);
+        for (difference, expected) in [
+            (Difference::Revision { index, own: 2, peer: 3 }, Verdict::Clear),
+            (Difference::Access { index }, Verdict::Disputed),
+            (Difference::Digest { index }, Verdict::Disputed),
+            (Difference::Log { index }, Verdict::Disputed),
+        ] {
             let mut go = Peer::default();
             go.agree(5);
-            (go.hashes.last, opponent.hashes.last) = (hash(7), hash(opponents_hash));
-            let (voters, peers) =
-                ((1..=3).map(MemberId).collect(), (2..).map(MemberId).zip([opponent, go]).collect());
-            Electorate { own: MemberId(1), voters, is_led: true, is_starting, revision: 2, peers: &peers }
-                .verdict()
-        };
-        assert_eq!(
-            [verdict(true, 7), verdict(true, 8), verdict(false, 7)],
-            [Verdict::Disputed, Verdict::Clear, Verdict::Clear]
-        );
+            assert_eq!(verdict_among([peer(Relation::Differs(difference), 2, &[]), go]), expected);
+        }
+    }
+
+    fn verdict_among(peers: [Peer; 2]) -> Verdict {
+        let (voters, peers) = ((1..=3).map(MemberId).collect(), (2..).map(MemberId).zip(peers).collect());
+        Electorate { own: MemberId(1), voters, is_led: false, revision: 2, peers: &peers }.verdict()
     }
 
     #[test]
@@ -280,15 +246,7 @@ mod tests {
         ] {
             let peers = (2..).map(MemberId).zip(peers).collect();
             let verdict = |voters| {
-                Electorate {
-                    own: MemberId(1),
-                    voters,
-                    is_led: false,
-                    is_starting: true,
-                    revision: 2,
-                    peers: &peers,
-                }
-                .verdict()
+                Electorate { own: MemberId(1), voters, is_led: false, revision: 2, peers: &peers }.verdict()
             };
             let voters: Voters = (1..=3).map(MemberId).collect();
             assert_ne!(verdict(voters.clone()), Verdict::Disputed);
@@ -297,32 +255,17 @@ mod tests {
     }
 
     #[test]
-    fn equal_hashes_make_a_quorum_only_with_peers_that_send_no_reports() {
-        let verdict = |reports: [Option<Report>; 2]| {
-            let peer = |report| {
-                let mut peer = Peer::default();
-                peer.differ(Difference::Digest { index: LogIndex(3) });
-                peer.report = report;
-                peer.hashes.last = Some(mvcc::HashAnswer { hash: 7, hash_revision: 2, compact_revision: -1 });
-                peer
-            };
-            let peers = [2, 3].map(MemberId).into_iter().zip(reports.map(peer)).collect();
-            let voters = (1..=3).map(MemberId).collect();
-            Electorate {
-                own: MemberId(1),
-                voters,
-                is_led: false,
-                is_starting: true,
-                revision: 2,
-                peers: &peers,
-            }
-            .verdict()
+    fn go_members_outvote_no_member() {
+        let difference = Difference::Revision { index: LogIndex(3), own: 2, peer: 3 };
+        let go = || {
+            let mut go = Peer::default();
+            go.differ(difference);
+            go
         };
-        let alone = || Some(Report::default());
-        let agreeing = Report { agreements: vec![Agreement { member: 3, index: 3 }], ..Report::default() };
-        assert_eq!(verdict([alone(), alone()]), Verdict::Disputed);
-        for reports in [[Some(agreeing), alone()], [None, alone()], [alone(), None], [None, None]] {
-            assert!(matches!(verdict(reports), Verdict::Outvoted(..)));
-        }
+        assert_eq!(verdict_among([go(), go()]), Verdict::Disputed);
+        assert_eq!(
+            verdict_among([peer(Relation::Differs(difference), 3, &[(3, 9)]), go()]),
+            Verdict::Disputed
+        );
     }
 }

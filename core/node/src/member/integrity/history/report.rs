@@ -4,9 +4,6 @@ use super::Difference;
 use super::digest::{Lineage, Point};
 use types::{LogIndex, MemberId};
 
-/// The boot in a [`Conflict`] with a member that sends no reports, such as Go etcd.
-pub(super) const NO_BOOT: u64 = 0;
-
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Report {
     /// Changes whenever the sender's state may have been replaced.
@@ -17,7 +14,7 @@ pub(crate) struct Report {
     /// The sender's last applied entry; none from a fenced member.
     #[prost(message, optional, tag = 3)]
     pub head: Option<Point>,
-    /// Its newest mark, and its point at the index that was asked for.
+    /// Its points and marks around its head, and around the index that was asked for.
     #[prost(message, repeated, tag = 4)]
     pub points: Vec<Point>,
     /// The index whose point the receiver is to report back; none in such a response.
@@ -32,7 +29,7 @@ pub(crate) struct Report {
     pub compaction: Option<Compaction>,
     #[prost(message, repeated, tag = 9)]
     pub conflicts: Vec<Conflict>,
-    /// Those in which only the digests differ, and not the terms. Release 0.4.0 sends none.
+    /// Those in which only the digests differ. Release 0.4.0 sends none.
     #[prost(message, repeated, tag = 10)]
     pub digest_conflicts: Vec<Conflict>,
 }

@@ -1,88 +1,127 @@
 //! Which messages from peers reach Raft. A member of another history must not vote, acknowledge or overwrite anything.
 
-use super::peer::{Admission, Challenge, Peer};
-use super::report::{NO_BOOT, Report};
-use super::{Difference, History, HistoryEvent, Trust, evidence};
+use super::peer::{Challenge, Peer};
+use super::report::Report;
+use super::{Difference, History, HistoryEvent, Trust};
 use crate::member::event::Event;
 use crate::member::peer_message::{PeerMessage, challenge_id};
 use crate::member::replica::Replica;
 use crate::member::supervisor::{Bar, Evidence};
 use proto::raftpb::{Message, MessageType};
-use types::{LogIndex, MemberId};
-
-/// How long a started member waits for the report of a peer that has never sent one, and may be Go etcd.
-pub(super) const UNKNOWN_PEER_TICKS: u64 = 2;
+use raft::Raft;
+use types::{MemberId, Term};
 
 impl History {
     /// Returns whether Raft may see `message`.
     pub fn screen(&mut self, replica: &mut Replica, message: &Message) -> bool {
         let id = MemberId(message.from);
-        self.led.follow(&replica.raft);
         // A proposal or read may come back under this member's own ID.
         if id == replica.settings.own {
             return true;
         }
         if !self.knows(replica, id) {
-            return admits_stranger(replica, message);
+            // A member without a history takes whatever its first leader sends.
+            let has_history = replica.apply.digest.anchor.is_some();
+            return admits_stranger(replica, message)
+                && (!has_history || self.guard_log(replica, message))
+                && self.admits_snapshot(replica, message);
         }
-        if evidence::is_from_leader(message) && message.term >= replica.raft.status().term.0 {
-            self.peers.entry(id).or_default().has_led = true;
+        if self.meets_challenge(replica, message) || self.cannot_follow(replica, id, message) {
+            return false;
         }
-        let of_terms = evidence::contradiction(&replica.raft, &replica.apply.digest, message);
-        let of_entries =
-            self.tail.contradiction(message).or_else(|| self.led.contradiction(&replica.raft, message));
-        if let Some(difference) = of_terms.or(of_entries) {
-            self.peers.entry(id).or_default().differ(difference);
-            self.check_at = 0;
-        }
+        let is_admitted = self.guard_log(replica, message);
         let difference = self.peers[&id].difference();
         let is_superseded = !replica.supervisor.state().serves()
-            && evidence::is_from_superseded_leader(&replica.raft, message)
+            && is_from_superseded_leader(&replica.raft, message)
             && can_meet_challenge(replica);
-        if self.meets_challenge(replica, message) {
-            return false;
+        // A follower can back a leader that began from another state unawares, so that leader's quorum would prove nothing.
+        if is_superseded || matches!(difference, Some(Difference::Log { .. })) {
+            self.challenge(replica, message);
         }
-        if difference.is_some_and(Difference::is_of_log) || is_superseded {
-            // With equal terms a follower may back a leader of another history unawares, so its quorum would prove nothing.
-            if is_superseded || matches!(difference, Some(Difference::Log { .. })) {
-                self.challenge(replica, message);
-            }
-            return false;
+        if difference.is_some_and(Difference::is_of_log) {
+            replica.raft.keep_up_with(message);
         }
-        if self.cannot_follow(replica, id, message) {
+        if !is_admitted || is_superseded || self.would_lose_entry(replica, message) {
             return false;
         }
         match message.r#type() {
-            // Raft repeats its own messages, but a dropped request makes a client wait for a timeout. A request
-            // carries no term and no log position, so it cannot bring another history in.
-            MessageType::MsgProp | MessageType::MsgReadIndex => true,
-            // This member has lost entries that it has acknowledged. Only this leader knows that, and may not outlast the wait.
-            MessageType::MsgHeartbeat
-                if message.commit > replica.raft.status().last.0
-                    && !replica.supervisor.state().is_recovering() =>
-            {
-                true
-            }
-            _ if !self.admits(replica, id) => {
-                self.hold_if_of_election(message);
-                false
-            }
-            MessageType::MsgSnap => difference.is_none() && !self.awaits_lineage(replica, id),
+            MessageType::MsgSnap if difference.is_some() => false,
+            MessageType::MsgSnap | MessageType::MsgApp => self.admits_snapshot(replica, message),
             // As leader it would send its state to members that do not know of the difference yet.
             MessageType::MsgVote | MessageType::MsgPreVote => {
-                let peer = &self.peers[&id];
-                let has_other_log = peer.is_said_to_conflict && peer.report.is_none();
-                !has_other_log && (difference.is_none() || self.leaves_state_to_alarm)
+                difference.is_none_or(|it| it.is_of_keys() && self.leaves_state_to_alarm)
             }
             // A read index is an entry of the leader's own term.
             MessageType::MsgReadIndexResp => {
-                evidence::admits(&replica.raft, &replica.apply.digest, message.index, message.term)
+                replica.raft.admits(&replica.apply.digest, message.index, message.term)
             }
-            MessageType::MsgVoteResp | MessageType::MsgPreVoteResp | MessageType::MsgTimeoutNow => {
-                message.reject || self.may_lead(replica)
+            // Go members would vote for a newer copy, and append the end of its Raft log to theirs.
+            _ if Raft::helps_to_lead(message) => {
+                let is_unproven = self.trust == Trust::Pending && self.disputed_since.is_some();
+                replica.supervisor.state().may_lead() && !is_unproven
             }
             _ => true,
         }
+    }
+
+    /// Returns whether the sender's Raft log may be this member's. A leader must show that, unless the digests have.
+    fn guard_log(&mut self, replica: &mut Replica, message: &Message) -> bool {
+        let (Replica { raft, apply, .. }, id) = (&mut *replica, MemberId(message.from));
+        let peer = self.peers.get(&id);
+        if let Some(index) = raft.fork_in(message, &apply.digest) {
+            self.note_difference(replica, id, Difference::Log { index });
+            return false;
+        }
+        if peer.and_then(Peer::difference).is_some_and(Difference::is_of_log) {
+            return false;
+        }
+        if is_from_leader(message) && !self.guard.has_proof_of(message) {
+            let is_term_applied = raft.term_of(raft.status().last) == Some(Term(apply.digest.head().term));
+            let equal_at =
+                peer.filter(|it| it.lapses_at.is_none() && is_term_applied).and_then(|it| it.equal_at);
+            if equal_at.is_some_and(|index| apply.digest.identifies_last_term(index)) {
+                self.guard.accept(raft, message);
+            }
+        }
+        self.guard.admits(raft, message, &apply.digest)
+    }
+
+    pub(super) fn note_difference(&mut self, replica: &mut Replica, id: MemberId, difference: Difference) {
+        self.check_at = 0;
+        if let Some(peer) = self.peers.get_mut(&id) {
+            peer.differ(difference);
+        } else if self.stranger.replace(id) != Some(id) {
+            replica.events.push(Event::History(HistoryEvent::PeerDiffers(id, difference)));
+        }
+    }
+
+    /// Whether `message` would help to elect a member that lacks an entry which a peer has applied. If all voters are there and none
+    /// has that entry any more, the operator has rolled them all back.
+    fn would_lose_entry(&mut self, replica: &mut Replica, message: &Message) -> bool {
+        let is_lacked = |(id, peer): (&MemberId, &Peer)| {
+            replica.raft.would_elect_without(message, peer.applied).then_some((*id, peer.applied.1))
+        };
+        let Some((peer, index)) = self.peers.iter().filter_map(is_lacked).min_by_key(|(_, index)| *index)
+        else {
+            return false;
+        };
+        let may_have_it = |peer: &Peer| {
+            peer.connected_since.is_none()
+                || peer.difference().is_none() && peer.head().is_some_and(|head| head.index >= index.0)
+        };
+        let voters = replica.voters();
+        let is_awaited = voters.iter().filter_map(|id| self.peers.get(&id)).any(may_have_it);
+        // Those that have the entry are a quorum, unless one of them has lost it.
+        let lacks_it = |id| {
+            let report = self.peers.get(&id).and_then(|peer| peer.report.as_ref());
+            [replica.settings.own.0, message.from].contains(&id.0)
+                || report.is_some_and(|it| it.last_index < index.0)
+        };
+        let is_news = Raft::helps_to_lead(message) && voters.is_quorum(lacks_it);
+        if is_awaited && is_news && std::mem::replace(&mut self.awaited, index) != index {
+            replica.events.push(Event::History(HistoryEvent::AwaitsEntry(peer, index)));
+        }
+        is_awaited
     }
 
     /// Whether `message` would make `id` this member's leader or keep it so, although only its snapshot could bring this member up to date.
@@ -93,17 +132,9 @@ impl History {
         let has_better_state = peer.difference().is_some() && !replica.supervisor.state().is_suspended();
         peer.has_sent_other_state =
             has_better_state && (peer.has_sent_other_state || kind == MessageType::MsgSnap);
-        let would_lead = evidence::is_from_leader(message)
-            || matches!(kind, MessageType::MsgVote | MessageType::MsgPreVote);
+        let would_lead =
+            is_from_leader(message) || matches!(kind, MessageType::MsgVote | MessageType::MsgPreVote);
         peer.has_sent_other_state && would_lead
-    }
-
-    /// Whether this member is suspended, and cannot compare its digest with that of the oxetcd member `id`. That one may have
-    /// just been repaired by a peer of the other history, and its snapshot would discard this member's state unnoticed.
-    fn awaits_lineage(&self, replica: &Replica, id: MemberId) -> bool {
-        let peer = &self.peers[&id];
-        let is_incomparable = peer.head().is_some() && !peer.shares_lineage(&replica.apply.digest);
-        replica.supervisor.state().is_suspended() && is_incomparable && !peer.agrees_at(0)
     }
 
     /// Whether `id` is known to have another history.
@@ -145,122 +176,22 @@ impl History {
         // A fenced member asks, and has no history to compare.
         if report.head.is_some() {
             let conflict = report.conflict_with(replica.settings.own, self.boot);
-            peer.take_report(&replica.apply.digest, report, conflict, self.now);
+            peer.take_report(&replica.apply.digest, report, conflict);
             peer.compare_compaction(replica.apply.compaction_hashes());
-            if asked.is_none() {
-                peer.admission = Admission::Admitted;
-            }
-            if !self.reporters.contains(&id.0) {
-                self.reporters.push(id.0);
-                self.is_saved = false;
-            }
         }
         if peer.relation != relation || self.trust == Trust::Pending || self.disputed_since.is_some() {
             self.check_at = 0;
         }
-        self.take_conflicts_with_go(replica, id);
         if asked.is_some() {
             replica.tell(id, &PeerMessage::History(self.report(replica, asked)));
         }
-    }
-
-    /// Notes the Go members whose Raft logs conflict with that of `reporter`, if that shares this member's history. Often only a
-    /// leader has the evidence, and Go etcd cannot be told. Elected by the others, it would append the end of its log to theirs.
-    fn take_conflicts_with_go(&mut self, replica: &mut Replica, reporter: MemberId) {
-        let reporter = &self.peers[&reporter];
-        let reported = reporter.report.iter().flat_map(|report| report.conflicts.iter().copied());
-        let conflicts: Vec<_> =
-            reported.filter(|it| it.boot == NO_BOOT && reporter.agrees_at(it.index)).collect();
-        for conflict in conflicts {
-            let id = MemberId(conflict.member);
-            // The note lapses with a connection. Without one, it would also apply to whatever process connects later.
-            let Some(peer) = self.peers.get_mut(&id).filter(|it| it.connected_since.is_some()) else {
-                continue;
-            };
-            if peer.report.is_some() {
-                continue;
-            }
-            peer.is_said_to_conflict = true;
-            if !std::mem::replace(&mut peer.is_logged, true) {
-                let difference = Difference::Log { index: LogIndex(conflict.index) };
-                replica.events.push(Event::History(HistoryEvent::PeerDiffers(id, difference)));
-            }
-        }
-    }
-
-    /// A copy from another history may have a higher term and a longer log. It must hear of that before it can win an
-    /// election and send its snapshot to the members that are right.
-    fn admits(&mut self, replica: &Replica, id: MemberId) -> bool {
-        let (peer, timing) = (self.peers.entry(id).or_default(), replica.settings.timing);
-        peer.admission = match peer.admission {
-            // Before its first pass the member has not read the clock, and the wait would be over at once.
-            Admission::NoContact if self.screens_peers && self.now == 0 => Admission::NoContact,
-            Admission::NoContact if self.screens_peers => {
-                let ticks =
-                    if self.reporters.contains(&id.0) { timing.election_ticks } else { UNKNOWN_PEER_TICKS };
-                (peer.report_at, self.check_at) = (0, 0);
-                Admission::Waits(self.now + ticks * timing.tick_ns)
-            }
-            Admission::Waits(until) if self.now < until => Admission::Waits(until),
-            _ => Admission::Admitted,
-        };
-        peer.admission == Admission::Admitted
-    }
-
-    /// Raft does not repeat the messages of an election. Dropping one could leave the cluster without a leader for an election timeout.
-    fn hold_if_of_election(&mut self, message: &Message) {
-        use MessageType::{MsgPreVote, MsgPreVoteResp, MsgTimeoutNow, MsgVote, MsgVoteResp};
-        if matches!(message.r#type(), MsgPreVote | MsgPreVoteResp | MsgTimeoutNow | MsgVote | MsgVoteResp) {
-            self.held.retain(|held| held.from != message.from);
-            self.held.push(message.clone());
-        }
-    }
-
-    /// Takes a held message whose sender is no longer awaited. It must be screened again, as if the network had delayed it.
-    pub fn release_held(&mut self) -> Option<Message> {
-        let is_due =
-            |message: &Message| match self.peers.get(&MemberId(message.from)).map(|peer| peer.admission) {
-                Some(Admission::NoContact) => false,
-                Some(Admission::Waits(until)) => self.now >= until,
-                Some(Admission::Admitted) | None => true,
-            };
-        let place = self.held.iter().position(is_due)?;
-        Some(self.held.swap_remove(place))
-    }
-
-    /// Whether some peer's messages are dropped until its report arrives.
-    pub fn awaits_report(&self, now: u64) -> bool {
-        self.peers.values().any(|peer| matches!(peer.admission, Admission::Waits(until) if now < until))
-    }
-
-    /// In one history a member cannot win while a voter has applied more than its log holds. After a rollback of the
-    /// quorum it could, and would drop those entries.
-    fn may_lead(&self, replica: &Replica) -> bool {
-        let fresh_ns = 2 * replica.settings.timing.election_ns();
-        let mut voters = replica.cluster().voters().filter_map(|voter| self.peers.get(&voter.id));
-        replica.supervisor.state().may_lead()
-            && !self.would_splice_logs()
-            && !voters.any(|peer| {
-                peer.difference().is_none()
-                    && self.now < peer.reported_at + fresh_ns
-                    && peer.head().is_some_and(|head| head.index > replica.raft.status().last.0)
-            })
-    }
-
-    /// Whether this member is starting, and a peer has led with other entries of the same term. The Go members that followed that peer
-    /// have those entries. They would vote for a longer log, and append its end to theirs. Suspension prevents that too, but comes only
-    /// after the hashes, which can take minutes.
-    fn would_splice_logs(&self) -> bool {
-        let is_rival =
-            |peer: &Peer| peer.has_led && matches!(peer.difference(), Some(Difference::Digest { .. }));
-        self.trust == Trust::Pending && self.disputed_since.is_some() && self.peers.values().any(is_rival)
     }
 
     /// Asks a leader of another history for a read index, which it can give only if a quorum follows it.
     fn challenge(&mut self, replica: &mut Replica, message: &Message) {
         let (peer, now) = (self.peers.entry(MemberId(message.from)).or_default(), self.now);
         let known = peer.challenge.filter(|challenge| challenge.term == message.term);
-        if !evidence::is_from_leader(message)
+        if !is_from_leader(message)
             || known.is_some_and(|challenge| now < challenge.sent_at + 2 * replica.settings.timing.tick_ns)
         {
             return;
@@ -291,6 +222,15 @@ impl History {
     }
 }
 
+fn is_from_leader(message: &Message) -> bool {
+    matches!(message.r#type(), MessageType::MsgApp | MessageType::MsgHeartbeat)
+}
+
+/// Whether the sender leads a term older than an entry that is committed here. In one history it has lost its quorum.
+fn is_from_superseded_leader(raft: &Raft, message: &Message) -> bool {
+    is_from_leader(message) && raft.term_of(raft.status().commit).is_some_and(|term| message.term < term.0)
+}
+
 /// Whether the other voters are a quorum. One that recovers its Raft log confirms no read, but its responses keep a superseded
 /// leader in office. That leader must then learn the newer term from this member.
 fn can_meet_challenge(replica: &Replica) -> bool {
@@ -308,7 +248,7 @@ fn admits_stranger(replica: &mut Replica, message: &Message) -> bool {
         return true;
     }
     let (sender, status) = (MemberId(message.from), replica.raft.status());
-    if evidence::is_from_leader(message)
+    if is_from_leader(message)
         && replica.is_established_leader(&status)
         && !replica.cluster().is_removed(sender)
     {

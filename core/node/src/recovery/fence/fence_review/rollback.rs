@@ -4,10 +4,10 @@
 //! leader would overwrite this copy. Go etcd panics in the same situation.
 
 use super::Outcome;
-use crate::member::integrity::history::evidence::entries_of;
 use crate::member::peer_message::PeerMessage;
 use crate::member::supervisor::LostEntry;
 use proto::raftpb::{Message, MessageType};
+use raft::entries_of;
 use std::collections::BTreeSet;
 use types::{MemberId, Voters};
 
