@@ -44,8 +44,6 @@ excuses! {
         "it does not tell whether the learner is being promoted, so the cluster waits for an operator; it has every committed entry";
     GO_PARTNER: "one of two voters has a corrupt backend, and the other is Go etcd",
         "Go etcd sends a snapshot only as leader, and may need that member to be elected or to commit; two Go members have no repair at all";
-    GO_DECIDES: "a Go member has the newest of the restored copies or has compacted since, or all copies have the same keys",
-        "Go etcd shows only a hash of its keys, and as leader splices two Raft logs, so members stay suspended; Go members would serve different data";
     HUNG_RELAY: "only a leader with a hung disk links the members",
         "it is Go etcd, which then sends nothing, or its Raft cache is so small that it must read the WAL; the others do all that they can without it";
     SOLE_COPY: "the only copy is corrupt",

@@ -181,6 +181,8 @@ pub(crate) struct Observed {
     /// The senders of [`Action::AskPeers`].
     pub inquiries: Vec<types::MemberId>,
     pub history: Vec<HistoryEvent>,
+    /// The databases that it has kept at the install of a snapshot.
+    pub kept: Vec<std::path::PathBuf>,
     /// The names of rare things that have happened.
     pub counts: Vec<&'static str>,
 }
@@ -189,6 +191,7 @@ impl Observed {
     fn note(&mut self, event: MemberEvent) {
         match event {
             MemberEvent::History(event) => self.history.push(event),
+            MemberEvent::DatabaseKept { path, .. } => self.kept.push(path),
             MemberEvent::SnapshotTriggered { .. } => self.has_snapshot = true,
             MemberEvent::IndexFileUsed(used) if used.skipped_bytes > 0 => {
                 self.counts.push("boots from the index file")

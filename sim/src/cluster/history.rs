@@ -2,7 +2,12 @@
 //! one moment and swapped one at a time.
 //!
 //! Afterwards there is one history. Members that serve agree on the state at each index, a linearizable read never
-//! returns a value that an acknowledged write has replaced, and a quorum serves again. The others are fenced.
+//! returns a value that an acknowledged write has replaced, and a quorum serves again. The others are fenced, or suspended if only a Go
+//! member could decide. No member's applied data is [replaced or extended](applied) by another history.
+
+mod applied;
+#[cfg(test)]
+mod tests;
 
 use super::checker::Checker;
 use super::clients::Clients;
@@ -28,13 +33,16 @@ const KEY: Bytes = Bytes::from_static(b"owner");
 pub(super) struct Oracle {
     /// While some members still run on their old directories, two histories are served legitimately.
     is_judging: bool,
-    /// See [`crate::excuses::GO_DECIDES`].
-    is_undecidable: bool,
+    /// The places of the copies, the oldest first.
+    by_age: Vec<usize>,
+    applied: applied::Applied,
     has_served: bool,
     states: Checker,
     written: u64,
     /// The revision of the newest acknowledged put.
     acknowledged: i64,
+    /// The number of acknowledged puts.
+    responses: u64,
     puts: BTreeSet<(usize, RequestId)>,
     /// With the oldest revision of the key that each may return.
     reads: BTreeMap<(usize, RequestId), i64>,
@@ -105,10 +113,10 @@ impl Cluster {
                 self.run_for(pause / 2)?;
             }
         }
-        let age_of_go = places.iter().position(|place| self.nodes[*place].is_silent);
-        let is_undecidable = age_of_go.is_some_and(|age| self.clients.have_stopped || age > places.len() / 2);
         self.stop_old_clients();
-        self.oracle().is_undecidable = is_undecidable;
+        // The newer copies then stay down until the others have acknowledged writes, and have lost power.
+        let has_blackout = self.rng.chance(1, 2);
+        self.oracle().by_age.clone_from(&places);
         self.wire.clear();
         for (age, (place, copy)) in places.into_iter().zip(copies).enumerate() {
             // Most often the newest copies boot last.
@@ -116,6 +124,32 @@ impl Cluster {
             let (least, span) = if is_late { (3, 6) } else { (0, 1) };
             let delay = least * SECOND_NS + self.rng.below(span * SECOND_NS);
             self.restore(place, &copy, self.now + delay);
+            if has_blackout && age > self.voters().len() / 2 {
+                self.nodes[place].starts_at = None;
+            }
+        }
+        if has_blackout { self.write_and_lose_power() } else { Ok(()) }
+    }
+
+    /// Without a leader, and with the longest Raft log, a newer copy can win the election before any comparison.
+    fn write_and_lose_power(&mut self) -> Result<(), Text> {
+        self.oracle().is_judging = true;
+        let quorum = self.voters().len() / 2 + 1;
+        self.reaches(8 * SECOND_NS, |it| it.nodes.iter().filter(|node| node.serves()).count() >= quorum)?;
+        for _ in 0..=self.rng.below(12) {
+            let place = self.oracle().by_age[0];
+            self.ask_oracle(place, true)?;
+            self.run_for(SECOND_NS / 20)?;
+        }
+        // No member could tell an acknowledged write from an abandoned one before its commit index is on some disk.
+        self.run_for(SECOND_NS + self.plan.flags.limits.interval_ns)?;
+        if self.oracle().acknowledged > 0 {
+            self.count("blackouts after acknowledged writes");
+        }
+        for (age, place) in self.oracle().by_age.clone().into_iter().enumerate() {
+            self.crash_all(place..place + 1)?;
+            let span = if age < quorum { 5 * SECOND_NS } else { SECOND_NS };
+            self.nodes[place].starts_at = Some(self.now + self.rng.below(span));
         }
         Ok(())
     }
@@ -174,40 +208,27 @@ impl Cluster {
                 })
         };
         let for_hashes = self.restarted_rounds_ns(began_at).max(self.plan.features.hash_retry_ns());
-        if !self.reaches(5 * SECOND_NS + for_hashes, is_settled)? {
-            let is_starting = |it: &SimNode| it.is_up() && !it.is_fenced && it.standing == Standing::Starting;
-            let is_safe = self.nodes.iter().all(|it| it.is_silent || !is_starting(it));
-            let compacted = |it: &SimNode| Some(it.view.as_ref()?.state.store.compact_revision());
-            let of_go = self.nodes.iter().find(|it| it.is_silent && it.serves()).and_then(compacted);
-            let newest_hash = |it: &SimNode| hash_at(it.view.as_ref()?, 0);
-            let go_hash = self.nodes.iter().find(|it| it.is_silent && it.serves()).and_then(newest_hash);
-            // Clients that were not stopped may still have written nothing.
-            let has_same_keys = |it: &SimNode| go_hash.is_some() && newest_hash(it) == go_hash;
-            let mut stuck = self.nodes.iter().filter(|it| it.machine.is_some() && !it.serves()).peekable();
-            let is_incomparable = stuck.peek().is_some()
-                && stuck.all(|it| compacted(it) < of_go || has_same_keys(it) || self.had_same_keys(it));
-            let is_undecidable = is_incomparable || self.oracle().is_undecidable;
-            self.excuse = (is_safe && is_undecidable).then_some(crate::excuses::GO_DECIDES);
-            return Err(self.explain("the members are neither in one history nor fenced"));
+        let mut newest_first =
+            self.oracle().by_age.clone().into_iter().skip(self.voters().len() / 2 + 1).rev();
+        while !self.reaches(5 * SECOND_NS + for_hashes, is_settled)? {
+            // Only digests outvote a member. Beside Go etcd the members are suspended, and the operator stops the newer copies.
+            let has_go = self.nodes.iter().any(|it| it.is_silent && !it.is_gone);
+            let is_told = self.nodes.iter().any(|it| it.is_up() && it.standing == Standing::Suspended);
+            let Some(place) = newest_first.next().filter(|_| has_go && is_told) else {
+                return Err(self.explain("the members are neither in one history nor fenced"));
+            };
+            self.count("copies stopped by the operator");
+            self.kill(place, None);
+            self.nodes[place].is_gone = true;
+            self.run_for(self.plan.features.hash_rounds_ns())?;
         }
-        let before = self.oracle().acknowledged;
+        let before = self.oracle().responses;
         (0..self.nodes.len()).try_for_each(|place| self.ask_oracle(place, true))?;
         self.run_for(SECOND_NS)?;
-        if self.oracle().acknowledged == before {
+        if self.oracle().responses == before {
             return Err(self.explain("no write succeeds after the rollback"));
         }
         Ok(())
-    }
-
-    /// Whether a quorum serves without `node`, names it as having another history, and has only added to its keys since the restore.
-    /// The Go member's hash at the revision of `node` then fits both histories.
-    fn had_same_keys(&self, node: &SimNode) -> bool {
-        let serving = self.nodes.iter().filter(|it| it.serves());
-        let go = serving.clone().find(|it| it.is_silent).and_then(|it| it.view.as_ref());
-        let own = node.view.as_ref().and_then(|view| hash_at(view, 0));
-        serving.count() > self.voters().len() / 2
-            && self.rolled_back.as_ref().is_some_and(|oracle| oracle.differing.contains(&node.id))
-            && own.zip(go).is_some_and(|(own, go)| hash_at(go, own.hash_revision) == Some(own))
     }
 
     /// Whether `node` has another history and cannot be fenced: nobody can tell Go etcd, and etcd's corruption checks need a running
@@ -252,11 +273,17 @@ impl Cluster {
         let node = &mut self.nodes[place];
         let oracle = self.rolled_back.as_mut().expect("the cluster was rolled back");
         match seen {
-            Seen::View(view) => node.view = Some(view),
+            Seen::View(view) => {
+                if !node.is_silent {
+                    oracle.applied.check(node.id, &view)?;
+                }
+                node.view = Some(view);
+            }
             Seen::Replies(replies) => {
                 for reply in replies {
                     if let (true, Ok(answer)) = (oracle.puts.remove(&(place, reply.id)), reply.result) {
                         oracle.acknowledged = oracle.acknowledged.max(answer.revision);
+                        oracle.responses += 1;
                     }
                 }
             }
@@ -265,286 +292,20 @@ impl Cluster {
                 let found = range(view, &RangeRequest { key: KEY, ..RangeRequest::default() })?;
                 let found = found.kvs.first().map_or(0, |kv| kv.mod_revision);
                 let least = ids.into_iter().filter_map(|id| oracle.reads.remove(&(place, id))).max();
-                if let Some(least) = least.filter(|least| found < *least) {
+                if let Some(least) = least.filter(|least| found < *least && !oracle.applied.was_set_aside) {
                     return Err(Text(format!("{} serves a read without revision {least}", node.name)));
                 }
             }
             _ => {}
         }
         oracle.has_served |= oracle.is_judging && node.serves();
-        match node.view.as_ref().filter(|_| oracle.is_judging && node.serves()) {
+        match node
+            .view
+            .as_ref()
+            .filter(|_| oracle.is_judging && node.serves() && !oracle.applied.was_set_aside)
+        {
             Some(view) => Ok(oracle.states.compare_always(node.id, view)?),
             None => Ok(()),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Clients, DeleteRangeRequest, KEY, RangeRequest, Request, range};
-    use crate::cluster::{features::Drawn, script::*};
-    use crate::shape::DATA_DIR;
-    use crate::sweep::{assert_occurred, ci_sweep_with};
-    use proto::etcdserverpb::CompactionRequest;
-    use std::path::Path;
-    use types::Term;
-    use vfs::Disk;
-
-    fn propose(it: &mut Cluster, request: &Request, times: u32) {
-        (0..times).try_for_each(|_| it.propose_at_leader(request).and(it.run_for(30 * MS))).unwrap();
-    }
-
-    fn put(it: &mut Cluster, value: &'static str, times: u32) {
-        propose(it, &Clients::put(&KEY, &value.into()), times);
-    }
-
-    /// Deletes a key that does not exist, which makes entries but no revision.
-    fn delete_nothing(it: &mut Cluster, key: &'static str, times: u32) {
-        propose(it, &Request::Delete(DeleteRangeRequest { key: key.into(), ..Default::default() }), times);
-    }
-
-    /// Restores members 0 and 1 to copies from before an election and `lost_writes`. Member 2 keeps both and stays down. Returns its term.
-    fn roll_back_quorum(it: &mut Cluster, lost_writes: impl FnOnce(&mut Cluster)) -> Term {
-        it.stop_load();
-        run(it, 9);
-        let old = [0, 1].map(|place| (place, it.nodes[place].disk.kill()));
-        it.move_leader((it.leader().unwrap() + 1) % 3);
-        lost_writes(it);
-        let term = it.nodes[2].view.as_ref().unwrap().term;
-        it.kill(2, None);
-        it.stop_old_clients();
-        old.iter().for_each(|(place, copy)| it.restore(*place, copy, it.now));
-        term
-    }
-
-    fn lose_digest(it: &Cluster, place: usize) {
-        it.nodes[place].disk.remove_file(&Path::new(DATA_DIR).join("member/history")).unwrap();
-    }
-
-    #[test]
-    fn a_follower_needs_one_equal_hash_however_many_lineages_there_are() {
-        let (mut it, _) = steady(|plan| (plan.members, plan.features.has_silent_member) = (5, false));
-        (it.plan.features.loses_history_files, it.clients.have_stopped) = (false, true);
-        run(&mut it, 1);
-        for place in 0..5 {
-            it.kill(place, None);
-        }
-        for place in [0, 1, 2, 4] {
-            lose_digest(&it, place);
-        }
-        // The first four compare for the rest of the test, so each keeps its lineage. Member 3, a follower, has the lowest.
-        it.plan.features.hash_ns = 600 * SECOND_NS;
-        for places in [0..3, 3..4] {
-            it.nodes[places].iter_mut().for_each(|node| node.starts_at = Some(it.now));
-            run(&mut it, 6);
-        }
-        assert!(it.leader().unwrap() < 3);
-
-        (it.plan.features.hash_ns, it.nodes[4].starts_at) = (20 * SECOND_NS, Some(it.now));
-        // The first round asks whichever peer reports first. A compaction spoils it.
-        run(&mut it, 3);
-        put(&mut it, "new", 2);
-        let revision = it.nodes[it.leader().unwrap()].view.as_ref().unwrap().state.store.revision() - 1;
-        propose(&mut it, &Request::Compact(CompactionRequest { revision, physical: false }), 1);
-        run(&mut it, 32);
-        assert_eq!(it.nodes[4].standing, node::Standing::Starting);
-        run(&mut it, 10);
-        assert_eq!(it.nodes[4].standing, node::Standing::Serving);
-    }
-
-    #[test]
-    fn later_writes_do_not_hide_one_that_a_newer_copy_lacks() {
-        let (mut it, _) =
-            steady(|plan| (plan.features.has_silent_member, plan.features.hash_ns) = (true, SECOND_NS));
-        roll_back_quorum(&mut it, |it| delete_nothing(it, "none", 9));
-        run(&mut it, 6);
-        // The same term and indexes again, with one write among them.
-        put(&mut it, "first", 1);
-        delete_nothing(&mut it, "none", 9);
-        it.move_leader(0);
-        it.cut_link(1, 2);
-        (it.oracle().is_judging, it.nodes[2].starts_at) = (true, Some(it.now));
-        run(&mut it, 1);
-        put(&mut it, "later", 250);
-        assert_eq!(it.nodes[2].standing, node::Standing::Suspended);
-    }
-
-    #[test]
-    fn a_newer_copy_without_its_digest_does_not_extend_the_quorums_log() {
-        let (mut it, _) = steady(|plan| plan.features.has_silent_member = false);
-        let term = roll_back_quorum(&mut it, |it| put(it, "lost", 30));
-        lose_digest(&it, 2);
-        run(&mut it, 6);
-        put(&mut it, "kept", 6);
-        assert_eq!(it.nodes[0].view.as_ref().unwrap().term, term, "the quorum uses the term again");
-
-        // Only the newer copy, whose Raft log is the longest, can win an election now.
-        it.cut_link(0, 1);
-        run(&mut it, 3);
-        (it.oracle().is_judging, it.nodes[2].starts_at) = (true, Some(it.now));
-        run(&mut it, 10);
-        for node in &it.nodes[..2] {
-            let request = RangeRequest { key: KEY, ..RangeRequest::default() };
-            assert_eq!(range(node.view.as_ref().unwrap(), &request).unwrap().kvs[0].value, "kept");
-        }
-        assert!(!it.nodes[2].serves());
-    }
-
-    #[test]
-    fn a_newer_copy_that_awaits_its_hashes_does_not_extend_a_go_members_log() {
-        let (mut it, _) = steady(|plan| {
-            (plan.features.has_silent_member, plan.features.loses_history_files) = (false, false);
-        });
-        let term = roll_back_quorum(&mut it, |it| put(it, "lost", 30));
-        run(&mut it, 6);
-        let leader = it.leader().unwrap();
-        assert_eq!(it.nodes[leader].view.as_ref().unwrap().term, term, "the quorum uses the term again");
-        let go = 1 - leader;
-        swap_to_go(&mut it, go);
-        put(&mut it, "kept", 3);
-
-        // The copy meets the leader, which then loses its link to the Go member.
-        (it.plan.features.hash_ns, it.nodes[2].starts_at) = (60 * SECOND_NS, Some(it.now));
-        run(&mut it, 2);
-        it.cut_link(0, 1);
-        run(&mut it, 15);
-        let request = RangeRequest { key: KEY, ..RangeRequest::default() };
-        assert_eq!(range(it.nodes[go].view.as_ref().unwrap(), &request).unwrap().kvs[0].value, "kept");
-    }
-
-    /// A restored quorum and its leader. Member 2 plays Go etcd, is down, and has more entries of that leader's term.
-    fn quorum_behind_stopped_go_member() -> (Cluster, usize) {
-        let (mut it, _) = steady(|plan| plan.features.has_silent_member = false);
-        // These change no key in their own history, so HashKV shows nothing.
-        let term = roll_back_quorum(&mut it, |it| delete_nothing(it, "owner", 30));
-        it.nodes[2].is_silent = true;
-        run(&mut it, 6);
-        let leader = it.leader().unwrap();
-        assert_eq!(it.nodes[leader].view.as_ref().unwrap().term, term, "the quorum uses the term again");
-        (it, leader)
-    }
-
-    #[test]
-    fn a_former_leader_does_not_elect_a_go_member_with_more_entries_of_its_term() {
-        let (mut it, leader) = quorum_behind_stopped_go_member();
-
-        // The leader is left with an uncommitted put, and only it reaches the Go member.
-        let ids = [0, 1, 2].map(|place| it.nodes[place].id);
-        it.cut = ids.into_iter().flat_map(|id| [(id, ids[1 - leader]), (ids[1 - leader], id)]).collect();
-        it.propose_at_leader(&Clients::put(&KEY, &"kept".into())).unwrap();
-        run(&mut it, 3);
-        let last = it.nodes[leader].member().unwrap().status().last;
-        it.nodes[2].starts_at = Some(it.now);
-        run(&mut it, 10);
-        assert_eq!(it.nodes[leader].member().unwrap().status().last, last);
-        assert!(it.oracle().differing.contains(&ids[2]));
-    }
-
-    #[test]
-    fn a_follower_does_not_elect_a_go_member_that_its_leader_has_found_in_conflict() {
-        let (mut it, leader) = quorum_behind_stopped_go_member();
-        it.nodes[2].starts_at = Some(it.now);
-        run(&mut it, 5);
-        put(&mut it, "kept", 1);
-        run(&mut it, 1);
-
-        // Only the leader could tell from the Go member's messages that its Raft log is too long.
-        let last = |it: &Cluster| it.nodes[1 - leader].member().unwrap().status().last;
-        let before = last(&it);
-        it.kill(leader, None);
-        run(&mut it, 10);
-        assert_eq!(last(&it), before);
-    }
-
-    #[test]
-    fn an_uncommitted_entry_does_not_keep_a_quorum_from_outvoting_a_newer_copy() {
-        let (mut it, _) = steady(|plan| {
-            (plan.features.has_silent_member, plan.features.has_corruption_checks) = (false, false);
-            (plan.features.catch_up_bytes_max, plan.snapshots) = (None, (10, 2));
-        });
-        // The newer copy compacts all entries at which the follower could compare itself with it.
-        let term = roll_back_quorum(&mut it, |it| put(it, "lost", 60));
-        lose_digest(&it, 2);
-        run(&mut it, 6);
-        put(&mut it, "kept", 6);
-        let leader = it.leader().unwrap();
-        assert_eq!(it.nodes[leader].view.as_ref().unwrap().term, term, "the quorum uses the term again");
-
-        // The leader is left with an uncommitted put, so its follower can neither agree with that nor win an election.
-        let ids = [0, 1, 2].map(|place| it.nodes[place].id);
-        it.cut = ids.into_iter().flat_map(|id| [(id, ids[1 - leader]), (ids[1 - leader], id)]).collect();
-        put(&mut it, "kept", 1);
-        run(&mut it, 3);
-        (it.oracle().is_judging, it.nodes[2].starts_at) = (true, Some(it.now));
-        run(&mut it, 10);
-        it.cut.clear();
-        let is_settled = |it: &Cluster| it.nodes[2].is_fenced && it.nodes[..2].iter().all(|it| it.serves());
-        it.expect(15 * SECOND_NS, "the quorum does not prevail", is_settled).unwrap();
-    }
-
-    #[test]
-    fn a_newer_copy_learns_of_a_digest_that_only_its_peers_can_compare() {
-        let (mut it, _) = steady(|plan| {
-            (plan.features.has_silent_member, plan.features.has_corruption_checks) = (false, false);
-            (plan.features.catch_up_bytes_max, plan.snapshots) = (None, (1, 0));
-        });
-        // These change no key, so the revisions show nothing.
-        let term = roll_back_quorum(&mut it, |it| {
-            delete_nothing(it, "lost", 20);
-            run(it, 1);
-        });
-        // The quorum begins another lineage, so that a comparison takes two common points.
-        (0..2).for_each(|place| lose_digest(&it, place));
-        run(&mut it, 6);
-        delete_nothing(&mut it, "kept", 80);
-        assert_eq!(it.nodes[0].view.as_ref().unwrap().term, term, "the quorum uses the term again");
-        (it.oracle().is_judging, it.nodes[2].starts_at) = (true, Some(it.now));
-        it.expect(15 * SECOND_NS, "the newer copy is not fenced", |it| it.nodes[2].is_fenced).unwrap();
-    }
-
-    #[test]
-    fn a_quorum_replaces_a_newer_copy_whose_snapshot_it_rejects() {
-        let (mut it, _) = steady(|plan| {
-            (plan.features.has_silent_member, plan.features.has_corruption_checks) = (false, true);
-            (plan.features.catch_up_bytes_max, plan.snapshots) = (None, (10, 2));
-        });
-        roll_back_quorum(&mut it, |it| put(it, "lost", 60));
-        // Go etcd has no digest, and there are no common entries, so only the keys show the difference.
-        it.nodes[2].is_silent = true;
-        run(&mut it, 6);
-        put(&mut it, "kept", 6);
-
-        // Only the newer copy can win an election now, and it has compacted the entries that the others lack.
-        it.cut_link(0, 1);
-        run(&mut it, 3);
-        (it.oracle().is_judging, it.nodes[2].starts_at) = (true, Some(it.now));
-        let is_elected =
-            |it: &Cluster| it.nodes[2].member().is_some_and(|it| it.status().role == raft::Role::Leader);
-        assert!(it.reaches(10 * SECOND_NS, is_elected).unwrap());
-        it.cut.clear();
-        run(&mut it, 15);
-        put(&mut it, "later", 3);
-        for node in &it.nodes[..2] {
-            let request = RangeRequest { key: KEY, ..RangeRequest::default() };
-            assert_eq!(range(node.view.as_ref().unwrap(), &request).unwrap().kvs[0].value, "later");
-        }
-    }
-
-    #[test]
-    fn members_restored_to_old_copies_end_in_one_history() {
-        // In the last seed, a quorum elects a newer copy and then rejects its snapshots.
-        let total = ci_sweep_with("--history", &[341, 473, 853, 1173, 1_149_789_195]);
-        let faults = ["restores of different ages", "rollbacks in turn", "slow hashes"];
-        let effects = [
-            "differences found",
-            "members fenced",
-            "fences lifted",
-            "fences upheld",
-            "digests adopted",
-            "members left to the alarm",
-        ];
-        // Go members compare no history.
-        let settings = Drawn::all_names().filter(|name| *name != "runs with Go peers only");
-        assert_occurred(&total, settings.chain(faults).chain(effects));
     }
 }

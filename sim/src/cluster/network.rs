@@ -168,7 +168,8 @@ impl Cluster {
         // A corrupt page ends the transfer.
         let pieces: Result<Vec<_>, _> = outgoing.file.root.image().pieces(64 << 10).collect();
         let at = self.now + 5 * self.plan.delay.draw(&mut self.rng) + self.rng.below(SECOND_NS);
-        let (message, from) = (outgoing.message.clone(), self.process(place));
+        // Go etcd neither sends nor reads a digest.
+        let (message, from) = (Message { context: None, ..outgoing.message.clone() }, self.process(place));
         let parcel = if self.rng.chance(3 * self.plan.lost, 1000) || pieces.is_err() {
             Parcel::Word(from, Input::SnapshotSent { to: MemberId(message.to), is_delivered: false })
         } else {

@@ -23,7 +23,7 @@ impl Cluster {
         let Some(mut runtime) = self.nodes[place].recovering.take() else { return Ok(()) };
         self.nodes[place].recovers_at.take_if(|at| *at <= now);
         while let Some(action) = runtime.poll(now) {
-            self.count_events(place, &mut runtime);
+            self.count_events(place, &mut runtime)?;
             match action {
                 Action::Recover(kind) => {
                     self.summary.installs += u64::from(kind == Recovery::Install);
@@ -53,7 +53,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn count_events(&mut self, place: usize, runtime: &mut Runtime) {
+    fn count_events(&mut self, place: usize, runtime: &mut Runtime) -> Result<(), Text> {
         let mut has_installed = false;
         while let Some(event) = runtime.poll_event() {
             self.trace(|| format!("logs {event:?}"));
@@ -78,6 +78,10 @@ impl Cluster {
                     node.is_fenced = false;
                     "fences lifted"
                 }
+                RuntimeEvent::Member(node::Event::DatabaseKept { path, .. }) => {
+                    self.take_kept_database(place, &path)?;
+                    continue;
+                }
                 RuntimeEvent::Member(node::Event::SnapshotBackendRecovered { .. }) => {
                     has_installed = true;
                     continue;
@@ -91,6 +95,7 @@ impl Cluster {
             };
             self.count(what);
         }
+        Ok(())
     }
 
     fn end_recovery(&mut self, place: usize, end: node::End) -> Result<(), Text> {

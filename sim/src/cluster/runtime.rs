@@ -32,10 +32,14 @@ impl Cluster {
         if observed.has_snapshot {
             self.reach(super::Moment::LocalSnapshot, place);
         }
+        observed.kept.iter().try_for_each(|path| self.take_kept_database(place, path))?;
         for event in observed.history {
             match event {
                 HistoryEvent::Linked => self.count("digests adopted"),
                 HistoryEvent::PeerUnverified(_) | HistoryEvent::Resumed => {}
+                HistoryEvent::AwaitsEntry(..) if self.nodes.iter().any(|it| it.is_rolled_back) => {
+                    self.count("elections held up for an applied entry");
+                }
                 HistoryEvent::PeerDiffers(peer, _) if self.rolled_back.is_some() => {
                     self.oracle().differing.insert(peer);
                     self.count("differences found");
@@ -115,13 +119,6 @@ impl Cluster {
         // An impossible acknowledgement would make the stand-in ignore its sender, which Go etcd never does.
         if self.rolled_back.is_some() && message.r#type() == MessageType::MsgAppResp && !message.reject {
             return go.and_then(SimNode::member).is_some_and(|it| message.index > it.status().last.0);
-        }
-        // So would a vote request with more entries of its term than it has made. Go etcd, as leader, drops that request and goes on.
-        let is_vote_request = matches!(message.r#type(), MessageType::MsgPreVote | MessageType::MsgVote);
-        if self.rolled_back.is_some() && is_vote_request {
-            return go.and_then(SimNode::member).map(node::Member::status).is_some_and(|it| {
-                it.role == raft::Role::Leader && message.log_term == it.term.0 && message.index > it.last.0
-            });
         }
         message.r#type() == MessageType::MsgSnapStatus && (self.nodes[place].is_silent || go.is_some())
     }

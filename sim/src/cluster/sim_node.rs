@@ -74,6 +74,8 @@ pub struct SimNode {
     pub is_gone: bool,
     /// Its disk may fail in this life.
     pub has_faults: bool,
+    /// Or in an earlier one, in which it may have failed to write its digest.
+    pub has_had_faults: bool,
     /// It was asked to stop.
     pub is_stopping: bool,
     /// The last entry that it had applied when it stopped in order.
@@ -320,6 +322,7 @@ impl SimNode {
     pub fn end(&mut self, disk: MemDisk, starts_at: Option<u64>) {
         (self.recovering, self.recovers_at, self.standing) = (None, None, Standing::Starting);
         (self.machine, self.view, self.shown, self.watcher, self.backup) = Default::default();
+        self.has_had_faults |= self.has_faults;
         (self.has_faults, self.is_stopping, self.may_be_unverified) = (false, false, false);
         self.connected.clear();
         self.durable = Durable::default();
