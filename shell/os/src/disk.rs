@@ -14,7 +14,7 @@ use rustix::io::{Errno, retry_on_intr};
 use std::fs;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt as _};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -27,6 +27,8 @@ pub struct RealDisk {
     locks_pages: bool,
     checks_paths: bool,
     notes_unreadable_pages: bool,
+    /// The user and group that get what is created.
+    owner: Option<(u32, u32)>,
 }
 
 impl Default for RealDisk {
@@ -38,7 +40,13 @@ impl Default for RealDisk {
 impl RealDisk {
     /// The disk as it is.
     pub fn new() -> Self {
-        Self { syncs: true, locks_pages: false, checks_paths: false, notes_unreadable_pages: false }
+        Self {
+            syncs: true,
+            locks_pages: false,
+            checks_paths: false,
+            notes_unreadable_pages: false,
+            owner: None,
+        }
     }
 
     /// A disk whose syncs do nothing, for `--unsafe-no-fsync`: what was acknowledged is lost with the power.
@@ -63,6 +71,19 @@ impl RealDisk {
         Self { notes_unreadable_pages: true, ..self }
     }
 
+    /// The same disk, where a new file or directory gets the owner of `model` before anything is written to it. So a tool that root
+    /// runs, or that is killed, leaves nothing that the member cannot open.
+    pub fn with_owner_of(self, model: &Path) -> Self {
+        Self { owner: model.metadata().ok().map(|model| (model.uid(), model.gid())), ..self }
+    }
+
+    fn give_to_owner(&self, path: &Path) {
+        if let Some((user, group)) = self.owner {
+            // Other users than root may not, and have no need to.
+            let _ = std::os::unix::fs::lchown(path, Some(user), Some(group));
+        }
+    }
+
     pub(crate) fn open_file(&self, path: &Path, mode: OpenMode) -> Result<RealFile> {
         let (flags, bits) = match mode {
             OpenMode::Read => (OFlags::RDONLY, 0),
@@ -81,6 +102,9 @@ impl RealDisk {
             opened => opened,
         };
         let fd = opened.map_err(|cause| error("open", path, cause))?;
+        if flags.contains(OFlags::CREATE) {
+            self.give_to_owner(path);
+        }
         let open = OpenFile {
             fd: Some(fd),
             name: FileName::new(path),
@@ -170,7 +194,9 @@ impl Disk for RealDisk {
             .recursive(true)
             .mode(mode)
             .create(path)
-            .map_err(|cause| error("create directory", path, cause))
+            .map_err(|cause| error("create directory", path, cause))?;
+        self.give_to_owner(path);
+        Ok(())
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {

@@ -6,7 +6,6 @@ use backend::{Defragmentation, FileState};
 use cli::format::{duration_text, size_text};
 use cli::{Command, Failure, Flag, Invocation, Progress};
 use os::RealDisk;
-use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -39,12 +38,11 @@ pub fn defragment_directory(data_dir: &str, lock_timeout: Duration) -> Result<()
 
 fn defragment(path: &Path, lock_timeout: Duration) -> Result<(), Failure> {
     let began = Instant::now();
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk::new().with_owner_of(path));
     let mut db = open_to_write(&disk, path, lock_timeout)?;
     let before = FileState::of(&db);
     let (size, in_use) = (before.size_bytes(), before.in_use_bytes);
     log::info("defragmenting", &[vec![("path", log::path(path))], sizes(size, in_use)].concat());
-    let owner = std::fs::metadata(path).map_err(Failure::error)?;
 
     let shared = disk.clone();
     let how = Defragmentation::default();
@@ -58,8 +56,6 @@ fn defragment(path: &Path, lock_timeout: Duration) -> Result<(), Failure> {
         backend::defragment(&cx, &shared, &mut db, how, report).await.map(|()| FileState::of(&db))
     });
     let after = drive(&*disk, job).map_err(Failure::error)?;
-    // Run by root, the new file would be one that the member cannot open.
-    let _ = chown(path, Some(owner.uid()), Some(owner.gid()));
 
     let took = ("took", log::text(&duration_text(began.elapsed())));
     let fields = [vec![("path", log::path(path))], sizes(after.size_bytes(), after.in_use_bytes), vec![took]];
