@@ -67,7 +67,10 @@ pub async fn migrate(
             return Err(MigrateError::NewerEntries { target, needed });
         }
     }
-    if !steps.is_empty() {
+    if steps.is_empty() {
+        // An earlier migration may have been killed before its fsync.
+        db.settle(cx).await?;
+    } else {
         set_storage_version(cx, db, target).await?;
     }
     Ok(steps)
