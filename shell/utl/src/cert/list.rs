@@ -6,7 +6,7 @@ use super::inventory::{certificate_paths, read_certificates};
 use super::text::{bad_file, date, shown};
 use super::transaction::{RECORD, files_below, resolve};
 use crate::print::{Field, Format, records};
-use cli::{Arguments, Command, Failure, Invocation, note, print, warning};
+use cli::{Arguments, Command, Failure, Invocation, note, print};
 use std::path::Path;
 use time::OffsetDateTime;
 use usage::text::escape;
@@ -33,6 +33,10 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
             Err(problem) => problems.push(problem.message),
         }
     }
+    let files = files_below(&root)?;
+    if files.iter().any(|path| path.ends_with(RECORD)) {
+        problems.push("a command has not finished; repeat it before you copy any file".into());
+    }
     if rows.is_empty() && problems.is_empty() {
         return Err(bad_file(
             &root,
@@ -40,10 +44,8 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         ));
     }
     print(records(&rows, format)?);
-    for path in files_below(&root)? {
-        if path.ends_with(RECORD) {
-            warning("a command has not finished; repeat it before you copy any file");
-        } else if path.extension().is_some_and(|extension| extension == "next") {
+    for path in files {
+        if path.extension().is_some_and(|extension| extension == "next") {
             note(format!("a rotation to the CA in {} is in progress", shown(&path)));
         }
     }
