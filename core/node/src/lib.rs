@@ -41,8 +41,7 @@ pub use member::requests::early_reads::EarlyReads;
 pub use member::supervisor::Condition;
 pub use offline::backup::{BackupConfig, backup, lacks_v2_store};
 pub use offline::from_snapshot::{
-    Copied, RestoreConfig, RestoreError, Restored, SnapshotFile, is_sealed_database, restore_file,
-    restore_point,
+    Copied, RestoreConfig, RestoreError, Restored, is_sealed_database, restore_database, restore_snapshot,
 };
 pub use offline::migrate::{
     MigrateError, STORAGE_VERSION_MIN, STORAGE_VERSION_STORED, migrate, set_storage_version,
@@ -53,6 +52,7 @@ pub use offline::replay::{Contents, Replay, ReplayError, position_of};
 pub use offline::salvage;
 pub use offline::stored_keys::{StoredKeys, StoredKeysError};
 pub use offline::survey::{survey, survey_wal, survey_with_topology};
+pub use offline::unfinished;
 pub use recovery::boot;
 pub use recovery::boot::v2_keys::V2Keys;
 pub use recovery::boot::{BootConfig, BootError, BootInfo, Booted, Joining, Newcomer, boot, renew};

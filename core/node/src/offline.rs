@@ -9,3 +9,4 @@ pub(crate) mod replay;
 pub mod salvage;
 pub(crate) mod stored_keys;
 pub(crate) mod survey;
+pub mod unfinished;

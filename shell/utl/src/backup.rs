@@ -14,7 +14,6 @@ mod verify;
 
 use cli::{Command, Failure, Flag, Invocation, warning};
 use node::{BackupConfig, BootError, RestoreError};
-use std::fs;
 use std::sync::Arc;
 use vfs::{Disk, Job, drive};
 
@@ -53,30 +52,6 @@ pub fn backup(invocation: &Invocation) -> Result<(), Failure> {
     (config.backup_dir, config.backup_wal_dir) = (flags.path("backup-dir"), optional("backup-wal-dir"));
     config.with_v3 = flags.bool("with-v3");
     config.now = os::clock::wall_ns().cast_signed();
-    let target = config.backup_dir.clone();
-    if target.join(MEMBER).exists() || !fs::read_dir(&target).is_ok_and(|mut files| files.next().is_some()) {
-        return copy(config);
-    }
-    // As in Go, the directory may hold other files, such as a snapshot. `node::backup` needs an empty one.
-    let staging = target.join(format!("backup-{}.tmp", config.now));
-    config.backup_dir.clone_from(&staging);
-    copy(config)?;
-    fs::rename(staging.join(MEMBER), target.join(MEMBER))
-        .and_then(|()| fs::remove_dir(&staging))
-        .and_then(|()| fs::File::open(&target)?.sync_all())
-        .map_err(|error| {
-            Failure::error(format!(
-                "cannot move the backup out of {}: {}",
-                staging.display(),
-                os::words(&error)
-            ))
-        })
-}
-
-/// All that a data directory holds.
-const MEMBER: &str = "member";
-
-fn copy(config: BackupConfig) -> Result<(), Failure> {
     let disk: Arc<dyn Disk> = Arc::new(os::RealDisk::new());
     let shared = disk.clone();
     // The backup reports what makes this fail.

@@ -55,12 +55,14 @@ pub(crate) fn lock_shared(
     path: &Path,
     lock_timeout: Duration,
 ) -> Result<Option<Arc<dyn vfs::File>>, Failure> {
+    node::unfinished::check_database(&RealDisk::new(), path).map_err(Failure::error)?;
     let Ok(file) = RealDisk::new().open(path, vfs::OpenMode::Read) else { return Ok(None) };
     unlocked(path, lock_timeout, || Ok(file.try_lock(vfs::LockKind::FlockShared)?))?;
     Ok(Some(file))
 }
 
 fn check_exists(disk: &dyn Disk, path: &Path) -> Result<(), Failure> {
+    node::unfinished::check_database(disk, path).map_err(Failure::error)?;
     if disk.exists(path).map_err(Failure::error)? {
         return Ok(());
     }

@@ -15,6 +15,7 @@ mod hashkv;
 mod log;
 mod login;
 mod migrate;
+mod new_directory;
 mod preflight;
 mod print;
 pub mod range_flags;

@@ -3,7 +3,7 @@
 use crate::log;
 use cli::{Command, Failure, Flag, Invocation, Progress, warn};
 use config::{Founder, Url};
-use node::{Copied, RestoreConfig, RestoreError, Restored, SnapshotFile, restore_file};
+use node::{Copied, RestoreConfig, RestoreError, Restored, restore_snapshot};
 use os::RealDisk;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -50,22 +50,22 @@ pub fn restore(invocation: &Invocation) -> Result<(), Failure> {
         ("data-dir", log::path(&config.data_dir)),
         ("snap-dir", log::path(&config.data_dir.join("member/snap"))),
     ];
-    let restored = report_file(make(config)?);
+    let restored = make(config)?;
+    report_file(&restored);
     let fields: Vec<_> = places.into_iter().chain([("revision", restored.revision.to_string())]).collect();
     log::info("restored snapshot", &fields);
     Ok(())
 }
 
 /// Logs the new members, and warns of a seal.
-pub(crate) fn report_file(restored: Restored) -> Restored {
-    log_members(&restored);
+pub(crate) fn report_file(restored: &Restored) {
+    log_members(restored);
     if restored.was_sealed {
         let sealed = types::RestoreNotice::SealedSnapshot.text();
         warn(format!(
             "{sealed}, so another site may have later writes; the restored cluster accepts writes too"
         ));
     }
-    restored
 }
 
 pub(crate) fn log_members(Restored { cluster, members, .. }: &Restored) {
@@ -119,10 +119,7 @@ fn make(config: RestoreConfig) -> Result<Restored, Failure> {
     let shared = disk.clone();
     let mut progress = Progress::new("restoring the snapshot");
     let report = move |Copied { bytes, of_bytes }| progress.show(bytes, of_bytes);
-    let job =
-        Job::new(
-            move |cx| async move { restore_file(&cx, shared, config, SnapshotFile::Original, report).await },
-        );
+    let job = Job::new(move |cx| async move { restore_snapshot(&cx, shared, config, report).await });
     drive(&*disk, job).inspect_err(log_remedy).map_err(Failure::error)
 }
 

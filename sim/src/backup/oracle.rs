@@ -3,7 +3,7 @@
 use super::site::Site;
 use super::target::{Fault, Mask, Objects};
 use super::{EPOCH_US, MAX_LAG_NS, Newest, SECOND_NS, SETTLE_SECONDS, STEP_NS, World, refusals};
-use crate::shape::{DATA_DIR, Shape};
+use crate::shape::Shape;
 use archive::{Cause, Error, Recovery, Restoration, Retrying, StoreError, Target, Timeline};
 use node::{Member, View};
 use prost::Message;
@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use vfs::mem::MemDisk;
-use vfs::{Disk, Job, drive};
+use vfs::{Job, drive};
 
 /// Restores after each incident, besides those of the newest state.
 const SAMPLES: u64 = 18;
@@ -109,7 +109,7 @@ impl archive::Waiter for Quiet {
 type Restored = Result<(State, Restoration), Error>;
 
 fn scratch() -> PathBuf {
-    Path::new(DATA_DIR).join("scratch")
+    "/scratch".into()
 }
 
 /// Restores from `timelines`, or one branch of them, while every third request fails.
@@ -119,7 +119,6 @@ fn restore_on(
     (timelines, branch): (&[Timeline], usize),
     target: Target,
 ) -> Restored {
-    disk.create_dir_all(Path::new(DATA_DIR), 0o700).expect("the disk has no faults");
     let retrying = Retrying::new(store.clone(), Arc::new(Quiet::default()), 300 * SECOND_NS);
     let (path, mut quiet) = (scratch(), Quiet::default());
     let mut recovery = Recovery::new(&retrying, Arc::new(disk.clone()), &path, &mut quiet);
@@ -214,10 +213,15 @@ impl World {
             revisions_added: 0,
             segment_size_bytes: 4 << 10,
         };
-        let (shared, contents) = (Arc::new(disk.clone()), restoration.contents.clone());
-        let job = Job::new(async move |cx| node::restore_point(&cx, shared, config, &contents).await);
-        let member = drive(&disk, job).map_err(|error| error.to_string())?;
-        restoration.record_origin(&disk, &boot.data_dir, &member).map_err(|error| error.to_string())?;
+        let (shared, data_dir) = (Arc::new(disk.clone()), boot.data_dir);
+        let job = Job::new(async move |cx| {
+            let directory =
+                config.begin(&cx, shared.clone(), node::unfinished::Builder::BackupRestore).await?;
+            let member = node::restore_database(&cx, &directory, config, Some(&restoration.contents)).await?;
+            restoration.record_origin(&*shared, &data_dir, &member)?;
+            directory.finish(&cx).await
+        });
+        drive(&disk, job).map_err(|error| error.to_string())?;
         Ok(Site::with_disk(number, disk))
     }
 

@@ -3,8 +3,9 @@
 //! The copy has new IDs and one member, so starting it cannot disturb the old cluster. As with `--force-new-cluster`, all
 //! entries of the WAL count, since the commit index on disk may lag behind acknowledged writes.
 
-use crate::offline::from_snapshot::{Additions, RestoreConfig, RestoreError, restore_with};
+use crate::offline::from_snapshot::{Additions, RestoreConfig, RestoreError, fill};
 use crate::offline::survey::{read_existing_log, read_file};
+use crate::offline::unfinished::{self, Builder};
 use crate::recovery::boot::force_new_cluster::DEFAULT_PEER_URL;
 use crate::recovery::boot::v2_recovery::Recovery;
 use crate::recovery::boot::{BootError, load_cluster};
@@ -24,7 +25,7 @@ pub struct BackupConfig {
     pub data_dir: PathBuf,
     /// Its WAL, if that is elsewhere.
     pub wal_dir: Option<PathBuf>,
-    /// The directory to create.
+    /// The data directory to create. It may exist with other files.
     pub backup_dir: PathBuf,
     /// Its WAL, if that is to be elsewhere.
     pub backup_wal_dir: Option<PathBuf>,
@@ -40,12 +41,10 @@ pub struct BackupConfig {
 /// [`RestoreError`]; nothing is left of the backup then.
 pub async fn backup(cx: &Cx, disk: Arc<dyn Disk>, config: BackupConfig) -> Result<(), RestoreError> {
     let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
-    let (_lock, scan) = config.with_v3.then(|| read_file(&*disk, &paths, &paths.db)).transpose()?.unzip();
-    let additions = read(&*disk, &paths, &scan.unwrap_or_default(), &config)?;
     let restore = RestoreConfig {
-        snapshot: paths.db,
-        data_dir: config.backup_dir,
-        wal_dir: config.backup_wal_dir,
+        snapshot: paths.db.clone(),
+        data_dir: config.backup_dir.clone(),
+        wal_dir: config.backup_wal_dir.clone(),
         name: NAME.to_owned(),
         initial_cluster: vec![(NAME.to_owned(), vec![DEFAULT_PEER_URL.to_owned()])],
         token: format!("backup-{}", config.now),
@@ -53,7 +52,14 @@ pub async fn backup(cx: &Cx, disk: Arc<dyn Disk>, config: BackupConfig) -> Resul
         revisions_added: 0,
         segment_size_bytes: SEGMENT_BYTES,
     };
-    restore_with(cx, disk, restore, additions, |_| {}).await.map(drop)
+    unfinished::check(&*disk, &paths.data)?;
+    let directory = restore.begin(cx, disk.clone(), Builder::Backup).await?;
+    let copied = async {
+        let (_lock, scan) = config.with_v3.then(|| read_file(&*disk, &paths, &paths.db)).transpose()?.unzip();
+        let additions = read(&*disk, &paths, &scan.unwrap_or_default(), &config)?;
+        fill(cx, &directory, &restore, additions, |_| {}).await
+    };
+    directory.conclude(cx, copied.await).await.map(drop)
 }
 
 /// Whether a backup of this member has v3 data only, because there is no `.snap` file to take v2 keys from.

@@ -1,18 +1,17 @@
 //! A data directory made from a snapshot file: `etcdutl snapshot restore`.
 //!
 //! The new member starts a new cluster with the keys, leases, users and versions of the snapshot. The restore copies the database under a
-//! temporary name, verifies it, replaces its members, writes the `.snap` file, and renames the database. It creates the WAL last and
-//! atomically, because its presence marks the directory as initialized.
+//! temporary name, verifies it, replaces its members, and writes the `.snap` file and the WAL. The directory is [`Unfinished`] until then.
 //!
 //! Source: `docs/internals/formats/backend.md 11`. `docs/compat.md` lists the differences from Go's `etcdutl`.
 
 use crate::member::internal::alarms::FIRST_TERM;
+use crate::offline::unfinished::{Builder, Unfinished};
 use crate::recovery::boot::inspect::unsupported_version;
 use crate::recovery::boot::{BootError, Identity, create_buckets};
 use crate::recovery::database::checksums::checksums_path;
 use crate::recovery::database::foreign_database::{membership_changes, open};
 use crate::recovery::database::restore::Scan;
-use crate::recovery::paths::{Paths, make_dirs, missing_dirs};
 use aws_lc_rs::digest::{Context, SHA256};
 use backend::{Bucket, META_CONSISTENT_INDEX, META_SCHEDULED_COMPACT, META_TERM};
 use bytes::Bytes;
@@ -29,7 +28,7 @@ use wal::Wal;
 pub struct RestoreConfig {
     /// The snapshot: a database file, followed by its SHA-256 if it was saved by a client.
     pub snapshot: PathBuf,
-    /// The directory to make. It must be missing or empty, apart from `lost+found`.
+    /// The directory to make. It must be missing, unfinished, or empty apart from `lost+found`.
     pub data_dir: PathBuf,
     /// The directory of the WAL, if it is not to be inside; the same holds for it.
     pub wal_dir: Option<PathBuf>,
@@ -49,13 +48,18 @@ pub struct RestoreConfig {
 }
 
 impl RestoreConfig {
-    /// Rejects flags and directories that a restore would reject.
+    /// Checks the flags, and marks the data directory as being built by `builder`.
     ///
     /// # Errors
-    /// [`RestoreError`].
-    pub fn check(&self, disk: &dyn Disk) -> Result<(), RestoreError> {
+    /// [`RestoreError`]; the disk is then as it was.
+    pub async fn begin(
+        &self,
+        cx: &Cx,
+        disk: Arc<dyn Disk>,
+        builder: Builder,
+    ) -> Result<Unfinished, RestoreError> {
         Identity::of_founder(&self.name, &self.initial_cluster, &self.token)?;
-        check_free(disk, self, &Paths::new(&self.data_dir, self.wal_dir.as_deref()))
+        Unfinished::begin(cx, disk, &self.data_dir, self.wal_dir.as_deref(), builder).await
     }
 }
 
@@ -72,16 +76,6 @@ pub struct Restored {
     pub revision: i64,
     /// A switchover had sealed the snapshot's cluster, so another site may have later writes. The new cluster is not sealed.
     pub was_sealed: bool,
-}
-
-/// The file that [`restore_file`] reads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SnapshotFile {
-    /// The user's file, which is copied.
-    Original,
-    /// A bare database that the caller has put into the data directory after [`RestoreConfig::check`]. It is moved, and may be
-    /// gone after an error.
-    Staged,
 }
 
 /// How much of the snapshot has been copied.
@@ -150,35 +144,34 @@ impl From<vfs::Error> for RestoreError {
 ///
 /// # Errors
 /// [`RestoreError`]; the disk is then as it was.
-pub async fn restore_file(
-    cx: &Cx,
-    disk: Arc<dyn Disk>,
-    mut config: RestoreConfig,
-    file: SnapshotFile,
-    report: impl FnMut(Copied) + Send,
-) -> Result<Restored, RestoreError> {
-    let moves_database = file == SnapshotFile::Staged;
-    config.checks_digest &= !moves_database;
-    restore_with(cx, disk, config, Additions { moves_database, ..Additions::default() }, report).await
-}
-
-/// [`restore_file`] of a [`SnapshotFile::Staged`], for a point in a continuous backup, which has these `contents`.
-///
-/// The cluster ID also depends on the state, so that members that were restored to different points reject each other,
-/// under Go etcd too. Alarms are dropped: they are about the members that are gone.
-///
-/// # Errors
-/// As [`restore_file`].
-pub async fn restore_point(
+pub async fn restore_snapshot(
     cx: &Cx,
     disk: Arc<dyn Disk>,
     config: RestoreConfig,
-    contents: &crate::Contents,
+    report: impl FnMut(Copied) + Send,
 ) -> Result<Restored, RestoreError> {
-    let additions =
-        Additions { moves_database: true, point: Some(contents.fingerprint()), ..Additions::default() };
-    let config = RestoreConfig { checks_digest: false, ..config };
-    restore_with(cx, disk, config, additions, |_| {}).await
+    let directory = config.begin(cx, disk, Builder::SnapshotRestore).await?;
+    let restored = fill(cx, &directory, &config, Additions::default(), report).await;
+    directory.conclude(cx, restored).await
+}
+
+/// Writes a member into `directory`, which the caller then finishes. The snapshot of `config` is a bare database on the same file
+/// system, and is moved.
+///
+/// For a `point` in a continuous backup, the cluster ID also depends on its contents, so that members that were restored to different
+/// points reject each other, under Go etcd too. Alarms are then dropped: they are about the members that are gone.
+///
+/// # Errors
+/// [`RestoreError`]; the database may be gone.
+pub async fn restore_database(
+    cx: &Cx,
+    directory: &Unfinished,
+    config: RestoreConfig,
+    point: Option<&crate::Contents>,
+) -> Result<Restored, RestoreError> {
+    let point = point.map(crate::Contents::fingerprint);
+    let additions = Additions { moves_database: true, point, ..Additions::default() };
+    fill(cx, directory, &RestoreConfig { checks_digest: false, ..config }, additions, |_| {}).await
 }
 
 /// What a backup has that a snapshot file lacks.
@@ -189,16 +182,17 @@ pub(crate) struct Additions {
     pub entries: Vec<raftpb::Entry>,
     /// Start from an empty database instead.
     pub skips_database: bool,
-    /// See [`SnapshotFile::Staged`].
+    /// Move the database instead of copying it.
     pub moves_database: bool,
-    /// See [`restore_point`].
+    /// See [`restore_database`].
     pub point: Option<u64>,
 }
 
-pub(crate) async fn restore_with(
+/// Writes all files of the member into `directory`.
+pub(crate) async fn fill(
     cx: &Cx,
-    disk: Arc<dyn Disk>,
-    config: RestoreConfig,
+    directory: &Unfinished,
+    config: &RestoreConfig,
     additions: Additions,
     report: impl FnMut(Copied) + Send,
 ) -> Result<Restored, RestoreError> {
@@ -207,47 +201,20 @@ pub(crate) async fn restore_with(
         let words = [identity.cluster.0, point, config.revisions_added].map(u64::to_le_bytes);
         identity.cluster = ClusterId(stdx::fnv::fnv1a_64(words.as_flattened()).max(1));
     }
-    let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
-    if !additions.moves_database {
-        check_free(&*disk, &config, &paths)?;
-    }
-    let source = Source::open(&*disk, &config)?;
+    let source = Source::open(&*directory.disk, config)?;
     if !additions.skips_database
-        && let Some(reason) = peek_at_versions(&*disk, &config.snapshot)?
+        && let Some(reason) = peek_at_versions(&*directory.disk, &config.snapshot)?
     {
         // Corruption can look like another version.
         source.read(cx, None, |_| {}).await?;
-        return Err(RestoreError::Unusable { path: config.snapshot, reason });
+        return Err(RestoreError::Unusable { path: config.snapshot.clone(), reason });
     }
-
-    let mut new_dirs = [missing_dirs(&*disk, &paths.snap)?, missing_dirs(&*disk, &paths.wal)?].concat();
-    let mut new_files = Vec::new();
-    let made = make(cx, &disk, &config, &identity, (source, additions), report, &mut new_files).await;
-    if made.is_err() {
-        // Meanwhile another restore or a starting member may have put files into these directories. The first error is the
-        // one to report.
-        new_files.iter().rev().for_each(|file| drop(disk.remove_file(file)));
-        new_dirs.sort();
-        new_dirs.iter().rev().for_each(|dir| drop(disk.remove_dir_if_empty(dir)));
-    }
-    let (revision, was_sealed) = made?;
+    let (revision, was_sealed) = make(cx, directory, config, &identity, (source, additions), report).await?;
     let Identity { member, cluster, founders: members, .. } = identity;
     Ok(Restored { member, cluster, members, revision, was_sealed })
 }
 
-fn check_free(disk: &dyn Disk, config: &RestoreConfig, paths: &Paths) -> Result<(), RestoreError> {
-    // Either directory may be the root of a fresh volume.
-    let is_empty = |dir| disk.list(dir).is_ok_and(|names| names.iter().all(|name| name == "lost+found"));
-    if disk.exists(&paths.data)? && !is_empty(&paths.data) {
-        return Err(RestoreError::DataDirInUse(paths.data.clone()));
-    }
-    if config.wal_dir.is_some() && disk.exists(&paths.wal)? && !is_empty(&paths.wal) {
-        return Err(RestoreError::WalDirExists(paths.wal.clone()));
-    }
-    Ok(())
-}
-
-/// [`check_versions`] before anything is written. A file that is in use or corrupt passes: its copy is checked in full.
+/// [`check_versions`] before the database is copied. A file that is in use or corrupt passes: its copy is checked in full.
 fn peek_at_versions(disk: &dyn Disk, path: &Path) -> vfs::Result<Option<String>> {
     let read = || {
         let (root, mut scan) = (bolt::Root::open_read_only(disk, path)?, Scan::default());
@@ -274,31 +241,16 @@ pub(crate) fn check_versions(scan: &Scan) -> Option<String> {
     Some(format!("{reason}; restore it with the release that wrote it, or use an older backup"))
 }
 
-/// Checks again that there is no member: one may have been started since [`check_free`], by systemd or the kubelet.
-fn check_unused(disk: &dyn Disk, paths: &Paths, own: &[PathBuf]) -> Result<(), RestoreError> {
-    let has_others = disk.list(&paths.snap)?.iter().any(|name| !own.contains(&paths.snap.join(name)));
-    if has_others || wal::exists(disk, &paths.wal).map_err(BootError::from)? {
-        return Err(RestoreError::DataDirInUse(paths.data.clone()));
-    }
-    Ok(())
-}
-
-/// Creates all files of the member, and lists them in `new_files`. Returns the newest revision, and whether the snapshot was sealed.
+/// Returns the newest revision, and whether the snapshot was sealed.
 async fn make(
     cx: &Cx,
-    disk: &Arc<dyn Disk>,
+    directory: &Unfinished,
     config: &RestoreConfig,
     identity: &Identity,
     (source, additions): (Source, Additions),
     report: impl FnMut(Copied) + Send,
-    new_files: &mut Vec<PathBuf>,
 ) -> Result<(i64, bool), RestoreError> {
-    let paths = &Paths::new(&config.data_dir, config.wal_dir.as_deref());
-    let mut made = make_dirs(&**disk, &paths.snap)?;
-    made.extend(make_dirs(&**disk, paths.above_wal())?);
-    let unfinished = paths.snap.join(TEMPORARY_NAME);
-    check_unused(&**disk, paths, new_files)?;
-    new_files.push(unfinished.clone());
+    let (disk, unfinished) = (&directory.disk, directory.database());
     if additions.moves_database {
         cx.rename(&config.snapshot, &unfinished).await?;
     } else if !additions.skips_database {
@@ -357,29 +309,15 @@ async fn make(
         None => membership::v2_snapshot(&cluster).into(),
     });
     let snapshot = raftpb::Snapshot { data, metadata };
-    check_unused(&**disk, paths, new_files)?;
-    let name = snap::SnapshotName { term: types::Term(FIRST_TERM), index: types::LogIndex(index) };
-    new_files.push(paths.snap.join(name.to_string()));
-    snap::save(cx, &**disk, &paths.snap, &snapshot).await.map_err(BootError::from)?;
-    check_unused(&**disk, paths, new_files)?;
-    // From here on the lock of the database keeps members out.
-    db.rename(cx, &paths.db).await.map_err(BootError::from)?;
-    new_files.push(paths.db.clone());
-    paths.sync_dirs(cx, &made).await?;
-    let logged = make_log(cx, disk, config, paths, identity, &cluster, additions.entries).await;
-    if matches!(logged, Err(BootError::Log(wal::Error::Disk(_)))) {
-        let segments = wal::segments(&**disk, &paths.wal).unwrap_or_default();
-        new_files.extend(segments.iter().map(|name| paths.wal.join(name.to_string())));
-    }
-    logged?;
+    snap::save(cx, &**disk, &directory.paths.snap, &snapshot).await.map_err(BootError::from)?;
+    make_log(cx, directory, config, identity, &cluster, additions.entries).await?;
     Ok((revision, was_sealed))
 }
 
 async fn make_log(
     cx: &Cx,
-    disk: &Arc<dyn Disk>,
+    directory: &Unfinished,
     config: &RestoreConfig,
-    paths: &Paths,
     identity: &Identity,
     cluster: &Cluster,
     unapplied: Vec<raftpb::Entry>,
@@ -394,7 +332,17 @@ async fn make_log(
     }
     // Go's `etcdutl` writes this vote too. It has no effect, because every election is in a later term.
     hard_state.vote = identity.founders.first().map_or(0, |member| member.id.0);
-    let mut log = Wal::create(cx, disk, &paths.wal, metadata, Some(&hard_state), &entries, options).await?;
+    directory.announce_wal(cx, metadata).await?;
+    let mut log = Wal::create(
+        cx,
+        &directory.disk,
+        &directory.paths.wal,
+        metadata,
+        Some(&hard_state),
+        &entries,
+        options,
+    )
+    .await?;
     let conf_state = Some(cluster.conf_state());
     let snapshot = walpb::Snapshot { index, term: FIRST_TERM, conf_state };
     log.save_snapshot(cx, None, &snapshot).await?;
@@ -511,8 +459,6 @@ impl Source {
     }
 }
 
-/// The name of the database until it is whole; left-overs of that name are removed at boot.
-const TEMPORARY_NAME: &str = "db.tmp.restore";
 /// Bytes in a SHA-256.
 const DIGEST_BYTES: usize = 32;
 /// What the length of a database is a multiple of.

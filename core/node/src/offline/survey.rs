@@ -1,6 +1,7 @@
 //! What a data directory says for a [preflight](crate::offline::preflight); nothing is changed.
 
 use crate::offline::preflight::{ClientAccess, ClusterFacts, Finding, Grade, MemberFacts, Survey, Topology};
+use crate::offline::unfinished;
 use crate::recovery::boot::inspect::{BootLimits, check};
 use crate::recovery::boot::v2_keys;
 use crate::recovery::boot::v2_recovery::Recovery;
@@ -42,6 +43,7 @@ pub fn survey_wal(
 }
 
 pub(crate) fn read_existing_log(disk: &dyn Disk, paths: &Paths) -> Result<LogContent, BootError> {
+    unfinished::check(disk, &paths.data)?;
     if !wal::exists(disk, &paths.wal)? {
         return Err(paths.refused(format!("there is no WAL in {}", paths.wal.display())));
     }

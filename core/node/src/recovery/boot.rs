@@ -23,6 +23,7 @@ use crate::member::event::Event;
 use crate::member::internal::alarms::OrphanedAlarms;
 use crate::member::io::{Policy, Settings, Timing};
 use crate::member::{Member, UNAPPLIED_BYTES_MAX};
+use crate::offline::unfinished;
 use crate::recovery::boot::force_new_cluster::{force_new_cluster, is_go_backup};
 use crate::recovery::boot::inspect::{BootLimits, check};
 use crate::recovery::boot::v2_recovery::Recovery;
@@ -314,6 +315,7 @@ pub async fn boot(
     let mut demands = BootLimits::of(config);
     // The start table decides whether a removed member joins again.
     demands.rejects_removed |= auto_rejoin;
+    unfinished::check(&*disk, &config.data_dir)?;
     open(cx, disk, config, &demands, newcomer).await
 }
 

@@ -7,5 +7,6 @@ mod fences;
 mod file_backup;
 mod files;
 mod full_disk;
+mod interrupted;
 mod restored;
 mod unreadable;

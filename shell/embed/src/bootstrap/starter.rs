@@ -1,7 +1,7 @@
 //! Gathers the evidence that [`node::start`] asks for, and carries out its verdicts.
 
 use crate::bootstrap::directory::copy::Suspect;
-use crate::bootstrap::directory::{fence, removal};
+use crate::bootstrap::directory::{fence, removal, restore};
 use crate::bootstrap::founders;
 use crate::bootstrap::peers::joining::{self, JoinInfo};
 use crate::bootstrap::peers::others::Others;
@@ -43,6 +43,7 @@ impl<E: Into<StartError>> From<E> for NotStarted {
 /// Returns once the member runs or is refused.
 pub(crate) fn start(options: &Options) -> Result<Running, NotStarted> {
     let run = || {
+        restore::check_finished(options)?;
         let mut starter = Starter::new(options)?;
         loop {
             let verdict = starter.start.verdict();

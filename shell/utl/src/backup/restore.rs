@@ -3,11 +3,11 @@
 use super::scratch::Scratch;
 use super::source::{self, Listing, Source, time_text};
 use super::{point, snapshot};
+use crate::new_directory::NewDirectory;
 use crate::{log, restore};
 use cli::{Command, Failure, Invocation, Progress, warn};
+use node::unfinished::Builder;
 use os::RealDisk;
-use std::sync::Arc;
-use vfs::{Job, drive};
 
 pub(super) const COMMAND: Command = Command {
     name: "restore",
@@ -21,31 +21,27 @@ pub(super) const COMMAND: Command = Command {
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let (target, scratch) = (point::target(&invocation.flags)?, Scratch::new()?);
-    let (mut config, disk) = (restore::read(invocation)?, RealDisk::new());
-    config.check(&disk).map_err(Failure::error)?;
-    let url = source::target(invocation, 1)?;
+    let (mut config, url) = (restore::read(invocation)?, source::target(invocation, 1)?);
+    let mut directory = NewDirectory::begin(&config, Builder::BackupRestore).map_err(Failure::error)?;
+    config.snapshot = scratch.place_in(&directory.scratch_dir())?;
     // A bucket can have both an object and a prefix of one name. The continuous backup comes first.
     let mut source = match Source::list(&url, &invocation.flags)? {
         Listing::Archive(source) => source,
-        Listing::Empty => return snapshot::restore(invocation, &url, None, config, &scratch),
+        Listing::Empty => return snapshot::restore(invocation, &url, None, config, directory, &scratch),
         Listing::Rejected(error) => {
-            return snapshot::restore(invocation, &url, Some(error), config, &scratch);
+            return snapshot::restore(invocation, &url, Some(error), config, directory, &scratch);
         }
     };
-    config.snapshot = scratch.place_in(&config.data_dir)?;
     let restoration = point::build(&mut source, target, &config.snapshot, config.checks_digest)?;
     let (data_dir, contents) = (config.data_dir.clone(), restoration.contents.clone());
-    let job = Job::new(async move |cx| {
-        node::restore_point(&cx, Arc::new(RealDisk::new()), config, &contents).await
-    });
-    let restored = scratch.uninterrupted(|| {
-        let restored =
-            Progress::during("writing the data directory", || drive(&disk, job)).map_err(Failure::error)?;
-        if let Err(error) = restoration.record_origin(&disk, &data_dir, &restored) {
-            warn(format!("Warning: {error}; the next restore from this archive will need --timeline"));
-        }
-        Ok::<_, Failure>(restored)
-    })?;
+    let write = || {
+        let restored = directory.fill(config, Some(contents))?;
+        restoration.record_origin(&RealDisk::new(), &data_dir, &restored)?;
+        directory.finish().map(|()| restored)
+    };
+    let restored = scratch
+        .uninterrupted(|| Progress::during("writing the data directory", write))
+        .map_err(Failure::error)?;
     restore::log_members(&restored);
     point::describe(&restoration, true);
     if restored.members.len() > 1 {

@@ -2,19 +2,17 @@
 
 use super::scratch::Scratch;
 use super::source::open_store;
+use crate::new_directory::NewDirectory;
 use crate::{log, restore};
 use archive::{Store, StoreError};
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use cli::{Failure, Invocation, Progress};
-use node::{RestoreConfig, RestoreError, SnapshotFile};
+use node::{RestoreConfig, RestoreError};
 use objects::Target;
-use os::RealDisk;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
-use std::sync::Arc;
-use vfs::{Job, drive};
 
 /// A snapshot holds one state, so these have nothing to choose from.
 const POINT_FLAGS: [&str; 4] = ["timeline", "to-index", "to-revision", "to-time"];
@@ -22,14 +20,15 @@ const POINT_FLAGS: [&str; 4] = ["timeline", "to-index", "to-revision", "to-time"
 const ALIGNMENT_BYTES: u64 = 512;
 const READ_BYTES: u64 = 1 << 20;
 
-/// Restores the file or object at `target`, with the same result as `snapshot restore`.
+/// Restores the file or object at `target`, with the same result as `snapshot restore`. It is downloaded to the snapshot path of `config`.
 ///
 /// `listing_error` is why it is unknown whether `target` holds a continuous backup.
 pub(super) fn restore(
     invocation: &Invocation,
     target: &Target,
     listing_error: Option<StoreError>,
-    mut config: RestoreConfig,
+    config: RestoreConfig,
+    directory: NewDirectory,
     scratch: &Scratch,
 ) -> Result<(), Failure> {
     let absent = |read_error: Option<StoreError>| match (&listing_error, read_error) {
@@ -43,7 +42,6 @@ pub(super) fn restore(
     };
     let (parent, name) = target.split_object().ok_or_else(|| absent(None))?;
     let store = open_store(&parent, &invocation.flags)?;
-    config.snapshot = scratch.place_in(&config.data_dir)?;
     let path = config.snapshot.clone();
     let file = scratch
         .uninterrupted(|| OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path))
@@ -72,7 +70,7 @@ pub(super) fn restore(
         Ok(Some(problem)) => return Err(Failure::error(format!("{target} {problem}"))),
         Err(error) => return Err(Failure::error(disk_error(&path, &error))),
     }
-    create_member(target, config, scratch)
+    create_member(target, config, directory, scratch)
 }
 
 /// Verifies the SHA-256 at the end of `file` if `checks_digest`, and cuts it off. Returns the problem with the content, if any.
@@ -118,20 +116,24 @@ fn has_right_digest(file: &File, database_bytes: u64) -> io::Result<bool> {
 }
 
 /// Moves the database at `config.snapshot` into a new data directory.
-fn create_member(target: &Target, config: RestoreConfig, scratch: &Scratch) -> Result<(), Failure> {
+fn create_member(
+    target: &Target,
+    config: RestoreConfig,
+    mut directory: NewDirectory,
+    scratch: &Scratch,
+) -> Result<(), Failure> {
     let data_dir = log::path(&config.data_dir);
-    let job = Job::new(async move |cx| {
-        node::restore_file(&cx, Arc::new(RealDisk::new()), config, SnapshotFile::Staged, |_| {}).await
-    });
-    let restored = scratch
-        .uninterrupted(|| Progress::during("writing the data directory", || drive(&RealDisk::new(), job)))
-        .map_err(|error| match error {
-            RestoreError::Unusable { reason, .. } => {
-                Failure::error(format!("{target} is not a valid snapshot: {reason}"))
+    let write = || directory.fill(config, None).and_then(|restored| directory.finish().map(|()| restored));
+    let restored =
+        scratch.uninterrupted(|| Progress::during("writing the data directory", write)).map_err(|error| {
+            match error {
+                RestoreError::Unusable { reason, .. } => {
+                    Failure::error(format!("{target} is not a valid snapshot: {reason}"))
+                }
+                other => Failure::error(other),
             }
-            other => Failure::error(other),
         })?;
-    let restored = restore::report_file(restored);
+    restore::report_file(&restored);
     log::info("restored snapshot", &[("data-dir", data_dir), ("revision", restored.revision.to_string())]);
     Ok(())
 }

@@ -171,9 +171,7 @@ fn a_restored_cluster_disarms_inherited_alarms_but_not_later_ones() {
         segment_size_bytes: 1 << 20,
     };
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let job = Job::new(move |cx| async move {
-        node::restore_file(&cx, shared, restore, node::SnapshotFile::Original, |_| {}).await
-    });
+    let job = Job::new(move |cx| async move { node::restore_snapshot(&cx, shared, restore, |_| {}).await });
     drive(&disk, job).unwrap();
     let mut machine = Machine::boot(disk, config.clone()).unwrap();
     assert_eq!(machine.alarmed(), [0]);

@@ -2,7 +2,7 @@
 
 use crate::common::{Machine, config};
 use aws_lc_rs::digest::{SHA256, digest};
-use node::{BootConfig, RestoreConfig, RestoreError, Restored, SnapshotFile, restore_file};
+use node::{BootConfig, RestoreConfig, RestoreError, Restored, restore_snapshot};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stdx::prng::Prng;
@@ -55,12 +55,7 @@ fn restore_config() -> RestoreConfig {
 
 fn restore(disk: &MemDisk, config: RestoreConfig) -> Result<Restored, RestoreError> {
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    drive(
-        disk,
-        Job::new(
-            move |cx| async move { restore_file(&cx, shared, config, SnapshotFile::Original, |_| {}).await },
-        ),
-    )
+    drive(disk, Job::new(move |cx| async move { restore_snapshot(&cx, shared, config, |_| {}).await }))
 }
 
 /// Flags of the first start; those about the cluster count for nothing then.
@@ -208,18 +203,17 @@ fn a_damaged_snapshot_is_refused() {
 }
 
 #[test]
-fn files_that_appear_during_a_restore_are_neither_replaced_nor_removed() {
+fn a_member_that_replaces_the_directory_during_a_restore_is_not_removed() {
     let disk = disk_with(&snapshot());
     let others = ["/new/other-member", "/new/data/member/snap/db"].map(Path::new);
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let job = Job::new(move |cx| async move {
-        let create = |path| drop(shared.open(path, OpenMode::Create { mode: 0o600 }).unwrap());
-        restore_file(&cx, shared.clone(), restore_config(), SnapshotFile::Original, |_| {
-            others.into_iter().for_each(create)
-        })
-        .await
+        let create = |path| {
+            let _ = shared.remove_file(path);
+            drop(shared.open(path, OpenMode::Create { mode: 0o600 }).unwrap());
+        };
+        restore_snapshot(&cx, shared.clone(), restore_config(), |_| others.into_iter().for_each(create)).await
     });
     assert!(matches!(drive(&disk, job), Err(RestoreError::DataDirInUse(_))));
     assert_eq!(others.map(|path| disk.open(path, OpenMode::Read).unwrap().len().unwrap()), [0, 0]);
-    assert_eq!(disk.list(Path::new("/new/data/member/snap")).unwrap(), ["db"]);
 }

@@ -84,13 +84,7 @@ pub fn restore(disk: &MemDisk, image: &[u8], wal_dir: Option<&str>) {
         segment_size_bytes,
     };
     let shared = Arc::new(disk.clone());
-    drive(
-        disk,
-        Job::new(async move |cx| {
-            node::restore_file(&cx, shared, config, node::SnapshotFile::Original, |_| {}).await
-        }),
-    )
-    .unwrap();
+    drive(disk, Job::new(async move |cx| node::restore_snapshot(&cx, shared, config, |_| {}).await)).unwrap();
 }
 
 /// A database with the first `keys` keys.

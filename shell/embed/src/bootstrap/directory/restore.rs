@@ -1,16 +1,22 @@
 //! `--initial-restore-url`: a new cluster begins as one member with the state of a continuous backup or a snapshot.
 //!
-//! `etcdutl` restores into a directory of its own, whose result is then renamed into place. A crash leaves all of it or nothing.
+//! `etcdutl` restores into a directory of its own, whose files are then moved into the data directory. That is [`Unfinished`]
+//! until then.
 
 use crate::{Options, StartError};
 use config::Config;
 use gostd::arg::to_path;
+use node::RestoreError;
+use node::unfinished::{self, Builder, Unfinished};
+use os::RealDisk;
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use types::RestoreNotice;
+use vfs::{Cx, Job, drive};
 
 const STAGING_PREFIX: &str = "restoring-";
 /// Flags of `etcdutl backup restore`, which the server has with `initial-restore-` before them.
@@ -51,14 +57,25 @@ impl Restore {
             )));
         }
         tracing::info!("restoring a backup as a new cluster");
+        let directory = Arc::new(begin(data_dir).map_err(|error| failed(error.to_string()))?);
         remove_staging(data_dir);
         // Use a fresh directory: the `etcdutl` of a killed server may still be writing to the previous one.
         let staging = data_dir.join(format!("{STAGING_PREFIX}{}", os::clock::wall_ms()));
-        let outcome = self.restore_into(&staging, options).and_then(|()| {
-            fs::rename(staging.join("member"), &member)?;
-            File::open(data_dir)?.sync_all()
+        let taken = self.restore_into(&staging, options).and_then(|()| {
+            let directory = directory.clone();
+            run(async move |cx| directory.take_files_of(&cx, &staging).await).map_err(io::Error::other)
         });
         remove_staging(data_dir);
+        let outcome = run(async move |cx| {
+            let outcome = match taken {
+                Ok(()) => directory.finish(&cx).await.map_err(io::Error::other),
+                error => error,
+            };
+            if outcome.is_err() {
+                directory.abandon(&cx).await;
+            }
+            outcome
+        });
         outcome.map_err(|error| failed(error.to_string()))
     }
 
@@ -136,6 +153,33 @@ impl Restore {
             Vec::from_iter(member_flags(options).into_iter().chain(flags)).join(" ")
         )
     }
+}
+
+/// Rejects an unfinished data directory before the peers are asked about it. If this member's own `--initial-restore-url` has left
+/// it, it is emptied instead, and the start begins again.
+pub(crate) fn check_finished(options: &Options) -> Result<(), StartError> {
+    let (disk, data_dir) = (RealDisk::new(), &options.boot.data_dir);
+    let restores = options.extensions.settings.restore.is_some() && !options.boot.forces_new_cluster;
+    if !restores || !unfinished::is_left_by(&disk, data_dir, Builder::InitialRestore) {
+        return Ok(unfinished::check(&disk, data_dir)?);
+    }
+    let discarded = begin(data_dir).and_then(|directory| {
+        remove_staging(data_dir);
+        run(async move |cx| directory.discard(&cx).await)
+    });
+    discarded.map_err(|error| match error {
+        RestoreError::Directory(error) => error.into(),
+        error => StartError::Failed(format!("cannot remove an unfinished restore: {error}")),
+    })
+}
+
+fn begin(data_dir: &Path) -> Result<Unfinished, RestoreError> {
+    let (disk, data_dir) = (Arc::new(RealDisk::new()), data_dir.to_owned());
+    run(async move |cx| Unfinished::begin(&cx, disk, &data_dir, None, Builder::InitialRestore).await)
+}
+
+fn run<T, F: Future<Output = T> + Send + 'static>(work: impl FnOnce(Cx) -> F) -> T {
+    drive(&RealDisk::new(), Job::new(work))
 }
 
 /// The flags of `etcdutl` for a cluster of only this member.
