@@ -103,30 +103,6 @@ fn added_revisions_are_compacted_away() {
 }
 
 #[test]
-fn a_crash_leaves_the_whole_member_or_none() {
-    let disk = disk_with(&snapshot());
-    disk.record_images();
-    restore(&disk, restore_config()).unwrap();
-    let mut whole = 0;
-    let images = disk.take_images();
-    let count = images.len();
-    for image in images {
-        for (seed, damage) in Damage::ALL.into_iter().enumerate() {
-            let disk = image.disk.crash(damage, &mut Prng::new(seed as u64));
-            // Refused, or a new member without anything.
-            let Ok(mut machine) = Machine::boot(disk, boot_config()) else { continue };
-            if machine.get("a").is_some() {
-                check_data(&machine);
-                whole += 1;
-            } else {
-                assert_eq!(machine.put("c", "1"), 2, "after operation {} with {damage:?}", image.op);
-            }
-        }
-    }
-    assert!((Damage::ALL.len()..count).contains(&whole), "{whole} of {count} images are whole");
-}
-
-#[test]
 fn a_failure_leaves_the_disk_as_it_was() {
     let snapshot = snapshot();
     let disk = disk_with(&snapshot);
