@@ -169,7 +169,7 @@ pub fn client_matrix(faults: &str) -> anyhow::Result<()> {
     )
 }
 
-/// Compares `count` point-in-time restores with the cluster that was archived.
+/// Compares `count` point-in-time restores with the cluster that was archived, and kills the offline commands at each disk operation.
 ///
 /// # Errors
 /// As [`test()`], and when the machine cannot run the test.
@@ -177,7 +177,12 @@ pub fn restores(count: u64, seed: u64) -> anyhow::Result<()> {
     let mut test = prepare()?;
     test.env("OXETCD_RESTORES", count.to_string()).env("OXETCD_RESTORES_SEED", seed.to_string());
     // With CI set, a skip is a failure.
-    tally::run_tests(test.env("CI", "true").args(["--", "backup::acceptance::", "--nocapture"]))
+    tally::run_tests(test.env("CI", "true").args([
+        "--",
+        "backup::acceptance::",
+        "backup::killed::",
+        "--nocapture",
+    ]))
 }
 
 /// Runs the test of site losses at full size.

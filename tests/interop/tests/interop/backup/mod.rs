@@ -4,6 +4,7 @@ mod acceptance;
 mod corruption;
 mod encryption;
 pub mod fixture;
+mod killed;
 mod lineage;
 mod log;
 mod outages;
