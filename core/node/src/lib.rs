@@ -54,6 +54,7 @@ pub use offline::stored_keys::{StoredKeys, StoredKeysError};
 pub use offline::survey::{survey, survey_wal, survey_with_topology};
 pub use offline::unfinished;
 pub use recovery::boot;
+pub use recovery::boot::force_new_cluster::forget_forcing;
 pub use recovery::boot::v2_keys::V2Keys;
 pub use recovery::boot::{BootConfig, BootError, BootInfo, Booted, Joining, Newcomer, boot, renew};
 pub use recovery::database::checksums::checksums_path;

@@ -3,8 +3,11 @@
 use crate::audit::consistent_index_on;
 use crate::cluster::{Cluster, SECOND_NS, Text, faults};
 use crate::machine::{Driving, Pace};
+use membership::{Change, Member};
+use node::Input;
 use raft::Role;
 use stdx::prng::Prng;
+use types::MemberId;
 use vfs::mem::Damage;
 
 impl Cluster {
@@ -103,7 +106,34 @@ impl Cluster {
                 return Err(self.explain(&what));
             }
             self.clients.verify(&self.agreed_state()?.view)?;
+            if forces_new_cluster {
+                self.try_leftover_flag(place)?;
+            }
         }
         Ok(())
+    }
+
+    /// A copy of the forced member keeps the flag. It starts while it is alone, and no longer once it has added a member.
+    fn try_leftover_flag(&mut self, place: usize) -> Result<(), Text> {
+        let driving = || Driving { pace: Pace::steady(), rng: Prng::new(self.now) };
+        let mut copy = self.nodes[place].copy_on(self.nodes[place].disk.kill());
+        copy.forces_new_cluster = true;
+        copy.start(self.now, &self.shape, driving())?;
+        let Some(machine) = &mut copy.machine else { return Ok(()) };
+        machine.run_until(self.now + 2 * SECOND_NS);
+        let peer_urls = vec!["http://added:2380".into()];
+        let learner = Member { id: MemberId(u64::MAX), peer_urls, is_learner: true, ..Member::default() };
+        let id = machine.request_id();
+        machine.tell(Input::ProposeChange { id, change: Box::new(Change::Add(learner)) });
+        machine.run_until(self.now + 4 * SECOND_NS);
+        if machine.member().applier().cluster().members().len() == 1 {
+            return Ok(());
+        }
+        let mut again = copy.copy_on(copy.disk.kill());
+        again.forces_new_cluster = true;
+        match again.start(self.now, &self.shape, driving()) {
+            Err(reason) if reason.contains("would split it") => Ok(()),
+            started => Err(format!("a leftover --force-new-cluster is not rejected: {started:?}").into()),
+        }
     }
 }

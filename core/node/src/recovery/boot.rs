@@ -24,7 +24,9 @@ use crate::member::internal::alarms::OrphanedAlarms;
 use crate::member::io::{Policy, Settings, Timing};
 use crate::member::{Member, UNAPPLIED_BYTES_MAX};
 use crate::offline::unfinished;
-use crate::recovery::boot::force_new_cluster::{force_new_cluster, is_go_backup};
+use crate::recovery::boot::force_new_cluster::{
+    check_is_deliberate, force_new_cluster, forget_forcing, is_go_backup, record_forcing,
+};
 use crate::recovery::boot::inspect::{BootLimits, check};
 use crate::recovery::boot::v2_recovery::Recovery;
 use crate::recovery::database::checksums;
@@ -316,7 +318,11 @@ pub async fn boot(
     // The start table decides whether a removed member joins again.
     demands.rejects_removed |= auto_rejoin;
     unfinished::check(&*disk, &config.data_dir)?;
-    open(cx, disk, config, &demands, newcomer).await
+    let booted = open(cx, disk.clone(), config, &demands, newcomer).await?;
+    if !config.forces_new_cluster {
+        forget_forcing(&*disk, &config.data_dir)?;
+    }
+    Ok(booted)
 }
 
 /// Boots the member again within the same process, after a snapshot install or a repair. It inherits `carry_over`.
@@ -442,6 +448,11 @@ async fn create(
         }
     }
     lost_wal::unfence(cx, &*disk, &paths.data).await?;
+    if config.forces_new_cluster {
+        record_forcing(cx, &*disk, paths).await?;
+    }
+    // As in etcd, the flag does not act on a new member, whose peers would each become a cluster of one.
+    let config = &BootConfig { forces_new_cluster: false, ..config.clone() };
     made.extend(make_dirs(&*disk, paths.above_wal())?);
     paths.sync_dirs(cx, &made).await?;
     let options = wal::Options { segment_size_bytes: config.segment_size_bytes };
@@ -497,6 +508,9 @@ async fn restart(
     } else {
         None
     };
+    if forced_entries.as_ref().is_some_and(|(_, entries)| !entries.is_empty()) {
+        check_is_deliberate(&*disk, paths)?;
+    }
     let raft = restore_raft(config, paths, &scan, &cluster, &mut log)?;
 
     // The last commit may be only in the page cache, and a snapshot may be recorded at its index (contract C2).
@@ -522,6 +536,9 @@ async fn restart(
     }
     if let Some((hard_state, entries)) = forced_entries.filter(|(_, entries)| !entries.is_empty()) {
         wal.save(cx, Some(&hard_state), &entries).await?;
+    }
+    if config.forces_new_cluster {
+        record_forcing(cx, &*disk, paths).await?;
     }
     // Any fence that still exists is void, or overridden by `--force-new-cluster`.
     lost_wal::unfence(cx, &*disk, &paths.data).await?;

@@ -8,5 +8,6 @@ mod file_backup;
 mod files;
 mod full_disk;
 mod interrupted;
+mod leftover_force;
 mod restored;
 mod unreadable;

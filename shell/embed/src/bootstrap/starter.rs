@@ -131,6 +131,8 @@ impl<'a> Starter<'a> {
                 None
             }
             Verdict::ContinueAlone => {
+                node::forget_forcing(&RealDisk::new(), &self.options.boot.data_dir)
+                    .map_err(node::BootError::from)?;
                 (self.options.boot.forces_new_cluster, self.start) = (true, Start::new(&[Flag::Force]));
                 None
             }

@@ -2,13 +2,19 @@
 //!
 //! As in etcd, the membership changes are appended as if they had been committed. Unlike etcd, oxetcd keeps the entries after the WAL's
 //! commit index: they may have been committed and acknowledged before this member learned of it.
+//!
+//! The file `member/forced` shows that the previous start had the flag too. A flag that was left on then removes no member: the
+//! others may still be a quorum, and would go on as a second cluster.
 
-use crate::recovery::boot::LogContent;
+use crate::recovery::boot::{BootError, LogContent};
+use crate::recovery::paths::Paths;
 use apply::Payload;
 use membership::{Change, Cluster, Member};
 use prost::Message as _;
 use proto::raftpb::{Entry, EntryType, HardState};
+use std::path::{Path, PathBuf};
 use types::MemberId;
+use vfs::{Cx, Disk, OpenMode};
 
 /// The peer URL of a member restored from `etcdutl backup`, as in etcd.
 pub(crate) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
@@ -16,6 +22,39 @@ pub(crate) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 /// Whether the only member is the placeholder that Go's `etcdutl backup` leaves.
 pub(crate) fn is_go_backup(cluster: &Cluster) -> bool {
     cluster.members().flat_map(|member| &member.peer_urls).eq(["http://use-flag--force-new-cluster:2080"])
+}
+
+/// Rejects a forcing that would remove members, if the flag may only be left over from the previous start.
+pub(crate) fn check_is_deliberate(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
+    if !disk.exists(&marker(paths))? {
+        return Ok(());
+    }
+    Err(paths.refused(format!(
+        "its previous start also forced a new cluster, and the cluster now has other members, so --force-new-cluster would \
+         split it; remove that flag. If the other members are lost for good, run `rm {}` or start once without the flag, and \
+         then start with it again",
+        marker(paths).display()
+    )))
+}
+
+/// Durably notes that this start has the flag. It follows the forced entries, so that a crash before them can be retried.
+pub(crate) async fn record_forcing(cx: &Cx, disk: &dyn Disk, paths: &Paths) -> vfs::Result<()> {
+    disk.open(&marker(paths), OpenMode::Create { mode: 0o600 })?;
+    cx.sync_dir(&paths.member).await
+}
+
+/// Lets the next forced start of `data_dir` remove members: the flag was not left on, or the loss of a quorum is proven.
+///
+/// # Errors
+/// The file cannot be removed.
+pub fn forget_forcing(disk: &dyn Disk, data_dir: &Path) -> vfs::Result<()> {
+    // It needs no fsync: if the file returns, it only makes a forced start ask.
+    let path = marker(&Paths::new(data_dir, None));
+    if disk.exists(&path)? { disk.remove_file(&path) } else { Ok(()) }
+}
+
+fn marker(paths: &Paths) -> PathBuf {
+    paths.member.join("forced")
 }
 
 /// Appends the removal of all other members to `log`, and returns the hard state and entries to write to the WAL.

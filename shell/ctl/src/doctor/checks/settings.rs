@@ -166,7 +166,7 @@ fn borrowed_client_url(exam: &Exam, member: &Member) -> Option<Finding> {
 fn forced(member: &Member) -> Option<Finding> {
     member.host.has("force-new-cluster", "true").then(|| {
         let name = &member.name;
-        let message = format!("{name} was started with --force-new-cluster; at its next start, that flag would remove all other members");
+        let message = format!("{name} was started with --force-new-cluster; with other members, that flag makes its next start fail or split the cluster");
         let text = format!("Remove the flag from the command line, environment or configuration file of {name}, and then restart it");
         Finding::warning(Check::Settings, "force-new-cluster", message)
             .step(Step::new(text, []).on(Action::RemoveForceFlag, std::slice::from_ref(name)))

@@ -133,6 +133,7 @@ func (r *run) meet(f fate, m *member, oldCopy string) {
 		}
 	case forced:
 		m.isForced = true
+		m.confirmForcing()
 	case moved:
 		m.hasMoved = true
 	}

@@ -145,6 +145,7 @@ func (r *run) repairNetwork(f finding, members []*member) {
 func (r *run) forceOnce(m *member) {
 	for _, m.isForced = range []bool{true, false} {
 		r.stop(syscall.SIGTERM, m)
+		m.confirmForcing()
 		r.start(m)
 		r.blame(r.retry(r.timeout, func() error {
 			if r.look(m) == nil {

@@ -159,6 +159,11 @@ func (r *run) copyVolume(m *member, destination string) {
 	r.abort(r.network.operator.run(exec.Command("cp", "--archive", "--sparse=always", m.volume, destination)))
 }
 
+// confirmForcing does what oxetcd asks for if the member's previous start had --force-new-cluster too.
+func (m *member) confirmForcing() {
+	_ = os.Remove(filepath.Join(m.volume, "member", "forced"))
+}
+
 var fatalLine = regexp.MustCompile(`(?m)^(?:\{"level":"(?:fatal|panic)".*?"msg":|panic: )(.*)`)
 
 // lastExit describes the exits of the server since the operator started it.

@@ -119,6 +119,7 @@ func (r *run) loseQuorum(s step) {
 // forceNewCluster starts the survivor with the flag, and removes that for the next start once it serves.
 func (r *run) forceNewCluster(server release, m *member) {
 	m.release, m.isForced = server, true
+	m.confirmForcing()
 	r.start(m)
 	r.awaitServing(m)
 	m.isForced = false
