@@ -333,9 +333,13 @@ impl World {
                 Ok("empty restarts")
             }
             _ => {
-                let copy = self.sites[old].copy(number);
+                let mut copy = self.sites[old].copy(number);
                 self.sites[old].put(self.now + 1000, &mut self.rng)?;
                 self.pass(5, 20)?;
+                copy.owes_alarm = self.sites[old].has_archived_since(&copy, self.now);
+                if copy.owes_alarm {
+                    self.count("rollbacks that the archive shows");
+                }
                 self.halt(old);
                 self.pass(1, 10)?;
                 self.production = self.found(copy)?;
@@ -401,6 +405,7 @@ mod tests {
                 "restarts",
                 "restored clusters",
                 "volumes rolled back",
+                "rollbacks that the archive shows",
                 "exact restores",
                 super::refusals::RESTORED,
                 "refusals for an uncertain time",

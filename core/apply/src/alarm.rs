@@ -37,6 +37,9 @@ pub struct Alarm {
 }
 
 impl Alarm {
+    /// The cluster lacks writes that its continuous backup holds.
+    pub const ROLLBACK: Self = Self { member: types::ROLLBACK_ALARM_ID.0, kind: AlarmType::Corrupt as i32 };
+
     /// Reads the key of bucket `alarm`.
     pub fn from_key(key: &[u8]) -> Option<Self> {
         let member = AlarmMember::decode(key).ok()?;

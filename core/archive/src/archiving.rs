@@ -15,6 +15,7 @@ mod notes;
 pub(crate) mod progress;
 mod retention;
 mod retirement;
+mod rollback;
 mod succession;
 mod survivors;
 mod timeline;
@@ -52,6 +53,8 @@ pub trait Host {
     fn catch_up(&self) -> bool;
     /// Waits until the database has all applied entries; false if that fails.
     fn flush(&self) -> bool;
+    /// Proposes [`apply::Alarm::ROLLBACK`], and waits until the view has it; false if that fails.
+    fn raise_rollback_alarm(&self) -> bool;
     /// Reports an event to the operator.
     fn record(&self, event: Event);
     /// Asks the peers for their [`Feed::progress`], which saves listing the archive.
@@ -95,6 +98,9 @@ pub enum Event {
     Unencrypted,
     /// Another history has continued this member's timeline after the point, so the member leaves it.
     TimelineTaken(TimelineName, Point),
+    /// The cluster lacks entries that it had archived, and has the alarm for that. The member that raises it names the timeline
+    /// and its end.
+    RolledBack(Option<(TimelineName, Point)>),
 }
 
 /// The member and its `--backup-*` flags.
@@ -152,6 +158,8 @@ pub struct Archiver {
     trusts_peers: bool,
     /// The timeline that it followed last, or was restored from.
     origin: Option<Origin>,
+    /// It has neither compared itself with that timeline, nor seen the alarm of a rollback.
+    may_be_rolled_back: bool,
     /// The one that its cluster followed before that.
     predecessor: Option<TimelineName>,
     /// Where it left a timeline to another history, until it has noted that in its next one.
@@ -210,6 +218,7 @@ impl Archiver {
             streak: (0, 0),
             trusts_peers: false,
             checked: None,
+            may_be_rolled_back: true,
             predecessor: None,
             departure: None,
             notes: notes::Outbox::default(),
@@ -297,6 +306,10 @@ impl Archiver {
         let is_dormant =
             self.rank > 0 && self.feed.unarchived_since().is_none() && host.now() < self.check_at;
         if self.head.is_none() && !is_dormant {
+            if !self.check_rollback(host)? {
+                self.pause(host, 1);
+                return Ok(None);
+            }
             self.attach(host)?;
         }
         if host.now() >= self.check_at {

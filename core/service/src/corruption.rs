@@ -125,6 +125,14 @@ fn contradict(first: HashAnswer, second: HashAnswer) -> bool {
     first.hash != second.hash && HashAnswer { hash: first.hash, ..second } == first
 }
 
+/// Raises [`apply::Alarm::ROLLBACK`].
+///
+/// # Errors
+/// The proposal failed or timed out.
+pub async fn raise_rollback_alarm(host: &impl Host) -> Result<()> {
+    propose::raise_alarm(host, types::ROLLBACK_ALARM_ID, AlarmType::Corrupt).await
+}
+
 async fn raise_alarm(host: &impl Host, member: MemberId, mut report: impl FnMut(Finding)) {
     if let Err(error) = propose::raise_alarm(host, member, AlarmType::Corrupt).await {
         report(Finding::AlarmFailed(error));

@@ -62,6 +62,11 @@ macro_rules! advice {
             $crate::advice!(manual)
         )
     };
+    (rolled_back) => {
+        "Compare the revisions of the cluster (etcdctl endpoint status -w fields) and of the backup (etcdutl backup list). To \
+         keep the backup's data, stop all members, keep their data directories, and restore with etcdutl backup restore. To \
+         continue without those writes, run etcdctl alarm disarm; the old timeline then expires"
+    };
     (standby_forked) => {
         "This standby may have the last copy of its data: save it (etcdctl snapshot save), and compare the timelines (etcdutl \
          backup list). To keep the standby's data, stop the other cluster and run etcdctl standby promote --force. To follow \

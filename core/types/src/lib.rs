@@ -27,5 +27,7 @@ pub const ETCD_VERSION: Version = Version::new(3, 7, 5);
 /// The error of a suspended member. Its status lists it too, and has no field for it but that text.
 #[doc(hidden)]
 pub const SUSPENDED_ERROR: &str = ServerError::Suspended.text();
+/// The member ID of the CORRUPT alarm that a cluster raises when it lacks writes that its continuous backup holds.
+pub const ROLLBACK_ALARM_ID: MemberId = MemberId(0xbac0_0000_0000_0001);
 /// The release of this program itself.
 pub const OWN_VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -70,6 +70,8 @@ pub(super) struct Site {
     pub timelines: BTreeSet<TimelineName>,
     /// The timeline of the cluster that it was copied from, at that time.
     copied_on: Option<TimelineName>,
+    /// It is a copy that lacks archived writes, and has not yet raised the alarm.
+    pub owes_alarm: bool,
     /// The true times whose states the archive may be unable to tell.
     pub doubts: Vec<(u64, u64)>,
     /// The times that a clock showed while it was ahead, and that it shows again later.
@@ -121,6 +123,14 @@ impl Site {
         let archived = at + 1..self.born.saturating_sub(super::MAX_LAG_NS);
         let has_changed = self.states.iter().any(|(changed_at, _)| archived.contains(changed_at));
         self.copied_on.is_some() && at <= self.born && !has_changed
+    }
+
+    /// Whether it has archived a write that `copy` lacks, to the timeline that it followed then.
+    pub fn has_archived_since(&self, copy: &Self, now: u64) -> bool {
+        let copied = copy.states.last().map_or(0, |(_, state)| state.revision);
+        copy.copied_on.is_some()
+            && !self.has_changed_timeline_since(copy)
+            && self.statuses(now).any(|status| status.revision > copied)
     }
 
     pub fn has_changed_timeline_since(&self, copy: &Self) -> bool {
@@ -292,11 +302,20 @@ impl Site {
         }
         for event in host.events.take() {
             match event {
+                Event::TimelineStarted(..) | Event::TimelineFound(..) if self.owes_alarm => {
+                    return Err(format!("a rollback goes unnoticed at {} s: {event:?}", now / SECOND_NS));
+                }
+                Event::RolledBack(_) if self.copied_on.is_some() && self.boots == 1 => {
+                    self.owes_alarm = false
+                }
                 Event::TimelineStarted(name, _) | Event::TimelineFound(name, _) => {
                     _ = self.timelines.insert(name)
                 }
                 Event::OtherHistory(_) | Event::TimelineTaken(..) if !is_alone => {}
-                Event::HistoryLost(_) | Event::OtherHistory(_) | Event::TimelineTaken(..) => {
+                Event::HistoryLost(_)
+                | Event::OtherHistory(_)
+                | Event::TimelineTaken(..)
+                | Event::RolledBack(_) => {
                     return Err(format!("a false alarm at {} s: {event:?}", now / SECOND_NS));
                 }
                 _ => {}

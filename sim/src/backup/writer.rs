@@ -69,6 +69,11 @@ impl archive::Host for Host {
         self.unflushed.as_ref().is_none_or(|(index, store)| *index >= store.end())
     }
 
+    /// The operator disarms it at once.
+    fn raise_rollback_alarm(&self) -> bool {
+        true
+    }
+
     fn record(&self, event: Event) {
         self.events.borrow_mut().push(event);
     }

@@ -14,11 +14,13 @@ pub enum Problem {
     HistoryLost,
     /// The member cannot reach a quorum, which may be committing without it.
     CutOff,
+    /// The cluster lacks entries that it had archived, and waits for the operator.
+    RolledBack,
 }
 
 impl Problem {
     /// Every kind.
-    pub const ALL: &[Self] = &[Self::Target, Self::Base, Self::HistoryLost, Self::CutOff];
+    pub const ALL: &[Self] = &[Self::Target, Self::Base, Self::HistoryLost, Self::CutOff, Self::RolledBack];
 
     /// Its label in metrics and logs.
     pub fn name(self) -> &'static str {
@@ -27,13 +29,14 @@ impl Problem {
             Self::Base => "base_failing",
             Self::HistoryLost => "history_lost",
             Self::CutOff => "no_quorum",
+            Self::RolledBack => "rolled_back",
         }
     }
 }
 
 /// For each problem, when it was first and last raised.
 #[derive(Default)]
-pub(crate) struct Health([Option<(u64, u64)>; 4]);
+pub(crate) struct Health([Option<(u64, u64)>; Problem::ALL.len()]);
 
 impl Health {
     pub fn raise(&mut self, problem: Problem, now: u64) {

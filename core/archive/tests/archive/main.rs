@@ -12,5 +12,6 @@ mod plaintext;
 mod promotion;
 mod release_markers;
 mod restoring;
+mod rollback;
 mod standby;
 mod world;

@@ -28,6 +28,9 @@ impl Host for Promoted {
         self.0.borrow_mut().submit(Input::Flush);
         true
     }
+    fn raise_rollback_alarm(&self) -> bool {
+        unreachable!("a promoted standby has followed no timeline")
+    }
     fn record(&self, _: Event) {}
     fn peer_progress(&self) -> Vec<archive::Progress> {
         Vec::new()

@@ -6,7 +6,8 @@ use archive::{
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proto::etcdserverpb::InternalRaftRequest;
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::etcdserverpb::{AlarmRequest, InternalRaftRequest};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -185,6 +186,18 @@ pub struct Node {
     /// Of all archivers.
     pub feeds: Vec<Arc<Feed>>,
     pub events: RefCell<Vec<Event>>,
+    /// Otherwise the operator accepts a rollback at once.
+    pub keeps_alarms: bool,
+}
+
+impl Node {
+    pub fn set_rollback_alarm(&self, action: AlarmAction) {
+        let apply::Alarm { member: member_id, kind: alarm } = apply::Alarm::ROLLBACK;
+        let alarm = Some(AlarmRequest { action: action as i32, member_id, alarm });
+        let mut machine = self.machine.borrow_mut();
+        machine.propose(InternalRaftRequest { alarm, ..Default::default() }).result.unwrap();
+        self.feeds.iter().for_each(|feed| feed.record(&machine.member, self.now(), self.wall_us() * 1000));
+    }
 }
 
 impl Host for Node {
@@ -205,6 +218,12 @@ impl Host for Node {
         let id = machine.member.request_ids().next_id();
         machine.member.handle(node::Input::Flush(id));
         machine.reply_to(id).result.is_ok()
+    }
+    fn raise_rollback_alarm(&self) -> bool {
+        if self.keeps_alarms {
+            self.set_rollback_alarm(AlarmAction::Activate);
+        }
+        true
     }
     fn record(&self, event: Event) {
         self.events.borrow_mut().push(event);
@@ -247,6 +266,7 @@ impl World {
             clock_error_us: 0,
             feeds: Vec::new(),
             events: RefCell::default(),
+            keeps_alarms: false,
         };
         let (store, archivers, history) = Default::default();
         let mut world = Self { node, store, archivers, settings, config, history, stalls_chores: false };

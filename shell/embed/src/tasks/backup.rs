@@ -17,6 +17,9 @@ use tokio::sync::mpsc::unbounded_channel;
 use tokio::sync::oneshot;
 use v3rpc::Local;
 
+/// How long clients wait for the member's comparison with its archive. A slower target can still cause the alarm later.
+const ROLLBACK_CHECK_WAIT: Duration = Duration::from_secs(1);
+
 /// The checked `--backup-*` flags.
 #[derive(Clone)]
 pub(crate) struct BackupFlags {
@@ -94,14 +97,17 @@ impl OpenedBackup {
             queued.into_iter().try_for_each(|chore| done.send(chore.run()).ok());
         })?;
         let archived = feed.clone();
+        let (checking, checked) = channel();
         unwind::spawn_thread("archive", move || {
+            let _repeated_by_the_first_step = archiver.check_rollback(&host);
+            drop(checking);
             run(&mut archiver, &host, (chores, &outcomes), || {
                 stopped.recv_timeout(tick) != Err(RecvTimeoutError::Timeout)
             });
             shutdown::upload_the_rest(archiver, &host, &archived, &outcomes, &stage);
         })?;
         let (serving, member_stopped) = oneshot::channel();
-        let backup = Backup { stop, serving, stages, store, feed: feed.clone() };
+        let backup = Backup { stop, serving, stages, checked, store, feed: feed.clone() };
         Ok((backup, move |local| {
             // A read that begins after the member has stopped never ends, so from then on requests fail at once.
             let serve = service::wait::unless(serve(local, received, feed, max_lag), async {
@@ -132,11 +138,18 @@ pub(crate) struct Backup {
     /// The archiver's requests are served until this is dropped.
     serving: oneshot::Sender<()>,
     stages: Receiver<Stage>,
+    /// Closed once the archiver has first looked for a rollback.
+    checked: Receiver<()>,
     store: Arc<dyn archive::Store>,
     feed: Arc<Feed>,
 }
 
 impl Backup {
+    /// Gives a rolled-back member the time to raise its alarm before it serves clients.
+    pub fn await_rollback_check(&self) {
+        let _done_or_slow = self.checked.recv_timeout(ROLLBACK_CHECK_WAIT);
+    }
+
     /// Waits for the last uploads, after the member has stopped. A thread that is blocked on the target is detached; it holds
     /// no file of the member.
     pub fn finish(self) {

@@ -81,6 +81,7 @@ impl Writers {
         if let Some(opened) = self.opened {
             let (backup, serve) = opened.start(&self.member, &self.info)?;
             self.net.run(serve);
+            backup.await_rollback_check();
             *self.backup.lock() = Some(backup);
         }
         Ok(())

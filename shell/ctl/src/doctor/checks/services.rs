@@ -211,6 +211,11 @@ fn backup(member: &Member) -> Option<Finding> {
     let has_loss = backup_problems(member).any(|problem| problem == HISTORY_LOST);
     let lasting = backup_problems(member).find(|problem| *problem != HISTORY_LOST);
     let (code, what, advice) = match lasting {
+        Some("rolled_back") => (
+            "backup-failing",
+            "is paused, because the cluster lacks writes that it had archived",
+            types::advice!(rolled_back).to_owned(),
+        ),
         Some("no_quorum") => {
             ("backup-failing", "cannot tell whether it is complete", "Restore the quorum".to_owned())
         }

@@ -16,7 +16,14 @@ pub(super) fn check(exam: &mut Exam) {
         (!ids.is_empty()).then(|| ids.iter().filter_map(|id| exam.cluster.member(*id)).collect())
     };
     let (corrupt, full) = (raised("CORRUPT"), raised("NOSPACE"));
-    exam.findings.extend(corrupt.map(|members| corrupt_alarm(exam, &members)));
+    if alarms.iter().any(|(_, id)| *id == types::ROLLBACK_ALARM_ID.0) {
+        let message =
+            "the cluster lacks writes that its continuous backup holds, so the CORRUPT alarm blocks writes";
+        let finding = Finding::critical(Check::Alarms, "cluster-rolled-back", message);
+        exam.findings.push(finding.advise(types::advice!(rolled_back)));
+    } else {
+        exam.findings.extend(corrupt.map(|members| corrupt_alarm(exam, &members)));
+    }
     match full {
         Some(members) => {
             // The finding about the alarm gives the sizes.

@@ -22,6 +22,7 @@ const PROGRESS_BYTES_MAX: usize = 1 << 10;
 pub(super) enum Request {
     CatchUp(Sender<bool>),
     Flush(Sender<bool>),
+    RaiseRollbackAlarm(Sender<bool>),
     PeerProgress(Sender<Vec<Progress>>),
 }
 
@@ -67,6 +68,10 @@ impl archive::Host for Host {
 
     fn flush(&self) -> bool {
         self.ask(Request::Flush)
+    }
+
+    fn raise_rollback_alarm(&self) -> bool {
+        self.ask(Request::RaiseRollbackAlarm)
     }
 
     fn peer_progress(&self) -> Vec<Progress> {
@@ -124,6 +129,13 @@ impl archive::Host for Host {
                 "another cluster has continued this member's backup timeline, so this member goes on in a new one; one of \
                  the two runs on a copy of the other's data and needs its own --backup-url"
             ),
+            Event::RolledBack(lacked) => tracing::error!(
+                timeline = lacked.map(|(timeline, _)| tracing::field::display(timeline)),
+                "archived-revision" = lacked.map(|(_, end)| end.revision),
+                remedy = types::advice!(rolled_back),
+                "this cluster lacks writes that its backup holds, as after a return to old copies of the data directories; \
+                 the CORRUPT alarm blocks writes"
+            ),
             Event::ClockStepped(us) => tracing::warn!(
                 "step-seconds" = seconds(us),
                 "the clock was stepped; the backup notes that, and a restore to a time that it makes ambiguous fails"
@@ -163,6 +175,9 @@ pub(super) async fn serve(
             }
             Ok(Some(Request::Flush(reply))) => {
                 reply.send(service::read::flush(&*local).await.is_ok()).is_ok()
+            }
+            Ok(Some(Request::RaiseRollbackAlarm(reply))) => {
+                reply.send(service::corruption::raise_rollback_alarm(&*local).await.is_ok()).is_ok()
             }
             Ok(Some(Request::PeerProgress(reply))) => {
                 reply.send(peer_progress(&local, max_lag / 20).await).is_ok()

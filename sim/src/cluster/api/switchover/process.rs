@@ -88,6 +88,10 @@ impl archive::Host for ArchiverHost {
         block_on(async |host| read::flush(&*host).await.is_ok())
     }
 
+    fn raise_rollback_alarm(&self) -> bool {
+        panic!("a false alarm: no cluster is rolled back")
+    }
+
     fn record(&self, event: archive::Event) {
         use archive::Event::{HistoryLost, OtherHistory, TimelineTaken};
         assert!(

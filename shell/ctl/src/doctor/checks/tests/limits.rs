@@ -210,6 +210,12 @@ fn a_learner_without_voters_means_no_quorum_and_an_unknown_quorum_is_no_warning(
 }
 
 #[test]
+fn the_alarm_of_a_rollback_offers_the_backup_although_all_hashes_agree() {
+    let facts = with_alarm(healthy(3), &format!("memberID:{} alarm:CORRUPT", types::ROLLBACK_ALARM_ID.0));
+    contains(&advice(&facts, "cluster-rolled-back"), &["backup restore", "alarm disarm"], &["hashes"]);
+}
+
+#[test]
 fn a_corrupt_alarm_is_only_disarmed_once_all_hashes_agree() {
     let facts = with_alarm(healthy(3), "memberID:9 alarm:CORRUPT");
     contains(&advice(&facts, "alarm-corrupt"), &["hashes of all voters agree", "alarm disarm"], &["replace"]);

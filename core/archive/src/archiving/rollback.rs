@@ -1,0 +1,88 @@
+//! Whether the whole cluster was put back on an old copy of its data directories.
+//!
+//! Such members agree with each other. But the timeline that they followed holds committed entries that they lack. A new timeline
+//! would take its place and let it expire, so they raise an alarm instead, and archive nothing until the operator disarms it.
+
+use super::{Archiver, Event, Host};
+use crate::archiving::attach::{Head, Relation, relate};
+use crate::archiving::continuity::compare_records;
+use crate::archiving::health::Problem;
+use crate::format::name::TimelineName;
+use crate::store::StoreResult;
+use crate::timelines::catalog;
+
+/// What the archive shows about the member's data directory.
+enum Finding {
+    /// Nothing is missing, as far as it can tell.
+    Current,
+    /// The member must catch up first.
+    Later,
+    /// The cluster lacks the end of this timeline.
+    Lacks(Head),
+}
+
+impl Archiver {
+    /// Compares the member with its archive, and raises the alarm if it was rolled back. Returns whether it may look for its
+    /// timeline. [`Archiver::step`] does this too; a driver calls it to have the alarm before it serves clients.
+    ///
+    /// # Errors
+    /// Those of the store, which are no evidence.
+    pub fn check_rollback(&mut self, host: &dyn Host) -> StoreResult<bool> {
+        let Some(view) = host.view() else { return Ok(false) };
+        let has_alarm = view.state.alarms.contains(&apply::Alarm::ROLLBACK);
+        drop(view);
+        if has_alarm {
+            self.await_operator(None, host);
+            return Ok(false);
+        }
+        self.feed.health(|health| health.clear(Problem::RolledBack));
+        // A restore from the archive is deliberate, and leaves a revision here.
+        if let Some(followed) = self.origin.filter(|it| self.may_be_rolled_back && it.revision == 0) {
+            match self.compare_from(followed.timeline, host)? {
+                Finding::Later => return Ok(false),
+                // A peer that archives has run all along, so those entries are another cluster's.
+                Finding::Lacks(head) if host.peer_progress().is_empty() => {
+                    if host.raise_rollback_alarm() {
+                        self.note_success(host);
+                        self.await_operator(Some(head), host);
+                    }
+                    return Ok(false);
+                }
+                Finding::Lacks(_) | Finding::Current => {}
+            }
+        }
+        self.may_be_rolled_back = false;
+        Ok(true)
+    }
+
+    /// Once this process has seen the alarm, its absence is the operator's consent.
+    fn await_operator(&mut self, lacked: Option<Head>, host: &dyn Host) {
+        if std::mem::take(&mut self.may_be_rolled_back) {
+            host.record(Event::RolledBack(lacked.map(|head| (head.name, head.end))));
+        }
+        self.pinned = None;
+        self.feed.health(|health| health.raise(Problem::RolledBack, host.now()));
+    }
+
+    /// The cluster lacks entries only if it continues none of its timelines from `followed` on. It may have left that one to a clone.
+    fn compare_from(&mut self, followed: TimelineName, host: &dyn Host) -> StoreResult<Finding> {
+        let mut finding = Finding::Current;
+        for name in catalog::names(&*self.store)? {
+            if name < followed || name.cluster != self.settings.cluster {
+                continue;
+            }
+            let Some(head) = Head::list(&*self.store, name)? else { continue };
+            let relation = match relate(head.end.link, &mut self.log, &self.feed, host)? {
+                // The target may have been down until the WAL was purged.
+                Relation::Unknown => compare_records(&*self.store, name, host)?,
+                relation => relation,
+            };
+            match relation {
+                Relation::Other => finding = Finding::Lacks(head),
+                Relation::Later => return Ok(Finding::Later),
+                Relation::Same | Relation::Unknown => return Ok(Finding::Current),
+            }
+        }
+        Ok(finding)
+    }
+}
