@@ -184,8 +184,7 @@ fn a_sealed_snapshot_is_not_restored_silently(programs: &Programs, snapshot: &st
         &programs.run_command(&mut server),
         "To restore the old cluster instead, stop this member, run",
     );
-    assert!(!place.data().join("member").exists());
-    std::fs::remove_dir_all(place.data()).expect("the server has made the directory");
+    assert!(!place.data().exists());
 }
 
 #[test]
