@@ -1,6 +1,8 @@
 //! The archive across restarts, leaders, restores and retention.
 
-use super::fixture::{Archive, PROGRAMS, archived, content, content_at, put, to_revision, wait_until};
+use super::fixture::{
+    Archive, PROGRAMS, archived, content, content_at, etcdctl, put, to_revision, wait_until,
+};
 use crate::clusters::{ask, id_of};
 use interop::{Cluster, Place, Programs, ours};
 use std::collections::BTreeMap;
@@ -31,6 +33,34 @@ fn kills_and_restarts_leave_one_gapless_timeline() {
     for revision in 1..=6 {
         assert_eq!(archive.content(&[&to_revision(revision)]), content_at(&programs, &endpoint, revision));
     }
+}
+
+#[test]
+fn a_member_on_an_old_copy_takes_no_write_until_its_alarm_is_disarmed() {
+    let Some(programs) = Programs::find(&["etcd"]) else { return };
+    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-rollback"));
+    let (endpoint, copy) = (place.endpoint(), place.path().join("copy"));
+    let run = |arguments: &[&str]| etcdctl(&programs, &endpoint, arguments);
+    for key in ["early", "late"] {
+        let server = archive.start(&place, &[]);
+        run(&["put", key, "v"]).expect_success();
+        archived(&endpoint);
+        server.stop();
+        if key == "early" {
+            interop::copy(&place.data(), &copy);
+        }
+    }
+    std::fs::remove_dir_all(place.data()).expect("it can be removed");
+    std::fs::rename(&copy, place.data()).expect("it can be moved");
+
+    let mut server = archive.start(&place, &[]);
+    server.wait_for("this cluster lacks writes that its backup holds");
+    assert!(run(&["put", "k", "v"]).stderr.contains("corrupt cluster"));
+    assert!(run(&["doctor"]).stdout.contains("cluster-rolled-back"));
+    assert_eq!(archive.ranges(), [(1, 3)]);
+    run(&["alarm", "disarm"]).expect_success();
+    server.wait_for("started a backup timeline");
+    run(&["put", "k", "v"]).expect_success();
 }
 
 #[test]
