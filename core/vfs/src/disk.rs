@@ -48,6 +48,10 @@ pub trait File: Send + Sync {
     fn read_uncached_at(&self, offset: u64, buf: &mut [u8]) -> Result<usize> {
         self.read_at(offset, buf)
     }
+    /// The first offset from `offset` on that may hold other bytes than zeros; `None` if there is none.
+    fn next_data(&self, offset: u64) -> Option<u64> {
+        Some(offset)
+    }
     /// Writes all of `data` at `offset`, extending the file if needed. Durable only after a sync.
     fn write_at(&self, offset: u64, data: &[u8]) -> Result<()>;
     /// As [`File::write_at`], where only zeros follow `offset` and nothing else writes the file.

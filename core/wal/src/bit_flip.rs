@@ -24,7 +24,8 @@ const SMALL_FRAME_LEN: usize = 4096;
 pub(crate) struct Header {
     /// The bit of the frame that had to be flipped for that.
     flipped: Option<usize>,
-    crc: u32,
+    pub(crate) kind: Kind,
+    pub(crate) crc: u32,
     data_start: usize,
     length: Length,
 }
@@ -43,18 +44,32 @@ impl Header {
     }
 
     pub(crate) fn is_at_start_of(bytes: &[u8]) -> bool {
-        Self::parse(bytes, None).is_some()
+        Self::of(bytes).is_some()
+    }
+
+    /// The header at the start of `bytes`.
+    pub(crate) fn of(bytes: &[u8]) -> Option<Self> {
+        Self::parse(bytes, None)
+    }
+
+    /// As much of the record's data as `frame` has.
+    pub(crate) fn data<'a>(&self, frame: &'a [u8]) -> &'a [u8] {
+        frame
+            .get(self.data_start..frame.len().min(WORD_LEN + self.length.record as usize))
+            .unwrap_or_default()
     }
 
     fn parse(bytes: &[u8], flipped: Option<usize>) -> Option<Self> {
         let (word, record) = bytes.split_first_chunk::<WORD_LEN>()?;
-        let ([TYPE_TAG, 1..=5, CRC_TAG], mut rest) = record.split_first_chunk()? else { return None };
+        let ([TYPE_TAG, kind, CRC_TAG], mut rest) = record.split_first_chunk()? else { return None };
+        let kind = Kind::from_number((*kind).into())?;
         let crc = u32::try_from(decode_varint(&mut rest).ok()?).ok()?;
         rest = rest.strip_prefix(&[DATA_TAG])?;
         let data_len = u32::try_from(decode_varint(&mut rest).ok()?).ok()?;
         let length = Length::of(record.len() - rest.len() + data_len as usize);
         (length.word() == *word).then_some(Self {
             flipped,
+            kind,
             crc,
             data_start: bytes.len() - rest.len(),
             length,

@@ -10,12 +10,14 @@
 //! space reserved for later.
 //!
 //! **Writing.** One call is one write, then at most one fsync: [`Wal::save`] fsyncs iff there are entries or term or
-//! vote changed, as in etcd; a commit index alone waits for the next fsync. Unlike etcd nothing is held back in a
-//! buffer. Past [`Options::segment_size_bytes`] the WAL goes on in a new segment, which gets its final name only
+//! vote changed, as in etcd; a commit index alone waits for the next fsync. A mark follows each fsync, and is not
+//! fsynced itself. Unlike etcd nothing is held back in a buffer.
+//! Past [`Options::segment_size_bytes`] the WAL goes on in a new segment, which gets its final name only
 //! when its first records are durable.
 //!
 //! **Reading.** A frame that a crash cut short at the end of the last segment is dropped
-//! after a copy of the file was kept (`.broken`); everything else that does not fit is [`Error::Corrupt`].
+//! after a copy of the file was set aside. If later records show that it was fsynced (`hole`), it is [`Error::Corrupt`], like
+//! everything else that does not fit.
 //! A last SNAPSHOT that no commit index covers is dropped as well.
 //! Whatever follows the last frame is erased durably before the first new write, so that old bytes can never
 //! complete a new frame. `settle` does that, and rewrites what a failed fsync may have left only in the page cache.
@@ -25,6 +27,7 @@
 mod bit_flip;
 mod error;
 mod frame;
+mod hole;
 mod order;
 mod overwritten;
 mod read_back;
@@ -43,7 +46,8 @@ mod writer_test;
 pub use error::{Error, Result};
 pub use read_back::Wanted;
 pub use replay::{
-    Replay, TornTail, newest_metadata, newest_snapshot, read_only, valid_snapshots, valid_snapshots_on,
+    Ending, Replay, TornTail, ending, newest_metadata, newest_snapshot, read_only, valid_snapshots,
+    valid_snapshots_on,
 };
 pub use scrub::{Scrub, Synced};
 pub use segment::{SegmentName, exists, segments};

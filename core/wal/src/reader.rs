@@ -333,7 +333,7 @@ fn decode(bytes: &[u8], running: u32) -> std::result::Result<walpb::Record, Faul
 
 /// The part of a segment that is in memory.
 #[derive(Default)]
-struct Window {
+pub(crate) struct Window {
     bytes: Vec<u8>,
     is_uncached: bool,
     offset: u64,
@@ -341,9 +341,9 @@ struct Window {
 
 impl Window {
     /// What is read at once, unless a frame is larger, in bytes.
-    const CHUNK_LEN: u64 = 256 << 10;
+    pub(crate) const CHUNK_LEN: u64 = 256 << 10;
 
-    fn contains(&self, offset: u64, len: u64) -> bool {
+    pub(crate) fn contains(&self, offset: u64, len: u64) -> bool {
         let end = self.offset + self.bytes.len() as u64;
         self.offset <= offset && offset <= end && len <= end - offset
     }
@@ -353,13 +353,22 @@ impl Window {
         &self.bytes[start..start + len as usize]
     }
 
-    fn fill(&mut self, segment: &Segment, offset: u64, len: u64) -> Result<()> {
+    /// The bytes from `offset` on.
+    pub(crate) fn rest(&self, offset: u64) -> &[u8] {
+        &self.bytes[(offset - self.offset) as usize..]
+    }
+
+    pub(crate) fn fill(&mut self, segment: &Segment, offset: u64, len: u64) -> Result<()> {
         self.bytes.resize(len as usize, 0);
-        let read = if self.is_uncached {
-            segment.file.read_uncached_at(offset, &mut self.bytes)?
-        } else {
-            segment.file.read_at(offset, &mut self.bytes)?
+        let mut read = || {
+            if self.is_uncached {
+                segment.file.read_uncached_at(offset, &mut self.bytes)
+            } else {
+                segment.file.read_at(offset, &mut self.bytes)
+            }
         };
+        // One failure may be that of a network volume's link, and a repair would give up the WAL's older segments for it.
+        let read = read().or_else(|_| read())?;
         self.bytes.truncate(read);
         self.offset = offset;
         Ok(())

@@ -111,6 +111,16 @@ impl Batch {
         self.push(Kind::State, fields.bytes(), &[]);
     }
 
+    /// Adds a mark, which states that all earlier bytes are fsynced. It repeats the hard state with the fields in reverse order, which
+    /// no other writer uses and every protobuf reader accepts.
+    pub(crate) fn push_mark(&mut self, state: &raftpb::HardState) {
+        let mut fields = Fields::new();
+        fields.put(3, state.commit);
+        fields.put(2, state.vote);
+        fields.put(1, state.term);
+        self.push(Kind::State, fields.bytes(), &[]);
+    }
+
     /// Adds a snapshot.
     pub(crate) fn push_snapshot(&mut self, snapshot: &walpb::Snapshot) {
         self.push(Kind::Snapshot, &snapshot.encode_to_vec(), &[]);
@@ -140,6 +150,11 @@ impl Batch {
         }
         bytes.resize(bytes.len() + length.padding as usize, 0);
     }
+}
+
+/// Whether `data`, of a STATE record, is from [`Batch::push_mark`].
+pub(crate) fn is_mark(data: &[u8]) -> bool {
+    data.first() == Some(&(3 << 3))
 }
 
 pub(crate) const TYPE_TAG: u8 = 1 << 3;

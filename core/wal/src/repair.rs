@@ -4,15 +4,21 @@ use crate::error::Result;
 use crate::segment::Segment;
 use crate::writer::remove_if_present;
 use std::path::{Path, PathBuf};
-use vfs::{Cx, Disk, ErrorKind, OpenMode};
+use vfs::{Aside, Cx, Disk, ErrorKind, OpenMode};
 
-/// Copies the segment to `<name>.broken`, replacing an earlier copy, and returns the copy's path.
+/// Sets a copy of the segment aside for the directory `member`, and returns the copy's path.
 ///
 /// Parts that are all zero become holes, so the copy takes the room of what was written. A copy that does not fit is removed.
-pub(crate) async fn keep_broken_copy(cx: &Cx, disk: &dyn Disk, segment: &Segment) -> Result<PathBuf> {
-    let path = segment.file.path().with_file_name(format!("{}.broken", segment.name));
-    match copy_to(cx, disk, segment, &path).await {
-        Ok(()) => Ok(path),
+pub(crate) async fn keep_copy(cx: &Cx, disk: &dyn Disk, member: &Path, segment: &Segment) -> Result<PathBuf> {
+    let original = segment.file.path();
+    // Every opening of the WAL removes a leftover of this name.
+    let path = original.with_file_name("0.tmp");
+    let kept = async {
+        copy_to(cx, disk, segment, &path).await?;
+        Aside::new(member).keep_as(cx, disk, &path, original).await
+    };
+    match kept.await {
+        Ok(kept) => Ok(kept),
         Err(mut error) if error.kind == ErrorKind::NoSpace => {
             let megabytes = segment.file.len()?.div_ceil(1_000_000);
             remove_if_present(disk, &path)?;

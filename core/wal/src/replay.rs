@@ -1,9 +1,10 @@
 //! Replays WAL records into metadata, hard state and entries, and finds the valid snapshot records.
 
 use crate::error::{Error, Result};
+use crate::hole;
 use crate::read_back::Overwrites;
 use crate::reader::{End, Next, Reader, Record};
-use crate::record::Kind;
+use crate::record::{Kind, is_mark};
 use crate::segment::{self, Segment};
 use crate::settle::SyncedPrefix;
 use bytes::Bytes;
@@ -32,7 +33,7 @@ pub struct Replay {
     pub torn: Option<TornTail>,
 }
 
-/// The remains of a write that a crash interrupted. Dropping them is safe: the write was never fsynced, so it was never acknowledged
+/// The remains of a write that a crash interrupted: no later record shows that it was fsynced, and so it was never acknowledged
 /// (contract C3).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TornTail {
@@ -95,6 +96,11 @@ pub(crate) fn replay(
             Next::End(end) => break end,
         }
     };
+    let last_entry = state.entries.last().map_or((at.index, at.term), |entry| (entry.index, entry.term));
+    if hole::check(last, &end, &hole::Before { state: state.hard_state, last: last_entry })? {
+        end.torn
+            .get_or_insert_with(|| "expected a record, found zeros and then the rest of a write".to_owned());
+    }
     if let Some(((segment, offset, crc), last_index)) = last_snapshot
         && segment == last.name
         && state.snapshot_index > state.hard_state.commit
@@ -191,6 +197,37 @@ pub fn newest_metadata(disk: &dyn Disk, dir: &Path) -> Option<walpb::Metadata> {
         }
     }
     None
+}
+
+/// What the newest segment shows about the end of a WAL.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Ending {
+    /// It ends in a whole record and reserved space. Otherwise a crash has torn it, or it is truncated, or it was full and later
+    /// segments are missing.
+    pub is_clean: bool,
+    /// It has marks, which only oxetcd writes.
+    pub is_marked: bool,
+}
+
+/// Reads the newest segment in `dir`.
+///
+/// # Errors
+/// [`Error::Corrupt`], [`Error::Disk`].
+pub fn ending(disk: &dyn Disk, dir: &Path) -> Result<Ending> {
+    let Some(name) = segment::segments(disk, dir)?.pop() else { return Ok(Ending::default()) };
+    let segments = [Segment::open_to_read(disk, dir, name)?];
+    let (mut reader, mut is_marked) = (Reader::new(&segments)?, false);
+    loop {
+        match reader.next()? {
+            Next::Record(record) => is_marked |= record.kind == Kind::State && is_mark(&record.data),
+            Next::End(end) => {
+                return Ok(Ending {
+                    is_clean: end.torn.is_none() && end.offset < segments[0].file.len()?,
+                    is_marked,
+                });
+            }
+        }
+    }
 }
 
 /// Finds the newest valid snapshot, starting at the last segment. Returns `None` after any error, or if there is none.

@@ -73,11 +73,7 @@ impl Scrub {
     pub fn step(&mut self, disk: &dyn Disk, bytes: u64) -> Result<u64> {
         let Some(&(name, len)) = self.left.front() else { return Ok(0) };
         let start = self.offset;
-        let outcome = match self.read(disk, name, len, bytes) {
-            // One failure may be that of a network volume's link, and a repair would give up the WAL's older segments for it.
-            Err(Error::Disk(error)) if error.operation == "read" => self.read(disk, name, len, bytes),
-            outcome => outcome,
-        };
+        let outcome = self.read(disk, name, len, bytes);
         if outcome == Ok(false) {
             return Ok(self.offset - start);
         }

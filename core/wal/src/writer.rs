@@ -4,7 +4,7 @@ use crate::error::{Error, Result};
 use crate::order::LogEnd;
 use crate::read_back::{Overwrites, Place, Wanted, read_back};
 use crate::record::Batch;
-use crate::repair::keep_broken_copy;
+use crate::repair::keep_copy;
 use crate::replay::{Replay, replay};
 use crate::scrub::Synced;
 use crate::segment::{self, Segment, SegmentName};
@@ -15,7 +15,7 @@ use proto::{raftpb, walpb};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use types::LogIndex;
-use vfs::{Cx, Disk, ErrorKind, File, OpenMode};
+use vfs::{Aside, Cx, Disk, ErrorKind, File, OpenMode};
 
 /// Where etcd starts a new segment, in bytes; it reserves as much for each.
 pub const DEFAULT_SEGMENT_SIZE_BYTES: u64 = 64_000_000;
@@ -44,6 +44,8 @@ impl Default for Options {
 pub struct Wal {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
+    /// Where files are set aside; see [`Aside::new`].
+    member: PathBuf,
     options: Options,
     metadata: Bytes,
     end: LogEnd,
@@ -101,6 +103,7 @@ impl Wal {
             segments: vec![Segment::open_to_write(cx, &**disk, dir, SegmentName::FIRST).await?],
             disk: disk.clone(),
             dir: dir.to_owned(),
+            member: dir.to_owned(),
             options,
             metadata,
             end,
@@ -130,24 +133,26 @@ impl Wal {
         at: &walpb::Snapshot,
         options: Options,
     ) -> Result<(Self, Replay)> {
-        Self::open_keeping(cx, disk, dir, at, options, true).await
+        Self::open_keeping(cx, disk, (dir, dir), at, options, true).await
     }
 
     /// Like [`Wal::open`], with the same errors, but returns the entries without their data, for a caller that has read them already.
+    /// Files are set aside for the directory `member`, instead of within `dir`.
     pub async fn reopen(
         cx: &Cx,
         disk: &Arc<dyn Disk>,
+        member: &Path,
         dir: &Path,
         at: &walpb::Snapshot,
         options: Options,
     ) -> Result<(Self, Replay)> {
-        Self::open_keeping(cx, disk, dir, at, options, false).await
+        Self::open_keeping(cx, disk, (member, dir), at, options, false).await
     }
 
     async fn open_keeping(
         cx: &Cx,
         disk: &Arc<dyn Disk>,
-        dir: &Path,
+        (member, dir): (&Path, &Path),
         at: &walpb::Snapshot,
         options: Options,
         keeps_data: bool,
@@ -160,7 +165,7 @@ impl Wal {
         let (mut replay, end, prefix, overwrites) = replay(&segments, at, keeps_data)?;
         let tail = &segments[segments.len() - 1];
         if let Some(torn) = &mut replay.torn {
-            torn.copy = Some(keep_broken_copy(cx, &**disk, tail).await?);
+            torn.copy = Some(keep_copy(cx, &**disk, member, tail).await?);
         }
         settle(cx, tail, &prefix, &end, options.segment_size_bytes).await?;
         // An earlier process may have been killed between a rename and the directory's fsync, so a power loss could still undo the rename.
@@ -174,6 +179,7 @@ impl Wal {
         let wal = Self {
             disk: disk.clone(),
             dir: dir.to_owned(),
+            member: member.to_owned(),
             options,
             metadata: replay.metadata.clone(),
             end: LogEnd::opened(replay.hard_state, replay.last_index),
@@ -218,11 +224,15 @@ impl Wal {
         let before = self.end.state;
         push_log(&mut self.batch, &mut self.end, hard_state, entries);
         self.write_batch()?;
-        if !entries.is_empty() || self.end.state.term != before.term || self.end.state.vote != before.vote {
+        let must_sync =
+            !entries.is_empty() || self.end.state.term != before.term || self.end.state.vote != before.vote;
+        if must_sync {
             self.sync_tail(cx).await?;
         }
         if self.offset >= self.cut_at {
             self.cut(cx, None).await?;
+        } else if must_sync {
+            self.mark()?;
         }
         self.leave_doubt();
         Ok(())
@@ -254,6 +264,7 @@ impl Wal {
         hard_state.into_iter().for_each(|state| self.batch.push_state(state));
         self.write_batch()?;
         self.sync_tail(cx).await?;
+        self.mark()?;
         self.leave_doubt();
         Ok(())
     }
@@ -383,8 +394,8 @@ impl Wal {
         Ok(is_unneeded)
     }
 
-    /// Renames the released segment `corrupt` to `<name>.broken`. Go etcd rejects a gap, so older segments go first: they
-    /// are removed, or renamed too if `keeps_all`.
+    /// Sets the released segment `corrupt` aside. Go etcd rejects a gap, so older segments go first: they are removed, or set aside too
+    /// if `keeps_all`.
     ///
     /// # Errors
     /// [`Error::Disk`]; the WAL itself is unharmed.
@@ -394,14 +405,15 @@ impl Wal {
     pub async fn set_aside(&mut self, cx: &Cx, corrupt: SegmentName, keeps_all: bool) -> Result<()> {
         assert!(corrupt < self.segments[0].name, "a segment is released before it is set aside");
         let names = segment::segments(&*self.disk, &self.dir)?;
+        let mut aside = Aside::new(&self.member);
         for name in names.into_iter().take_while(|&name| name <= corrupt) {
             let path = self.dir.join(name.to_string());
             if name == corrupt || keeps_all {
-                cx.rename(&path, &self.dir.join(format!("{name}.broken"))).await?;
+                aside.keep(cx, &*self.disk, &path).await?;
             } else {
                 self.disk.remove_file(&path)?;
+                cx.sync_dir(&self.dir).await?;
             }
-            cx.sync_dir(&self.dir).await?;
         }
         Ok(())
     }
@@ -462,6 +474,16 @@ impl Wal {
         Ok(())
     }
 
+    /// Records that an fsync has returned, so that a later hole in its records does not pass for a torn write. The mark survives a kill
+    /// at once, and a power loss after the next fsync or writeback.
+    fn mark(&mut self) -> Result<()> {
+        // An empty state would replace one in an earlier segment. Beyond the reserved space, the disk may be full.
+        if self.end.state != raftpb::HardState::default() && self.offset < self.options.segment_size_bytes {
+            self.batch.push_mark(&self.end.state);
+        }
+        self.write_batch()
+    }
+
     fn note_synced(&mut self) {
         let (segment, crc) = (self.tail().name, self.batch.crc());
         self.synced = Synced { segment, offset: self.offset, crc, last_index: self.end.last_index };
@@ -493,7 +515,7 @@ impl Wal {
             self.push_snapshot(snapshot);
         }
         if self.end.state != raftpb::HardState::default() {
-            self.batch.push_state(&self.end.state);
+            self.batch.push_mark(&self.end.state);
         }
         file.write_at(0, self.batch.bytes())?;
         cx.sync_data(&file).await?;

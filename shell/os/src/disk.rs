@@ -387,6 +387,13 @@ impl File for RealFile {
         self.open.read_at(offset, buf)
     }
 
+    fn next_data(&self, offset: u64) -> Option<u64> {
+        match rustix::fs::seek(self.open.fd(), rustix::fs::SeekFrom::Data(offset)) {
+            Err(Errno::NXIO) => None,
+            found => Some(found.unwrap_or(offset)),
+        }
+    }
+
     fn read_uncached_at(&self, offset: u64, buf: &mut [u8]) -> Result<usize> {
         match crate::direct_read::read(self.open.fd(), offset, buf) {
             Some(read) => read.map_err(|cause| self.open.error("read", cause)),

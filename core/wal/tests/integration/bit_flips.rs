@@ -35,6 +35,7 @@ fn finish(disk: &MemDisk, mut scrub: Scrub) -> wal::Result<()> {
 
 /// Flips each bit from byte `from` on. What stops a boot must be found by the scrub too.
 fn check_every_bit(log: &mut Log, from: usize) {
+    log.sync().unwrap();
     let (disk, synced) = (log.disk.clone(), log.wal().synced());
     let (path, end) = (segment(&disk, 0), written(&disk));
     let content = || Ok((read(&disk)?, wal::valid_snapshots(&disk, dir())?));

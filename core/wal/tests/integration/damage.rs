@@ -9,6 +9,9 @@ use vfs::mem::MemDisk;
 use vfs::{Disk, OpenMode};
 use wal::{Error, Options};
 
+/// The frame that follows each save of the sample.
+const MARK_LEN: usize = 24;
+
 /// Entries of several shapes, saved one by one, with a state in front of each.
 fn shapes() -> Vec<Entry> {
     let data: [&[u8]; 6] = [b"", b"a", &[0; 600], &[7; 1100], b"12345678", &[0; 5]];
@@ -64,7 +67,7 @@ fn a_cut_anywhere_leaves_all_saves_in_front_of_it() {
     let sample = sample();
     for len in 0..=sample.bytes.len() {
         let (disk, opened) = open_bytes(&sample, &sample.bytes[..len]);
-        let whole = sample.ends.iter().filter(|end| **end <= len).count();
+        let whole = sample.ends.iter().filter(|end| **end - MARK_LEN <= len).count();
         let replay = match opened {
             Ok(replay) => replay,
             Err(Error::Corrupt { .. }) if whole == 0 => continue,
@@ -130,7 +133,7 @@ fn a_flipped_bit_in_acknowledged_bytes_is_an_error_unless_a_sector_reads_as_neve
 #[test]
 fn a_sector_that_was_never_written_ends_the_log_and_a_copy_is_kept() {
     let sample = sample();
-    let mut bytes = sample.bytes.clone();
+    let mut bytes = sample.bytes[..sample.ends[3] - MARK_LEN].to_vec();
     let sector = (sample.ends[2] + 100).next_multiple_of(512);
     bytes[sector..sector + 512].fill(0);
     assert!(sector + 512 < sample.ends[3], "the sector lies within the fourth entry");
@@ -141,7 +144,7 @@ fn a_sector_that_was_never_written_ends_the_log_and_a_copy_is_kept() {
     assert_eq!((replay.entries, replay.hard_state), after(3));
     let torn = replay.torn.unwrap();
     assert_eq!((&torn.path, torn.offset), (&sample.path, sample.ends[2] as u64));
-    let copy = Path::new("/data/member/wal/0000000000000000-0000000000000000.wal.broken");
+    let copy = Path::new("/data/member/wal/replaced-1/0000000000000000-0000000000000000.wal");
     assert_eq!(torn.copy.as_deref(), Some(copy));
     assert_eq!(disk.content(copy).unwrap(), bytes);
     let erased = disk.content(&sample.path).unwrap();
@@ -175,12 +178,16 @@ fn a_copy_that_does_not_fit_is_removed_and_the_error_says_how_much_space_it_need
 #[test]
 fn old_bytes_behind_a_zero_length_never_come_back() {
     let sample = sample();
-    let mut bytes = sample.bytes.clone();
+    let (disk, _) = open_bytes(&sample, &sample.bytes[..sample.ends[2]]);
+    let (mut log, _) = Log::open(&disk, Options { segment_size_bytes: 1 << 20 }).unwrap();
+    disk.fail_at(disk.op_count() + 2, vfs::ErrorKind::Other);
+    log.save(None, &shapes()[3..]).unwrap_err();
+    let mut bytes = disk.kill().content(&sample.path).unwrap();
     bytes[sample.ends[2]..(sample.ends[2] + 1).next_multiple_of(512)].fill(0);
     let disk = sample.disk.kill();
     put_file(&disk, &sample.path, &bytes);
     let (mut log, replay) = Log::open(&disk, SMALL).unwrap();
-    assert_eq!((replay.entries, replay.torn), (after(3).0, None));
+    assert_eq!((replay.entries, replay.torn.unwrap().offset), (after(3).0, sample.ends[2] as u64));
     // A frame of the length of the lost one would end where an old frame begins.
     log.save(None, &[shapes()[3].clone()]).unwrap();
     drop(log);

@@ -123,7 +123,12 @@ fn only_a_commit_index_goes_without_a_sync() {
         disk.record_trace();
         log.save(state, entries).unwrap();
         let kinds: Vec<_> = disk.trace().iter().map(|op| op.kind).collect();
-        assert!(kinds.iter().filter(|kind| **kind == OpKind::Write).count() <= 1, "one write for all");
+        for part in kinds.split(|kind| *kind == OpKind::SyncData) {
+            assert!(
+                part.iter().filter(|kind| **kind == OpKind::Write).count() <= 1,
+                "one write for all, one for the mark"
+            );
+        }
         kinds.iter().filter(|kind| **kind == OpKind::SyncData).count()
     };
     assert_eq!(syncs(Some(state(1, 0, 0)), &[]), 1, "the term changed");

@@ -6,6 +6,7 @@ mod bit_flips;
 mod common;
 mod crash;
 mod damage;
+mod holes;
 mod log;
 mod read_back;
 mod real;

@@ -301,6 +301,11 @@ async fn save_snapshot(
     let _ = snap::purge(disk, path, retention.snapshots);
     // A repair may repeat the last snapshot, whose file a crash must not find half rewritten.
     if previous != Some(name) || snap::verify(disk, path, name).is_err() {
+        if previous == Some(name) {
+            // The member has the file's content in memory, so a failure must not stop the repair.
+            let member = path.parent().unwrap_or(path);
+            let _ = vfs::Aside::new(member).keep(cx, disk, &path.join(name.to_string())).await;
+        }
         snap::save(cx, disk, path, snapshot).await.map_err(|error| error.to_string())?;
     }
     *files.snapshot.lock() = Some(name);

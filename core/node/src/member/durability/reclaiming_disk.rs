@@ -178,6 +178,10 @@ impl File for ReclaimingFile {
         self.file.read_at(offset, buf)
     }
 
+    fn next_data(&self, offset: u64) -> Option<u64> {
+        self.file.next_data(offset)
+    }
+
     fn read_uncached_at(&self, offset: u64, buf: &mut [u8]) -> Result<usize> {
         self.file.read_uncached_at(offset, buf)
     }

@@ -43,7 +43,8 @@ impl LogContent {
         paths: &Paths,
     ) -> Result<Wal, BootError> {
         let options = wal::Options { segment_size_bytes: config.segment_size_bytes };
-        let (wal, replay) = Wal::reopen(cx, disk, &paths.wal, &self.reading.at, options).await?;
+        let (wal, replay) =
+            Wal::reopen(cx, disk, &paths.member, &paths.wal, &self.reading.at, options).await?;
         if Reading::of(&self.reading.at, &replay) != self.reading {
             let detail = "the WAL's last records have changed since they were read, as can happen after a failed fsync; check \
                           the disk and restart the member";

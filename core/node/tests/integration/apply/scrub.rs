@@ -27,7 +27,11 @@ fn filled() -> Machine {
 
 fn files(disk: &MemDisk, extension: &str) -> Vec<PathBuf> {
     let paths = disk.files().into_iter().map(|(path, _)| path);
-    paths.filter(|path| path.extension().is_some_and(|found| found == extension)).collect()
+    paths.filter(|path| path.extension().is_some_and(|found| found == extension) && !is_aside(path)).collect()
+}
+
+fn is_aside(path: &Path) -> bool {
+    path.to_string_lossy().contains("/member/replaced-")
 }
 
 fn flip(disk: &MemDisk, path: &Path) {
@@ -65,6 +69,9 @@ fn corrupt_segments_and_snap_files_are_repaired_idle_and_under_writes() {
                 assert_eq!(events.iter().filter(is_finding).count(), 1, "{events:?}");
                 assert!(matches!(events.last(), Some(Event::WalRepaired { .. })), "{events:?}");
             }
+            // A `.snap` file is set aside only if a new one takes its name.
+            let kept = if extension == "wal" { 2 } else { usize::from(puts == 0) };
+            assert_eq!(machine.disk.files().iter().filter(|(path, _)| is_aside(path)).count(), kept);
             let (revision, term) = (machine.put("last", "v"), machine.member.status().term);
             assert_eq!(verdict(&machine.disk), Verdict::Verified);
             let mut machine = Machine::boot(machine.disk.kill(), small()).unwrap();
@@ -86,7 +93,7 @@ fn a_power_loss_during_the_repair_loses_nothing() {
     flip(&machine.disk, &tail);
     machine.disk.record_images();
     machine.pass(1);
-    assert_eq!(files(&machine.disk, "broken").len(), 1);
+    assert_eq!(machine.disk.files().iter().filter(|(path, _)| is_aside(path)).count(), 1);
     let mut rng = Prng::new(1);
     for image in machine.disk.take_images() {
         for damage in Damage::ALL {
