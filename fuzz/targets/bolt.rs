@@ -187,7 +187,8 @@ fn diagnose(disk: &MemDisk, has_passed_check: bool) {
     let root = Root::open_read_only(disk, Path::new(PATH)).ok();
     let root = root.filter(|_| has_passed_check && diagnosis.mismatches.is_empty());
     for name in [&b"key"[..], b"meta", b"lease"] {
-        let found = diagnosis.value(disk, &*file, checksums, (name, b"k000"));
+        let found = diagnosis.value(&*file, (name, b"k000"));
+        let _ = diagnosis.visit_values(&*file, name, &mut |_| {});
         let bucket = root.as_ref().and_then(|root| root.bucket(name));
         if let Some(Ok(Some(value))) = bucket.map(|bucket| bucket.get(b"k000")) {
             assert_eq!(found, Ok(Some(value[..value.len().min(4096)].to_vec())), "a repair reads the same");

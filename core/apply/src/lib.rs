@@ -48,6 +48,7 @@ mod summary;
 mod txn;
 mod txn_access;
 pub mod v2;
+mod written;
 
 pub use self::auth::TokensOf;
 pub use access::{Access, authorise};
@@ -73,6 +74,7 @@ pub use revocation::Revocation;
 pub use rules::{client_differences, forgets_learners, newest_known_before, release_differences};
 pub use summary::{Summary, summarize, summarize_range, summarize_txn};
 pub use v2::writes_v2_key;
+pub use written::Written;
 
 /// Why a member cannot go on applying.
 #[derive(Clone, Debug, thiserror::Error)]

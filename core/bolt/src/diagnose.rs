@@ -7,7 +7,7 @@ mod tree;
 use crate::checksum_file::{Header, Stored};
 use crate::checksums::{Checksums, NOT_LIVE, checksum};
 use crate::error::Result;
-use crate::format::{META_PAGE_USED, Meta, PAGE_HEADER_LEN, PAGE_SIZES, PageId};
+use crate::format::{META_PAGE_USED, Meta, PAGE_HEADER_LEN, PageId};
 use crate::root::newest_meta;
 use crate::seal::{self, HEAD_LEN, MetaPages};
 use bytes::Bytes;
@@ -84,26 +84,27 @@ impl Diagnosis {
     }
 
     /// Up to 4 KiB of the value of `key` in a small `bucket` of `file`, with the known changes undone. Nothing is verified.
-    /// If both meta pages are invalid, it uses the copy in `checksums`.
     ///
     /// # Errors
-    /// [`crate::Error::Disk`], or there is no usable meta page.
-    pub fn value(
-        &self,
-        disk: &dyn Disk,
-        file: &dyn File,
-        checksums: &Path,
-        (bucket, key): (&[u8], &[u8]),
-    ) -> Result<Option<Vec<u8>>> {
-        let copy = || {
-            let header = Stored::read(disk, checksums, PageId(0))?.header?;
-            let meta = Meta::decode(&header.heads[header.newest]).ok()?;
-            let fits = meta.size_bytes().is_some_and(|size| file.len().is_ok_and(|len| size <= len));
-            (fits && PAGE_SIZES.contains(&meta.page_size)).then_some(meta)
-        };
-        let meta = newest_meta(file).map(|(meta, _)| meta).or_else(|error| copy().ok_or(error))?;
-        let replaced = self.mismatches.iter().map(|(id, mismatch)| (*id, mismatch.bytes.clone())).collect();
-        Tree { file, meta, replaced: &replaced }.value(bucket, key)
+    /// [`crate::Error::Disk`], or there is no valid meta page.
+    pub fn value(&self, file: &dyn File, (bucket, key): (&[u8], &[u8])) -> Result<Option<Vec<u8>>> {
+        Tree { file, meta: newest_meta(file)?.0, replaced: &self.undone() }.value(bucket, key)
+    }
+
+    /// Visits the readable values in `bucket` of `file`, except those on pages that are known to have changed.
+    ///
+    /// # Errors
+    /// As [`Diagnosis::value`].
+    pub fn visit_values(&self, file: &dyn File, bucket: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<()> {
+        let tree = Tree { file, meta: newest_meta(file)?.0, replaced: &self.undone() };
+        tree.walk(&mut |_, _| {}, &mut |node| {
+            let is_changed = |id| self.mismatches.get(&id).is_some_and(|it| it.change == Change::Unknown);
+            if node.pages().any(is_changed) { Ok(()) } else { tree.visit_values(node, bucket, visit) }
+        })
+    }
+
+    fn undone(&self) -> BTreeMap<PageId, Vec<u8>> {
+        self.mismatches.iter().map(|(id, mismatch)| (*id, mismatch.bytes.clone())).collect()
     }
 
     /// Writes the pages whose earlier content is known to `file`, the diagnosed one or a copy. The caller fsyncs it.

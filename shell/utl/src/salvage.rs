@@ -1,11 +1,11 @@
-//! `salvage`: keeps the data of a stopped member whose database fails its checksums.
+//! `salvage`: keeps the data of a stopped member whose database is corrupt or missing.
 
 use crate::database;
 use crate::print::Format;
 use bolt::{Change, Mismatch};
 use cli::{Command, Failure, Flag, Invocation, Progress, print};
 use gostd::quote;
-use node::salvage::{Record, Salvage};
+use node::salvage::{FromWal, Record, Salvage};
 use os::RealDisk;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
@@ -17,8 +17,15 @@ pub(crate) const COMMAND: Command = Command {
     about: "Lists the keys on corrupt database pages of a stopped member, and makes the database usable again",
     flags: &[
         Flag::text("data-dir", "data directory of a stopped member"),
+        Flag::text("wal-dir", "WAL directory, if it is outside the data directory"),
         Flag::switch(ACCEPT, "salvage the database even if keys or values may have changed"),
-        Flag::switch("dry-run", "only list the pages and keys"),
+        Flag::switch("from-wal", "set the database aside, and rebuild it from the WAL"),
+        Flag::switch(
+            ACCEPT_LOSS,
+            "with --from-wal: rebuild even though the WAL may lack acknowledged writes",
+        ),
+        Flag::int("max-learners", "with --from-wal: the member's --max-learners").default("1"),
+        Flag::switch("dry-run", "only report what is affected"),
     ],
     required: &["data-dir"],
     run: Some(run),
@@ -26,6 +33,7 @@ pub(crate) const COMMAND: Command = Command {
 };
 
 const ACCEPT: &str = "accept-changed-data";
+const ACCEPT_LOSS: &str = "accept-data-loss";
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let (flags, disk) = (&invocation.flags, RealDisk::new());
@@ -38,15 +46,17 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let data_dir = flags.path("data-dir");
     let db = data_dir.join("member/snap/db");
     let lock = database::lock_shared(&db, flags.duration("timeout"))?;
-    let examined = Salvage::examine(&disk, &data_dir, &mut phases()).map_err(Failure::error)?;
+    if flags.bool("from-wal") {
+        return run_from_wal(invocation, &data_dir, &db);
+    }
+    if flags.bool(ACCEPT_LOSS) {
+        return Err(Failure::arguments(format!("--{ACCEPT_LOSS} requires --from-wal")));
+    }
+    let examined = Salvage::examine(&disk, &data_dir, &mut phases()).map_err(|error| {
+        Failure::error(format!("{error}; if the database is lost, --from-wal rebuilds it from the WAL"))
+    })?;
     drop(lock);
-    let Some(salvage) = examined else {
-        print(format!(
-            "{} passes verification; there is nothing to salvage.\nIf the member does not start, check its WAL with etcdutl verify.\n",
-            db.display()
-        ));
-        return Ok(());
-    };
+    let Some(salvage) = examined else { return nothing_to_salvage(&db) };
     print(report(&salvage));
     let is_harmless = salvage.diagnosis.is_harmless();
     if flags.bool("dry-run") {
@@ -69,16 +79,81 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     Ok(())
 }
 
+fn run_from_wal(invocation: &Invocation, data_dir: &Path, db: &Path) -> Result<(), Failure> {
+    let (flags, disk, member) = (&invocation.flags, RealDisk::new(), data_dir.join("member"));
+    let wal_dir = Some(flags.path("wal-dir")).filter(|path| !path.as_os_str().is_empty());
+    let max_learners = usize::try_from(flags.int("max-learners"))
+        .map_err(|_| Failure::arguments("--max-learners must not be negative"))?;
+    let examined = FromWal::examine(&disk, data_dir, wal_dir.as_deref(), &mut phases());
+    let Some(salvage) = examined.map_err(Failure::error)? else { return nothing_to_salvage(db) };
+    let doubt = salvage.doubt.as_ref().map(|doubt| format!(": {doubt}")).unwrap_or_default();
+    print(format!(
+        "{}\nThe database is unusable{doubt}.\nThe WAL has entries 1 to {}. Any write that is only in the database is lost by a rebuild.\n",
+        salvage.cause, salvage.last_index
+    ));
+    if flags.bool("dry-run") {
+        return Err(Failure::error(format!("{} is unusable; nothing was changed", db.display())));
+    }
+    if !flags.bool(ACCEPT_LOSS) {
+        return Err(Failure::error(format!(
+            "writes may be lost, so nothing was changed. If the member has peers, start it, and it gets their data. Otherwise \
+             restore a backup into a new directory, or run this command again with --{ACCEPT_LOSS}"
+        )));
+    }
+    let next = if salvage.has_peers {
+        "The member had peers, and must not vote among them. Start it once with --force-new-cluster, then add them again"
+    } else {
+        "Start the member"
+    };
+    let job = Job::new(async move |cx| {
+        salvage.run(&cx, &(Arc::new(RealDisk::new()) as Arc<dyn Disk>), max_learners).await
+    });
+    let kept = drive(&disk, job);
+    // The member has created the segments, whereas its directories may belong to the volume's owner.
+    let wal_dir = wal_dir.unwrap_or_else(|| member.join("wal"));
+    let files = wal_dir.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
+    files
+        .filter(|path| path.extension().is_some_and(|it| it == "wal"))
+        .take(1)
+        .for_each(|it| give_to_owner(&it, &member));
+    let kept = kept.map_err(|error| Failure::error(format!("salvage failed: {error}")))?;
+    let kept: Vec<_> = kept.iter().map(|path| format!("Kept {}.\n", path.display())).collect();
+    print(format!("Rebuilt the database from the WAL.\n{}{next}.\n", kept.concat()));
+    Ok(())
+}
+
+fn nothing_to_salvage(db: &Path) -> Result<(), Failure> {
+    print(format!(
+        "{} passes verification; there is nothing to salvage.\nIf the member does not start, check its WAL with etcdutl verify.\n",
+        db.display()
+    ));
+    Ok(())
+}
+
 fn phases() -> impl FnMut(&'static str, u64, u64) + Send {
     let mut progress = Progress::new("");
     move |what, done, total| progress.show_phase(what, done, total)
 }
 
-/// Run by root, the salvage would leave files that the member cannot write.
-fn give_to_owner(db: &Path, member: &Path) {
-    let Ok(owner) = db.metadata() else { return };
-    for name in ["corrupt", "db.checksums"] {
-        let _ = lchown(member.join(name), Some(owner.uid()), Some(owner.gid()));
+/// Run by root, the salvage would leave files that the member cannot write. They get the owner of `model`.
+fn give_to_owner(model: &Path, member: &Path) {
+    let Ok(owner) = model.metadata() else { return };
+    let names = member.read_dir().into_iter().flatten().flatten().map(|entry| entry.file_name());
+    let aside =
+        names.filter(|name| name.to_str().is_some_and(vfs::Aside::is_name)).map(|name| member.join(name));
+    for dir in aside.chain([member.to_owned()]) {
+        for path in ["db.checksums", "fenced", "snap", "snap/db", "wal"].map(|name| dir.join(name)) {
+            give(&path, &owner);
+        }
+        if dir != member {
+            give(&dir, &owner);
+        }
+    }
+}
+
+fn give(path: &Path, owner: &std::fs::Metadata) {
+    if owner.uid() != 0 && path.symlink_metadata().is_ok_and(|it| it.uid() == 0) {
+        let _ = lchown(path, Some(owner.uid()), Some(owner.gid()));
     }
 }
 

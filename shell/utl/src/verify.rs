@@ -83,7 +83,7 @@ fn text(checks: &[Check]) -> String {
     let mut lines = Vec::new();
     for check in checks {
         lines.push(format!("{:8}{}: {}\n", word(check.verdict), check.path.display(), check.detail));
-        lines.extend(check.remedy.map(|remedy| format!("        remedy: {remedy}\n")));
+        lines.extend(check.remedy.iter().map(|remedy| format!("        remedy: {remedy}\n")));
     }
     lines.concat()
 }
@@ -102,7 +102,7 @@ fn json(checks: &[Check]) -> String {
         ];
         fields.extend(check.page.map(|page| format!("\"page\":{page}")));
         fields.extend(check.offset.map(|offset| format!("\"offset\":{offset}")));
-        fields.extend(check.remedy.map(|remedy| string("remedy", remedy)));
+        fields.extend(check.remedy.iter().map(|remedy| string("remedy", remedy)));
         format!("{{{}}}", fields.join(","))
     };
     let objects: Vec<_> = checks.iter().map(object).collect();

@@ -94,14 +94,41 @@ impl Tree<'_> {
     /// The beginning of the value of `key` in `bucket`. It searches the whole bucket, which should be small.
     pub fn value(&self, bucket: &[u8], key: &[u8]) -> Result<Option<Vec<u8>>> {
         let Some(stored) = self.search(self.node(self.meta.root, None)?, bucket)? else { return Ok(None) };
-        let bytes = self.read_prefix(&stored)?;
-        let root = match (u64_at(&bytes, 0), bytes.get(BUCKET_HEADER_LEN..).and_then(PageHeader::decode)) {
-            (Some(0), Some(inline)) => {
-                self.parse(inline, stored.start + BUCKET_HEADER_LEN as u64..stored.end, None)?
-            }
-            (id, _) => self.node(PageId(id.unwrap_or(0)), None)?,
+        let root = match self.inline_node(&stored)? {
+            None => self.node(PageId(u64_at(&self.read_prefix(&stored)?, 0).unwrap_or(0)), None)?,
+            inline => inline,
         };
         self.search(root, key)?.map(|value| self.read_prefix(&value)).transpose()
+    }
+
+    /// Visits the values of `bucket` that are stored in `node`.
+    pub fn visit_values(&self, node: &Node, bucket: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<()> {
+        for Record { key, value, .. } in &node.records {
+            if node.bucket.as_deref() == Some(bucket) {
+                visit(&self.read(value.start, value.end - value.start)?);
+            } else if node.bucket.is_none()
+                && self.read_prefix(key)? == bucket
+                && let Some(inline) = self.inline_node(value)?
+            {
+                self.visit_values(
+                    &Node { bucket: Some(Bytes::copy_from_slice(bucket)), ..inline },
+                    bucket,
+                    visit,
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The page of a small bucket, which is `stored` whole in the list of buckets.
+    fn inline_node(&self, stored: &Range<u64>) -> Result<Option<Node>> {
+        let bytes = self.read_prefix(stored)?;
+        match (u64_at(&bytes, 0), bytes.get(BUCKET_HEADER_LEN..).and_then(PageHeader::decode)) {
+            (Some(0), Some(inline)) => {
+                self.parse(inline, stored.start + BUCKET_HEADER_LEN as u64..stored.end, None)
+            }
+            _ => Ok(None),
+        }
     }
 
     /// Where the value of `key` is, in the tree below `root`.

@@ -5,8 +5,9 @@ use crate::recovery::boot::{BootError, LogContent, read_log};
 use crate::recovery::database::restore::Scan;
 use crate::recovery::database::verify_database::verify_and_scan;
 use crate::recovery::paths::Paths;
+use crate::recovery::repair;
 use crate::recovery::wal_loss::skew::Skew;
-use crate::recovery::wal_loss::{corrupt_ahead, foreign_wal};
+use crate::recovery::wal_loss::{foreign_wal, short_wal};
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use snap::SnapshotName;
 use std::path::{Path, PathBuf};
@@ -50,7 +51,7 @@ pub struct Check {
     pub detail: String,
     pub page: Option<u64>,
     pub offset: Option<u64>,
-    pub remedy: Option<&'static str>,
+    pub remedy: Option<String>,
 }
 
 impl Check {
@@ -63,14 +64,14 @@ impl Check {
         // A boot error may end with the same remedy.
         let cause = detail.trim_end_matches(types::advice!(wal_unusable));
         let cause = cause.trim_end_matches(", or ").trim_end_matches([';', ':', ' ']);
-        Self { remedy: Some(remedy), ..Self::new(path, Verdict::Corrupt, cause) }
+        Self { remedy: Some(remedy.into()), ..Self::new(path, Verdict::Corrupt, cause) }
     }
 
     fn of_disk(error: vfs::Error, remedy: &'static str) -> Self {
         if crate::member::durability::wal_repair::is_unreadable(&error) || error.kind == ErrorKind::NotFound {
             return Self::corrupt(&error.path, error.detail, remedy);
         }
-        Self { remedy: Some(ACCESS), ..Self::new(&error.path, Verdict::Failed, error.detail) }
+        Self { remedy: Some(ACCESS.into()), ..Self::new(&error.path, Verdict::Failed, error.detail) }
     }
 
     fn of_wal(dir: &Path, error: wal::Error, remedy: &'static str) -> Self {
@@ -101,7 +102,7 @@ pub fn data_dir(disk: &dyn Disk, dir: &Path, wal_dir: Option<&Path>, progress: P
     let (paths, mut checks) = (Paths::new(dir, wal_dir), Vec::new());
     let backend = database(disk, &paths.db, REBUILD, &mut checks, progress);
     if let [check @ Check { verdict: Verdict::Corrupt, page: Some(_), .. }] = &mut checks[..] {
-        check.remedy = Some(SALVAGE);
+        check.remedy = Some(SALVAGE.into());
     }
     let mut log = match read_log(disk, &paths) {
         Ok(log) => log,
@@ -124,10 +125,10 @@ pub fn data_dir(disk: &dyn Disk, dir: &Path, wal_dir: Option<&Path>, progress: P
         }
     };
     if let [check @ Check { verdict: Verdict::Corrupt, .. }] = &mut checks[..]
-        && let Some(finding) = corrupt_ahead::find(disk, &paths, &log)
+        && let Some(doubt) = short_wal::doubt(disk, &paths, &log)
     {
-        check.remedy = Some(finding.remedy);
-        checks.push(Check::corrupt(&paths.wal, finding.evidence, OTHER_WAL));
+        check.remedy = Some(repair::remedy(disk, &paths, &log));
+        checks.push(Check::corrupt(&paths.wal, format!("the database is unusable: {doubt}"), OTHER_WAL));
     }
     match segments(disk, &paths.wal, &log, progress) {
         Ok(more) => checks.extend(more),
@@ -179,18 +180,20 @@ fn missing_snap_file(
         );
     }
     let records = &membership::Cluster::default();
-    let consequence = match (Recovery { disk, paths, log, records, consistent: LogIndex(0), now: 0 })
-        .for_boot()
-    {
-        Ok(Some(_)) => "the WAL can rebuild it",
-        Ok(None) => "v3 data does not need it, but any v2 keys were only there",
-        Err(BootError::Inconsistent { .. }) => {
-            return Check::corrupt(path, "missing, and the member has v2 keys", REWRITE);
-        }
-        Err(error) => {
-            return Check { remedy: Some(ACCESS), ..Check::new(path, Verdict::Failed, error.to_string()) };
-        }
-    };
+    let consequence =
+        match (Recovery { disk, paths, log, records, consistent: LogIndex(0), now: 0 }).for_boot() {
+            Ok(Some(_)) => "the WAL can rebuild it",
+            Ok(None) => "v3 data does not need it, but any v2 keys were only there",
+            Err(BootError::Inconsistent { .. }) => {
+                return Check::corrupt(path, "missing, and the member has v2 keys", REWRITE);
+            }
+            Err(error) => {
+                return Check {
+                    remedy: Some(ACCESS.into()),
+                    ..Check::new(path, Verdict::Failed, error.to_string())
+                };
+            }
+        };
     Check::new(path, Verdict::Partial, format!("absent, as Go etcd after 3.7 leaves it; {consequence}"))
 }
 
@@ -203,30 +206,18 @@ fn belong_together(
     log: &mut LogContent,
 ) -> Option<Check> {
     if let Err(error) = foreign_wal::check(disk, paths, scan, is_sealed, log) {
-        return Some(Check::corrupt(&paths.wal, reason_of(error), OTHER_WAL));
+        return Some(Check::corrupt(&paths.wal, error.reason(), OTHER_WAL));
     }
     let resolved = Skew { disk, paths, scan, is_forced: false, now: 0 }.resolve(log);
     let (consistent, index) = (scan.consistent(), log.snapshot.index);
-    match resolved.map(|resolved| resolved.gap) {
-        Err(error) => Some(Check::corrupt(&paths.wal, reason_of(error.into()), REPLACE)),
-        Ok(Some(gap)) => {
-            // Boot writes a new file.
-            log.snapshot.index = 0;
-            Some(Check::new(&paths.wal, Verdict::Partial, gap.to_string()))
-        }
-        Ok(None) if consistent.0 < index => {
+    match resolved {
+        Err(rejection) => Some(Check::corrupt(&paths.wal, rejection.error.reason(), REPLACE)),
+        Ok(_) if consistent.0 < index => {
             let detail =
                 format!("consistent index {consistent} is older than the WAL's snapshot index {index}");
             Some(Check::corrupt(&paths.db, detail, REBUILD))
         }
-        Ok(None) => None,
-    }
-}
-
-fn reason_of(error: BootError) -> String {
-    match error {
-        BootError::Refused { reason, .. } | BootError::Inconsistent { reason, .. } => reason,
-        error => error.to_string(),
+        Ok(_) => None,
     }
 }
 

@@ -159,7 +159,7 @@ impl Replay {
     }
 }
 
-fn settings() -> Settings {
+pub(crate) fn settings() -> Settings {
     Settings {
         own: MemberId(0),
         name: String::new(),

@@ -3,19 +3,23 @@
 //! The original is copied first. Every later step leaves a file that either fails verification as before, so that the salvage
 //! can be repeated, or is salvaged.
 
+mod from_wal;
+
+pub use from_wal::FromWal;
+
 use crate::offline::offline_check::Progress;
 use crate::recovery::boot::BootError;
 use crate::recovery::database::checksums;
 use crate::recovery::database::restore::Scan;
 use crate::recovery::database::verify_database::{check_content, verify_database};
-use crate::recovery::paths::{Paths, make_dirs};
+use crate::recovery::paths::Paths;
 use backend::Bucket;
 use bolt::{Change, Diagnosis, PageId};
 use bytes::Bytes;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use types::Revision;
-use vfs::{Cx, Disk, File, LockKind, OpenMode};
+use vfs::{Aside, Cx, Disk, File, LockKind, OpenMode};
 
 /// The most records that a [`Salvage`] lists.
 const RECORDS_MAX: usize = 10_000;
@@ -150,12 +154,12 @@ async fn check_usable(
     let state =
         kept.map_or("nothing was changed".to_owned(), |kept| format!("the original is {}", kept.display()));
     Err(paths.inconsistent(format!(
-        "{reason}; a database with malformed pages or records cannot be salvaged, and {state}: move the data directory \
-         away, keep it, and restore a backup with etcdutl snapshot restore"
+        "{reason}; a database with malformed pages or records cannot be salvaged, and {state}: use --from-wal, or move \
+         the data directory away, keep it, and restore a backup with etcdutl snapshot restore"
     )))
 }
 
-/// Copies `file` to a name that no repair or later salvage overwrites.
+/// Sets a copy of `file` aside.
 async fn keep_original(
     cx: &Cx,
     disk: &dyn Disk,
@@ -174,14 +178,7 @@ async fn keep_original(
             progress("copying the original", offset + read as u64, len);
         }
         cx.sync_data(&copy).await?;
-        let aside = paths.member.join("corrupt");
-        make_dirs(disk, &aside)?;
-        cx.sync_dir(&paths.member).await?;
-        match move_into(cx, disk, &temporary, &aside).await {
-            // `snap` may be a mount point.
-            Err(error) if error.operation == "rename" => move_into(cx, disk, &temporary, &paths.snap).await,
-            moved => moved,
-        }
+        Aside::new(&paths.member).keep_as(cx, disk, &temporary, &paths.db).await
     }
     .await;
     if kept.is_err() {
@@ -189,17 +186,6 @@ async fn keep_original(
         let _ = disk.remove_file(&temporary);
     }
     kept
-}
-
-async fn move_into(cx: &Cx, disk: &dyn Disk, file: &Path, dir: &Path) -> vfs::Result<PathBuf> {
-    let names = disk.list(dir)?;
-    let unused = (1..=names.len() + 1)
-        .map(|number| format!("db.original-{number}"))
-        .find(|name| !names.contains(name));
-    let path = dir.join(unused.expect("there are more candidates than names"));
-    cx.rename(file, &path).await?;
-    cx.sync_dir(dir).await?;
-    Ok(path)
 }
 
 /// Seals the pages as they are, as a boot does whose checksum file says `accept`.

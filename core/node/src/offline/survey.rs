@@ -109,11 +109,10 @@ pub fn survey(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path>) -> Resul
         )
     };
     // The directory does not record `--max-learners`, by which the WAL's additions of learners are accepted.
-    let gap = resolved.and_then(|resolved| check(1).or_else(|_| check(usize::MAX)).map(|()| resolved.gap));
+    let checked = resolved.and_then(|_| check(1).or_else(|_| check(usize::MAX)));
     let mut findings = vec![
-        match gap {
-            Ok(None) => Finding::new(Grade::Fine, "oxetcd can read the database and the WAL"),
-            Ok(Some(gap)) => Finding::new(Grade::Remark, gap.to_string()),
+        match checked {
+            Ok(()) => Finding::new(Grade::Fine, "oxetcd can read the database and the WAL"),
             Err(error) => Finding::new(Grade::Obstacle, error.to_string()),
         },
         space(disk, &paths, root.size_bytes())?,

@@ -182,6 +182,16 @@ pub enum BootError {
     Config(String),
 }
 
+impl BootError {
+    /// The message without the name of the directory.
+    pub(crate) fn reason(&self) -> String {
+        match self {
+            Self::Refused { reason, .. } | Self::Inconsistent { reason, .. } => reason.clone(),
+            error => error.to_string(),
+        }
+    }
+}
+
 /// What boot found in the data directory.
 #[derive(Clone, Debug)]
 pub struct BootInfo {

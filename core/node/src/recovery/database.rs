@@ -5,6 +5,7 @@ pub(crate) mod checksums;
 pub(crate) mod foreign_database;
 pub(crate) mod index_file;
 pub(crate) mod open_backend;
+pub(crate) mod remains;
 pub(crate) mod restore;
 pub(crate) mod sent_ahead;
 pub(crate) mod unreadable;

@@ -47,6 +47,17 @@ impl Paths {
         self.member.join("wal")
     }
 
+    /// The flags that name these directories in a shell command.
+    pub fn flags(&self) -> String {
+        let quoted = |path: &Path| {
+            let text = path.to_string_lossy();
+            let is_plain = text.chars().all(|it| it.is_alphanumeric() || "/._-".contains(it));
+            if is_plain { text.into_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+        };
+        let wal = (self.wal != self.default_wal()).then(|| format!(" --wal-dir {}", quoted(&self.wal)));
+        format!("--data-dir {}{}", quoted(&self.data), wal.unwrap_or_default())
+    }
+
     /// The `.snap` files, oldest first.
     pub fn snapshots(&self, disk: &dyn Disk) -> vfs::Result<Vec<snap::SnapshotName>> {
         let names = if disk.exists(&self.snap)? { disk.list(&self.snap)? } else { Vec::new() };

@@ -7,7 +7,7 @@
 
 mod event;
 mod pacing;
-mod rebuild;
+pub(crate) mod rebuild;
 mod sources;
 
 pub use event::RepairEvent;
@@ -17,7 +17,7 @@ use crate::member::integrity::history::snapshot::checkpoint_of;
 use crate::member::io::Input;
 use crate::member::supervisor::Bar;
 use crate::recovery::boot::{BootConfig, BootError, BootInfo, LogContent, read_log};
-use crate::recovery::database::checksums;
+use crate::recovery::database::remains::Remains;
 use crate::recovery::paths::{Paths, make_dirs};
 use crate::recovery::wal_loss::foreign_wal;
 use crate::recovery::wal_loss::loss_record::LossRecord;
@@ -35,7 +35,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use types::{LogIndex, MemberId, RequestIds, Term};
-use vfs::{Cx, Disk, ErrorKind, LockKind, OpenMode};
+use vfs::{Aside, Cx, Disk, ErrorKind, LockKind, OpenMode};
 use wal::Wal;
 
 /// The result of [`Repair::step`].
@@ -110,16 +110,27 @@ impl Repair {
         // A rebuild holds the WAL in memory, and one that was kept for a lagging member may have gigabytes.
         let (wals, segments) = (config.retention.wals, wal::segments(&*disk, &paths.wal)?.len());
         let is_oversized = !is_alone && wals > 0 && segments > wals.saturating_mul(2).max(10);
-        let can_rebuild =
-            !is_oversized && unknown.is_none() && rebuild::history(&*disk, &paths, &log.snapshot)?.is_some();
+        let mut remains = Remains::open(&*disk, &paths);
+        let obstacle = if is_oversized || unknown.is_some() {
+            Some("")
+        } else {
+            rebuild::obstacle(&*disk, &paths, &log, remains.as_mut())?
+        };
         let received = paths.snap.join(snap::database_name(LogIndex(log.snapshot.index)));
         let received = (unknown.is_none() && disk.exists(&received)?).then_some(received);
         if received.is_none() {
             foreign_wal::check_without_backend(&*disk, &paths, &log)?;
         }
-        let harmless = if is_alone { harmless_changes(&*disk, &paths) } else { None };
-        if is_alone && !can_rebuild && received.is_none() && harmless.is_none() {
-            return Err(no_source(&paths, cause));
+        remains.iter_mut().filter(|it| is_alone && !it.diagnosis.is_complete).for_each(Remains::diagnose);
+        let harmless = remains.map(|it| it.diagnosis).filter(|it| is_alone && it.is_harmless());
+        if let Some(obstacle) = obstacle.filter(|_| is_alone && received.is_none() && harmless.is_none()) {
+            return Err(impossible(
+                &*disk,
+                &paths,
+                &log,
+                cause,
+                &format!("the member has no peer, and {obstacle}"),
+            ));
         }
         let history = crate::recovery::boot::history::report_of_log(&disk, &paths, &log, config.now_ms);
         let oldest = unknown.and_then(|index| Some((index, log.term(index)?)));
@@ -158,7 +169,7 @@ impl Repair {
             sources,
             unknown,
             is_alone,
-            can_rebuild,
+            can_rebuild: obstacle.is_none(),
             received,
             harmless,
             tick_at,
@@ -238,15 +249,16 @@ impl Repair {
 
     /// Rebuilds the backend from the WAL. Returns false if the disk is full. A failed attempt removes its temporary file.
     async fn rebuild(&mut self, cx: &Cx, now: u64) -> Result<bool, BootError> {
-        let path = self.paths.snap.join("db.tmp");
-        let mut result = rebuild::run(cx, &self.disk, &self.config, &self.paths, &self.log, &path).await;
-        if result.is_ok() {
-            result = self.replace_backend(cx, &path).await;
-        }
-        if result.is_err() {
+        let end = (LogIndex(self.log.snapshot.index), Term(self.log.snapshot.term));
+        let flags = (self.config.settings(self.log.own()), self.config.apply_options(self.log.own(), end));
+        let is_forced = self.config.forces_new_cluster;
+        let result = match rebuild::run(cx, &self.disk, &self.paths, &self.log, flags, is_forced).await {
             // The first error is the one to report.
-            let _ = self.disk.remove_file(&path);
-        }
+            Ok(new) => {
+                self.replace_backend(cx, &new).await.inspect_err(|_| drop(self.disk.remove_file(&new)))
+            }
+            Err(error) => Err(error),
+        };
         match result {
             Ok(()) => Ok(true),
             Err(BootError::Disk(error) | BootError::Backend(bolt::Error::Disk(error)))
@@ -347,19 +359,12 @@ impl Repair {
         Ok(true)
     }
 
-    /// Moves a corrupt backend aside, and renames `new` into its place. A crash between the renames is safe: the next boot repairs a
-    /// missing backend like a corrupt one.
+    /// Moves a corrupt backend aside, and renames `new` into its place. After a crash between the renames, the next boot finds
+    /// `new` and continues.
     async fn replace_backend(&self, cx: &Cx, new: &Path) -> Result<(), BootError> {
         let (disk, paths) = (&*self.disk, &self.paths);
         if self.unknown.is_none() && disk.exists(&paths.db)? {
-            let aside = paths.member.join("corrupt");
-            paths.sync_dirs(cx, &make_dirs(disk, &aside)?).await?;
-            if cx.rename(&paths.db, &aside.join("db")).await.is_err() {
-                // The directory may be a mount point.
-                cx.rename(&paths.db, &paths.snap.join("db.corrupt")).await?;
-            }
-            cx.sync_dir(&aside).await?;
-            cx.sync_dir(&paths.snap).await?;
+            Aside::new(&paths.member).keep(cx, disk, &paths.db).await?;
         }
         cx.rename(new, &paths.db).await?;
         Ok(cx.sync_dir(&paths.snap).await?)
@@ -373,30 +378,34 @@ fn backend_bytes(disk: &dyn Disk, paths: &Paths) -> u64 {
     pages.ok().or(len.checked_sub(16 << 20)).unwrap_or(len)
 }
 
-/// Diagnoses the backend. Returns `None` if the corruption has touched data or the diagnosis fails.
-fn harmless_changes(disk: &dyn Disk, paths: &Paths) -> Option<bolt::Diagnosis> {
-    let file = disk.open(&paths.db, OpenMode::Read).ok()?;
-    let diagnosis = bolt::diagnose(disk, &*file, &checksums::path(paths), &mut |_| {}, &mut |_, _| {});
-    diagnosis.ok().filter(bolt::Diagnosis::is_harmless)
+/// The error for a backend that is unusable because of `cause`, and is not repaired because of `obstacle`.
+pub(crate) fn impossible(
+    disk: &dyn Disk,
+    paths: &Paths,
+    log: &LogContent,
+    cause: &BootError,
+    obstacle: &str,
+) -> BootError {
+    let remedy = remedy(disk, paths, log);
+    paths.inconsistent(format!("{}; it cannot be repaired: {obstacle}. Remedy: {remedy}", cause.reason()))
 }
 
-fn no_source(paths: &Paths, cause: &BootError) -> BootError {
-    let salvage = match cause {
-        BootError::Backend(bolt::Error::Corrupt { .. }) => format!(
-            "run `etcdutl salvage --data-dir {}`, which lists the affected keys and can keep the data under new checksums \
-             (member/db.checksums), or ",
-            paths.data.display()
-        ),
-        _ => String::new(),
-    };
-    let cause = match cause {
-        BootError::Inconsistent { reason, .. } => reason.clone(),
-        cause => cause.to_string(),
-    };
-    paths.inconsistent(format!(
-        "{cause}; it cannot be repaired, because the member has no peer and its WAL does not hold the whole history: \
-         {salvage}move the data directory away, keep it, and restore a backup with etcdutl snapshot restore"
-    ))
+/// The commands that continue from a backend that is not repaired.
+pub(crate) fn remedy(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> String {
+    let salvage = format!("etcdutl salvage {}", paths.flags());
+    let mut ways = Vec::new();
+    if Remains::open(disk, paths).is_some_and(|it| it.applied().is_some()) {
+        ways.push(format!("run `{salvage}`, which lists the affected keys and can keep the database's data"));
+    }
+    if matches!(rebuild::history(disk, paths, &log.snapshot), Ok(Some(_))) {
+        ways.push(format!(
+            "run `{salvage} --from-wal --accept-data-loss`, which keeps only what the WAL has"
+        ));
+    }
+    ways.push(
+        "move the data directory away, keep it, and restore a backup with etcdutl snapshot restore".into(),
+    );
+    format!("check --wal-dir. If no peer has the data, {}", ways.join("; or "))
 }
 
 /// The members at the end of the WAL, if apply rejected none of its changes.

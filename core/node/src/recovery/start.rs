@@ -18,6 +18,7 @@ pub use testimony::MemberList;
 pub use unbootable::Unbootable;
 
 use crate::member::integrity::lost_log::voters_in;
+use crate::recovery::boot::membership_repair::members_in_wal;
 use crate::recovery::boot::{BootConfig, BootError, Identity, Joining};
 use crate::recovery::paths::Paths;
 use crate::recovery::recorded;
@@ -323,7 +324,13 @@ impl Start {
         // Such a backend is unreadable, or has only the beginning of the cluster's history.
         let was_recovering = disk.exists(&loss_record::path(&Paths::new(data_dir, wal_dir))).unwrap_or(false);
         if was_recovering || members.iter().all(|member| member.client_urls.is_empty()) {
-            self.sought = Some((urls, recorded::member_id(disk, data_dir, wal_dir)));
+            let id = recorded::member_id(disk, data_dir, wal_dir);
+            // The flags of a founder do not name the members that were added later.
+            let mut logged = members_in_wal(disk, &Paths::new(data_dir, wal_dir)).unwrap_or_default();
+            let is_sole = id.is_some_and(|id| voters_in(&logged).is_sole(id));
+            logged.retain(|member| Some(member.id) != id && !is_sole);
+            self.learn_urls(&logged);
+            self.sought = Some((urls, id));
         } else {
             // Nobody else has all that a sole voter has committed.
             self.own = recorded::own_id(disk, config, &urls, &members)

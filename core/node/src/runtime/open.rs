@@ -9,9 +9,9 @@ use crate::member::supervisor::Condition;
 use crate::recovery::boot::{BootConfig, Booted, Newcomer, boot, read_log};
 use crate::recovery::database::index_file;
 use crate::recovery::fence::fence_review::FenceReview;
-use crate::recovery::repair::Repair;
+use crate::recovery::repair::{self, Repair};
 use crate::recovery::start::{Directory, Flag, Peers, Unbootable, Verdict, decide};
-use crate::recovery::wal_loss::{corrupt_ahead, lost_wal};
+use crate::recovery::wal_loss::{lost_wal, short_wal};
 use std::sync::Arc;
 use types::RequestIds;
 use vfs::{Cx, Disk};
@@ -44,9 +44,9 @@ impl Runtime {
             Directory::BackendLost if !wal::exists(&*disk, &paths.wal)? => paths.without_wal(),
             // A repair needs the WAL.
             Directory::BackendLost => match read_log(&*disk, &paths) {
-                Ok(log) => match corrupt_ahead::find(&*disk, &paths, &log) {
-                    Some(corrupt_ahead::Finding { evidence, remedy }) => {
-                        error = paths.inconsistent(format!("{evidence}; {remedy}"));
+                Ok(log) => match short_wal::doubt(&*disk, &paths, &log) {
+                    Some(doubt) => {
+                        error = repair::impossible(&*disk, &paths, &log, &error, &doubt);
                         Directory::WalLost
                     }
                     None => directory,

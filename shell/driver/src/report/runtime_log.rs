@@ -100,7 +100,7 @@ fn repair(event: &RepairEvent) {
             dir = %dir.display(),
             "db-size-bytes" = needed,
             "free-bytes" = free,
-            "the repair needs disk space for a second database; free some, such as member/corrupt, and it continues"
+            "the repair needs disk space for a second database; free some, such as an old member/replaced-N, and it continues"
         ),
         RepairEvent::RebuildFailed(error) => {
             warn!(%error, "failed to rebuild the backend from the WAL; will retry once disk space is freed")

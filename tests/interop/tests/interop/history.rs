@@ -343,7 +343,13 @@ fn a_repair_takes_no_snapshot_from_a_peer_of_another_history() {
     for index in 1..3 {
         cluster.stop(index);
     }
-    fs::remove_file(cluster.data(1).join("member/snap/db")).unwrap();
+    // Its consistent index stays readable, so that the WAL is known to be complete.
+    let path = cluster.data(1).join("member/snap/db");
+    let mut bytes = fs::read(&path).unwrap();
+    let copies: Vec<_> =
+        (0..bytes.len().min(1 << 20)).filter(|at| bytes[*at..].starts_with(b"right")).collect();
+    copies.into_iter().for_each(|at| bytes[at] ^= 1);
+    fs::write(path, bytes).unwrap();
     (0..2).for_each(|index| cluster.spawn_with_flags(index, &etcd, &[]));
     cluster.server(0).wait_for("a peer has another history");
     start(&mut cluster, &[(2, &etcd)]);

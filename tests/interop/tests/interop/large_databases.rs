@@ -97,7 +97,7 @@ fn corruption_that_the_restart_has_skipped_is_repaired_when_it_is_read() {
         assert!(!read.status.success() || read.stdout.trim_end() == value, "a wrong value");
         read.status.success()
     });
-    assert!(cluster.data(2).join("member/corrupt/db").exists());
+    assert!(cluster.data(2).join("member/replaced-1/snap/db").exists());
 }
 
 #[test]

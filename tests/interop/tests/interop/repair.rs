@@ -51,7 +51,7 @@ fn a_corrupt_leader_gives_no_backup_hands_over_and_heals() {
     let log = cluster.server(leader).log();
     assert!(log.contains("member/snap/db: page ") && log.contains("\"source\":\"member "), "{log}");
     assert!(get(&endpoint, "/metrics").body.contains("\noxetcd_corruption_detected_total 1\n"));
-    assert!(data.join("member/corrupt/db").exists());
+    assert!(data.join("member/replaced-1/snap/db").exists());
     assert_eq!(ask(&programs, &endpoint, &["alarm", "list"]), "");
     check_hashes(&programs, &cluster);
 }

@@ -261,7 +261,7 @@ fn start_without_old_entries(programs: &Programs, place: &Place) -> interop::Ser
     ctl(programs, place, "put a latest");
     server.stop();
     fs::remove_dir_all(&wal).and_then(|()| fs::rename(&old_wal, &wal)).expect("the files are the test's");
-    start()
+    place.start(&programs.path("etcd"), &[FAST, &["--enable-v2", "--force-new-cluster"]].concat())
 }
 
 #[test]

@@ -42,7 +42,8 @@ pub(crate) fn correct(
     let applied = || log.entries.iter().take_while(|entry| entry.index <= consistent);
     let snapshot = snapshot_file(disk, paths, log);
     let roles = roles(log, snapshot.as_ref(), applied());
-    let told = if written_by.is_none() { replay(log, snapshot.as_ref(), applied(), cluster) } else { None };
+    let told =
+        if written_by.is_none() { replay(log, snapshot.as_ref(), applied(), Some(cluster)) } else { None };
     let members: Vec<Member> = match &told {
         // A member that has joined but received no entries knows its peers only from the records.
         Some(told) if told.members().len() == 0 => return Vec::new(),
@@ -104,7 +105,7 @@ fn replay<'a>(
     log: &LogContent,
     snapshot: Option<&Snapshot>,
     applied: impl Iterator<Item = &'a Entry>,
-    records: &Cluster,
+    records: Option<&Cluster>,
 ) -> Option<Cluster> {
     let cluster = if log.snapshot.index == 0 {
         Cluster::default()
@@ -114,7 +115,8 @@ fn replay<'a>(
     let version_max = (types::ETCD_VERSION.level(), "the supported version");
     let mut told = Inspection { cluster, version_max, max_learners: usize::MAX };
     for payload in applied.filter_map(|entry| apply::decode_payload(entry).ok()) {
-        let has_left_nothing = |cluster: &Cluster, id| cluster.member(id).or(records.member(id)).is_none();
+        let has_left_nothing =
+            |cluster: &Cluster, id| records.is_some_and(|it| cluster.member(id).or(it.member(id)).is_none());
         if let Payload::ConfChange(change) = &payload
             && has_left_nothing(&told.cluster, MemberId(change.node_id))
         {
@@ -124,6 +126,13 @@ fn replay<'a>(
         let _ = told.take(&payload);
     }
     Some(told.cluster)
+}
+
+/// The members at the end of the WAL, for a directory whose backend cannot tell.
+pub(crate) fn members_in_wal(disk: &dyn Disk, paths: &Paths) -> Option<Vec<Member>> {
+    let log = crate::recovery::boot::read_log(disk, paths).ok()?;
+    let cluster = replay(&log, snapshot_file(disk, paths, &log).as_ref(), log.entries.iter(), None)?;
+    Some(cluster.members().cloned().collect())
 }
 
 /// Loads the `.snap` file of the snapshot at which the WAL was opened. As in etcd, a missing or corrupt file is tolerated.

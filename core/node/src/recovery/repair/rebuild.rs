@@ -2,21 +2,46 @@
 
 use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::io::Settings;
-use crate::recovery::boot::{BootConfig, BootError, LogContent, create_buckets};
+use crate::recovery::boot::{BootError, LogContent, create_buckets};
+use crate::recovery::database::remains::Remains;
 use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;
 use apply::Applier;
-use backend::{Writer, WriterStep};
+use backend::{Bucket, Writer, WriterStep};
 use lease::Lessor;
 use proto::raftpb::{ConfState, Entry, EntryType};
 use proto::walpb;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use types::{LogIndex, Term};
 use vfs::{Cx, Disk, Effect};
 
+/// Why a rebuild could lose data of the old backend, of which `remains` are left.
+pub(super) fn obstacle(
+    disk: &dyn Disk,
+    paths: &Paths,
+    log: &LogContent,
+    remains: Option<&mut Remains<'_>>,
+) -> Result<Option<&'static str>, BootError> {
+    let Some(entries) = history(disk, paths, &log.snapshot)? else {
+        return Ok(Some("its WAL does not hold the whole history"));
+    };
+    let Some(remains) = remains else { return Ok(None) };
+    remains.diagnose();
+    let (written, mut is_foreign) = (apply::Written::by(entries.iter().chain(&log.entries)), false);
+    let visit = &mut |record: &[u8]| is_foreign |= written.lacks(record);
+    let is_read =
+        remains.diagnosis.visit_values(&*remains.file, Bucket::Key.name().as_bytes(), visit).is_ok();
+    Ok(if is_foreign {
+        Some("the database has key-values that are not in the WAL, as if it was copied in")
+    } else {
+        (!is_read || remains.applied().is_none())
+            .then_some("too little of the database is readable to compare it with the WAL")
+    })
+}
+
 /// The entries up to `snapshot`, if applying them to an empty backend gives its state.
-pub(super) fn history(
+pub(crate) fn history(
     disk: &dyn Disk,
     paths: &Paths,
     snapshot: &walpb::Snapshot,
@@ -38,13 +63,34 @@ pub(super) fn history(
     Ok(is_complete.then_some(entries))
 }
 
-/// Writes the backend as of the WAL's newest snapshot to `path`, durably. Boot replays the rest.
-pub(super) async fn run(
+/// Durably writes the backend as of the WAL's newest snapshot, and returns its path. It is named like a received one, so that a boot
+/// after a crash installs it. `is_forced` if the member leaves its peers.
+pub(crate) async fn run(
     cx: &Cx,
     disk: &Arc<dyn Disk>,
-    config: &BootConfig,
     paths: &Paths,
     log: &LogContent,
+    flags: (Settings, apply::Options),
+    is_forced: bool,
+) -> Result<PathBuf, BootError> {
+    let [temporary, path] = ["db.tmp".into(), snap::database_name(LogIndex(log.snapshot.index))]
+        .map(|name| paths.snap.join(name));
+    let written = async {
+        write(cx, disk, paths, log, flags, is_forced, &temporary).await?;
+        cx.rename(&temporary, &path).await?;
+        Ok(cx.sync_dir(&paths.snap).await?)
+    };
+    // The first error is the one to report.
+    written.await.inspect_err(|_| drop(disk.remove_file(&temporary))).map(|()| path)
+}
+
+async fn write(
+    cx: &Cx,
+    disk: &Arc<dyn Disk>,
+    paths: &Paths,
+    log: &LogContent,
+    (settings, options): (Settings, apply::Options),
+    is_forced: bool,
     path: &Path,
 ) -> Result<(), BootError> {
     let failed =
@@ -55,11 +101,9 @@ pub(super) async fn run(
     create_buckets(cx, &mut db, &mut scan).await?;
     let auth = scan.take_auth().expect("an empty auth store is valid");
     let restored = scan.into_state(auth, membership::Cluster::default(), Term(0), &db);
-    let end = (LogIndex(log.snapshot.index), Term(log.snapshot.term));
-    let applier = Applier::new(config.apply_options(log.own(), end), restored);
-    let settings = Settings { snapshot_count: u64::MAX, ..config.settings(log.own()) };
-    let mut stage =
-        ApplyStage::new(applier, settings, LogIndex(0), Lessor::new(config.policy.checkpoints_leases));
+    let lessor = Lessor::new(settings.policy.checkpoints_leases);
+    let settings = Settings { snapshot_count: u64::MAX, ..settings };
+    let mut stage = ApplyStage::new(Applier::new(options, restored), settings, LogIndex(0), lessor);
     let mut writer = Writer::new(disk.clone(), db);
     stage.take(entries);
     while stage.has_entries() || stage.has_maintenance() {
@@ -72,13 +116,13 @@ pub(super) async fn run(
         stage.run(0).map_err(|error| failed(error.to_string()))?;
         while stage.step_compaction(0) {}
         stage.cut_rest();
-        stage.take_tasks(end.0).into_iter().for_each(|task| writer.submit(task));
+        stage.take_tasks(LogIndex(log.snapshot.index)).into_iter().for_each(|task| writer.submit(task));
         drain(cx, &mut writer, &mut stage).await.map_err(|error| match error {
             backend::Error::Bolt(error @ bolt::Error::Disk(_)) => error.into(),
             error => failed(error.to_string()),
         })?;
     }
-    let has_peers = !config.forces_new_cluster && stage.applier().cluster().members().len() > 1;
+    let has_peers = !is_forced && stage.applier().cluster().members().len() > 1;
     if let Some(index) = stage.applier().first_unmarked().filter(|_| has_peers) {
         return Err(failed(format!(
             "the effect of entry {index} depends on the etcd release that applied it; move the data directory away and keep \
@@ -97,7 +141,10 @@ pub(super) async fn run(
         .filter(|_| log.snapshot.index > 0)
         .is_some_and(|recorded| sorted(recorded) != sorted(stage.applier().cluster().conf_state()))
     {
-        return Err(failed("it gives other members than its snapshot has; restart with the --max-learners that they were added under".into()));
+        return Err(failed(
+            "it gives other members than its snapshot has; use the --max-learners that they were added under"
+                .into(),
+        ));
     }
     Ok(())
 }

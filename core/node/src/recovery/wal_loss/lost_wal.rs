@@ -13,7 +13,7 @@ use crate::recovery::start::{Directory, Unbootable};
 use membership::Member;
 use std::path::{Path, PathBuf};
 use types::MemberId;
-use vfs::{Cx, Disk, OpenMode};
+use vfs::{Aside, Cx, Disk, OpenMode};
 
 pub use crate::member::integrity::lost_log::LOST_QUORUM_REMEDY;
 
@@ -28,7 +28,6 @@ const FENCE: &str = "fenced";
 const LIFTED: &str = "fenced.lifted";
 const MOVING: &str = "moving: files";
 const FENCE_BYTES_MAX: usize = 1 << 16;
-const ASIDE_PREFIX: &str = "replaced-";
 
 /// What a fence records. Its presence is what counts: a crash can leave it without content.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -287,8 +286,7 @@ pub fn is_restored(disk: &dyn Disk, data_dir: &Path, fence: &Fence) -> bool {
         && names.iter().filter_map(|name| snap::SnapshotName::parse(name)).any(|name| name.term.0 == 1)
 }
 
-/// Moves the member's files, if it has any, to `member/replaced-N`, and returns that. The WAL directory gets its own
-/// `replaced-N`, as it may be a mount point or a link.
+/// Moves the member's files, if it has any, to `member/replaced-N`, and returns that.
 ///
 /// The fence is written first and moved last, so what a crash leaves cannot boot, and the next call continues.
 ///
@@ -317,13 +315,22 @@ pub async fn set_aside(
         cx.rename(&temporary, &member.join(FENCE)).await?;
     }
     cx.sync_dir(&member).await?;
-    move_entries(cx, disk, &wal, is_segment).await?;
-    move_entries(cx, disk, &member, is_current).await
+    let segments = list(disk, &wal)?.into_iter().filter(|name| is_segment(name)).map(|name| wal.join(name));
+    let others = list(disk, &member)?.into_iter().filter(|name| is_current(name) && name != FENCE);
+    let mut aside = Aside::new(&member);
+    for path in Vec::from_iter(segments.chain(others.map(|name| member.join(name)))) {
+        aside.keep(cx, disk, &path).await?;
+    }
+    Ok(aside.keep(cx, disk, &member.join(FENCE)).await?.parent().map(Path::to_path_buf))
 }
 
 /// Whether [`set_aside`] has left files in the directory.
 pub(crate) fn has_set_aside(disk: &dyn Disk, paths: &Paths) -> bool {
-    list(disk, &paths.member).is_ok_and(|names| names.iter().any(|name| name.starts_with(ASIDE_PREFIX)))
+    // Repairs set single files aside, without a fence.
+    let has_fence = |dir: &Path| disk.exists(&dir.join(FENCE)).unwrap_or(false);
+    let is_moved = |name: &String| has_fence(&paths.member) || has_fence(&paths.member.join(name));
+    list(disk, &paths.member)
+        .is_ok_and(|names| names.iter().filter(|name| Aside::is_name(name)).any(is_moved))
 }
 
 fn list(disk: &dyn Disk, dir: &Path) -> vfs::Result<Vec<String>> {
@@ -335,34 +342,7 @@ fn is_segment(name: &str) -> bool {
 }
 
 fn is_current(name: &str) -> bool {
-    !name.starts_with(ASIDE_PREFIX) && !matches!(name, "lost+found" | "wal")
-}
-
-/// Moves entries of `dir` into a new directory below it, so that nothing is overwritten.
-async fn move_entries(
-    cx: &Cx,
-    disk: &dyn Disk,
-    dir: &Path,
-    is_moved: fn(&str) -> bool,
-) -> vfs::Result<Option<PathBuf>> {
-    let mut names = list(disk, dir)?;
-    let unused = (1..=names.len() + 1)
-        .map(|number| format!("{ASIDE_PREFIX}{number}"))
-        .find(|name| !names.contains(name));
-    let aside = dir.join(unused.expect("there are more candidates than names"));
-    names.retain(|name| is_moved(name));
-    if names.is_empty() {
-        return Ok(None);
-    }
-    names.sort_by_key(|name| name == FENCE);
-    make_dirs(disk, &aside)?;
-    cx.sync_dir(dir).await?;
-    for name in names {
-        cx.rename(&dir.join(&name), &aside.join(&name)).await?;
-        cx.sync_dir(&aside).await?;
-        cx.sync_dir(dir).await?;
-    }
-    Ok(Some(aside))
+    !Aside::is_name(name) && !matches!(name, "lost+found" | "wal")
 }
 
 #[cfg(test)]

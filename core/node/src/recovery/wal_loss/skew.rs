@@ -2,8 +2,8 @@
 //!
 //! * If `snap/` was copied first, the WAL may record a snapshot that the backend has not reached. The member replays from an
 //!   older one.
-//! * If `wal/` was copied first, the backend is ahead of it. The WAL gets a snapshot at the consistent index, as if a leader had
-//!   sent one. That is safe only without other voters, because the lost end of the WAL may hold votes and acknowledgements.
+//! * If `wal/` was copied first, the backend is ahead of it. The lost end of the WAL may hold votes, and writes that the backend
+//!   lacks, so only `--force-new-cluster` continues. The WAL then gets a snapshot at the consistent index, as if a leader had sent one.
 
 use crate::recovery::boot::membership_repair;
 use crate::recovery::boot::v2_recovery::Recovery;
@@ -20,6 +20,9 @@ use types::{LogIndex, Term};
 use v2store::Store;
 use vfs::{Cx, Disk};
 use wal::Wal;
+
+const SOLE_REMEDY: &str = "or start once with --force-new-cluster to continue from the backend, without any later writes and any \
+    v2 writes in between";
 
 /// The inputs for reconciling a backend with its WAL.
 pub(crate) struct Skew<'a> {
@@ -70,12 +73,19 @@ impl Skew<'_> {
             (cluster, corrections) = (records, Vec::new());
         }
         let is_member = cluster.member(log.own()).is_some() || cluster.is_removed(log.own());
-        if !is_member || has_other_voters && !self.is_forced {
-            let hint = if is_member { "use --force-new-cluster if this is the last member, " } else { "" };
-            return Err(self.paths.inconsistent(format!(
-                "backend consistent index {} is ahead of the last WAL index {after}; check --wal-dir, {hint}or {REMEDY}",
-                self.scan.consistent()
-            )).showing(Directory::WalLost));
+        if !is_member || !self.is_forced {
+            let is_sole = is_member && !has_other_voters;
+            let remedy = match is_member {
+                _ if is_sole => SOLE_REMEDY.to_owned(),
+                true => format!("use --force-new-cluster if this is the last member, or {REMEDY}"),
+                false => format!("or {REMEDY}"),
+            };
+            let (index, directory) =
+                (self.scan.consistent(), if is_sole { Directory::Rejected } else { Directory::WalLost });
+            let reason = format!(
+                "backend consistent index {index} is ahead of the last WAL index {after}; check --wal-dir, {remedy}"
+            );
+            return Err(self.paths.inconsistent(reason).showing(directory));
         }
         let gap = self.skip_to_backend(log, &cluster, after, has_other_voters)?;
         Ok(Resolved { cluster, corrections, gap: Some(gap) })

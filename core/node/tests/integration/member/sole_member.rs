@@ -149,7 +149,7 @@ fn a_log_without_its_backend_is_refused_and_nothing_is_touched() {
 }
 
 #[test]
-fn a_sole_member_whose_wal_ends_before_its_backend_continues_from_the_backend() {
+fn a_sole_member_whose_wal_ends_before_its_backend_continues_from_the_backend_only_if_forced() {
     let mut machine = Machine::boot(MemDisk::new(), config()).unwrap();
     (0..5).for_each(|_| _ = machine.put("k", "v"));
     machine.after_commit_interval();
@@ -161,7 +161,8 @@ fn a_sole_member_whose_wal_ends_before_its_backend_continues_from_the_backend() 
     let file = disk.open(segment, OpenMode::Truncate { mode: 0o600 }).unwrap();
     file.write_at(0, &bytes).unwrap();
     drop(file);
-    let mut machine = Machine::boot(disk, config()).unwrap();
+    assert!(Machine::boot(disk.kill(), config()).is_err());
+    let mut machine = Machine::boot(disk, BootConfig { forces_new_cluster: true, ..config() }).unwrap();
     assert_eq!(machine.member.applier().revision(), 6);
     machine.put("k", "w");
     assert_eq!(Machine::boot(machine.stop(), config()).unwrap().member.applier().revision(), 7);

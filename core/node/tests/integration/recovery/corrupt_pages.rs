@@ -5,7 +5,7 @@ use crate::recovery::files::{
     DB, SNAP, WAL, boot, clone, copy, corrupt, count, has_temporary, image, open_repair, put, restore, step,
     value, write,
 };
-use node::salvage::Salvage;
+use node::salvage::{FromWal, Salvage};
 use node::start::{Directory, Unbootable};
 use node::{BootError, Features, RepairEvent, RepairStep, Runtime, offline_check};
 use std::path::{Path, PathBuf};
@@ -15,6 +15,8 @@ use vfs::mem::{Damage, MemDisk};
 use vfs::{Disk, ErrorKind, Job, drive};
 
 const SUMS: &str = "/data/member/db.checksums";
+const KEEP_DATABASE: &str = "`etcdutl salvage --data-dir /data`";
+const KEEP_WAL: &str = "`etcdutl salvage --data-dir /data --from-wal --accept-data-loss`";
 
 fn stopped(change: fn(&mut [u8], usize)) -> MemDisk {
     let disk = MemDisk::new();
@@ -27,6 +29,17 @@ fn stopped(change: fn(&mut [u8], usize)) -> MemDisk {
     write(&disk, Path::new(DB), &disk.content(Path::new(DB)).unwrap()[..used]);
     corrupt(&disk, 20, change);
     disk
+}
+
+/// The databases that were set aside, oldest first.
+fn kept_databases(disk: &MemDisk) -> Vec<Vec<u8>> {
+    let is_kept = |path: &PathBuf| path.ends_with("db") && path.to_string_lossy().contains("replaced-");
+    disk.files()
+        .into_iter()
+        .map(|(path, _)| path)
+        .filter(is_kept)
+        .map(|it| disk.content(&it).unwrap())
+        .collect()
 }
 
 fn in_padding(bytes: &mut [u8], at: usize) {
@@ -79,7 +92,7 @@ fn changed_data_is_left_to_the_operator_who_is_told_the_command_and_the_key() {
         let error = open_repair(&disk, config()).err().unwrap().to_string();
         assert!(error.contains("etcdutl salvage --data-dir /data"), "{error}");
         let checks = offline_check::data_dir(&disk, Path::new("/data"), None, &mut |_, _, _| {});
-        assert!(checks[0].remedy.unwrap().contains("etcdutl salvage"));
+        assert!(checks[0].remedy.as_ref().unwrap().contains("etcdutl salvage"));
         let salvage = examine(&disk).unwrap().unwrap();
         assert!(salvage.diagnosis.is_complete && !salvage.diagnosis.is_harmless());
         assert!(salvage.records.iter().any(|record| record.key == "k20" && record.revision == Some(22)));
@@ -106,9 +119,7 @@ fn a_salvage_survives_a_crash_or_a_failure_at_every_step_and_keeps_the_original(
             assert!(!has_temporary(&failing), "{ops}");
             for disk in [crashing.kill(), crashing.crash(Damage::LoseAll, &mut Prng::new(ops)), failing] {
                 salvage(&disk).unwrap();
-                let kept = disk.content(Path::new("/data/member/corrupt/db.original-1"));
-                let kept = kept.or_else(|_| disk.content(Path::new("/data/member/snap/db.original-1")));
-                assert!(kept.unwrap() == original, "{ops}");
+                assert!(kept_databases(&disk)[0] == original, "{ops}");
                 let machine = Machine::boot(disk, config()).unwrap();
                 assert_eq!(
                     (machine.get("k20"), machine.get("k29")),
@@ -174,16 +185,17 @@ fn start(disk: &MemDisk) -> Result<Runtime, Unbootable> {
     drive(disk, Job::new(async move |cx| Runtime::start(&cx, shared, config(), Features::default()).await))
 }
 
-/// The start and the offline check both suggest a salvage exactly if it can read the database.
+/// The start and the offline check both suggest a salvage of the database exactly if that works.
 fn assert_advises_on_a_short_wal(disk: &MemDisk, error: &BootError) {
-    let can_salvage = matches!(examine(disk), Ok(Some(_)));
-    assert_eq!(error.to_string().contains("etcdutl salvage"), can_salvage, "{error}");
+    let can_salvage = matches!(salvage(&disk.kill()), Ok(Some(_)));
+    assert_eq!(error.to_string().contains(KEEP_DATABASE), can_salvage, "{error}");
+    assert!(error.to_string().contains(KEEP_WAL), "{error}");
     let checks = offline_check::data_dir(disk, Path::new("/data"), None, &mut |_, _, _| {});
-    assert!(checks.iter().any(|check| check.detail.contains("but the WAL ends")), "{checks:?}");
-    let suggests = |step| checks.iter().flat_map(|check| check.remedy).any(|it| it.contains(step));
+    assert!(checks.iter().any(|check| check.detail.contains(" ends at index")), "{checks:?}");
+    let suggests = |step| checks.iter().flat_map(|check| &check.remedy).any(|it| it.contains(step));
     assert_eq!(
-        (suggests("etcdutl salvage"), suggests("start the member")),
-        (can_salvage, false),
+        (suggests(KEEP_DATABASE), suggests(KEEP_WAL), suggests("start the member")),
+        (can_salvage, true, false),
         "{checks:?}"
     );
 }
@@ -205,7 +217,124 @@ fn a_short_wal_does_not_replace_a_corrupt_database() {
     let disk = with_short_wal(30);
     corrupt(&disk, 1, one_bit);
     salvage(&disk).unwrap();
-    assert_eq!(count(&Machine::boot(disk, config()).unwrap()), 30);
+    assert_eq!(count(&Machine::boot(disk, forced()).unwrap()), 30);
+}
+
+fn forced() -> node::BootConfig {
+    node::BootConfig { forces_new_cluster: true, ..config() }
+}
+
+/// `etcdutl salvage --from-wal --accept-data-loss`.
+fn salvage_from_wal(disk: &MemDisk) -> Result<(), BootError> {
+    let Some(salvage) = FromWal::examine(disk, Path::new("/data"), None, &mut |_, _, _| {})? else {
+        return Ok(());
+    };
+    let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+    drive(disk, Job::new(async move |cx| salvage.run(&cx, &shared, 1).await)).map(drop)
+}
+
+fn repair(disk: &MemDisk) -> MemDisk {
+    drop(start(disk).map_err(|it| it.error).unwrap());
+    let (result, _) = step(disk, open_repair(disk, config()).unwrap(), 0);
+    assert!(matches!(result, Ok(RepairStep::Repaired { from: None })));
+    disk.kill()
+}
+
+fn newest_segment(disk: &MemDisk) -> PathBuf {
+    Path::new(WAL).join(wal::segments(disk, Path::new(WAL)).unwrap().pop().unwrap().to_string())
+}
+
+#[test]
+fn a_deleted_database_is_rebuilt_unless_the_wal_is_visibly_incomplete() {
+    for segment_size_bytes in [1 << 20, 1 << 13] {
+        let mut machine =
+            Machine::boot(MemDisk::new(), node::BootConfig { segment_size_bytes, ..config() }).unwrap();
+        put(&mut machine, 0..1);
+        let lagging = machine.disk.content(Path::new(SUMS)).unwrap();
+        put(&mut machine, 1..30);
+        let disk = machine.disk.kill();
+        disk.remove_file(Path::new(DB)).unwrap();
+        write(&disk, Path::new(SUMS), &lagging);
+        let (short, path) = (disk.kill(), newest_segment(&disk));
+        if wal::segments(&disk, Path::new(WAL)).unwrap().len() > 1 {
+            short.remove_file(&path).unwrap();
+        } else {
+            write(&short, &path, &disk.content(&path).unwrap()[..8192]);
+        }
+        assert_advises_on_a_short_wal(&short, &start(&short).err().expect("it is rejected").error);
+        assert_eq!(count(&Machine::boot(repair(&disk), config()).unwrap()), 30);
+    }
+}
+
+#[test]
+fn a_salvage_from_the_wal_survives_a_crash_at_every_step_and_keeps_the_database() {
+    let flags = node::BootConfig { snapshot_count: 3, ..config() };
+    let mut machine = Machine::boot(MemDisk::new(), flags).unwrap();
+    put(&mut machine, 0..6);
+    let stopped = machine.stop();
+    write(&stopped, Path::new(DB), &[0xa5; 16384]);
+    for ops in 1.. {
+        let crashing = stopped.kill();
+        crashing.crash_after(crashing.op_count() + ops);
+        let is_complete = salvage_from_wal(&crashing).is_ok();
+        for disk in [crashing.kill(), crashing.crash(Damage::LoseAll, &mut Prng::new(ops))] {
+            salvage_from_wal(&disk).unwrap();
+            assert!(kept_databases(&disk) == [[0xa5; 16384]], "{ops}");
+            assert_eq!(count(&Machine::boot(disk, config()).unwrap()), 6, "{ops}");
+        }
+        if is_complete {
+            break;
+        }
+    }
+}
+
+#[test]
+fn a_member_with_peers_does_not_vote_after_a_salvage_from_its_wal() {
+    let mut machine = Machine::boot(MemDisk::new(), config()).unwrap();
+    put(&mut machine, 0..3);
+    let peer = membership::Member {
+        id: types::MemberId(7),
+        peer_urls: vec!["http://m7:2380".into()],
+        ..Default::default()
+    };
+    machine.change(membership::Change::Add(peer)).unwrap();
+    let disk = machine.disk.kill();
+    [DB, SUMS].into_iter().for_each(|path| disk.remove_file(Path::new(path)).unwrap());
+    assert_eq!(start(&disk).err().unwrap().directory, Directory::WalLost);
+    salvage_from_wal(&disk).unwrap();
+    assert_eq!(start(&disk).err().unwrap().directory, Directory::Fenced);
+    assert_eq!(count(&Machine::boot(disk, forced()).unwrap()), 3);
+}
+
+#[test]
+fn each_repair_keeps_the_database_that_it_replaces() {
+    let (mut disk, mut replaced) = (MemDisk::new(), Vec::new());
+    for keys in [0..20, 20..30] {
+        let mut machine = Machine::boot(disk, config()).unwrap();
+        put(&mut machine, keys);
+        disk = machine.stop();
+        corrupt(&disk, 10, many_bits);
+        replaced.push(disk.content(Path::new(DB)).unwrap());
+        disk = repair(&disk);
+    }
+    assert!(kept_databases(&disk) == replaced);
+}
+
+#[test]
+fn a_database_that_was_copied_in_is_not_rebuilt_from_a_wal_that_lacks_its_data() {
+    // The same IDs, index and revision.
+    let [disk, source] = [30..60, 0..30].map(|keys| {
+        let mut machine = Machine::boot(MemDisk::new(), config()).unwrap();
+        put(&mut machine, keys);
+        machine.stop()
+    });
+    [DB, SUMS].into_iter().for_each(|path| copy(&source, path, &disk));
+    let machine = Machine::boot(disk, config()).unwrap();
+    assert_eq!(count(&machine), 30);
+    let disk = machine.stop();
+    corrupt(&disk, 20, many_bits);
+    let error = start(&disk).err().expect("it is rejected").error.to_string();
+    assert!(error.contains("not in the WAL") && error.contains(KEEP_DATABASE), "{error}");
 }
 
 #[test]
@@ -225,9 +354,11 @@ fn a_short_wal_does_not_replace_a_database_that_is_unreadable_or_missing() {
         };
         assert_eq!((directory, disk.digest()), (Directory::WalLost, before), "{error}");
         assert_advises_on_a_short_wal(&disk, &error);
-        // The operator accepts the loss.
+        // A missing checksum file proves nothing.
         disk.remove_file(Path::new(SUMS)).unwrap();
-        assert!(start(&disk).is_ok(), "loss {number}");
+        assert_advises_on_a_short_wal(&disk, &start(&disk).err().expect("it is rejected").error);
+        salvage_from_wal(&disk).unwrap();
+        assert_eq!(count(&Machine::boot(disk, config()).unwrap()), 1, "loss {number}");
     }
 }
 
@@ -257,7 +388,8 @@ fn a_start_without_a_commit_leaves_the_watermark() {
 fn neither_changed_padding_nor_a_flip_in_the_consistent_index_prevents_a_repair() {
     let disk = with_short_wal(30);
     corrupt(&disk, 20, in_padding);
-    assert!(start(&disk).is_ok());
+    salvage(&disk).unwrap();
+    assert_eq!(count(&Machine::boot(disk, forced()).unwrap()), 30);
 
     let mut machine = Machine::boot(MemDisk::new(), config()).unwrap();
     put(&mut machine, 0..30);

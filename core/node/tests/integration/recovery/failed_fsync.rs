@@ -96,6 +96,6 @@ fn a_snap_file_that_boot_records_in_the_wal_is_durable() {
     disk.fail_at(disk.op_count() + 1, ErrorKind::Other);
     file.sync_data().unwrap_err();
 
-    boot(&disk, config()).unwrap();
+    boot(&disk, BootConfig { forces_new_cluster: true, ..config() }).unwrap();
     snap::load(&lose_power(&disk), &path).unwrap();
 }

@@ -64,8 +64,8 @@ fn a_sole_member_starts_whichever_was_copied_first() {
             [(10_000, false), (10_000, true), (7, false), (7, true), (25, false)]
         {
             let disk = backup(snapshot_count, first, second, |machine| machine);
-            assert!(worst(&disk) <= Verdict::Partial, "{first} {snapshot_count}");
-            check_serves(disk, flags(snapshot_count, is_forced));
+            assert_eq!(worst(&disk) == Verdict::Corrupt, first == WAL, "{first} {snapshot_count}");
+            check_serves(disk, flags(snapshot_count, is_forced || first == WAL));
         }
     }
 }
@@ -78,7 +78,7 @@ fn the_gap_is_reported_and_the_term_does_not_go_back() {
         machine.after_commit_interval();
         machine
     });
-    let booted = boot(&disk, config()).unwrap();
+    let booted = boot(&disk, flags(10_000, true)).unwrap();
     assert!(booted.info.repaired.unwrap().contains("before the backend's consistent index"));
     assert!(booted.member.status().term.0 >= 4);
 }
@@ -90,13 +90,15 @@ fn a_sole_member_starts_without_its_newest_segment() {
         let segments = wal::segments(&disk, Path::new(WAL)).unwrap();
         assert!(segments.len() > 1);
         disk.remove_file(&Path::new(WAL).join(segments.last().unwrap().to_string())).unwrap();
-        check_serves(disk, flags(snapshot_count, false));
+        check_serves(disk, flags(snapshot_count, true));
     }
 }
 
 #[test]
-fn only_another_voter_makes_force_new_cluster_necessary() {
-    check_serves(backup(10_000, WAL, SNAP, |machine| add(machine, true)), config());
+fn a_short_wal_makes_force_new_cluster_necessary() {
+    let disk = backup(10_000, WAL, SNAP, |machine| add(machine, true));
+    assert!(rejection(&disk, config()).to_string().contains("start once with --force-new-cluster"));
+    check_serves(disk, flags(10_000, true));
     let disk = backup(10_000, WAL, SNAP, |machine| add(machine, false));
     let error = rejection(&disk, config());
     assert!(error.is_lost_wal() && error.to_string().contains("--force-new-cluster"), "{error}");
@@ -172,13 +174,13 @@ fn a_crash_during_the_first_boot_loses_nothing_and_lets_no_old_vote_count() {
         for ops in 1.. {
             let disk = original.kill();
             disk.crash_after(disk.op_count() + ops);
-            let is_complete = boot(&disk, flags(snapshot_count, has_voter)).is_ok();
+            let is_complete = boot(&disk, flags(snapshot_count, true)).is_ok();
             for disk in [disk.kill(), disk.crash(Damage::LoseAll, &mut Prng::new(ops))] {
                 if has_voter && boot(&clone(&disk), config()).is_ok() {
                     // It is ready without a peer only if the other voter is gone.
                     Machine::boot(clone(&disk), config()).unwrap();
                 }
-                let mut machine = Machine::boot(disk, flags(snapshot_count, has_voter)).unwrap();
+                let mut machine = Machine::boot(disk, flags(snapshot_count, true)).unwrap();
                 assert_eq!((count(&machine), machine.put("new", "v")), (40, 42), "{ops}");
             }
             if is_complete {

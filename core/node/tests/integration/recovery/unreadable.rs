@@ -39,11 +39,13 @@ fn a_page_that_stays_unreadable_is_repaired_and_one_that_has_recovered_is_not() 
                 runtime
             }),
         );
-        assert!(runtime.member().is_some() && disk.exists(Path::new("/data/member/corrupt/db")).unwrap());
+        assert!(
+            runtime.member().is_some() && disk.exists(Path::new("/data/member/replaced-1/snap/db")).unwrap()
+        );
         drop(runtime);
         assert_eq!(count(&Machine::boot(disk.kill(), config()).unwrap()), 30);
     }
     let disk = stopped.kill();
     assert_eq!(count(&Machine::boot(disk.clone(), config()).unwrap()), 30);
-    assert!(!disk.exists(&note).unwrap() && !disk.exists(Path::new("/data/member/corrupt")).unwrap());
+    assert!(!disk.exists(&note).unwrap() && !disk.exists(Path::new("/data/member/replaced-1")).unwrap());
 }

@@ -38,8 +38,9 @@ fn a_file_backup_of_a_sole_member_starts_whichever_directory_is_older() {
             }
             roll_back(&dir, &kept);
             let mut last = "late";
+            let first = [hold, if older == "member/wal" { "--force-new-cluster" } else { hold }];
             for (program, flags, next) in
-                [(&own, &[hold][..], "a"), (&theirs, &[][..], "b"), (&own, &[hold][..], "c")]
+                [(&own, &first[..], "a"), (&theirs, &[][..], "b"), (&own, &[hold][..], "c")]
             {
                 let server = place.start(program, flags);
                 assert_eq!(value_at(&programs, &endpoint), last, "{go} {older}");
@@ -134,7 +135,7 @@ fn salvage_names_the_key_and_needs_consent_to_keep_changed_data() {
         assert!(contents(&data) == files, "the directory is unchanged");
     }
     salvage(&["--accept-changed-data"]).expect_success();
-    assert!(fs::read(data.join("member/corrupt/db.original-1")).expect("it is kept") == original);
+    assert!(fs::read(data.join("member/replaced-1/snap/db")).expect("it is kept") == original);
     for program in [own, programs.path("etcd-3.7")] {
         let server = place.start(&program, &[]);
         assert_eq!(value_at(&programs, &endpoint), VALUE);
