@@ -403,7 +403,7 @@ impl Cluster {
 
     fn ended(&mut self, place: usize, end: &End) -> Result<(), Text> {
         self.trace(|| format!("{} ends: {end:?}", self.nodes[place].name));
-        let was_removed = self.is_removed(self.nodes[place].id);
+        let (was_removed, is_sole) = (self.is_removed(self.nodes[place].id), self.nodes.len() == 1);
         let node = &mut self.nodes[place];
         match end {
             End::Restarts => {
@@ -413,6 +413,11 @@ impl Cluster {
             End::Halted(reason) if node.has_faults && is_one_line(reason) => {
                 self.summary.halts += 1;
                 self.crash(place);
+                Ok(())
+            }
+            // Its next start shows whether it had a reason.
+            End::Halted(reason) if is_sole && node.is_damaged && reason.contains("--from-wal") => {
+                self.kill(place, Some(0));
                 Ok(())
             }
             End::Stopped if node.is_stopping => {
@@ -429,7 +434,7 @@ impl Cluster {
     }
 
     fn start(&mut self, place: usize) -> Result<(), Text> {
-        self.follow_flipped_index(place);
+        self.follow_lost_index(place)?;
         if self.nodes[place].has_lost_wal && !self.decide_start(place)? {
             return Ok(());
         }

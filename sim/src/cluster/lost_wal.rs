@@ -46,7 +46,7 @@ impl Cluster {
                     None => return Ok(true),
                 },
                 Verdict::Ask(Question::Lists) => {
-                    let urls = start.urls_to_ask(&disk, &config, &[]);
+                    let urls = start.urls_to_ask(&disk, &config, &self.peer_urls_of(place));
                     // As if it started before its peers.
                     let is_heard = self.rng.chance(1, 2);
                     let list = |(peer, members)| {

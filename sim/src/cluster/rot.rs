@@ -1,14 +1,14 @@
-//! Backends rot, and their members must repair them.
+//! Backends and WALs rot, and their members must repair them.
 //!
 //! The usual checks judge every response and view. A boot that reports corruption on an undamaged disk fails the run.
 
+mod wal_loss;
+
 use super::faults::Family;
-use super::promises::Promised;
 use super::{Cluster, Preset, Text};
 use crate::shape::{DATA_DIR, pick};
 use crate::state::{everything, range};
 use node::Input;
-use node::start::Directory;
 use proto::etcdserverpb::RangeRequest;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -62,6 +62,11 @@ impl Cluster {
         };
         if !is_sole && !self.may_impair(place, true) {
             return Ok(());
+        }
+        match self.rng.below(8) {
+            0 | 1 => return self.punch_hole(place),
+            2 => return self.shorten_wal(place),
+            _ => {}
         }
         earlier.truncate(self.backend_of(place)?.size_bytes() as usize);
         (self.nodes[place].is_damaged, self.nodes[place].has_flipped_index) = (true, false);
@@ -154,31 +159,10 @@ impl Cluster {
             _ => self.flip(place, earlier.len() as u64).map(|()| "bit flips in stopped members")?,
         };
         disk.settle();
-        self.nodes[place].has_lost_only_copy =
-            self.nodes.len() == 1 && fault.ends_with("writes") && one < 2 * PAGE_BYTES;
+        // A meta page of an earlier commit leads to an earlier index.
+        self.nodes[place].has_flipped_index |= fault.ends_with("writes") && one < 2 * PAGE_BYTES;
         self.count(fault);
         Ok(())
-    }
-
-    /// A raised consistent index that the checksums cannot undo looks like a short WAL. As in the server, the member then recovers
-    /// its Raft log too. No other corruption may have that effect.
-    pub(super) fn follow_flipped_index(&mut self, place: usize) {
-        let node = &self.nodes[place];
-        if !node.is_damaged || !node.has_flipped_index {
-            return;
-        }
-        let rejection = self.rejection_of(place, &node.disk);
-        if rejection.is_none_or(|rejection| rejection.directory != Directory::WalLost) {
-            return;
-        }
-        self.count("corrupt indexes that look like a short WAL");
-        if self.nodes.len() == 1 {
-            self.nodes[place].has_lost_only_copy = true;
-            return;
-        }
-        let node = &mut self.nodes[place];
-        (node.is_damaged, node.stopped_at) = Default::default();
-        (node.has_lost_wal, node.has_lost_log, node.promised) = (true, true, Promised::after_loss(self.now));
     }
 
     /// Crashes repairs, and notes when a member is sound again.
@@ -244,7 +228,7 @@ mod tests {
                 .expect(30 * SECOND_NS, "no recovery", is_back)
                 .unwrap_or_else(|Text(what)| panic!("{what}"));
             let is_set_aside =
-                cluster.nodes[place].disk.exists(&Path::new(DATA_DIR).join("member/replaced-1"));
+                cluster.nodes[place].disk.exists(&Path::new(DATA_DIR).join("member/replaced-1/wal"));
             assert_eq!(is_set_aside, Ok(recovers_log), "bits {bits}, short WAL {is_wal_short}");
         }
     }
@@ -261,6 +245,10 @@ mod tests {
             "truncated backends",
             "wiped backends",
             "crashes during repair",
+            "holes in the WAL",
+            "short WALs beside unreadable backends",
+            "recoveries for lack of proof",
+            "salvages from the WAL",
         ];
         let sources = ["repairs from a peer", "repairs from the WAL", "repairs through Raft alone"];
         assert_occurred(&total, Drawn::all_names().chain(faults).chain(sources));

@@ -41,7 +41,7 @@ fn short_wal_without_backend_meets_lagging_peer(has_checksum_file: bool) -> Resu
     if !has_checksum_file {
         vfs::Disk::remove_file(&node.disk, &snap.with_file_name("db.checksums"))?;
     }
-    (node.has_lost_wal, node.has_lost_log, node.is_damaged) = (true, true, !has_checksum_file);
+    (node.has_lost_wal, node.has_lost_log) = (true, true);
     (node.promised, node.stopped_at) = Default::default();
     guarded(|| cluster.run_for(10 * SECOND_NS))?;
     assert_eq!(cluster.leader(), None);
@@ -50,10 +50,10 @@ fn short_wal_without_backend_meets_lagging_peer(has_checksum_file: bool) -> Resu
 
 #[test]
 fn a_member_with_a_short_wal_and_no_backend_elects_no_leader_that_lacks_its_writes() {
-    short_wal_without_backend_meets_lagging_peer(true).unwrap_or_else(|Text(what)| panic!("{what}"));
-    let Text(what) =
-        short_wal_without_backend_meets_lagging_peer(false).expect_err("nothing else shows the loss");
-    assert!(what.contains("commit"), "{what}");
+    for has_checksum_file in [true, false] {
+        short_wal_without_backend_meets_lagging_peer(has_checksum_file)
+            .unwrap_or_else(|Text(what)| panic!("{what}"));
+    }
 }
 
 #[test]
