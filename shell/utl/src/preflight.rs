@@ -1,5 +1,6 @@
 //! `preflight`: whether a cluster can migrate between Go etcd and oxetcd, and how. Go's etcdutl has no such command.
 
+mod access;
 mod member;
 mod running;
 

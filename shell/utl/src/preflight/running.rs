@@ -1,5 +1,6 @@
 //! What the members of a running cluster say.
 
+use super::access;
 use crate::{Security, credentials};
 use cli::{Failure, Flags};
 use client::{Client, Config, Credentials};
@@ -100,6 +101,13 @@ async fn gather(endpoints: &[String], way: &Way) -> Result<Survey, Failure> {
         })
         .collect();
     let mut findings = facts.findings();
+    let voters = asked.iter().filter(|(member, ..)| !member.is_learner);
+    let voters = Vec::from_iter(
+        voters.map(|(member, client, status)| (*member, status.as_ref().and(client.as_ref()).ok())),
+    );
+    if voters.len() > 1 {
+        findings.push(compare_access(&voters, way, facts.version).await);
+    }
     for (member, _, status) in &asked {
         if status.is_ok() && serves_v2(member, &pages, way.timeout).await {
             findings.push(Finding::v2_enabled(&name_of(member)));
@@ -115,6 +123,29 @@ async fn gather(endpoints: &[String], way: &Way) -> Result<Survey, Failure> {
     }
     let clients = ClientAccess::new(has_auth, members.iter().flat_map(|member| &member.client_ur_ls));
     Ok(Survey::new(facts, topology, clients, findings))
+}
+
+/// `voters` has no client for a member that gave no status.
+async fn compare_access(
+    voters: &[(&pb::Member, Option<&Client>)],
+    way: &Way,
+    version: Option<Version>,
+) -> Finding {
+    super::progress("comparing users, roles and leases");
+    let has_auth_status = version >= Some(Version::new(3, 5, 0));
+    let mut members = Vec::from_iter(voters.iter().map(|(member, _)| (name_of(member), [None, None])));
+    for round in 0..2 {
+        for ((member, client), (_, rounds)) in voters.iter().zip(&mut members) {
+            let Some(client) = client else { continue };
+            rounds[round] = access::read(client, has_auth_status).await;
+            if let Some(items) = rounds[round].as_mut().filter(|_| !has_auth_status)
+                && may_have_auth(client, way.config(&member.client_ur_ls), version).await
+            {
+                items.insert(access::AUTH_ENABLED.to_owned());
+            }
+        }
+    }
+    access::compare(&members)
 }
 
 const NEEDS_ROOT: &str = "with auth enabled, the checks need --user with the root role";

@@ -1,7 +1,7 @@
 //! Whether the members hold the same keys.
 
 use super::super::cluster::{Cluster, Member, Presence};
-use super::super::facts::{Denial, Fault, Hash, Hashes};
+use super::super::facts::{Denial, Fault, Hash, Hashes, Origin, Read, Visit};
 use super::super::report::{Check, Finding, Gap};
 use super::choice::{self, Holder, Side};
 use super::{Exam, names};
@@ -93,7 +93,8 @@ fn is_empty(cluster: &Cluster) -> bool {
 fn difference(cluster: &Cluster, a: &Member, b: &Member) -> Option<Difference> {
     let proven = differing_hashes(cluster, a, b).or_else(|| missed_change(cluster, a, b));
     let may_pass = proven.is_none();
-    let evidence = proven.or_else(|| differing_revisions(a, b)).or_else(|| differing_auth(a, b))?;
+    let evidence = proven.or_else(|| differing_revisions(a, b)).or_else(|| differing_auth(a, b));
+    let evidence = evidence.or_else(|| differing_auth_switch(cluster, a, b))?;
     Some(Difference { evidence, may_pass })
 }
 
@@ -135,6 +136,22 @@ fn differing_auth(a: &Member, b: &Member) -> Option<String> {
         (has_caught_up && member.is_working()).then_some(revision as u64)
     };
     (settled(a, b)? != settled(b, a)?).then(|| "the revisions of their users and roles differ".to_owned())
+}
+
+/// `auth enable` raises no revision. A client certificate may be an identity on one member only, so this takes anonymous reads.
+fn differing_auth_switch(cluster: &Cluster, a: &Member, b: &Member) -> Option<String> {
+    let in_both_rounds = |member: &Member, test: fn(&Visit) -> bool| {
+        let earlier = member.visit.and_then(|now| cluster.facts.earlier.iter().find(|it| it.url == now.url));
+        member.visit.is_some_and(test) && earlier.is_some_and(test)
+    };
+    let is_open = |it: &Visit| !it.needs_login && it.status.is_ok() && it.read == Read::Served;
+    let is_closed = |it: &Visit| it.needs_login;
+    let (open, _) = [(a, b), (b, a)]
+        .into_iter()
+        .find(|(a, b)| in_both_rounds(a, is_open) && in_both_rounds(b, is_closed))?;
+    let has_certificate =
+        cluster.facts.chains.iter().any(|chain| matches!(chain.origin, Origin::CertFile(_)));
+    (!has_certificate).then(|| format!("{} has auth disabled, and serves anonymous reads", open.name))
 }
 
 fn data_differs(exam: &Exam, Divergence { sides, difference }: &Divergence) -> Finding {
