@@ -29,6 +29,8 @@ pub trait AppliedEntries {
 #[derive(Clone, Debug, Default)]
 pub struct ForkGuard {
     leader: Leader,
+    /// The target of a leadership transfer, and its new term.
+    successor: (u64, u64),
 }
 
 /// What the newest leader has shown.
@@ -52,12 +54,22 @@ impl ForkGuard {
     /// Returns whether Raft may see `message`, in which [`Raft::fork_in`] has found nothing. A snapshot that passes may still be of
     /// another history: the caller compares its content.
     pub fn admits(&mut self, raft: &mut Raft, message: &Message, applied: &impl AppliedEntries) -> bool {
+        // A leader transfers only to a member that has acknowledged its whole Raft log.
+        let is_successor = message.r#type() == MessageType::MsgVote && Raft::is_from_transfer(message);
+        if is_successor
+            && (raft.role == Role::Leader || self.follows(raft))
+            && raft.log.matches(EntryId { term: message.log_term, index: message.index })
+        {
+            self.successor = (message.from, message.term);
+        }
         if !is_from_leader(message.r#type()) || message.term < raft.term || raft.leads_term(message.term) {
             return true;
         }
         if (self.leader.id, self.leader.term) != (message.from, message.term) {
             let anchor = anchor_of(raft, applied).unwrap_or(0);
-            self.leader = Leader { id: message.from, term: message.term, anchor, ..Leader::default() };
+            let has_anchor = self.successor == (message.from, message.term);
+            self.leader =
+                Leader { id: message.from, term: message.term, anchor, has_anchor, ..Leader::default() };
         }
         let leader = &mut self.leader;
         if leader.anchor == 0 || leader.has_anchor {

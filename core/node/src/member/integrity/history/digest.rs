@@ -134,11 +134,11 @@ impl Digest {
         recent.or_else(|| self.mark_before(index).filter(|mark| mark.index == index))
     }
 
-    /// Whether a history that equals this one up to `index` came from the same leader of this one's last term. Histories part
-    /// only at elections, so equal terms then mean equal entries. The first entry of a term is empty, and shows nothing.
-    pub fn identifies_last_term(&self, index: u64) -> bool {
+    /// Whether a history that equals this one up to `index` has the same entries as a Raft log that ends at `last`, wherever their terms
+    /// are equal. Histories part only at elections, but the first entry of a term is empty, and shows nothing.
+    pub fn identifies(&self, index: u64, (last_index, last_term): (u64, u64)) -> bool {
         let before = index.checked_sub(1).and_then(|index| self.mark_before(index));
-        index >= self.head.index || before.is_some_and(|mark| mark.term == self.head.term)
+        index >= last_index || before.is_some_and(|mark| mark.term == last_term)
     }
 
     /// The index of one of a peer's `points` by which it has applied another entry since the oldest of them. Lineages do not matter:

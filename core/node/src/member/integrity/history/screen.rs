@@ -9,7 +9,7 @@ use crate::member::replica::Replica;
 use crate::member::supervisor::{Bar, Evidence};
 use proto::raftpb::{Message, MessageType};
 use raft::Raft;
-use types::{MemberId, Term};
+use types::MemberId;
 
 impl History {
     /// Returns whether Raft may see `message`.
@@ -76,10 +76,10 @@ impl History {
             return false;
         }
         if is_from_leader(message) && !self.guard.has_proof_of(message) {
-            let is_term_applied = raft.term_of(raft.status().last) == Some(Term(apply.digest.head().term));
-            let equal_at =
-                peer.filter(|it| it.lapses_at.is_none() && is_term_applied).and_then(|it| it.equal_at);
-            if equal_at.is_some_and(|index| apply.digest.identifies_last_term(index)) {
+            let last = raft.status().last;
+            let last = (last.0, raft.term_of(last).unwrap_or_default().0);
+            let equal_at = peer.filter(|it| it.lapses_at.is_none()).and_then(|it| it.equal_at);
+            if equal_at.is_some_and(|index| apply.digest.identifies(index, last)) {
                 self.guard.accept(raft, message);
             }
         }

@@ -146,7 +146,7 @@ fn compare_digests(own: &Digest, sent: &Checkpoint) -> Continuity {
     }
     // Digests of different start values keep their distance over equal entries.
     let covers_entries = first.index < last.index || last.digest == of_sender.digest && last.digest != 0;
-    if covers_entries && own.identifies_last_term(last.index) {
+    if covers_entries && own.identifies(last.index, (head.index, head.term)) {
         Continuity::Contains
     } else {
         Continuity::Unknown
