@@ -448,8 +448,7 @@ impl Cluster {
         self.trace(|| format!("{} {} starts", self.nodes[place].name, self.nodes[place].id));
         self.reach(Moment::Boot, place);
         let node = &mut self.nodes[place];
-        let excuse = std::mem::take(&mut node.has_lost_only_copy).then_some(crate::excuses::SOLE_COPY);
-        node.start(self.now, &self.shape, driving).inspect_err(|_| self.excuse = excuse)?;
+        node.start(self.now, &self.shape, driving)?;
         let (applied, stopped_at) = (node.member().map(|it| it.applier().applied().0), node.stopped_at);
         if let Some(applied) = applied.filter(|applied| *applied < stopped_at) {
             return Err(format!("{} stopped at entry {stopped_at} and starts at {applied}", node.name).into());

@@ -46,6 +46,4 @@ excuses! {
         "Go etcd sends a snapshot only as leader, and may need that member to be elected or to commit; two Go members have no repair at all";
     HUNG_RELAY: "only a leader with a hung disk links the members",
         "it is Go etcd, which then sends nothing, or its Raft cache is so small that it must read the WAL; the others do all that they can without it";
-    SOLE_COPY: "the only copy is corrupt",
-        "a sole member has lost the write of a meta page, so its backend looks like an older copy, or flips have raised its consistent index beyond its WAL; Go etcd does not serve on that either";
 }

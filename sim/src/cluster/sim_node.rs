@@ -92,8 +92,6 @@ pub struct SimNode {
     pub has_lost_log: bool,
     /// The latest corruption of its backend has changed a copy of the consistent index.
     pub has_flipped_index: bool,
-    /// It is a sole member, and its corrupt backend looks older than it is, or newer than its WAL.
-    pub has_lost_only_copy: bool,
     /// This process has ended a comparison by HashKV, or has replaced its backend while clients stayed connected.
     pub may_be_unverified: bool,
     /// It goes on alone when it starts.
