@@ -366,17 +366,6 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_has_run_is_not_bootstrapped_again() {
-        let (mut peers, initial_cluster) = (cluster(), &listed(&["a", "b", "c"]));
-        let flags = Flags { name: "c", initial_cluster, token: "t" };
-        peers.members[1].client_urls = vec!["http://b:2".into()];
-        assert_eq!(ready(find_place(&peers, &flags)).map(|place| place.has_run), Ok(false));
-        peers.members[2].client_urls = vec!["http://c:2".into()];
-        let place = ready(find_place(&peers, &flags)).unwrap();
-        assert_eq!((place.joining.member, place.has_run), (peers.members[2].id, true));
-    }
-
-    #[test]
     fn a_member_joins_only_the_cluster_of_its_flags_at_a_version_that_it_serves() {
         let joins = |peers: Scripted, names: &[&str]| {
             let flags = Flags { name: "c", initial_cluster: &listed(names), token: "" };

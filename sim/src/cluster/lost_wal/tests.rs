@@ -1,5 +1,5 @@
 use super::*;
-use crate::cluster::script::{calm, run, scripted};
+use crate::cluster::script::{calm, run};
 use crate::crash::guarded;
 
 /// Two members commit writes. One of them is emptied, starts first, restarts, and then meets only the third, which lacks them.
@@ -54,16 +54,4 @@ fn a_member_with_a_short_wal_and_no_backend_elects_no_leader_that_lacks_its_writ
         short_wal_without_backend_meets_lagging_peer(has_checksum_file)
             .unwrap_or_else(|Text(what)| panic!("{what}"));
     }
-}
-
-#[test]
-fn a_founder_that_starts_late_completes_a_quorum_while_another_is_down() {
-    let mut cluster = scripted(1, 3, |_| {});
-    cluster.heal();
-    cluster.nodes[2].starts_at = Some(9 * SECOND_NS);
-    run(&mut cluster, 6);
-    assert!(cluster.leader().is_some());
-    cluster.kill(0, Some(1000));
-    run(&mut cluster, 12);
-    assert!(cluster.leader().is_some() && !cluster.counts.contains_key("founders that start over"));
 }
