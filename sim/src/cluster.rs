@@ -408,6 +408,9 @@ impl Cluster {
         match end {
             End::Restarts => {
                 node.restarted_at = self.now;
+                // A founder that starts over may crash while it has no WAL.
+                node.has_lost_wal |=
+                    node.joining.is_none() && node.member().is_some_and(|it| it.raft().is_blank());
                 self.begin_recovery(place)
             }
             End::Halted(reason) if node.has_faults && is_one_line(reason) => {

@@ -32,8 +32,6 @@ excuses! {
         "the run keeps at most ten entries for followers, so a healthy one can need a snapshot, which leaves the outcome of its writes unknown";
     UNLINKED_TIMELINE: "a member that had followed no backup timeline has begun a later one",
         "with no record of the old timeline and no put of its log, a cluster looks as if it was started empty, so a restore needs --timeline";
-    UNKNOWN_FOUNDER: "a founder was wiped before its peers knew of its start",
-        "to a peer that has not applied its client URLs it looks like a founder that starts late, which must be able to vote";
     UNKNOWN_CHANGE: "a disk was lost during a change of the voters",
         "the survivors cannot tell whether the change took effect, so they wait for an operator; some disk has every committed entry";
     LAST_VOTER: "the last voter has missed the commit of the other's removal",

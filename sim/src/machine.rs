@@ -178,7 +178,7 @@ pub(crate) struct Observed {
     /// It has begun a local snapshot.
     pub has_snapshot: bool,
     pub hash_requests: Vec<HashRequest>,
-    /// The senders of [`Action::AskPeers`].
+    /// The senders of [`Action::AskSender`].
     pub inquiries: Vec<types::MemberId>,
     pub history: Vec<HistoryEvent>,
     /// The databases that it has kept at the install of a snapshot.
@@ -552,7 +552,7 @@ impl Machine {
             Action::Wal(turn) => self.queue_turn(turn),
             Action::Standing(standing) => self.observed.standing = Some(standing),
             Action::CompareHashes(request) => self.observed.hash_requests.push(request),
-            Action::AskPeers(sender) | Action::AskSender(sender) => self.observed.inquiries.push(sender),
+            Action::AskSender(sender) => self.observed.inquiries.push(sender),
             Action::Recover(_) => self.end = Some(End::Restarts),
             Action::End(end) => self.end = Some(End::of(end)),
             _ => panic!("a member boots only in a recovery"),

@@ -468,7 +468,9 @@ impl Member {
     /// Lets log recovery, history comparison and shutdown report to the supervisor, based on what this pass has applied.
     fn gather_evidence(&mut self, now: u64) {
         let replica = &mut self.replica;
-        if let Some(task) = self.lost_log.as_mut().and_then(|lost_log| lost_log.advance(replica, now)) {
+        if let Some(task) =
+            self.lost_log.as_mut().and_then(|lost_log| lost_log.advance(replica, &self.internal, now))
+        {
             self.persistence.submit(replica, task);
         }
         self.lost_log.take_if(|_| !replica.supervisor.state().is_recovering());

@@ -69,7 +69,7 @@ pub struct Runtime {
     events: VecDeque<RuntimeEvent>,
     standing: Standing,
     condition: Condition,
-    /// Set if the first boot found a bootstrap that no peer has confirmed, so that the member may have run before on another disk.
+    /// Set if the first boot found only a bootstrap, or a cluster of one, so that the member may have run before on another disk.
     founder: Option<Founder>,
     inquiries: BTreeMap<MemberId, inquiry::Inquiry>,
     /// The last `Input::Connections`. Like `is_stopping`, it is passed to the member again after each boot.
@@ -189,8 +189,8 @@ impl Runtime {
 
     /// Takes the result of work on another thread. Results for an earlier boot are dropped.
     pub fn complete(&mut self, completion: Completion) {
-        if let Completion::MemberLists { sender, lists } = &completion {
-            self.take_member_lists(*sender, lists);
+        if let Completion::MemberList { sender, members } = &completion {
+            self.take_member_list(*sender, members.as_deref());
         }
         if let Completion::Resized { buffer, raft_cache_bytes_max } = completion {
             (self.config.limits, self.features.raft_cache_bytes_max) = (buffer, Some(raft_cache_bytes_max));
@@ -203,7 +203,7 @@ impl Runtime {
         match completion {
             Completion::Wal(result) => member.handle(Input::LogPerformed(result)),
             Completion::WalTurn(turn) => member.take_wal_turn(turn),
-            Completion::MemberLists { .. } => {}
+            Completion::MemberList { .. } => {}
             Completion::Withdrawn(id) => member.withdraw(id),
             Completion::Hashes(results) => member.take_hash_results(results),
             // Corruption fails the writer too, but leads to a repair instead of an exit.
@@ -336,10 +336,11 @@ impl Runtime {
     /// Whether a removed member was wiped, reached no peer, and bootstrapped under an ID that an earlier rejoin had removed. A fence makes
     /// it rejoin at its next start.
     fn is_stale_founder(&self) -> bool {
-        self.features.auto_rejoin
-            && self
-                .member()
-                .is_some_and(|member| member.is_empty_founder() || Fence::of(member).unpublished().is_some())
+        let Some(member) = self.member().filter(|_| self.features.auto_rejoin) else { return false };
+        let mut listed = member.recovers_among().unwrap_or_default().iter();
+        member.is_empty_founder()
+            || Fence::of(member).unpublished().is_some()
+            || listed.any(|listed| listed.id == member.id() && listed.client_urls.is_empty())
     }
 
     fn close(&mut self, next: Next) {

@@ -27,7 +27,8 @@ impl Raft {
     /// the voters its commit index instead.
     pub fn campaign(&mut self) {
         self.announce_commit();
-        self.stand(if self.config.has_pre_vote { Campaign::Pre } else { Campaign::Real });
+        let has_pre_vote = self.config.has_pre_vote || self.needs_first_pre_vote();
+        self.stand(if has_pre_vote { Campaign::Pre } else { Campaign::Real });
     }
 
     /// Starts an election without a pre-vote, after `MsgTimeoutNow`.

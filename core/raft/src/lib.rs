@@ -8,7 +8,7 @@
 //! The parts: [`Raft`] with the rules of terms (`raft.rs`), elections (`election.rs`), the leader's work
 //! (`leader.rs`) and the follower's (`follower.rs`); the log and what of it is in memory (`log.rs`); the members and
 //! what is known of each (`tracker.rs`, `progress.rs`); linearizable reads (`read_index.rs`); leaders of another history (`fork.rs`); the return of a member that has lost
-//! its log (`recovery.rs`, `lost_log.rs`, `pair.rs`, `founder.rs`).
+//! its log (`recovery.rs`, `lost_log.rs`, `pair.rs`, `blank.rs`).
 //!
 //! Order of one round: inputs change the state in memory. [`Raft::take_messages`] are messages that may leave at once.
 //! [`Raft::take_persist`] is what must become durable; its [`Completion`] carries the responses that depend on it, a
@@ -19,6 +19,7 @@
 //! Configurations are changed by one member at a time. Joint configurations have their place in the format and in
 //! `tracker.rs`, and are rejected: etcd never makes one.
 
+mod blank;
 mod bootstrap;
 mod config;
 pub mod describe;
@@ -26,7 +27,6 @@ mod election;
 mod event;
 mod follower;
 mod fork;
-mod founder;
 mod late_votes;
 mod leader;
 mod log;
@@ -41,6 +41,7 @@ mod read_index;
 mod recovery;
 mod tracker;
 
+pub use blank::Admission;
 pub use bootstrap::{Peer, bootstrap};
 pub use config::{Completion, Config, DiskRead, Error, Persist, ReadState, Restored, Role, Status};
 pub use event::{Cause, Event, EventKind};
@@ -48,4 +49,4 @@ pub use fork::{AppliedEntries, ForkGuard, entries_of, has_request};
 pub use lost_log::Participation;
 pub use progress::{InflightLimits, Inflights, Progress, ProgressState};
 pub use raft::Raft;
-pub use recovery::LogRecovery;
+pub use recovery::{LogRecovery, Past, SendersList};

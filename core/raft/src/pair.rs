@@ -4,8 +4,8 @@
 //! are still these two, which no member list shows: a change may have taken effect on the others. But no change commits
 //! without the survivor, so its log has every change that could have.
 
-use crate::config::Role;
-use crate::founder::FIRST_TERM;
+use crate::blank::FIRST_TERM;
+use crate::config::{Error, Role};
 use crate::log::{EntryId, PendingChange};
 use crate::raft::Raft;
 use proto::raftpb::{ConfChangeType, Message, MessageType};
@@ -13,6 +13,8 @@ use types::MemberId;
 
 /// The context of a vote request to the other of two voters: no quorum can have formed without the candidate.
 pub(crate) const IN_EVERY_QUORUM: &[u8] = b"oxetcd-pair";
+/// The same request, once the candidate's member list has shown that its receiver has never voted. It is not sent.
+pub(crate) const TO_NEWCOMER: &[u8] = b"oxetcd-pair-new";
 /// The same request, if the candidate cannot rule that out.
 const MAY_BE_BYPASSED: &[u8] = b"oxetcd-pair-changing";
 /// The context of the acknowledgements of a member that abstains.
@@ -76,6 +78,30 @@ impl Raft {
             .map(|pending| pending.id)
     }
 
+    /// [`Raft::step`] for a sender that may run Go etcd, which has no such limit. This member enforces it instead: it acknowledges
+    /// nothing beyond a removal of the leader or of itself that may leave two voters. Only one of those two would have the entry.
+    ///
+    /// # Errors
+    /// As [`Raft::step`].
+    pub fn step_from_go(&mut self, message: Message) -> Result<(), Error> {
+        let (leader, term) = (message.from, message.term);
+        self.step(message)?;
+        let may_leave_pair = self.voters().len() <= 2 + self.log.pending_changes().count();
+        let removes_either = |pending: &&PendingChange| {
+            let Some((ConfChangeType::ConfChangeRemoveNode, id)) = pending.change else { return false };
+            may_leave_pair && (id == leader || id == self.id)
+        };
+        let Some(removal) = self.log.pending_changes().find(removes_either) else { return Ok(()) };
+        // A leader commits an inherited removal only with an entry of its own term.
+        let limit = (removal.id.index..=self.log.last()).find(|index| self.log.term(*index) == Some(term));
+        for held in &mut self.messages_after_persist {
+            if (held.r#type(), held.to, held.reject) == (MessageType::MsgAppResp, leader, false) {
+                held.index = held.index.min(limit.unwrap_or(u64::MAX));
+            }
+        }
+        Ok(())
+    }
+
     /// Sends the requests of a candidate that is one of two voters.
     pub(crate) fn ask_partner(&mut self, partner: u64) {
         let bypass = self.bypass(self.id, u64::MAX);
@@ -100,7 +126,7 @@ impl Raft {
     /// A leader sends entries before its own fsync, so a crash can leave it behind. Those entries were not committed.
     pub(crate) fn defers_to(&self, request: &Message) -> bool {
         self.abstains()
-            && request.context.as_deref() == Some(IN_EVERY_QUORUM)
+            && matches!(request.context.as_deref(), Some(IN_EVERY_QUORUM | TO_NEWCOMER))
             // A candidate with nothing but its bootstrap may have lost its log too.
             && request.log_term > FIRST_TERM
             && request.index >= self.log.committed()

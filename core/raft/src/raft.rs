@@ -55,7 +55,7 @@ pub struct Raft {
     election_timeout: u64,
     prng: Prng,
     messages: Vec<Message>,
-    messages_after_persist: Vec<Message>,
+    pub(crate) messages_after_persist: Vec<Message>,
     pub(crate) read_states: Vec<ReadState>,
     taken_hard_state: HardState,
     /// Committed entries that were read back from disk, to be taken.
@@ -313,7 +313,15 @@ impl Raft {
     /// # Errors
     /// [`Error::NoLeader`] or [`Error::TooMuchUncommitted`].
     pub fn propose(&mut self, data: Bytes) -> Result<(), Error> {
-        self.propose_entry(EntryType::EntryNormal, data)
+        self.propose_together([data])
+    }
+
+    /// Proposes several requests. A log that has one of them has the earlier ones too.
+    ///
+    /// # Errors
+    /// As [`Raft::propose`].
+    pub fn propose_together(&mut self, requests: impl IntoIterator<Item = Bytes>) -> Result<(), Error> {
+        self.propose_entries(EntryType::EntryNormal, requests)
     }
 
     /// Proposes what a leader decided in `term`; it is never forwarded (contract C15).
@@ -332,7 +340,7 @@ impl Raft {
     /// # Errors
     /// As [`Raft::propose`].
     pub fn propose_conf_change(&mut self, change: &ConfChange) -> Result<(), Error> {
-        self.propose_entry(EntryType::EntryConfChange, change.encode_to_vec().into())
+        self.propose_entries(EntryType::EntryConfChange, [change.encode_to_vec().into()])
     }
 
     /// Whether [`Raft::propose_conf_change`] has an effect now, as far as this member knows.
@@ -340,13 +348,18 @@ impl Raft {
         self.role != Role::Leader || self.pending_conf_index <= self.log.applied()
     }
 
-    fn propose_entry(&mut self, kind: EntryType, data: Bytes) -> Result<(), Error> {
-        let entry = Entry { r#type: kind as i32, term: 0, index: 0, data: Some(data) };
+    fn propose_entries(
+        &mut self,
+        kind: EntryType,
+        data: impl IntoIterator<Item = Bytes>,
+    ) -> Result<(), Error> {
+        let entry = |data| Entry { r#type: kind as i32, term: 0, index: 0, data: Some(data) };
+        let entries = data.into_iter().map(entry).collect();
         match self.role {
-            Role::Leader => self.append_proposals(vec![entry]),
+            Role::Leader => self.append_proposals(entries),
             Role::Follower if self.leader != 0 => {
                 let forwarded = message(MessageType::MsgProp, self.leader);
-                self.send(Message { entries: vec![entry], ..forwarded });
+                self.send(Message { entries, ..forwarded });
                 Ok(())
             }
             _ => Err(Error::NoLeader),

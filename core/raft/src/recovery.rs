@@ -12,7 +12,7 @@
 use crate::log::EntryId;
 use crate::lost_log::Participation;
 use crate::message::{is_from_leader, is_vote_request, message, response_to};
-use crate::pair::{Bypass, IN_EVERY_QUORUM};
+use crate::pair::{Bypass, IN_EVERY_QUORUM, TO_NEWCOMER};
 use crate::raft::Raft;
 use bytes::Bytes;
 use proto::raftpb::{Entry, Message, MessageType};
@@ -21,6 +21,27 @@ use types::{LogIndex, MemberId, Voters};
 /// How many terms two voters must skip. Around a change of the voters, this member may have helped to elect
 /// leaders that the other never heard of, and none of their terms may be won again.
 const SKIPPED_TERMS: u64 = 1_000_000;
+
+/// What a replicated state says about the earlier runs of a recovering member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Past {
+    /// It may have voted.
+    Unknown,
+    /// It was added, and has no name yet. Such a member proposes its name together with its nonce, so it has helped to elect
+    /// nobody among other voters than those of this state, and no terms need to be skipped.
+    Newcomer,
+}
+
+/// The member list of the sender of a vote request, fetched after that request.
+#[derive(Clone, Debug)]
+pub struct SendersList {
+    /// Its voters.
+    pub voters: Voters,
+    /// Whether it has other members too.
+    pub has_learners: bool,
+    /// What it says about the recovering member.
+    pub past: Past,
+}
 
 /// The recovery of a lost log, during one run of a [`Raft`].
 #[derive(Clone, Debug)]
@@ -74,7 +95,8 @@ impl LogRecovery {
     /// Returns whether Raft may see `message`. `has_nonce` recognizes an entry that no earlier process can have proposed.
     pub fn screen(&mut self, raft: &mut Raft, message: &Message, has_nonce: impl Fn(&Entry) -> bool) -> bool {
         if is_vote_request(message.r#type()) && raft.defers_to(message) {
-            return self.has_skipped_terms(raft, message);
+            let is_to_newcomer = message.context.as_deref() == Some(TO_NEWCOMER);
+            return is_to_newcomer || self.has_skipped_terms(raft, message);
         }
         if !is_from_leader(message.r#type()) || message.term < raft.term.max(self.leader.term) {
             return true;
@@ -118,21 +140,26 @@ impl LogRecovery {
         }
     }
 
-    /// Whether `message` is a vote request that does not say how many voters its sender knows, as with Go etcd. The caller must
-    /// then fetch the sender's member list, and call [`LogRecovery::with_list`]. A list from before the request is no evidence.
+    /// Whether `message` is a vote request that may come from the other of two voters. The caller must then fetch the sender's
+    /// member list, and call [`LogRecovery::with_list`] if it gets one. A list from before the request is no evidence.
     pub fn needs_list_for(message: &Message) -> bool {
-        is_vote_request(message.r#type()) && message.context.as_ref().is_none_or(Bytes::is_empty)
+        let context = message.context.as_deref().unwrap_or_default();
+        is_vote_request(message.r#type()) && matches!(context, [] | IN_EVERY_QUORUM)
     }
 
-    /// Returns `request` as one that member `own` may grant, if its sender lists just the two of them.
+    /// Returns `request` as one that member `own` may grant, if its sender lists just the two of them as voters.
     ///
-    /// The sender may have missed a change. But as leader it can reach only this member, which then sees the change in its log,
-    /// and acknowledges nothing. With a learner it could overwrite that learner's entries.
-    pub fn with_list(own: MemberId, request: Message, voters: &Voters, has_learners: bool) -> Message {
+    /// Go etcd says nothing about its log, and may have missed a change. But as leader it can reach only this member, which then
+    /// sees the change in its log, and acknowledges nothing. With a learner it could overwrite that learner's entries.
+    pub fn with_list(own: MemberId, request: Message, list: &SendersList) -> Message {
         assert!(Self::needs_list_for(&request));
-        let is_partner = voters.partner_of(own) == Some(MemberId(request.from));
-        let context = (is_partner && !has_learners).then(|| Bytes::from_static(IN_EVERY_QUORUM));
-        Message { context, ..request }
+        let is_partner = list.voters.partner_of(own) == Some(MemberId(request.from));
+        let context = match list.past {
+            Past::Newcomer if is_partner => TO_NEWCOMER,
+            Past::Unknown if is_partner && !list.has_learners => IN_EVERY_QUORUM,
+            _ => return request,
+        };
+        Message { context: Some(Bytes::from_static(context)), ..request }
     }
 
     /// Returns whether `request` is for a term that nobody can have won. If not, tells the candidate such a term.
@@ -158,8 +185,8 @@ impl LogRecovery {
     }
 
     /// Returns whether the recovery is complete. The caller then makes the batches that it has taken durable, removes its record
-    /// of the loss, and lets the member take part fully.
-    pub fn conclude(&mut self, raft: &mut Raft) -> bool {
+    /// of the loss, and lets the member take part fully. `past` is what the member's own applied state says.
+    pub fn conclude(&mut self, raft: &mut Raft, past: Past) -> bool {
         if let Some(entry) = self.entry_in(raft).filter(|entry| entry.index <= raft.durable_index().0) {
             // A quorum of the others has committed it. Only an applied entry gives the voters of its time.
             if entry.index <= raft.log.applied() {
@@ -170,7 +197,7 @@ impl LogRecovery {
             let has_missed_nothing = raft.bypass(raft.leader, raft.term) == Bypass::Impossible;
             self.has_partners_log |= is_from_partner && has_missed_nothing;
         }
-        self.has_partners_log && self.leaves_old_terms(raft)
+        self.has_partners_log && (past == Past::Newcomer || self.leaves_old_terms(raft))
     }
 
     /// Deposes a partner that has led since before the loss. Returns whether the new term is on its way to the disk.

@@ -96,14 +96,6 @@ pub async fn ask_for_lists(peers: &impl Peers, urls: Vec<&str>, limit: Duration)
     responses.map(|(url, (cluster, members))| MemberList::new(url, cluster, members)).collect()
 }
 
-/// A member publishes its client URLs when it first starts.
-fn check_never_ran(own: MemberId, known: &[Member]) -> Result<(), Rejection> {
-    if known.iter().any(|member| member.id == own && !member.client_urls.is_empty()) {
-        return Err(Rejection::Bootstrapped(own));
-    }
-    Ok(())
-}
-
 /// The place of a member without data in a cluster that exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
@@ -111,8 +103,6 @@ pub struct Place {
     pub joining: Joining,
     /// All members, this one included.
     pub members: Vec<Member>,
-    /// It has run before, and so has lost its Raft log; see [`node::Features::returns_to`].
-    pub has_run: bool,
 }
 
 /// Checks `--initial-cluster-state=existing`.
@@ -148,12 +138,9 @@ pub async fn find_place(peers: &impl Peers, flags: &Flags<'_>) -> Result<Place, 
         }
     }
     let (joining, members) = found.ok_or(rejection)?;
-    // The first peer to respond may lag.
-    let has_run = check_never_ran(joining.member, &members).is_err()
-        || check_never_ran(joining.member, &member_lists(peers, other_urls(flags)).await.concat()).is_err();
     let others: Vec<_> = members.iter().filter(|member| member.id != joining.member).cloned().collect();
     check_versions(peers, &others, downgrades.into_iter().flatten().next() == Some(true)).await?;
-    Ok(Place { joining, members, has_run })
+    Ok(Place { joining, members })
 }
 
 /// Whether one of `members` is in `--initial-cluster` under its peer URLs, or under names for the same addresses.

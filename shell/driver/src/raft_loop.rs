@@ -3,7 +3,7 @@
 use crate::Ended;
 use crate::fail_points::{self, reach};
 use crate::lifecycle::{WorkerSettings, Workers};
-use crate::member_lists::{self, Whom};
+use crate::member_lists;
 use crate::peers::{self, transport};
 use crate::recovery::ended;
 use crate::report::apply_metrics::ApplyMetrics;
@@ -153,10 +153,7 @@ impl RaftLoop {
                     Action::Standing(standing) => self.set_standing(standing),
                     // The receiving thread is gone only if the member is stopping.
                     Action::CompareHashes(request) => drop(self.driver.hashes.push(request)),
-                    Action::AskPeers(sender) => member_lists::spawn(&self.driver.member, sender, Whom::All),
-                    Action::AskSender(sender) => {
-                        member_lists::spawn(&self.driver.member, sender, Whom::Sender)
-                    }
+                    Action::AskSender(sender) => member_lists::spawn(&self.driver.member, sender),
                     Action::Recover(recovery) => {
                         if recovery == node::Recovery::Fence {
                             self.show_view();

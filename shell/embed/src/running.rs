@@ -142,7 +142,7 @@ fn halt_on_panic(member: &Arc<Member>) {
 /// Binds the listeners, boots the member and starts its threads. The inner error is a rejection of the data directory.
 pub(crate) fn assemble(
     mut options: Options,
-    introduction: joining::JoinInfo,
+    place: Option<joining::JoinInfo>,
 ) -> Result<Result<Running, Unbootable>, StartError> {
     let (backup, standby) = open_archives(&mut options).map_err(StartError::Flags)?;
     let audit = open_audit_log(&mut options).map_err(StartError::Flags)?;
@@ -159,14 +159,14 @@ pub(crate) fn assemble(
     let log_stats = Arc::new(LogStats::default());
     let disk = Arc::new(MeasuredDisk::new(Arc::new(real_disk(&options)), log_stats.clone()));
     let overload = options.extensions.settings.client_limits.start(&options.boot.limits);
-    let runtime = match open(&options, &introduction, disk.clone(), &overload) {
+    let runtime = match open(&options, place, disk.clone(), &overload) {
         Ok(runtime) => runtime,
         Err(rejection) => return Ok(Err(rejection)),
     };
     let info = runtime.info().clone();
-    let unlisted = runtime.unlisted_members().map(|all| all.iter().filter(|member| member.id != info.member));
-    let acquaintances = unlisted
-        .map_or(introduction.members, |peers| peers.map(|it| (it.id, it.peer_urls.clone())).collect());
+    let unlisted =
+        runtime.unlisted_members().unwrap_or_default().iter().filter(|member| member.id != info.member);
+    let acquaintances = unlisted.map(|member| (member.id, member.peer_urls.clone())).collect();
     let mut member = new_member(&options, &runtime, backup.as_ref())?;
     member.overload = overload;
     member.stats.log = log_stats;
@@ -246,20 +246,19 @@ pub(crate) fn assemble(
 /// Opens the data directory at the start of the process.
 fn open(
     options: &Options,
-    introduction: &joining::JoinInfo,
+    place: Option<joining::JoinInfo>,
     disk: Arc<dyn vfs::Disk>,
     overload: &service::overload::Overload,
 ) -> Result<node::Runtime, Unbootable> {
     let config = node::BootConfig {
-        joining: introduction.joining,
+        joining: place.as_ref().map(|place| place.joining),
         now_ms: os::clock::wall_ms(),
         ..options.boot.clone()
     };
     let mut features = options.extensions.settings.features.clone();
     features.offload = Some(overload.offload());
     features.reports_applied = tracing::enabled!(tracing::Level::DEBUG);
-    features.returns_to.clone_from(&introduction.returns_to);
-    features.asks_peers = true;
+    features.returns_to = place.map(|place| place.members);
     features.runs_wal_turns = true;
     features.is_archived = options.extensions.settings.backup.is_some();
     let mut entropy = [0; 8];

@@ -50,7 +50,7 @@ pub async fn handle(request: HttpRequest, local: &Local) -> HttpResponse {
         "/version" => not_get(&request)
             .unwrap_or_else(|| local.report_v2_store(request.uri(), version(member.view().as_deref()))),
         "/members" if member.is_repairing() => text_error(503, crate::health::REPAIRING),
-        // Its list may be from the cluster's first moments, and tell an emptied peer that it has never run.
+        // Its list may be from the cluster's first moments, and it is no peer to recover from.
         "/members" if member.condition() == node::Condition::Recovering => {
             not_get(&request).unwrap_or_else(|| signed(member, reply(200, JSON, "[]\n".to_owned())))
         }

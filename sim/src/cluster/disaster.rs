@@ -44,7 +44,8 @@ impl Cluster {
             let mut alone = node.copy_on(disk);
             alone.forces_new_cluster = true;
             let driving = Driving { pace: Pace::steady(), rng: Prng::new(rng.next_u64()) };
-            let is_new = node.joining.is_some() && node.published_at.is_none_or(|at| kept < at);
+            let is_new =
+                (node.joining.is_some() || node.has_lost_wal) && node.published_at.is_none_or(|at| kept < at);
             let may_be_removed = self.is_removed(node.id) || node.seen.applied < node.seen.commit;
             match alone.start(self.now, &self.shape, driving) {
                 Err(reason) if is_new && reason.contains("not yet replicated its own addition") => continue,

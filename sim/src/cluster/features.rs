@@ -132,7 +132,6 @@ impl Drawn {
             // The default is left unset, so that the wait follows the rounds.
             batch_interval: Some(self.batch_interval).filter(|it| *it != BATCH_INTERVAL),
             raft_cache_bytes_max: self.raft_cache_bytes_max,
-            asks_peers: true,
             is_archived: self.archives,
             scrub: self.scrubs.then_some(SCRUB),
             auto_rejoin: self.auto_rejoin,

@@ -91,10 +91,11 @@ impl Cluster {
         members.iter().filter(|member| !member.is_learner).map(|member| member.id).eq([self.nodes[place].id])
     }
 
-    /// Performs [`node::Action::AskPeers`].
+    /// Performs [`node::Action::AskSender`].
     pub(super) fn fetch_member_lists(&mut self, place: usize, sender: MemberId) -> Result<(), Text> {
-        let lists = self.member_lists(place).map(|(peer, members)| (self.nodes[peer].id, members)).collect();
-        let (node, completion) = (&mut self.nodes[place], Completion::MemberLists { sender, lists });
+        let members =
+            self.member_lists(place).find(|(peer, _)| self.nodes[*peer].id == sender).map(|it| it.1);
+        let (node, completion) = (&mut self.nodes[place], Completion::MemberList { sender, members });
         if let Some(runtime) = &mut node.recovering {
             runtime.complete(completion);
             return Ok(());

@@ -1,5 +1,7 @@
 //! The operator who changes the membership, and the limit on how many members may lack their data at once.
 
+use super::faults::Family;
+use super::promises::Promised;
 use super::sim_node::SimNode;
 use super::{Cluster, SECOND_NS, Text};
 use crate::excuses::{self, Excuse};
@@ -79,9 +81,17 @@ impl Cluster {
     /// one of two voters is enough, as it has every committed entry.
     pub(super) fn can_recover(&self, victim: Option<MemberId>, counts_pair: bool) -> bool {
         let is_requested = |change: Change| self.changes.values().any(|it| *it == change);
-        let (mut intact, mut impaired) = (0, 0);
+        // A new member needs a quorum too. Without a loss of data, the members must keep that possible by themselves.
+        let has_loss = victim.is_some() || self.nodes.iter().any(|node| !node.is_gone && node.is_impaired());
+        let lacks_data = |node: &SimNode| node.is_impaired() || node.is_new && has_loss;
+        let is_new_voter = |change: &&Change| {
+            let Change::Add(added) = change else { return false };
+            !added.is_learner && self.listed().all(|it| it.id != added.id)
+        };
+        let (mut intact, mut impaired) =
+            (0, self.changes.values().filter(is_new_voter).count() * usize::from(has_loss));
         for &Member { id, is_learner, .. } in self.listed() {
-            if victim == Some(id) || self.nodes.iter().any(|node| node.id == id && node.is_impaired()) {
+            if victim == Some(id) || self.nodes.iter().any(|node| node.id == id && lacks_data(node)) {
                 impaired += usize::from(!is_learner || is_requested(Change::Promote(id)));
             } else {
                 intact += usize::from(!is_learner && !is_requested(Change::Remove(id)));
@@ -94,8 +104,9 @@ impl Cluster {
     pub(super) fn may_impair(&mut self, place: usize, counts_pair: bool) -> bool {
         let (id, commit) = (self.nodes[place].id, self.checker.last_committed());
         self.follow_membership();
-        // Its peers must know that it has run.
-        self.nodes[place].published_at.is_some() && !self.is_removed(id)
+        // Other remedies than a recovery need peers that know that it has run.
+        (self.nodes[place].published_at.is_some() || self.plan.has(Family::Wipe) && counts_pair)
+            && self.listed().any(|member| member.id == id) && !self.is_removed(id)
             && self.can_recover(Some(id), counts_pair && self.rejoining.is_empty())
             && self.rejoining.iter().all(|(other, _)| *other != place)
             // A sole voter commits alone, up to the addition of a second one.
@@ -123,9 +134,6 @@ impl Cluster {
             2 if is_go && has_rot && has_all => Some(excuses::GO_PARTNER),
             _ if !has_all => None,
             _ if losses == 0 => (is_unaware && self.nodes[0].is_silent).then_some(excuses::GO_DEADLOCK),
-            2 if self.nodes.iter().any(|it| it.has_lost_log && it.promised.was_unknown) => {
-                Some(excuses::UNKNOWN_FOUNDER)
-            }
             2 if is_go && has_learner => Some(excuses::GO_SURVIVOR),
             count if is_unaware && count <= 2 * losses + 2 => Some(excuses::UNKNOWN_CHANGE),
             _ => None,
@@ -144,11 +152,19 @@ impl Cluster {
             if self.nodes.iter().all(|node| node.id != member.id) && !self.rejoining.iter().any(is_its) {
                 let name = member.peer_urls[0].trim_start_matches("http://").trim_end_matches(":2380");
                 let joining = Joining { cluster: self.cluster_id(), member: member.id };
-                let mut node = SimNode::new(name, &[], Some(joining)).with_plan(&self.plan);
+                let mut node = self.newcomer(name, joining);
                 node.starts_at = Some(self.now + self.rng.below(SECOND_NS));
                 self.nodes.push(node);
             }
         }
+    }
+
+    /// A member that was added. It may have run before for all it knows, so it must abstain like one that has.
+    pub(super) fn newcomer(&self, name: &str, joining: Joining) -> SimNode {
+        let mut node = SimNode::new(name, &[], Some(joining)).with_plan(&self.plan);
+        node.features.returns_to = Some(self.listed().cloned().collect());
+        node.promised = Promised::after_loss(self.now);
+        node
     }
 
     pub(super) fn cluster_id(&self) -> types::ClusterId {

@@ -217,12 +217,8 @@ impl Cluster {
     pub(super) fn send_all(&mut self, place: usize, messages: Vec<Message>) -> Result<(), Text> {
         for mut message in messages {
             if self.rolled_back.is_none() {
-                let node = &mut self.nodes[place];
-                let checked = self.checker.check_sent(node, &message, self.now);
-                if checked.is_err() && node.promised.was_unknown && node.promised.lost_at.is_some() {
-                    self.excuse = Some(crate::excuses::UNKNOWN_FOUNDER);
-                }
-                checked.and_then(|()| self.holders.check_forwarded(&message))?;
+                self.checker.check_sent(&mut self.nodes[place], &message, self.now)?;
+                self.holders.check_forwarded(&message)?;
             }
             Moment::of(&message).inspect(|moment| self.reach(*moment, place));
             // As if each entry filled a message.

@@ -23,8 +23,6 @@ pub struct Promised {
     is_eligible: BTreeMap<(u64, u64), bool>,
     /// When it lost the promises before these, until it has made up for them.
     pub lost_at: Option<u64>,
-    /// Some peer could not know then that it had run.
-    pub was_unknown: bool,
     /// What it has received, also through other members.
     heard: BTreeMap<u64, u64>,
 }

@@ -71,7 +71,6 @@ impl Cluster {
                 }
                 RuntimeEvent::FounderReset(_) => {
                     node.start_over();
-                    node.promised.was_unknown = false;
                     "founders that start over"
                 }
                 RuntimeEvent::FenceLifted => {

@@ -240,8 +240,9 @@ impl Cluster {
             self.count("power losses while files are set aside");
             return self.check_barred(place).map(|()| (place, false));
         }
-        let mut learner = SimNode::new(&node.name, &[], Some(joining)).with_plan(&self.plan);
-        (learner.disk, node.is_gone) = (node.disk.kill(), true);
+        node.is_gone = true;
+        let mut learner = self.newcomer(&self.nodes[place].name, joining);
+        learner.disk = self.nodes[place].disk.kill();
         self.nodes.push(learner);
         self.start(self.nodes.len() - 1)?;
         Ok((self.nodes.len() - 1, true))

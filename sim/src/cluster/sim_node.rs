@@ -101,6 +101,8 @@ pub struct SimNode {
     pub timing: Timing,
     founders: Vec<(String, Vec<String>)>,
     pub joining: Option<Joining>,
+    /// It has not yet had an entry from a leader on its disk while it could vote.
+    pub is_new: bool,
     /// Until it is ready again: its WAL is lost, and no operator has changed its flags.
     pub has_lost_wal: bool,
     /// With that flag, a removed member may leave a fence.
@@ -117,7 +119,7 @@ impl SimNode {
         let urls = founders.iter().find(|(founder, _)| founder == name).map_or(&[][..], |(_, urls)| urls);
         let id = joining.map_or_else(|| membership::member_id(urls, TOKEN, None), |joining| joining.member);
         let (name, founders) = (name.to_owned(), founders.to_vec());
-        Self { id, name, founders, joining, starts_at: Some(0), ..Self::default() }
+        Self { id, name, founders, joining, is_new: true, starts_at: Some(0), ..Self::default() }
     }
 
     /// Whether consensus has the members that clients are shown, in the same parts.
@@ -165,7 +167,16 @@ impl SimNode {
         self.is_damaged || self.has_lost_log
     }
 
+    /// Whether it runs, may vote, and has an entry from a leader on its disk.
+    pub fn has_log(&self) -> bool {
+        self.machine.as_ref().filter(|machine| !machine.is_recovering()).is_some_and(|machine| {
+            let raft = machine.member().raft();
+            raft.term_of(raft.durable_index()) > Some(Term(1))
+        })
+    }
+
     pub fn note_recovery(&mut self) {
+        self.is_new &= !self.has_log();
         if self.has_lost_log && self.must_reach.is_none() && self.machine.is_some() {
             let disk = self.disk.crash(vfs::mem::Damage::LoseAll, &mut stdx::prng::Prng::new(0));
             self.has_lost_log = disk.exists(&Path::new(DATA_DIR).join("member/recovering")) != Ok(false);
@@ -174,8 +185,7 @@ impl SimNode {
 
     /// A founder that did not know of its loss sets aside what it has done since.
     pub fn start_over(&mut self) {
-        let Promised { lost_at, was_unknown, .. } = std::mem::take(&mut self.promised);
-        (self.promised.lost_at, self.promised.was_unknown) = (lost_at, was_unknown);
+        self.promised.lost_at = std::mem::take(&mut self.promised).lost_at;
         (self.durable, self.shown, self.stopped_at) = Default::default();
     }
 

@@ -34,6 +34,8 @@ impl Cluster {
         let (faulty, world) = (self.plan.clone(), self.world.clone());
         if let Some(world) = &world {
             self.start_api_clients(world)?;
+        } else if (faulty.has(Family::Wipe) || faulty.has(Family::Rejoin)) && self.rng.chance(1, 3) {
+            self.begin_with_unknown_founder()?;
         } else if faulty.damages_disks() || self.rng.chance(2, 3) {
             self.begin_calmly()?;
             if faulty.members >= 3 && self.rng.chance(1, 8) {

@@ -7,11 +7,15 @@ use crate::disk::Disk;
 use crate::history::History;
 use crate::member::{Action, Id, Kind, Member};
 use crate::table::{Input, StateId, Step, Table};
+use proto::raftpb::Entry;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
 /// More steps without a timer or a client mean that members send each other messages forever.
 pub const STEPS_MAX: usize = 2000;
+
+/// No run has this many elections.
+const TERM_MAX: u64 = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Move {
@@ -34,6 +38,7 @@ pub struct Cluster {
     /// The members on the far side of the partition, with one bit per ID.
     pub cut_off: u8,
     writes: u8,
+    has_lost_disk: bool,
     pub history: Rc<History>,
 }
 
@@ -41,12 +46,21 @@ impl Cluster {
     /// Members beyond the founders run with an empty log, and wait to be added.
     pub fn new(table: &mut Table, members: Id, founders: Id, kind_of: impl Fn(Id) -> Kind) -> Self {
         let boot = |id| {
-            let disk = if id <= founders { Disk::bootstrapped(founders) } else { Disk::default() };
+            let added = Disk { is_recovering: kind_of(id).newcomers & 1 << id != 0, ..Disk::default() };
+            let disk = if id <= founders { Disk::bootstrapped(founders) } else { added };
             table.add_member(&Member::boot(id, kind_of(id), disk, 0).expect("a new disk boots"))
         };
         let (members, history) =
             ((1..=members).map(boot).collect(), History::new(Disk::bootstrapped(founders).entries));
-        Self { members, queue: VecDeque::new(), held: Vec::new(), cut_off: 0, writes: 0, history }
+        Self {
+            members,
+            queue: VecDeque::new(),
+            held: Vec::new(),
+            cut_off: 0,
+            writes: 0,
+            has_lost_disk: false,
+            history,
+        }
     }
 
     pub fn member<'a>(&self, table: &'a Table, id: Id) -> &'a Member {
@@ -80,6 +94,7 @@ impl Cluster {
                     Action::Read(_) => Action::Read(History::begin_read(&mut self.history)),
                     other => other,
                 };
+                self.has_lost_disk |= matches!(action, Action::Wipe | Action::WipeAsFounder(_));
                 self.feed(table, id, Input::Action(action))?;
             }
             Move::Hold | Move::Repeat => {
@@ -135,6 +150,12 @@ impl Cluster {
         }
     }
 
+    /// Once its nonce is committed, a newcomer cannot show that it has lost nothing.
+    fn may_skip_terms(&self) -> bool {
+        let is_nonce = |entry: &Entry| matches!(entry.data.as_deref(), Some([b'n', ..]));
+        self.has_lost_disk || self.history.committed.iter().any(is_nonce)
+    }
+
     fn feed(&mut self, table: &mut Table, id: Id, input: Input) -> Result<(), String> {
         if self.member(table, id).has_exited() {
             return Ok(());
@@ -142,6 +163,9 @@ impl Cluster {
         let state = &mut self.members[usize::from(id) - 1];
         let outcome = table.outcome(*state, input)?;
         *state = outcome.state;
+        if table.member(outcome.state).raft.status().term.0 > TERM_MAX && !self.may_skip_terms() {
+            return Err(format!("member {id} skips terms for a member that has never voted"));
+        }
         // An outcome lists all work that is due. Work that was due before keeps its place.
         let stays =
             |step: &Step| !matches!(step, Step::Work(of, _) if *of == id) || outcome.steps.contains(step);

@@ -12,7 +12,6 @@ pub struct Disk {
     pub entries: Vec<Entry>,
     /// The file `member/recovering`.
     pub is_recovering: bool,
-    pub is_founder: bool,
 }
 
 impl Disk {
@@ -20,7 +19,7 @@ impl Disk {
     pub fn bootstrapped(founders: u8) -> Self {
         let peer = |id| Peer { id: MemberId(u64::from(id)), context: Default::default() };
         let (hard_state, entries) = raft::bootstrap(&(1..=founders).map(peer).collect::<Vec<_>>());
-        Self { hard_state, entries, is_founder: true, ..Self::default() }
+        Self { hard_state, entries, ..Self::default() }
     }
 
     pub fn write(&mut self, batch: &Persist) {

@@ -23,7 +23,9 @@ pub fn may_wipe(table: &Table, cluster: &Cluster, id: Id) -> bool {
     // Go etcd does not survive that. Nor does a cluster that loses half of its disks, unless it has just two.
     let (member, voters) = (cluster.member(table, id), committed_voters(cluster));
     let others = cluster.running(table).filter(|other| other.id != id);
-    let lost = others.filter(|other| other.disk.is_recovering).count() as u32;
+    // A founder that has no entry from a leader counts as lost: a quorum of such members looks like a bootstrap.
+    let is_blank = |other: &Member| other.raft.is_blank() && other.applied > 0;
+    let lost = others.filter(|other| other.disk.is_recovering || is_blank(other)).count() as u32;
     let has_room = lost == 0 || 2 * (lost + 1) < voters.count_ones();
     // A sole voter commits alone, up to the addition of a second one.
     let has_copy = |entry| cluster.all(table).any(|other| other.id != id && other.disk.holds(entry));

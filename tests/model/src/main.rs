@@ -41,15 +41,17 @@ struct Arguments {
     /// Shows every message and fsync in a trace.
     #[arg(long)]
     verbose: bool,
-    /// Takes one rule at a time out of a copy of `core/raft`. The search must fail for each.
-    #[arg(long, exclusive = true)]
+    /// Takes one rule at a time out of a copy of `core/raft`. The search must fail for each rule of the chosen scenarios.
+    #[arg(long, conflicts_with_all = ["long", "depth", "verbose"])]
     mutants: bool,
 }
 
 fn main() -> ExitCode {
     let (arguments, mut exit) = (Arguments::parse(), ExitCode::SUCCESS);
     if arguments.mutants {
-        return mutants::run().inspect_err(|error| eprintln!("{error}")).map_or(ExitCode::FAILURE, |()| exit);
+        return mutants::run(&arguments.scenarios)
+            .inspect_err(|error| eprintln!("{error}"))
+            .map_or(ExitCode::FAILURE, |()| exit);
     }
     let is_chosen = |it: &&Scenario| {
         arguments.scenarios.is_empty() || arguments.scenarios.iter().any(|name| name == it.name)

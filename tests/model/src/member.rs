@@ -6,7 +6,7 @@ use prost::Message as _;
 use proto::raftpb::{
     ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType, Snapshot, SnapshotMetadata,
 };
-use raft::{Config, Error, LogRecovery, Participation, Persist, Raft, Role};
+use raft::{Admission, Config, Error, LogRecovery, Participation, Past, Persist, Raft, Role, SendersList};
 use types::{LogIndex, MemberId, Term};
 
 /// Members are numbered from 1.
@@ -66,8 +66,10 @@ pub struct MemberList {
     /// Sets of members, with one bit per ID.
     pub voters: u8,
     pub learners: u8,
-    /// The founders have published their client URLs, which the first write stands for.
-    pub have_run: bool,
+    /// Those that have published their names after they were added.
+    pub named: u8,
+    /// The peer makes no announcements.
+    pub is_go: bool,
 }
 
 /// What a step shows to the rest of the cluster.
@@ -87,6 +89,10 @@ pub struct Kind {
     pub is_go: bool,
     /// Each append carries one entry, as with large values.
     pub has_small_appends: bool,
+    pub has_pre_vote: bool,
+    /// The members that oxetcd starts after their addition, with one bit per ID. Other added members vote at once, as Go etcd and
+    /// earlier releases do.
+    pub newcomers: u8,
 }
 
 #[derive(Clone, Debug)]
@@ -103,9 +109,9 @@ pub struct Member {
     writing: Option<Persist>,
     unapplied: Vec<Entry>,
     pub applied: u64,
-    /// The state machine: the removed members, and [`MemberList::have_run`].
+    /// The state machine: the removed members, and [`MemberList::named`].
     removed: u8,
-    have_run: bool,
+    named: u8,
 }
 
 impl Member {
@@ -114,6 +120,7 @@ impl Member {
         let message_bytes_max = if kind.has_small_appends { 0 } else { u64::MAX };
         let config = Config {
             election_ticks: 1,
+            has_pre_vote: kind.has_pre_vote,
             message_bytes_max,
             cache_bytes_max: u64::MAX,
             ..Config::new(MemberId(id.into()))
@@ -133,7 +140,7 @@ impl Member {
             unapplied: raft.take_committed(),
             applied: disk.snapshot.metadata.index,
             removed: state[0],
-            have_run: state[1] == 1,
+            named: state[1],
             raft,
             disk,
         };
@@ -162,10 +169,10 @@ impl Member {
             unapplied,
             applied,
             removed,
-            have_run,
+            named,
         } = self;
         let opaque = fingerprint::of_debug(&(raft, recovery, writing));
-        fingerprint::of(&(opaque, id, kind, disk, nonce, proposed_in, unapplied, applied, removed, have_run))
+        fingerprint::of(&(opaque, id, kind, disk, nonce, proposed_in, unapplied, applied, removed, named))
     }
 
     pub fn has_removed(&self, id: Id) -> bool {
@@ -192,7 +199,7 @@ impl Member {
             let members = self.raft.progress().iter().filter(|it| it.is_learner == is_learner);
             members.fold(0, |set, member| set | 1 << member.id)
         };
-        MemberList { voters: set(false), learners: set(true), have_run: self.have_run }
+        MemberList { voters: set(false), learners: set(true), named: self.named, is_go: self.kind.is_go }
     }
 
     pub fn is_due(&self, work: Work) -> bool {
@@ -278,7 +285,7 @@ impl Member {
         {
             let metadata =
                 SnapshotMetadata { conf_state: self.raft.conf_state(), index: index.0, term: term.0 };
-            let snapshot = Snapshot { data: Some(vec![self.removed, self.have_run.into()].into()), metadata };
+            let snapshot = Snapshot { data: Some(vec![self.removed, self.named].into()), metadata };
             self.disk.compact(snapshot.clone());
             self.raft.compact(snapshot, index);
         }
@@ -304,19 +311,22 @@ impl Member {
             }
             return Ok(());
         }
-        if !self.kind.is_go && self.raft.must_ask_sender_of(&message) && list.have_run && self.disk.is_founder
-        {
-            return self.act(Action::Wipe, effects);
+        let votes_at_once = self.kind.is_go || self.raft.status().last == LogIndex(0);
+        match self.raft.admission_of(&message) {
+            Admission::Ignore if !votes_at_once => return Ok(()),
+            Admission::Recover if !votes_at_once => return self.act(Action::Wipe, effects),
+            _ => {}
         }
         if matches!(kind, MessageType::MsgVote | MessageType::MsgPreVote) {
             // Safety must not rest on clocks, so the leader's lease has always expired.
             self.raft.forget_leader();
         }
-        let nonce = self.nonce_entry();
+        let (nonce, past) = (self.nonce_entry(), self.past_in(list));
         if let Some(recovery) = &mut self.recovery {
             if LogRecovery::needs_list_for(&message) {
                 let voters = (1..8).filter(|id| list.voters & 1 << id != 0).map(MemberId).collect();
-                message = LogRecovery::with_list(MemberId(message.to), message, &voters, list.learners != 0);
+                let list = SendersList { voters, has_learners: list.learners != 0, past };
+                message = LogRecovery::with_list(MemberId(message.to), message, &list);
             }
             let is_admitted =
                 recovery.screen(&mut self.raft, &message, |entry| entry.data.as_deref() == Some(&nonce));
@@ -333,7 +343,14 @@ impl Member {
                 return Ok(());
             }
         }
-        self.raft.step(message).or_else(|error| if error.is_fatal() { Err(error) } else { Ok(()) })
+        let is_from_go = list.is_go && !self.kind.is_go && kind == MessageType::MsgApp;
+        let stepped = if is_from_go { self.raft.step_from_go(message) } else { self.raft.step(message) };
+        stepped.or_else(|error| if error.is_fatal() { Err(error) } else { Ok(()) })
+    }
+
+    fn past_in(&self, list: MemberList) -> Past {
+        let nameless = (list.voters | list.learners) & self.kind.newcomers & !list.named;
+        if nameless & 1 << self.id != 0 { Past::Newcomer } else { Past::Unknown }
     }
 
     fn nonce_entry(&self) -> [u8; 3] {
@@ -363,7 +380,10 @@ impl Member {
                 self.removed |=
                     u8::from(change.r#type() == ConfChangeType::ConfChangeRemoveNode) << change.node_id;
             }
-            self.have_run |= entry.data.as_deref() == Some(b"w0");
+            // A newcomer's name precedes each of its nonces.
+            if let Some([b'n', id, _]) = entry.data.as_deref() {
+                self.named |= self.kind.newcomers & 1 << (id - b'0');
+            }
             self.applied = entry.index;
         }
         self.raft.applied(LogIndex(self.applied));
@@ -407,8 +427,9 @@ impl Member {
     }
 
     fn advance_recovery(&mut self) {
+        let past = self.past_in(self.list());
         let Some(recovery) = &mut self.recovery else { return };
-        let (is_complete, status) = (recovery.conclude(&mut self.raft), self.raft.status());
+        let (is_complete, status) = (recovery.conclude(&mut self.raft, past), self.raft.status());
         // The WAL works in order, so the record goes only after a term that was handed to it.
         if is_complete && self.disk.hard_state.term == self.raft.hard_state_of_log().term {
             (self.recovery, self.disk.is_recovering, self.proposed_in) = (None, false, 0);
@@ -416,6 +437,7 @@ impl Member {
         } else if recovery.needs_entry(&self.raft)
             && !recovery.is_leader_ahead()
             && status.leader.is_some()
+            && self.raft.progress().iter().any(|member| member.id == u64::from(self.id))
             && self.proposed_in != status.term.0
         {
             self.proposed_in = status.term.0;

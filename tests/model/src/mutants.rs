@@ -24,20 +24,22 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-pub fn run() -> Result<(), Box<dyn Error>> {
+/// Tries the rules of these `scenarios`, or all if there are none.
+pub fn run(scenarios: &[String]) -> Result<(), Box<dyn Error>> {
     let program = build(&root().join("target/model-mutants"))?;
-    if !Command::new(&program).env_remove("RULE_OFF").status()?.success() {
+    if !Command::new(&program).args(scenarios).env_remove("RULE_OFF").status()?.success() {
         return Err("the search fails with all rules in place".into());
     }
-    let mut missed = 0;
-    for Rule { name, scenario, .. } in RULES {
+    let is_chosen = |rule: &&Rule| scenarios.is_empty() || scenarios.iter().any(|name| name == rule.scenario);
+    let (rules, mut missed) = (Vec::from_iter(RULES.iter().filter(is_chosen)), 0);
+    for Rule { name, scenario, .. } in &rules {
         let output = Command::new(&program).arg(scenario).env("RULE_OFF", name).output()?;
         let text = String::from_utf8_lossy(&output.stdout);
         let violation = text.lines().find_map(|line| line.strip_prefix("VIOLATION: "));
         missed += usize::from(violation.is_none());
         println!("without \"{name}\", {scenario}: {}", violation.unwrap_or("NOTHING FOUND"));
     }
-    println!("{} of {} mutants found", RULES.len() - missed, RULES.len());
+    println!("{} of {} mutants found", rules.len() - missed, rules.len());
     if missed > 0 { Err("a rule is not needed, or the scenario does not reach it".into()) } else { Ok(()) }
 }
 

@@ -24,6 +24,8 @@ pub struct Scenario {
     /// The members that behave like Go etcd.
     go: &'static [Id],
     has_small_appends: bool,
+    has_pre_vote: bool,
+    has_newcomers: bool,
     pub prepare: fn(&mut Stage<'_>),
     /// Each may happen once, to any member and in any order.
     pub actions: &'static [Action],
@@ -38,12 +40,37 @@ const fn scenario(
     actions: &'static [Action],
     depth: [u8; 2],
 ) -> Scenario {
-    Scenario { name, founders, members, go: &[], has_small_appends: false, prepare, actions, depth }
+    Scenario {
+        name,
+        founders,
+        members,
+        go: &[],
+        has_small_appends: false,
+        has_pre_vote: true,
+        has_newcomers: false,
+        prepare,
+        actions,
+        depth,
+    }
 }
 
 impl Scenario {
     pub fn kind_of(&self, id: Id) -> Kind {
-        Kind { is_go: self.go.contains(&id), has_small_appends: self.has_small_appends }
+        let added = (self.founders + 1..=self.members).filter(|_| self.has_newcomers);
+        Kind {
+            is_go: self.go.contains(&id),
+            has_small_appends: self.has_small_appends,
+            has_pre_vote: self.has_pre_vote,
+            newcomers: added.fold(0, |set, id| set | 1 << id),
+        }
+    }
+
+    const fn without_pre_vote(self) -> Self {
+        Self { has_pre_vote: false, ..self }
+    }
+
+    const fn with_newcomers(self) -> Self {
+        Self { has_newcomers: true, ..self }
     }
 
     const fn with_small_appends(self) -> Self {
@@ -57,6 +84,25 @@ impl Scenario {
 
 pub const SCENARIOS: &[Scenario] = &[
     scenario("bootstrap", [3, 3], |_| {}, &[Crash, Restart, READ], [4, 5]),
+    scenario("bootstrap-with-go", [3, 3], |_| {}, &[Crash, WRITE], [3, 5]).with_go(&[1]),
+    scenario("bootstrap-of-five", [5, 5], |_| {}, &[Crash], [3, 4]),
+    scenario("first-leader-deposed", [3, 3], first_leader_deposed, &[WRITE, Crash, Crash], [4, 5]),
+    scenario("late-founder", [3, 3], late_founder, &[WRITE, READ, Crash, Crash], [4, 5]),
+    scenario("late-founder-and-go", [3, 3], late_founder, &[WRITE, READ, Crash], [3, 5]).with_go(&[2]),
+    scenario("unknown-founder", [3, 3], unknown_founder, &[WRITE, READ, Crash], [4, 5]),
+    scenario("unknown-founder-and-go", [3, 3], unknown_founder, &[WRITE, Crash], [3, 5]).with_go(&[3]),
+    scenario("unknown-without-pre-vote", [3, 3], unknown_founder, &[WRITE, Crash], [3, 4]).without_pre_vote(),
+    scenario("unknown-founder-of-five", [5, 5], unknown_founder_of_five, &[WRITE, Crash], [3, 4]),
+    scenario("second-voter", [1, 2], with_voter::<2>, &[WRITE, READ, Crash, StepDown, Wipe], [4, 5])
+        .with_newcomers(),
+    scenario("second-voter-of-go", [1, 2], with_voter::<2>, &[WRITE, Crash, StepDown, Wipe], [4, 5])
+        .with_newcomers()
+        .with_go(&[1]),
+    scenario("new-learner", [1, 2], adding_learner, &[WRITE, Crash, StepDown, Change(Promote(2))], [4, 5])
+        .with_newcomers(),
+    scenario("third-voter", [2, 3], with_voter::<3>, &[WRITE, READ, Crash, Wipe], [3, 5]).with_newcomers(),
+    scenario("elected-newcomer", [2, 3], elected_newcomer, &[WRITE, Wipe, Crash], [4, 5]).with_newcomers(),
+    scenario("go-leader-leaves", [3, 3], go_leader_leaves, &[WRITE, Wipe, Crash], [3, 5]).with_go(&[1]),
     scenario(
         "three",
         [3, 3],
@@ -175,6 +221,55 @@ pub const SCENARIOS: &[Scenario] = &[
 
 fn running(stage: &mut Stage<'_>) {
     stage.running();
+}
+
+/// Member 1 has won the first election with the vote of member 2, and has stepped down before its first entry has left.
+fn first_leader_deposed(stage: &mut Stage<'_>) {
+    stage.cross(3).then(1, Timeout).at(Move::Cross(2), |message| message.r#type() == MsgApp);
+    stage.then(1, StepDown).cross(1);
+}
+
+/// Member 1 starts after the others have committed a write.
+fn late_founder(stage: &mut Stage<'_>) {
+    stage.cross(1).then(2, Timeout).then(2, WRITE).cross(1);
+}
+
+/// Members 1 and 2 have committed a write. Member 1 has lost its disk since, and meets only member 3, which has never heard of it.
+fn unknown_founder(stage: &mut Stage<'_>) {
+    late_founder(stage);
+    stage.then(2, Timeout).then(2, Timeout).cross(3).then(2, WRITE).then(1, WipeAsFounder(3)).cross(1);
+}
+
+/// Two of the three members that have committed a write have lost their disks, and meet the two that lack it.
+fn unknown_founder_of_five(stage: &mut Stage<'_>) {
+    stage.running().cross(4).cross(5).then(1, WRITE).then(2, WipeAsFounder(5)).then(3, WipeAsFounder(5));
+    stage.cross(2).cross(3);
+}
+
+fn with_voter<const ID: Id>(stage: &mut Stage<'_>) {
+    stage.running().then(1, Change(AddVoter(ID)));
+}
+
+fn adding_learner(stage: &mut Stage<'_>) {
+    stage.running().then(1, Change(AddLearner(2)));
+}
+
+/// Member 3 was added, and has won a term with the vote of member 2. Member 1 has not heard of that, and has removed member 2.
+fn elected_newcomer(stage: &mut Stage<'_>) {
+    with_voter::<3>(stage);
+    stage.then(1, Timeout).then(1, Timeout).then(1, Change(Remove(2)));
+    stage.cut_before_commit(2).cut_before_commit(3).then(3, Timeout).cross(3);
+}
+
+/// Member 1 has committed its own removal, but has not applied it. Member 2 is cut off, and a write follows.
+fn go_leader_leaves(stage: &mut Stage<'_>) {
+    stage
+        .running()
+        .then(1, Change(Remove(1)))
+        .stall(1, Work::Apply)
+        .stall(2, Work::Apply)
+        .stall(3, Work::Apply);
+    stage.cross(2).then(1, WRITE);
 }
 
 /// Member 1 still believes that it leads.

@@ -38,16 +38,13 @@ pub struct Features {
     pub leader_priority: i64,
     /// With `--standby-url`: an empty data directory becomes that of a standby.
     pub standby: Option<Arc<crate::standby::Standby>>,
-    /// The member has run before under the ID that it joins with, and its WAL is unusable. These are all members, as a peer knows
-    /// them. It does not vote until it has recovered its Raft log from a quorum of the others.
+    /// The member joins a cluster without a usable WAL, and may have run before under its ID. These are all members, as a peer
+    /// knows them. It does not vote until it has recovered its Raft log from a quorum of the others.
     pub returns_to: Option<Vec<membership::Member>>,
     /// Random, and different in each process. It tells this process's recovery from an earlier one.
     pub entropy: u64,
     /// Report each applied entry as an [`crate::Event::Applied`] (log level `debug`).
     pub reports_applied: bool,
-    /// The driver performs [`crate::Action::AskPeers`] and [`crate::Action::AskSender`]. Without that, a founder that has lost
-    /// its disk votes at once, and one of two voters cannot recover from a Go member.
-    pub asks_peers: bool,
     /// The driver archives the member's entries once it is ready (`--backup-url`).
     pub is_archived: bool,
     /// Takes the effects of the member's own proposals (`--audit-log`).
@@ -77,7 +74,6 @@ impl Default for Features {
             returns_to: None,
             entropy: 0,
             reports_applied: false,
-            asks_peers: false,
             is_archived: false,
             receipts: None,
             runs_wal_turns: false,

@@ -142,7 +142,9 @@ impl Replica {
                 return;
             }
         }
-        match self.raft.step(message) {
+        let is_from_go =
+            message.r#type() == MessageType::MsgApp && !self.peers.announces(MemberId(message.from));
+        match if is_from_go { self.raft.step_from_go(message) } else { self.raft.step(message) } {
             Err(error @ raft::Error::BrokenLog(_)) => {
                 self.supervisor.report(Evidence::Barred(bar, error.to_string()));
             }

@@ -5,7 +5,7 @@
 
 mod evidence;
 mod table;
-pub(crate) mod testimony;
+mod testimony;
 #[cfg(test)]
 mod tests;
 mod unbootable;
@@ -28,7 +28,7 @@ use membership::address::Claim;
 use membership::bootstrap::{self, Peer, Waiting};
 use membership::{Member, copy};
 use std::collections::BTreeSet;
-use types::MemberId;
+use types::{ClusterId, MemberId};
 use vfs::Disk;
 
 /// The evidence that one process has gathered for its start.
@@ -48,7 +48,8 @@ pub struct Start {
     urls_to_ask: BTreeSet<String>,
     /// If the backend does not tell that ID: the member's peer URLs, and the ID in its WAL.
     sought: Option<(Vec<String>, Option<MemberId>)>,
-    witness: Option<MemberList>,
+    /// The cluster and its members, from a peer that lists this member, or else from a founder's flags.
+    place: Option<(ClusterId, Vec<Member>)>,
     blockers: Vec<String>,
     /// The member has begun to rejoin. So the cluster exists, even if its members stop responding.
     is_rejoining: bool,
@@ -73,7 +74,7 @@ impl Start {
             own: None,
             urls_to_ask: BTreeSet::new(),
             sought: None,
-            witness: None,
+            place: None,
             blockers: Vec::new(),
             is_rejoining: false,
             is_first: true,
@@ -111,7 +112,9 @@ impl Start {
         let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
         self.fence = Fence::read(disk, &paths.data).ok().flatten();
         let has_wal = wal::exists(disk, &paths.wal).unwrap_or(true);
-        self.directory = if has_wal && self.fence.as_ref().is_some_and(Fence::is_of_sole_voter) {
+        self.directory = if lost_wal::is_moving(disk, &paths) && !self.flags.contains(&Flag::Force) {
+            Directory::Cleared
+        } else if has_wal && self.fence.as_ref().is_some_and(Fence::is_of_sole_voter) {
             Directory::FencedAlone
         } else if has_wal && disk.exists(&recorded::removal_note(&paths.data)).unwrap_or(false) {
             Directory::Dismissed
@@ -186,7 +189,8 @@ impl Start {
             self.urls_to_ask = others.flat_map(|(_, urls)| urls.clone()).collect();
             if self.is_blank() {
                 let founder = Identity::of_founder(&config.name, &config.initial_cluster, &config.token);
-                self.own = founder.ok().map(|founder| founder.member);
+                (self.own, self.place) =
+                    founder.ok().map(|it| (it.member, (it.cluster, it.founders))).unzip();
             } else {
                 self.identify(disk, config, advertised);
             }
@@ -210,14 +214,17 @@ impl Start {
             None => (Peers::Absent, None),
         };
         let peers = if self.is_rejoining && peers != Peers::Quorum { Peers::HasRun } else { peers };
-        (self.peers, self.witness) = (peers, witness.cloned());
-        // The cluster may have changed since the directory and the flags were written.
-        witness.into_iter().for_each(|list| self.learn_urls(&list.members));
+        self.peers = peers;
+        if let Some(list) = witness {
+            self.place = Some((list.cluster, list.members.clone()));
+            // The cluster may have changed since the directory and the flags were written.
+            self.learn_urls(&list.members);
+        }
     }
 
     /// Takes the response to [`Question::Place`].
-    pub fn take_place(&mut self, has_run: bool) {
-        self.peers = if has_run { Peers::Emptied } else { Peers::Added };
+    pub fn take_place(&mut self) {
+        self.peers = Peers::Listed;
     }
 
     /// Takes the responses to [`Question::Statuses`], for the member `name` at the peer URLs `urls`.
@@ -277,10 +284,10 @@ impl Start {
         &self.blockers
     }
 
-    /// The member's identity and all members, if a response to [`Question::Lists`] has shown that it has run.
+    /// The member's identity and all members, as far as [`Question::Lists`] has shown them.
     pub fn earlier_place(&self) -> Option<(Joining, &[Member])> {
-        let list = self.witness.as_ref()?;
-        Some((Joining { cluster: list.cluster, member: self.own? }, &list.members))
+        let (cluster, members) = self.place.as_ref()?;
+        Some((Joining { cluster: *cluster, member: self.own? }, members))
     }
 
     /// The directory's fence, when it was last read.

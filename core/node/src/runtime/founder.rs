@@ -1,92 +1,60 @@
-//! A member that has bootstrapped without hearing from its peers may have lost its disk. This gathers the evidence that comes
-//! only once it runs (decision 31).
+//! A member that has bootstrapped may have lost its disk. Once its peers show that its cluster has run without it, it starts over
+//! with an empty Raft log (decision 31).
 
 use super::recover::paths;
 use super::{End, Runtime, RuntimeEvent, State};
 use crate::member::Member;
 use crate::member::supervisor::{Bar, Evidence};
 use crate::recovery::boot::{BootConfig, BootError, Joining, Newcomer, read_log, renew};
-use crate::recovery::start::testimony::has_run;
-use crate::recovery::start::{Directory, Peers, Verdict, decide};
 use crate::recovery::wal_loss::foreign_wal::is_client_write;
 use crate::recovery::wal_loss::lost_wal::{self, Fence, SOLE_VOTER_REMEDY};
 use proto::raftpb::Message;
-use raft::Role;
-use std::collections::BTreeSet;
+use raft::{Admission, Role};
 use types::MemberId;
 use vfs::Cx;
 
-#[derive(Default)]
-pub(super) struct Founder {
-    /// It has founded a cluster of one, so it serves at once and has nobody to ask.
-    is_alone: bool,
-    /// The senders that have responded that this member has never run.
-    confirmed: BTreeSet<MemberId>,
-    /// The list of a peer that knows that it has.
-    members: Option<Vec<membership::Member>>,
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Founder {
+    /// It has founded a cluster of one, so it serves at once.
+    Alone,
+    OfSeveral,
 }
 
 impl Founder {
     /// It rests on the directory alone, so a restart changes nothing.
     pub fn of(member: &Member) -> Option<Self> {
-        let is_alone = !member.is_empty_founder();
-        let is_founder =
-            !is_alone || member.status().last.0 > 0 && !member.has_snapshot() && was_always_alone(member);
-        (is_founder && member.recovers_among().is_none()).then(|| Self { is_alone, ..Self::default() })
+        if member.recovers_among().is_some() {
+            None
+        } else if member.is_empty_founder() {
+            Some(Self::OfSeveral)
+        } else {
+            (member.status().last.0 > 0 && !member.has_snapshot() && was_always_alone(member))
+                .then_some(Self::Alone)
+        }
     }
 }
 
 impl Runtime {
-    /// Whether `message` must wait until its sender has said whether this member has run before.
-    pub(super) fn must_ask_as_founder(&self, message: &Message) -> bool {
-        let (Some(founder), State::Running(member)) = (&self.founder, &self.state) else { return false };
-        !founder.is_alone
-            && member.raft().must_ask_sender_of(message)
-            && !founder.confirmed.contains(&MemberId(message.from))
-    }
-
-    /// Acts on the peers' member `lists`. Returns whether Raft may now see the messages of `sender`.
-    pub(super) fn admits_as_founder(
-        &mut self,
-        sender: MemberId,
-        lists: &[(MemberId, Vec<membership::Member>)],
-    ) -> bool {
-        let (Some(founder), State::Running(member)) = (&mut self.founder, &self.state) else { return false };
-        let says = |members: &[membership::Member]| has_run(member.id(), members);
-        let witness = lists.iter().find(|(_, members)| says(members) == Some(true));
-        let peers = if !member.is_empty_founder() {
-            // It has followed another leader meanwhile, and the lists may show this very run.
-            Peers::NeverRan
-        } else if witness.is_some() {
-            Peers::HasRun
-        } else if lists.iter().any(|(peer, members)| *peer == sender && says(members) == Some(false)) {
-            Peers::NeverRan
-        } else {
-            Peers::Silent
-        };
-        let verdict = decide(Directory::Unused, &[], peers);
-        if verdict == Verdict::Serve {
-            founder.confirmed.insert(sender);
-        } else if let (Verdict::Recover, Some((peer, members))) = (verdict, witness) {
-            founder.members = Some(members.clone());
-            self.end_as_founder(*peer);
+    /// Returns whether the member may see `message`. One that shows a lost Raft log ends this boot.
+    pub(super) fn admits_as_founder(&mut self, message: &Message) -> bool {
+        let State::Running(member) = &self.state else { return true };
+        let admission = member.raft().admission_of(message);
+        if admission == Admission::Recover || self.is_from_stranger(member, message) {
+            self.end_as_founder(MemberId(message.from));
         }
-        verdict == Verdict::Serve
+        admission == Admission::Step && !self.has_set_aside(message)
     }
 
-    /// Ends a lone founder that a stranger takes for its peer. The old cluster may have no leader without this member, so any
+    /// Whether a stranger takes a lone founder for its peer. The old cluster may have no leader without this member, so any
     /// of its members is evidence.
-    pub(super) fn notice_stranger(&mut self, message: &Message) {
-        let (Some(Founder { is_alone: true, .. }), State::Running(member)) = (&self.founder, &self.state)
-        else {
-            return;
-        };
+    fn is_from_stranger(&self, member: &Member, message: &Message) -> bool {
         // Until then it may not have replayed the sender's addition.
         let has_replayed =
             || member.status().role == Role::Leader && member.applier().applied().1 == member.status().term;
-        if was_always_alone(member) && message.from != member.id().0 && has_replayed() {
-            self.end_as_founder(MemberId(message.from));
-        }
+        self.founder == Some(Founder::Alone)
+            && was_always_alone(member)
+            && message.from != member.id().0
+            && has_replayed()
     }
 
     fn end_as_founder(&mut self, witness: MemberId) {
@@ -100,24 +68,23 @@ impl Runtime {
 
     /// Whether `member`, which belongs to a cluster that its directory does not know, recovers instead of being fenced.
     pub(super) fn starts_over(&self, member: &Member) -> bool {
-        let is_unused = match &self.founder {
+        match self.founder {
+            _ if is_blank(member) => true,
             None => false,
             // Whatever it has acknowledged is in its WAL.
-            Some(Founder { is_alone: true, .. }) => {
+            Some(Founder::Alone) => {
                 was_always_alone(member)
                     && member.applier().revision() <= 1
                     && read_log(&*self.disk, &paths(&self.config))
                         .is_ok_and(|log| log.snapshot.index == 0 && !log.entries.iter().any(is_client_write))
             }
             // It holds only what its peers have sent.
-            Some(_) => !self.was_ready,
-        };
-        decide(if is_unused { Directory::Unused } else { Directory::Fenced }, &[], Peers::HasRun)
-            == Verdict::Recover
+            Some(Founder::OfSeveral) => !self.was_ready,
+        }
     }
 
     /// Whether `message` announces a snapshot whose database was set aside with the other files. The leader will send another.
-    pub(super) fn has_set_aside(&self, message: &Message) -> bool {
+    fn has_set_aside(&self, message: &Message) -> bool {
         message.snapshot.as_ref().filter(|_| self.has_started_over).is_some_and(|snapshot| {
             let name = snap::database_name(types::LogIndex(snapshot.metadata.index));
             self.disk.exists(&paths(&self.config).snap.join(name)) == Ok(false)
@@ -128,20 +95,26 @@ impl Runtime {
     /// leader would not send it the cluster's initial state. With an empty Raft log it gets that state as a snapshot.
     pub(super) async fn start_over(&mut self, cx: &Cx, member: Member) -> Result<(), BootError> {
         let members = match self.founder.take() {
-            Some(Founder { members: Some(members), .. }) => members,
             // The transport learns of the peers when they dial this member.
-            Some(Founder { is_alone: true, .. }) => Vec::new(),
+            Some(Founder::Alone) => Vec::new(),
             _ => Fence::of(&member).members,
         };
-        let carry_over = member.into_carry_over();
+        let (had_nothing, carry_over) = (is_blank(&member), member.into_carry_over());
+        let earlier = lost_wal::aside_directories(&*self.disk, &paths(&self.config));
         let aside =
             lost_wal::set_aside(cx, &*self.disk, &self.config.data_dir, self.config.wal_dir.as_deref())
                 .await?;
         self.has_started_over = true;
-        self.events.push_back(RuntimeEvent::FounderReset(aside));
+        self.events.push_back(RuntimeEvent::FounderReset(aside.filter(|_| !had_nothing)));
         let joining = Some(Joining { cluster: self.info.cluster, member: self.info.member });
         let config = BootConfig { joining, ..self.config.clone() };
         let booted = renew(cx, self.disk.clone(), config, carry_over, Newcomer::Returning(&members)).await?;
+        // Bootstrap entries are not worth keeping, and a failure to remove them does no harm.
+        for aside in lost_wal::aside_directories(&*self.disk, &paths(&self.config)) {
+            if had_nothing && !earlier.contains(&aside) {
+                let _ = self.disk.remove_dir_all(&aside);
+            }
+        }
         if std::mem::take(&mut self.was_ready) && self.features.is_archived {
             let reason = "the backup has begun with the history that was set aside; restart the member, and it recovers";
             self.end(End::Failed(reason.to_owned()));
@@ -149,6 +122,10 @@ impl Runtime {
         }
         self.begin(booted, false)
     }
+}
+
+fn is_blank(member: &Member) -> bool {
+    member.raft().is_blank() && member.applier().revision() <= 1
 }
 
 fn was_always_alone(member: &Member) -> bool {

@@ -25,10 +25,7 @@ pub enum Action {
     Recover(Recovery),
     /// The runtime has ended; this is the last action.
     End(End),
-    /// Fetch the member lists of all peers, above all that of this sender, and report [`Completion::MemberLists`]. Only with
-    /// [`crate::Features::asks_peers`].
-    AskPeers(MemberId),
-    /// The same, but only this peer's list matters.
+    /// Fetch the member list of this peer, and report [`Completion::MemberList`].
     AskSender(MemberId),
     /// Run this turn, and report [`Completion::WalTurn`]. Only with [`crate::Features::runs_wal_turns`].
     Wal(WalTurn),
@@ -102,12 +99,12 @@ pub enum Completion {
     /// The client of a proposal or membership change has left. If the request has reached no leader yet, it never will:
     /// it could overwrite what that client writes next. This may arrive before the request itself.
     Withdrawn(types::RequestId),
-    /// The result of [`Action::AskPeers`] or [`Action::AskSender`].
-    MemberLists {
+    /// The result of [`Action::AskSender`].
+    MemberList {
         /// The peer that the action named.
         sender: MemberId,
-        /// The peers of this cluster that have responded, with their members.
-        lists: Vec<(MemberId, Vec<membership::Member>)>,
+        /// Its members, if it has responded as a member of this cluster.
+        members: Option<Vec<membership::Member>>,
     },
     /// The turn of [`Action::Wal`] has ended. A driver that gets [`Action::Recover`] or [`Action::End`] meanwhile reports or
     /// drops the turn first, because it holds the WAL's locks.
@@ -132,8 +129,8 @@ pub enum RuntimeEvent {
     ReviewsFence,
     /// The fence was lifted: its finding no longer holds, or the member can recover its Raft log.
     FenceLifted,
-    /// The member was bootstrapped on an empty directory, but its cluster exists already. These files were set aside, and it
-    /// recovers from its peers.
+    /// The member was bootstrapped on an empty directory, but its cluster has run without it, so it recovers from its peers. Any
+    /// files with more than the bootstrap were set aside here.
     FounderReset(Option<std::path::PathBuf>),
     /// The member's WAL is missing, short or corrupt, and its files were set aside here.
     FilesSetAside(std::path::PathBuf),

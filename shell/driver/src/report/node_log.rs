@@ -214,7 +214,8 @@ fn write_cluster_event(own: MemberId, event: Event) {
             "if-they-are-gone" = node::lost_wal::LOST_QUORUM_REMEDY,
             "if-the-only-other-voter-runs-go-etcd" = "restart it with this release of oxetcd",
             "if-a-voter-was-being-changed" = INTERRUPTED_CHANGE_REMEDY,
-            "waiting to recover the lost Raft log, which needs a quorum of the other members; start those that are down"
+            "waiting to recover the lost Raft log, which needs a quorum of the other members; start those that are down. A \
+             new member waits too, because it cannot tell that it has lost nothing"
         ),
         Event::RecoveryTransfer { to } => info!(
             "local-member-id" = %own,

@@ -24,8 +24,12 @@ pub(crate) fn write(event: &RuntimeEvent, member: &Member) {
             "lifted the fence of the data directory: the peers no longer contradict it, or can send it what it has lost. If \
              they were rolled back too, their later writes are lost"
         ),
-        RuntimeEvent::FounderReset(aside) => warn!(
-            path = aside.as_ref().map(|path| path.display().to_string()),
+        RuntimeEvent::FounderReset(None) => info!(
+            "this member was bootstrapped on an empty directory, and its cluster has had a leader already; it votes once it \
+             has the Raft log from a quorum of the others"
+        ),
+        RuntimeEvent::FounderReset(Some(path)) => warn!(
+            path = %path.display(),
             "this member was bootstrapped on an empty directory, but its cluster exists already; set its files aside to \
              take the cluster's data"
         ),

@@ -116,7 +116,7 @@ impl<'a> Starter<'a> {
             Verdict::Wait(awaited) => return Ok(self.wait(awaited).map(|()| None)?),
             Verdict::Replace => return Ok(self.replace()?),
             Verdict::Serve => None,
-            Verdict::Join | Verdict::Recover => Some(self.place.take().expect("a peer has shown it")),
+            Verdict::Recover => Some(self.place.take().expect("a peer has shown it")),
             Verdict::Bootstrap => founders::discover(&mut self.options).map(|()| None)?,
             Verdict::FoundAlone => founders::found_alone(&mut self.options).map(|()| None)?,
             Verdict::Restore => {
@@ -138,10 +138,10 @@ impl<'a> Starter<'a> {
             }
             _ => unreachable!("the runtime performs {verdict:?}"),
         };
-        Ok(self.boot(place.unwrap_or_default())?)
+        Ok(self.boot(place)?)
     }
 
-    fn boot(&mut self, place: JoinInfo) -> Result<Option<Running>, StartError> {
+    fn boot(&mut self, place: Option<JoinInfo>) -> Result<Option<Running>, StartError> {
         (self.suspect, self.server) = (None, None);
         let config = &self.options.boot;
         if config.forces_new_cluster {
@@ -177,8 +177,8 @@ impl<'a> Starter<'a> {
             Question::Lists => self.ask_for_lists()?,
             Question::Place => {
                 founders::discover(&mut self.options)?;
-                let place = self.place.insert(joining::find_place(&self.options)?);
-                self.start.take_place(place.returns_to.is_some());
+                self.place = Some(joining::find_place(&self.options)?);
+                self.start.take_place();
             }
             Question::Statuses => self.ask_for_statuses()?,
             Question::QuorumLoss => self.start.take_quorum_loss(survivor::has_lost_quorum(&self.options)?),
@@ -197,8 +197,10 @@ impl<'a> Starter<'a> {
         let urls = self.start.urls_to_ask(&RealDisk::new(), &config, &self.options.advertise_peer_urls);
         let timeout = std::mem::replace(&mut self.timeout, POLL_TIMEOUTS[1]);
         self.start.take_lists(&joining::member_lists(&self.options, &urls, timeout)?);
-        self.place =
-            self.start.earlier_place().map(|(joining, members)| JoinInfo::returning(joining, members));
+        self.place = self
+            .start
+            .earlier_place()
+            .map(|(joining, members)| JoinInfo { joining, members: members.to_vec() });
         Ok(())
     }
 
@@ -265,7 +267,7 @@ impl<'a> Starter<'a> {
     fn replace(&mut self) -> Result<Option<Running>, StartError> {
         let fenced = self.start.fence().and_then(|fence| fence.own);
         let error = match self.rejoin().replace(&self.options, fenced, &self.statuses)? {
-            Attempt::Added(place) => return self.boot(place),
+            Attempt::Added(place) => return self.boot(Some(place)),
             Attempt::Failed(error) => error,
         };
         if self.announce()?.set_reason(&format!("waiting to rejoin: {error}")) {

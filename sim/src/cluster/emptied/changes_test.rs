@@ -83,6 +83,37 @@ fn a_removal_that_leaves_no_quorum_to_recover_from_is_rejected() {
     assert_recovers(cluster, 5);
 }
 
+fn new_voter(id: u64) -> Change {
+    let peer_urls = vec![format!("http://n{id}:2380")];
+    Change::Add(membership::Member { id: MemberId(id), peer_urls, ..Default::default() })
+}
+
+#[test]
+fn a_new_voter_joins_without_skipping_terms() {
+    for (members, is_go, delay_seconds) in
+        [(1, false, 0), (1, false, 4), (1, true, 0), (1, true, 4), (2, true, 4)]
+    {
+        let mut cluster = calm(members, is_go);
+        let term = cluster.nodes[0].seen.term.0;
+        change(&mut cluster, new_voter(77));
+        cluster.nodes[members as usize].starts_at = Some(cluster.now + delay_seconds * SECOND_NS);
+        run(&mut cluster, delay_seconds + 6);
+        // A sole voter steps down if the second one starts late.
+        let elections = u64::from(members == 1 && delay_seconds > 0);
+        assert_eq!(cluster.nodes[0].seen.term.0, term + elections, "{members} {is_go} {delay_seconds}");
+        assert_recovers(cluster, members as usize + 1);
+    }
+}
+
+#[test]
+fn an_addition_that_leaves_the_new_voters_no_quorum_to_recover_from_is_rejected() {
+    let mut cluster = calm(2, false);
+    change(&mut cluster, new_voter(77));
+    cluster.nodes[2].starts_at = Some(cluster.now + 2 * SECOND_NS);
+    change(&mut cluster, new_voter(78));
+    assert_recovers(cluster, 3);
+}
+
 #[test]
 fn a_go_leader_is_asked_for_a_new_term() {
     let sole = voter_and_learner(|plan| plan.features.has_silent_member = true);

@@ -1,5 +1,4 @@
 use super::*;
-use crate::cluster::SECOND_NS;
 use crate::cluster::script::{calm, run as run_for};
 use crate::sweep::{assert_occurred, ci_sweep_with};
 use node::Standing;
@@ -15,7 +14,7 @@ fn with_emptied(followers: usize) -> (Cluster, usize) {
 fn emptied_members_return_and_no_write_is_lost() {
     let total = ci_sweep_with("--emptied", &[260]);
     assert_occurred(&total, ["leaders emptied", "followers emptied", "new terms for a lost log"]);
-    assert_occurred(&total, ["founders that start over"]);
+    assert_occurred(&total, ["founders that start over", "founders emptied before their peers knew of them"]);
     assert_occurred(&total, ["missing WALs", "corrupt WALs", "old copies of WALs"]);
 }
 

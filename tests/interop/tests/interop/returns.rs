@@ -209,7 +209,7 @@ fn one_of_two_members_returns_from_an_old_copy_under_a_restart_loop() {
 }
 
 #[test]
-fn an_emptied_founder_that_starts_first_asks_go_peers_before_it_votes() {
+fn an_emptied_founder_that_starts_first_does_not_vote_for_a_go_peer() {
     let Some(programs) = Programs::find(&PROGRAMS) else { return };
     let (go, etcd) = (programs.path("etcd-3.7"), ours("etcd"));
     let mut cluster = Cluster::start("emptied-first", &[&*etcd, &go, &go], &FLAGS);
@@ -222,6 +222,27 @@ fn an_emptied_founder_that_starts_first_asks_go_peers_before_it_votes() {
     cluster.spawn_with_flags(2, &go, &[]);
     cluster.server(0).wait_for(RECOVERING);
     cluster.run(1, &go, &[]);
+    assert_serves(&programs, &mut cluster, "acknowledged\n");
+}
+
+#[test]
+fn a_late_founder_waits_for_a_member_that_is_down_and_names_the_way_out() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let (etcd, [port]) = (ours("etcd"), free_ports());
+    let mut cluster = Cluster::with_places("late-founder", 3, &FLAGS);
+    (1..3).for_each(|index| cluster.spawn_with_flags(index, &etcd, &[NEW]));
+    put_at_last(&programs, &cluster.endpoint(1), "acknowledged");
+    cluster.kill(2);
+    cluster.spawn_with_flags(0, &etcd, &[NEW, &format!("--listen-metrics-urls=http://127.0.0.1:{port}")]);
+    cluster.server(0).wait_for("waiting to recover the lost Raft log");
+    assert!(cluster.server(0).log().contains("--force-new-cluster"));
+    assert!(get(&format!("127.0.0.1:{port}"), "/readyz").body.contains("--force-new-cluster"));
+    (0..2).for_each(|index| cluster.kill(index));
+    cluster.run(1, &etcd, &["--force-new-cluster"]);
+    ask(&programs, &cluster.endpoint(1), &["member", "add", "m1", "--peer-urls", &cluster.peer_url(0)]);
+    fs::remove_dir_all(cluster.data(0)).unwrap();
+    let both = format!("--initial-cluster=m1={},m2={}", cluster.peer_url(0), cluster.peer_url(1));
+    cluster.spawn_with_flags(0, &etcd, &[&both]);
     assert_serves(&programs, &mut cluster, "acknowledged\n");
 }
 

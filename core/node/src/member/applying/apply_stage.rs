@@ -673,7 +673,7 @@ impl ApplyStage {
                 .into_iter()
                 .flatten()
                 .any(|unreadable| self.last_snapshot < unreadable && unreadable <= index);
-        // A snapshot of the first term marks a restored member. A founder with one would not ask whether it has run before.
+        // A snapshot of the first term marks a restored member. A founder with one would vote like a member that has its Raft log.
         let has_only_bootstrap = term.0 <= FIRST_TERM && self.last_snapshot == LogIndex(0);
         if self.snapshot.is_some() || !is_due || has_only_bootstrap {
             return;

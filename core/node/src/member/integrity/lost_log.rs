@@ -1,9 +1,10 @@
-//! A member that has lost its Raft log returns under its old ID (decision 27).
+//! A member without a Raft log gets one from a quorum of the others before it votes (decision 27). It may be new, or have lost its disk.
 //!
 //! [`LogRecovery`] has the rules. This part adds the nonce, the retries, and what the operator is told.
 
 use crate::member::durability::log::LogTask;
 use crate::member::event::Event;
+use crate::member::internal::internal_proposals::InternalProposals;
 use crate::member::leadership::arbiter::{self, Motive};
 use crate::member::peer_message::PeerMessage;
 use crate::member::replica::Replica;
@@ -12,7 +13,7 @@ use crate::member::timers::Timer;
 use apply::PrivateEntry;
 use bytes::Bytes;
 use proto::raftpb::{Entry, Message};
-use raft::{LogRecovery, Participation};
+use raft::{LogRecovery, Participation, Past};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use types::{LogIndex, MemberId, Voters};
@@ -97,22 +98,25 @@ impl LostLog {
     }
 
     /// Does what is due. Returns the task that ends the recovery, once.
-    pub fn advance(&mut self, replica: &mut Replica, now: u64) -> Option<LogTask> {
+    pub fn advance(
+        &mut self,
+        replica: &mut Replica,
+        internal: &InternalProposals,
+        now: u64,
+    ) -> Option<LogTask> {
         if !replica.supervisor.state().is_recovering() || self.is_ending {
             return None;
         }
-        self.is_ending = self.rules.conclude(&mut replica.raft);
+        let past = past_in(replica.cluster().member(replica.settings.own));
+        self.is_ending = self.rules.conclude(&mut replica.raft, past);
         if self.is_ending || !self.rules.needs_entry(&replica.raft) {
             return self.is_ending.then(|| LogTask::EndRecovery(self.loss.path.clone()));
         }
         let (status, election_ns) = (replica.raft.status(), replica.settings.timing.election_ns());
         if self.rules.is_leader_ahead() {
             self.ask_for_new_term(replica, now);
-        } else if status.leader.is_some()
-            && replica.timers.restart_if_due(Timer::RecoveryEntry, now, RETRY_ELECTIONS * election_ns)
-        {
-            // A proposal that fails is retried like one that is lost.
-            let _ = replica.propose_own(PrivateEntry::Noop(self.nonce.clone()).into_request());
+        } else if status.leader.is_some() {
+            self.propose_entry(replica, internal, past, now);
         }
         let has_progress = std::mem::replace(&mut self.commit, status.commit) < status.commit;
         if has_progress || replica.timers.get(Timer::RecoveryReminder).is_none() {
@@ -127,6 +131,23 @@ impl LostLog {
         }
         self.fail_if_quorum_is_lost(replica, now);
         None
+    }
+
+    /// Proposes the entry with the nonce, if that is due. A newcomer puts its name before it, as [`Past::Newcomer`] requires. So the
+    /// member must first have applied its own addition, to know whether it is one.
+    fn propose_entry(&self, replica: &mut Replica, internal: &InternalProposals, past: Past, now: u64) {
+        let is_listed = replica.cluster().member(replica.settings.own).is_some();
+        let retry_ns = RETRY_ELECTIONS * replica.settings.timing.election_ns();
+        if is_listed
+            && (past == Past::Unknown || internal.knows_dialect(replica))
+            && replica.timers.restart_if_due(Timer::RecoveryEntry, now, retry_ns)
+        {
+            let name = (past == Past::Newcomer).then(|| internal.encode_attributes(replica));
+            let id = replica.ids.next_id();
+            let entry = replica.encode(id, PrivateEntry::Noop(self.nonce.clone()).into_request());
+            // A proposal that fails is retried like one that is lost.
+            let _ = replica.raft.propose_together(name.into_iter().chain([entry]));
+        }
     }
 
     /// A Go leader never sends an entry again that was acknowledged in its term.
@@ -156,7 +177,7 @@ impl LostLog {
     }
 
     /// A voter that is merely down may return, so only those count that have reported the loss of their log. A report holds
-    /// while its sender is down: that may have exited for this very reason.
+    /// while its sender is down: that may have exited for this very reason. One that is not known to have run may have lost nothing.
     fn fail_if_quorum_is_lost(&mut self, replica: &mut Replica, now: u64) {
         let peers = &replica.peers;
         self.lost_peers.retain(|id| !peers.announces(*id) && !peers.is_mute(*id));
@@ -165,7 +186,9 @@ impl LostLog {
         self.is_list_disputed |= peers.reported_voters().any(|reported| reported != listed);
         let has_changed = self.is_list_disputed || !applied.is_empty() && !applied.iter().eq(listed.iter());
         self.lost_peers.extend(listed.iter().filter(|id| peers.is_recovering(*id)));
-        let listed = listed.abstaining(|id| id == replica.settings.own || self.lost_peers.contains(&id));
+        let has_run = |id| self.loss.members.iter().any(|it| it.id == id && !it.client_urls.is_empty());
+        let listed = listed
+            .abstaining(|id| (id == replica.settings.own || self.lost_peers.contains(&id)) && has_run(id));
         let (voters, lost) = (listed.len(), listed.len() - listed.count(|_| true));
         let is_lost = !has_changed && lost > 0 && !LogRecovery::is_possible(&listed);
         self.quorum_lost_at = self.quorum_lost_at.or(Some(now)).filter(|_| is_lost);
@@ -191,6 +214,12 @@ pub(crate) fn resume(replica: &mut Replica) {
         replica.raft.set_participation(Participation::Full);
         replica.timers.set(Timer::Status, None);
     }
+}
+
+/// What a member's `record` in a replicated state says. A founder's has a name from the start.
+pub(crate) fn past_in(record: Option<&membership::Member>) -> Past {
+    let is_new = record.is_some_and(|record| record.name.is_empty() && record.client_urls.is_empty());
+    if is_new { Past::Newcomer } else { Past::Unknown }
 }
 
 pub(crate) fn voters_in(members: &[membership::Member]) -> Voters {

@@ -9,6 +9,7 @@ use crate::member::internal::release_markers::ReleaseMarkers;
 use crate::member::io::{Failure, Note, Output, Policy, Reply};
 use crate::member::replica::Replica;
 use apply::Refusal;
+use bytes::Bytes;
 use membership::V2Request;
 use prost::Message;
 use proto::etcdserverpb::{CompactionRequest, InternalRaftRequest};
@@ -109,6 +110,7 @@ impl InternalProposals {
             && is_due
             && has_caught_up
             && has_left_bootstrap(replica)
+            && !replica.supervisor.state().is_recovering()
             && self.knows_dialect(replica)
             && self.propose_attributes(replica).is_ok()
         {
@@ -212,23 +214,24 @@ impl InternalProposals {
         }
     }
 
-    fn propose_attributes(&mut self, replica: &mut Replica) -> Result<(), Failure> {
-        let attributes = membershippb::Attributes {
-            name: replica.settings.name.clone(),
-            client_urls: replica.settings.client_urls.clone(),
-        };
+    fn propose_attributes(&self, replica: &mut Replica) -> Result<(), Failure> {
+        let data = self.encode_attributes(replica);
+        replica.propose_data(data)
+    }
+
+    /// The request that publishes the member's name and client URLs.
+    pub fn encode_attributes(&self, replica: &mut Replica) -> Bytes {
+        let (id, own) = (replica.ids.next_id(), replica.settings.own);
+        let (name, client_urls) = (replica.settings.name.clone(), replica.settings.client_urls.clone());
         if self.dialect(replica).proposes_v2_requests() {
-            let membershippb::Attributes { name, client_urls } = attributes;
-            let id = replica.settings.own;
-            return propose_v2(replica, &V2Request::MemberAttributes { id, name, client_urls });
+            let request = V2Request::MemberAttributes { id: own, name, client_urls };
+            return request.to_message(id).encode_to_vec().into();
         }
-        replica.propose_own(InternalRaftRequest {
-            cluster_member_attr_set: Some(membershippb::ClusterMemberAttrSetRequest {
-                member_id: replica.settings.own.0,
-                member_attributes: Some(attributes),
-            }),
-            ..InternalRaftRequest::default()
-        })
+        let cluster_member_attr_set = Some(membershippb::ClusterMemberAttrSetRequest {
+            member_id: own.0,
+            member_attributes: Some(membershippb::Attributes { name, client_urls }),
+        });
+        replica.encode(id, InternalRaftRequest { cluster_member_attr_set, ..InternalRaftRequest::default() })
     }
 
     fn propose_version(&mut self, replica: &mut Replica, status: &Status) {
@@ -296,7 +299,7 @@ impl InternalProposals {
     }
 
     /// Whether it is known what the others understand.
-    fn knows_dialect(&self, replica: &Replica) -> bool {
+    pub fn knows_dialect(&self, replica: &Replica) -> bool {
         replica.is_alone() || settled_version(replica).is_some() || self.releases.is_some()
     }
 }
@@ -323,9 +326,4 @@ fn has_left_bootstrap(replica: &Replica) -> bool {
 /// The version that the cluster has settled on.
 fn settled_version(replica: &Replica) -> Option<Version> {
     replica.cluster().version().filter(|version| *version > UNSETTLED)
-}
-
-fn propose_v2(replica: &mut Replica, request: &V2Request) -> Result<(), Failure> {
-    let id = replica.ids.next_id();
-    replica.propose_data(request.to_message(id).encode_to_vec().into())
 }

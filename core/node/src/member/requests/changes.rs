@@ -152,7 +152,9 @@ fn check_change(replica: &Replica, now: u64, change: &Change) -> Result<(), Fail
             Connections { own, connected: of(&replica.connections), stable: of(&stable.collect::<Vec<_>>()) };
         applier.cluster().check_strict(change, &connections).map_err(Failure::Unsafe)?;
     }
-    let voters = replica.voters();
+    // A voter that has never run needs a quorum of the others too, before it votes.
+    let is_unstarted = |id| applier.cluster().member(id).is_some_and(|member| member.client_urls.is_empty());
+    let voters = replica.voters().abstaining(|id| id != own && is_unstarted(id));
     let is_recovering = voters.count(|_| true) < voters.len();
     let after = match change {
         // etcd exits when no voter is left.

@@ -49,7 +49,8 @@ impl Condition {
                 "the data directory is fenced, and the member asks its peers whether that still holds"
             }
             Self::Recovering => {
-                "the member has lost its Raft log, and does not vote until it has recovered it from a quorum of the others"
+                "the member is new or has lost its Raft log, and does not vote until it has recovered it from a quorum of the others; \
+                 start those that are down, or if they are gone, restart the one with the newest data with --force-new-cluster"
             }
             Self::Starting => "the member has not yet caught up and compared its history with its peers",
             Self::Serving => "the member has caught up, and has the same history as its peers",

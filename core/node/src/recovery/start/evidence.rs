@@ -5,10 +5,8 @@
 pub enum Directory {
     /// No WAL and no data.
     Empty,
-    /// The same, but the member has set its files aside or has begun a recovery here.
+    /// The same, but the member has begun to set its files aside, or to recover, here.
     Cleared,
-    /// A bootstrap, and no write of a client.
-    Unused,
     /// Data that boot has not checked yet.
     Data,
     /// Data of a member at other peer URLs than this process advertises.
@@ -85,10 +83,8 @@ pub(crate) enum Peers {
     Quorum,
     /// The member has run as one of two voters, and the other one is up.
     Partner,
-    /// Their members match `--initial-cluster`, and this one has never run.
-    Added,
-    /// Their members match `--initial-cluster`, and this one has run.
-    Emptied,
+    /// Their members match `--initial-cluster`.
+    Listed,
     /// They have failed to replace the member.
     Stalled,
     /// So many have reported the loss of their data that the rest are no quorum.

@@ -2,19 +2,18 @@
 
 use super::evidence::Directory::{
     self, BackendLost, Cleared, Data, Dismissed, Disputed, Empty, Fenced, FencedAlone, Moved, Removed,
-    Restored, Unclaimed, Unused, Upheld, WalDirEmpty, WalLost,
+    Restored, Unclaimed, Upheld, WalDirEmpty, WalLost,
 };
 use super::evidence::Flag::{
     self, Backup, Embedded, Existing, Force, Pod, Rejoin, RejoinRemoved, Sole, Standby, Survivor,
 };
 use super::evidence::Peers::{
-    self, Absent, Added, AllEmpty, Emptied, HasRun, NeverRan, NotAsked, Original, OtherPort, Partner, Quorum,
+    self, Absent, AllEmpty, HasRun, Listed, NeverRan, NotAsked, Original, OtherPort, Partner, Quorum,
     QuorumLost, Silent, Stalled, Unconfirmed,
 };
 use Question::{Address, Lists, OwnUrl, Place, QuorumLoss, Statuses};
 use Verdict::{
-    Ask, Bootstrap, ContinueAlone, FoundAlone, Join, Recover, Refuse, Repair, Replace, Restore, Review,
-    Serve, Wait,
+    Ask, Bootstrap, ContinueAlone, FoundAlone, Recover, Refuse, Repair, Replace, Restore, Review, Serve, Wait,
 };
 
 /// What the member does next.
@@ -30,15 +29,13 @@ pub enum Verdict {
     FoundAlone,
     /// Restore the backup as a cluster of one, which the others then join.
     Restore,
-    /// Start with an empty Raft log, as the member that was added.
-    Join,
     /// Keep the data, and force a new cluster.
     ContinueAlone,
     /// Replace the backend (decision 16).
     Repair,
     /// Listen to the peers without voting, to learn whether the fence still holds.
     Review,
-    /// Set the files aside, keep the ID, and recover the Raft log from a quorum before voting (decision 27).
+    /// Set any files aside, keep the ID, and recover the Raft log from a quorum before voting (decision 27).
     Recover,
     /// Set the files aside, and join under a new ID.
     Replace,
@@ -126,8 +123,7 @@ pub(super) const TABLE: &[Row] = &[
     // An empty directory looks the same before the first start and after the loss of a disk.
     (BLANK, &[Standby, Existing], ANY, Refuse(Reason::StandbyJoins)),
     (BLANK, &[Standby], ANY, Bootstrap),
-    (BLANK, &[], &[Added], Join),
-    (BLANK, &[], &[Emptied], Recover),
+    (BLANK, &[], &[Listed], Recover),
     (BLANK, &[Rejoin], &[NotAsked], Ask(Statuses)),
     // The other of two voters is no quorum that could replace this one.
     (&[Empty, Cleared, WalLost], &[], &[Partner], Ask(Lists)),
@@ -147,17 +143,15 @@ pub(super) const TABLE: &[Row] = &[
     (BLANK, &[Rejoin], ANY, Wait(Awaited::Founders)),
     // As in Go etcd. The real directory may only be unmounted, and would return as an old copy.
     (&[Empty], &[], &[HasRun, Quorum], Refuse(Reason::Bootstrapped)),
-    (&[Cleared], &[], &[HasRun, Quorum], Recover),
+    // Its directory shows that the first election is over.
+    (&[Cleared], &[], &[HasRun, Quorum, Unconfirmed, Silent], Recover),
     // It has belonged to a larger cluster, and would serve an empty store next to it.
     (&[Cleared], &[Sole], ANY, Refuse(Reason::PeersUnknown)),
     (BLANK, &[Backup, Sole], ANY, Restore),
     (BLANK, &[Backup], ANY, Refuse(Reason::SeveralRestore)),
     (BLANK, &[], &[NotAsked], Ask(Lists)),
-    // Silence proves nothing, so the founder asks again before it supports a cluster that has run.
+    // The peers may know nothing of an earlier run, so the founder votes only in a first election (decision 27).
     (BLANK, &[], ANY, Bootstrap),
-    (&[Unused], &[], &[HasRun], Recover),
-    (&[Unused], &[], &[NeverRan], Serve),
-    (&[Unused], &[], ANY, Wait(Awaited::Founders)),
     // The runtime performs these two, as they need the peer transport.
     (&[BackendLost], &[], ANY, Repair),
     (&[Disputed], &[], ANY, Review),

@@ -26,19 +26,19 @@ impl MemberList {
 }
 
 /// Whether the member `id` has run, if `members` lists it. A member publishes its client URLs at its first start.
-pub(crate) fn has_run(id: MemberId, members: &[Member]) -> Option<bool> {
+fn has_run(id: MemberId, members: &[Member]) -> Option<bool> {
     members.iter().find(|member| member.id == id).map(|member| !member.client_urls.is_empty())
 }
 
-/// What `lists` say of the member `own`, and a list that shows that it has run.
+/// What `lists` say of the member `own`, and the list that shows it.
 pub(super) fn of_lists(own: MemberId, lists: &[MemberList]) -> (Peers, Option<&MemberList>) {
     let witnesses: Vec<_> = lists.iter().filter(|list| has_run(own, &list.members) == Some(true)).collect();
     if let Some(list) = witnesses.iter().find(|list| can_recover(own, &list.members, &witnesses)) {
         (Peers::Quorum, Some(list))
     } else if let Some(list) = witnesses.first() {
         (Peers::HasRun, Some(list))
-    } else if lists.iter().any(|list| has_run(own, &list.members).is_some()) {
-        (Peers::Unconfirmed, None)
+    } else if let Some(list) = lists.iter().find(|list| has_run(own, &list.members).is_some()) {
+        (Peers::Unconfirmed, Some(list))
     } else {
         (of_lists_without_own(lists), None)
     }

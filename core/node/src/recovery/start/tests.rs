@@ -4,10 +4,9 @@ use membership::Member;
 use std::collections::BTreeSet;
 use types::{ClusterId, MemberId};
 
-const DIRECTORIES: [D; 17] = [
+const DIRECTORIES: [D; 16] = [
     D::Empty,
     D::Cleared,
-    D::Unused,
     D::Data,
     D::Moved,
     D::Dismissed,
@@ -35,7 +34,7 @@ const FLAGS: [F; 10] = [
     F::Pod,
     F::Embedded,
 ];
-const PEERS: [P; 15] = [
+const PEERS: [P; 14] = [
     P::NotAsked,
     P::Absent,
     P::Silent,
@@ -45,8 +44,7 @@ const PEERS: [P; 15] = [
     P::HasRun,
     P::Quorum,
     P::Partner,
-    P::Added,
-    P::Emptied,
+    P::Listed,
     P::Stalled,
     P::QuorumLost,
     P::Original,
@@ -71,7 +69,7 @@ fn each_verdict_has_the_evidence_that_makes_it_safe() {
     for_all(|directory, flags, peers| {
         let (has, verdict) = (|flag| flags.contains(&flag), decide(directory, flags, peers));
         let is_blank = matches!(directory, D::Empty | D::Cleared);
-        let has_run = matches!(peers, P::HasRun | P::Quorum | P::Partner | P::Emptied);
+        let has_run = matches!(peers, P::HasRun | P::Quorum | P::Partner | P::Listed);
         let is_safe = match (verdict, directory) {
             (V::Ask(_) | V::Wait(_) | V::Refuse(_), _)
             | (V::Repair, D::BackendLost)
@@ -80,8 +78,6 @@ fn each_verdict_has_the_evidence_that_makes_it_safe() {
             // Boot checks these again, fences included.
             (V::Serve, D::Data | D::Dismissed | D::FencedAlone | D::Upheld) => true,
             (V::Serve, D::Moved) => has(F::Force),
-            (V::Serve, D::Unused) => peers == P::NeverRan,
-            (V::Join, _) => is_blank && peers == P::Added,
             // A standby is a cluster of its own.
             (V::Bootstrap, _) if has(F::Standby) => is_blank && !has(F::Existing),
             (V::Bootstrap, _) => {
@@ -102,7 +98,8 @@ fn each_verdict_has_the_evidence_that_makes_it_safe() {
             (V::ContinueAlone, _) => has(F::Survivor) && peers == P::QuorumLost && !is_blank,
             // Data is set aside only if the others can replace it.
             (V::Recover, D::WalLost) => peers == P::Quorum && !has(F::Force),
-            (V::Recover, D::Empty | D::Cleared | D::Unused) => has_run,
+            (V::Recover, D::Empty) => has_run,
+            (V::Recover, D::Cleared) => peers != P::NotAsked,
             (V::Replace, D::Dismissed | D::Removed) => has(F::RejoinRemoved),
             (V::Replace, _) => {
                 has(F::Rejoin) && !matches!(directory, D::Data | D::Moved | D::Restored | D::Rejected)
@@ -116,7 +113,7 @@ fn each_verdict_has_the_evidence_that_makes_it_safe() {
 #[test]
 fn no_question_is_asked_twice_without_a_wait() {
     for_all(|directory, flags, peers| match decide(directory, flags, peers) {
-        V::Ask(Question::Place) => assert!(!matches!(peers, P::Added | P::Emptied)),
+        V::Ask(Question::Place) => assert_ne!(peers, P::Listed),
         V::Ask(Question::Lists) if peers == P::Partner => {}
         V::Ask(question) => assert_eq!(peers, P::NotAsked, "{directory:?}, {flags:?}: {question:?}"),
         _ => {}
@@ -136,6 +133,13 @@ fn only_a_directory_that_boot_has_rejected_is_refused_with_its_error() {
         );
         assert!(!(is_unchecked && has_error), "{directory:?}, {flags:?}, {peers:?}");
     });
+}
+
+#[test]
+fn a_directory_that_has_been_in_a_cluster_holds_no_first_election_whatever_its_peers_know() {
+    for peers in [P::Silent, P::Unconfirmed, P::HasRun] {
+        assert_eq!(decide(D::Cleared, &[], peers), V::Recover, "{peers:?}");
+    }
 }
 
 #[test]

@@ -324,6 +324,20 @@ pub async fn set_aside(
     Ok(aside.keep(cx, disk, &member.join(FENCE)).await?.parent().map(Path::to_path_buf))
 }
 
+/// Whether a crash has interrupted [`set_aside`].
+pub(crate) fn is_moving(disk: &dyn Disk, paths: &Paths) -> bool {
+    Finding::read(disk, paths).is_moving
+}
+
+/// The directories that [`set_aside`] has made.
+pub(crate) fn aside_directories(disk: &dyn Disk, paths: &Paths) -> Vec<PathBuf> {
+    let within = |dir: &PathBuf| {
+        let names = list(disk, dir).unwrap_or_default();
+        Vec::from_iter(names.iter().filter(|name| vfs::Aside::is_name(name)).map(|name| dir.join(name)))
+    };
+    [within(&paths.member), within(&paths.wal)].concat()
+}
+
 /// Whether [`set_aside`] has left files in the directory.
 pub(crate) fn has_set_aside(disk: &dyn Disk, paths: &Paths) -> bool {
     // Repairs set single files aside, without a fence.

@@ -686,7 +686,7 @@ fn a_founder_takes_no_snapshot_that_would_make_it_look_restored() {
     let mut one = One::boot_by(BootConfig { snapshot_count: 1, ..config() }, &["default", "m2", "m3"]);
     one.pass_to(SECOND / 2);
     one.write_backend();
-    assert!(one.member.raft().must_ask_sender_of(&heartbeat()));
+    assert_eq!(one.member.raft().admission_of(&heartbeat()), raft::Admission::Recover);
 }
 
 #[test]

@@ -56,7 +56,7 @@ fn no_quorum(exam: &Exam) -> Finding {
         missing.into_iter().partition(|it| all.may_vote(MemberId(it.id)));
     if !emptied.is_empty() {
         finding = finding.advise(format!(
-            "{} cannot vote until a quorum of the others has restored the lost Raft log",
+            "{} cannot vote until a quorum of the others has sent it the Raft log",
             names(&emptied)
         ));
     }

@@ -106,7 +106,7 @@ fn state(exam: &Exam, member: &Member) -> Option<Finding> {
             .advise("Make /members/hashkv reachable at the peer URLs of the others. It keeps trying"),
         "recovering" => recovering(
             exam,
-            warning("member-recovering", "has lost its Raft log, and does not vote or serve yet"),
+            warning("member-recovering", "is new or has lost its Raft log, and does not vote or serve yet"),
             member,
         ),
         "repairing" => warning("member-repairing", "is repairing its corrupt database, and does not serve")

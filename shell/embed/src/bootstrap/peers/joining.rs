@@ -28,29 +28,13 @@ pub enum JoinError {
     Runtime(#[from] io::Error),
 }
 
-/// What a new member has learned from its peers before it boots.
-#[derive(Clone, Debug, Default)]
+/// What a member without a Raft log has learned of its cluster before it boots.
+#[derive(Clone, Debug)]
 pub(crate) struct JoinInfo {
-    /// The cluster ID and this member's ID, if it joins an existing cluster.
-    pub joining: Option<Joining>,
-    /// The other members, with their peer URLs.
-    pub members: Vec<(MemberId, Vec<String>)>,
+    /// The cluster ID and this member's ID.
+    pub joining: Joining,
     /// See [`node::Features::returns_to`].
-    pub returns_to: Option<Vec<Member>>,
-}
-
-impl JoinInfo {
-    /// For a member that was added to `members`, and has never run.
-    fn added(joining: Joining, members: &[Member]) -> Self {
-        let others = members.iter().filter(|member| member.id != joining.member);
-        let members = others.map(|member| (member.id, member.peer_urls.clone())).collect();
-        Self { joining: Some(joining), members, returns_to: None }
-    }
-
-    /// For one of `members` that has lost its Raft log.
-    pub fn returning(joining: Joining, members: &[Member]) -> Self {
-        Self { returns_to: Some(members.to_vec()), ..Self::added(joining, members) }
-    }
+    pub members: Vec<Member>,
 }
 
 /// See [`join::find_place`].
@@ -58,10 +42,10 @@ pub(crate) fn find_place(options: &Options) -> Result<JoinInfo, JoinError> {
     let (boot, client) = (&options.boot, Client::new(options.limits.dialing.clone()));
     let flags = join::Flags { name: &boot.name, initial_cluster: &boot.initial_cluster, token: &boot.token };
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
-    let join::Place { joining, members, has_run, .. } = runtime
+    let join::Place { joining, members, .. } = runtime
         .block_on(join::find_place(&HttpPeers { client, logs_failures: true }, &flags))
         .map_err(rejected)?;
-    Ok(if has_run { JoinInfo::returning(joining, &members) } else { JoinInfo::added(joining, &members) })
+    Ok(JoinInfo { joining, members })
 }
 
 /// See [`service::stateful_set::find_learner`].
@@ -74,7 +58,7 @@ pub(crate) async fn as_learner(
     let peers = HttpPeers::new(options.limits.dialing.clone());
     let (joining, members) = service::stateful_set::find_learner(&peers, urls, fenced, known).await?;
     tracing::info!("local-member-id" = %joining.member, "rejoining as a learner");
-    Some(JoinInfo::added(joining, &members))
+    Some(JoinInfo { joining, members })
 }
 
 /// The member lists of the peers that respond at `urls`.

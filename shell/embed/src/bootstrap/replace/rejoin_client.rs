@@ -97,14 +97,15 @@ impl Rejoin {
                 Step::Start(member) => {
                     tracing::info!("local-member-id" = %member, "rejoining as a learner");
                     let cluster = ClusterId(survey.list.header.unwrap_or_default().cluster_id);
-                    let others = members.iter().filter(|other| other.id != member.0);
-                    let members =
-                        others.map(|other| (MemberId(other.id), other.peer_ur_ls.clone())).collect();
-                    return Ok(JoinInfo {
-                        joining: Some(Joining { cluster, member }),
-                        members,
-                        returns_to: None,
-                    });
+                    let record = |listed: &pb::Member| Member {
+                        id: MemberId(listed.id),
+                        name: listed.name.clone(),
+                        peer_urls: listed.peer_ur_ls.clone(),
+                        client_urls: listed.client_ur_ls.clone(),
+                        is_learner: listed.is_learner,
+                    };
+                    let members = members.iter().map(record).collect();
+                    return Ok(JoinInfo { joining: Joining { cluster, member }, members });
                 }
                 Step::CatchUp(_) | Step::Promote(_) | Step::Done(_) => {
                     unreachable!("`of_self` retires an identity that has started")

@@ -37,7 +37,7 @@ impl Release {
             }
             Ok(Step::Start(member)) => {
                 let joining = Joining { cluster: self.cluster.cluster_id(), member };
-                let node = SimNode::new(&name_of(ordinal), &[], Some(joining)).with_plan(&self.cluster.plan);
+                let node = self.cluster.newcomer(&name_of(ordinal), joining);
                 let old = self.slots[slot].volume.replace(self.cluster.nodes.len());
                 self.cluster.nodes.push(node);
                 self.note(
