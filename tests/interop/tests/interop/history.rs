@@ -137,8 +137,71 @@ fn beside_go_members_an_older_or_newer_snapshot_shows_in_the_revision() {
         });
         start(&mut cluster, &[(0, &go), (1, &go)]);
         cluster.spawn_with_flags(2, &etcd, &[]);
-        assert_outvoted(&mut cluster, 2, evidence);
+        // Only the operator can tell whether the Go members are right.
+        cluster.server(2).wait_for("no quorum agrees with this member's history");
+        let log = cluster.server(2).log();
+        assert!(log.contains(evidence) && !log.contains(READY), "{log}");
     }
+}
+
+#[test]
+fn a_newer_copy_that_wins_an_election_replaces_no_write_of_a_restored_quorum() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let (go, etcd) = (programs.path("etcd-3.7"), ours("etcd"));
+    // With these flags the newer copy can send only a snapshot.
+    let compacts = &["--snapshot-count=5", "--snapshot-catchup-entries=1"][..];
+    for (newer, flags) in [(&go, &[][..]), (&go, compacts), (&etcd, compacts)] {
+        let mut cluster = Cluster::start("newer-leader", &[&*etcd; 3], &FLAGS);
+        (0..3).for_each(|index| cluster.kill(index));
+        (0..2).for_each(|index| copy(&programs, &cluster, index));
+        start(&mut cluster, &[(0, &etcd), (1, &etcd)]);
+        cluster.run(2, newer, flags);
+        (0..20).for_each(|_| drop(ask(&programs, &cluster.endpoint(2), &["put", "k", "undone"])));
+        cluster.stop(2);
+        let _absent_after_go = fs::remove_file(cluster.data(2).join("member/history"));
+        (0..2).for_each(|index| roll_back(&mut cluster, index));
+        start(&mut cluster, &[(0, &etcd), (1, &etcd)]);
+        ask(&programs, &cluster.endpoint(0), &["put", "k", "kept"]);
+        (0..2).for_each(|index| cluster.stop(index));
+
+        cluster.spawn_with_flags(2, newer, flags);
+        cluster.spawn_with_flags(0, &etcd, &[]);
+        cluster.server(0).wait_for("a peer has another history");
+        start(&mut cluster, &[(1, &etcd)]);
+        cluster.server(0).wait_for(READY);
+        assert_eq!(ask(&programs, &cluster.endpoint(0), &["get", "k"]), "k\nkept\n");
+    }
+}
+
+#[test]
+fn a_member_without_auth_is_found_by_preflight_and_stops_serving() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let (go, etcd, scratch) = (programs.path("etcd-3.7"), ours("etcd"), Scratch::new("auth-differs"));
+    let mut cluster =
+        Cluster::start("auth-differs", &[&*etcd; 3], &[&FLAGS[..], &["--bcrypt-cost=4"]].concat());
+    ask(&programs, &cluster.endpoint(0), &["user", "add", "root:pw"]);
+    let early =
+        snapshots(&programs, &cluster, &scratch, &[&["user", "grant-role", "root", "root"]]).remove(0);
+    let late = scratch.path().join("late.db").display().to_string();
+    ask(&programs, &cluster.endpoint(0), &["auth", "enable"]);
+    ask(&programs, &cluster.endpoint(0), &["--user=root:pw", "snapshot", "save", &late]);
+    (0..3).for_each(|index| restore(&programs, &mut cluster, index, if index == 2 { &early } else { &late }));
+    start(&mut cluster, &[(0, &go), (1, &go), (2, &go)]);
+    let preflight =
+        programs.run("etcdutl", &["preflight", "--endpoints", &cluster.endpoint(0), "--user=root:pw"]);
+    assert!(preflight.stdout.contains("has auth enabled, and m3 has not"), "{preflight:?}");
+
+    for index in [2, 0] {
+        cluster.stop(index);
+        cluster.spawn_with_flags(index, &etcd, &[]);
+    }
+    [2, 0]
+        .into_iter()
+        .for_each(|index| cluster.server(index).wait_for("no quorum agrees with this member's history"));
+    cluster.stop(1);
+    cluster.run(1, &etcd, &[]);
+    assert_eq!(cluster.server(2).wait().code(), Some(1));
+    assert!(cluster.server(2).log().contains("users, roles or leases differ"));
 }
 
 #[test]
