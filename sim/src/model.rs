@@ -9,6 +9,7 @@ use crate::request::{Request, Response};
 use apply::Refusal;
 use bytes::Bytes;
 use prost::Message;
+use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
 };
@@ -47,6 +48,7 @@ pub struct Model {
     revision: i64,
     compact_revision: i64,
     has_no_space_alarm: bool,
+    leases: BTreeSet<i64>,
     /// In order of revision.
     records: Vec<Record>,
     /// For each key its places in `records`.
@@ -59,6 +61,7 @@ impl Default for Model {
             revision: 1,
             compact_revision: -1,
             has_no_space_alarm: false,
+            leases: BTreeSet::new(),
             records: Vec::new(),
             keys: BTreeMap::new(),
         }
@@ -84,6 +87,32 @@ impl Model {
     /// Sets or takes back the alarm for want of space, which a member raises by itself.
     pub fn set_no_space_alarm(&mut self, is_active: bool) {
         self.has_no_space_alarm = is_active;
+    }
+
+    /// Goes on at `revision`, which changes of keys that it does not know have reached.
+    pub fn skip_to(&mut self, revision: i64) {
+        self.revision = self.revision.max(revision);
+    }
+
+    /// Adds a lease.
+    pub fn grant(&mut self, lease: i64) {
+        self.leases.insert(lease);
+    }
+
+    /// Removes a lease, and its keys in one revision.
+    pub fn revoke(&mut self, lease: i64) {
+        let mut sub = 0;
+        for key in self.lease_keys(lease).unwrap_or_default() {
+            self.delete(&DeleteRangeRequest { key, ..DeleteRangeRequest::default() }, &mut sub);
+        }
+        self.revision += i64::from(sub > 0);
+        self.leases.remove(&lease);
+    }
+
+    /// The keys of a lease in order, if it exists.
+    pub fn lease_keys(&self, lease: i64) -> Option<Vec<Bytes>> {
+        let attached = self.alive_at(self.revision).filter(|record| record.pair.lease == lease);
+        self.leases.contains(&lease).then(|| attached.map(|record| record.pair.key.clone()).collect())
     }
 
     /// The first living key from `key` on.
@@ -135,17 +164,20 @@ impl Model {
 
     /// What a range without header shows at `revision`, however old that is.
     pub fn range_at(&self, request: &RangeRequest, revision: i64) -> RangeResponse {
-        let alive = self.pairs_in(&request.key, &request.range_end, revision);
+        let mut alive = self.pairs_in(&request.key, &request.range_end, revision);
         let count = alive.len();
         if request.count_only {
             return RangeResponse { count: count as i64, ..RangeResponse::default() };
         }
         let limit = if request.limit > 0 { request.limit as usize } else { count };
+        filter_and_sort(&mut alive, request, limit);
+        let (more, by_value) = (alive.len() > limit, request.sort_target() == SortTarget::Value);
         let kvs = alive.into_iter().take(limit).map(|pair| {
-            // etcd answers these from its index, which knows neither values nor leases.
-            if request.keys_only { KeyValue { value: Bytes::new(), lease: 0, ..pair } } else { pair }
+            // Unless it sorts by value, etcd serves these from its index, which knows no leases.
+            let lease = if by_value { pair.lease } else { 0 };
+            if request.keys_only { KeyValue { value: Bytes::new(), lease, ..pair } } else { pair }
         });
-        RangeResponse { kvs: kvs.collect(), more: count > limit, count: count as i64, header: None }
+        RangeResponse { kvs: kvs.collect(), more, count: count as i64, header: None }
     }
 
     /// HashKV at `revision` of a store compacted at `compact_revision`.
@@ -238,6 +270,9 @@ impl Model {
     }
 
     fn check_put(&self, put: &PutRequest) -> Result<(), Refusal> {
+        if put.lease != 0 && !self.leases.contains(&put.lease) {
+            return Err(Refusal::LeaseNotFound);
+        }
         let keeps = put.ignore_value || put.ignore_lease;
         if keeps && self.find(&put.key, self.revision).is_none() { Err(Refusal::KeyNotFound) } else { Ok(()) }
     }
@@ -259,7 +294,7 @@ impl Model {
             mod_revision: revision.main,
             version,
             value,
-            lease: 0,
+            lease: previous.as_ref().filter(|_| put.ignore_lease).map_or(put.lease, |pair| pair.lease),
         };
         self.push(Record { revision, is_tombstone: false, pair });
         PutResponse { header: None, prev_kv: previous.filter(|_| put.prev_kv) }
@@ -289,8 +324,33 @@ impl Model {
     }
 }
 
+/// Applies the revision filters and the order of `request` to KVs in key order. Equal ones stay in that order.
+fn filter_and_sort(pairs: &mut Vec<KeyValue>, request: &RangeRequest, limit: usize) {
+    let bounds = |min, max| min..=if max == 0 { i64::MAX } else { max };
+    let filters = [
+        bounds(request.min_mod_revision, request.max_mod_revision),
+        bounds(request.min_create_revision, request.max_create_revision),
+    ];
+    pairs
+        .retain(|pair| filters[0].contains(&pair.mod_revision) && filters[1].contains(&pair.create_revision));
+    // Without an order or a filter, etcd reads one KV more than the limit, and sorts only those.
+    if request.sort_order() == SortOrder::None && filters.iter().all(|filter| *filter == bounds(0, 0)) {
+        pairs.truncate(limit + 1);
+    }
+    pairs.sort_by(|a, b| {
+        let ascending = match request.sort_target() {
+            SortTarget::Key => a.key.cmp(&b.key),
+            SortTarget::Version => a.version.cmp(&b.version),
+            SortTarget::Create => a.create_revision.cmp(&b.create_revision),
+            SortTarget::Mod => a.mod_revision.cmp(&b.mod_revision),
+            SortTarget::Value => a.value.cmp(&b.value),
+        };
+        if request.sort_order() == SortOrder::Descend { ascending.reverse() } else { ascending }
+    });
+}
+
 /// Whether `key` is in the range of a request: an empty end means one key, a zero byte all from `start` on.
-fn is_inside(start: &[u8], end: &[u8], key: &[u8]) -> bool {
+pub(crate) fn is_inside(start: &[u8], end: &[u8], key: &[u8]) -> bool {
     match end {
         [] => key == start,
         [0] => key >= start,

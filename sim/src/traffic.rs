@@ -10,6 +10,7 @@ use proto::etcdserverpb::request_op::Request as Operation;
 use proto::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
+use std::ops::RangeInclusive;
 use stdx::prng::Prng;
 use types::MemberId;
 
@@ -177,15 +178,9 @@ impl Traffic {
 
     fn range(&mut self, model: &Model) -> RangeRequest {
         let (key, range_end) = self.key_range();
-        RangeRequest {
-            key,
-            range_end,
-            revision: if self.rng.chance(1, 2) { 0 } else { self.revision(model) },
-            limit: if self.rng.chance(1, 3) { 1 + self.rng.below(8).cast_signed() } else { 0 },
-            keys_only: self.rng.chance(1, 5),
-            count_only: self.rng.chance(1, 8),
-            ..RangeRequest::default()
-        }
+        let revision = if self.rng.chance(1, 2) { 0 } else { self.revision(model) };
+        let request = RangeRequest { key, range_end, revision, ..RangeRequest::default() };
+        with_options(request, (model.revision() - 30).max(1)..=model.revision(), &mut self.rng)
     }
 
     fn txn(&mut self, model: &Model) -> Ask {
@@ -249,6 +244,28 @@ impl Traffic {
             range_end,
             target_union: Some(union),
         }
+    }
+}
+
+/// Draws the limit, the order, the filters and the form of a range. The filters name some of `revisions`.
+pub(crate) fn with_options(
+    request: RangeRequest,
+    revisions: RangeInclusive<i64>,
+    rng: &mut Prng,
+) -> RangeRequest {
+    let span = (revisions.end() - revisions.start() + 1).cast_unsigned();
+    let mut bound = || if rng.chance(1, 10) { revisions.start() + rng.below(span).cast_signed() } else { 0 };
+    RangeRequest {
+        min_mod_revision: bound(),
+        max_mod_revision: bound(),
+        min_create_revision: bound(),
+        max_create_revision: bound(),
+        sort_order: if rng.chance(1, 2) { rng.below(3) as i32 } else { 0 },
+        sort_target: if rng.chance(1, 2) { rng.below(5) as i32 } else { 0 },
+        limit: if rng.chance(1, 3) { 1 + rng.below(8).cast_signed() } else { 0 },
+        keys_only: rng.chance(1, 5),
+        count_only: rng.chance(1, 8),
+        ..request
     }
 }
 
