@@ -8,8 +8,10 @@ pub mod api;
 mod backup;
 mod checker;
 mod clients;
+mod conduct;
 mod disaster;
 pub(crate) mod durable;
+mod elections;
 pub mod emptied;
 mod faults;
 mod features;
@@ -22,8 +24,10 @@ mod members;
 mod network;
 mod plan;
 mod promises;
+mod reconfiguration;
 mod recovery;
 pub mod rejoin;
+mod retention;
 pub mod rot;
 mod runtime;
 mod sim_node;
@@ -126,6 +130,7 @@ struct Cluster {
     clients: Clients,
     holders: Holders,
     checker: Checker,
+    conduct: conduct::Conduct,
     /// What watchers were told of each revision.
     told: watchers::Told,
     /// The members at the highest entry that any member has applied.
@@ -180,6 +185,7 @@ impl Cluster {
             cut: Vec::new(),
             unresolved: Vec::new(),
             checker: Checker::default(),
+            conduct: conduct::Conduct::default(),
             told: watchers::Told::new(),
             cut_until: 0,
             awaited: 0,
@@ -321,6 +327,7 @@ impl Cluster {
         let led = self.nodes[place].seen.led;
         if self.rolled_back.is_none() {
             self.checker.look(&mut self.nodes[place])?;
+            self.check_conduct(place)?;
             self.checker.note_voters(&self.nodes[place], self.now);
         }
         if self.nodes[place].seen.led != led {
@@ -352,7 +359,10 @@ impl Cluster {
                 }
             }
             Seen::SentSnapshot(snapshot) => self.send_snapshot(place, &snapshot)?,
-            Seen::Sent(messages) => self.send_all(place, messages)?,
+            Seen::Sent(messages) => {
+                self.check_messages(place, &messages)?;
+                self.send_all(place, messages)?;
+            }
             Seen::Ready => self.check_ready(place)?,
             Seen::OwnEntries { .. } => {}
         }
@@ -368,6 +378,10 @@ impl Cluster {
             }
             self.checker.has_had_pair |= applied >= self.plan.members && cluster.voters().count() == 2;
             let before = self.newest.replace((view.state.applied, view.state.cluster.clone()));
+            if let Some((_, before)) = before.as_ref().filter(|(_, it)| !std::sync::Arc::ptr_eq(it, cluster))
+            {
+                reconfiguration::check_members(before, cluster)?;
+            }
             if before.is_some_and(|(_, before)| before.voters().count() != cluster.voters().count()) {
                 self.reach(Moment::Change, place);
             }
@@ -389,6 +403,7 @@ impl Cluster {
     }
 
     fn take_reply(&mut self, place: usize, reply: Reply) -> Result<(), Text> {
+        self.check_reply(place, &reply)?;
         if self.change_answered(place, &reply) || self.holder_answered(place, &reply) {
             return Ok(());
         }
@@ -473,6 +488,7 @@ impl Cluster {
     }
 
     fn tell(&mut self, place: usize, input: Input) -> Result<(), Text> {
+        self.note_input(place, &input);
         let node = &mut self.nodes[place];
         if let Some(runtime) = &mut node.recovering {
             runtime.handle(input);

@@ -217,6 +217,8 @@ pub struct Machine {
     newest_file: Option<backend::NewestFile>,
     runtime: Runtime,
     pub(crate) observed: Observed,
+    /// Until the cluster takes them.
+    pub(crate) notes: Vec<node::Note>,
     writer_syncs: bool,
     is_stopping: bool,
     /// See [`Machine::slow_wal`].
@@ -271,6 +273,7 @@ impl Machine {
             writer,
             runtime,
             observed: Observed::default(),
+            notes: Vec::new(),
             writer_syncs: false,
             is_stopping: false,
             slow_wal: (0, 0),
@@ -572,7 +575,7 @@ impl Machine {
             Output::Ready => return Some(Seen::Ready),
             Output::Send(messages) => return Some(Seen::Sent(messages)),
             Output::SendSnapshot(snapshot) => return Some(Seen::SentSnapshot(snapshot)),
-            Output::Note(_) => {}
+            Output::Note(note) => self.notes.push(note),
             Output::WakeAt(at) => {
                 let late = self.draw(|pace| pace.wake);
                 self.push(at.max(self.now) + late, Due::Wake);

@@ -193,12 +193,13 @@ impl Checker {
     }
 }
 
-/// A hash of the revision, all pairs, the members, the version and the users.
+/// A hash of the revision, all pairs, the members, the versions, the alarms and the users.
 fn hash_of(view: &View) -> Result<u64, String> {
     let store = &view.state.store;
     let pairs = range(view, &crate::state::everything())?.encode_to_vec();
     let members: Vec<_> = view.state.cluster.members().collect();
     let (revisions, version) = ((store.revision(), store.compact_revision()), view.state.cluster.version());
-    let text = format!("{revisions:?} {members:?} {version:?} {:?} {:x}", view.state.auth, fnv1a_64(&pairs));
+    let rest = (view.state.cluster.downgrade().target, &view.state.alarms, &view.state.auth);
+    let text = format!("{revisions:?} {members:?} {version:?} {rest:?} {:x}", fnv1a_64(&pairs));
     Ok(fnv1a_64(text.as_bytes()))
 }

@@ -107,10 +107,10 @@ pub struct SimNode {
     pub has_lost_wal: bool,
     /// With that flag, a removed member may leave a fence.
     had_auto_rejoin: bool,
-    catch_up_entries: u64,
+    pub catch_up_entries: u64,
     /// So that members do not take their snapshots in step.
-    extra_snapshot_count: u64,
-    policy: node::Policy,
+    pub extra_snapshot_count: u64,
+    pub policy: node::Policy,
 }
 
 impl SimNode {
@@ -214,7 +214,7 @@ impl SimNode {
             joining: self.joining,
             forces_new_cluster: self.forces_new_cluster,
             timing: self.timing,
-            max_learners: 2,
+            max_learners: LEARNERS_MAX,
             policy: self.policy.clone(),
             min_lease_ttl: 1,
             catch_up_entries: self.catch_up_entries,
@@ -342,6 +342,9 @@ impl SimNode {
 pub fn snap_dir() -> std::path::PathBuf {
     Path::new(DATA_DIR).join("member/snap")
 }
+
+/// `--max-learners`.
+pub const LEARNERS_MAX: usize = 2;
 
 /// `--initial-cluster-token`.
 pub const TOKEN: &str = "etcd-cluster";
