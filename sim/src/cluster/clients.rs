@@ -62,6 +62,8 @@ pub struct Clients {
 }
 
 const NOBODY: usize = usize::MAX;
+/// Begins the keys that a model checks at every response. Puts with `ignore_value` repeat their values.
+pub const EPISODE_PREFIX: &str = "episode";
 
 /// How clients behave.
 #[derive(Clone, Copy, Debug)]
@@ -246,14 +248,15 @@ impl Clients {
         }
         let mut values = BTreeSet::new();
         for (_, record) in records(view)? {
-            let KeyValue { value, mod_revision, .. } =
+            let KeyValue { key, value, mod_revision, .. } =
                 KeyValue::decode(record).map_err(|error| format!("a record does not decode: {error}"))?;
             if self.refused.contains(&value) {
                 return Err(format!(
                     "the put of {value:?} was refused, and carried out at revision {mod_revision}"
                 ));
             }
-            if !value.is_empty() && !values.insert(value.clone()) {
+            let is_unique = !value.is_empty() && !key.starts_with(EPISODE_PREFIX.as_bytes());
+            if is_unique && !values.insert(value.clone()) {
                 return Err(format!("the put of {value:?} was carried out again at revision {mod_revision}"));
             }
         }
