@@ -8,12 +8,13 @@
 //! its TTL, corruption checks raise no false alarm, and a write that failed with a retryable error is never applied.
 //! Watchers get each event once, and none after a revocation. Limits are drawn from the seed, and all memory is returned.
 //! Small requests starve no large one, and callers that give up on a lock leave no key. Each audit log has exactly the revisions
-//! that its member has proposed.
+//! that its member has proposed. `episodes.rs` compares the result of every kind of request with a model.
 
 mod audit_log;
 mod bulk;
 mod client;
 mod driver;
+mod episodes;
 mod executor;
 mod host;
 mod invariants;
@@ -123,12 +124,15 @@ impl Cluster {
     /// Runs a client, and all that it spawns, to the end.
     fn run_alone(&mut self, world: &World, client: impl Future<Output = ()> + 'static) -> Result<(), Text> {
         world.executor.spawn(client);
-        self.expect(120 * SECOND_NS, "requests do not end", |_| world.executor.is_idle())
+        self.expect(if world.is_quiet.get() { 400 } else { 120 } * SECOND_NS, "requests do not end", |_| {
+            world.executor.is_idle()
+        })
     }
 
     /// Enables auth, starts the clients, and lets members fail one at a time.
     pub(super) fn start_api_clients(&mut self, world: &Rc<World>) -> Result<(), Text> {
         world.changes_members.set(!self.plan.damages_disks());
+        world.has_auto_maintenance.set(self.plan.features.auto_maintenance);
         world.has_short_raft_log.set(self.plan.snapshots.1 <= 10);
         self.heal();
         self.plan.has_false_alarms = false;
@@ -147,6 +151,7 @@ impl Cluster {
         spawn_some(world, &[0, 1], watches::follow);
         spawn_some(world, &[0, 0, 1], bulk::run);
         spawn_some(world, &[0, 1], overload::flood);
+        spawn_some(world, &[0, 0, 0, 0, 0, 1], episodes::run);
         self.run_for(SECOND_NS)?;
         // The next fault would have to wait for the slow hashes after the last.
         let most = if self.plan.features.hash_ns > SECOND_NS { 1 } else { 2 };
@@ -177,6 +182,10 @@ impl Cluster {
             }
             6 => self.run_alone(world, watches::large_revision(world.clone()))?,
             _ => {}
+        }
+        self.run_alone(world, episodes::run_quietly(world.clone()))?;
+        if world.ages {
+            self.run_alone(world, episodes::age(world.clone()))?;
         }
         world.executor.spawn(rbac::tear_down(world.clone()));
         self.wait_for(30 * SECOND_NS, "the members do not converge", |it| {

@@ -44,6 +44,35 @@ fn field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     line.split_once(name)?.1.split([',', '"']).next()
 }
 
+/// At the level `writes`, every denial has a line, and so do writes, administration, logins and snapshots.
+pub fn check_result(method: &str, result: Option<&service::Result<()>>, line: &str) -> Result<(), String> {
+    const RECORDED: [&str; 9] = [
+        "Put",
+        "DeleteRange",
+        "LeaseGrant",
+        "LeaseRevoke",
+        "Compact",
+        "Defragment",
+        "Snapshot",
+        "Authenticate",
+        "MoveLeader",
+    ];
+    let is_change = ["Add", "Delete", "Remove", "Grant", "Revoke", "Change", "Update", "Promote", "able"]
+        .iter()
+        .any(|verb| method.contains(verb));
+    let expected = match result {
+        _ if method.contains(' ') => return Ok(()),
+        Some(Ok(())) if is_change || RECORDED.contains(&method) => "ok",
+        Some(Err(error)) if *error == api::error::PERMISSION_DENIED => "denied",
+        _ => return Ok(()),
+    };
+    if line == expected {
+        Ok(())
+    } else {
+        Err(format!("the audit line of {method} says {line:?}, expected {expected}"))
+    }
+}
+
 impl Default for AuditLog {
     fn default() -> Self {
         let lines = Arc::new(Mutex::new(Lines::default()));
@@ -74,8 +103,13 @@ impl AuditLog {
         }
     }
 
-    /// `result` is `None` if the client has given up.
-    pub fn end(&self, mut record: Record, result: Option<&service::Result<()>>, proposed: &[RequestId]) {
+    /// `result` is `None` if the client has given up. Returns the `result` of the line; empty if there is none.
+    pub fn end(
+        &self,
+        mut record: Record,
+        result: Option<&service::Result<()>>,
+        proposed: &[RequestId],
+    ) -> String {
         match (&mut record, result) {
             (Record::Put(record), Some(Ok(()))) => record.succeeded(),
             (Record::Other(record), Some(Ok(()))) => record.succeeded(),
@@ -91,9 +125,11 @@ impl AuditLog {
             }
             Record::Other(record) => drop(record),
         }
-        if matches!(&*std::mem::take(&mut self.lines.lock().last_result), "failed" | "denied" | "cancelled") {
+        let line = std::mem::take(&mut self.lines.lock().last_result);
+        if matches!(&*line, "failed" | "denied" | "cancelled") {
             self.void.borrow_mut().extend(proposed);
         }
+        line
     }
 
     /// Apply replies to every request, also of other members. The first reply with a revision is that of its creator.

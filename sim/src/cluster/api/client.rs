@@ -1,6 +1,7 @@
 //! A simulated client: picks a member, logs in, sends an RPC, and judges how it fails.
 
 use super::World;
+use super::audit_log;
 use super::executor::{Boxed, TaskId};
 use super::host::SimHost;
 use super::world::{Phase, Rpc};
@@ -28,6 +29,7 @@ const RETRYABLE: [ApiError; 6] = [
 /// RPCs that a healthy member serves across the loss of another.
 const SURVIVE_FAILOVER: [&str; 5] =
     ["Range", "RangeStream", "LeaseKeepAlive", "LeaseTimeToLive", "MemberPromote"];
+const FOR_LEARNERS: [&str; 3] = ["Status", "Range", "Snapshot"];
 /// RPCs that wait for other clients, and take several proposals.
 const BLOCKING: [&str; 2] = ["Lock", "Campaign"];
 
@@ -57,13 +59,19 @@ impl Client {
     }
 
     pub fn anonymous(world: &Rc<World>) -> Self {
-        Self { credentials: Some(Credentials::None), ..Self::with_password(world, "") }
+        Self::with_credentials(world, Credentials::None)
     }
 
-    /// Any member that accepts a connection.
+    pub fn with_credentials(world: &Rc<World>, credentials: Credentials) -> Self {
+        Self { credentials: Some(credentials), ..Self::with_password(world, "") }
+    }
+
+    /// Any member that accepts a connection. In a quiet cluster no learner, because there every request must succeed.
     pub async fn connect(&self) -> Rc<SimHost> {
-        let accepts =
-            |host: &&Rc<SimHost>| host.serves_clients.get() && host.silent_until.get() <= host.now();
+        let accepts = |host: &&Rc<SimHost>| {
+            let is_avoided = self.world.is_quiet.get() && host.view().is_ok_and(|view| view.is_learner);
+            host.serves_clients.get() && host.silent_until.get() <= host.now() && !is_avoided
+        };
         loop {
             let host = self.world.pick(self.world.hosts.borrow().values().filter(accepts)).cloned();
             match host {
@@ -118,6 +126,8 @@ impl Client {
         let record = host.audit_log.begin(path_of(method), &caller.account);
         world.rpcs.borrow_mut().insert(task, Rpc { method, proposed: Vec::new(), record });
         let _open = OpenRpc { host, task };
+        let is_learner = || host.published().is_some_and(|view| view.is_learner);
+        let was_learner = is_learner();
         let requires_leader = phase != Phase::SingleFaults && world.below(4) == 0;
         let served = host.run(Box::pin(async {
             overload::admit(host, &caller.account, path_of(method), 0)?;
@@ -136,9 +146,14 @@ impl Client {
         let result = unless(served, give_up(host, is_impatient)).await.flatten();
         let rpc = world.rpcs.borrow_mut().remove(&task).expect("a task sends one RPC at a time");
         host.check_full_memory(&rpc, began, result.as_ref().and_then(|result| result.as_ref().err()));
-        host.audit_log.end(rpc.record, result.as_ref(), if is_write { &rpc.proposed } else { &[] });
+        let line =
+            host.audit_log.end(rpc.record, result.as_ref(), if is_write { &rpc.proposed } else { &[] });
+        audit_log::check_result(method, result.as_ref(), &line).unwrap_or_else(|what| world.violate(what));
         let error = match result {
             Some(Ok(())) => {
+                if was_learner && is_learner() && !FOR_LEARNERS.contains(&method) {
+                    world.violate(format!("the learner {id} serves {method}"));
+                }
                 *world.summary.borrow_mut().succeeded.entry(method).or_default() += 1;
                 return Ok(());
             }

@@ -19,6 +19,9 @@ impl Cluster {
     /// Gives a process that is about to start its limits, which its member and its host share.
     pub(in crate::cluster) fn limit_clients(&mut self, place: usize) {
         let Some(world) = &self.world else { return };
+        if world.ages && self.plan.uses_api {
+            super::episodes::policy_for_aging(&mut self.nodes[place].policy);
+        }
         let overload = service::overload::Overload::new(world.limits.clients(), &self.shape.flags.limits);
         self.nodes[place].features.offload = Some(overload.offload());
         self.nodes[place].overload.set(Some(overload));
@@ -62,7 +65,10 @@ impl Cluster {
                 let has_quorum = world.phase() == Phase::SingleFaults;
                 world.invariants.borrow().check_leases(machine.member().applier(), self.now, has_quorum)?;
             }
-            Seen::Sent(messages) => world.invariants.borrow_mut().note_entries(messages),
+            Seen::Sent(messages) => {
+                let hashes_passwords = world.phase() != Phase::Setup;
+                world.invariants.borrow_mut().note_entries(messages, hashes_passwords)?;
+            }
             _ => {}
         }
         Ok(())

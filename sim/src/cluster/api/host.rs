@@ -369,7 +369,8 @@ impl Host for SimHost {
         revision: i64,
     ) -> std::result::Result<PeerHash, String> {
         let hash = self.ask_peer(&peer.peer_urls[0], async |host| {
-            let answer = service::maintenance::hash_at(host, revision).await?;
+            let mut answer = service::maintenance::hash_at(host, revision).await?;
+            answer.hash ^= u32::from(self.world.has_wrong_hashes.get() == Some(peer.id));
             Ok::<_, Error>(PeerHash {
                 member: peer.id,
                 revision: host.view()?.state.store.revision(),

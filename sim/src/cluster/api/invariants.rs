@@ -5,6 +5,7 @@ use apply::Applier;
 use prost::Message as _;
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{ConfChange, EntryType, Message, MessageType};
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use types::{LogIndex, RequestId, Term};
 
@@ -58,19 +59,27 @@ impl Invariants {
         user.map_or(Ok(()), |user| Err(format!("a member still accepts an old token of {user}")))
     }
 
-    pub fn note_entries(&mut self, messages: &[Message]) {
+    /// No login has its password in the Raft log. Nor does a change of a user, if the cluster version `hashes_passwords`.
+    pub fn note_entries(&mut self, messages: &[Message], hashes_passwords: bool) -> Result<(), String> {
         let appends = messages.iter().filter(|message| message.r#type() == MessageType::MsgApp);
         for entry in appends.flat_map(|message| &message.entries) {
-            self.entries.entry((LogIndex(entry.index), Term(entry.term))).or_insert_with(|| {
-                let data = entry.data.clone()?;
-                match entry.r#type() {
-                    EntryType::EntryNormal => {
-                        Some(RequestId(InternalRaftRequest::decode(data).ok()?.header?.id))
-                    }
-                    _ => ConfChange::decode(data).ok()?.id.map(RequestId),
-                }
-            });
+            let Entry::Vacant(slot) = self.entries.entry((LogIndex(entry.index), Term(entry.term))) else {
+                continue;
+            };
+            let data = entry.data.clone().unwrap_or_default();
+            if entry.r#type() != EntryType::EntryNormal {
+                slot.insert(ConfChange::decode(data).ok().and_then(|change| change.id).map(RequestId));
+                continue;
+            }
+            let request = InternalRaftRequest::decode(data).unwrap_or_default();
+            slot.insert(request.header.map(|header| RequestId(header.id)));
+            let changed = request.auth_user_change_password.map(|change| change.password);
+            let set = changed.or(request.auth_user_add.map(|add| add.password)).filter(|_| hashes_passwords);
+            if set.or(request.authenticate.map(|login| login.password)).is_some_and(|it| !it.is_empty()) {
+                return Err(format!("entry {} has a password", entry.index));
+            }
         }
+        Ok(())
     }
 
     /// A write is never committed after a retryable error, or if it was abandoned before it left the member (contract C26).

@@ -58,6 +58,9 @@ async fn request(client: &mut Client, (key, value): (Bytes, Option<Bytes>), is_l
             .await
         {
             Ok(found) => {
+                if found.view.is_learner {
+                    world.violate("a learner serves a linearizable range".into());
+                }
                 if found.revision > found.view.state.store.revision() {
                     world.reach("early read");
                 }

@@ -2,6 +2,7 @@
 
 use super::World;
 use super::client::{Client, send};
+use super::episodes;
 use super::host::QUOTA_BYTES;
 use super::world::Phase;
 use crate::cluster::sim_node::TOKEN;
@@ -31,11 +32,13 @@ pub async fn run(world: Rc<World>) {
 async fn maintain(root: &mut Client) -> Result<()> {
     let floor = root.world.history.borrow().floor();
     match root.world.below(7) {
-        0 => send!(root, "Status", maintenance::status, pb::StatusRequest {}).map(drop),
-        1 => send!(root, "Hash", maintenance::hash, pb::HashRequest {}).map(drop),
+        0 => root.call("Status", async |caller| episodes::checked_status(caller).await).await.map(drop),
+        1 | 4 => {
+            let host = root.connect().await;
+            episodes::read_backend(root, &host).await
+        }
         2 => send!(root, "HashKV", maintenance::hash_kv, pb::HashKvRequest { revision: floor }).map(drop),
         3 => send!(root, "Defragment", maintenance::defragment, pb::DefragmentRequest {}).map(drop),
-        4 => root.call("Snapshot", async |caller| maintenance::snapshot(caller).await).await.map(drop),
         5 => {
             let validate = pb::DowngradeRequest { version: "3.6".into(), ..pb::DowngradeRequest::default() };
             send!(root, "Downgrade", downgrade::downgrade, validate).map(drop)

@@ -22,7 +22,7 @@ const ESSENTIAL: [&str; 2] = ["LeaseKeepAlive", "Status"];
 pub struct Limits {
     budget_bytes: Option<u64>,
     rate: Option<u32>,
-    leases_max: Option<u64>,
+    pub leases_max: Option<u64>,
     /// Larger responses are streamed.
     pub whole_bytes_max: usize,
     pub view: mvcc::ViewBudget,

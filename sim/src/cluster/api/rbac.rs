@@ -2,19 +2,40 @@
 
 use super::World;
 use super::client::{Client, PASSWORD, send};
+use super::episodes::yields;
+use super::host::SimHost;
 use super::watches;
 use super::world::Phase;
+use api::error;
 use bytes::Bytes;
 use proto::authpb::Permission;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb as pb;
-use service::{Credentials, Host, Result, auth};
+use service::{Authenticator, Caller, Credentials, Host, Result, auth};
 use std::rc::Rc;
 
 pub async fn set_up(world: Rc<World>) {
     let mut root = Client::with_certificate(&world, "root");
     let steps = async {
-        for name in ["root", "app", "guest"] {
+        // Auth cannot be enabled without somebody who administers it.
+        let enable = pb::AuthEnableRequest {};
+        yields!(root, "AuthEnable", auth::enable, enable, error::ROOT_USER_MISSING)?;
+        add_user_with_role(&mut root, "root").await?;
+        let (user, role) = (|| "root".to_owned(), || "root".to_owned());
+        send!(
+            root,
+            "UserRevokeRole",
+            auth::user_revoke_role,
+            pb::AuthUserRevokeRoleRequest { name: user(), role: role() }
+        )?;
+        yields!(root, "AuthEnable", auth::enable, enable, error::ROOT_ROLE_MISSING)?;
+        send!(
+            root,
+            "UserGrantRole",
+            auth::user_grant_role,
+            pb::AuthUserGrantRoleRequest { user: user(), role: role() }
+        )?;
+        for name in ["app", "guest"] {
             add_user_with_role(&mut root, name).await?;
         }
         grant(&mut root, "app", "k".into(), "m".into()).await?;
@@ -28,10 +49,21 @@ pub async fn set_up(world: Rc<World>) {
 
 pub async fn tear_down(world: Rc<World>) {
     let mut root = Client::with_password(&world, "root");
-    while send!(root, "AuthDisable", auth::disable, pb::AuthDisableRequest {}).is_err() {
+    while root.call("AuthDisable", async |caller| disable(caller).await).await.is_err() {
         root = Client::with_certificate(&world, "root");
         world.think(1000).await;
     }
+}
+
+/// Disabling auth ends all simple tokens.
+async fn disable(caller: &Caller<SimHost>) -> Result<()> {
+    auth::disable(caller, pb::AuthDisableRequest {}).await?;
+    if let Credentials::Token(token) = &caller.credentials
+        && token.split_once('.').is_some_and(|(prefix, _)| caller.token_user(prefix).is_some())
+    {
+        caller.world.violate("a token outlives AuthDisable".into());
+    }
+    Ok(())
 }
 
 pub async fn run(world: Rc<World>) {

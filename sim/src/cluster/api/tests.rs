@@ -63,6 +63,8 @@ fn every_kind_of_request_keeps_its_promises() {
     let features = Drawn::all_names().filter(|name| !fixed.iter().any(|end| name.ends_with(end)));
     let faults = FAULTS.map(|fault| fault.name).into_iter().chain(single_faults::NAMES);
     assert_occurred(&total.reached, features.chain(faults).chain(SITUATIONS));
+    let episodes = super::episodes::EPISODES.iter().map(|episode| episode.name);
+    assert_occurred(&total.reached, episodes.chain(["episode of five minutes"]));
 }
 
 #[test]

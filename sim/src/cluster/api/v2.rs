@@ -1,4 +1,5 @@
-//! Clients of the v2 API: members have equal stores at equal entries, no acknowledged write is lost, and keys expire.
+//! Clients of the v2 API: members have equal stores at equal entries, no acknowledged write is lost, conditions hold,
+//! and keys expire, but not early.
 
 use super::World;
 use super::client::Client;
@@ -98,13 +99,52 @@ pub async fn run(world: Rc<World>) {
                 world.violate(format!("a v2 quorum read misses {:?}", event.node.key));
             }
         }
-        let (path, expiration) = (format!("/1/ttl/{}", world.below(4)).into(), wall(world.now()) + TTL_NS);
-        let set = Request { path, val, expiration, ..Request::new("PUT", "") };
-        if let Ok(event) = send(&client, set.clone()).await {
-            // It succeeds only on members that agree on the index.
-            let method = if world.below(2) == 0 { "PUT" } else { "DELETE" }.to_owned();
-            let _ = send(&client, Request { method, prev_index: event.node.modified_index, ..set }).await;
+        change_one_key(&client).await;
+    }
+}
+
+/// Random conditional writes of a new key with a TTL, until it may have expired or an outcome is unknown.
+async fn change_one_key(client: &Client) {
+    let world = &client.world;
+    let (path, expiration) = (Bytes::from(format!("/1/ttl/{}", world.serial())), wall(world.now()) + TTL_NS);
+    // Its value and its modified index.
+    let mut known: Option<(Bytes, u64)> = None;
+    for _ in 0..6 {
+        let (val, method) =
+            (Bytes::from(world.serial().to_string()), world.pick(["PUT", "PUT", "PUT", "DELETE", "QGET"]));
+        let mut request = Request { val, expiration, ..Request::new(method.unwrap_or_default(), &path) };
+        let ((value, index), is_wrong) = (known.clone().unwrap_or(("none".into(), 1)), world.below(3) == 0);
+        match (&*request.method, world.below(5)) {
+            ("PUT" | "DELETE", 0) => request.prev_index = index + u64::from(is_wrong),
+            ("PUT" | "DELETE", 1) => {
+                request.prev_value = if is_wrong { "wrong".into() } else { value.clone() }
+            }
+            ("PUT", 2) => request.prev_exist = Some(is_wrong),
+            _ => {}
         }
+        let compares = request.prev_index != 0 || !request.prev_value.is_empty();
+        let expected = match known {
+            Some(_) if request.prev_exist == Some(false) => Some(Code::NodeExist),
+            Some(_) => (compares && is_wrong).then_some(Code::TestFailed),
+            None => (request.method != "PUT" || compares || request.prev_exist == Some(true))
+                .then_some(Code::KeyNotFound),
+        };
+        let result = send(client, request.clone()).await;
+        let code = result.as_ref().err().map(|error| error.code);
+        if code == Some(Code::RaftInternal) || wall(world.now()) >= expiration {
+            return;
+        }
+        let is_misread =
+            request.method == "QGET" && result.as_ref().is_ok_and(|event| event.node.modified_index != index);
+        if code != expected || is_misread {
+            return world.violate(format!("the v2 key is {known:?}, and {request:?} gets {result:?}"));
+        }
+        match (&*request.method, result) {
+            ("PUT", Ok(event)) => known = Some((request.val, event.node.modified_index)),
+            ("DELETE", Ok(_)) => known = None,
+            _ => {}
+        }
+        world.think(200).await;
     }
 }
 

@@ -12,7 +12,7 @@ use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use proto::mvccpb::KeyValue;
 use service::wait::unless;
 use service::watch::{LongResponse, Responses, serve};
-use service::{Caller, Clock, Error, interceptor};
+use service::{Caller, Clock, Error, Host, interceptor};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
@@ -55,6 +55,8 @@ struct Watcher {
     revision: i64,
     /// It did not start in the past.
     is_synced: bool,
+    wants_progress: bool,
+    takes_fragments: bool,
 }
 
 impl WatchStream {
@@ -136,7 +138,10 @@ async fn run(caller: Caller<SimHost>, pipe: Rc<Pipe>) {
     let requires_leader = pipe.world.below(2) == 0;
     let served = caller.run(Box::pin(async {
         match requires_leader {
-            true => interceptor::while_led(caller.host(), stream).await.unwrap_or_else(|error| error),
+            true => {
+                let led = unless(interceptor::while_led(caller.host(), stream), outlive_leader(&caller));
+                led.await.unwrap_or(Err(api::error::NO_LEADER.into())).unwrap_or_else(|error| error)
+            }
             false => stream.await,
         }
     }));
@@ -151,6 +156,18 @@ async fn run(caller: Caller<SimHost>, pipe: Rc<Pipe>) {
         });
     }
     pipe.is_closed.set(true);
+}
+
+/// Reports a stream that requires a leader, and is still open after four election timeouts without one.
+async fn outlive_leader(host: &SimHost) {
+    let mut rounds = 0;
+    while rounds < 4 {
+        host.sleep(host.settings().election_timeout).await;
+        let has_none =
+            host.leader().is_none() && host.since_leader_change() >= host.settings().election_timeout;
+        rounds = if has_none { rounds + 1 } else { 0 };
+    }
+    host.world.violate("a stream that requires a leader outlives it by 4 s".into());
 }
 
 impl Pipe {
@@ -190,8 +207,13 @@ impl Pipe {
             let request = self.creating.borrow_mut().pop_front().ok_or("a watcher is created unasked")?;
             let is_synced = !(1..=revision).contains(&request.start_revision);
             let revision = if request.start_revision > 0 { request.start_revision - 1 } else { revision };
-            let watcher =
-                Watcher { range: mvcc::KeyRange::new(&request.key, &request.range_end), revision, is_synced };
+            let watcher = Watcher {
+                range: mvcc::KeyRange::new(&request.key, &request.range_end),
+                revision,
+                is_synced,
+                wants_progress: request.progress_notify,
+                takes_fragments: request.fragment,
+            };
             watchers.extend((!response.canceled).then_some((id, watcher)));
             return Ok(());
         }
@@ -213,6 +235,12 @@ impl Pipe {
             true => drop(watchers.remove(&id)),
             false if watcher.revision == i64::MAX => {
                 return Err(format!("watcher {id} gets more after a compaction"));
+            }
+            false if events.is_empty() && !watcher.wants_progress => {
+                return Err(format!("watcher {id} gets a progress notification unasked"));
+            }
+            false if events.iter().any(|kv| !watcher.range.contains(&kv.key)) => {
+                return Err(format!("watcher {id} gets an event outside its range"));
             }
             false => self.advance(watcher, revision, &events)?,
         }
@@ -266,7 +294,16 @@ impl Responses for SimResponses {
         let Message { watch_id, revision, content } = message;
         let head = WatchResponse { header: Some(header.at(revision)), watch_id, ..WatchResponse::default() };
         match content {
-            Content::Events { batch, .. } => {
+            Content::Events { batch, takes_fragments } => {
+                if self
+                    .0
+                    .watchers
+                    .borrow()
+                    .get(&watch_id)
+                    .is_some_and(|it| it.takes_fragments != takes_fragments)
+                {
+                    self.0.world.violate(format!("watcher {watch_id} has the wrong option for fragments"));
+                }
                 self.0.push_events(head, batch.bytes().cloned().unwrap_or_default())
             }
             Content::Progress => self.0.push(head),

@@ -74,6 +74,13 @@ pub struct World {
     pub has_short_raft_log: Cell<bool>,
     /// That has happened to a write of the setup, which cannot go on without its outcome.
     pub is_setup_cut_short: Cell<bool>,
+    /// Only one episode runs, so nothing else explains an error.
+    pub is_quiet: Cell<bool>,
+    /// The run ends with five idle minutes.
+    pub ages: bool,
+    pub has_auto_maintenance: Cell<bool>,
+    /// The member whose hashes are wrong, as its peers see them.
+    pub has_wrong_hashes: Cell<Option<MemberId>>,
     phase: Cell<Phase>,
     serial: Cell<u64>,
     violation: RefCell<Option<String>>,
@@ -103,6 +110,10 @@ impl World {
             changes_members: Cell::new(true),
             has_short_raft_log: Cell::new(false),
             is_setup_cut_short: Cell::new(false),
+            is_quiet: Cell::new(false),
+            ages: seed.is_multiple_of(30),
+            has_auto_maintenance: Cell::new(false),
+            has_wrong_hashes: Cell::new(None),
             phase: Cell::new(Phase::Setup),
             serial: Cell::new(1),
             violation: RefCell::default(),
