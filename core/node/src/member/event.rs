@@ -98,8 +98,9 @@ pub enum Event {
     StalledTransfer { to: MemberId, lag: Duration },
     /// This member, `to`, takes the leadership back: the member that it chose by priority does not reach every voter.
     PriorityTransferUndone { to: MemberId },
-    /// A member that has lost its Raft log has received nothing for a while.
-    RecoveryWaits { has_leader: bool },
+    /// A member without its Raft log has received nothing for a while. `has_quorum` says that there is a leader, and that enough
+    /// other voters are connected to recover from.
+    RecoveryWaits { has_quorum: bool },
     /// It asks a Go leader to hand over to `to`, because only a new leader sends it the entries that it has lost.
     RecoveryTransfer { to: MemberId },
     /// This member has asked for a transfer to `to`, which may be itself, because of that member's priority.

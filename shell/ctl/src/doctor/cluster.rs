@@ -83,16 +83,20 @@ impl<'a> Cluster<'a> {
         let connected = connected_members(&members);
         for member in members.iter_mut().filter(|member| member.presence != Presence::Examined) {
             let is_silent = member.attempts(facts).any(|visit| visit.fault() == Some(&Fault::Silent));
+            if let Some(relayed) = facts.relayed.get(&member.id) {
+                (member.vitals, member.state) = (relayed.vitals.clone(), relayed.state.as_deref());
+            }
             member.presence = match () {
+                // A new member publishes its client URLs only once a quorum of the others is up.
+                () if member.state == Some("recovering") && member.client_urls.is_empty() => {
+                    Presence::SeenByPeers
+                }
                 () if list.is_some() && member.client_urls.is_empty() => Presence::Unstarted,
                 () if is_silent => Presence::Silent,
                 () if connected.contains(&member.id) => Presence::SeenByPeers,
                 () if !has_witness => Presence::Unknown,
                 () => Presence::Down,
             };
-            if let Some(relayed) = facts.relayed.get(&member.id) {
-                (member.vitals, member.state) = (relayed.vitals.clone(), relayed.state.as_deref());
-            }
         }
         let is_open = |urls: &Vec<String>| urls.iter().any(|url| facts.peer_ports.get(url) == Some(&Ok(())));
         for member in members.iter_mut().filter(|member| !is_open(&member.peer_urls)) {

@@ -199,10 +199,9 @@ async fn relayed(
     end: Instant,
 ) -> BTreeMap<u64, Relayed> {
     let asking = async {
-        cluster
-            .members
-            .iter()
-            .find(|member| matches!(member.presence, Presence::SeenByPeers | Presence::Silent))?;
+        cluster.members.iter().find(|member| {
+            matches!(member.presence, Presence::SeenByPeers | Presence::Silent | Presence::Unstarted)
+        })?;
         let relay = cluster.members.iter().find(|member| member.is_oxetcd() && member.status.is_some())?;
         let caller = callers.get(&relay.visit?.url)?;
         let json = caller.call(step, |client| async move { client.usage_report().await }).await.ok()?;

@@ -202,14 +202,15 @@ fn write_cluster_event(own: MemberId, event: Event) {
             "transferee-priority" = priority,
             "transferring leadership to the member with the highest --leader-priority"
         ),
-        Event::RecoveryWaits { has_leader: true } => warn!(
+        Event::RecoveryWaits { has_quorum: true } => warn!(
             "local-member-id" = %own,
+            "if-they-are-gone" = node::lost_wal::LOST_QUORUM_REMEDY,
             "if-a-voter-was-being-changed" = INTERRUPTED_CHANGE_REMEDY,
             "the recovery of the lost Raft log takes long, although there is a leader; a snapshot may be on its way. \
              Otherwise check this log for a full disk, start the members that are down, check the links to them, and \
              restart the leader"
         ),
-        Event::RecoveryWaits { has_leader: false } => warn!(
+        Event::RecoveryWaits { has_quorum: false } => warn!(
             "local-member-id" = %own,
             "if-they-are-gone" = node::lost_wal::LOST_QUORUM_REMEDY,
             "if-the-only-other-voter-runs-go-etcd" = "restart it with this release of oxetcd",

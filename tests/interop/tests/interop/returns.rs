@@ -237,6 +237,10 @@ fn a_late_founder_waits_for_a_member_that_is_down_and_names_the_way_out() {
     cluster.server(0).wait_for("waiting to recover the lost Raft log");
     assert!(cluster.server(0).log().contains("--force-new-cluster"));
     assert!(get(&format!("127.0.0.1:{port}"), "/readyz").body.contains("--force-new-cluster"));
+    let mut doctor = Command::new(ours("etcdctl"));
+    let report = doctor.args(["--endpoints", &cluster.endpoint(1), "doctor"]).output().unwrap().stdout;
+    let report = String::from_utf8_lossy(&report);
+    assert!(report.contains("member-recovering: m1") && report.contains("--force-new-cluster"), "{report}");
     (0..2).for_each(|index| cluster.kill(index));
     cluster.run(1, &etcd, &["--force-new-cluster"]);
     ask(&programs, &cluster.endpoint(1), &["member", "add", "m1", "--peer-urls", &cluster.peer_url(0)]);

@@ -127,7 +127,12 @@ impl LostLog {
             now,
             REMINDER_ELECTIONS * election_ns,
         ) {
-            replica.events.push(Event::RecoveryWaits { has_leader: status.leader.is_some() });
+            // This member's heartbeat responses keep a leader in office that can commit nothing.
+            let (own, voters) = (replica.settings.own, replica.raft.voters());
+            let is_up = |id| id != own && replica.connected_since(id).is_some();
+            let are_up =
+                voters.is_empty() || voters.is_quorum(is_up) || voters.partner_of(own).is_some_and(is_up);
+            replica.events.push(Event::RecoveryWaits { has_quorum: status.leader.is_some() && are_up });
         }
         self.fail_if_quorum_is_lost(replica, now);
         None
