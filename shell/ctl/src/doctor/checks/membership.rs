@@ -100,7 +100,9 @@ fn unstarted(exam: &Exam, member: &Member) -> Finding {
         finding.run("Start it on a new data directory, under a name of your choice", [start])
     };
     if exam.cluster.has_quorum() != Some(true) {
-        return finding;
+        return finding.advise(
+            "If it runs oxetcd already, it waits for a quorum of the other voters; follow no-quorum",
+        );
     }
     let remove = exam.command(&format!("member remove {:x}", member.id));
     finding.step(
