@@ -80,6 +80,11 @@ impl Content {
         self.pages.range(first..).count() as u64
     }
 
+    /// The first offset from `offset` on in a page that takes space.
+    pub(super) fn next_data(&self, offset: u64) -> Option<u64> {
+        self.pages.range(place(offset).0..).next().map(|(page, _)| offset.max(page * PAGE_SIZE_BYTES))
+    }
+
     /// Page `page`, if it takes space.
     pub(super) fn page(&self, page: u64) -> Option<&SharedPage> {
         self.pages.get(&page)

@@ -73,6 +73,10 @@ impl File for MemFile {
         self.operate("read", OpKind::Read, |tree| Ok(tree.file(self.node).cached.read(offset, buf)))
     }
 
+    fn next_data(&self, offset: u64) -> Option<u64> {
+        self.disk.inner.lock().tree.file(self.node).cached.next_data(offset)
+    }
+
     fn read_uncached_at(&self, offset: u64, buf: &mut [u8]) -> Result<usize> {
         if !self.disk.inner.lock().has_direct_reads {
             return self.read_at(offset, buf);
