@@ -333,7 +333,7 @@ pub(crate) fn is_moving(disk: &dyn Disk, paths: &Paths) -> bool {
 pub(crate) fn aside_directories(disk: &dyn Disk, paths: &Paths) -> Vec<PathBuf> {
     let within = |dir: &PathBuf| {
         let names = list(disk, dir).unwrap_or_default();
-        Vec::from_iter(names.iter().filter(|name| vfs::Aside::is_name(name)).map(|name| dir.join(name)))
+        Vec::from_iter(names.iter().filter(|name| Aside::is_name(name)).map(|name| dir.join(name)))
     };
     [within(&paths.member), within(&paths.wal)].concat()
 }
