@@ -80,6 +80,16 @@ impl Cluster {
                     self.empty(place, SECOND_NS / 4);
                     return Ok(false);
                 }
+                // Neither its flags nor its files name a peer. This is the manual's remedy.
+                Verdict::Refuse(Reason::Unbootable)
+                    if config.initial_cluster.len() < 2 && self.listed().count() > 1 =>
+                {
+                    config
+                        .initial_cluster
+                        .extend(self.listed().map(|it| (it.name.clone(), it.peer_urls.clone())));
+                    start = Start::new(&[]);
+                    start.look(&disk, &config);
+                }
                 verdict => return Err(format!("{} decides on {verdict:?}: {start:?}", config.name).into()),
             }
         }
