@@ -694,8 +694,11 @@ fn a_candidate_with_an_older_log_does_not_keep_a_member_with_a_stretched_timeout
     let timing = Timing { has_pre_vote: false, ..Timing::default() };
     let mut one = One::boot_by(BootConfig { timing, ..config() }, &["default", "m2", "m3"]);
     let from_peer = |kind: MessageType, term| Message { r#type: kind as i32, term, commit: 0, ..heartbeat() };
+    // A member without an entry from a leader would hold a pre-vote.
+    let entries = vec![Entry { term: 2, index: 4, ..Entry::default() }];
+    one.receive(Message { index: 3, log_term: 1, entries, ..from_peer(MessageType::MsgApp, 2) });
     one.pass_to(10 * SECOND);
-    one.receive(from_peer(MessageType::MsgVoteResp, 2));
+    one.receive(from_peer(MessageType::MsgVoteResp, 3));
     one.receive(from_peer(MessageType::MsgVote, 20));
     one.sent.clear();
     one.pass_to(12 * SECOND);
