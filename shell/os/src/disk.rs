@@ -78,8 +78,10 @@ impl RealDisk {
     }
 
     fn give_to_owner(&self, path: &Path) {
-        if let Some((user, group)) = self.owner {
-            // Other users than root may not, and have no need to.
+        // Only root may give a file away. One that exists may be left from a run that was killed just here.
+        if let Some((user, group)) = self.owner
+            && path.symlink_metadata().is_ok_and(|found| found.uid() == 0)
+        {
             let _ = std::os::unix::fs::lchown(path, Some(user), Some(group));
         }
     }
@@ -189,6 +191,12 @@ impl Disk for RealDisk {
     }
 
     fn create_dir_all(&self, path: &Path, mode: u32) -> Result<()> {
+        if self.owner.is_some()
+            && let Some(parent) =
+                path.parent().filter(|parent| !parent.as_os_str().is_empty() && !parent.exists())
+        {
+            self.create_dir_all(parent, mode)?;
+        }
         let mut builder = fs::DirBuilder::new();
         builder
             .recursive(true)

@@ -7,7 +7,6 @@ use cli::{Command, Failure, Flag, Invocation, Progress, print};
 use gostd::quote;
 use node::salvage::{FromWal, Record, Salvage};
 use os::RealDisk;
-use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 use std::sync::Arc;
 use vfs::{Disk, Job, drive};
@@ -68,11 +67,8 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
              them. Otherwise restore a backup into a new directory, or run this command again with --{ACCEPT}"
         )));
     }
-    let job = Job::new(async move |cx| {
-        salvage.run(&cx, &(Arc::new(RealDisk::new()) as Arc<dyn Disk>), phases()).await
-    });
-    let kept = drive(&disk, job);
-    give_to_owner(&db, &data_dir.join("member"));
+    let shared: Arc<dyn Disk> = Arc::new(disk.with_owner_of(&db));
+    let kept = drive(&disk, Job::new(async move |cx| salvage.run(&cx, &shared, phases()).await));
     let kept = kept.map_err(|error| Failure::error(format!("salvage failed: {error}")))?;
     let next = if is_harmless { "" } else { ", then check or rewrite the data named above" };
     print(format!("Salvaged. The original is kept as {}.\nStart the member{next}.\n", kept.display()));
@@ -105,17 +101,12 @@ fn run_from_wal(invocation: &Invocation, data_dir: &Path, db: &Path) -> Result<(
     } else {
         "Start the member"
     };
-    let job = Job::new(async move |cx| {
-        salvage.run(&cx, &(Arc::new(RealDisk::new()) as Arc<dyn Disk>), max_learners).await
-    });
-    let kept = drive(&disk, job);
     // The member has created the segments, whereas its directories may belong to the volume's owner.
     let wal_dir = wal_dir.unwrap_or_else(|| member.join("wal"));
-    let files = wal_dir.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
-    files
-        .filter(|path| path.extension().is_some_and(|it| it == "wal"))
-        .take(1)
-        .for_each(|it| give_to_owner(&it, &member));
+    let segment = wal::segments(&disk, &wal_dir).map_err(Failure::error)?.pop();
+    let disk = segment.map_or(disk, |name| disk.with_owner_of(&wal_dir.join(name.to_string())));
+    let shared: Arc<dyn Disk> = Arc::new(disk);
+    let kept = drive(&disk, Job::new(async move |cx| salvage.run(&cx, &shared, max_learners).await));
     let kept = kept.map_err(|error| Failure::error(format!("salvage failed: {error}")))?;
     let kept: Vec<_> = kept.iter().map(|path| format!("Kept {}.\n", path.display())).collect();
     print(format!("Rebuilt the database from the WAL.\n{}{next}.\n", kept.concat()));
@@ -133,28 +124,6 @@ fn nothing_to_salvage(db: &Path) -> Result<(), Failure> {
 fn phases() -> impl FnMut(&'static str, u64, u64) + Send {
     let mut progress = Progress::new("");
     move |what, done, total| progress.show_phase(what, done, total)
-}
-
-/// Run by root, the salvage would leave files that the member cannot write. They get the owner of `model`.
-fn give_to_owner(model: &Path, member: &Path) {
-    let Ok(owner) = model.metadata() else { return };
-    let names = member.read_dir().into_iter().flatten().flatten().map(|entry| entry.file_name());
-    let aside =
-        names.filter(|name| name.to_str().is_some_and(vfs::Aside::is_name)).map(|name| member.join(name));
-    for dir in aside.chain([member.to_owned()]) {
-        for path in ["db.checksums", "fenced", "snap", "snap/db", "wal"].map(|name| dir.join(name)) {
-            give(&path, &owner);
-        }
-        if dir != member {
-            give(&dir, &owner);
-        }
-    }
-}
-
-fn give(path: &Path, owner: &std::fs::Metadata) {
-    if owner.uid() != 0 && path.symlink_metadata().is_ok_and(|it| it.uid() == 0) {
-        let _ = lchown(path, Some(owner.uid()), Some(owner.gid()));
-    }
 }
 
 fn report(salvage: &Salvage) -> String {

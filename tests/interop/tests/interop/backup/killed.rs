@@ -231,6 +231,34 @@ fn a_killed_defragmentation_or_migration_keeps_the_data_and_its_owner() {
 }
 
 #[test]
+fn a_killed_salvage_serves_nothing_wrong_and_can_be_repeated() {
+    let Some(stage) = Stage::new("killed-salvage") else { return };
+    let database = stage.place.data().join("member/snap/db");
+    let mut bytes = fs::read(&database).expect("it exists");
+    // The end of the key-value: its version, and the value.
+    let ends = Vec::from_iter((4..bytes.len()).filter(|end| bytes[end - 4..=*end] == *b"\x20\x01\x2a\x01v"));
+    ends.into_iter().for_each(|end| bytes[end] ^= 1);
+    fs::write(&database, bytes).expect("it can be written");
+    for flags in ["--accept-changed-data", "--from-wal --accept-data-loss"] {
+        let line = format!("etcdutl salvage {flags} --data-dir=$OUT/data");
+        stage.check("cp -r data out && { chown -R 1234 out/data || true; }", "", &line, |when| {
+            if stage.shell("etcdutl verify out/data").code() == 0 {
+                let others =
+                    stage.shell("find out/data ! -empty ! -uid $(stat -c %u out/data)").expect_success();
+                assert_eq!(others, "", "{when}");
+                return stage.is_member("", when);
+            }
+            // A server may repair it by itself.
+            stage.shell("rm -rf copy && cp -r out/data copy").expect_success();
+            if stage.run("etcd $FLAGS --data-dir=copy").0 {
+                assert_eq!(stage.shell("etcdutl snapshot get copy").stdout, "k\nv\n", "{when}");
+            }
+            false
+        });
+    }
+}
+
+#[test]
 fn a_killed_export_or_save_leaves_a_whole_file_or_none() {
     let Some(stage) = Stage::new("killed-export") else { return };
     stage.check("true", "", "etcdutl backup export $ARCHIVE $OUT/copy.db", |when| stage.is_snapshot(when));
