@@ -272,7 +272,9 @@ impl Raft {
         };
         let Some(progress) = self.tracker.progress_mut(response.from) else { return };
         progress.is_recently_active = true;
-        if progress.reject(response.index, hint) {
+        // A follower of another history can reject what it has acknowledged, and would do so again at once.
+        let is_futile = self.pipeline.is_some() && response.index <= progress.matched;
+        if !is_futile && progress.reject(response.index, hint) {
             if progress.state == ProgressState::Replicate {
                 progress.become_probe();
             }
