@@ -211,9 +211,13 @@ impl Cluster {
         let mut newest_first =
             self.oracle().by_age.clone().into_iter().skip(self.voters().len() / 2 + 1).rev();
         while !self.reaches(5 * SECOND_NS + for_hashes, is_settled)? {
-            // Only digests outvote a member. Beside Go etcd the members are suspended, and the operator stops the newer copies.
+            // Only digests outvote a member. Beside Go etcd the members are suspended, or name it, and the operator stops the newer copies.
             let has_go = self.nodes.iter().any(|it| it.is_silent && !it.is_gone);
-            let is_told = self.nodes.iter().any(|it| it.is_up() && it.standing == Standing::Suspended);
+            let is_told = self.nodes.iter().filter(|it| it.is_up()).any(|it| {
+                let is_named =
+                    self.rolled_back.as_ref().is_some_and(|oracle| oracle.differing.contains(&it.id));
+                it.standing == Standing::Suspended || it.is_silent && is_named
+            });
             let Some(place) = newest_first.next().filter(|_| has_go && is_told) else {
                 return Err(self.explain("the members are neither in one history nor fenced"));
             };

@@ -66,8 +66,8 @@ pub(crate) struct History {
     guard: ForkGuard,
     incoming: Option<snapshot::Incoming>,
     peers: BTreeMap<MemberId, Peer>,
-    /// The last [`HistoryEvent::AwaitsEntry`] named this entry.
-    awaited: LogIndex,
+    /// The entry for which this member has last declined to lead, and when that is logged.
+    awaited: (LogIndex, u64),
     /// The last leader outside the member list that was logged as having another history.
     stranger: Option<MemberId>,
     /// The time of the last pass, and of the next one that has to check timers.
@@ -107,7 +107,7 @@ impl History {
             guard: ForkGuard::default(),
             incoming: None,
             peers: BTreeMap::new(),
-            awaited: LogIndex(0),
+            awaited: (LogIndex(0), 0),
             stranger: None,
             now: 0,
             check_at: 0,

@@ -33,7 +33,7 @@ pub(crate) struct Peer {
     pub lapses_at: Option<u64>,
     /// As leader it has sent a snapshot, which this member has rejected because their states differ.
     pub(super) has_sent_other_state: bool,
-    /// The newest entry that it has applied, also before a restart, unless it is of another history.
+    /// The newest entry that it has applied, also before a restart, if its history contains this member's.
     pub(super) applied: (Term, LogIndex),
     /// The last index at which its digest equalled this member's.
     pub(super) equal_at: Option<u64>,
@@ -163,7 +163,10 @@ impl Peer {
         if let Some(index) = digest.differs_between(&points) {
             self.differ(Difference::Log { index: LogIndex(index) });
         }
-        if let Some(head) = head.filter(|_| self.difference().is_none()) {
+        let own = digest.head();
+        let has_own_history = points.iter().any(|point| point.index == own.index)
+            || self.equal_at.is_some_and(|index| digest.identifies(index, (own.index, own.term)));
+        if let Some(head) = head.filter(|_| has_own_history && self.difference().is_none()) {
             self.applied = self.applied.max((Term(head.term), LogIndex(head.index)));
         }
         self.pending = self.pending.or(head.filter(|head| head.index > digest.head().index));

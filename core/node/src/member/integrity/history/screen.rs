@@ -11,6 +11,9 @@ use proto::raftpb::{Message, MessageType};
 use raft::Raft;
 use types::MemberId;
 
+/// Election timeouts after which a member logs that it declines to lead.
+const LOGGED_ELECTIONS: u64 = 4;
+
 impl History {
     /// Returns whether Raft may see `message`.
     pub fn screen(&mut self, replica: &mut Replica, message: &Message) -> bool {
@@ -118,7 +121,11 @@ impl History {
                 || report.is_some_and(|it| it.last_index < index.0)
         };
         let is_news = Raft::helps_to_lead(message) && voters.is_quorum(lacks_it);
-        if is_awaited && is_news && std::mem::replace(&mut self.awaited, index) != index {
+        if is_awaited && is_news && self.awaited.0 != index {
+            // A single vote may merely be late.
+            self.awaited = (index, self.now + LOGGED_ELECTIONS * replica.settings.timing.election_ns());
+        } else if is_awaited && is_news && self.now >= self.awaited.1 {
+            self.awaited.1 = u64::MAX;
             replica.events.push(Event::History(HistoryEvent::AwaitsEntry(peer, index)));
         }
         is_awaited

@@ -54,7 +54,7 @@ impl History {
             return true;
         }
         let (own, applier) = (&replica.apply.digest, replica.apply.applier());
-        let mut checkpoint = checkpoint_of(snapshot, message.context.as_deref(), self.boot);
+        let mut checkpoint = checkpoint_of(snapshot, message.context.as_deref(), !self.boot);
         let of_logs = compare_digests(own, &checkpoint);
         let has_same_log = of_logs == Continuity::Contains || self.guard.has_proof_of(message);
         let has_no_data = applier.revision() == 1 && applier.auth().revision() <= 1;
