@@ -95,6 +95,9 @@ impl Cluster {
                     other => other,
                 };
                 self.has_lost_disk |= matches!(action, Action::Wipe | Action::WipeAsFounder(_));
+                if action == Action::RestoreCopy {
+                    History::restore_copy(&mut self.history);
+                }
                 self.feed(table, id, Input::Action(action))?;
             }
             Move::Hold | Move::Repeat => {

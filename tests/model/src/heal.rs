@@ -26,6 +26,10 @@ impl Healer {
                 break *verdict;
             }
             passed.push(state);
+            // Members of the other history stay out.
+            if cluster.history.has_forked() && cluster.running(table).any(has_committed_all) {
+                break None;
+            }
             if let Some(leader) = settled_leader(table, cluster) {
                 write_everywhere(table, cluster, leader)?;
                 break None;
@@ -40,6 +44,10 @@ impl Healer {
         self.0.extend(passed.into_iter().map(|state| (state, verdict)));
         Ok(verdict)
     }
+}
+
+fn has_committed_all(member: &Member) -> bool {
+    member.leads() && member.applied == member.raft.status().last.0
 }
 
 fn act(table: &mut Table, cluster: &mut Cluster, id: Id, action: Action) -> Result<(), String> {
@@ -64,6 +72,10 @@ fn settled_leader(table: &Table, cluster: &Cluster) -> Option<Id> {
 
 /// In a settled cluster a write needs no heartbeat.
 fn write_everywhere(table: &mut Table, cluster: &mut Cluster, leader: Id) -> Result<(), String> {
+    // A follower that has restarted learns from a heartbeat that this leader has its acknowledgements.
+    if cluster.member(table, leader).kind.compares_histories {
+        act(table, cluster, leader, Action::Timeout)?;
+    }
     let committed = cluster.history.committed.len();
     act(table, cluster, leader, Action::Write(0))?;
     if cluster.history.committed.len() == committed || settled_leader(table, cluster).is_none() {

@@ -16,6 +16,8 @@ pub struct History {
     leaders: Vec<(u64, Id)>,
     /// For each read, the last index that was committed when it began.
     reads: Vec<u64>,
+    /// So many members were restored to old copies. Two of three begin another history, and each member then checks its own.
+    restored: u8,
     fingerprint: u64,
 }
 
@@ -36,6 +38,14 @@ impl History {
         history.fingerprint = fingerprint::of(&(&history.committed, &history.leaders, &history.reads));
     }
 
+    pub fn restore_copy(this: &mut Rc<Self>) {
+        Self::change(this, |history| history.restored += 1);
+    }
+
+    pub fn has_forked(&self) -> bool {
+        self.restored > 1
+    }
+
     /// Returns the number of the new read.
     pub fn begin_read(this: &mut Rc<Self>) -> u8 {
         Self::change(this, |history| history.reads.push(history.committed.len() as u64));
@@ -44,6 +54,9 @@ impl History {
 
     /// Checks and records a step of member `id`.
     pub fn record(this: &mut Rc<Self>, id: Id, outcome: &Outcome) -> Result<(), String> {
+        if this.has_forked() {
+            return Ok(());
+        }
         if let Some(term) = outcome.won {
             if let Some((_, first)) = this.leaders.iter().find(|(won, _)| *won == term) {
                 return Err(format!("term {term} is won twice: by member {first}, then by member {id}"));

@@ -8,6 +8,7 @@ mod history;
 mod limits;
 mod member;
 mod mutants;
+mod rollback;
 mod scenarios;
 mod search;
 mod stage;

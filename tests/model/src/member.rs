@@ -2,6 +2,7 @@
 
 use crate::disk::Disk;
 use crate::fingerprint;
+use crate::rollback::{Comparison, REPORT, Writes};
 use prost::Message as _;
 use proto::raftpb::{
     ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType, Snapshot, SnapshotMetadata,
@@ -46,6 +47,12 @@ pub enum Action {
     Wipe,
     /// The same with the state `new`, before any of so many founders responds.
     WipeAsFounder(u8),
+    /// A copy of its disk is taken, after a clean stop.
+    SaveCopy,
+    /// It restarts on that copy.
+    RestoreCopy,
+    /// It tells that member of its last applied entry.
+    Report(Id),
     /// Its repair request tells that member of its last applied entry. The repair itself is left out.
     AskForRepair(Id),
     /// A peer has rejected its connection, because it was removed.
@@ -89,6 +96,8 @@ pub struct Kind {
     pub is_go: bool,
     /// Each append carries one entry, as with large values.
     pub has_small_appends: bool,
+    /// Its writes name their history, and unless it is Go etcd it checks its leaders.
+    pub compares_histories: bool,
     pub has_pre_vote: bool,
     /// The members that oxetcd starts after their addition, with one bit per ID. Other added members vote at once, as Go etcd and
     /// earlier releases do.
@@ -108,6 +117,8 @@ pub struct Member {
     proposed_in: u64,
     writing: Option<Persist>,
     unapplied: Vec<Entry>,
+    comparison: Comparison,
+    copy: Option<Box<Disk>>,
     pub applied: u64,
     /// The state machine: the removed members, and [`MemberList::named`].
     removed: u8,
@@ -138,6 +149,8 @@ impl Member {
             proposed_in: 0,
             writing: None,
             unapplied: raft.take_committed(),
+            comparison: Comparison::new(Writes::parse(&state[2..])),
+            copy: None,
             applied: disk.snapshot.metadata.index,
             removed: state[0],
             named: state[1],
@@ -152,7 +165,7 @@ impl Member {
     }
 
     fn reboot(&mut self, disk: Disk) -> Result<(), Error> {
-        *self = Self::boot(self.id, self.kind, disk, self.nonce)?;
+        *self = Self { copy: self.copy.take(), ..Self::boot(self.id, self.kind, disk, self.nonce)? };
         Ok(())
     }
 
@@ -167,11 +180,13 @@ impl Member {
             proposed_in,
             writing,
             unapplied,
+            comparison,
+            copy,
             applied,
             removed,
             named,
         } = self;
-        let opaque = fingerprint::of_debug(&(raft, recovery, writing));
+        let opaque = fingerprint::of_debug(&(raft, recovery, writing, comparison, copy));
         fingerprint::of(&(opaque, id, kind, disk, nonce, proposed_in, unapplied, applied, removed, named))
     }
 
@@ -212,12 +227,25 @@ impl Member {
     pub fn act(&mut self, action: Action, effects: &mut Effects) -> Result<(), Error> {
         match action {
             Action::Timeout => self.time_out(),
+            Action::Write(number) if self.kind.compares_histories => {
+                let data = self.comparison.write(b'0' + number, &self.raft, &self.disk);
+                drop(self.raft.propose(data.into()));
+            }
+            Action::SaveCopy => {
+                let hard_state = self.raft.hard_state_of_log();
+                let hard_state = proto::raftpb::HardState { commit: self.applied, ..hard_state };
+                self.copy = Some(Box::new(Disk { hard_state, ..self.disk.clone() }));
+            }
+            Action::RestoreCopy => {
+                let copy = self.copy.take().expect("the scenario has saved one");
+                self.reboot(*copy)?;
+            }
             Action::Write(number) => drop(self.raft.propose(vec![b'w', b'0' + number].into())),
             Action::Read(number) => self.raft.read_index(vec![number].into()),
             Action::Change(change) => self.propose_change(change),
             Action::Transfer(to) => self.raft.transfer_leader(MemberId(to.into())),
-            Action::AskForRepair(to) => effects.messages.push(Message {
-                r#type: REPAIR_REQUEST as i32,
+            Action::AskForRepair(to) | Action::Report(to) => effects.messages.push(Message {
+                r#type: if action == Action::Report(to) { REPORT } else { REPAIR_REQUEST } as i32,
                 from: self.id.into(),
                 to: to.into(),
                 index: self.applied,
@@ -285,7 +313,10 @@ impl Member {
         {
             let metadata =
                 SnapshotMetadata { conf_state: self.raft.conf_state(), index: index.0, term: term.0 };
-            let snapshot = Snapshot { data: Some(vec![self.removed, self.named].into()), metadata };
+            let snapshot = Snapshot {
+                data: Some([&[self.removed, self.named], self.comparison.writes.bytes()].concat().into()),
+                metadata,
+            };
             self.disk.compact(snapshot.clone());
             self.raft.compact(snapshot, index);
         }
@@ -309,6 +340,12 @@ impl Member {
             if !self.kind.is_go {
                 self.raft.learn_commit(LogIndex(message.index), Term(message.log_term));
             }
+            return Ok(());
+        }
+        if self.kind.compares_histories
+            && !self.kind.is_go
+            && !self.comparison.screen(&mut self.raft, &message)?
+        {
             return Ok(());
         }
         let votes_at_once = self.kind.is_go || self.raft.status().last == LogIndex(0);
@@ -384,6 +421,7 @@ impl Member {
             if let Some([b'n', id, _]) = entry.data.as_deref() {
                 self.named |= self.kind.newcomers & 1 << (id - b'0');
             }
+            self.comparison.apply(&entry, !self.kind.is_go)?;
             self.applied = entry.index;
         }
         self.raft.applied(LogIndex(self.applied));

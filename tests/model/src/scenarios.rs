@@ -4,7 +4,8 @@
 
 use crate::cluster::Move;
 use crate::member::Action::{
-    self, AskForRepair, Change, Compact, Crash, Restart, StepDown, Timeout, Transfer, Wipe, WipeAsFounder,
+    self, AskForRepair, Change, Compact, Crash, Report, Restart, RestoreCopy, SaveCopy, StepDown, Timeout,
+    Transfer, Wipe, WipeAsFounder,
 };
 use crate::member::Change::{AddLearner, AddVoter, Promote, Remove};
 use crate::member::{Id, Kind, Work};
@@ -24,6 +25,7 @@ pub struct Scenario {
     /// The members that behave like Go etcd.
     go: &'static [Id],
     has_small_appends: bool,
+    compares_histories: bool,
     has_pre_vote: bool,
     has_newcomers: bool,
     pub prepare: fn(&mut Stage<'_>),
@@ -46,6 +48,7 @@ const fn scenario(
         members,
         go: &[],
         has_small_appends: false,
+        compares_histories: false,
         has_pre_vote: true,
         has_newcomers: false,
         prepare,
@@ -60,6 +63,7 @@ impl Scenario {
         Kind {
             is_go: self.go.contains(&id),
             has_small_appends: self.has_small_appends,
+            compares_histories: self.compares_histories,
             has_pre_vote: self.has_pre_vote,
             newcomers: added.fold(0, |set, id| set | 1 << id),
         }
@@ -75,6 +79,10 @@ impl Scenario {
 
     const fn with_small_appends(self) -> Self {
         Self { has_small_appends: true, ..self }
+    }
+
+    const fn with_comparison(self) -> Self {
+        Self { compares_histories: true, ..self }
     }
 
     const fn with_go(self, go: &'static [Id]) -> Self {
@@ -217,6 +225,24 @@ pub const SCENARIOS: &[Scenario] = &[
         &[WRITE, Crash, Change(Remove(3)), Change(Remove(5))],
         [2, 3],
     ),
+    scenario("checked-leader", [3, 3], lagging_follower, &[WRITE, Restart, Compact, Transfer(2)], [3, 4])
+        .with_comparison()
+        .with_small_appends()
+        .with_go(&[2]),
+    scenario("checked-after-restart", [3, 3], running, &[WRITE, Restart, Crash], [3, 5])
+        .with_comparison()
+        .with_go(&[1]),
+    scenario("anchor-beyond-probe", [3, 3], anchor_beyond_probe, &[WRITE], [2, 4])
+        .with_comparison()
+        .with_small_appends(),
+    scenario("newer-copy", [3, 3], newer_copy, &[WRITE, Crash, Compact], [3, 5]).with_comparison(),
+    scenario("newer-go-copy", [3, 3], newer_copy, &[WRITE, Crash, Compact], [3, 5])
+        .with_comparison()
+        .with_go(&[3]),
+    scenario("compacted-go-copy", [3, 3], compacted_copy, &[WRITE, Restart], [3, 5])
+        .with_comparison()
+        .with_go(&[3]),
+    scenario("old-copy-of-one", [3, 3], old_copy_of_one, &[WRITE], [3, 5]).with_comparison(),
 ];
 
 fn running(stage: &mut Stage<'_>) {
@@ -460,4 +486,30 @@ fn conflicting_entries(stage: &mut Stage<'_>) {
 
 fn two_recovering(stage: &mut Stage<'_>) {
     stage.running().then(4, Wipe).then(5, Wipe);
+}
+
+/// Member 3 has writes of a term that members 1 and 2 have used again, on old copies and for fewer writes. No member leads.
+fn newer_copy(stage: &mut Stage<'_>) {
+    stage.running().then(1, SaveCopy).then(2, SaveCopy).then(1, Transfer(2));
+    stage.then(2, WRITE).then(2, WRITE).then(2, WRITE).then(3, Restart).cross(3);
+    stage.then(1, RestoreCopy).then(2, RestoreCopy).then(1, Timeout).then(1, WRITE);
+    stage.then(1, Restart).then(2, Restart).cross(3);
+}
+
+/// The same, but member 3 can only send a snapshot.
+fn compacted_copy(stage: &mut Stage<'_>) {
+    newer_copy(stage);
+    stage.then(3, Compact);
+}
+
+/// Members 1 and 2 have committed a write. Member 2 has reported it to member 3, and was then rolled back.
+fn old_copy_of_one(stage: &mut Stage<'_>) {
+    stage.running().then(2, SaveCopy).cross(3).then(1, WRITE).then(1, StepDown).cross(1).cross(3);
+    stage.then(2, Report(3)).then(2, RestoreCopy);
+}
+
+/// Member 3 has applied two writes of the leader, which has none of its acknowledgements, and still sends the entries before them.
+fn anchor_beyond_probe(stage: &mut Stage<'_>) {
+    stage.running().then(1, StepDown).then(1, Timeout).delay(MsgAppResp, 3, 1);
+    stage.then(1, WRITE).then(1, WRITE).then(3, Restart);
 }

@@ -161,7 +161,8 @@ impl<'a> Search<'a> {
             | Action::Transfer(_)
             | Action::StepDown
             | Action::Compact => member.leads(),
-            Action::AskForRepair(to) => to != member.id,
+            Action::AskForRepair(to) | Action::Report(to) => to != member.id,
+            Action::SaveCopy | Action::RestoreCopy => unreachable!("only a preparation has old copies"),
             Action::Read(_) => member.raft.status().leader.is_some(),
             Action::Wipe | Action::WipeAsFounder(_) => limits::may_wipe(self.table, cluster, member.id),
             Action::Timeout | Action::Crash | Action::Restart | Action::Exit => true,

@@ -85,6 +85,9 @@ fn shown_action(member: &Member, action: Action) -> String {
         Action::Change(Change::Remove(id)) => format!("removes {id}"),
         Action::Transfer(to) => format!("transfers the leadership to {to}"),
         Action::AskForRepair(to) => format!("asks {to} for a repair"),
+        Action::SaveCopy => "has its disk copied".into(),
+        Action::RestoreCopy => "restarts on the copy of its disk".into(),
+        Action::Report(to) => format!("reports its history to {to}"),
         Action::Exit => "learns of its removal".into(),
         Action::StepDown => "steps down".into(),
         Action::Compact => "takes a snapshot, and compacts its log".into(),
@@ -148,7 +151,7 @@ pub fn shown_entry(entry: &Entry) -> String {
         (Some((ConfChangeType::ConfChangeAddNode, id)), _) => format!("voter {id}"),
         (Some((ConfChangeType::ConfChangeRemoveNode, id)), _) => format!("remove {id}"),
         (Some((_, id)), _) => format!("learner {id}"),
-        (None, Some([b'w', number])) => format!("write {}", char::from(*number)),
+        (None, Some([b'w', number, ..])) => format!("write {}", char::from(*number)),
         (None, Some([b'n', id, _])) => format!("nonce of {}", char::from(*id)),
         (None, _) => "no-op".into(),
     };

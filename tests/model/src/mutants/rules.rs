@@ -1,4 +1,4 @@
-//! The rules of decisions 6, 15 and 27, as expressions of `core/raft/src`.
+//! The rules of decisions 6, 15, 19 and 27, as expressions of `core/raft/src`.
 
 pub struct Rule {
     pub name: &'static str,
@@ -459,5 +459,41 @@ pub const RULES: &[Rule] = &[
         expression: "self.leaves_old_terms(raft)",
         without: "true",
         scenario: "elected-by-the-removed",
+    },
+    // Decision 19.
+    Rule {
+        name: "a leader shows the anchor",
+        file: "fork.rs",
+        expression: "anchor_of(raft, applied).unwrap_or(0)",
+        without: "0",
+        scenario: "newer-go-copy",
+    },
+    Rule {
+        name: "entries of one term and index are compared",
+        file: "fork.rs",
+        expression: "with_other_content(raft, &message.entries, applied)",
+        without: "None::<&Entry>",
+        scenario: "newer-go-copy",
+    },
+    Rule {
+        name: "a snapshot does not show the anchor",
+        file: "fork.rs",
+        expression: "!is_snapshot && received.index < self.anchor && reaches_anchor",
+        without: "received.index < self.anchor && reaches_anchor",
+        scenario: "compacted-go-copy",
+    },
+    Rule {
+        name: "a rejection asks for the anchor",
+        file: "fork.rs",
+        expression: "self.anchor - 1",
+        without: "received.index",
+        scenario: "checked-leader",
+    },
+    Rule {
+        name: "a reported entry is not lost",
+        file: "fork.rs",
+        expression: "(last.term, last.index) < (term.0, index.0)",
+        without: "false",
+        scenario: "old-copy-of-one",
     },
 ];
