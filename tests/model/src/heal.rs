@@ -30,6 +30,12 @@ impl Healer {
             if cluster.history.has_forked() && cluster.running(table).any(has_committed_all) {
                 break None;
             }
+            // A follower that has restarted learns only from a heartbeat that the leader has its acknowledgements.
+            if let Some(leader) =
+                settled_leader(table, cluster).filter(|id| cluster.member(table, *id).kind.compares_histories)
+            {
+                act(table, cluster, leader, Action::Timeout)?;
+            }
             if let Some(leader) = settled_leader(table, cluster) {
                 write_everywhere(table, cluster, leader)?;
                 break None;
@@ -72,10 +78,6 @@ fn settled_leader(table: &Table, cluster: &Cluster) -> Option<Id> {
 
 /// In a settled cluster a write needs no heartbeat.
 fn write_everywhere(table: &mut Table, cluster: &mut Cluster, leader: Id) -> Result<(), String> {
-    // A follower that has restarted learns from a heartbeat that this leader has its acknowledgements.
-    if cluster.member(table, leader).kind.compares_histories {
-        act(table, cluster, leader, Action::Timeout)?;
-    }
     let committed = cluster.history.committed.len();
     act(table, cluster, leader, Action::Write(0))?;
     if cluster.history.committed.len() == committed || settled_leader(table, cluster).is_none() {

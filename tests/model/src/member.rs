@@ -228,8 +228,7 @@ impl Member {
         match action {
             Action::Timeout => self.time_out(),
             Action::Write(number) if self.kind.compares_histories => {
-                let data = self.comparison.write(b'0' + number, &self.raft, &self.disk);
-                drop(self.raft.propose(data.into()));
+                self.comparison.propose(b'0' + number, &mut self.raft, &self.disk);
             }
             Action::SaveCopy => {
                 let hard_state = self.raft.hard_state_of_log();

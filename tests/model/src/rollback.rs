@@ -64,13 +64,15 @@ impl Comparison {
         Self { writes, ..Self::default() }
     }
 
-    /// The data of a new write of this leader.
-    pub fn write(&mut self, number: u8, raft: &Raft, disk: &Disk) -> Vec<u8> {
+    /// Proposes a new write at this leader.
+    pub fn propose(&mut self, number: u8, raft: &mut Raft, disk: &Disk) {
         let term = raft.status().term.0;
         let on_disk =
             disk.entries.iter().rev().find_map(write_in).map_or(self.writes.last(), |(number, _)| number);
-        let (in_term, before) = std::mem::replace(&mut self.proposed, (term, number));
-        vec![b'w', number, if in_term == term { before } else { on_disk }]
+        let before = if self.proposed.0 == term { self.proposed.1 } else { on_disk };
+        if raft.propose(vec![b'w', number, before].into()).is_ok() {
+            self.proposed = (term, number);
+        }
     }
 
     /// Go etcd does join histories, so it is not `is_checked`.
