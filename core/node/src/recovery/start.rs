@@ -112,7 +112,7 @@ impl Start {
         let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
         self.fence = Fence::read(disk, &paths.data).ok().flatten();
         let has_wal = wal::exists(disk, &paths.wal).unwrap_or(true);
-        self.directory = if lost_wal::is_moving(disk, &paths) && !self.flags.contains(&Flag::Force) {
+        self.directory = if lost_wal::is_moving(disk, &paths.data) && !self.flags.contains(&Flag::Force) {
             Directory::Cleared
         } else if has_wal && self.fence.as_ref().is_some_and(Fence::is_of_sole_voter) {
             Directory::FencedAlone

@@ -41,7 +41,7 @@ impl Runtime {
         let review = (directory == Directory::Fenced).then(|| FenceReview::begin(&*disk, &config)).flatten();
         let directory = match directory {
             Directory::Fenced if review.is_some() => Directory::Disputed,
-            Directory::WalDirEmpty if lost_wal::is_moving(&*disk, &paths) => Directory::WalLost,
+            Directory::WalDirEmpty if lost_wal::is_moving(&*disk, &paths.data) => Directory::WalLost,
             Directory::BackendLost if !wal::exists(&*disk, &paths.wal)? => paths.without_wal(),
             // A repair needs the WAL.
             Directory::BackendLost => match read_log(&*disk, &paths) {

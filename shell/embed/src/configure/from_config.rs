@@ -262,7 +262,9 @@ fn boot_config(config: &Config) -> Result<BootConfig, String> {
     let data_dir = config.data_path();
     let wal_dir = config.wal_dir.as_deref().map(to_path);
     let log_dir = wal_dir.clone().unwrap_or_else(|| data_dir.join("member").join("wal"));
-    let has_data = wal::exists(&RealDisk::new(), &log_dir).map_err(|error| error.to_string())?;
+    // A member that has begun to set its WAL aside needs the flags to find its peers.
+    let has_data = wal::exists(&RealDisk::new(), &log_dir).map_err(|error| error.to_string())?
+        && !node::lost_wal::is_moving(&RealDisk::new(), &data_dir);
     let texts = |urls: &[Url]| urls.iter().map(|url| url.as_str().to_owned()).collect::<Vec<_>>();
     // Member and cluster IDs derive from the token, which for URL discovery is the whole URL.
     let discovery_token = config.discovery_url().unwrap_or(config.settings.text("discovery-token"));

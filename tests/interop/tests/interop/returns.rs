@@ -251,6 +251,18 @@ fn a_late_founder_waits_for_a_member_that_is_down_and_names_the_way_out() {
 }
 
 #[test]
+fn a_member_that_was_killed_while_it_set_its_files_aside_goes_on() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let etcd = ours("etcd");
+    let mut cluster = Cluster::start("half-aside", &[&*etcd; 3], &FLAGS);
+    put_at_last(&programs, &cluster.endpoint(0), "acknowledged");
+    cluster.kill(0);
+    fs::write(cluster.data(0).join("member/fenced"), "\nmoving: files").unwrap();
+    cluster.spawn_with_flags(0, &etcd, &[NEW]);
+    assert_serves(&programs, &mut cluster, "acknowledged\n");
+}
+
+#[test]
 fn a_short_wal_stays_in_place_until_a_quorum_is_up_and_is_then_recovered() {
     let Some(programs) = Programs::find(&PROGRAMS) else { return };
     let (go, etcd) = (programs.path("etcd-3.7"), ours("etcd"));

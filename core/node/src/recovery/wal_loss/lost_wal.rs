@@ -325,8 +325,8 @@ pub async fn set_aside(
 }
 
 /// Whether a crash has interrupted [`set_aside`].
-pub(crate) fn is_moving(disk: &dyn Disk, paths: &Paths) -> bool {
-    Finding::read(disk, paths).is_moving
+pub fn is_moving(disk: &dyn Disk, data_dir: &Path) -> bool {
+    Finding::read(disk, &Paths::new(data_dir, None)).is_moving
 }
 
 /// The directories that [`set_aside`] has made.
