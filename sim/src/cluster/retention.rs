@@ -106,6 +106,10 @@ impl Kept {
         if is_surplus || has_purged && (files.wals == 0 || segments.len() < files.wals) {
             return Err(format!("the segments {names:?} at snapshot {index} with {files:?}"));
         }
+        // A member without peers keeps no entries.
+        if raft.progress().len() <= 1 {
+            *first = index;
+        }
         // It may keep fewer if the segments are limited, or if its peers must copy its state (contract C23).
         let start = LogIndex(index.0.saturating_sub(node.catch_up_entries));
         let is_copied = node.member().is_some_and(|member| member.applier().last_unmarked() > Some(start));
