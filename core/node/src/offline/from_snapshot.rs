@@ -346,6 +346,8 @@ async fn make_log(
     let conf_state = Some(cluster.conf_state());
     let snapshot = walpb::Snapshot { index, term: FIRST_TERM, conf_state };
     log.save_snapshot(cx, None, &snapshot).await?;
+    // The WAL notes that fsync in another record.
+    log.sync(cx).await?;
     Ok(())
 }
 
