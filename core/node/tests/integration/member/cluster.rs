@@ -664,21 +664,24 @@ fn history_report(from: &str, lineage: u8) -> Message {
 }
 
 #[test]
-fn a_suspended_member_takes_no_snapshot_from_a_peer_whose_digest_it_cannot_compare() {
-    let installs_after = |reports: &[&Message]| {
+fn a_member_with_a_key_takes_no_snapshot_that_it_has_not_compared() {
+    let installs = |has_key: bool| {
         let mut one = One::boot();
-        reports.iter().for_each(|report| one.receive((*report).clone()));
-        one.pass_to(3 * SECOND);
+        let put = has_key.then(|| proto::etcdserverpb::PutRequest { key: "k".into(), ..Default::default() });
+        let request =
+            InternalRaftRequest { header: Some(RequestHeader::default()), put, ..Default::default() };
+        let data = has_key.then(|| request.encode_to_vec().into());
+        let entries = vec![Entry { term: 2, index: 4, data, ..Entry::default() }];
+        let append = MessageType::MsgApp as i32;
+        one.receive(Message { r#type: append, index: 3, log_term: 1, entries, commit: 4, ..heartbeat() });
+        one.pass_to(SECOND / 2);
         let metadata = SnapshotMetadata { conf_state: one.member.raft().conf_state(), index: 100, term: 2 };
         let snapshot = Some(Snapshot { data: None, metadata });
         let message = Message { r#type: MessageType::MsgSnap as i32, snapshot, ..heartbeat() };
         one.member.handle(Input::Snapshot(Box::new(message)));
         one.member.status().commit == LogIndex(100)
     };
-    let (repaired_leader, other_history) = (history_report("m2", 3), history_report("m3", 0));
-    assert!(!installs_after(&[&repaired_leader, &other_history]));
-    assert!(installs_after(&[&repaired_leader]), "the member is not suspended");
-    assert!(installs_after(&[&other_history]), "a Go leader never has a digest");
+    assert_eq!([installs(false), installs(true)], [true, false]);
 }
 
 #[test]

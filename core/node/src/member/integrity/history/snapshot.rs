@@ -212,3 +212,31 @@ fn have_same(one: &Root, other: &Root, bucket: Bucket) -> bolt::Result<bool> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proto::raftpb::Entry;
+
+    /// The digest of `count` entries of term 2, after the entry `start`. Those from index 12 on have `data`.
+    fn digest(lineage: u64, start: u64, count: u64, data: &'static str) -> Digest {
+        let head =
+            Point { index: start, term: 1 + u64::from(start > 1), digest: lineage, ..Point::default() };
+        let mut digest = Digest::new(Lineage { index: lineage, salt: 0 }, head);
+        for index in start + 1..=start + count {
+            let data = Some(if index < 12 { "shared" } else { data }.into());
+            digest.push(&Entry { index, term: 2, data, ..Entry::default() }, 0, 0);
+        }
+        digest
+    }
+
+    #[test]
+    fn a_snapshot_contains_a_history_only_if_its_marks_show_that() {
+        let compare = |theirs: Digest| compare_digests(&digest(0, 1, 30, "own"), &Checkpoint::of(&theirs));
+        for lineage in [0, 7] {
+            assert_eq!(compare(digest(lineage, 1, 5000, "own")), Continuity::Contains);
+            assert!(matches!(compare(digest(lineage, 1, 5000, "other")), Continuity::Contradicts(_)));
+        }
+        assert_eq!(compare(digest(7, 100, 5000, "own")), Continuity::Unknown);
+    }
+}
