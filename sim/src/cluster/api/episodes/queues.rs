@@ -109,7 +109,7 @@ fn check_holder(
     Err(wrong(&caller.world, format!("{key:?} holds a lock, and was never written")))
 }
 
-/// One client leads twice with the same lease, while another observes.
+/// One client leads twice with the same lease, and then resigns for a waiting candidate, while another observes.
 pub async fn succeed(mut root: Client) -> Result<()> {
     let (world, request) = (root.world.clone(), LeaderRequest { name: fresh_name(&root.world).into() });
     let (lease, observed) = (grant(&mut root).await?, RefCell::new(Vec::new()));
@@ -129,9 +129,9 @@ pub async fn succeed(mut root: Client) -> Result<()> {
     };
     unless(leader, observer).await.expect("the observer never ends")?;
     let observed = observed.take();
-    let has_last = observed.last().is_some_and(|value| value == "4");
+    let has_last = observed.last().is_some_and(|value| value == "5");
     if !observed.is_sorted_by(|a, b| a < b) || world.is_quiet.get() && !has_last {
-        return Err(wrong(&world, format!("1, 2, 3 and 4 were proclaimed, and {observed:?} observed")));
+        return Err(wrong(&world, format!("1 to 5 were proclaimed, and {observed:?} observed")));
     }
     succeeds!(root, "LeaseRevoke", lease::revoke, pb::LeaseRevokeRequest { id: lease }).map(drop)
 }
@@ -155,18 +155,25 @@ async fn lead_twice(root: &mut Client, election: &LeaderRequest, lease: i64) -> 
     }
     let leader = campaign(root, "3").await?;
     // A younger key, as of a candidate that waits.
-    let waiter = pb::PutRequest { key: prefix_of(&election.name), lease, ..Default::default() };
+    let waiter =
+        pb::PutRequest { key: prefix_of(&election.name), value: "5".into(), lease, ..Default::default() };
     send!(root, "Put", super::put, &waiter)?;
     let request = ProclaimRequest { leader: former.clone(), value: "0".into() };
     if send!(root, "Proclaim", election::proclaim, request).is_ok() {
         return Err(wrong(&world, "a former leader proclaims".into()));
     }
     send!(root, "Resign", election::resign, ResignRequest { leader: former })?;
-    send!(root, "Proclaim", election::proclaim, ProclaimRequest { leader, value: "4".into() }).map_err(
-        |error| match error.message == "election: not leader" {
-            true => wrong(&world, "the resignation of a former leader deposes its successor".into()),
-            false => error,
-        },
-    )?;
-    expect_value(root, "4").await
+    send!(
+        root,
+        "Proclaim",
+        election::proclaim,
+        ProclaimRequest { leader: leader.clone(), value: "4".into() }
+    )
+    .map_err(|error| match error.message == "election: not leader" {
+        true => wrong(&world, "the resignation of a former leader deposes its successor".into()),
+        false => error,
+    })?;
+    expect_value(root, "4").await?;
+    send!(root, "Resign", election::resign, ResignRequest { leader })?;
+    expect_value(root, "5").await
 }
