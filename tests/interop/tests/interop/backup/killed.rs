@@ -242,18 +242,20 @@ fn a_killed_salvage_serves_nothing_wrong_and_can_be_repeated() {
     for flags in ["--accept-changed-data", "--from-wal --accept-data-loss"] {
         let line = format!("etcdutl salvage {flags} --data-dir=$OUT/data");
         stage.check("cp -r data out && { chown -R 1234 out/data || true; }", "", &line, |when| {
-            if stage.shell("etcdutl verify out/data").code() == 0 {
+            let is_salvaged = stage.shell("etcdutl verify out/data").code() == 0;
+            if is_salvaged {
                 let others =
                     stage.shell("find out/data ! -empty ! -uid $(stat -c %u out/data)").expect_success();
                 assert_eq!(others, "", "{when}");
-                return stage.is_member("", when);
             }
-            // A server may repair it by itself.
+            // The server replays the WAL into a rebuilt database, and may repair a corrupt one by itself.
             stage.shell("rm -rf copy && cp -r out/data copy").expect_success();
-            if stage.run("etcd $FLAGS --data-dir=copy").0 {
+            let (started, log) = stage.run("etcd $FLAGS --data-dir=copy");
+            assert!(started || !is_salvaged, "{when}: {log}");
+            if started {
                 assert_eq!(stage.shell("etcdutl snapshot get copy").stdout, "k\nv\n", "{when}");
             }
-            false
+            is_salvaged
         });
     }
 }
