@@ -160,6 +160,8 @@ fn a_clock_that_a_restart_corrects_never_gives_a_wrong_state() {
 fn one_step_leaves_one_note_although_the_clock_jitters() {
     let mut world = world();
     write(&mut world, 0, 8);
+    // Each segment from before the step that is uploaded after it renews the note.
+    world.pass(4);
     (0..20).for_each(|jitter| drop(write(&mut world, HOUR_US + jitter, 1)));
     assert_eq!(world.store.names("").iter().filter(|name| name.contains("/clock_")).count(), 1);
 }
