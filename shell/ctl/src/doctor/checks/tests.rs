@@ -244,10 +244,7 @@ fn revisions_that_differ_count_only_on_idle_members() {
 fn a_member_without_auth_differs_from_those_with_it() {
     let mut facts = healthy(3);
     (0..2).for_each(|index| facts.visits[index].needs_login = true);
-    assert!(
-        super::consistency::divergence(&Cluster::of(&facts)).is_none(),
-        "auth may just have been enabled"
-    );
+    assert!(consistency::divergence(&Cluster::of(&facts)).is_none(), "auth may just have been enabled");
     facts.earlier = facts.visits.clone();
     let report = check(&facts, Verdict::Critical, &["data-differs"]);
     assert!(report.findings[0].message.contains("m3 has auth disabled"));
