@@ -100,6 +100,7 @@ impl Cluster {
             try_snapshots(member.raft()).map_err(|what| format!("{} {what}", node.name))?;
         }
         revisions.note(member.applier().revision(), now);
+        boot.kept.note_peers(member.raft());
         for note in notes.iter().flatten() {
             boot.kept.take(node, note, (self.shape.flags.retention, revisions), now)?;
         }

@@ -41,8 +41,10 @@ impl Elections {
             MessageType::MsgVote | MessageType::MsgPreVote => {
                 let has_leader = node.member().map(node::Member::status).is_some_and(|status| {
                     let follows = self.followed.0 == status.term.0 && now < self.followed.1 + RECENT_NS;
-                    message.term > status.term.0
-                        && (status.role == Role::Leader || status.leader.is_some() && follows)
+                    // An entry of a later term shows a leader that it is deposed.
+                    let leads = status.role == Role::Leader && message.log_term <= status.term.0;
+                    let follows = status.role != Role::Leader && status.leader.is_some() && follows;
+                    message.term > status.term.0 && (leads || follows)
                 });
                 *self.was_free.entry((message.term, message.from)).or_default() |=
                     !has_leader || is_transfer(message);

@@ -40,6 +40,8 @@ pub struct Kept {
     /// Its last snapshot, or what it had applied at its boot; and since when the next is due.
     last_snapshot: Option<(LogIndex, Option<u64>)>,
     oldest_segment: Option<u64>,
+    /// Its commit index when it last had no peer to keep entries for.
+    alone_until: LogIndex,
     /// The revision of its last auto-compaction, and whether that is still in flight.
     compaction: (i64, bool),
     /// Since when it has neither paused nor compacted, and its revision then.
@@ -106,14 +108,11 @@ impl Kept {
         if is_surplus || has_purged && (files.wals == 0 || segments.len() < files.wals) {
             return Err(format!("the segments {names:?} at snapshot {index} with {files:?}"));
         }
-        // A member without peers keeps no entries.
-        if raft.progress().len() <= 1 {
-            *first = index;
-        }
         // It may keep fewer if the segments are limited, or if its peers must copy its state (contract C23).
         let start = LogIndex(index.0.saturating_sub(node.catch_up_entries));
         let is_copied = node.member().is_some_and(|member| member.applier().last_unmarked() > Some(start));
-        if files.wals == 0 && !is_copied && start >= *first && raft.term_of(start).is_none() {
+        let is_expected = start >= self.alone_until.max(*first);
+        if files.wals == 0 && !is_copied && is_expected && raft.term_of(start).is_none() {
             return Err(format!("fewer than {} entries before snapshot {index}", node.catch_up_entries));
         }
         Ok(())
@@ -133,6 +132,13 @@ impl Kept {
             ));
         }
         Ok(())
+    }
+
+    /// Call it after each step of the member, before [`Kept::take`].
+    pub fn note_peers(&mut self, raft: &raft::Raft) {
+        if raft.progress().len() <= 1 {
+            self.alone_until = raft.status().commit;
+        }
     }
 
     /// A leader compacts once per period, if there is anything new. Call it after each step of the member.
