@@ -22,6 +22,8 @@ pub struct Durable {
     terms: BTreeMap<u64, u64>,
     /// The indexes of the configuration changes among them.
     pub changes: BTreeSet<u64>,
+    /// The indexes of the requests among them.
+    requests: BTreeSet<u64>,
     /// The segment and the offset at which reading continues.
     cursor: (String, u64),
 }
@@ -31,6 +33,11 @@ impl Durable {
     pub fn holds(&self, index: u64, term: Option<u64>) -> bool {
         index <= self.snapshot.min(self.state.commit)
             || self.terms.get(&index).is_some_and(|own| term.is_none_or(|term| term == *own))
+    }
+
+    /// Whether a committed request follows the last snapshot.
+    pub fn has_committed_request(&self) -> bool {
+        self.requests.range(self.snapshot + 1..).next().is_some_and(|index| *index <= self.state.commit)
     }
 
     /// Whether `claim` is true of the WAL on `disk`, which is read only if what is known does not show that.
@@ -75,6 +82,8 @@ impl Durable {
                 let entry = Entry::decode(data).ok()?;
                 self.terms.split_off(&entry.index);
                 self.terms.insert(entry.index, entry.term);
+                self.requests.split_off(&entry.index);
+                self.requests.extend(raft::has_request(&entry).then_some(entry.index));
                 self.changes.split_off(&entry.index);
                 self.changes.extend((entry.r#type() == EntryType::EntryConfChange).then_some(entry.index));
             }

@@ -127,6 +127,7 @@ impl Cluster {
         let (disk, path) = (&self.nodes[place].disk, Path::new(DATA_DIR).join("member/history"));
         if self.plan.features.loses_history_files && self.rng.chance(1, 2) && disk.exists(&path)? {
             disk.remove_file(&path)?;
+            self.note_lost_digest(place);
         }
         Ok(())
     }

@@ -4,10 +4,11 @@
 
 use super::KEY;
 use crate::cluster::checker::Checker;
+use crate::cluster::durable::Durable;
 use crate::cluster::{Cluster, Text};
 use crate::state::{everything, range};
 use node::View;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use types::MemberId;
 use vfs::Disk;
@@ -18,13 +19,15 @@ pub(super) struct Applied {
     states: Checker,
     /// For each member, the first entry at which it had the key.
     has_key_at: BTreeMap<MemberId, u64>,
+    /// The members that have booted with neither a digest nor a request in their Raft log, so that nothing names their last entries.
+    unidentified: BTreeSet<MemberId>,
     /// A snapshot has replaced acknowledged writes where no member could know, and the member has kept its database.
     pub was_set_aside: bool,
 }
 
 impl Applied {
     pub fn check(&mut self, id: MemberId, view: &View) -> Result<(), Text> {
-        if self.was_set_aside {
+        if self.was_set_aside || self.unidentified.contains(&id) {
             return Ok(());
         }
         let (applied, all) = (view.state.applied.0, range(view, &everything())?.kvs);
@@ -43,6 +46,16 @@ impl Applied {
 }
 
 impl Cluster {
+    /// The member at `place` has lost its history file. If it takes another history for lack of evidence, it must still never serve.
+    pub(in crate::cluster) fn note_lost_digest(&mut self, place: usize) {
+        let node = &self.nodes[place];
+        if let Some(oracle) = &mut self.rolled_back
+            && !Durable::default().shows(&node.disk, Durable::has_committed_request)
+        {
+            oracle.applied.unidentified.insert(node.id);
+        }
+    }
+
     /// Checks a database that a member has kept at the install of a snapshot, and deletes it as an operator would.
     pub(in crate::cluster) fn take_kept_database(&mut self, place: usize, path: &Path) -> Result<(), Text> {
         self.count("databases kept");
