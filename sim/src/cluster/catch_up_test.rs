@@ -93,9 +93,18 @@ fn the_log_is_not_kept_when_disabled_or_beyond_the_cap() {
 }
 
 #[test]
-fn after_a_snapshot_a_member_waits_for_the_long_hash_that_links_its_history() {
+fn after_a_snapshot_a_member_needs_no_hash() {
     let (mut cluster, [_, away, _]) = grown(None);
     take_away(&mut cluster, away, 2);
+    (cluster.plan.features.hash_ns, cluster.plan.features.loses_history_files) = (120 * SECOND_NS, false);
+    assert!(bring_back(&mut cluster, away) > 0 && cluster.nodes[away].serves());
+}
+
+#[test]
+fn without_its_digest_a_member_waits_for_the_long_hash_that_links_its_history() {
+    let (mut cluster, [_, away, _]) = grown(Some(u64::MAX));
+    take_away(&mut cluster, away, 2);
+    vfs::Disk::remove_file(&cluster.nodes[away].disk, "/data/member/history".as_ref()).unwrap();
     cluster.plan.features.hash_ns = 120 * SECOND_NS;
     let state = |cluster: &Cluster| {
         (cluster.nodes[away].standing, cluster.counts.get("digests adopted").copied().unwrap_or(0))
@@ -103,7 +112,6 @@ fn after_a_snapshot_a_member_waits_for_the_long_hash_that_links_its_history() {
     let (_, links) = state(&cluster);
     cluster.nodes[away].starts_at = Some(cluster.now);
     idle(&mut cluster, 10);
-    assert!(cluster.summary.snapshots > 0);
     assert_eq!(state(&cluster), (Standing::Starting, links));
     run(&mut cluster, 100);
     assert_eq!(state(&cluster), (Standing::Starting, links));
@@ -190,8 +198,14 @@ fn an_entry_follows_a_snapshot_in_an_idle_cluster() {
 #[test]
 fn a_snapshot_replaces_a_backend_that_has_rotted_unnoticed() {
     let (mut cluster, [_, away, _]) = grown(None);
+    // An entry that it applied after its return would rewrite a meta page.
+    cluster.stop_load();
+    run(&mut cluster, 10);
     cluster.partition(away, [8, 8]).unwrap();
-    run(&mut cluster, 20);
+    for _ in 0..50 {
+        cluster.propose_at_leader(&super::Clients::put(&"k".into(), &"v".into())).unwrap();
+        cluster.run_for(SECOND_NS / 5).unwrap();
+    }
     let (node, path) = (&mut cluster.nodes[away], super::sim_node::snap_dir().join("db"));
     // Only a boot reads the meta pages.
     vfs::Disk::open(&node.disk, &path, vfs::OpenMode::ReadWrite).unwrap().write_at(0, &[7; 8192]).unwrap();

@@ -85,7 +85,7 @@ fn later_writes_do_not_hide_one_that_a_newer_copy_lacks() {
     (it.oracle().is_judging, it.nodes[2].starts_at) = (true, Some(it.now));
     run(&mut it, 1);
     put(&mut it, "later", 250);
-    assert_eq!(it.nodes[2].standing, node::Standing::Suspended);
+    assert!(it.nodes[2].is_fenced, "its leader has proved a quorum");
 }
 
 #[test]

@@ -64,6 +64,12 @@ fn with_late_founder(is_go: bool) -> Cluster {
     cluster
 }
 
+/// The elections and the commit index, once the messages in flight have arrived. A founder that waits can keep a leader in office.
+fn progress(cluster: &mut Cluster) -> (u64, u64) {
+    cluster.run_for(SECOND_NS / 2).unwrap();
+    (cluster.checker.leaders(), cluster.checker.last_committed())
+}
+
 #[test]
 fn a_late_founder_joins_without_an_election_and_keeps_no_files() {
     for is_go in [false, true] {
@@ -80,8 +86,10 @@ fn a_late_founder_joins_without_an_election_and_keeps_no_files() {
 fn a_late_founder_waits_for_a_member_that_is_down() {
     let mut cluster = with_late_founder(false);
     cluster.kill(1, Some(30));
-    run(&mut cluster, 25);
-    assert_eq!(cluster.leader(), None);
+    let before = progress(&mut cluster);
+    run(&mut cluster, 24);
+    assert_eq!(progress(&mut cluster), before);
+    assert!(cluster.nodes[2].is_up() && !cluster.nodes[2].serves());
     cluster.expect(20 * SECOND_NS, "no recovery", all_serve).unwrap();
 }
 
@@ -89,13 +97,14 @@ fn a_late_founder_waits_for_a_member_that_is_down() {
 fn a_late_founder_that_loses_power_at_any_disk_operation_does_not_vote() {
     for operations in (1..200).step_by(3) {
         let mut cluster = with_late_founder(false);
-        cluster.kill(1, Some(8));
+        cluster.kill(1, Some(9));
+        let before = progress(&mut cluster);
         cluster.expect(2 * SECOND_NS, "no start", |it| it.nodes[2].machine.is_some()).unwrap();
         let node = &mut cluster.nodes[2];
         node.disk.crash_after(node.disk.op_count() + operations);
         node.has_faults = true;
         run(&mut cluster, 6);
-        assert_eq!(cluster.leader(), None, "{operations}");
+        assert_eq!(progress(&mut cluster), before, "{operations}");
         cluster.kill(2, Some(0));
         cluster.expect(20 * SECOND_NS, "no recovery", all_serve).unwrap();
     }
