@@ -58,6 +58,8 @@ pub(crate) const INTERRUPTED: &str = "context canceled";
 
 /// Bounds the read that checks whether the lock has outlasted the command.
 const LAST_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a signal that is already pending may take to reach its listener.
+const SIGNAL_DELIVERY: Duration = Duration::from_millis(200);
 
 const LOCK_LOST: &str = "lock lost";
 pub(crate) const KEY_DELETED: &str = "its key was deleted, or its lease was revoked or has expired";
@@ -162,7 +164,10 @@ impl Held<'_> {
                 exited = job.exited() => break exited,
             }
         };
-        // A shell's background processes ignore the Ctrl-C that has ended it.
+        // A shell's background processes ignore the Ctrl-C that has ended it. Its exit may be seen before that signal.
+        if self.stops_on_loss && !interrupt.has_arrived() && job.is_running() {
+            let _none = timeout(SIGNAL_DELIVERY, interrupt.wait()).await;
+        }
         if self.stops_on_loss && interrupt.has_arrived() {
             job.terminate();
             job.wait_or_kill(Some(job::GRACE), interrupt).await;

@@ -42,6 +42,11 @@ impl<'a> Job<'a> {
         exec::outcome(self.words, (&mut self.waiter).await)
     }
 
+    /// Whether the command or one of its descendants may still run.
+    pub(super) fn is_running(&self) -> bool {
+        self.processes.as_ref().is_some_and(|processes| processes.is_running())
+    }
+
     /// Sends SIGTERM to the command and its descendants.
     pub(super) fn terminate(&self) {
         self.processes.iter().for_each(|processes| processes.terminate());
