@@ -209,6 +209,7 @@ impl History {
 
     fn follow_members(&mut self, replica: &mut Replica) {
         let (cluster, now) = (replica.apply.applier().cluster(), self.now);
+        let lapse_ns = LAPSE_ELECTIONS * replica.settings.timing.election_ns();
         self.peers.retain(|id, _| cluster.member(*id).is_some());
         for id in cluster.members().map(|member| member.id).filter(|id| *id != replica.settings.own) {
             let peer = self.peers.entry(id).or_default();
@@ -217,13 +218,18 @@ impl History {
             if previous != since {
                 peer.report_at = 0;
                 if previous.is_some() {
-                    peer.lapses_at = Some(now + LAPSE_ELECTIONS * replica.settings.timing.election_ns());
+                    peer.lapses_at = Some(now + lapse_ns);
                 }
+            }
+            let is_present = since.is_some() || is_heard(&replica.raft, id, self.trust);
+            if !is_present && peer.difference().is_some() {
+                // Its connection may have closed before the difference was found.
+                peer.lapses_at.get_or_insert(now + lapse_ns);
             }
             if peer.lapses_at.is_some_and(|at| at <= now) {
                 peer.forget();
             }
-            if since.is_some() || replica.raft.status().leader == Some(id) {
+            if is_present {
                 let wait_ns = FIRST_REPORT_TICKS * replica.settings.timing.tick_ns;
                 peer.first_report_by.get_or_insert(now + wait_ns);
             }
@@ -370,7 +376,7 @@ impl History {
         let (is_urgent, leader) =
             (self.trust == Trust::Pending || disputed.is_some(), replica.raft.status().leader);
         let due = self.peers.iter().map(|(id, peer)| (*id, peer)).filter(|(id, peer)| {
-            (peer.connected_since.is_some() || leader == Some(*id))
+            (peer.connected_since.is_some() || is_heard(&replica.raft, *id, self.trust))
                 && !peer.may_still_report(now)
                 && (peer.hashes.is_due(now) || is_urgent && peer.has_outdated_hash(needed))
                 && (!peer.shares_lineage(digest) || peer.hashes.is_wanted)
@@ -476,12 +482,12 @@ impl History {
     }
 
     fn send_reports(&mut self, replica: &mut Replica) {
-        let (timing, leader, now) = (replica.settings.timing, replica.raft.status().leader, self.now);
+        let (timing, now) = (replica.settings.timing, self.now);
         let is_urgent =
             self.caught_up.is_some() && self.trust == Trust::Pending || self.disputed_since.is_some();
         let mut due = Vec::new();
         for (id, peer) in &mut self.peers {
-            let is_present = peer.connected_since.is_some() || leader == Some(*id);
+            let is_present = peer.connected_since.is_some() || is_heard(&replica.raft, *id, self.trust);
             if is_present && now >= peer.report_at {
                 let is_frequent = is_urgent && !replica.supervisor.state().is_suspended();
                 peer.report_at = now + if is_frequent { timing.tick_ns / 2 } else { timing.election_ns() };
@@ -534,4 +540,14 @@ impl History {
             compaction: replica.apply.compaction_hashes().last().map(Compaction::from),
         }
     }
+}
+
+/// Whether Raft shows that `id` is up, although this member may be unable to dial it. A follower matters only until this member serves.
+fn is_heard(raft: &raft::Raft, id: MemberId, trust: Trust) -> bool {
+    let status = raft.status();
+    let has_acknowledged = |it: &raft::Progress| it.id == id.0 && it.matched > 0;
+    status.leader == Some(id)
+        || trust == Trust::Pending
+            && status.role == raft::Role::Leader
+            && raft.progress().iter().any(has_acknowledged)
 }
