@@ -4,7 +4,7 @@ use super::rejoin::{LOSSES, Loss, inflict};
 use super::{Cluster, SECOND_NS, Text};
 use crate::machine;
 use membership::Member;
-use node::start::{MemberList, Question, Reason, Start, Unbootable, Verdict};
+use node::start::{Awaited, MemberList, Question, Reason, Start, Unbootable, Verdict};
 use node::{Completion, Features};
 use types::MemberId;
 use vfs::mem::MemDisk;
@@ -64,6 +64,14 @@ impl Cluster {
                     (node.joining, node.features.returns_to) = (Some(joining), Some(members.to_vec()));
                     return Ok(true);
                 }
+                // This is the manual's remedy.
+                Verdict::Wait(Awaited::Quorum)
+                    if self.fault_at.is_none() && self.is_unknown_to_all(place) =>
+                {
+                    self.count("members emptied that no peer knew");
+                    self.empty(place, SECOND_NS / 4);
+                    return Ok(false);
+                }
                 Verdict::Wait(_) if self.rng.chance(1, 2) => start.ask_again(),
                 // A service manager restarts a member that exits.
                 Verdict::Wait(_) | Verdict::Refuse(Reason::Bootstrapped) => {
@@ -93,6 +101,15 @@ impl Cluster {
                 verdict => return Err(format!("{} decides on {verdict:?}: {start:?}", config.name).into()),
             }
         }
+    }
+
+    /// Whether all other members respond, and list the one at `place` as never started.
+    fn is_unknown_to_all(&self, place: usize) -> bool {
+        let id = self.nodes[place].id;
+        let is_unstarted = |member: &Member| member.id == id && member.client_urls.is_empty();
+        let unaware =
+            self.member_lists(place).filter(|(_, members)| members.iter().any(is_unstarted)).count();
+        unaware > 0 && unaware == self.nodes.iter().filter(|it| it.id != id && it.is_up()).count()
     }
 
     /// Whether the backend on `disk` lists the member at `place` as the only voter.

@@ -63,14 +63,6 @@ impl Cluster {
         if !is_sole && !self.may_impair(place, true) {
             return Ok(());
         }
-        // A member whose WAL counts as lost keeps its files, and waits, until its peers know that it has run.
-        let (id, published_at) = (self.nodes[place].id, self.nodes[place].published_at);
-        let mut peers = self.nodes.iter_mut().filter(|it| it.id != id && !it.is_gone && !it.has_lost_log);
-        if published_at.is_none()
-            || peers.any(|it| !it.wal_shows(|wal| Some(wal.state.commit) >= published_at))
-        {
-            return Ok(());
-        }
         match self.rng.below(8) {
             0 | 1 => return self.punch_hole(place),
             2 => return self.shorten_wal(place),

@@ -253,6 +253,8 @@ impl<'a> Starter<'a> {
                 if self.server.insert(server).set_reason(REASON) {
                     tracing::warn!(
                         "if-they-run" = "check that --initial-cluster lists the current members",
+                        "if-it-does" = "they may not know that this member has run. Unless they have lost their data too, \
+                                        move the data directory away, and restart with --initial-cluster-state=existing",
                         "if-they-are-gone" = node::lost_wal::LOST_QUORUM_REMEDY,
                         "{REASON}"
                     );
