@@ -71,9 +71,11 @@ proxied() {
     member "$etcd" 1 http://m.test:2001 "${flags[@]}"
     member "$go_etcd" 2 http://m.test:2002 "${flags[@]}"
     for client in "$go_etcdctl" "$etcdctl"; do eventually "$client" --endpoints m.test:1001 put k v; done
-    kill -9 $!
-    # The quorum now depends on a CONNECT tunnel.
+    go_member=$!
     member "$etcd" 3 https://m.test:2003 "${flags[@]}"
+    eventually "$etcdctl" --endpoints m.test:1003 put k v
+    kill -9 $go_member
+    # The quorum now depends on a CONNECT tunnel.
     eventually "$etcdctl" --endpoints m.test:1003 put k v
     NO_PROXY=.test fails_with 'lookup m.test' --endpoints m.test:1001
     HTTPS_PROXY=127.0.0.1:3128 fails_with 'proxyconnect.*407' --endpoints m.test:1001

@@ -29,6 +29,8 @@ done
 client="$etcdctl --discovery-srv example.test --discovery-srv-name blue"
 until $client put k v --command-timeout=1s >/dev/null 2>&1; do sleep 0.1; done
 $client get k
+# A member publishes its client URL some time after the first election.
+until [ "$($client member list | grep -c :2379)" = 3 ]; do sleep 0.1; done
 $client member list
 test "$($client endpoint status --command-timeout=60s | cut -d, -f1)" = 127.0.0.1:2379
 $java_client dns+srv:///_etcd-client-blue._tcp.example.test 2>log.java

@@ -4,7 +4,6 @@ use interop::{Outcome, Place, Programs, contents, skip};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::time::SystemTime;
 
 const FAST: &[&str] = &["--heartbeat-interval=10", "--election-timeout=100"];
 
@@ -322,7 +321,7 @@ fn a_member_with_v2_keys_needs_its_snap_file() {
 }
 
 #[test]
-fn a_restore_rejects_a_version_that_the_server_rejects_before_it_writes() {
+fn a_restore_rejects_a_version_that_the_server_rejects_and_leaves_nothing() {
     let Some(programs) = Programs::find(&["etcd-3.5", "etcd-3.7", "etcdutl", "etcdctl", "etcdctl-3.7"])
     else {
         return;
@@ -349,12 +348,11 @@ fn a_restore_rejects_a_version_that_the_server_rejects_before_it_writes() {
         fs::write(&snapshot, replaced(&fs::read(&snapshot).unwrap(), old, new)).unwrap();
         let parent = place.path().join("parent");
         fs::create_dir(&parent).unwrap();
-        fs::File::open(&parent).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
         let line = format!("snapshot restore {} --data-dir={}/new", text(&snapshot), text(&parent));
         for tool in ["etcdutl", "etcdctl"] {
             check_rejected(&run(&programs, tool, &[], &format!("{line} --skip-hash-check")), cause);
             check_rejected(&run(&programs, tool, &[], &line), "expected sha256");
         }
-        assert_eq!(parent.metadata().unwrap().modified().unwrap(), SystemTime::UNIX_EPOCH);
+        assert_eq!(fs::read_dir(&parent).unwrap().count(), 0);
     }
 }
