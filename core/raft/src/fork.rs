@@ -25,6 +25,20 @@ pub trait AppliedEntries {
     fn admits(&self, index: u64, term: u64) -> bool;
 }
 
+/// What tells an entry from another one at the same index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Fingerprint {
+    pub term: u64,
+    /// The CRC of its request, if it has one.
+    request: Option<u32>,
+}
+
+impl Fingerprint {
+    pub fn of(entry: &Entry) -> Self {
+        Self { term: entry.term, request: has_request(entry).then(|| crc32c::crc32c(data_of(entry))) }
+    }
+}
+
 /// The checks of one run of a [`Raft`].
 #[derive(Clone, Debug, Default)]
 pub struct ForkGuard {
@@ -220,8 +234,8 @@ fn data_of(entry: &Entry) -> &[u8] {
 
 fn anchor_of(raft: &Raft, applied: &impl AppliedEntries) -> Option<u64> {
     let log = &raft.log;
-    let mut unapplied = (log.applied() + 1..=log.committed()).rev().map_while(|index| log.cached(index));
-    unapplied.find(|entry| has_request(entry)).map(|entry| entry.index).or_else(|| applied.anchor())
+    let is_request = |index: &u64| log.fingerprint(*index).is_some_and(|it| it.request.is_some());
+    (log.applied() + 1..=log.committed()).rev().find(is_request).or_else(|| applied.anchor())
 }
 
 /// The entry by which `message` proves that its sender has another history.
@@ -258,8 +272,8 @@ fn with_other_content<'a>(
     applied: &impl AppliedEntries,
 ) -> Option<&'a Entry> {
     let held = entries.iter().take_while(|entry| entry.index <= raft.log.last());
-    held.filter(|entry| entry.term > BOOTSTRAP_TERM).find(|entry| match raft.log.cached(entry.index) {
-        Some(own) => own.term == entry.term && data_of(own) != data_of(entry),
+    held.filter(|entry| entry.term > BOOTSTRAP_TERM).find(|entry| match raft.log.fingerprint(entry.index) {
+        Some(own) => own.term == entry.term && own != Fingerprint::of(entry),
         None => applied.differs_from(entry),
     })
 }

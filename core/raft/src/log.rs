@@ -1,9 +1,10 @@
 //! The Raft log: tracks which entries are cached, durable, committed and applied.
 
 use crate::Error;
+use crate::fork::Fingerprint;
 use prost::Message as _;
 use proto::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, Snapshot};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 /// Identifies an entry. Two Raft logs with an entry of the same term and index are identical up to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -67,6 +68,8 @@ pub(crate) struct Log {
     terms: VecDeque<EntryId>,
     conf_changes: VecDeque<PendingChange>,
     entries: VecDeque<Entry>,
+    /// What is known of the entries that have left memory before they were applied.
+    evicted: BTreeMap<u64, Fingerprint>,
     cached_first: u64,
     cached_bytes: u64,
     durable: u64,
@@ -106,6 +109,7 @@ impl Log {
             terms: VecDeque::new(),
             conf_changes: VecDeque::new(),
             entries: VecDeque::new(),
+            evicted: BTreeMap::new(),
             cached_first: start.index + 1,
             cached_bytes: 0,
             durable: start.index,
@@ -411,6 +415,12 @@ impl Log {
         self.entries.get(usize::try_from(index.checked_sub(self.cached_first)?).ok()?)
     }
 
+    /// Identifies the entry at `index`, if it is in memory or not applied yet.
+    pub fn fingerprint(&self, index: u64) -> Option<Fingerprint> {
+        let evicted = || self.evicted.get(&index).copied().filter(|it| self.term(index) == Some(it.term));
+        self.cached(index).map(Fingerprint::of).or_else(evicted)
+    }
+
     /// Where the entry of `index` is in `entries`; it must be in memory or one past the end.
     fn position(&self, index: u64) -> usize {
         usize::try_from(index - self.cached_first).expect("the log fits into memory")
@@ -476,6 +486,7 @@ impl Log {
         self.terms.clear();
         self.conf_changes.clear();
         self.entries.clear();
+        self.evicted.clear();
         self.cached_first = start.index + 1;
         self.cached_bytes = 0;
         (self.durable, self.persisting) = (start.index, start.index);
@@ -530,6 +541,9 @@ impl Log {
         assert!(entry.index <= self.durable, "C16: only an entry that the WAL has leaves the cache");
         self.cached_bytes -= memory_bytes(&entry);
         self.cached_first += 1;
+        if entry.index > self.applied {
+            self.evicted.insert(entry.index, Fingerprint::of(&entry));
+        }
         true
     }
 
@@ -607,6 +621,9 @@ impl Log {
     pub fn applied_to(&mut self, index: u64) -> u64 {
         assert!(index <= self.committed, "only committed entries are applied");
         self.applied = self.applied.max(index);
+        while let Some(oldest) = self.evicted.first_entry().filter(|oldest| *oldest.key() <= index) {
+            oldest.remove();
+        }
         self.applying = self.applying.max(index);
         let mut payload = 0;
         while self.batches.front().is_some_and(|batch| batch.last <= index) {

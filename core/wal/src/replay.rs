@@ -25,6 +25,8 @@ pub struct Replay {
     pub hard_state: raftpb::HardState,
     /// The entries after the snapshot, consecutive, without those that were overwritten later.
     pub entries: Vec<raftpb::Entry>,
+    /// The last entry with data that the snapshot covers, if the WAL leads from it to the snapshot.
+    pub last_covered: Option<raftpb::Entry>,
     /// Whether the WAL has a SNAPSHOT record of the requested snapshot. A server starts without one; Go's tools fail.
     pub snapshot_found: bool,
     /// The index of the last entry or snapshot, whichever is higher.
@@ -122,6 +124,7 @@ pub(crate) fn replay(
         metadata,
         hard_state: state.hard_state,
         entries: state.entries,
+        last_covered: state.last_covered.filter(|_| state.term_there == Some(at.term)),
         snapshot_found: state.snapshot_found,
         last_index: LogIndex(state.last_index),
         torn,
@@ -275,6 +278,7 @@ struct Collected {
     hard_state: raftpb::HardState,
     entries: Vec<raftpb::Entry>,
     snapshot_found: bool,
+    last_covered: Option<raftpb::Entry>,
     /// The term of the entry at `at_index`, if it was seen.
     term_there: Option<u64>,
     /// Nothing lies between the SNAPSHOT of index 0 and `entries`: Go's `etcdutl backup` writes them before their SNAPSHOT.
@@ -296,6 +300,7 @@ impl Collected {
             hard_state: raftpb::HardState::default(),
             entries: Vec::new(),
             snapshot_found: false,
+            last_covered: None,
             term_there: None,
             is_backup: false,
             last_index: at.index,
@@ -360,6 +365,10 @@ impl Collected {
             // Overwriting an entry discards all later ones. Go etcd keeps them in this case, although it discards them in others.
             self.entries.clear();
             self.last_index = self.at_index;
+            self.last_covered.take_if(|covered| covered.index >= entry.index);
+            if entry.data.as_ref().is_some_and(|data| !data.is_empty()) {
+                self.last_covered = Some(entry);
+            }
             return Ok(());
         }
         let position = entry.index - self.at_index - 1;

@@ -233,7 +233,9 @@ pub(crate) struct LogContent {
     pub hard_state: HardState,
     /// The consecutive entries that follow the snapshot.
     pub entries: Vec<Entry>,
-    /// The last v2 request among them.
+    /// See [`Replay::last_covered`].
+    pub last_covered: Option<Entry>,
+    /// The last v2 request in `entries`.
     last_v2: Option<LogIndex>,
     /// The last applied entry that set a cluster version above the current one, as before a downgrade.
     last_above: Option<LogIndex>,
@@ -634,7 +636,7 @@ pub(crate) fn read_log_at(
 ) -> Result<LogContent, BootError> {
     let replay = wal::read_only(disk, &paths.wal, &snapshot)?;
     let reading = reopen::Reading::of(&snapshot, &replay);
-    let Replay { node, mut hard_state, entries, .. } = replay;
+    let Replay { node, mut hard_state, entries, last_covered, .. } = replay;
     // A sole voter of etcd up to 3.5 writes the first entry of its term before the state with that term, and may die
     // between the two. No peer was told of a vote that is not in the WAL.
     let last_term = entries.last().map_or(0, |entry| entry.term);
@@ -646,6 +648,7 @@ pub(crate) fn read_log_at(
         snapshot,
         hard_state,
         entries,
+        last_covered,
         last_v2: None,
         last_above: None,
         is_backend_received: false,

@@ -3,7 +3,7 @@
 
 use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::integrity::history::History;
-use crate::member::integrity::history::digest::{Digest, Lineage, Point, access_of};
+use crate::member::integrity::history::digest::{Anchor, Digest, Lineage, Point, access_of};
 use crate::member::integrity::history::file::{Checkpoint, HistoryFile};
 use crate::member::integrity::history::report::Report;
 use crate::member::internal::alarms::FIRST_TERM;
@@ -46,6 +46,8 @@ pub(crate) fn restore(
         None => (new_digest(Lineage { index: head.index + 1, salt: boot }, head, log), None),
     };
     stage.digest = digest;
+    // Without the file, the entries after the snapshot may hold no request.
+    stage.digest.anchor = stage.digest.anchor.or_else(|| log.last_covered.as_ref().and_then(Anchor::of));
     stage.digest.set_state(head.revision, access_of(stage.applier()));
     Ok(History::new(file_of(paths, log), saved, boot, head, log.last_index()))
 }

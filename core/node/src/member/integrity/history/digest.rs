@@ -41,6 +41,13 @@ pub(crate) struct Anchor {
     term: u64,
 }
 
+impl Anchor {
+    /// `None` if `entry` has no request.
+    pub fn of(entry: &Entry) -> Option<Self> {
+        raft::has_request(entry).then(|| Self { index: entry.index, hash: hash_of(entry), term: entry.term })
+    }
+}
+
 /// Names a state that was verified once. Equal digests of one lineage show equal states; of two lineages, members adopt the lower.
 ///
 /// The default is the origin of the cluster: its bootstrap, or its restore from a snapshot.
@@ -99,10 +106,9 @@ impl Digest {
         if entry.term != self.head.term {
             self.term_start = Some(entry.index);
         }
-        let hash = hash_of(entry);
-        if raft::has_request(entry) {
-            self.anchor = Some(Anchor { index: entry.index, hash, term: entry.term });
-        }
+        let anchor = Anchor::of(entry);
+        let hash = anchor.map_or_else(|| hash_of(entry), |anchor| anchor.hash);
+        self.anchor = anchor.or(self.anchor);
         let digest = self.head.digest.wrapping_add(hash);
         self.head = Point { index: entry.index, term: entry.term, digest, revision, access };
         push_bounded(&mut self.recent, self.head, RECENT_MAX);
