@@ -35,9 +35,10 @@ impl Durable {
             || self.terms.get(&index).is_some_and(|own| term.is_none_or(|term| term == *own))
     }
 
-    /// Whether a committed request follows the last snapshot.
+    /// Whether it has a committed request, and all entries from there to the last snapshot.
     pub fn has_committed_request(&self) -> bool {
-        self.requests.range(self.snapshot + 1..).next().is_some_and(|index| *index <= self.state.commit)
+        let newest = self.requests.range(..=self.state.commit).next_back();
+        newest.is_some_and(|newest| (*newest..=self.snapshot).all(|index| self.terms.contains_key(&index)))
     }
 
     /// Whether `claim` is true of the WAL on `disk`, which is read only if what is known does not show that.

@@ -106,9 +106,10 @@ impl Cluster {
             self.mail(self.now, Parcel::Word(from, Input::Removed));
             return Ok(());
         }
-        node.machine
-            .iter()
-            .for_each(|machine| node.promised.receive(machine.member().raft(), &message, node.has_lost_log));
+        if let Some(machine) = &node.machine {
+            let has_lost_log = node.has_lost_log || machine.is_recovering();
+            node.promised.receive(machine.member().raft(), &message, has_lost_log);
+        }
         node.promised.hear(heard);
         self.summary.delivered += 1;
         self.trace(|| describe(&message));

@@ -39,6 +39,8 @@ pub struct Kept {
     snapshots: Option<(LogIndex, usize)>,
     /// Its last snapshot, or what it had applied at its boot; and since when the next is due.
     last_snapshot: Option<(LogIndex, Option<u64>)>,
+    /// When that was last checked.
+    awaited_at: u64,
     oldest_segment: Option<u64>,
     /// Its commit index when it last had no peer to keep entries for.
     alone_until: LogIndex,
@@ -122,7 +124,9 @@ impl Kept {
     pub fn await_snapshot(&mut self, node: &SimNode, count: Option<u64>, now: u64) -> Result<(), String> {
         let Some(applied) = node.member().map(|member| member.applier().applied().0) else { return Ok(()) };
         let (last, due_since) = self.last_snapshot.get_or_insert((applied, None));
+        let was_paused = std::mem::replace(&mut self.awaited_at, now) + SECOND_NS < now;
         let is_due = node.serves()
+            && !was_paused
             && count.is_some_and(|count| applied.0 > last.0 + count + node.extra_snapshot_count);
         *due_since = is_due.then(|| due_since.unwrap_or(now).max(node.paused_until));
         if due_since.is_some_and(|since| since + 3 * SECOND_NS < now) {
