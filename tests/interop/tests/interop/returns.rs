@@ -155,8 +155,11 @@ fn a_member_that_gets_no_hash_says_that_it_serves_unverified() {
     assert!(get(&endpoint, "/readyz?verbose").body.contains("[+]history unverified"));
     // The same as leader: the Go member is too slow to campaign.
     (0..2).for_each(|index| cluster.kill(index));
+    cluster.spawn_with_flags(0, &etcd, &[]);
+    // Until then it may dial the old URL.
+    cluster.server(0).wait_for("is starting a new election");
     cluster.spawn_with_flags(1, &go, &["--election-timeout=50000", "--initial-election-tick-advance=false"]);
-    cluster.run(0, &etcd, &[]);
+    cluster.server(0).wait_for("ready to serve client requests");
     assert!(get(&endpoint, "/readyz?verbose").body.contains("[+]history unverified"));
     assert!(get(&endpoint, "/metrics").body.contains(gauge));
     let mut top = Command::new(ours("etcdctl"));
