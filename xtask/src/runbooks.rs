@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The commit of the newest release.
-pub const LAST_RELEASE: &str = "8e299e4";
+pub const LAST_RELEASE: &str = "dcce62d8";
 
 /// Which plans to run, and how.
 #[derive(clap::Args)]

@@ -164,8 +164,8 @@ impl Peer {
             self.differ(Difference::Log { index: LogIndex(index) });
         }
         let own = digest.head();
-        let has_own_history = points.iter().any(|point| point.index == own.index)
-            || self.equal_at.is_some_and(|index| digest.identifies(index, (own.index, own.term)));
+        let has_own_history =
+            self.equal_at.is_some_and(|index| digest.identifies(index, (own.index, own.term)));
         if let Some(head) = head.filter(|_| has_own_history && self.difference().is_none()) {
             self.applied = self.applied.max((Term(head.term), LogIndex(head.index)));
         }

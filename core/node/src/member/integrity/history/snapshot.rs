@@ -181,6 +181,12 @@ pub(crate) fn compare_databases(own: &Root, received: &Root) -> bolt::Result<Con
             their = theirs.next()?;
         }
     }
+    // A snapshot that is no further than this member cannot have more revisions.
+    if let Some((extra, _)) =
+        their.filter(|(key, _)| received_index <= index && revision_of(key) > own_compacted)
+    {
+        return Ok(contradiction(extra));
+    }
     // Changes of the auth store leave no revisions, so a different one may lack this member's.
     let has_auth =
         have_same(own, received, Bucket::AuthUsers)? && have_same(own, received, Bucket::AuthRoles)?;
