@@ -353,7 +353,7 @@ impl History {
             let theirs = by.iter().filter_map(|id| Some(self.peers.get(id)?.head()?.revision)).max();
             let theirs = theirs
                 .filter(|it| *it != 0)
-                .map(|it| format!(", and the quorum at {it}"))
+                .map(|it| format!(", and the quorum at {it} or later"))
                 .unwrap_or_default();
             let line = format!(
                 "{own} found data inconsistency with peers: {finding}. This member may have the only good copy: it is at \

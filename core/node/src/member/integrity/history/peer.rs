@@ -37,6 +37,8 @@ pub(crate) struct Peer {
     pub(super) applied: (Term, LogIndex),
     /// The last index at which its digest equalled this member's.
     pub(super) equal_at: Option<u64>,
+    /// This member's applied index when the digests last showed that the peer has its Raft log, or a part of it.
+    pub(super) shares_log_at: Option<u64>,
     /// The difference is in the server log.
     pub is_logged: bool,
     pub connected_since: Option<u64>,
@@ -121,7 +123,7 @@ impl Peer {
 
     /// A difference of the Raft logs outranks one of the states.
     pub fn differ(&mut self, difference: Difference) {
-        (self.lapses_at, self.equal_at) = (None, None);
+        (self.lapses_at, self.equal_at, self.shares_log_at) = (None, None, None);
         self.applied = Default::default();
         if self.difference().is_none_or(|known| !known.is_of_log() && difference.is_of_log()) {
             self.relation = Relation::Differs(difference);
@@ -167,6 +169,7 @@ impl Peer {
         let has_own_history =
             self.equal_at.is_some_and(|index| digest.identifies(index, (own.index, own.term)));
         if let Some(head) = head.filter(|_| has_own_history && self.difference().is_none()) {
+            self.shares_log_at = Some(own.index);
             self.applied = self.applied.max((Term(head.term), LogIndex(head.index)));
         }
         self.pending = self.pending.or(head.filter(|head| head.index > digest.head().index));

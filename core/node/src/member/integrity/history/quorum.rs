@@ -57,7 +57,12 @@ impl Electorate<'_> {
 
         // Two quorums intersect, so a quorum that agrees with this member rules out one against it.
         let is_about_keys = self.differing().all(|(.., difference)| difference.is_of_keys());
-        let agrees = |peer: &Peer| peer.agrees_at(index) && (is_about_keys || peer.report.is_some());
+        // Which Raft log has a quorum is known before the keys are compared, for which the members may need a leader.
+        let is_about_entries = self.differing().all(|(.., difference)| difference.is_of_log());
+        let agrees = |peer: &Peer| {
+            peer.agrees_at(index) && (is_about_keys || peer.report.is_some())
+                || is_about_entries && peer.shares_log_at >= Some(index)
+        };
         if self.has_quorum_with(agrees) && !(faces_empty_store && is_empty) {
             return Verdict::Clear;
         }
@@ -235,6 +240,20 @@ mod tests {
     fn verdict_among(peers: [Peer; 2]) -> Verdict {
         let (voters, peers) = ((1..=3).map(MemberId).collect(), (2..).map(MemberId).zip(peers).collect());
         Electorate { own: MemberId(1), voters, is_led: false, revision: 2, peers: &peers }.verdict()
+    }
+
+    #[test]
+    fn equal_digests_of_two_lineages_decide_only_a_dispute_about_entries() {
+        let index = LogIndex(9);
+        for (difference, expected) in
+            [(Difference::Log { index }, Verdict::Clear), (Difference::Access { index }, Verdict::Disputed)]
+        {
+            let head = Point { index: 9, term: 2, digest: 77, ..Point::default() };
+            let (lineage, mut equal) = (Lineage { index: 5, salt: 1 }, Peer::default());
+            let report = Report { lineage, head: Some(head), ..Report::default() };
+            equal.take_report(&Digest::new(Lineage::default(), head), report, None);
+            assert_eq!(verdict_among([peer(Relation::Differs(difference), 2, &[]), equal]), expected);
+        }
     }
 
     #[test]
