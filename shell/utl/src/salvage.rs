@@ -97,7 +97,7 @@ fn run_from_wal(invocation: &Invocation, data_dir: &Path, db: &Path) -> Result<(
         )));
     }
     let next = if salvage.has_peers {
-        "The member had peers, and must not vote among them. Start it once with --force-new-cluster, then add them again"
+        "The member had peers, and must not vote among them, so do not run Go etcd on it. Start it once with --force-new-cluster, then add them again"
     } else {
         "Start the member"
     };

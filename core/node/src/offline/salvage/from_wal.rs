@@ -7,7 +7,7 @@ use crate::recovery::database::verify_database::verify_and_scan;
 use crate::recovery::database::{checksums, index_file};
 use crate::recovery::paths::{Paths, make_dirs};
 use crate::recovery::repair::{members_of, rebuild};
-use crate::recovery::wal_loss::lost_wal::{self, Fence};
+use crate::recovery::wal_loss::lost_wal::{self, Fence, Finding};
 use crate::recovery::wal_loss::{foreign_wal, short_wal};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -96,7 +96,8 @@ impl FromWal {
         };
         let settings = Settings { own: log.own(), ..crate::offline::replay::settings() };
         if has_peers {
-            lost_wal::fence(cx, &**disk, &paths.data, &Fence::default()).await?;
+            let finding = Finding { is_salvaged: true, ..Finding::default() };
+            lost_wal::fence_for(cx, &**disk, &paths.data, &Fence::default(), &finding).await?;
         }
         let rebuilt = rebuild::run(cx, disk, &paths, &log, (settings, options), true).await?;
         index_file::forget(&**disk, &paths);

@@ -27,6 +27,7 @@ const FENCE: &str = "fenced";
 /// The new name of a fence for a diverged history, once it was lifted because the peers had been restored too.
 const LIFTED: &str = "fenced.lifted";
 const MOVING: &str = "moving: files";
+const SALVAGED: &str = "salvaged: from the WAL";
 const FENCE_BYTES_MAX: usize = 1 << 16;
 
 /// What a fence records. Its presence is what counts: a crash can leave it without content.
@@ -99,13 +100,15 @@ pub(crate) struct Finding {
     pub wal_end: Option<(u64, u64)>,
     /// The files are being set aside.
     pub is_moving: bool,
+    /// `etcdutl salvage --from-wal` has rebuilt the database.
+    pub is_salvaged: bool,
 }
 
 impl Finding {
     /// Combines `bar` with the current end of the Raft log.
     pub fn new(bar: Bar, raft: &raft::Raft) -> Self {
         let last = raft.status().last;
-        Self { bar: Some(bar), wal_end: raft.term_of(last).map(|term| (term.0, last.0)), is_moving: false }
+        Self { bar: Some(bar), wal_end: raft.term_of(last).map(|term| (term.0, last.0)), ..Self::default() }
     }
 
     pub fn read(disk: &dyn Disk, paths: &Paths) -> Self {
@@ -127,6 +130,7 @@ impl Finding {
             bar: diverged.or(lost),
             wal_end: field("wal ends: ").and_then(numbers),
             is_moving: field(MOVING).is_some(),
+            is_salvaged: field(SALVAGED).is_some(),
         }
     }
 
@@ -142,6 +146,7 @@ impl Finding {
             Some(Bar::LostEntries(None)) | None => Vec::new(),
         };
         lines.extend(self.wal_end.map(|(term, index)| format!("wal ends: {term} {index}")));
+        lines.extend(self.is_salvaged.then(|| SALVAGED.to_owned()));
         lines
     }
 }
@@ -161,6 +166,9 @@ pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), Unbootable> {
         let directory = if finding.is_moving { Directory::WalLost } else { Directory::Fenced };
         let remedy = if fence.is_of_sole_voter() {
             SOLE_VOTER_REMEDY
+        } else if finding.is_salvaged {
+            "start it once with --force-new-cluster. If its peers have the data, move the data directory away instead, and \
+             start it with --initial-cluster-state=existing"
         } else if finding.is_moving {
             REMEDY
         } else {
@@ -168,6 +176,7 @@ pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), Unbootable> {
         };
         let finding = match finding.bar {
             Some(Bar::Diverged { finding, .. }) => finding,
+            _ if finding.is_salvaged => "it was salvaged from a WAL that may lack acknowledged writes".to_owned(),
             _ if fence.is_of_sole_voter() => {
                 "another cluster with the same ID counts this sole voter as its member".to_owned()
             }
