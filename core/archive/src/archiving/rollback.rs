@@ -8,6 +8,7 @@ use crate::archiving::attach::{Head, Relation, relate};
 use crate::archiving::continuity::compare_records;
 use crate::archiving::health::Problem;
 use crate::format::name::TimelineName;
+use crate::format::note::{Note, Notes};
 use crate::store::StoreResult;
 use crate::timelines::catalog;
 
@@ -19,6 +20,8 @@ enum Finding {
     Later,
     /// The cluster lacks the end of this timeline.
     Lacks(Head),
+    /// The same, and peers that had no record of that timeline have begun another.
+    Overlooked(Head),
 }
 
 impl Archiver {
@@ -41,14 +44,15 @@ impl Archiver {
             match self.compare_from(followed.timeline, host)? {
                 Finding::Later => return Ok(false),
                 // A peer that archives has run all along, so those entries are another cluster's.
-                Finding::Lacks(head) if host.peer_progress().is_empty() => {
+                Finding::Lacks(_) if !host.peer_progress().is_empty() => {}
+                Finding::Lacks(head) | Finding::Overlooked(head) => {
                     if host.raise_rollback_alarm() {
                         self.note_success(host);
                         self.await_operator(Some(head), host);
                     }
                     return Ok(false);
                 }
-                Finding::Lacks(_) | Finding::Current => {}
+                Finding::Current => {}
             }
         }
         self.may_be_rolled_back = false;
@@ -64,7 +68,7 @@ impl Archiver {
         self.feed.health(|health| health.raise(Problem::RolledBack, host.now()));
     }
 
-    /// The cluster lacks entries only if it continues none of its timelines from `followed` on. It may have left that one to a clone.
+    /// A cluster that continues a later timeline may have left `followed` to a clone, or after a rollback that the operator has accepted.
     fn compare_from(&mut self, followed: TimelineName, host: &dyn Host) -> StoreResult<Finding> {
         let mut finding = Finding::Current;
         for name in catalog::names(&*self.store)? {
@@ -80,7 +84,13 @@ impl Archiver {
             match relation {
                 Relation::Other => finding = Finding::Lacks(head),
                 Relation::Later => return Ok(Finding::Later),
-                Relation::Same | Relation::Unknown => return Ok(Finding::Current),
+                Relation::Same | Relation::Unknown => {
+                    let Finding::Lacks(lacked) = finding else { return Ok(Finding::Current) };
+                    let notes = Notes::list(&*self.store, name)?;
+                    let has_left = notes.0.iter().any(|note| matches!(note, Note::Left(_)));
+                    let is_known = has_left || notes.parents().any(|parent| parent >= followed);
+                    return Ok(if is_known { Finding::Current } else { Finding::Overlooked(lacked) });
+                }
             }
         }
         Ok(finding)

@@ -3,7 +3,9 @@
 use crate::world::{Fault, SECOND, World};
 use archive::{Host, Problem, Target};
 use proto::etcdserverpb::alarm_request::AlarmAction;
+use std::path::Path;
 use vfs::mem::MemDisk;
+use vfs::{Disk, OpenMode};
 
 /// A cluster, and a copy of its disk that lacks five archived writes.
 fn cluster_and_old_copy() -> (World, MemDisk) {
@@ -73,4 +75,24 @@ fn a_restart_raises_no_alarm_although_a_clone_has_taken_the_old_timeline() {
     original.restart();
     original.pass(10);
     assert!(!has_alarm(&original));
+}
+
+#[test]
+fn a_timeline_of_peers_that_knew_of_none_hides_no_rollback() {
+    let (mut world, copy) = cluster_and_old_copy();
+    let origin = Path::new("/data/member/backup-origin");
+    let mut recorded = vec![0; 4096];
+    let length = copy.open(origin, OpenMode::Read).unwrap().read_at(0, &mut recorded).unwrap();
+    copy.remove_file(origin).unwrap();
+    world.boot(copy);
+    world.write_for(10);
+    assert!(!has_alarm(&world) && world.store.timelines().len() == 2);
+
+    // As a member that has the record, and starts last.
+    let late = world.disk();
+    late.open(origin, OpenMode::Create { mode: 0o600 }).unwrap().write_at(0, &recorded[..length]).unwrap();
+    world.boot(late);
+    world.pass(10);
+    assert!(has_alarm(&world));
+    assert!(world.store.restore(Target::Latest).is_err());
 }
