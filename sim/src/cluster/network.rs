@@ -289,9 +289,12 @@ impl Cluster {
         self.connections_at = self.now + self.rng.below(CONNECTIONS_PAUSE_NS);
         for place in 0..self.nodes.len() {
             let node = &self.nodes[place];
+            let since = |id: MemberId| {
+                node.connected.iter().find(|(known, _)| *known == id).copied().unwrap_or((id, self.now))
+            };
             if node.recovering.is_some() {
                 let reached = self.nodes.iter().map(|other| other.id).filter(|id| *id != node.id);
-                let reached = reached.filter(|id| self.place_of(node.id, *id).is_some()).map(|id| (id, 0));
+                let reached = reached.filter(|id| self.place_of(node.id, *id).is_some()).map(since);
                 self.tell(place, Input::Connections(reached.collect()))?;
                 continue;
             }
@@ -304,8 +307,7 @@ impl Cluster {
             }
             others.retain(|id| *id != own);
             let reached = others.iter().copied().filter(|id| self.connected_place(own, *id).is_some());
-            let since = |id: MemberId| node.connected.iter().find(|(known, _)| *known == id);
-            let connected: Vec<_> = reached.map(|id| since(id).copied().unwrap_or((id, self.now))).collect();
+            let connected: Vec<_> = reached.map(since).collect();
             let is_complete = connected.len() == others.len();
             let is_connected = |id: &MemberId| connected.iter().any(|(known, _)| known == id);
             // Nothing may rest on that a process has really ended.

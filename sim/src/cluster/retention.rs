@@ -113,7 +113,8 @@ impl Kept {
         // It may keep fewer if the segments are limited, or if its peers must copy its state (contract C23).
         let start = LogIndex(index.0.saturating_sub(node.catch_up_entries));
         let is_copied = node.member().is_some_and(|member| member.applier().last_unmarked() > Some(start));
-        let is_expected = start >= self.alone_until.max(*first);
+        // A snapshot from the leader may have replaced the Raft log meanwhile.
+        let is_expected = start >= self.alone_until.max(*first) && raft.term_of(index).is_some();
         if files.wals == 0 && !is_copied && is_expected && raft.term_of(start).is_none() {
             return Err(format!("fewer than {} entries before snapshot {index}", node.catch_up_entries));
         }
