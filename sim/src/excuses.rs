@@ -42,6 +42,8 @@ excuses! {
         "it does not tell whether the learner is being promoted, so the cluster waits for an operator; it has every committed entry";
     GO_PARTNER: "one of two voters has a corrupt backend, and the other is Go etcd",
         "Go etcd sends a snapshot only as leader, and may need that member to be elected or to commit; two Go members have no repair at all";
+    UNLOCATED_FLIPS: "a sole member needs a salvage after bit flips in several pages, which its checksum file does not cover yet",
+        "nothing shows which pages have changed, so their values look like those of a database that was copied in; it exits, and names the salvage";
     HUNG_RELAY: "only a leader with a hung disk links the members",
         "it is Go etcd, which then sends nothing, or its Raft cache is so small that it must read the WAL; the others do all that they can without it";
 }

@@ -247,6 +247,11 @@ impl SimNode {
             (features.slow_disk_transfer, features.leader_priority) = (false, 0);
         }
         features.returns_to.take_if(|_| self.joining.is_none() || !needs_wal());
+        // A crash can come between keeping the old database and installing a snapshot's. A repair then completes the install.
+        let files = self.disk.kill().list(&snap_dir()).unwrap_or_default();
+        self.is_damaged |= files.iter().any(|name| name.ends_with(".snap.db"))
+            && files.iter().all(|name| name != "db")
+            && !needs_wal();
         let runtime = machine::open(&self.disk, self.config(shape), features);
         let rejected = runtime.as_ref().err().map(|rejection| rejection.directory);
         if rejected == Some(Directory::Removed) {

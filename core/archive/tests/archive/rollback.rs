@@ -83,7 +83,9 @@ fn a_timeline_of_peers_that_knew_of_none_hides_no_rollback() {
     let origin = Path::new("/data/member/backup-origin");
     let mut recorded = vec![0; 4096];
     let length = copy.open(origin, OpenMode::Read).unwrap().read_at(0, &mut recorded).unwrap();
-    copy.remove_file(origin).unwrap();
+    for directory in ["member", "other-1", "other-2"] {
+        copy.remove_file(&Path::new("/data").join(directory).join("backup-origin")).unwrap();
+    }
     world.boot(copy);
     world.write_for(10);
     assert!(!has_alarm(&world) && world.store.timelines().len() == 2);

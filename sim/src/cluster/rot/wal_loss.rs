@@ -3,6 +3,7 @@
 use super::{Cluster, PAGE_BYTES, Text, backend_path};
 use crate::cluster::promises::Promised;
 use crate::cluster::rejoin::{Loss, inflict};
+use crate::excuses::UNLOCATED_FLIPS;
 use crate::shape::{DATA_DIR, pick};
 use node::salvage::FromWal;
 use node::start::Directory;
@@ -130,11 +131,18 @@ impl Cluster {
     pub(in crate::cluster) fn follow_lost_index(&mut self, place: usize) -> Result<(), Text> {
         let node = &self.nodes[place];
         let is_readable = || crate::audit::consistent_index_on(&node.disk.kill()).is_ok_and(|it| it > 0);
-        if !node.is_damaged || !node.has_flipped_index && is_readable() {
+        if !node.is_damaged {
+            return Ok(());
+        }
+        let (has_index, is_sole) = (!node.has_flipped_index && is_readable(), self.nodes.len() == 1);
+        if has_index && (!is_sole || has_located_changes(&node.disk.kill())) {
             return Ok(());
         }
         let Some(rejection) = self.rejection_of(place, &node.disk) else { return Ok(()) };
-        if self.nodes.len() == 1 {
+        if is_sole {
+            if has_index {
+                UNLOCATED_FLIPS.grant(&mut self.counts);
+            }
             return self.salvage(place);
         }
         if rejection.directory == Directory::WalLost {
@@ -159,4 +167,11 @@ impl Cluster {
         self.count("salvages from the WAL");
         Ok(())
     }
+}
+
+/// Whether the checksums on `disk` show which pages of its backend have changed.
+fn has_located_changes(disk: &MemDisk) -> bool {
+    let checksums = Path::new(DATA_DIR).join("member/db.checksums");
+    let file = disk.open(&backend_path(), OpenMode::Read).expect("its consistent index is readable");
+    !bolt::diagnose(disk, &*file, &checksums, &mut |_| {}, &mut |_, _| {}).is_ok_and(|it| !it.is_complete)
 }
