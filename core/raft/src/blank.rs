@@ -40,7 +40,7 @@ impl Raft {
         } else if self.vote == 0 && self.shows_leader(message) {
             // The bootstrap entries name the peers to recover from.
             if self.log.has_unapplied_conf_change() { Admission::Ignore } else { Admission::Recover }
-        } else if self.would_erase_vote(message) {
+        } else if self.would_erase_vote(message) || self.is_stale_grant(message) {
             Admission::Ignore
         } else {
             Admission::Step
@@ -64,6 +64,11 @@ impl Raft {
             MessageType::MsgVoteResp | MessageType::MsgPreVoteResp => message.reject_hint > FIRST_TERM,
             _ => message.term > 0,
         }
+    }
+
+    /// A pre-vote that was granted to this member before it lost its log says nothing about a first election.
+    fn is_stale_grant(&self, message: &Message) -> bool {
+        message.r#type() == MessageType::MsgPreVoteResp && !message.reject && message.term > self.term + 1
     }
 
     /// The vote is the only record of the exemption, so only another vote or a leader may end its term.
