@@ -226,6 +226,8 @@ impl Cluster {
             self.nodes[place].is_gone = true;
             self.run_for(self.plan.features.hash_rounds_ns())?;
         }
+        // A suspension may have ended just now.
+        self.reaches(10 * SECOND_NS, |it| it.leader().is_some())?;
         let before = self.oracle().responses;
         (0..self.nodes.len()).try_for_each(|place| self.ask_oracle(place, true))?;
         self.run_for(SECOND_NS)?;

@@ -118,11 +118,14 @@ impl Cluster {
     /// Why a cluster may wait for its operator, as `docs/clustering.md` tells users.
     pub(super) fn excuse_for_waiting(&mut self) -> Option<Excuse> {
         let (voters, commit) = (self.voters(), self.checker.last_committed());
-        let losses = self.nodes.iter().filter(|node| node.has_lost_log && voters.contains(&node.id)).count();
+        // A new voter cannot know that it has lost nothing.
+        let lacks_log =
+            |node: &SimNode| node.has_lost_log || node.machine.as_ref().is_some_and(|it| it.is_recovering());
+        let losses = self.nodes.iter().filter(|node| lacks_log(node) && voters.contains(&node.id)).count();
         let has_learner = self.listed().count() > voters.len();
         let has_all = self.nodes.iter_mut().any(|node| node.wal_shows(|wal| wal.holds(commit, None)));
         let (mut is_unaware, mut is_go) = (false, false);
-        for node in self.nodes.iter_mut().filter(|node| !node.has_lost_log && voters.contains(&node.id)) {
+        for node in self.nodes.iter_mut().filter(|node| !lacks_log(node) && voters.contains(&node.id)) {
             is_go |= node.is_silent;
             let applied = node.seen.applied.0;
             is_unaware |=

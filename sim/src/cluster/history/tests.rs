@@ -251,10 +251,10 @@ fn a_quorum_replaces_a_newer_copy_whose_snapshot_it_rejects() {
 
 #[test]
 fn members_restored_to_old_copies_end_in_one_history() {
-    // In the last seed, a quorum elects a newer copy and then rejects its snapshots.
+    // The first three have rare effects, and the others have found faults.
     let total = ci_sweep_with(
         "--history",
-        &[341, 473, 853, 1173, 1_149_789_195, 92_000_651, 92_002_368, 92_003_729, 95_001_928, 95_001_979],
+        &[115, 292, 853, 1_149_789_195, 92_000_651, 92_002_368, 92_003_729, 95_001_928, 95_001_979],
     );
     let faults = [
         "restores of different ages",
@@ -270,7 +270,6 @@ fn members_restored_to_old_copies_end_in_one_history() {
         "digests adopted",
         "databases kept",
         "copies stopped by the operator",
-        "members left to the alarm",
     ];
     // Go members compare no history.
     let settings = Drawn::all_names().filter(|name| *name != "runs with Go peers only");
