@@ -37,7 +37,9 @@ impl Cluster {
             match event {
                 HistoryEvent::Linked => self.count("digests adopted"),
                 HistoryEvent::PeerUnverified(_) | HistoryEvent::Resumed => {}
-                HistoryEvent::AwaitsEntry(..) if self.nodes.iter().any(|it| it.is_rolled_back) => {
+                HistoryEvent::AwaitsEntry(..)
+                    if self.nodes.iter().any(|it| it.is_rolled_back || it.has_lost_log) =>
+                {
                     self.count("elections held up for an applied entry");
                 }
                 HistoryEvent::PeerDiffers(peer, _) if self.rolled_back.is_some() => {

@@ -254,7 +254,18 @@ fn members_restored_to_old_copies_end_in_one_history() {
     // The first three have rare effects, and the others have found faults.
     let total = ci_sweep_with(
         "--history",
-        &[115, 292, 853, 1_149_789_195, 92_000_651, 92_002_368, 92_003_729, 95_001_928, 95_001_979],
+        &[
+            115,
+            292,
+            853,
+            1_149_789_195,
+            92_000_651,
+            92_002_368,
+            92_003_729,
+            95_001_928,
+            95_001_979,
+            99_001_761,
+        ],
     );
     let faults = [
         "restores of different ages",

@@ -11,7 +11,7 @@ use backend::Bucket;
 use bolt::Root;
 use proto::raftpb::{Message, MessageType, Snapshot};
 use raft::AppliedEntries as _;
-use types::{LogIndex, MemberId, Revision};
+use types::{LogIndex, MemberId, Revision, Term};
 
 /// How many of its newest revisions a member looks for in a snapshot. Histories that have parted differ at the end.
 const COMPARED_REVISIONS: i64 = 100_000;
@@ -52,6 +52,15 @@ impl History {
         let is_outdated = snapshot.metadata.index <= status.commit.0 && self.guard.has_proof_of(message);
         if message.term < status.term.0 || is_outdated {
             return true;
+        }
+        let (index, term) = (LogIndex(snapshot.metadata.index), Term(snapshot.metadata.term));
+        let matches_tail = index > status.commit && replica.raft.term_of(index) == Some(term);
+        if matches_tail && !self.guard.has_proof_of(message) {
+            // Raft would keep this member's own entries in its place, so they are applied and compared first.
+            replica.raft.learn_commit(index, term);
+            self.incoming =
+                Some(Incoming { message: message.clone(), has_same_log: false, step: Step::Flush });
+            return false;
         }
         let (own, applier) = (&replica.apply.digest, replica.apply.applier());
         let mut checkpoint = checkpoint_of(snapshot, message.context.as_deref(), !self.boot);
