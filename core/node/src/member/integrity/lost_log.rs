@@ -128,7 +128,9 @@ impl LostLog {
             REMINDER_ELECTIONS * election_ns,
         ) {
             // This member's heartbeat responses keep a leader in office that can commit nothing.
-            let (own, voters) = (replica.settings.own, replica.raft.voters());
+            let (own, listed) = (replica.settings.own, voters_in(&self.loss.members));
+            // Raft knows no voter until the first entries have arrived.
+            let voters = Some(replica.raft.voters()).filter(|it| !it.is_empty()).unwrap_or(&listed);
             let is_up = |id| id != own && replica.connected_since(id).is_some();
             let are_up =
                 voters.is_empty() || voters.is_quorum(is_up) || voters.partner_of(own).is_some_and(is_up);
