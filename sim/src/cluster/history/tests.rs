@@ -265,6 +265,7 @@ fn members_restored_to_old_copies_end_in_one_history() {
             95_001_928,
             95_001_979,
             99_001_761,
+            99_004_312,
         ],
     );
     let faults = [

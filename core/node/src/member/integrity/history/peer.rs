@@ -34,7 +34,9 @@ pub(crate) struct Peer {
     /// As leader it has sent a snapshot, which this member has rejected because their states differ.
     pub(super) has_sent_other_state: bool,
     /// The newest entry that it has applied, also before a restart, if its history contains this member's.
-    pub(super) applied: (Term, LogIndex),
+    applied: (Term, LogIndex),
+    /// This member's applied index when the peer last reported that.
+    applied_beyond: u64,
     /// The last index at which its digest equalled this member's.
     pub(super) equal_at: Option<u64>,
     /// This member's applied index when the digests last showed that the peer has its Raft log, or a part of it.
@@ -132,8 +134,14 @@ impl Peer {
 
     /// Forgets what concerned a process that may be gone.
     pub fn forget(&mut self) {
-        let Self { applied, connected_since, .. } = *self;
-        *self = Self { applied, connected_since, ..Self::default() };
+        let Self { applied, applied_beyond, connected_since, .. } = *self;
+        *self = Self { applied, applied_beyond, connected_since, ..Self::default() };
+    }
+
+    /// Its newest applied entry, if that continues this member's history, which ends at `own`. Entries that were applied here
+    /// since its report may contradict it. Only a peer that is still there would show that.
+    pub fn continuation(&self, own: LogIndex) -> Option<(Term, LogIndex)> {
+        (self.connected_since.is_some() || own.0 == self.applied_beyond).then_some(self.applied)
     }
 
     /// `conflict` is how the peer has found this member's log to conflict with its own.
@@ -169,7 +177,7 @@ impl Peer {
         let has_own_history =
             self.equal_at.is_some_and(|index| digest.identifies(index, (own.index, own.term)));
         if let Some(head) = head.filter(|_| has_own_history && self.difference().is_none()) {
-            self.shares_log_at = Some(own.index);
+            (self.shares_log_at, self.applied_beyond) = (Some(own.index), own.index);
             self.applied = self.applied.max((Term(head.term), LogIndex(head.index)));
         }
         self.pending = self.pending.or(head.filter(|head| head.index > digest.head().index));

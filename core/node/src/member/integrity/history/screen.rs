@@ -9,7 +9,7 @@ use crate::member::replica::Replica;
 use crate::member::supervisor::{Bar, Evidence};
 use proto::raftpb::{Message, MessageType};
 use raft::Raft;
-use types::MemberId;
+use types::{LogIndex, MemberId};
 
 /// Election timeouts after which a member logs that it declines to lead.
 const LOGGED_ELECTIONS: u64 = 4;
@@ -102,7 +102,8 @@ impl History {
     /// has that entry any more, the operator has rolled them all back.
     fn would_lose_entry(&mut self, replica: &mut Replica, message: &Message) -> bool {
         let is_lacked = |(id, peer): (&MemberId, &Peer)| {
-            replica.raft.would_elect_without(message, peer.applied).then_some((*id, peer.applied.1))
+            let entry = peer.continuation(LogIndex(replica.apply.digest.head().index))?;
+            replica.raft.would_elect_without(message, entry).then_some((*id, entry.1))
         };
         let Some((peer, index)) = self.peers.iter().filter_map(is_lacked).min_by_key(|(_, index)| *index)
         else {
