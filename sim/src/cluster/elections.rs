@@ -28,6 +28,8 @@ pub struct Elections {
     /// Its term and voters as leader, and since when it has had them without a pause.
     leads: Option<(Term, Vec<MemberId>, u64)>,
     stepped_at: u64,
+    /// Its durable index, and when its WAL last advanced or had nothing to write.
+    fsynced: (u64, u64),
 }
 
 impl Elections {
@@ -104,8 +106,11 @@ impl Elections {
             return Err(format!("{} campaigns, and is no voter", node.name));
         }
         // As in Go etcd, each transfer restarts the timer of the quorum check. With a hung WAL, the leader's ticks pause.
-        let is_slow = node.machine.as_ref().is_some_and(|machine| machine.wal_delay_ns() > 0);
-        let is_held = status.transferee.is_some() || member.raft().durable_index() < status.last && is_slow;
+        let durable = member.raft().durable_index();
+        if durable == status.last || durable.0 != self.fsynced.0 {
+            self.fsynced = (durable.0, now);
+        }
+        let is_held = status.transferee.is_some() || self.fsynced.1 + RECENT_NS < now;
         let leads =
             status.role == Role::Leader && !is_held && node.serves() && !node.is_stopping && !was_paused;
         self.leads.take_if(|(term, known, _)| !leads || *term != status.term || known != voters);
