@@ -107,6 +107,19 @@ impl ForkGuard {
             && (leader.anchor == 0 || leader.has_anchor || leader.has_acknowledgement)
     }
 
+    /// Raft ignores a snapshot whose index and term match an uncommitted entry, and commits its own entries instead. Those may be of
+    /// another history. Commits them and returns true in that case: the caller applies them before it compares the snapshot.
+    pub fn commits_tail(&self, raft: &mut Raft, message: &Message) -> bool {
+        let Some(last) = message.snapshot.as_ref().map(|it| &it.metadata) else { return false };
+        let is_unproven_tail = last.index > raft.log.committed()
+            && raft.log.matches(EntryId { term: last.term, index: last.index })
+            && !self.has_proof_of(message);
+        if is_unproven_tail {
+            raft.learn_commit(LogIndex(last.index), Term(last.term));
+        }
+        is_unproven_tail
+    }
+
     /// Takes the entries of the sender of `message` without its anchor, because the caller has compared the histories itself.
     pub fn accept(&mut self, raft: &Raft, message: &Message) {
         if is_from_leader(message.r#type()) && message.term >= raft.term {

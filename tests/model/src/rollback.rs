@@ -105,6 +105,10 @@ impl Comparison {
         }
         let is_current = message.term >= raft.status().term.0;
         let Some(snapshot) = message.snapshot.as_ref().filter(|_| is_current) else { return Ok(true) };
+        if self.guard.commits_tail(raft, message) {
+            // The leader sends it again.
+            return Ok(false);
+        }
         let theirs = Writes::parse(&snapshot.data.as_deref().unwrap_or_default()[2..]);
         if !theirs.0.starts_with(&self.writes.0) && !self.writes.0.starts_with(&theirs.0) {
             if self.guard.has_proof_of(message) {

@@ -11,7 +11,7 @@ use crate::member::Change::{AddLearner, AddVoter, Promote, Remove};
 use crate::member::{Id, Kind, Work};
 use crate::stage::Stage;
 use proto::raftpb::Message;
-use proto::raftpb::MessageType::{MsgApp, MsgAppResp, MsgVoteResp};
+use proto::raftpb::MessageType::{MsgApp, MsgAppResp, MsgPreVoteResp, MsgVoteResp};
 
 /// The cluster numbers them.
 const WRITE: Action = Action::Write(0);
@@ -100,6 +100,7 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("unknown-founder", [3, 3], unknown_founder, &[WRITE, READ, Crash], [4, 5]),
     scenario("unknown-founder-and-go", [3, 3], unknown_founder, &[WRITE, Crash], [3, 5]).with_go(&[3]),
     scenario("unknown-without-pre-vote", [3, 3], unknown_founder, &[WRITE, Crash], [3, 4]).without_pre_vote(),
+    scenario("old-pre-vote", [3, 3], old_pre_vote, &[WRITE, Crash], [3, 4]),
     scenario("unknown-founder-of-five", [5, 5], unknown_founder_of_five, &[WRITE, Crash], [3, 4]),
     scenario("second-voter", [1, 2], with_voter::<2>, &[WRITE, READ, Crash, StepDown, Wipe], [4, 5])
         .with_newcomers(),
@@ -242,6 +243,7 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("compacted-go-copy", [3, 3], compacted_copy, &[WRITE, Restart], [3, 5])
         .with_comparison()
         .with_go(&[3]),
+    scenario("tail-of-newer-copy", [3, 3], tail_of_newer_copy, &[WRITE], [3, 5]).with_comparison(),
     scenario("old-copy-of-one", [3, 3], old_copy_of_one, &[WRITE], [3, 5]).with_comparison(),
 ];
 
@@ -264,6 +266,12 @@ fn late_founder(stage: &mut Stage<'_>) {
 fn unknown_founder(stage: &mut Stage<'_>) {
     late_founder(stage);
     stage.then(2, Timeout).then(2, Timeout).cross(3).then(2, WRITE).then(1, WipeAsFounder(3)).cross(1);
+}
+
+/// Member 3 has lost its disk, with a write that member 2 lacks. It campaigns, and a pre-vote for its former self is in flight.
+fn old_pre_vote(stage: &mut Stage<'_>) {
+    stage.running().cross(1).then(3, Timeout).delay(MsgPreVoteResp, 2, 3).cross(1);
+    stage.cross(2).then(1, WRITE).then(3, WipeAsFounder(3)).cross(1).then(3, Timeout).cross(3).cross(1);
 }
 
 /// Two of the three members that have committed a write have lost their disks, and meet the two that lack it.
@@ -500,6 +508,13 @@ fn newer_copy(stage: &mut Stage<'_>) {
 fn compacted_copy(stage: &mut Stage<'_>) {
     newer_copy(stage);
     stage.then(3, Compact);
+}
+
+/// Member 3 has an uncommitted write. Members 1 and 2, on old copies, have a snapshot with its index and term but another write.
+fn tail_of_newer_copy(stage: &mut Stage<'_>) {
+    stage.running().then(1, SaveCopy).then(2, SaveCopy).then(1, Transfer(2));
+    stage.then(2, WRITE).cut_before_commit(3).then(3, Restart);
+    stage.then(1, RestoreCopy).then(2, RestoreCopy).then(1, Timeout).then(1, WRITE).then(1, Compact).cross(3);
 }
 
 /// Members 1 and 2 have committed a write. Member 2 has reported it to member 3, and was then rolled back.

@@ -235,6 +235,13 @@ pub const RULES: &[Rule] = &[
         scenario: "first-leader-deposed",
     },
     Rule {
+        name: "a pre-vote for its former self does not count",
+        file: "blank.rs",
+        expression: "self.is_stale_grant(message)",
+        without: "false",
+        scenario: "old-pre-vote",
+    },
+    Rule {
         name: "a blank member always holds a pre-vote",
         file: "election.rs",
         expression: "self.needs_first_pre_vote()",
@@ -481,6 +488,13 @@ pub const RULES: &[Rule] = &[
         expression: "!is_snapshot && received.index < self.anchor && reaches_anchor",
         without: "received.index < self.anchor && reaches_anchor",
         scenario: "compacted-go-copy",
+    },
+    Rule {
+        name: "a tail that matches a snapshot is compared with it",
+        file: "fork.rs",
+        expression: "!self.has_proof_of(message)",
+        without: "false",
+        scenario: "tail-of-newer-copy",
     },
     Rule {
         name: "a rejection asks for the anchor",

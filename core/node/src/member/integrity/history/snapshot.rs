@@ -11,7 +11,7 @@ use backend::Bucket;
 use bolt::Root;
 use proto::raftpb::{Message, MessageType, Snapshot};
 use raft::AppliedEntries as _;
-use types::{LogIndex, MemberId, Revision, Term};
+use types::{LogIndex, MemberId, Revision};
 
 /// How many of its newest revisions a member looks for in a snapshot. Histories that have parted differ at the end.
 const COMPARED_REVISIONS: i64 = 100_000;
@@ -53,11 +53,7 @@ impl History {
         if message.term < status.term.0 || is_outdated {
             return true;
         }
-        let (index, term) = (LogIndex(snapshot.metadata.index), Term(snapshot.metadata.term));
-        let matches_tail = index > status.commit && replica.raft.term_of(index) == Some(term);
-        if matches_tail && !self.guard.has_proof_of(message) {
-            // Raft would keep this member's own entries in its place, so they are applied and compared first.
-            replica.raft.learn_commit(index, term);
+        if self.guard.commits_tail(&mut replica.raft, message) {
             self.incoming =
                 Some(Incoming { message: message.clone(), has_same_log: false, step: Step::Flush });
             return false;
