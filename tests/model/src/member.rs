@@ -94,6 +94,7 @@ pub struct Effects {
 pub struct Kind {
     /// It runs without pipelining, waits for its fsyncs, and ignores private messages.
     pub is_go: bool,
+    pub is_founder: bool,
     /// Each append carries one entry, as with large values.
     pub has_small_appends: bool,
     /// Its writes name their history, and unless it is Go etcd it checks its leaders.
@@ -347,7 +348,7 @@ impl Member {
         {
             return Ok(());
         }
-        let votes_at_once = self.kind.is_go || self.raft.status().last == LogIndex(0);
+        let votes_at_once = self.kind.is_go || !self.kind.is_founder;
         match self.raft.admission_of(&message) {
             Admission::Ignore if !votes_at_once => return Ok(()),
             Admission::Recover if !votes_at_once => return self.act(Action::Wipe, effects),

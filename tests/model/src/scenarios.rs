@@ -62,6 +62,7 @@ impl Scenario {
         let added = (self.founders + 1..=self.members).filter(|_| self.has_newcomers);
         Kind {
             is_go: self.go.contains(&id),
+            is_founder: id <= self.founders,
             has_small_appends: self.has_small_appends,
             compares_histories: self.compares_histories,
             has_pre_vote: self.has_pre_vote,
@@ -128,6 +129,7 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("lagging-follower", [3, 3], lagging_follower, &[WRITE, Crash, Compact, Wipe], [4, 5]),
     scenario("wiped-founder", [3, 3], stale_leader, &[WRITE, READ, Crash, WipeAsFounder(3)], [4, 5]),
     scenario("both-founders-of-five", [2, 5], both_founders_wiped, &[WRITE, Crash], [2, 3]),
+    scenario("both-founders-and-go", [2, 5], both_founders_wiped, &[WRITE], [2, 3]).with_go(&[1]),
     scenario("old-vote-of-five", [5, 5], old_vote, &[WRITE, Wipe], [3, 4]),
     scenario("old-acknowledgement-of-two", [2, 2], old_acknowledgement_of_two, &[WRITE, Crash], [3, 4])
         .with_small_appends(),
@@ -162,6 +164,7 @@ pub const SCENARIOS: &[Scenario] = &[
         [4, 5],
     ),
     scenario("two", [2, 2], running, &[WRITE, READ, Wipe, Wipe, Crash, Compact, Transfer(2)], [4, 6]),
+    scenario("former-leader-of-two", [2, 2], former_leader_of_two, &[WRITE, READ], [3, 5]),
     scenario("two-with-go", [2, 2], running, &[WRITE, READ, Wipe, Wipe, Crash, Compact, Transfer(2)], [4, 6])
         .with_go(&[1]),
     scenario(
@@ -309,6 +312,11 @@ fn go_leader_leaves(stage: &mut Stage<'_>) {
 /// Member 1 still believes that it leads.
 fn stale_leader(stage: &mut Stage<'_>) {
     stage.running().cross(1).then(2, Timeout).then(2, WRITE).cross(3);
+}
+
+/// Member 2 has led, and has lost its disk. An append of the leader before it is still in flight.
+fn former_leader_of_two(stage: &mut Stage<'_>) {
+    stage.running().then(1, WRITE).delay(MsgApp, 1, 2).then(1, Transfer(2)).then(2, Wipe);
 }
 
 fn stale_leader_of_five(stage: &mut Stage<'_>) {

@@ -196,7 +196,7 @@ pub const RULES: &[Rule] = &[
         file: "follower.rs",
         expression: "!self.abstains()",
         without: "true",
-        scenario: "two",
+        scenario: "former-leader-of-two",
     },
     Rule {
         name: "it ignores the commit index of a heartbeat",
@@ -317,7 +317,7 @@ pub const RULES: &[Rule] = &[
         file: "recovery.rs",
         expression: "!is_repeated",
         without: "true",
-        scenario: "three",
+        scenario: "two-with-go",
     },
     Rule {
         name: "silence deposes a Go leader that is ahead",
@@ -458,7 +458,7 @@ pub const RULES: &[Rule] = &[
         file: "pair.rs",
         expression: "request.log_term > FIRST_TERM",
         without: "true",
-        scenario: "both-founders-of-five",
+        scenario: "both-founders-and-go",
     },
     Rule {
         name: "a survivor that still leads skips terms too",
@@ -499,8 +499,8 @@ pub const RULES: &[Rule] = &[
     Rule {
         name: "a rejection asks for the anchor",
         file: "fork.rs",
-        expression: "self.anchor - 1",
-        without: "received.index",
+        expression: "self.rejected.replace(received.index) != Some(received.index)",
+        without: "false",
         scenario: "checked-leader",
     },
     Rule {
