@@ -25,15 +25,11 @@ jobs:
     timeout-minutes: 90
     # The tests run as root on Debian 12: they use namespaces, loop devices and Debian packages.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --cgroupns=host --volume /dev:/dev
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/setup-go@v6
-        with:
-          go-version: "1.26"
-          cache-dependency-path: tests/**/go.sum
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/languages
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: Swatinem/rust-cache@v2
         with:

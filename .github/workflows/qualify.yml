@@ -39,7 +39,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 355
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --cgroupns=host --volume /dev:/dev
       volumes:
         - /usr/local/lib/android:/unused/android
@@ -58,11 +58,7 @@ jobs:
         with:
           # The upgrade, chart and runbooks steps build the last release.
           fetch-depth: 0
-      - uses: actions/setup-go@v6
-        with:
-          go-version: "1.26"
-          cache-dependency-path: tests/**/go.sum
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/languages
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: Swatinem/rust-cache@v2
         with:
@@ -94,7 +90,7 @@ jobs:
     needs: shard
     if: ${{ !cancelled() }}
     runs-on: ubuntu-24.04
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"

@@ -1,8 +1,8 @@
 module oxetcd.benchmark
 
-go 1.26.0
+go 1.27
 
-require golang.org/x/sys v0.50.0
+require golang.org/x/sys v0.51.0
 
 require (
 	github.com/VividCortex/ewma v1.2.0 // indirect

@@ -1,6 +1,6 @@
 module kubernetes
 
-go 1.26
+go 1.27
 
 require oxetcd.test/launcher v0.0.0
 

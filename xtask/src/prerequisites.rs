@@ -11,23 +11,25 @@ pub struct Tool {
     probe: &'static str,
 }
 
-/// The version is that of the `go.mod` files.
 pub const GO: Tool = Tool {
-    name: "Go 1.26 or later",
-    probe: r"GOTOOLCHAIN=local go version | grep -E ' go1\.(2[6-9]|[3-9][0-9])' && command -v gofmt",
+    name: "Go 1.27 or later",
+    probe: r"GOTOOLCHAIN=local go version | grep -E ' go1\.(2[7-9]|[3-9][0-9])' && command -v gofmt",
 };
 pub const PYTHON: Tool = Tool {
-    name: "Python 3.10 or later, with venv",
-    probe: "python3 -c 'import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 10))'",
+    name: "Python 3.15 or later with venv, which you install by hand",
+    probe: "python3 -c 'import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 15))'",
 };
 pub const PROTOC: Tool = Tool {
     name: "protoc, with its .proto files",
     probe: "protoc -o /dev/null google/protobuf/descriptor.proto",
 };
-pub const MAVEN: Tool = Tool { name: "Maven and a JDK", probe: "mvn --version && javac -version" };
+pub const MAVEN: Tool = Tool {
+    name: "Maven 3.10 and JDK 25 or later, which you install by hand",
+    probe: r"mvn --version | grep -E 'Apache Maven (3\.[1-9][0-9]|[4-9])' && javac --release 25 -version",
+};
 pub const NPM: Tool = Tool {
-    name: "npm and Node 18 or later",
-    probe: "npm --version && node -e 'process.exit(parseInt(process.versions.node) < 18 ? 1 : 0)'",
+    name: "npm and Node.js 26 or later, which you install by hand",
+    probe: "npm --version && node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)'",
 };
 pub const MICROMAMBA: Tool = Tool {
     name: "micromamba, which you install by hand (mamba.readthedocs.io)",
@@ -115,7 +117,7 @@ mod tests {
 
     #[test]
     fn an_old_go_counts_as_missing() {
-        for (version, is_fit) in [("1.19.8", false), ("1.25.9", false), ("1.26.0", true), ("1.30", true)] {
+        for (version, is_fit) in [("1.19.8", false), ("1.26.8", false), ("1.27.0", true), ("1.30", true)] {
             let fake = format!(
                 "go() {{ echo go version go{version} linux/amd64; }}; gofmt() {{ :; }}; {}",
                 GO.probe

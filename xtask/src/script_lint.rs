@@ -18,7 +18,7 @@ const SCRIPTS: [&str; 6] = [
 const DASHBOARD: &str = "shell/etcdhttp/dashboard";
 /// An npm package and the command that it provides. Neither has a dependency that is not pinned, and neither writes a file.
 const DASHBOARD_CHECKS: [(&str, &[&str]); 2] = [
-    ("@biomejs/biome@2.6.11", &["biome", "ci", "--error-on-warnings"]),
+    ("@biomejs/biome@2.6.13", &["biome", "ci", "--error-on-warnings"]),
     ("typescript@7.1.2", &["tsc", "--checkJs", "--noEmit"]),
 ];
 
