@@ -1,5 +1,5 @@
 # The same file system as the image archive of `cargo xtask dist`, built from source.
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN apt-get update && apt-get install -y --no-install-recommends rpm && rustup component add llvm-tools

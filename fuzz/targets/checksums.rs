@@ -34,7 +34,7 @@ fn run(bytes: &[u8]) -> Outcome {
     let mut input = Input::new(bytes);
     let fixes_crcs = input.byte() & 1 != 0;
     let mut file = input.rest().to_vec();
-    for (number, block) in (0..).zip(file.chunks_exact_mut(4096)).filter(|_| fixes_crcs) {
+    for (number, block) in (0..).zip(file.as_chunks_mut::<4096>().0).filter(|_| fixes_crcs) {
         let (payload, crc) = block.split_at_mut(4092);
         crc.copy_from_slice(&u32::to_le_bytes(crc32fast::hash(payload) ^ number));
     }

@@ -137,7 +137,7 @@ pub(crate) fn payload(frame: &[u8]) -> &[u8] {
 
 /// The constant header blocks and small messages rely on defaults: refuse a server that asks for less.
 fn check_settings(payload: &[u8]) -> anyhow::Result<()> {
-    for setting in payload.chunks_exact(6) {
+    for setting in payload.as_chunks::<6>().0 {
         let id = u16::from_be_bytes([setting[0], setting[1]]);
         let value = u32::from_be_bytes([setting[2], setting[3], setting[4], setting[5]]);
         let least = match id {

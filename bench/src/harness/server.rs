@@ -84,7 +84,7 @@ impl Server {
         setting: &Setting,
     ) -> anyhow::Result<Vec<Server>> {
         let ports = free_ports(2 * setting.members)?;
-        let members: Vec<[SocketAddr; 2]> = ports.chunks_exact(2).map(|pair| [pair[0], pair[1]]).collect();
+        let members: Vec<[SocketAddr; 2]> = ports.as_chunks().0.to_vec();
         let listed = members
             .iter()
             .enumerate()

@@ -202,7 +202,7 @@ impl Clients {
         // No more of its grants can be alive than there are leases above the threshold.
         let grant =
             |granted: u64| Some(granted.min(scarce) + 1).filter(|own| *own <= limit.saturating_sub(leases));
-        let granted = client.scarce_leases.fetch_update(Relaxed, Relaxed, grant);
+        let granted = client.scarce_leases.try_update(Relaxed, Relaxed, grant);
         granted.map(drop).map_err(|_| Rejection::Leases { leases, limit })
     }
 

@@ -233,7 +233,7 @@ impl MemoryBudget {
     /// Adds `bytes` to one of its pools, if a client that then holds `held` may have them.
     pub(crate) fn try_add(&self, pool: &Pool, bytes: u64, held: u64, tier: Tier) -> bool {
         let add = |used: u64| Some(used.saturating_add(bytes)).filter(|used| pool.allows(held, *used, tier));
-        pool.used.fetch_update(SeqCst, SeqCst, add).map(|before| self.has_grown(before, bytes)).is_ok()
+        pool.used.try_update(SeqCst, SeqCst, add).map(|before| self.has_grown(before, bytes)).is_ok()
     }
 
     pub(crate) fn add(&self, pool: &Pool, bytes: u64) {

@@ -88,7 +88,7 @@ impl RateLimiter {
     pub fn admit(&self, now_ns: u64) -> bool {
         let take =
             |full_at: u64| Some(full_at.max(now_ns) + self.interval_ns).filter(|at| at - now_ns <= BURST_NS);
-        self.full_at.fetch_update(Relaxed, Relaxed, take).is_ok()
+        self.full_at.try_update(Relaxed, Relaxed, take).is_ok()
     }
 
     pub fn is_full(&self, now_ns: u64) -> bool {

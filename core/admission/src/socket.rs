@@ -76,7 +76,7 @@ impl BlockedOutput {
     pub fn new(account: &Account, bytes: u64) -> Self {
         let (client, budget) = (account.shared_client().clone(), account.budget());
         let add = |blocked| (blocked < budget.work.capacity() / 8 * 7).then_some(blocked + bytes);
-        let is_work = budget.blocked.fetch_update(Relaxed, Relaxed, add).is_ok();
+        let is_work = budget.blocked.try_update(Relaxed, Relaxed, add).is_ok();
         if is_work {
             client.take(bytes, Class::Small);
         } else {

@@ -13,7 +13,7 @@ use crate::gates::{GATES, Stage};
 pub struct Build {
     /// Commit, shortened; `unknown` outside a repository.
     pub git_sha: &'static str,
-    /// Compiler, e.g. `rustc 1.95.0`.
+    /// Compiler, e.g. `rustc 1.100.1`.
     pub compiler: &'static str,
 }
 

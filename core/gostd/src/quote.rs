@@ -1,5 +1,7 @@
 //! Strings in double quotes with Go's escapes.
 
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory as _};
+
 /// Writes `bytes` in double quotes as Go's `%q`: printable Unicode as it is, everything else escaped.
 pub fn quote(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len() + 2);
@@ -31,12 +33,8 @@ fn push_escaped(out: &mut String, ch: char) {
 
 /// Letters, marks, numbers, punctuation, symbols and the plain space.
 fn is_printable(ch: char) -> bool {
-    // The standard library knows which characters print, but only tells by escaping. A mark is escaped where it stands
-    // first, so it follows a letter here.
-    let mut text = String::from("a");
-    text.push(ch);
-    let mut escaped = text.escape_debug().skip(1);
-    ch == '\'' || (escaped.next() == Some(ch) && escaped.next().is_none())
+    use GeneralCategoryGroup::{Other, Separator};
+    ch == ' ' || !matches!(ch.general_category_group(), Other | Separator)
 }
 
 /// Reads a string in double quotes (Go's escapes) or back quotes (raw) at the start of `text`.

@@ -109,7 +109,7 @@ impl<H: Host> Source<H> {
         // An error rather than an assertion: a corrupt record can differ in length from what the key index says.
         let left = match &piece {
             Some(piece) => self.left.checked_sub(piece.len()),
-            None => Some(0).filter(|_| self.left == 0),
+            None => (self.left == 0).then_some(0),
         };
         self.left =
             left.ok_or_else(|| Error::BadRecord("the response differs from its length prefix".into()))?;

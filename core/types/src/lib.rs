@@ -1,7 +1,7 @@
 //! Identities and counters as types of their own, revisions, versions, the dialect of a cluster, and the error texts
 //! that servers and clients share.
 //!
-//! Layer: above `stdx` only. Holds no behaviour but parsing, printing, ordering and counting quorums.
+//! Layer: the lowest. Holds no behaviour but parsing, printing, ordering and counting quorums.
 
 mod advice;
 mod dialect;

@@ -291,7 +291,7 @@ impl RaftLoop {
         fail_points::shows(&self.driver.member, &view);
         let view = self.driver.member.publish(view);
         reach("afterWritebackBuf");
-        self.unshown = Some(view).filter(|_| self.shows_views.contains(&true));
+        self.unshown = self.shows_views.contains(&true).then_some(view);
     }
 
     /// Sends the pending view to the network threads now, without waiting for replies to batch it with.

@@ -180,7 +180,7 @@ impl Check {
 /// looks at the disk too.
 async fn read(local: &Local, kind: ReadKind) -> Result<(), String> {
     check_disk(local)?;
-    let standing = || Some(local.member().standing()).filter(|_| matches!(kind, ReadKind::Linearizable));
+    let standing = || matches!(kind, ReadKind::Linearizable).then(|| local.member().standing());
     if standing() == Some(Standing::Suspended) {
         return Err(SUSPENDED.to_owned());
     }

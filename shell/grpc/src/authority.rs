@@ -328,7 +328,7 @@ fn fill(bytes: &mut [u8], text: &[u8]) -> bool {
     let code_of = |letter: u8| CODES.iter().find(|one| one.letter == letter).expect("it has one");
     let taken: u32 = text.iter().map(|letter| code_of(*letter).bits).sum();
     // These letters take 5, 6, 7 and 8 bits.
-    let letters = [b'a', b'b', b'k', b'X'].map(code_of);
+    let letters = b"abkX".map(code_of);
     let Ok(count) = u32::try_from(text.len()) else { return false };
     let mut more = taken - 5 * count;
     if more > 3 * count {

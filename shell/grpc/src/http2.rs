@@ -40,7 +40,7 @@ pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
     http: Option<Rc<HttpStreams>>,
 ) {
     // No ping policy with TLS, as in Go etcd, whose TLS port is served by an HTTP/2 library that has none.
-    let interval_min = Some(limits.ping_interval_min).filter(|_| !peer.is_encrypted);
+    let interval_min = (!peer.is_encrypted).then_some(limits.ping_interval_min);
     let meter = Meter::new(PingPolicy { interval_min }, Instant::now());
     let wire = Wire::new(io, PREFACE, meter, activity.clone());
     if http.is_some() {

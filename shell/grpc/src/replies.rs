@@ -87,7 +87,7 @@ impl Replies {
     /// Lets the RPC be reset, with a code that clients retry, once its client has read nothing for `grace` while others
     /// wait for memory. The gateway decides that at its socket.
     pub fn yield_when_stalled(&self, grace: Duration) {
-        self.outlet.grace.set(Some(grace).filter(|_| !self.account().is_translated()));
+        self.outlet.grace.set((!self.account().is_translated()).then_some(grace));
     }
 
     pub(crate) fn forbid_retry(&self) {

@@ -58,7 +58,7 @@ impl StreamCall {
         let outlet =
             Outlet::new(responder, message.encoding, method.clone(), activity.clone(), account.clone());
         let inbox = Inbox::new(body, message, method.clone(), activity.clone(), account.clone());
-        let unread = Some(inbox.unread()).filter(|_| !account.is_detached());
+        let unread = (!account.is_detached()).then_some(inbox.unread());
         let handler = handler(inbox, Replies::new(outlet.clone()), context);
         StreamCall {
             follower,

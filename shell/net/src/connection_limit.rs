@@ -36,7 +36,7 @@ impl ConnectionLimit {
     }
 
     pub(crate) fn try_acquire(&self) -> Option<Permit> {
-        let taken = self.free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |free| free.checked_sub(1));
+        let taken = self.free.try_update(Ordering::Relaxed, Ordering::Relaxed, |free| free.checked_sub(1));
         taken.ok().map(|_| Permit(self.clone()))
     }
 }

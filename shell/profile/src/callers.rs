@@ -1,9 +1,7 @@
 //! Who called: from registers and a copy of the stack to a list of addresses.
 
 use crate::files::File;
-use framehop::{
-    CacheNative, ExplicitModuleSectionInfo, Module, UnwindRegsNative, Unwinder as _, UnwinderNative,
-};
+use framehop::{CacheNative, ExplicitModuleSectionInfo, Module, UnwindRegsNative, UnwinderNative};
 use object::elf::PF_X;
 use object::{Object as _, ObjectSection as _, ObjectSegment as _, ReadCache, SegmentFlags};
 use os::Sample;
@@ -13,8 +11,8 @@ const CALLERS_MAX: usize = 128;
 
 /// Finds callers in the files that it was made for.
 pub(crate) struct Callers {
-    unwinder: UnwinderNative<Vec<u8>, framehop::MayAllocateDuringUnwind>,
-    cache: CacheNative<framehop::MayAllocateDuringUnwind>,
+    unwinder: UnwinderNative<Vec<u8>>,
+    cache: CacheNative,
 }
 
 impl Callers {
@@ -83,7 +81,7 @@ pub(crate) fn stated_address<'a>(object: &impl object::Object<'a>, offset: u64) 
         let (start, len) = segment.file_range();
         // A mapping begins with a page, which may be before the segment.
         let is_here = offset < start + len && start < offset + PAGE_BYTES;
-        (p_flags & PF_X != 0 && is_here).then(|| (segment.address() + offset).wrapping_sub(start))
+        (p_flags.contains(PF_X) && is_here).then(|| (segment.address() + offset).wrapping_sub(start))
     })
 }
 

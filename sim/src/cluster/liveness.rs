@@ -102,7 +102,7 @@ impl Cluster {
         }
         for key in ["first", "second"] {
             // Elections that may not have ended are watched for the whole time.
-            let enough = Some(&expected).filter(|_| self.highest_term() <= first_term + 1);
+            let enough = (self.highest_term() <= first_term + 1).then_some(&expected);
             let served = self.probe(&frozen, period_ns, key, enough)?;
             if !expected.is_met_by(&served) {
                 self.excuse =

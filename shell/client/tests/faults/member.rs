@@ -66,7 +66,7 @@ impl Member {
         let member = Self { endpoint, log: Arc::default(), script: Arc::new(Mutex::new(Arc::new(script))) };
         let serving = member.clone();
         tokio::spawn(async move {
-            for number in 0.. {
+            for number in 0..usize::MAX {
                 let (socket, _) = listener.accept().await.unwrap();
                 socket.set_nodelay(true).unwrap();
                 if number < goaways {

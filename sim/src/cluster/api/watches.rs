@@ -180,7 +180,7 @@ async fn revoke_watcher(
         Ok(())
     };
     let reads = async {
-        for round in 0.. {
+        for round in 0..u64::MAX {
             stream.send(progress());
             world.think(2 + round / 4).await;
             if std::iter::from_fn(|| stream.try_next()).any(|response| response.canceled) {

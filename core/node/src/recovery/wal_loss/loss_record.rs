@@ -48,7 +48,7 @@ impl LossRecord {
         };
         // If a program that ignores the file has since campaigned with this WAL, abstaining no longer protects anything.
         let HardState { term: vote_term, vote, .. } = log.hard_state;
-        Ok(Some(loss).filter(|_| own == log.own() && !(vote == own.0 && vote_term > term)))
+        Ok((own == log.own() && !(vote == own.0 && vote_term > term)).then_some(loss))
     }
 
     /// Durably removes the file, if there is one.

@@ -60,7 +60,7 @@ fn load(primary: &str, standby: &str, duration: Duration, end: impl FnOnce()) ->
             tokio::task::spawn_local(async move {
                 sleep(Duration::from_secs(1) * writer / PUTS_PER_SECOND).await;
                 let mut ticks = interval(Duration::from_secs(1) * WRITERS / PUTS_PER_SECOND);
-                for round in 0_u32.. {
+                for round in 0..u32::MAX {
                     ticks.tick().await;
                     let (key, value) =
                         (format!("key/{writer}/{}", round % 20).into(), format!("{round:0256}").into());
