@@ -20,6 +20,8 @@ pub(crate) fn client(settings: Settings<'_>, timeout: &Timeout) -> Result<Arc<dy
     let builder = GoogleCloudStorageBuilder::new()
         .with_bucket_name(&settings.bucket.name)
         .with_base_url(endpoint.as_deref().unwrap_or("https://storage.googleapis.com"))
+        // Batches belong to the JSON API, which an endpoint of the XML API may lack.
+        .with_disable_bulk_delete(true)
         .with_retry(no_retries());
     let credentials = credentials::choose(settings.env, builder.clone(), for_tokens)?;
     let client = builder.with_credentials(credentials).with_http_connector(transport).build();
