@@ -41,7 +41,9 @@ async function watchAndLease(client) {
 
 async function main(endpoint, authority, username, password) {
   const credentials = { rootCertificate: fs.readFileSync(authority) };
-  const connect = (auth) => new Etcd3({ hosts: `https://${endpoint}`, credentials, auth });
+  // grpc-js sends the host as the TLS server name, which Node.js rejects for an IP address.
+  const hosts = `https://${endpoint.replace("127.0.0.1", "localhost")}`;
+  const connect = (auth) => new Etcd3({ hosts, credentials, auth });
   const stranger = connect({ username, password: `not ${password}` });
   await assert.rejects(stranger.get("a").string(), /invalid user ID or password/);
   stranger.close();

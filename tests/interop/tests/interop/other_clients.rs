@@ -47,7 +47,7 @@ fn log_in(name: &str, arguments: &[&str]) {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", name]) else { return };
     let place = Place::new(name);
     let authority = Authority::new(place.path(), name);
-    let shown = authority.sign("server", &["127.0.0.1"], 1);
+    let shown = authority.sign("server", &["127.0.0.1", "localhost"], 1);
     let url = format!("https://{}", place.endpoint());
     let flags = [
         format!("--cert-file={}", shown.certificate),
