@@ -1,3 +1,3 @@
 module oxetcd.test/launcher
 
-go 1.27
+go 1.26

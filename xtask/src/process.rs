@@ -33,10 +33,16 @@ pub fn cargo(arguments: &[&str]) -> Command {
     command
 }
 
+/// The toolchain that etcd's `go.mod` names, and that its releases are built with. Go's standard library decides part of etcd's
+/// behaviour, such as which certificates it accepts, so the reference programs need this one. Go fetches it as a module.
+const ETCD_TOOLCHAIN: &str = "go1.26.12";
+
 /// Go in `directory`, always with the same settings, so that all builds share a cache.
 pub fn go(directory: &Path) -> Command {
     let mut command = tool("go");
-    command.current_dir(directory).env("GOTOOLCHAIN", "local").env("GOWORK", "off").env("CGO_ENABLED", "0");
+    let toolchain =
+        if directory.starts_with(root().join("tests/interop/go")) { ETCD_TOOLCHAIN } else { "local" };
+    command.current_dir(directory).env("GOTOOLCHAIN", toolchain).env("GOWORK", "off").env("CGO_ENABLED", "0");
     // Debug information changes no instruction, and takes time to compile and link. Stack traces do not need it.
     let flags = std::env::var("GOFLAGS").unwrap_or_default();
     command.env("GOFLAGS", format!("-gcflags=all=-dwarf=false -ldflags=-w {flags}"));

@@ -216,7 +216,6 @@ pub fn run() -> anyhow::Result<()> {
     }
     if NPM.is_available()? {
         make_node()?;
-        // Later versions need Node 21.
         let azurite = npm_packages("azurite")?.join("node_modules/.bin/azurite-blob");
         write_script("azurite", &format!("exec node '{}' \"$@\"", azurite.display()))?;
     }

@@ -1,9 +1,6 @@
 module oxetcd.interop/v3.7
 
-go 1.27
-
-// The runtime's behaviour is that of the Go release that etcd 3.7 is built with.
-godebug default=go1.26
+go 1.26.0
 
 require (
 	github.com/gorilla/websocket v1.5.4-0.20240701034025-d67f41855da4
