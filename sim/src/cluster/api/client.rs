@@ -194,10 +194,25 @@ impl Client {
         } else if error.code == Code::Internal {
             world.violate(what);
         }
+        if error == error::INVALID_AUTH_TOKEN {
+            check_login_was_awaited(caller, began);
+        }
         if error == error::INVALID_AUTH_TOKEN || error == error::OLD_AUTH_REVISION {
             self.credentials.take_if(|credentials| matches!(credentials, Credentials::Token(_)));
         }
         Err(error)
+    }
+}
+
+/// A simple token ends with an index that its login has at least. A member that lags behind it must wait before it rejects the token.
+fn check_login_was_awaited(caller: &Caller<SimHost>, began: u64) {
+    let Credentials::Token(token) = &caller.credentials else { return };
+    let login = token.split_once('.').and_then(|(_, index)| index.parse::<u64>().ok());
+    let lags = login.zip(caller.published()).is_some_and(|(login, view)| view.state.applied.0 < login);
+    if lags && Duration::from_nanos(caller.world.now() - began) < caller.settings().request_timeout {
+        caller
+            .world
+            .violate(format!("{} rejects {token} before it has applied its login", caller.settings().id));
     }
 }
 
