@@ -17,6 +17,7 @@ const MANIFEST: &str = r#"
 resolver = "3"
 members = ["sim", "tests/model"]
 lints.rust.warnings = "allow"
+lints.cargo.unused_workspace_dependencies = "allow"
 
 [profile.dev]
 opt-level = 2
