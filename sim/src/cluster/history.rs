@@ -21,8 +21,9 @@ use crate::shape::pick;
 use crate::state::range;
 use bytes::Bytes;
 use node::Standing;
-use proto::etcdserverpb::{DeleteRangeRequest, RangeRequest};
+use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, RangeRequest};
 use std::collections::{BTreeMap, BTreeSet};
+use stdx::prng::Prng;
 use types::{MemberId, RequestId};
 use vfs::mem::MemDisk;
 
@@ -93,7 +94,13 @@ impl Cluster {
     /// Elections between the copies make the restored members reuse terms, or fall behind those of a newer copy.
     fn restore_different_ages(&mut self) -> Result<(), Text> {
         self.count("restores of different ages");
-        let (places, mut copies) = (self.shuffled_places(), Vec::new());
+        let (mut places, mut copies) = (self.shuffled_places(), Vec::new());
+        // Go etcd has no digest, so its compactions can leave nothing to compare. This draw leaves the seeds that CI names alone.
+        let has_go = places.iter().any(|place| self.nodes[*place].is_silent);
+        let compacts = has_go && Prng::new(self.now ^ self.wire_count).below(3) == 2;
+        if compacts {
+            places.sort_by_key(|place| self.nodes[*place].is_silent);
+        }
         // Terms alone reveal most forks. They do not if one election separates the quorum's copies from the others.
         let reuses_term = self.rng.chance(1, 2);
         // Nor do revisions, if the entries that get lost change no key.
@@ -112,10 +119,13 @@ impl Cluster {
                 (0..self.rng.below(16)).try_for_each(|_| self.propose_at_leader(&nothing))?;
                 self.run_for(pause / 2)?;
             }
+            if compacts && age == places.len() / 2 {
+                self.write_and_compact()?;
+            }
         }
         self.stop_old_clients();
         // The newer copies then stay down until the others have acknowledged writes, and have lost power.
-        let has_blackout = self.rng.chance(1, 2);
+        let has_blackout = self.rng.chance(1, 2) || compacts;
         self.oracle().by_age.clone_from(&places);
         self.wire.clear();
         for (age, (place, copy)) in places.into_iter().zip(copies).enumerate() {
@@ -129,6 +139,20 @@ impl Cluster {
             }
         }
         if has_blackout { self.write_and_lose_power() } else { Ok(()) }
+    }
+
+    /// Compacts more revisions than the restored quorum will write.
+    fn write_and_compact(&mut self) -> Result<(), Text> {
+        for _ in 0..20 + self.rng.below(60) {
+            self.propose_at_leader(&Clients::put(&"undone".into(), &"value".into()))?;
+            self.run_for(SECOND_NS / 50)?;
+        }
+        if let Some(view) = self.leader().and_then(|leader| self.nodes[leader].view.as_ref()) {
+            let revision = view.state.store.revision();
+            self.count("newer Go copies compacted");
+            self.propose_at_leader(&Request::Compact(CompactionRequest { revision, physical: false }))?;
+        }
+        self.run_for(SECOND_NS)
     }
 
     /// Without a leader, and with the longest Raft log, a newer copy can win the election before any comparison.

@@ -76,9 +76,12 @@ impl Cluster {
                 return Err(format!("{} keeps a database without its entry {had_key_at:?}", node.name).into());
             }
             oracle.applied.was_set_aside |= had_key_at.is_some() || node.is_silent;
+            if had_key_at.is_some() {
+                self.count("databases kept with later writes");
+            }
         }
         // A fault of the disk may be due.
-        let _ = node.disk.remove_file(path);
+        let _ = self.nodes[place].disk.remove_file(path);
         Ok(())
     }
 }

@@ -273,6 +273,7 @@ fn members_restored_to_old_copies_end_in_one_history() {
         "rollbacks in turn",
         "slow hashes",
         "blackouts after acknowledged writes",
+        "newer Go copies compacted",
     ];
     let effects = [
         "differences found",
@@ -281,6 +282,7 @@ fn members_restored_to_old_copies_end_in_one_history() {
         "fences upheld",
         "digests adopted",
         "databases kept",
+        "databases kept with later writes",
         "copies stopped by the operator",
     ];
     // Go members compare no history.
