@@ -4,6 +4,7 @@ use crate::flat_txn::FlatTxn;
 use crate::lenient;
 use crate::nested::decode_raft_request;
 use bytes::Bytes;
+use membership::Change;
 use prost::Message;
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{ConfChange, ConfChangeType, Entry, EntryType};
@@ -32,6 +33,12 @@ pub fn decode_payload(entry: &Entry) -> Result<Payload, String> {
         let (request, txn) = lenient::request(data, String::from_utf8_lossy)?;
         Some(InternalRaftRequest { txn: txn.map(FlatTxn::into_request), ..request })
     })
+}
+
+/// The membership change in `entry`, if it has a valid one. Other entries are not decoded.
+pub fn change_of(entry: &Entry) -> Option<Change> {
+    let data = entry.data.clone().filter(|_| entry.r#type() == EntryType::EntryConfChange)?;
+    Change::from_conf_change(&ConfChange::decode(data).ok()?).ok()
 }
 
 /// Decodes the payload of `entry` without loss: names are in the form of [`auth::name`], and a transaction may come

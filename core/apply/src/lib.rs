@@ -58,7 +58,7 @@ pub use applier::{Applier, Effect, Options, Restored, View};
 pub use auth_event::AuthEvent;
 pub use counts::{Counts, Outcomes, RequestKind};
 pub use deferred::{Deferred, DeferredResponse, DeferredResponses};
-pub use entry::{Payload, decode_payload};
+pub use entry::{Payload, change_of, decode_payload};
 pub use inspect::Inspection;
 pub use lease::Leases;
 pub use nested::{NestedError, TXN_LEVELS_MAX, TxnEncoder, merge_txn_field};

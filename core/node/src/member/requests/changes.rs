@@ -7,6 +7,7 @@ use crate::member::replica::Replica;
 use crate::member::requests::proposals::Proposals;
 use apply::Refusal;
 use membership::{Change, Connections, StrictRefusal};
+use proto::raftpb::Message;
 use raft::{LogRecovery, Role};
 use std::collections::VecDeque;
 use types::{Dialect, LogIndex, MemberId, RequestId};
@@ -152,26 +153,45 @@ fn check_change(replica: &Replica, now: u64, change: &Change) -> Result<(), Fail
             Connections { own, connected: of(&replica.connections), stable: of(&stable.collect::<Vec<_>>()) };
         applier.cluster().check_strict(change, &connections).map_err(Failure::Unsafe)?;
     }
+    // etcd exits when no voter is left.
+    if matches!(change, Change::Remove(id) if replica.voters().is_sole(*id)) {
+        return Err(Failure::Unsafe(StrictRefusal::NotEnoughStarted));
+    }
+    check_recovery(replica, change)
+}
+
+/// Rejects a change that leaves no quorum to recover from. The cluster would stop for good, so no flag turns this check off.
+fn check_recovery(replica: &Replica, change: &Change) -> Result<(), Failure> {
     // A voter that has never run needs a quorum of the others too, before it votes.
-    let is_unstarted = |id| applier.cluster().member(id).is_some_and(|member| member.client_urls.is_empty());
-    let voters = replica.voters().abstaining(|id| id != own && is_unstarted(id));
+    let is_unstarted = |id| replica.cluster().member(id).is_some_and(|member| member.client_urls.is_empty());
+    let voters = replica.voters().abstaining(|id| id != replica.settings.own && is_unstarted(id));
     let is_recovering = voters.count(|_| true) < voters.len();
     let after = match change {
-        // etcd exits when no voter is left.
-        Change::Remove(id) if voters.is_sole(*id) => {
-            return Err(Failure::Unsafe(StrictRefusal::NotEnoughStarted));
-        }
         Change::Remove(id) => voters.without(*id),
         // A new voter may never start.
         Change::Add(added) if !added.is_learner => voters.with(added.id).abstaining(|id| id == added.id),
         Change::Promote(id) => voters.with(*id).abstaining(|id| replica.peers.is_recovering(id)),
         Change::Add(_) | Change::Update { .. } => return Ok(()),
     };
-    // Without a quorum to recover from, the cluster would stop for good. So no flag turns this check off.
     if is_recovering && !LogRecovery::is_possible(&after) {
         Err(Failure::Unsafe(StrictRefusal::Unhealthy))
     } else {
         Ok(())
+    }
+}
+
+/// Hands a peer's proposal to Raft. The leader repeats [`check_recovery`], because the peer may lag or run Go etcd.
+/// If that fails, the peer's client times out.
+pub(super) fn step_forwarded(replica: &mut Replica, message: Message) {
+    let is_leader = replica.raft.status().role == Role::Leader;
+    let mut changes = message.entries.iter().filter(|_| is_leader).filter_map(apply::change_of);
+    let rejected = changes.find_map(|change| {
+        let failure = check_recovery(replica, &change).err()?;
+        Some(rejection(replica, change, failure))
+    });
+    match rejected {
+        Some(event) => replica.events.push(event),
+        None => replica.step(message),
     }
 }
 

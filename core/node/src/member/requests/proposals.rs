@@ -3,6 +3,7 @@
 
 use crate::member::io::Failure;
 use crate::member::replica::Replica;
+use crate::member::requests::changes::step_forwarded;
 use crate::member::requests::forwarded::Forwarded;
 use bytes::Bytes;
 use prost::Message as _;
@@ -116,7 +117,7 @@ impl Proposals {
             // Followers may have applied the previous one already, and Raft would turn this one into an empty entry.
             self.next_change.get_or_insert((message, None));
         } else {
-            replica.step(message);
+            step_forwarded(replica, message);
         }
     }
 
@@ -146,7 +147,7 @@ impl Proposals {
         self.next_change
             .take_if(|(_, since)| *since.get_or_insert(now) + AGE_NS_MAX <= now || replica.ignores_peers());
         if let Some((change, _)) = self.next_change.take_if(|_| replica.raft.takes_conf_change()) {
-            replica.step(change);
+            step_forwarded(replica, change);
         }
         if self.queue.is_empty() {
             assert_eq!(self.bytes, 0, "only parked proposals are counted");

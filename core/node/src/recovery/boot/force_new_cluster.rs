@@ -8,7 +8,7 @@
 
 use crate::recovery::boot::{BootError, LogContent};
 use crate::recovery::paths::Paths;
-use apply::Payload;
+use apply::change_of;
 use membership::{Change, Cluster, Member};
 use prost::Message as _;
 use proto::raftpb::{Entry, EntryType, HardState};
@@ -114,9 +114,4 @@ fn cancel_own_removal(log: &mut LogContent, consistent: u64) -> usize {
         entry.term = term;
     }
     first
-}
-
-fn change_of(entry: &Entry) -> Option<Change> {
-    let Ok(Payload::ConfChange(change)) = apply::decode_payload(entry) else { return None };
-    Change::from_conf_change(&change).ok()
 }
