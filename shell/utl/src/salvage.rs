@@ -5,7 +5,7 @@ use crate::print::Format;
 use bolt::{Change, Mismatch};
 use cli::{Command, Failure, Flag, Invocation, Progress, print};
 use gostd::quote;
-use node::salvage::{FromWal, Record, Salvage};
+use node::salvage::{FromWal, MemberSettings, Record, Salvage};
 use os::RealDisk;
 use std::path::Path;
 use std::sync::Arc;
@@ -24,6 +24,11 @@ pub(crate) const COMMAND: Command = Command {
             "with --from-wal: rebuild even though the WAL may lack acknowledged writes",
         ),
         Flag::int("max-learners", "with --from-wal: the member's --max-learners").default("1"),
+        Flag::int(
+            "min-lease-ttl",
+            "with --from-wal: 1.5 times the member's --election-timeout, rounded up to seconds",
+        )
+        .default("2"),
         Flag::switch("dry-run", "only report what is affected"),
     ],
     required: &["data-dir"],
@@ -80,6 +85,10 @@ fn run_from_wal(invocation: &Invocation, data_dir: &Path, db: &Path) -> Result<(
     let wal_dir = Some(flags.path("wal-dir")).filter(|path| !path.as_os_str().is_empty());
     let max_learners = usize::try_from(flags.int("max-learners"))
         .map_err(|_| Failure::arguments("--max-learners must not be negative"))?;
+    let settings = MemberSettings { max_learners, min_lease_ttl: flags.int("min-lease-ttl") };
+    if settings.min_lease_ttl < 1 {
+        return Err(Failure::arguments("--min-lease-ttl must be at least 1"));
+    }
     let examined = FromWal::examine(&disk, data_dir, wal_dir.as_deref(), &mut phases());
     let Some(salvage) = examined.map_err(Failure::error)? else { return nothing_to_salvage(db) };
     let doubt = salvage.doubt.as_ref().map(|doubt| format!(": {doubt}")).unwrap_or_default();
@@ -106,7 +115,7 @@ fn run_from_wal(invocation: &Invocation, data_dir: &Path, db: &Path) -> Result<(
     let segment = wal::segments(&disk, &wal_dir).map_err(Failure::error)?.pop();
     let disk = segment.map_or(disk, |name| disk.with_owner_of(&wal_dir.join(name.to_string())));
     let shared: Arc<dyn Disk> = Arc::new(disk);
-    let kept = drive(&disk, Job::new(async move |cx| salvage.run(&cx, &shared, max_learners).await));
+    let kept = drive(&disk, Job::new(async move |cx| salvage.run(&cx, &shared, settings).await));
     let kept = kept.map_err(|error| Failure::error(format!("salvage failed: {error}")))?;
     let kept: Vec<_> = kept.iter().map(|path| format!("Kept {}.\n", path.display())).collect();
     print(format!("Rebuilt the database from the WAL.\n{}{next}.\n", kept.concat()));

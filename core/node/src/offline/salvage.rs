@@ -5,7 +5,7 @@
 
 mod from_wal;
 
-pub use from_wal::FromWal;
+pub use from_wal::{FromWal, MemberSettings};
 
 use crate::offline::offline_check::Progress;
 use crate::recovery::boot::BootError;

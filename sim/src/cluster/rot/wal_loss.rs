@@ -5,7 +5,7 @@ use crate::cluster::promises::Promised;
 use crate::cluster::rejoin::{Loss, inflict};
 use crate::excuses::UNLOCATED_FLIPS;
 use crate::shape::{DATA_DIR, pick};
-use node::salvage::FromWal;
+use node::salvage::{FromWal, MemberSettings};
 use node::start::Directory;
 use prost::Message as _;
 use proto::raftpb::Entry;
@@ -154,14 +154,14 @@ impl Cluster {
 
     /// `etcdutl salvage --from-wal`. The WAL is whole, so no write may be missing afterwards.
     fn salvage(&mut self, place: usize) -> Result<(), Text> {
-        let (disk, max_learners) =
-            (self.nodes[place].disk.kill(), self.nodes[place].config(&self.shape).max_learners);
+        let (disk, config) = (self.nodes[place].disk.kill(), self.nodes[place].config(&self.shape));
+        let settings =
+            MemberSettings { max_learners: config.max_learners, min_lease_ttl: config.min_lease_ttl };
         let failed = |error: node::BootError| format!("the salvage fails: {error}");
         let examined = FromWal::examine(&disk, DATA_DIR.as_ref(), None, &mut |_, _, _| {}).map_err(failed)?;
         let Some(salvage) = examined else { return Ok(()) };
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-        drive(&disk, Job::new(async move |cx| salvage.run(&cx, &shared, max_learners).await))
-            .map_err(failed)?;
+        drive(&disk, Job::new(async move |cx| salvage.run(&cx, &shared, settings).await)).map_err(failed)?;
         let node = &mut self.nodes[place];
         (node.disk, node.is_damaged, node.stopped_at) = (disk.kill(), false, Default::default());
         self.count("salvages from the WAL");

@@ -15,8 +15,14 @@ use types::{LogIndex, Term};
 use vfs::{Aside, Cx, Disk, ErrorKind};
 use wal::Wal;
 
-/// The server's minimum with its default timing flags, in seconds.
-const MIN_LEASE_TTL: i64 = 2;
+/// The member's settings that change what its entries do.
+#[derive(Clone, Copy, Debug)]
+pub struct MemberSettings {
+    /// Its `--max-learners`.
+    pub max_learners: usize,
+    /// The shortest lease that it grants, in seconds.
+    pub min_lease_ttl: i64,
+}
 
 /// A WAL that can replace the database of its member.
 pub struct FromWal {
@@ -71,7 +77,7 @@ impl FromWal {
         Ok(Some(Self { cause, doubt, last_index, has_peers, paths, log }))
     }
 
-    /// Durably replaces the database, and returns the files that were set aside. `max_learners` is the member's `--max-learners`.
+    /// Durably replaces the database, and returns the files that were set aside.
     ///
     /// # Errors
     /// The disk fails or is full, or the member runs. The salvage can be repeated then.
@@ -79,7 +85,7 @@ impl FromWal {
         self,
         cx: &Cx,
         disk: &Arc<dyn Disk>,
-        max_learners: usize,
+        MemberSettings { max_learners, min_lease_ttl }: MemberSettings,
     ) -> Result<Vec<PathBuf>, BootError> {
         let Self { paths, log, has_peers, .. } = self;
         // The member reserves the rest of the segment when it starts.
@@ -90,7 +96,7 @@ impl FromWal {
         let options = apply::Options {
             own: log.own(),
             quota: apply::Quota::from_flag(-1),
-            min_lease_ttl: MIN_LEASE_TTL,
+            min_lease_ttl,
             max_learners,
             log_end: (LogIndex(log.snapshot.index), Term(log.snapshot.term)),
         };

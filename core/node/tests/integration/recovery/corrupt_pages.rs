@@ -5,7 +5,7 @@ use crate::recovery::files::{
     DB, SNAP, WAL, boot, clone, copy, corrupt, count, has_temporary, image, open_repair, put, restore, step,
     value, write,
 };
-use node::salvage::{FromWal, Salvage};
+use node::salvage::{FromWal, MemberSettings, Salvage};
 use node::start::{Directory, Unbootable};
 use node::{BootError, Features, RepairEvent, RepairStep, Runtime, offline_check};
 use std::path::{Path, PathBuf};
@@ -230,7 +230,8 @@ fn salvage_from_wal(disk: &MemDisk) -> Result<(), BootError> {
         return Ok(());
     };
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    drive(disk, Job::new(async move |cx| salvage.run(&cx, &shared, 1).await)).map(drop)
+    let settings = MemberSettings { max_learners: 1, min_lease_ttl: 2 };
+    drive(disk, Job::new(async move |cx| salvage.run(&cx, &shared, settings).await)).map(drop)
 }
 
 fn repair(disk: &MemDisk) -> MemDisk {
