@@ -14,7 +14,7 @@ use super::clients::Clients;
 use super::rot::Counts;
 use super::runtime::hash_at;
 use super::sim_node::SimNode;
-use super::{Cluster, Plan, Preset, SECOND_NS, Text};
+use super::{Cluster, ELECTION_NS, Plan, Preset, SECOND_NS, Text};
 use crate::machine::Seen;
 use crate::request::Request;
 use crate::shape::pick;
@@ -49,6 +49,8 @@ pub(super) struct Oracle {
     reads: BTreeMap<(usize, RequestId), i64>,
     /// The members that a server log names as having another history.
     pub differing: BTreeSet<MemberId>,
+    /// The place of the member that plays Go etcd, if it has found a difference. Go etcd makes no such comparison.
+    pub wary_go: Option<usize>,
 }
 
 /// Runs the cluster of `seed`.
@@ -234,6 +236,7 @@ impl Cluster {
         let for_hashes = self.restarted_rounds_ns(began_at).max(self.plan.features.hash_retry_ns());
         let mut newest_first =
             self.oracle().by_age.clone().into_iter().skip(self.voters().len() / 2 + 1).rev();
+        let mut has_restarted_go = false;
         while !self.reaches(5 * SECOND_NS + for_hashes, is_settled)? {
             // Only digests outvote a member. Beside Go etcd the members are suspended, or name it, and the operator stops the newer copies.
             let has_go = self.nodes.iter().any(|it| it.is_silent && !it.is_gone);
@@ -242,12 +245,20 @@ impl Cluster {
                     self.rolled_back.as_ref().is_some_and(|oracle| oracle.differing.contains(&it.id));
                 it.standing == Standing::Suspended || it.is_silent && is_named
             });
+            // A restart makes it forget the difference, so that it follows its leader as Go etcd would.
+            if let Some(place) = self.oracle().wary_go.take_if(|_| !is_told && !has_restarted_go) {
+                has_restarted_go = true;
+                self.kill(place, Some(0));
+                continue;
+            }
             let Some(place) = newest_first.next().filter(|_| has_go && is_told) else {
                 return Err(self.explain("the members are neither in one history nor fenced"));
             };
             self.count("copies stopped by the operator");
             self.kill(place, None);
             self.nodes[place].is_gone = true;
+            // The difference outlasts the stopped member's connection by two election timeouts.
+            self.reaches(2 * ELECTION_NS, is_settled)?;
             self.run_for(self.plan.features.hash_rounds_ns())?;
         }
         // A suspension may have ended just now.

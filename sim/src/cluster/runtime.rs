@@ -44,6 +44,9 @@ impl Cluster {
                 }
                 HistoryEvent::PeerDiffers(peer, _) if self.rolled_back.is_some() => {
                     self.oracle().differing.insert(peer);
+                    if self.nodes[place].is_silent {
+                        self.oracle().wary_go = Some(place);
+                    }
                     self.count("differences found");
                 }
                 HistoryEvent::AwaitsAlarm(_)

@@ -266,6 +266,8 @@ fn members_restored_to_old_copies_end_in_one_history() {
             95_001_979,
             99_001_761,
             99_004_312,
+            140_001_486,
+            140_002_967,
         ],
     );
     let faults = [
