@@ -55,6 +55,10 @@ func gateway(args arguments) error {
 	return websockets(args)
 }
 
+// betweenChanges is a request that goes through Raft and changes nothing. etcd 3.5 responds to a membership change
+// before its Raft node knows that it is applied, and drops another one that arrives in that moment.
+var betweenChanges = gatewayRequest{path: "/v3/maintenance/alarm"}
+
 var gatewayCalls = []gatewayRequest{
 	// The examples of etcd's own documentation.
 	{path: "/v3/kv/put", body: `{"key": "Zm9v", "value": "YmFy"}`},
@@ -118,6 +122,7 @@ var gatewayCalls = []gatewayRequest{
 	{path: "/v3/maintenance/transfer-leadership", body: `{"targetID":"99"}`},
 	{path: "/v3/cluster/member/remove", body: `{"ID":"99"}`},
 	{path: "/v3/cluster/member/promote", body: `{"ID":99}`},
+	betweenChanges,
 	{path: "/v3/cluster/member/update", body: `{"ID":99,"peerURLs":["http://127.0.0.1:1"]}`},
 	// The other answers.
 	{path: "/v3/kv/txn", body: `{"success":[{"request_txn":{"success":[{"request_range":{"key":"Zm9v"}}]}},
@@ -139,6 +144,7 @@ var gatewayCalls = []gatewayRequest{
 	{path: "/v3/kv/lease/revoke", body: `{"ID":7587848}`},
 	{path: "/v3/cluster/member/list", body: `{"linearizable":true}`},
 	{path: "/v3/cluster/member/add", body: `{"peerURLs":["http://127.0.0.1:1"],"isLearner":true}`},
+	betweenChanges,
 	// An ID is a hash of the URLs and the second, so with equal URLs the error would depend on the clock.
 	{path: "/v3/cluster/member/add", body: `{"peerURLs":["http://127.0.0.1:1","http://127.0.0.1:2"]}`},
 	{path: "/v3/maintenance/alarm", body: `{"action":"ACTIVATE","memberID":"5","alarm":"CORRUPT"}`},
