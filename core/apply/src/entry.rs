@@ -94,7 +94,13 @@ fn decode_request(
     fallback: impl FnOnce(Bytes) -> Option<InternalRaftRequest>,
 ) -> Result<Payload, String> {
     match decode_raft_request(data.clone()) {
-        Ok(request) if request.v2.is_empty() => Ok(Payload::Request(Box::new(request))),
+        Ok(mut request) if request.v2.is_empty() => {
+            // As in etcd, a range takes precedence. The no-op has both.
+            if request.range.is_some() {
+                request.txn = None;
+            }
+            Ok(Payload::Request(Box::new(request)))
+        }
         Ok(request) => decode_v2(request.v2).ok_or_else(|| "malformed v2 request".into()),
         // A v2 request has a bool where a v3 request has a message, so it never decodes as one.
         Err(error) => fallback(data.clone())

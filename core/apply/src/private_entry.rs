@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use prost::Message;
-use proto::etcdserverpb::{InternalRaftRequest, RangeRequest};
+use proto::etcdserverpb::{InternalRaftRequest, RangeRequest, TxnRequest};
 use proto::raftpb::{Entry, EntryType};
 use types::RequestId;
 
@@ -60,6 +60,8 @@ impl PrivateEntry {
 
     /// Its request. The proposer must add a header: Go etcd panics without one.
     pub fn into_request(self) -> InternalRaftRequest {
+        // Any cluster may log a no-op, and the WAL reader of etcd's robustness suite panics on a range alone.
+        let txn = matches!(self, Self::Noop(_)).then(TxnRequest::default);
         let (key, range_end, revision) = match self {
             Self::Noop(nonce) => (NOOP, nonce, 0),
             Self::Releases { first, names } => (RELEASES, names, first.cast_signed()),
@@ -69,7 +71,7 @@ impl PrivateEntry {
             }
         };
         let range = RangeRequest { key: key.into(), range_end, revision, ..RangeRequest::default() };
-        InternalRaftRequest { range: Some(range), ..InternalRaftRequest::default() }
+        InternalRaftRequest { range: Some(range), txn, ..InternalRaftRequest::default() }
     }
 }
 
@@ -80,7 +82,7 @@ mod tests {
     #[test]
     fn the_bytes_are_those_that_earlier_releases_read() {
         for (entry, bytes) in [
-            (PrivateEntry::Noop(Bytes::new()), &b"\x1a\x0e\x0a\x0c\0oxetcd-noop"[..]),
+            (PrivateEntry::Noop(Bytes::new()), &b"\x1a\x0e\x0a\x0c\0oxetcd-noop\x32\0"[..]),
             (
                 PrivateEntry::Releases { first: 7, names: "3.5.9".into() },
                 b"\x1a\x1b\x0a\x10\0oxetcd-releases\x12\x053.5.9\x20\x07",
@@ -94,6 +96,19 @@ mod tests {
             assert_eq!(entry.clone().into_request().encode_to_vec(), bytes);
             let decoded = PrivateEntry::decode(&Entry { data: Some(bytes.into()), ..Entry::default() });
             assert_eq!(decoded, Some((None, entry)));
+        }
+    }
+
+    #[test]
+    fn a_no_op_is_no_transaction() {
+        let of_0_5_0 = Entry { data: Some(b"\x1a\x0e\x0a\x0c\0oxetcd-noop"[..].into()), ..Entry::default() };
+        assert_eq!(PrivateEntry::decode(&of_0_5_0), Some((None, PrivateEntry::Noop(Bytes::new()))));
+        let data = Some(PrivateEntry::Noop(Bytes::new()).into_request().encode_to_vec().into());
+        for entry in [of_0_5_0, Entry { data, ..Entry::default() }] {
+            let Ok(crate::Payload::Request(request)) = crate::decode_payload(&entry) else {
+                panic!("{entry:?}")
+            };
+            assert!(request.range.is_some() && request.txn.is_none(), "{request:?}");
         }
     }
 }

@@ -6,8 +6,9 @@
 //! gets disks that fill up and lose what was not synced.
 
 use crate::clusters::{Witness, check_hashes};
-use interop::{Cluster, Programs, ours, skip};
+use interop::{Cluster, Programs, Scratch, ours, skip};
 use rustix::process::Signal;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -58,7 +59,14 @@ pub(crate) fn in_own_network(test: &str) {
     command.args(["--net", "--mount"]).args((!is_root).then_some("--map-root-user"));
     command.arg(std::env::current_exe().expect("the test knows its program"));
     command.args([test, "--exact", "--nocapture"]);
-    assert!(command.env(INSIDE, "1").status().expect("it can be started").success());
+    // The cause belongs in this test's panic, which CI repeats in its summary. A pipe would wait for processes that the test has left.
+    let scratch = Scratch::new(&test.replace("::", "-"));
+    let errors = scratch.path().join("stderr");
+    command.env(INSIDE, "1").stderr(File::create(&errors).expect("a file can be made"));
+    let status = command.status().expect("it can be started");
+    let errors = String::from_utf8_lossy(&std::fs::read(errors).expect("it can be read")).into_owned();
+    assert!(status.success(), "{status} in its own network:\n{errors}");
+    eprint!("{errors}");
 }
 
 fn run(programs: &Programs, round: u64, faults: u64) {
@@ -66,7 +74,13 @@ fn run(programs: &Programs, round: u64, faults: u64) {
     let mut cluster = Cluster::on_hosts(&format!("soak{round}"), &HOSTS, &FLAGS);
     let disks: Vec<Option<Disk>> =
         (0..cluster.len()).map(|index| Disk::mount(&cluster.data(index))).collect();
-    cluster.begin(&[(&own, &[][..]), (&own, &[]), (&own, &[])]);
+    if is_for_jury(round) {
+        // A late founder recovers with an entry that Go etcd never writes, and etcd's validator must read it.
+        cluster.begin(&[(&own, &[][..]); 2]);
+        cluster.run(2, &own, &["--initial-cluster-state=new"]);
+    } else {
+        cluster.begin(&[(&own, &[][..]); 3]);
+    }
     let (judge, witness) = if !is_for_jury(round) {
         ("witness", Witness::start(programs, &cluster))
     } else {
