@@ -27,6 +27,9 @@ pub enum StrictRefusal {
     /// Too few members are connected.
     #[error("unhealthy cluster")]
     Unhealthy,
+    /// A voter without a Raft log would have no quorum to recover it from.
+    #[error("unhealthy cluster")]
+    Unrecoverable,
 }
 
 impl Cluster {

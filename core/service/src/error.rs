@@ -78,7 +78,7 @@ impl From<Failure> for Error {
             Failure::NotLeader => error::NOT_LEADER,
             Failure::LearnerNotReady => error::LEARNER_NOT_READY,
             Failure::Unsafe(StrictRefusal::NotEnoughStarted) => error::NOT_ENOUGH_STARTED,
-            Failure::Unsafe(StrictRefusal::Unhealthy) => error::UNHEALTHY,
+            Failure::Unsafe(StrictRefusal::Unhealthy | StrictRefusal::Unrecoverable) => error::UNHEALTHY,
             Failure::NotDefragmented(why) => return Self::new(Code::Unknown, why.to_string()),
         })
     }

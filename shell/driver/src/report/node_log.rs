@@ -245,12 +245,18 @@ fn write_cluster_event(own: MemberId, event: Event) {
 fn rejected_change(own: MemberId, change: &Change, failure: &Failure, active_peers: usize) {
     let error = text_of(failure.clone());
     match (change, failure) {
+        (_, Failure::Unsafe(StrictRefusal::Unrecoverable)) => warn!(
+            "local-member-id" = %own,
+            "requested-member-id" = %change.id(),
+            error,
+            "rejecting membership change; a voter has not started or is recovering, and would have no quorum to get \
+             the Raft log from. Start it and let it catch up, or remove it first"
+        ),
         (Change::Add(added), Failure::Unsafe(refusal)) => {
-            let reason = match refusal {
-                StrictRefusal::NotEnoughStarted => "not enough healthy members",
-                StrictRefusal::Unhealthy => {
-                    "local member has not been connected to majority peers, reconfigure breaks active quorum"
-                }
+            let reason = if *refusal == StrictRefusal::NotEnoughStarted {
+                "not enough healthy members"
+            } else {
+                "local member has not been connected to majority peers, reconfigure breaks active quorum"
             };
             warn!(
                 "local-member-id" = %own,

@@ -174,7 +174,7 @@ fn check_recovery(replica: &Replica, change: &Change) -> Result<(), Failure> {
         Change::Add(_) | Change::Update { .. } => return Ok(()),
     };
     if is_recovering && !LogRecovery::is_possible(&after) {
-        Err(Failure::Unsafe(StrictRefusal::Unhealthy))
+        Err(Failure::Unsafe(StrictRefusal::Unrecoverable))
     } else {
         Ok(())
     }
