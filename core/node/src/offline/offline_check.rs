@@ -6,6 +6,7 @@ use crate::recovery::database::restore::Scan;
 use crate::recovery::database::verify_database::verify_and_scan;
 use crate::recovery::paths::Paths;
 use crate::recovery::repair;
+use crate::recovery::start::{Directory, Unbootable};
 use crate::recovery::wal_loss::skew::Skew;
 use crate::recovery::wal_loss::{foreign_wal, short_wal};
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
@@ -211,6 +212,10 @@ fn belong_together(
     let resolved = Skew { disk, paths, scan, is_forced: false, now: 0 }.resolve(log);
     let (consistent, index) = (scan.consistent(), log.snapshot.index);
     match resolved {
+        // No peer can replace the WAL of a sole member, and the error names its own remedy.
+        Err(Unbootable { directory: Directory::Rejected, error: error @ BootError::Inconsistent { .. } }) => {
+            Some(Check::new(&paths.wal, Verdict::Corrupt, error.reason()))
+        }
         Err(rejection) => Some(Check::corrupt(&paths.wal, rejection.error.reason(), REPLACE)),
         Ok(_) if consistent.0 < index => {
             let detail =

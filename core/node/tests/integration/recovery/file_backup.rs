@@ -98,6 +98,9 @@ fn a_sole_member_starts_without_its_newest_segment() {
 fn a_short_wal_makes_force_new_cluster_necessary() {
     let disk = backup(10_000, WAL, SNAP, |machine| add(machine, true));
     assert!(rejection(&disk, config()).to_string().contains("start once with --force-new-cluster"));
+    let checks = offline_check::data_dir(&disk, Path::new("/data"), None, &mut |_, _, _| {});
+    let advice = format!("{checks:?}");
+    assert!(advice.contains("start once with") && !advice.contains("other members"), "{advice}");
     check_serves(disk, flags(10_000, true));
     let disk = backup(10_000, WAL, SNAP, |machine| add(machine, false));
     let error = rejection(&disk, config());
