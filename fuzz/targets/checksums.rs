@@ -42,7 +42,8 @@ fn run(bytes: &[u8]) -> Outcome {
     let [mut db, _] = sample();
     let disk = with(&db);
     let watermark = bolt::watermark(&disk, Path::new(CHECKSUMS));
-    assert!(watermark == 0 || file.starts_with(b"oxetcdck") && file[208..216] == watermark.to_le_bytes());
+    let stored = [watermark.index, watermark.stamp].map(u64::to_le_bytes).concat();
+    assert!(stored == [0; 16] || file.starts_with(b"oxetcdck") && file[208..224] == stored);
     let opened = open(&disk);
     assert_eq!(bolt::watermark(&disk, Path::new(CHECKSUMS)), watermark, "a rebuild keeps it");
     match &opened {

@@ -472,6 +472,11 @@ impl Applier {
         self.buffer.hurry_maintenance();
     }
 
+    /// See [`Buffer::set_stamp`].
+    pub fn set_stamp(&mut self, stamp: u64) {
+        self.buffer.set_stamp(stamp);
+    }
+
     /// The oldest frozen buffer, whose last entry is `index`, is durable in `file`.
     ///
     /// # Panics

@@ -51,6 +51,7 @@ pub struct Buffer {
     bytes: usize,
     borrowed_bytes: usize,
     hurries: bool,
+    stamp: u64,
 }
 
 impl Buffer {
@@ -96,6 +97,11 @@ impl Buffer {
         self.hurries = true;
     }
 
+    /// Sets the [stamp](bolt::Watermark::stamp) that the commit of this buffer records.
+    pub fn set_stamp(&mut self, stamp: u64) {
+        self.stamp = stamp;
+    }
+
     /// The buffered records of the `key` bucket, which readers share.
     pub fn segment(&self) -> &Arc<Segment> {
         &self.segment
@@ -129,8 +135,8 @@ impl Buffer {
         if let Some(json) = &consistent.conf_state {
             meta.insert(META_CONF_STATE.into(), Some(json.clone()));
         }
-        let Self { segment, changes, bytes, borrowed_bytes, hurries, .. } = taken;
-        Arc::new(Frozen { segment, changes, bytes, borrowed_bytes, hurries, consistent })
+        let Self { segment, changes, bytes, borrowed_bytes, hurries, stamp, .. } = taken;
+        Arc::new(Frozen { segment, changes, bytes, borrowed_bytes, hurries, stamp, consistent })
     }
 }
 
@@ -147,6 +153,7 @@ pub struct Frozen {
     borrowed_bytes: usize,
     /// See [`Buffer::hurry_maintenance`].
     pub(crate) hurries: bool,
+    stamp: u64,
     /// The last entry in it.
     pub consistent: Consistent,
 }
@@ -181,7 +188,7 @@ impl Frozen {
     pub(crate) async fn commit(&self, db: &mut bolt::Db, cx: &vfs::Cx) -> bolt::Result<bolt::Root> {
         // If the database is lost, this shows how far the WAL must reach. A buffer without an index leaves the stored one.
         if self.consistent.index > LogIndex(0) {
-            db.set_watermark(self.consistent.index.0);
+            db.set_watermark(bolt::Watermark { index: self.consistent.index.0, stamp: self.stamp });
         }
         let (batch, batched) = self.to_batch();
         if batched == self.segment.len() {

@@ -18,6 +18,15 @@ const MODE: u32 = 0o600;
 /// In the header, after the two meta pages.
 const WATERMARK_OFFSET: usize = 16 + 2 * HEAD_LEN;
 
+/// What the user of a database records with each commit, outside the database.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Watermark {
+    /// The last log entry whose effects the commit holds; 0 if unknown.
+    pub index: u64,
+    /// Identifies the writer and its log up to `index`; 0 if unknown.
+    pub stamp: u64,
+}
+
 /// The meta pages as they were after a durable commit.
 #[derive(PartialEq, Eq)]
 pub(crate) struct Header {
@@ -48,7 +57,7 @@ impl Header {
 pub(crate) struct Stored {
     pub header: Option<Header>,
     pub table: Checksums,
-    pub watermark: u64,
+    pub watermark: Watermark,
 }
 
 impl Stored {
@@ -71,15 +80,16 @@ impl Stored {
     }
 }
 
-/// What [`crate::Db::set_watermark`] has left in the checksum file `path`; 0 if nothing, or if its header is invalid.
-pub fn watermark(disk: &dyn Disk, path: &Path) -> u64 {
+/// What [`crate::Db::set_watermark`] has left in the checksum file `path`; zeros if nothing, or if its header is invalid.
+pub fn watermark(disk: &dyn Disk, path: &Path) -> Watermark {
     let header = disk.open(path, OpenMode::Read).ok().and_then(|file| read_header(&*file));
-    header.map_or(0, |(_, watermark)| watermark)
+    header.map(|(_, watermark)| watermark).unwrap_or_default()
 }
 
-fn read_header(file: &dyn File) -> Option<(Header, u64)> {
+fn read_header(file: &dyn File) -> Option<(Header, Watermark)> {
     let block = read_block(file, 0)?;
-    Header::decode(&block).zip(u64_at(&block, WATERMARK_OFFSET))
+    let (index, stamp) = (u64_at(&block, WATERMARK_OFFSET)?, u64_at(&block, WATERMARK_OFFSET + 8)?);
+    Some((Header::decode(&block)?, Watermark { index, stamp }))
 }
 
 /// The writer of a checksum file.
@@ -90,13 +100,13 @@ pub(crate) struct ChecksumFile {
     file: Option<Arc<dyn File>>,
     /// The table that the file holds; empty if unknown.
     written: Checksums,
-    pub watermark: u64,
+    pub watermark: Watermark,
 }
 
 impl ChecksumFile {
     /// Touches nothing before the first write.
     pub fn new(disk: Arc<dyn Disk>, path: &Path, written: Checksums) -> Self {
-        Self { disk, path: path.to_owned(), file: None, written, watermark: 0 }
+        Self { disk, path: path.to_owned(), file: None, written, watermark: Watermark::default() }
     }
 
     /// Writes the blocks that have changed, then the header. After an error, the next call writes all blocks.
@@ -114,7 +124,8 @@ impl ChecksumFile {
         }
         let header = Header::of(metas).encode();
         assert_eq!(header.len(), WATERMARK_OFFSET);
-        write_block(&*file, 0, &[&header[..], &self.watermark.to_le_bytes()].concat())?;
+        let watermark = [self.watermark.index, self.watermark.stamp].map(u64::to_le_bytes);
+        write_block(&*file, 0, &[&header[..], watermark.as_flattened()].concat())?;
         self.written = table.without_records();
         Ok(file)
     }

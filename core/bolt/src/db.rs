@@ -2,7 +2,7 @@
 
 use crate::append::{Appended, Appendix};
 use crate::batch::{Batch, BucketBatch};
-use crate::checksum_file::{ChecksumFile, Stored};
+use crate::checksum_file::{ChecksumFile, Stored, Watermark};
 use crate::checksums::records::{Salt, WrittenLeaves};
 use crate::checksums::{Checksums, NOT_LIVE, checksum};
 use crate::error::{Error, Result};
@@ -268,7 +268,7 @@ impl Db {
         let ((mut state, stored_freelist), rebuild, checksum_file) = match how {
             Checksummed::No | Checksummed::InMemory => (walked?, None, None),
             Checksummed::InFile(disk, path, _) => {
-                let watermark = stored.as_ref().map_or(0, |stored| stored.watermark);
+                let watermark = stored.as_ref().map(|stored| stored.watermark).unwrap_or_default();
                 let expected = Expected { file: &*file, meta, metas: &metas, stored };
                 let (walked, rebuild) = expected.check(walked, &found)?;
                 let written = if rebuild.is_none() { found.clone() } else { Checksums::default() };
@@ -375,8 +375,8 @@ impl Db {
         self.rebuild
     }
 
-    /// Sets a number that the following commits leave in the checksum file, where it outlasts the loss of the database.
-    pub fn set_watermark(&mut self, watermark: u64) {
+    /// Sets what the following commits leave in the checksum file, where it outlasts the loss of the database.
+    pub fn set_watermark(&mut self, watermark: Watermark) {
         if let Some(file) = &mut self.checksum_file {
             file.watermark = watermark;
         }
@@ -384,7 +384,7 @@ impl Db {
 
     /// As [`Db::set_watermark`], for the state that was found, which must be [settled](Db::settle). A checksum file with another
     /// watermark is updated without a commit, unless it awaits [`Db::rebuild_checksums`].
-    pub fn save_watermark(&mut self, watermark: u64) {
+    pub fn save_watermark(&mut self, watermark: Watermark) {
         assert!(!self.must_settle, "the checksum file must not lead the database");
         let has_changed = self.checksum_file.as_ref().is_some_and(|file| file.watermark != watermark);
         self.set_watermark(watermark);

@@ -52,7 +52,7 @@ mod verify;
 mod walk;
 
 pub use batch::Batch;
-pub use checksum_file::watermark;
+pub use checksum_file::{Watermark, watermark};
 pub use cursor::Cursor;
 pub use db::{Db, Options, Stats, Visit};
 pub use diagnose::{Affected, Change, Diagnosis, Mismatch, diagnose};

@@ -6,6 +6,7 @@
 //! member could decide. No member's applied data is [replaced or extended](applied) by another history.
 
 mod applied;
+mod foreign_database;
 #[cfg(test)]
 mod tests;
 
@@ -72,7 +73,8 @@ impl Cluster {
         self.clients.hurry(self.now);
         self.run_for(SECOND_NS / 4)?;
         if self.rng.chance(1, 4) { self.roll_back_in_turn() } else { self.restore_different_ages() }?;
-        self.settle_history()
+        self.settle_history()?;
+        if self.rng.chance(1, 3) { self.copy_in_database() } else { Ok(()) }
     }
 
     fn shuffled_places(&mut self) -> Vec<usize> {

@@ -527,12 +527,13 @@ async fn restart(
 
     // The last commit may be only in the page cache, and a snapshot may be recorded at its index (contract C2).
     db.settle(cx).await?;
-    // Another program has written the backend, or it may be another file than the one that the checksums were kept for.
-    if db.checksum_rebuild().is_some() && !log.is_backend_received || config.forces_new_cluster {
+    let watermark = history::watermark_at(&*disk, paths, &log, consistent.0);
+    let is_own = db.checksum_rebuild().is_none() && history::has_stamp(&*disk, paths, watermark);
+    if !is_own && !log.is_backend_received || config.forces_new_cluster {
         history::doubt_backend(cx, &*disk, paths, &log, (consistent.0, config.now_ms)).await?;
     }
     // An idle member may not commit for long, and a rebuild, a salvage or a received snapshot leaves no watermark.
-    db.save_watermark(consistent.0);
+    db.save_watermark(watermark);
     let rebuilt = checksums::rebuild(cx, &mut db, paths).await?;
     // A new member's first checksums are not worth a log line.
     let rebuilt = rebuilt.filter(|event| consistent.0 > 0 || matches!(event, Event::ChecksumsNotSaved(_)));

@@ -19,8 +19,8 @@ pub(super) struct Applied {
     states: Checker,
     /// For each member, the first entry at which it had the key.
     has_key_at: BTreeMap<MemberId, u64>,
-    /// The members that have booted with neither a digest nor a request in their WAL, so that nothing names their last entries.
-    unidentified: BTreeSet<MemberId>,
+    /// The members that have booted with a foreign database, or with neither a digest nor a request in their WAL. They must only not serve.
+    pub unidentified: BTreeSet<MemberId>,
     /// A snapshot has replaced acknowledged writes where no member could know, and the member has kept its database.
     pub was_set_aside: bool,
 }

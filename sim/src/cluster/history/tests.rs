@@ -276,6 +276,7 @@ fn members_restored_to_old_copies_end_in_one_history() {
         "slow hashes",
         "blackouts after acknowledged writes",
         "newer Go copies compacted",
+        "databases copied in",
     ];
     let effects = [
         "differences found",

@@ -228,13 +228,9 @@ fn a_database_that_was_copied_in_from_another_history_is_found() {
             fs::copy(copy_of(&cluster, 2).join(file), cluster.data(2).join(file)).unwrap();
         }
         cluster.spawn_with_flags(2, &etcd, &[]);
-        if files.len() > 1 {
-            cluster.server(2).wait_for(READY);
-            ask(&programs, &cluster.endpoint(0), &["compaction", "2"]);
-        }
         assert_eq!(cluster.server(2).wait().code(), Some(1));
         let log = cluster.server(2).log();
-        assert!(log.contains(OUTVOTED) && (files.len() > 1 || !log.contains(READY)), "{log}");
+        assert!(log.contains(OUTVOTED) && !log.contains(READY), "{log}");
     }
 }
 

@@ -4,7 +4,7 @@ use crate::member::applying::compactions::Compactions;
 use crate::member::applying::growth::{Growth, Sizes, Wait};
 use crate::member::durability::wal_budget::WalBudget;
 use crate::member::event::{Event, Events};
-use crate::member::integrity::history::digest::{Digest, Lineage, Point, access_of};
+use crate::member::integrity::history::digest::{Digest, Lineage, Point, access_of, stamp_of};
 use crate::member::integrity::history::file::Checkpoint;
 use crate::member::internal::alarms::FIRST_TERM;
 use crate::member::io::{Failure, Reply, Settings};
@@ -657,6 +657,7 @@ impl ApplyStage {
         if self.has_hurried {
             self.applier.hurry_maintenance();
         }
+        self.applier.set_stamp(stamp_of(self.settings.own, self.digest.anchor));
         let frozen = self.applier.freeze();
         self.dirty_since = None;
         self.commits_in_flight += 1;

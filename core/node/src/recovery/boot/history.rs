@@ -3,11 +3,12 @@
 
 use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::integrity::history::History;
-use crate::member::integrity::history::digest::{Anchor, Digest, Lineage, Point, access_of};
+use crate::member::integrity::history::digest::{Anchor, Digest, Lineage, Point, access_of, stamp_of};
 use crate::member::integrity::history::file::{Checkpoint, HistoryFile};
 use crate::member::integrity::history::report::Report;
 use crate::member::internal::alarms::FIRST_TERM;
 use crate::recovery::boot::LogContent;
+use crate::recovery::database::checksums;
 use crate::recovery::paths::Paths;
 use crate::recovery::start::Unbootable;
 use prost::Message as _;
@@ -109,6 +110,23 @@ pub(crate) fn report_of_log(
 pub(crate) fn digest_of_log(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Option<Digest> {
     let last = log.hard_state.commit.clamp(log.snapshot.index, log.last_index());
     saved_digest(disk, paths, log, last).map(|(digest, _)| digest)
+}
+
+/// The watermark that this member writes when it has applied `log` up to `index`.
+pub(crate) fn watermark_at(disk: &dyn Disk, paths: &Paths, log: &LogContent, index: u64) -> bolt::Watermark {
+    let anchor = (log.entries.iter().rev().skip_while(|entry| entry.index > index).find_map(Anchor::of))
+        .or_else(|| saved_digest(disk, paths, log, index)?.0.anchor)
+        .or_else(|| Anchor::of(log.last_covered.as_ref()?));
+    bolt::Watermark { index, stamp: stamp_of(log.own(), anchor) }
+}
+
+/// Whether the checksum file has the stamp of `expected`. If not, it was copied in with its database, from another member or history.
+pub(crate) fn has_stamp(disk: &dyn Disk, paths: &Paths, expected: bolt::Watermark) -> bool {
+    match bolt::watermark(disk, &checksums::path(paths)).stamp {
+        // The releases that write no stamp write no marks in the WAL either.
+        0 => wal::ending(disk, &paths.wal).is_ok_and(|ending| !ending.is_marked),
+        stamp => stamp == expected.stamp,
+    }
 }
 
 /// Moves the digest to a new lineage, because the backend may not follow from the entries that it covers. The digest goes on showing

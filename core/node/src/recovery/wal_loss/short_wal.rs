@@ -16,7 +16,7 @@ pub(crate) fn doubt(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Option<
     let last = log.last_index();
     let short = |evidence: String| Some(format!("{evidence}, but the WAL ends at index {last}"));
     // The watermark lags after a crash and after Go etcd, so a lower one proves nothing.
-    let watermark = bolt::watermark(disk, &checksums::path(paths));
+    let watermark = bolt::watermark(disk, &checksums::path(paths)).index;
     if watermark > last {
         return short(format!("its checksum file shows that it had applied index {watermark}"));
     }

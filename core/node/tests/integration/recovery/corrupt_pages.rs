@@ -378,7 +378,7 @@ fn a_start_without_a_commit_leaves_the_watermark() {
         put(&mut machine, 0..30);
         let disk = machine.stop();
         let applied = bolt::watermark(&disk, Path::new(SUMS));
-        assert!(applied > 30);
+        assert!(applied.index > 30);
         history(&disk);
         drop(start(&disk).map_err(|it| it.error).unwrap());
         assert_eq!(bolt::watermark(&disk, Path::new(SUMS)), applied, "history {number}");

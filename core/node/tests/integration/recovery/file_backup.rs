@@ -115,6 +115,52 @@ fn a_short_wal_makes_force_new_cluster_necessary() {
 }
 
 #[test]
+fn a_database_keeps_the_lineage_only_with_the_checksums_of_its_own_history() {
+    const CHECKSUMS: &str = "/data/member/db.checksums";
+    for snapshot_count in [10_000, 7, 1] {
+        let config = flags(snapshot_count, false);
+        let run = |value| {
+            let mut machine = Machine::boot(MemDisk::new(), config.clone()).unwrap();
+            put(&mut machine, 0..20);
+            machine.put("last", value);
+            machine.after_commit_interval();
+            machine.disk.kill()
+        };
+        // A boot writes the history file only to record a new lineage.
+        let is_doubted = |disk: &MemDisk| {
+            let history = || disk.content(Path::new("/data/member/history")).unwrap();
+            let before = history();
+            drop(boot(disk, config.clone()).unwrap());
+            history() != before
+        };
+        let own = run("own");
+        assert!(!is_doubted(&clone(&own)), "after a kill, {snapshot_count}");
+        let restarted = Machine::boot(clone(&own), config.clone()).unwrap().stop();
+        assert!(!is_doubted(&restarted), "after a graceful shutdown, {snapshot_count}");
+
+        let (other, mixed) = (run("other"), clone(&own));
+        [DB, CHECKSUMS].iter().for_each(|file| copy(&other, file, &mixed));
+        assert!(is_doubted(&mixed), "{snapshot_count}");
+        assert!(!is_doubted(&mixed), "the new lineage covers the database, {snapshot_count}");
+
+        // The checksum file as release 0.5.0 writes it, beside a WAL of this release.
+        let unstamped = clone(&own);
+        let shared: Arc<dyn Disk> = Arc::new(unstamped.clone());
+        let job = Job::new(async move |cx| {
+            let (path, loader) = (Path::new(CHECKSUMS), &mut bolt::Sequential(&mut |_, _, _| {}));
+            let options = bolt::Options::default();
+            let mut db =
+                bolt::Db::open_checksummed(&cx, &shared, Path::new(DB), path, options, loader).await?;
+            db.settle(&cx)
+                .await
+                .map(|()| db.save_watermark(bolt::Watermark { stamp: 0, ..bolt::watermark(&*shared, path) }))
+        });
+        drive(&unstamped, job).unwrap();
+        assert!(is_doubted(&unstamped), "{snapshot_count}");
+    }
+}
+
+#[test]
 fn the_wal_of_another_member_is_rejected() {
     let disk = backup(10_000, "/none", SNAP, |machine| machine);
     copy(

@@ -7,6 +7,7 @@ use proto::raftpb::Entry;
 use raft::AppliedEntries;
 use std::collections::VecDeque;
 use stdx::mix::mix;
+use types::MemberId;
 
 /// The newest entries, for each of which the digest is kept.
 const RECENT_MAX: usize = 16_384;
@@ -188,6 +189,11 @@ impl AppliedEntries for Digest {
 /// The hash of what HashKV does not cover. It is never 0.
 pub(crate) fn access_of(applier: &apply::Applier) -> u64 {
     mix(applier.auth().digest(), applier.leases().digest()) | 1
+}
+
+/// Names the member that has written a backend, and the newest request in it. It is never 0.
+pub(crate) fn stamp_of(member: MemberId, anchor: Option<Anchor>) -> u64 {
+    mix(member.0, anchor.map_or(0, |anchor| anchor.hash)) | 1
 }
 
 /// What `entry` adds to a digest. Bootstrap entries add nothing: each founder encodes its own, and a restore has none.
