@@ -266,6 +266,10 @@ impl Cluster {
             }
             message.context.take_if(|context| context.starts_with(b"oxetcd-pair"));
         }
+        if self.nodes[place].is_silent {
+            // As Go etcd up to 3.5 encodes every message.
+            message.snapshot.get_or_insert_default();
+        }
         if self.rng.chance(self.plan.lost, 1000) {
             return self.lose(message, from);
         }

@@ -8,7 +8,7 @@ use crate::member::supervisor::{Bar, Evidence};
 use crate::recovery::boot::{BootConfig, BootError, Joining, Newcomer, read_log, renew};
 use crate::recovery::wal_loss::foreign_wal::is_client_write;
 use crate::recovery::wal_loss::lost_wal::{self, Fence, SOLE_VOTER_REMEDY};
-use proto::raftpb::Message;
+use proto::raftpb::{Message, MessageType};
 use raft::{Admission, Role};
 use types::MemberId;
 use vfs::Cx;
@@ -85,7 +85,9 @@ impl Runtime {
 
     /// Whether `message` announces a snapshot whose database was set aside with the other files. The leader will send another.
     fn has_set_aside(&self, message: &Message) -> bool {
-        message.snapshot.as_ref().filter(|_| self.has_started_over).is_some_and(|snapshot| {
+        // Up to 3.5, every message of Go etcd has an empty snapshot.
+        let is_snapshot = message.r#type() == MessageType::MsgSnap;
+        message.snapshot.as_ref().filter(|_| is_snapshot && self.has_started_over).is_some_and(|snapshot| {
             let name = snap::database_name(types::LogIndex(snapshot.metadata.index));
             self.disk.exists(&paths(&self.config).snap.join(name)) == Ok(false)
         })

@@ -234,6 +234,23 @@ fn an_emptied_founder_that_starts_first_does_not_vote_for_a_go_peer() {
 }
 
 #[test]
+fn a_late_founder_joins_the_founders_of_every_go_release() {
+    let releases = ["etcd-3.4", "etcd-3.5", "etcd-3.6", "etcd-3.7"];
+    let Some(programs) = Programs::find(&[&PROGRAMS[..], &releases].concat()) else { return };
+    for release in releases {
+        let mut cluster = Cluster::with_places(&format!("late-{release}"), 3, &FLAGS);
+        cluster.begin(&[(&programs.path(release), &[][..]); 2]);
+        put_at_last(&programs, &cluster.endpoint(0), "acknowledged");
+        cluster.run(2, &ours("etcd"), &[NEW]);
+        assert!(cluster.server(2).log().contains(RECOVERING), "{release}");
+        assert_eq!(
+            ask(&programs, &cluster.endpoint(2), &["get", "k", "--print-value-only"]),
+            "acknowledged\n"
+        );
+    }
+}
+
+#[test]
 fn a_late_founder_waits_for_a_member_that_is_down_and_names_the_way_out() {
     let Some(programs) = Programs::find(&PROGRAMS) else { return };
     let (etcd, [port]) = (ours("etcd"), free_ports());
