@@ -52,8 +52,8 @@ pub enum Event {
     DisarmingOwnAlarm { size: u64 },
     /// It proposes to disarm the NOSPACE alarm of a member that no longer exists.
     DisarmingOrphanedAlarm(MemberId),
-    /// A membership change was rejected before it was proposed.
-    ConfChangeRejected { change: Change, failure: Failure, active_peers: usize },
+    /// A membership change was rejected before it was proposed. The voters in `abstaining` have not started, or recover their Raft log.
+    ConfChangeRejected { change: Change, failure: Failure, active_peers: usize, abstaining: Vec<MemberId> },
     /// A promotion was rejected, because the learner's match index is too far behind the leader's.
     LearnerNotReady { matched: LogIndex, leader: LogIndex },
     /// Apply rejected a committed membership change.

@@ -143,8 +143,8 @@ fn write_restart_event(own: MemberId, event: Event) {
 /// Membership, cluster version and leadership transfer.
 fn write_cluster_event(own: MemberId, event: Event) {
     match event {
-        Event::ConfChangeRejected { change, failure, active_peers } => {
-            rejected_change(own, &change, &failure, active_peers)
+        Event::ConfChangeRejected { change, failure, active_peers, abstaining } => {
+            rejected_change(own, &change, &failure, active_peers, &abstaining)
         }
         Event::LearnerNotReady { matched, leader } => error!(
             "learner-ready-percent" = matched.0 as f64 / leader.0 as f64,
@@ -242,15 +242,22 @@ fn write_cluster_event(own: MemberId, event: Event) {
     }
 }
 
-fn rejected_change(own: MemberId, change: &Change, failure: &Failure, active_peers: usize) {
+fn rejected_change(
+    own: MemberId,
+    change: &Change,
+    failure: &Failure,
+    active_peers: usize,
+    abstaining: &[MemberId],
+) {
     let error = text_of(failure.clone());
     match (change, failure) {
         (_, Failure::Unsafe(StrictRefusal::Unrecoverable)) => warn!(
             "local-member-id" = %own,
             "requested-member-id" = %change.id(),
+            "voters-without-log" = abstaining.iter().map(MemberId::to_string).collect::<Vec<_>>().join(","),
             error,
-            "rejecting membership change; a voter has not started or is recovering, and would have no quorum to get \
-             the Raft log from. Start it and let it catch up, or remove it first"
+            "rejecting membership change; the voters without a Raft log would have no quorum to get it from. Start them \
+             and let them catch up, or remove them first"
         ),
         (Change::Add(added), Failure::Unsafe(refusal)) => {
             let reason = if *refusal == StrictRefusal::NotEnoughStarted {

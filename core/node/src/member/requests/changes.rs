@@ -10,7 +10,7 @@ use membership::{Change, Connections, StrictRefusal};
 use proto::raftpb::Message;
 use raft::{LogRecovery, Role};
 use std::collections::VecDeque;
-use types::{Dialect, LogIndex, MemberId, RequestId};
+use types::{Dialect, LogIndex, MemberId, RequestId, Voters};
 
 /// Changes that may wait for the one in progress.
 const WAITING_MAX: usize = 100;
@@ -105,7 +105,11 @@ fn rejection(replica: &Replica, change: Change, failure: Failure) -> Event {
         Change::Promote(id) if failure == Failure::LearnerNotReady => {
             Event::LearnerNotReady { matched: index(id), leader: index(replica.settings.own) }
         }
-        _ => Event::ConfChangeRejected { change, failure, active_peers: replica.connections.len() },
+        _ => {
+            let voters = voters_with_log(replica);
+            let abstaining = voters.iter().filter(|id| !voters.may_vote(*id)).collect();
+            Event::ConfChangeRejected { change, failure, active_peers: replica.connections.len(), abstaining }
+        }
     }
 }
 
@@ -160,11 +164,15 @@ fn check_change(replica: &Replica, now: u64, change: &Change) -> Result<(), Fail
     check_recovery(replica, change)
 }
 
+/// The voters, of which those abstain that have no Raft log: one that has never run needs a quorum of the others too, before it votes.
+fn voters_with_log(replica: &Replica) -> Voters {
+    let is_unstarted = |id| replica.cluster().member(id).is_some_and(|member| member.client_urls.is_empty());
+    replica.voters().abstaining(|id| id != replica.settings.own && is_unstarted(id))
+}
+
 /// Rejects a change that leaves no quorum to recover from. The cluster would stop for good, so no flag turns this check off.
 fn check_recovery(replica: &Replica, change: &Change) -> Result<(), Failure> {
-    // A voter that has never run needs a quorum of the others too, before it votes.
-    let is_unstarted = |id| replica.cluster().member(id).is_some_and(|member| member.client_urls.is_empty());
-    let voters = replica.voters().abstaining(|id| id != replica.settings.own && is_unstarted(id));
+    let voters = voters_with_log(replica);
     let is_recovering = voters.count(|_| true) < voters.len();
     let after = match change {
         Change::Remove(id) => voters.without(*id),
