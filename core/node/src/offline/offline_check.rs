@@ -8,7 +8,7 @@ use crate::recovery::paths::Paths;
 use crate::recovery::repair;
 use crate::recovery::start::{Directory, Unbootable};
 use crate::recovery::wal_loss::skew::Skew;
-use crate::recovery::wal_loss::{foreign_wal, short_wal};
+use crate::recovery::wal_loss::{foreign_wal, lost_wal, short_wal};
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use snap::SnapshotName;
 use std::path::{Path, PathBuf};
@@ -162,6 +162,10 @@ pub fn data_dir(disk: &dyn Disk, dir: &Path, wal_dir: Option<&Path>, progress: P
         });
     }
     checks.extend(pairing);
+    if let Err(fenced) = lost_wal::check(disk, &paths) {
+        let detail = format!("the member is fenced: {}", fenced.error.reason());
+        checks.push(Check::new(&paths.member, Verdict::Partial, detail));
+    }
     checks
 }
 

@@ -231,6 +231,8 @@ fn a_database_that_was_copied_in_from_another_history_is_found() {
         assert_eq!(cluster.server(2).wait().code(), Some(1));
         let log = cluster.server(2).log();
         assert!(log.contains(OUTVOTED) && !log.contains(READY), "{log}");
+        let verified = programs.run("etcdutl", &["verify", &cluster.data(2).display().to_string()]);
+        assert!(verified.stdout.contains("the member is fenced"), "{verified:?}");
     }
 }
 
