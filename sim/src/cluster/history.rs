@@ -74,7 +74,7 @@ impl Cluster {
         self.run_for(SECOND_NS / 4)?;
         if self.rng.chance(1, 4) { self.roll_back_in_turn() } else { self.restore_different_ages() }?;
         self.settle_history()?;
-        if self.rng.chance(1, 3) { self.copy_in_database() } else { Ok(()) }
+        self.copy_in_database()
     }
 
     fn shuffled_places(&mut self) -> Vec<usize> {

@@ -27,6 +27,16 @@ impl Cluster {
             return Ok(());
         }
         let place = pick(&mut self.rng, &places);
+        // The members that could decide may be down at first, and then lag. They can show their side only if they keep a common lineage.
+        let features = &self.plan.features;
+        let has_one_lineage = !features.loses_history_files && features.hash_ns == 0;
+        if has_one_lineage && places.len() == voters.len() && self.rng.chance(3, 4) {
+            self.count("databases copied in while the deciding members are down");
+            for other in places.iter().filter(|other| **other != place).skip(voters.len() / 2) {
+                self.kill(*other, Some(10));
+            }
+            self.run_for(SECOND_NS)?;
+        }
         self.kill(place, Some(0));
         let (id, disk) = (self.nodes[place].id, self.nodes[place].disk.clone());
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
@@ -37,9 +47,11 @@ impl Cluster {
         self.count("databases copied in");
         self.oracle().applied.unidentified.insert(id);
         // A later put may have replaced the value, and a compaction removed it. The member then has the right state, and serves.
-        self.wait_for(20 * SECOND_NS, "a member with a foreign database comes to no verdict", |it| {
+        self.wait_for(30 * SECOND_NS, "a member with a foreign database comes to no verdict", |it| {
             let node = &it.nodes[place];
-            node.is_fenced || node.serves() || node.is_up() && node.standing == Standing::Suspended
+            let is_suspended = node.is_up() && node.standing == Standing::Suspended;
+            (node.is_fenced || node.serves() || is_suspended && it.plan.features.has_corruption_checks)
+                && it.nodes.iter().filter(|node| node.serves()).count() > voters.len() / 2
         })
     }
 }

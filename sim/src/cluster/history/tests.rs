@@ -277,6 +277,7 @@ fn members_restored_to_old_copies_end_in_one_history() {
         "blackouts after acknowledged writes",
         "newer Go copies compacted",
         "databases copied in",
+        "databases copied in while the deciding members are down",
     ];
     let effects = [
         "differences found",

@@ -255,6 +255,7 @@ impl History {
             is_led: status.leader.is_some_and(has_same_log)
                 && replica.raft.term_of(status.commit) == Some(status.term),
             revision: replica.apply.applier().revision(),
+            lineage: replica.apply.digest.lineage(),
             peers: &self.peers,
         }
     }

@@ -4,6 +4,7 @@
 //! If 3 is Go etcd, only its keys and Raft messages are known: they can clear a member, but never outvote one.
 
 use super::Difference;
+use super::digest::Lineage;
 use super::peer::Peer;
 use std::collections::BTreeMap;
 use types::{MemberId, Voters};
@@ -27,6 +28,8 @@ pub(super) struct Electorate<'a> {
     pub is_led: bool,
     /// This member's revision.
     pub revision: i64,
+    /// The lineage of this member's digest.
+    pub lineage: Lineage,
     pub peers: &'a BTreeMap<MemberId, Peer>,
 }
 
@@ -59,9 +62,15 @@ impl Electorate<'_> {
         let is_about_keys = self.differing().all(|(.., difference)| difference.is_of_keys());
         // Which Raft log has a quorum is known before the keys are compared, for which the members may need a leader.
         let is_about_entries = self.differing().all(|(.., difference)| difference.is_of_log());
+        // Two lineages with other keys began with other states. A peer of this lineage began with this member's, so it counts
+        // however far it lags: it could catch up only under a leader, and a suspended member does not lead.
+        let lineage = |peer: &Peer| peer.report.as_ref().map(|report| report.lineage);
+        let is_of_other_lineage = |peer: &Peer| lineage(peer).is_some_and(|it| it != self.lineage);
+        let is_about_start = is_about_keys && self.differing().all(|(_, peer, _)| is_of_other_lineage(peer));
         let agrees = |peer: &Peer| {
             peer.agrees_at(index) && (is_about_keys || peer.report.is_some())
                 || is_about_entries && peer.shares_log_at >= Some(index)
+                || is_about_start && lineage(peer) == Some(self.lineage) && peer.agrees_at(0)
         };
         if self.has_quorum_with(agrees) && !(faces_empty_store && is_empty) {
             return Verdict::Clear;
@@ -197,8 +206,14 @@ mod tests {
         ] {
             let (voters, peers) =
                 ((1..=3).map(MemberId).collect(), [2, 3].map(MemberId).into_iter().zip(peers).collect());
-            let electorate =
-                Electorate { own: MemberId(1), voters, is_led, revision: own_revision, peers: &peers };
+            let electorate = Electorate {
+                own: MemberId(1),
+                voters,
+                is_led,
+                revision: own_revision,
+                lineage: Lineage::default(),
+                peers: &peers,
+            };
             assert_eq!(electorate.verdict(), expected, "{case}");
         }
     }
@@ -239,7 +254,15 @@ mod tests {
 
     fn verdict_among(peers: [Peer; 2]) -> Verdict {
         let (voters, peers) = ((1..=3).map(MemberId).collect(), (2..).map(MemberId).zip(peers).collect());
-        Electorate { own: MemberId(1), voters, is_led: false, revision: 2, peers: &peers }.verdict()
+        Electorate {
+            own: MemberId(1),
+            voters,
+            is_led: false,
+            revision: 2,
+            lineage: Lineage::default(),
+            peers: &peers,
+        }
+        .verdict()
     }
 
     #[test]
@@ -257,6 +280,24 @@ mod tests {
     }
 
     #[test]
+    fn a_lagging_peer_of_this_lineage_decides_only_about_the_keys_of_another() {
+        let (index, other) = (LogIndex(9), Lineage { index: 5, salt: 1 });
+        let (keys, own) = (Difference::Revision { index, own: 2, peer: 3 }, Lineage::default());
+        for (difference, lineages, expected) in [
+            (keys, [other, own], Verdict::Clear),
+            (keys, [own, own], Verdict::Disputed),
+            (keys, [other, other], Verdict::Disputed),
+            (Difference::Log { index }, [other, own], Verdict::Disputed),
+        ] {
+            let mut peers = [peer(Relation::Differs(difference), 3, &[]), peer(Relation::Agrees(4), 2, &[])];
+            for (peer, lineage) in peers.iter_mut().zip(lineages) {
+                peer.report.as_mut().unwrap().lineage = lineage;
+            }
+            assert_eq!(verdict_among(peers), expected, "{difference:?} {lineages:?}");
+        }
+    }
+
+    #[test]
     fn a_recovering_voter_decides_no_dispute() {
         let differs = Relation::Differs(Difference::Digest { index: LogIndex(5) });
         for peers in [
@@ -265,7 +306,15 @@ mod tests {
         ] {
             let peers = (2..).map(MemberId).zip(peers).collect();
             let verdict = |voters| {
-                Electorate { own: MemberId(1), voters, is_led: false, revision: 2, peers: &peers }.verdict()
+                Electorate {
+                    own: MemberId(1),
+                    voters,
+                    is_led: false,
+                    revision: 2,
+                    lineage: Lineage::default(),
+                    peers: &peers,
+                }
+                .verdict()
             };
             let voters: Voters = (1..=3).map(MemberId).collect();
             assert_ne!(verdict(voters.clone()), Verdict::Disputed);
