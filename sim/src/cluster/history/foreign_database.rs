@@ -32,10 +32,9 @@ impl Cluster {
         let has_one_lineage = !features.loses_history_files && features.hash_ns == 0;
         if has_one_lineage && places.len() == voters.len() && self.rng.chance(3, 4) {
             self.count("databases copied in while the deciding members are down");
-            for other in places.iter().filter(|other| **other != place).skip(voters.len() / 2) {
-                self.kill(*other, Some(10));
+            for (turn, other) in places.iter().filter(|other| **other != place).enumerate() {
+                self.kill(*other, Some(if turn < voters.len() / 2 { 0 } else { 10 }));
             }
-            self.run_for(SECOND_NS)?;
         }
         self.kill(place, Some(0));
         let (id, disk) = (self.nodes[place].id, self.nodes[place].disk.clone());
