@@ -268,6 +268,7 @@ fn members_restored_to_old_copies_end_in_one_history() {
             99_004_312,
             140_001_486,
             140_002_967,
+            170_006_121,
         ],
     );
     let faults = [

@@ -164,10 +164,15 @@ fn check_change(replica: &Replica, now: u64, change: &Change) -> Result<(), Fail
     check_recovery(replica, change)
 }
 
-/// The voters, of which those abstain that have no Raft log: one that has never run needs a quorum of the others too, before it votes.
+/// Whether the peer `id` needs a quorum of the others before it votes. One that has never run does, before it can say so.
+fn lacks_log(replica: &Replica, id: MemberId) -> bool {
+    let is_unstarted = replica.cluster().member(id).is_some_and(|member| member.client_urls.is_empty());
+    id != replica.settings.own && (is_unstarted || replica.peers.is_recovering(id))
+}
+
+/// The voters, of which those abstain that [lack a Raft log](lacks_log).
 fn voters_with_log(replica: &Replica) -> Voters {
-    let is_unstarted = |id| replica.cluster().member(id).is_some_and(|member| member.client_urls.is_empty());
-    replica.voters().abstaining(|id| id != replica.settings.own && is_unstarted(id))
+    replica.voters().abstaining(|id| lacks_log(replica, id))
 }
 
 /// Rejects a change that leaves no quorum to recover from. The cluster would stop for good, so no flag turns this check off.
@@ -178,7 +183,7 @@ fn check_recovery(replica: &Replica, change: &Change) -> Result<(), Failure> {
         Change::Remove(id) => voters.without(*id),
         // A new voter may never start.
         Change::Add(added) if !added.is_learner => voters.with(added.id).abstaining(|id| id == added.id),
-        Change::Promote(id) => voters.with(*id).abstaining(|id| replica.peers.is_recovering(id)),
+        Change::Promote(id) => voters.with(*id).abstaining(|id| lacks_log(replica, id)),
         Change::Add(_) | Change::Update { .. } => return Ok(()),
     };
     if is_recovering && !LogRecovery::is_possible(&after) {
