@@ -46,7 +46,8 @@ impl Cluster {
         self.count("databases copied in");
         self.oracle().applied.unidentified.insert(id);
         // A later put may have replaced the value, and a compaction removed it. The member then has the right state, and serves.
-        self.wait_for(30 * SECOND_NS, "a member with a foreign database comes to no verdict", |it| {
+        let span_ns = 30 * SECOND_NS + self.plan.features.hash_retry_ns();
+        self.wait_for(span_ns, "a member with a foreign database comes to no verdict", |it| {
             let node = &it.nodes[place];
             let is_suspended = node.is_up() && node.standing == Standing::Suspended;
             (node.is_fenced || node.serves() || is_suspended && it.plan.features.has_corruption_checks)
