@@ -38,6 +38,18 @@ pub trait Store: Send + Sync {
     /// `after`. The order is unspecified. A missing directory is empty.
     fn list(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, u64)) -> StoreResult<()>;
 
+    /// As [`Store::list`], with the time at which each object was written in place of its size, in Unix microseconds.
+    ///
+    /// The time is by the store's clock, and some stores round it to a second. The default lists nothing.
+    fn list_times(
+        &self,
+        _directory: &str,
+        _after: &str,
+        _each: &mut dyn FnMut(&str, u64),
+    ) -> StoreResult<()> {
+        Ok(())
+    }
+
     /// Stores the `size` bytes of `pieces` atomically and durably; an error among them leaves no object. A name determines
     /// its content, so an object that exists already is a success.
     fn create(

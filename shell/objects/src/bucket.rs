@@ -22,7 +22,7 @@ pub(crate) use timeout::Timeout;
 pub(crate) use transport::Transport;
 
 use crate::location::{Bucket, is_relative_name};
-use crate::object::{self, Pieces, Size};
+use crate::object::{Pieces, Size};
 use archive_store::{Store, StoreError, StoreResult};
 use bytes::Bytes;
 use download::Download;
@@ -97,11 +97,12 @@ impl Store for BucketStore {
     }
 
     fn list(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, u64)) -> StoreResult<()> {
-        let prefix = object::prefix_of(directory)?;
-        self.list_from(&prefix, after, &mut |name, size| {
-            if name > after && name.starts_with(&prefix) {
-                each(name, size);
-            }
+        self.list_objects(directory, after, &mut |name, object| each(name, object.size))
+    }
+
+    fn list_times(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, u64)) -> StoreResult<()> {
+        self.list_objects(directory, after, &mut |name, object| {
+            each(name, object.last_modified.timestamp_micros().try_into().unwrap_or(0));
         })
     }
 

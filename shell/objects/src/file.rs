@@ -12,8 +12,9 @@ use archive_store::{Store, StoreError, StoreResult};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use std::collections::BTreeSet;
-use std::fs::{self, DirEntry, File};
+use std::fs::{self, DirEntry, File, Metadata};
 use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use temporary::Temporary;
@@ -65,6 +66,29 @@ impl FileStore {
         each: &mut dyn FnMut(&str, &DirEntry) -> io::Result<()>,
     ) -> StoreResult<()> {
         self.step(0, || visit(directory, &mut |name, entry| self.step(0, || each(name, entry))))
+    }
+
+    /// Calls `each` for the files below `directory` whose names sort after `after`.
+    fn walk(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, &Metadata)) -> StoreResult<()> {
+        let mut pending = vec![object::prefix_of(directory)?];
+        while let Some(prefix) = pending.pop() {
+            if *prefix < *after && !after.starts_with(&prefix) {
+                continue;
+            }
+            self.visit(&self.root.join(&prefix), &mut |name, entry| {
+                let name = [&prefix, name].concat();
+                if entry.file_type()?.is_dir() {
+                    pending.push(name + "/");
+                } else if *name > *after {
+                    let metadata = fs::metadata(entry.path())?;
+                    if metadata.is_file() {
+                        each(&name, &metadata);
+                    }
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
     }
 
     fn write(&self, name: &str, size: Size, pieces: Pieces<'_>) -> StoreResult<()> {
@@ -127,25 +151,15 @@ impl Store for FileStore {
     }
 
     fn list(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, u64)) -> StoreResult<()> {
-        let mut pending = vec![object::prefix_of(directory)?];
-        while let Some(prefix) = pending.pop() {
-            if *prefix < *after && !after.starts_with(&prefix) {
-                continue;
-            }
-            self.visit(&self.root.join(&prefix), &mut |name, entry| {
-                let name = [&prefix, name].concat();
-                if entry.file_type()?.is_dir() {
-                    pending.push(name + "/");
-                } else if *name > *after {
-                    let metadata = fs::metadata(entry.path())?;
-                    if metadata.is_file() {
-                        each(&name, metadata.len());
-                    }
-                }
-                Ok(())
-            })?;
-        }
-        Ok(())
+        self.walk(directory, after, &mut |name, metadata| each(name, metadata.len()))
+    }
+
+    fn list_times(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, u64)) -> StoreResult<()> {
+        self.walk(directory, after, &mut |name, metadata| {
+            let time_us =
+                metadata.mtime().saturating_mul(1_000_000).saturating_add(metadata.mtime_nsec() / 1000);
+            each(name, time_us.try_into().unwrap_or(0));
+        })
     }
 
     fn create(&self, name: &str, size: u64, pieces: Pieces<'_>) -> StoreResult<()> {

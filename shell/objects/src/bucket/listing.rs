@@ -3,6 +3,7 @@
 use super::failure::Failure;
 use super::{BucketStore, TOKEN_LEN_MAX};
 use crate::location::{Cloud, is_relative_name};
+use crate::object::prefix_of;
 use archive_store::StoreResult;
 use object_store::list::{PaginatedListOptions, PaginatedListResult};
 use object_store::path::Path;
@@ -12,11 +13,21 @@ use std::sync::atomic::Ordering;
 /// As on S3. Azure's default of 5,000 could exceed the limit on a response.
 const AZURE_PAGE_KEYS: usize = 1000;
 
-type Each<'a> = &'a mut dyn FnMut(&str, u64);
+type Each<'a> = &'a mut dyn FnMut(&str, &ObjectMeta);
 
 impl BucketStore {
+    /// Passes the objects below `directory` whose names sort after `after` to `each`.
+    pub(super) fn list_objects(&self, directory: &str, after: &str, each: Each<'_>) -> StoreResult<()> {
+        let prefix = prefix_of(directory)?;
+        self.list_from(&prefix, after, &mut |name, object| {
+            if name > after && name.starts_with(&prefix) {
+                each(name, object);
+            }
+        })
+    }
+
     /// Passes the objects below `prefix` whose names sort after `after` to `each`, and possibly others.
-    pub(super) fn list_from(&self, prefix: &str, after: &str, each: Each<'_>) -> StoreResult<()> {
+    fn list_from(&self, prefix: &str, after: &str, each: Each<'_>) -> StoreResult<()> {
         // SeaweedFS skips a directory that start-after names, so start a little earlier, and only inside the prefix.
         let start = after.trim_end_matches('/').strip_suffix(|_| true).unwrap_or_default();
         let is_inside = start.len() > prefix.len()
@@ -106,7 +117,7 @@ impl BucketStore {
     fn visit(&self, objects: &[ObjectMeta], each: Each<'_>) {
         for object in objects {
             if let Some(name) = self.name_of(&object.location) {
-                each(name, object.size);
+                each(name, object);
             }
         }
     }

@@ -6,7 +6,7 @@ use super::response;
 use super::timeout::Timeout;
 use crate::location::Cloud;
 use dial::Proxies;
-use http::Method;
+use http::{Method, StatusCode};
 use http_body_util::StreamBody;
 use hyper::body::{Frame, Incoming};
 use object_store::ClientOptions;
@@ -103,6 +103,10 @@ impl Transport {
         let body = body.trim();
         if !head.status.is_success() || (is_post && body.contains("<Error>")) {
             let code = response::error_code(body).filter(|code| !echoes(request, code)).unwrap_or_default();
+            // Members poll for missing objects. A rejected upload may have left a part of its body unsent.
+            if is_get && head.status == StatusCode::NOT_FOUND {
+                self.idle.lock().push(connection);
+            }
             return Err(Failure::Rejected {
                 cloud: self.cloud,
                 status: head.status.as_u16(),

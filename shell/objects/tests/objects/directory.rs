@@ -118,3 +118,18 @@ fn a_size_limit_is_streamed_and_only_real_bytes_count_against_the_reserve() {
     assert_eq!([entries(&root), entries(&root.join("t"))], [["t"], ["fits"]]);
     fs::remove_dir_all(data).unwrap();
 }
+
+#[test]
+fn a_listing_has_the_modification_times() {
+    let root = scratch("times");
+    let store = target(&root).open().unwrap();
+    for (name, time_us) in [("t/a", 1), ("t/b/c", 1_767_225_607_000_123)] {
+        put(&*store, name, 1).unwrap();
+        let time = std::time::UNIX_EPOCH + std::time::Duration::from_micros(time_us);
+        File::open(root.join(name)).unwrap().set_modified(time).unwrap();
+    }
+    let mut times = Vec::new();
+    store.list_times("t", "t/a", &mut |name, time_us| times.push((name.to_owned(), time_us))).unwrap();
+    assert_eq!(times, [("t/b/c".into(), 1_767_225_607_000_123)]);
+    assert_eq!(store.read("u/x", &mut |_| Ok(())), Err(StoreError::NotFound("u/x".into())));
+}

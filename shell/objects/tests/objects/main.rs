@@ -2,6 +2,7 @@
 #![cfg(test)]
 
 mod azure;
+mod buckets;
 mod directory;
 mod gcs;
 mod s3_faults;

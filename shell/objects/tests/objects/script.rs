@@ -41,6 +41,21 @@ pub fn serve(responses: Vec<String>) -> (String, Receiver<String>) {
     (url, requests)
 }
 
+/// As [`serve`], for a client that must send all requests on one connection. The server accepts no other.
+pub fn serve_one_connection(responses: Vec<String>) -> (String, Receiver<String>) {
+    let (listener, (sender, requests)) = (TcpListener::bind("127.0.0.1:0").unwrap(), channel());
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        let mut socket = BufReader::new(listener.accept().unwrap().0);
+        drop(listener);
+        for response in responses {
+            let _ = sender.send(read_request(&mut socket));
+            let _ = socket.get_mut().write_all(response.replace("connection: close\r\n", "").as_bytes());
+        }
+    });
+    (url, requests)
+}
+
 /// A loopback address that rejects connections while the socket lives.
 pub fn closed_port() -> (String, tokio::net::TcpSocket) {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
