@@ -4,6 +4,7 @@ mod client;
 mod connection;
 mod download;
 mod failure;
+mod foreign_keys;
 mod issuer;
 mod listing;
 pub(crate) mod response;

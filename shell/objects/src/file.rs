@@ -8,13 +8,14 @@ mod temporary;
 
 use crate::activity::Activity;
 use crate::object::{self, Pieces, Size};
-use archive_store::{Store, StoreError, StoreResult};
+use archive_store::{Store, StoreError, StoreResult, is_archive_name};
 use parking_lot::Mutex;
+use rustix::fs::OFlags;
 use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::fs::{self, DirEntry, File, Metadata};
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use temporary::Temporary;
@@ -70,23 +71,46 @@ impl FileStore {
 
     /// Calls `each` for the files below `directory` whose names sort after `after`.
     fn walk(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, &Metadata)) -> StoreResult<()> {
-        let mut pending = vec![object::prefix_of(directory)?];
+        let top = object::prefix_of(directory)?;
+        let mut pending = vec![top.clone()];
         while let Some(prefix) = pending.pop() {
             if *prefix < *after && !after.starts_with(&prefix) {
                 continue;
             }
-            self.visit(&self.root.join(&prefix), &mut |name, entry| {
+            let mut is_empty = true;
+            let visited = self.visit(&self.root.join(&prefix), &mut |name, entry| {
                 let name = [&prefix, name].concat();
-                if entry.file_type()?.is_dir() {
+                is_empty = false;
+                let kind = entry.file_type()?;
+                if kind.is_dir() || (kind.is_symlink() && is_archive_name(&name) && !entry.path().is_file()) {
                     pending.push(name + "/");
                 } else if *name > *after {
-                    let metadata = fs::metadata(entry.path())?;
-                    if metadata.is_file() {
-                        each(&name, &metadata);
+                    match fs::metadata(entry.path()) {
+                        Ok(metadata) if metadata.is_file() => each(&name, &metadata),
+                        Err(error) if !kind.is_symlink() => return Err(error),
+                        _ => {}
                     }
                 }
                 Ok(())
-            })?;
+            });
+            // A foreign directory may be unreadable.
+            if prefix == top || is_archive_name(prefix.trim_end_matches('/')) {
+                visited?;
+                if is_empty {
+                    self.check_links(&prefix)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if the directory `prefix` is missing because a link on its path dangles, as when a volume is not mounted.
+    fn check_links(&self, prefix: &str) -> StoreResult<()> {
+        for (slash, _) in prefix.match_indices('/') {
+            let path = self.root.join(&prefix[..slash]);
+            if path.is_symlink() {
+                fs::metadata(&path).map_err(|error| failure("follow the link", &path, &error))?;
+            }
         }
         Ok(())
     }
@@ -142,7 +166,9 @@ impl Store for FileStore {
     fn directories(&self) -> StoreResult<Vec<String>> {
         let mut names = Vec::new();
         self.visit(&self.root, &mut |name, entry| {
-            if fs::metadata(entry.path())?.is_dir() {
+            // A timeline's link counts even if it is broken, so that listing the timeline fails.
+            let kind = entry.file_type()?;
+            if kind.is_dir() || (kind.is_symlink() && (is_archive_name(name) || entry.path().is_dir())) {
                 names.push(name.to_owned());
             }
             Ok(())
@@ -176,8 +202,15 @@ impl Store for FileStore {
             ErrorKind::NotFound => StoreError::NotFound(name.to_owned()),
             _ => failure("read", &path, &error),
         };
-        let mut file = File::open(&path).map_err(failed)?;
-        let mut buffer = vec![0; file.metadata().map_err(failed)?.len().clamp(4096, READ_BYTES) as usize];
+        // Opening a FIFO would wait for a writer.
+        let non_blocking = OFlags::NONBLOCK.bits().cast_signed();
+        let mut file = File::options().read(true).custom_flags(non_blocking).open(&path).map_err(failed)?;
+        let metadata = file.metadata().map_err(failed)?;
+        if !metadata.is_file() {
+            return Err(failed(io::Error::other("not a regular file")));
+        }
+        rustix::fs::fcntl_setfl(&file, OFlags::empty()).map_err(|errno| failed(errno.into()))?;
+        let mut buffer = vec![0; metadata.len().clamp(4096, READ_BYTES) as usize];
         loop {
             match self.step(0, || file.read(&mut buffer)) {
                 Ok(0) => return Ok(()),

@@ -174,9 +174,6 @@ impl From<Failure> for object_store::Error {
 
 impl From<object_store::Error> for Failure {
     fn from(error: object_store::Error) -> Self {
-        if matches!(error, object_store::Error::InvalidPath { .. }) {
-            return "a foreign key has an empty component or a control character; give the archive its own prefix".into();
-        }
         let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
         causes.find_map(|cause| cause.downcast_ref::<Self>()).cloned().unwrap_or(Self::Malformed)
     }

@@ -42,7 +42,8 @@ pub(crate) fn access_token(body: &str) -> Option<(String, Option<Duration>)> {
     Some((fields.get("access_token")?.as_str()?.to_owned(), seconds("expires_in")?.map(Duration::from_secs)))
 }
 
-fn element<'a>(body: &'a str, name: &str) -> Option<&'a str> {
+/// The text of the first element `name` that has no attributes, still escaped.
+pub(super) fn element<'a>(body: &'a str, name: &str) -> Option<&'a str> {
     Some(body.split_once(&format!("<{name}>"))?.1.split_once('<')?.0)
 }
 

@@ -2,8 +2,8 @@
 
 use super::connection::{Connection, next_piece};
 use super::failure::Failure;
-use super::response;
 use super::timeout::Timeout;
+use super::{foreign_keys, response};
 use crate::location::Cloud;
 use dial::Proxies;
 use http::{Method, StatusCode};
@@ -117,7 +117,9 @@ impl Transport {
             return Err(Failure::Malformed);
         }
         self.idle.lock().push(connection);
-        Ok(HttpResponse::from_parts(head, body.to_owned().into()))
+        let query = request.uri().query().filter(|_| is_get && is_listing(request));
+        let body = query.map_or_else(|| body.to_owned(), |query| foreign_keys::remove(body, query));
+        Ok(HttpResponse::from_parts(head, body.into()))
     }
 
     /// The checks that `object_store` lacks.

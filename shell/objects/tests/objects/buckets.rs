@@ -1,7 +1,7 @@
 //! What the stores of all three clouds have in common, against scripted servers on loopback.
 
 use crate::env;
-use crate::script::{error, listing, response, serve, serve_one_connection};
+use crate::script::{NOT_UTF8, error, listing, response, serve, serve_one_connection};
 use archive_store::{Store, StoreError};
 use objects::Target;
 use std::sync::Arc;
@@ -59,5 +59,39 @@ fn a_missing_object_costs_one_request_and_no_connection() {
             let requests = Vec::from_iter(requests.try_iter());
             assert!(matches!(&requests[..], [only] if only.starts_with("GET ")), "{requests:?}");
         }
+    }
+}
+
+/// Names, as XML, that are not valid in an archive.
+const FOREIGN: [&str; 10] =
+    ["/nightly.db", "a//b", ".", "../x", "a/./b", "a\x01", "a&#x1;", "a&#0;", "a&#10;b", NOT_UTF8];
+
+#[test]
+fn foreign_keys_at_the_top_are_skipped() {
+    let directories = FOREIGN.map(|name| format!("{name}/"));
+    let names =
+        [&FOREIGN[..], &["/", "a&amp;b/"], &directories.each_ref().map(String::as_str), &["t/"]].concat();
+    for scheme in SCHEMES {
+        let (endpoint, _) = serve(vec![page(scheme, &names, "")]);
+        assert_eq!(open(scheme, &endpoint).directories().unwrap(), ["a&b", "t"], "{scheme}");
+    }
+}
+
+#[test]
+fn a_listing_continues_after_foreign_keys_and_after_a_page_of_nothing_else() {
+    let foreign = FOREIGN.map(|name| format!("t/log/{name}"));
+    let foreign = foreign.each_ref().map(String::as_str);
+    for scheme in SCHEMES {
+        let (endpoint, requests) = serve(vec![
+            page(scheme, &[&["t/log/1"], &foreign[..]].concat(), "first"),
+            page(scheme, &foreign, "second"),
+            page(scheme, &[&foreign[..], &["t/log/z", "t/log/z "]].concat(), ""),
+        ]);
+        let mut names = Vec::new();
+        open(scheme, &endpoint).list("t/log", "", &mut |name, _| names.push(name.to_owned())).unwrap();
+        assert_eq!(names, ["t/log/1", "t/log/z"], "{scheme}");
+        let requests = Vec::from_iter(requests.try_iter());
+        let resumed = if scheme == "s3" { "start-after=p%2Ft%2Flog%2F1 " } else { "=first" };
+        assert!(requests[1].contains(resumed) && requests[2].contains("=second"), "{requests:?}");
     }
 }

@@ -1,10 +1,11 @@
 //! The `file://` store.
 
 use crate::{assert_fails, put, scratch};
-use archive_store::StoreError;
+use archive_store::{Store, StoreError, StoreResult};
 use objects::Target;
 use std::fs::{self, File};
-use std::os::unix::fs::{MetadataExt, symlink};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
 
 fn target(root: &Path) -> Target {
@@ -132,4 +133,84 @@ fn a_listing_has_the_modification_times() {
     store.list_times("t", "t/a", &mut |name, time_us| times.push((name.to_owned(), time_us))).unwrap();
     assert_eq!(times, [("t/b/c".into(), 1_767_225_607_000_123)]);
     assert_eq!(store.read("u/x", &mut |_| Ok(())), Err(StoreError::NotFound("u/x".into())));
+}
+
+const TIMELINE: &str = "000001-00000000000000ab-000000cd";
+const SEGMENT: &str = "log/0000000000/001/0000000000001000-x.log";
+
+/// Makes this thread subject to file modes, also as root.
+fn obey_file_modes() {
+    let mut sets = rustix::thread::capabilities(None).unwrap();
+    sets.effective = rustix::thread::CapabilitySet::empty();
+    rustix::thread::set_capabilities(None, sets).unwrap();
+}
+
+fn set_mode(path: &Path, mode: u32) {
+    fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+}
+
+/// The segments that a restore finds.
+fn segments(store: &dyn Store) -> StoreResult<Vec<String>> {
+    let mut names = Vec::new();
+    for timeline in store.directories()?.iter().filter(|name| *name == TIMELINE) {
+        store.list(&format!("{timeline}/log"), "", &mut |name, _| names.push(name.to_owned()))?;
+    }
+    Ok(names)
+}
+
+#[test]
+fn foreign_entries_of_any_kind_are_skipped_at_every_depth() {
+    let (root, segment) = (scratch("unreadable"), format!("{TIMELINE}/{SEGMENT}"));
+    let store = target(&root).open().unwrap();
+    put(&*store, &segment, 1).unwrap();
+    let directories = Vec::from_iter(Path::new(&segment).ancestors().skip(1).map(|it| root.join(it)));
+    let locked =
+        Vec::from_iter(directories.iter().flat_map(|it| ["lost+found", "private"].map(|name| it.join(name))));
+    for directory in &directories {
+        for (link, to) in [("loop", "loop"), ("dangling", "nowhere"), ("denied", "private/x"), ("cycle", ".")]
+        {
+            symlink(to, directory.join(link)).unwrap();
+        }
+        rustix::fs::mkfifoat(rustix::fs::CWD, directory.join("fifo"), 0o600.into()).unwrap();
+        File::create(directory.join(std::ffi::OsStr::from_bytes(b"\xff"))).unwrap();
+        File::create(directory.join("a\nb")).unwrap();
+    }
+    for directory in &locked {
+        fs::create_dir(directory).unwrap();
+        set_mode(directory, 0);
+    }
+    obey_file_modes();
+    let found = segments(&*store);
+    let written = put(&*store, &format!("{TIMELINE}/note/start"), 0);
+    locked.iter().for_each(|directory| set_mode(directory, 0o700));
+    assert_eq!((found, written), (Ok(vec![segment]), Ok(())));
+    assert_fails(store.read("fifo", &mut |_| Ok(())), "not a regular file");
+}
+
+#[test]
+fn an_unreadable_part_of_the_archive_is_never_taken_for_empty() {
+    let (root, segment) = (scratch("own-unreadable"), format!("{TIMELINE}/{SEGMENT}"));
+    let (store, moved) = (target(&root).open().unwrap(), root.join("moved"));
+    put(&*store, &segment, 1).unwrap();
+    obey_file_modes();
+    for path in Path::new(&segment).ancestors().map(|it| root.join(it)).take_while(|it| *it != root) {
+        for mode in [0, 0o400].into_iter().filter(|_| path.is_dir()) {
+            set_mode(&path, mode);
+            let found = segments(&*store);
+            set_mode(&path, 0o700);
+            assert_fails(found, "permission denied");
+        }
+        fs::rename(&path, &moved).unwrap();
+        for (to, expected) in
+            [(&path, Err("too many levels")), (&root.join("x"), Err("no such file")), (&moved, Ok(()))]
+        {
+            symlink(to, &path).unwrap();
+            match expected {
+                Ok(()) => assert_eq!(segments(&*store).unwrap(), [&*segment]),
+                Err(text) => assert_fails(segments(&*store), text),
+            }
+            fs::remove_file(&path).unwrap();
+        }
+        fs::rename(&moved, &path).unwrap();
+    }
 }

@@ -7,6 +7,9 @@ use std::sync::mpsc::{Receiver, channel};
 /// In a script, closes the connection after the rest of the response.
 pub const CLOSE: &str = "\0";
 
+/// In a script for [`serve`], stands for a byte that is not UTF-8.
+pub const NOT_UTF8: &str = "\x7f";
+
 pub fn response(status: u16, body: &str) -> String {
     format!(
         "HTTP/1.1 {status} X\r\nconnection: close\r\netag: e\r\ncontent-length: {}\r\n\r\n{body}",
@@ -32,7 +35,8 @@ pub fn serve(responses: Vec<String>) -> (String, Receiver<String>) {
             let mut socket = BufReader::new(socket.unwrap());
             let _ = sender.send(read_request(&mut socket));
             let response = responses.next().unwrap_or(error(418, "Unexpected"));
-            let _ = socket.get_mut().write_all(response.trim_end_matches(CLOSE).as_bytes());
+            let bytes = response.trim_end_matches(CLOSE).bytes().map(|it| if it == 0x7f { 0xff } else { it });
+            let _ = socket.get_mut().write_all(&Vec::from_iter(bytes));
             if !response.ends_with(CLOSE) {
                 open.push(socket);
             }
