@@ -5,6 +5,8 @@ use crate::error::{Error, Result};
 use crate::stream::Answers;
 use aws_lc_rs::digest::{Context, SHA256};
 use proto::etcdserverpb as pb;
+use std::time::Duration;
+use tokio::time::timeout;
 
 const SNAPSHOT: &str = "/etcdserverpb.Maintenance/Snapshot";
 
@@ -17,13 +19,26 @@ const SECTOR_BYTES: u64 = 512;
 pub struct Snapshot {
     answers: Answers<pb::SnapshotResponse>,
     check: Check,
+    stall_max: Duration,
 }
 
 impl Client {
     /// Asks a member for a snapshot of its database.
     pub async fn snapshot(&self) -> Result<Snapshot> {
-        let answers = self.download(SNAPSHOT, pb::SnapshotRequest {}).await?;
-        Ok(Snapshot { answers, check: Check::new() })
+        self.snapshot_unless_stalled(Duration::MAX).await
+    }
+
+    /// As [`Client::snapshot`], but waits at most `stall_max` for the stream to open, and as long for each part.
+    ///
+    /// # Errors
+    /// Here and in [`Snapshot::next`], [`Error::DeadlineExceeded`] after such a wait.
+    pub async fn snapshot_unless_stalled(&self, stall_max: Duration) -> Result<Snapshot> {
+        let opened = timeout(stall_max, self.download(SNAPSHOT, pb::SnapshotRequest {})).await;
+        Ok(Snapshot {
+            answers: opened.map_err(|_| Error::DeadlineExceeded)??,
+            check: Check::new(),
+            stall_max,
+        })
     }
 }
 
@@ -33,7 +48,8 @@ impl Snapshot {
     /// # Errors
     /// Those of the RPC, [`Error::SnapshotWithoutDigest`] and [`Error::SnapshotDamaged`]. Discard the parts received so far.
     pub async fn next(&mut self) -> Result<Option<pb::SnapshotResponse>> {
-        let part = self.answers.receive().await?;
+        let part =
+            timeout(self.stall_max, self.answers.receive()).await.map_err(|_| Error::DeadlineExceeded)??;
         match &part {
             Some(part) => self.check.take(&part.blob),
             None => self.check.finish()?,

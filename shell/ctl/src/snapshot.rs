@@ -12,17 +12,21 @@ use std::io::{self, Write};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
 pub(crate) const SAVE: Command = Command {
     name: "save",
     usage: "<filename>",
     about: "Saves a snapshot of a member to a file",
-    details: "Saves a snapshot of a member to a file, and verifies its SHA-256 checksum. The file appears only once it is complete.",
+    details: "Saves a snapshot of a member to a file, and verifies its SHA-256 checksum. The file appears only once it is complete.\n\
+              It fails if no data arrives for 45 seconds. If --command-timeout is given, that limits the whole download instead.",
     run: Some(save),
     ..Command::EMPTY
 };
+
+/// How long to wait for a connection, or for the next part of 32 KiB. A member may be restarting or defragmenting.
+const STALL_MAX: Duration = Duration::from_secs(45);
 
 fn save(invocation: &Invocation) -> Result<(), Failure> {
     let [path] = invocation.args.as_slice() else {
@@ -37,10 +41,10 @@ fn save(invocation: &Invocation) -> Result<(), Failure> {
     };
     let client = session.client().map_err(|failure| interrupted(failure.message))?;
     let path = PathBuf::from(OsString::from_vec(path.clone()));
-    // A large database takes its time: only a limit that was asked for holds.
+    // A large database takes its time: the total is limited only if that was asked for.
     let limit = session.flags.is_given("command-timeout").then(|| session.flags.duration("command-timeout"));
     let version = block_on(async {
-        let saved = save_to(&client, endpoint, &path);
+        let saved = save_to(&client, endpoint, &path, limit.map_or(STALL_MAX, |_| Duration::MAX));
         match limit {
             Some(limit) => {
                 timeout(limit, saved).await.unwrap_or_else(|_| Err(interrupted(Error::DeadlineExceeded)))
@@ -72,16 +76,27 @@ fn interrupted(message: impl ToString) -> Failure {
 }
 
 /// Downloads a snapshot to `path`; returns the version of the server, which old ones do not tell.
-async fn save_to(client: &Client, endpoint: &str, path: &Path) -> Result<String, Failure> {
+async fn save_to(
+    client: &Client,
+    endpoint: &str,
+    path: &Path,
+    stall_max: Duration,
+) -> Result<String, Failure> {
+    let failed = |error| match error {
+        Error::DeadlineExceeded => interrupted(format!(
+            "{error}: no data from {endpoint} for {stall_max:?}; check the member, or wait longer with --command-timeout"
+        )),
+        error => refused(error),
+    };
     let part = Part::create(path)?;
     info("created temporary db file", &[("path", &part.path.to_string_lossy())]);
     let start = Instant::now();
-    let mut snapshot = client.snapshot().await.map_err(refused)?;
+    let mut snapshot = client.snapshot_unless_stalled(stall_max).await.map_err(failed)?;
     info("opened snapshot stream; downloading", &[]);
     info("fetching snapshot", &[("endpoint", endpoint)]);
     let (mut version, mut write_back) = (String::new(), os::SteadyWriteBack::default());
     let mut progress = Progress::new("downloading the snapshot");
-    while let Some(received) = snapshot.next().await.map_err(refused)? {
+    while let Some(received) = snapshot.next().await.map_err(failed)? {
         let done = snapshot.received_bytes();
         progress.show(done, done.saturating_add(received.remaining_bytes));
         let written = (&part.file).write_all(&received.blob);
@@ -223,6 +238,25 @@ mod tests {
         std::os::unix::fs::symlink(format!("/proc/self/fd/{}", redirected.as_raw_fd()), &stdout).unwrap();
         assert!(Part::create(&stdout).is_err());
         fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn a_download_that_cannot_connect_fails_and_leaves_no_file() {
+        let dir = std::env::temp_dir().join(format!("oxetcd-stall-{}", std::process::id()));
+        fs::create_dir_all(&dir).unwrap();
+        let unlistening = tokio::net::TcpSocket::new_v4().unwrap();
+        unlistening.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let endpoint = unlistening.local_addr().unwrap().to_string();
+        let client =
+            Client::new(client::Config { endpoints: vec![endpoint.clone()], ..Default::default() }).unwrap();
+        let saved = block_on(save_to(&client, &endpoint, &dir.join("a.db"), Duration::from_millis(200)));
+        let failure = saved.unwrap().unwrap_err();
+        assert!(
+            failure.message.contains(&format!("no data from {endpoint} for 200ms")),
+            "{}",
+            failure.message
+        );
+        fs::remove_dir(&dir).unwrap();
     }
 
     #[test]

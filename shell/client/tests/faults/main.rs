@@ -5,3 +5,4 @@ mod balancing;
 mod keep_alive;
 mod member;
 mod retries;
+mod snapshot;

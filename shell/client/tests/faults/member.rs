@@ -24,6 +24,8 @@ pub enum Act {
     Serve(Duration, i64),
     /// Responds to the first request of a stream only.
     ServeFirst(i64),
+    /// Sends so many empty messages, each after this delay, and then hangs.
+    Trickle(usize, Duration),
     Status(u8, &'static str),
     Http(u16),
     Reset(Reason),
@@ -140,6 +142,14 @@ async fn perform(
             }
             let trailers = HeaderMap::from_iter([("grpc-status".parse().ok()?, 0.into())]);
             stream?.send_trailers(trailers).ok()?;
+        }
+        Act::Trickle(count, delay) => {
+            let mut stream = respond.send_response(grpc().body(()).ok()?, false).ok()?;
+            for _ in 0..count {
+                tokio::time::sleep(delay).await;
+                stream.send_data(vec![0; 5].into(), false).ok()?;
+            }
+            std::future::pending().await
         }
         Act::Status(code, message) => {
             let head = grpc().header("grpc-status", u16::from(code)).header("grpc-message", message);
