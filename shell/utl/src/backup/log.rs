@@ -1,13 +1,16 @@
 //! `backup log`: who changed which keys when.
 
+mod table;
+
 use super::scratch::Scratch;
 use super::source::{IDENTITY, RETRY_FOR, Source, TIMELINE, Terminal, now_us, time_text};
-use crate::print::{Field, Format, record, records};
+use crate::print::{Field, Format, record};
 use archive::{Change, Changed};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cli::{Command, Failure, Flag, Invocation, Progress, print};
 use std::ops::ControlFlow;
+use table::Tables;
 
 pub(super) const COMMAND: Command = Command {
     name: "log",
@@ -27,9 +30,6 @@ pub(super) const COMMAND: Command = Command {
     run: Some(run),
     ..Command::EMPTY
 };
-
-/// A table is drawn whole, so it is printed in parts of so many rows.
-const TABLE_ROWS: usize = 1000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Detail {
@@ -59,7 +59,8 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     };
     let (source, only_deletes) = (Source::open(invocation, 1)?, flags.bool("deletes"));
     let path = scratch.place_in(&std::env::temp_dir())?;
-    let mut output = Output { format, detail, rows: Vec::new(), printed: 0, timeline: String::new() };
+    let mut output =
+        Output { format, detail, tables: Tables::default(), printed: 0, timeline: String::new() };
     let each = &mut |change: &Change<'_>| {
         // A clock may have gone back, so a later change can still be within the time.
         let is_wanted = !only_deletes || change.keys.iter().any(|key| key.is_deleted);
@@ -85,27 +86,21 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
 struct Output {
     format: Format,
     detail: Detail,
-    rows: Vec<Vec<Field>>,
+    tables: Tables,
     printed: u64,
     timeline: String,
 }
 
 impl Output {
     fn add(&mut self, change: &Change<'_>, names_timeline: bool) {
-        let fields = fields(change, self.detail);
+        let fields = || fields(change, self.detail);
         let text = match self.format {
-            Format::Table => {
-                self.rows.push(fields.into_iter().skip(usize::from(!names_timeline)).collect());
-                if self.rows.len() == TABLE_ROWS {
-                    self.print_table();
-                }
-                return;
-            }
+            Format::Table => add_rows(&mut self.tables, change, self.detail, names_timeline),
             Format::Json => {
-                let object = record(&fields, Format::Json).unwrap_or_default();
+                let object = record(&fields(), Format::Json).unwrap_or_default();
                 format!("{}{}", if self.printed == 0 { "[" } else { ",\n" }, object.trim_end())
             }
-            Format::Fields => record(&fields, Format::Fields).unwrap_or_default() + "\n",
+            Format::Fields => record(&fields(), Format::Fields).unwrap_or_default() + "\n",
             _ if names_timeline && self.timeline != change.timeline => {
                 change.timeline.clone_into(&mut self.timeline);
                 format!("timeline {}\n{}", change.timeline, lines(change, self.detail))
@@ -113,22 +108,37 @@ impl Output {
             _ => lines(change, self.detail),
         };
         self.printed += 1;
-        Progress::erase();
-        print(text);
-    }
-
-    fn print_table(&mut self) {
-        Progress::erase();
-        print(records(&std::mem::take(&mut self.rows), Format::Table).unwrap_or_default());
+        if !text.is_empty() {
+            Progress::erase();
+            print(text);
+        }
     }
 
     fn finish(mut self) {
         match self.format {
             Format::Json => print(if self.printed == 0 { "[]\n" } else { "]\n" }),
-            Format::Table => self.print_table(),
+            Format::Table => {
+                Progress::erase();
+                print(self.tables.draw());
+            }
             _ => {}
         }
     }
+}
+
+/// Adds the row of `change`, and one for each further key that is listed. Returns the tables that are complete.
+fn add_rows(tables: &mut Tables, change: &Change<'_>, detail: Detail, names_timeline: bool) -> String {
+    let fields = fields(change, Detail::Counts).into_iter().skip(usize::from(!names_timeline));
+    let mut row = Vec::from_iter(fields.map(|field| (field.heading, field.shown)));
+    if detail == Detail::Counts {
+        return tables.push(row);
+    }
+    let mut text = String::new();
+    for key in change.keys {
+        text += &tables.push([&row[..], &[("keys", key_line(key, detail))]].concat());
+        row.iter_mut().filter(|(heading, _)| *heading != "revision").for_each(|(_, cell)| cell.clear());
+    }
+    text
 }
 
 fn counts(change: &Change<'_>) -> (usize, usize) {
@@ -202,8 +212,62 @@ fn fields(change: &Change<'_>, detail: Detail) -> Vec<Field> {
             format!("{{\"key\":\"{name}\",\"deleted\":{is_deleted}{}}}", value.unwrap_or_default())
         };
         let json = format!("[{}]", change.keys.iter().map(object).collect::<Vec<_>>().join(","));
-        let shown = change.keys.iter().map(|key| key_line(key, detail)).collect::<Vec<_>>().join(", ");
-        fields.push(Field { exact: json.clone(), json, ..Field::text("keys", "Keys", "keys", shown) });
+        fields.push(Field {
+            exact: json.clone(),
+            json,
+            ..Field::text("keys", "Keys", "keys", String::new())
+        });
     }
     fields
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proto::mvccpb::KeyValue;
+
+    fn put(key: String, value_bytes: usize) -> Changed {
+        let pair = KeyValue { key: key.into(), value: vec![b'v'; value_bytes].into(), ..KeyValue::default() };
+        Changed { pair, is_deleted: false }
+    }
+
+    /// The table of 500 small changes around one with `keys` has all keys, and is not much longer than the plain listing.
+    #[track_caller]
+    fn check(keys: &[Changed], detail: Detail) {
+        let (small, mut tables) = ([put("/app/sessions/small".into(), 1)], Tables::default());
+        let (mut plain, mut table) = (String::new(), String::new());
+        for revision in 1..=500 {
+            let change = Change {
+                timeline: "1",
+                revision,
+                time_us: 0,
+                is_late: false,
+                request: "txn",
+                user: "",
+                is_expiry: Some(false),
+                keys: if revision == 250 { keys } else { &small },
+            };
+            plain += &lines(&change, detail);
+            table += &add_rows(&mut tables, &change, detail, false);
+        }
+        table += &tables.draw();
+        assert!(
+            table.len() <= 20 * plain.len(),
+            "{} bytes, and {} without a table",
+            table.len(),
+            plain.len()
+        );
+        let listed = |text: &str| text.matches("put \"").count();
+        assert_eq!(listed(&table), listed(&plain));
+    }
+
+    #[test]
+    fn one_large_change_does_not_widen_the_other_rows() {
+        let many = Vec::from_iter((0..2000).map(|number| put(format!("/app/sessions/{number:06}"), 1)));
+        let long = [put("k".repeat(100_000), 1)];
+        check(&many, Detail::Keys);
+        check(&long, Detail::Counts);
+        check(&[&long[..], &many].concat(), Detail::Keys);
+        check(&[&many[..], &[put("k".into(), 100_000)], &many].concat(), Detail::Values);
+    }
 }
