@@ -6,6 +6,7 @@ use crate::{Credentials, Error, Host, Result, read};
 use api::{Code, error};
 use apply::seal::{handed_to, is_sealed};
 use node::View;
+use std::time::Duration;
 use types::ServerError;
 
 /// Why the cluster of `view` rejects requests, if it is sealed.
@@ -36,6 +37,13 @@ pub(crate) fn check_handover(view: &View) -> Result<()> {
 pub(crate) fn for_stream(error: Error) -> Error {
     Error { code: Code::Unavailable, ..error }
 }
+
+/// After the handover, a connection is served only while it is this new, which lets an operator inspect the old primary. On an
+/// older one the client is made to redial, because the load balancer or DNS may have moved meanwhile.
+pub const CONNECTION_SERVED_FOR: Duration = Duration::from_secs(2);
+/// After the handover, an idle connection is closed at this age, so this long after the load balancer or DNS has moved, none leads
+/// here. Until then, gRPC clients redial at this interval.
+pub const CONNECTION_CLOSED_AFTER: Duration = Duration::from_secs(5);
 
 /// Begins the simple tokens that a sealed cluster issues, so that the other site can recognize them.
 const TOKEN_MARK: &str = "sealed-";

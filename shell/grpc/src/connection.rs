@@ -197,7 +197,7 @@ async fn serve_protocol(
                         services.clone(),
                         socket_account.clone(),
                     ))
-                } else if (services.has_moved)() {
+                } else if services.moved.has_happened() {
                     Box::pin(as_last_response(services.answer_http(request, http.clone())))
                 } else {
                     services.answer_http(request, http.clone())

@@ -23,6 +23,7 @@ use crate::headers;
 use crate::http_streams::HttpStreams;
 use crate::keepalive::{Keepalive, KeepalivePolicy, Stall};
 use crate::meter::{Meter, PingPolicy, Violation};
+use crate::moved::MoveTimer;
 use crate::services::{self, Kind, Life, Services};
 use crate::status::quote;
 use crate::stream::StreamCall;
@@ -53,7 +54,9 @@ pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
     };
     let mut driver = Driver {
         keepalive: None,
-        predates_move: !(services.has_moved)(),
+        // The gateway's connection is internal.
+        move_timer: (!activity.accounts.anonymous().is_translated())
+            .then(|| MoveTimer::new(services.moved.clone())),
         frame_slots: Reservation::intake(activity.accounts.anonymous()),
         stall: Stall::new(limits.keepalive_timeout),
         ended: None,
@@ -160,8 +163,8 @@ struct Driver<IO> {
     streams: Drain,
     /// Whether the graceful shutdown with GOAWAY has begun.
     is_told: bool,
-    /// Whether it was opened before the service moved; see [`Services::close_connections_when`].
-    predates_move: bool,
+    /// `None` if the connection stays open after a move; see [`Services::close_connections_when`].
+    move_timer: Option<MoveTimer>,
     /// Whether the stream window fits the largest request.
     is_widened: bool,
     keepalive: Option<Keepalive>,
@@ -174,6 +177,7 @@ struct Driver<IO> {
 impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
     fn follower_registered(&self, cx: &Context<'_>) -> Poll<()> {
         self.follower.register(cx);
+        self.move_timer.iter().for_each(|timer| timer.register(cx));
         Poll::Ready(())
     }
 
@@ -187,6 +191,9 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
                 self.streams.advance(Phase::Draining);
             }
             _ => {}
+        }
+        if self.move_timer.as_mut().is_some_and(|timer| timer.poll_expired(cx).is_ready()) {
+            self.connection.graceful_shutdown();
         }
         self.widen_for_large_requests();
         let machine = if self.ended.is_none() { self.poll_machine(cx) } else { Machine::Rests };
@@ -263,10 +270,9 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
     }
 
     fn accept(&mut self, request: http::Request<RecvStream>, mut stream: SendResponse<Outgoing>) {
-        // The gateway's connection is internal.
-        if (self.services.has_moved)() && !self.activity.accounts.anonymous().is_translated() {
+        if let Some(timer) = self.move_timer.as_ref().filter(|_| self.services.moved.has_happened()) {
             self.connection.graceful_shutdown();
-            if self.predates_move {
+            if !timer.is_new() {
                 // gRPC clients repeat a refused request on a new connection, even a write.
                 return stream.send_reset(h2::Reason::REFUSED_STREAM);
             }

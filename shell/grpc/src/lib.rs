@@ -36,6 +36,7 @@ mod http_streams;
 mod keepalive;
 mod loopback;
 mod meter;
+mod moved;
 mod pool;
 mod replies;
 mod reply;
@@ -57,6 +58,7 @@ pub use eviction::{READ_GRACE, WATCH_GRACE};
 pub use frame::{Frame, Response};
 pub use http_connection::HttpConnection;
 pub use loopback::{CallAnswers, CallRequests};
+pub use moved::{Move, MovePolicy};
 pub use net::{
     Body, BodyWriter, ByteStream, Code, ConnectionLimit, Counters, Drain, Draining, Error, HttpRequest,
     HttpResponse, Listener, LocalFuture, Mailbox, MailboxReceiver, Outbox, Peer, Phase, Received, Reserve,

@@ -15,6 +15,7 @@ use net::{Code, HttpRequest, HttpResponse, LocalFuture, Peer, Status, text_error
 
 use crate::accounts::Admission;
 use crate::http_connection::HttpConnection;
+use crate::moved::{Move, MovePolicy};
 use crate::replies::Replies;
 use crate::reply::{Answer, Reply};
 use crate::requests::{Inbox, Requests};
@@ -33,7 +34,7 @@ pub struct Services {
     http: HttpHandler,
     pub(crate) admission: Option<Rc<dyn Admission>>,
     pub(crate) socket_account: Option<OpenAccount>,
-    pub(crate) has_moved: Box<dyn Fn() -> bool>,
+    pub(crate) moved: Rc<Move>,
 }
 
 type OpenAccount = Box<dyn Fn(&Peer) -> Rc<Account>>;
@@ -51,7 +52,7 @@ impl Services {
             http,
             admission: None,
             socket_account: None,
-            has_moved: Box::new(|| false),
+            moved: Move::new(MovePolicy::default(), || false),
         }
     }
 
@@ -77,10 +78,9 @@ impl Services {
         self.socket_account = Some(Box::new(open));
     }
 
-    /// Once the service `has_moved`, each request makes its connection close gracefully. A client behind a load balancer or a DNS
-    /// name then reaches the new place. A new connection is still served, so that an operator can inspect this server.
-    pub fn close_connections_when(&mut self, has_moved: impl Fn() -> bool + 'static) {
-        self.has_moved = Box::new(has_moved);
+    /// Once the service has `moved`, each connection closes gracefully: at its next request, or as the [`MovePolicy`] says.
+    pub fn close_connections_when(&mut self, moved: Rc<Move>) {
+        self.moved = moved;
     }
 
     /// Adds a unary method: `/service/method` decodes a `Q`, calls `handler`, and sends its result.

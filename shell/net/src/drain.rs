@@ -42,6 +42,11 @@ impl Drain {
             return;
         }
         self.state.phase.set(phase);
+        self.wake();
+    }
+
+    /// Wakes every connection.
+    pub fn wake(&self) {
         for waker in self.state.wakers.borrow().values() {
             waker.wake_by_ref();
         }

@@ -116,6 +116,8 @@ pub struct Member {
     /// The supervisor's state, for reporting only. No request depends on it.
     condition: Mutex<Condition>,
     leader_changed: Notify,
+    /// Notified of each view that has a handover.
+    handover_published: Notify,
     ids: Mutex<RequestIds>,
     memory: ArcSwap<Memory>,
     /// Leases that expired in earlier boots. Locked while `memory` is replaced.
@@ -159,6 +161,7 @@ impl Member {
             was_quarantined: AtomicBool::new(false),
             condition: Mutex::default(),
             leader_changed: Notify::new(),
+            handover_published: Notify::new(),
             ids: Mutex::new(ids),
             memory: ArcSwap::from_pointee(memory.0),
             expired_earlier: Mutex::new(0),
@@ -184,6 +187,9 @@ impl Member {
         self.view.store(Some(view.clone()));
         if has_other_leader {
             self.leader_changed.notify_waiters();
+        }
+        if service::seal::is_handed_over(&view) {
+            self.handover_published.notify_waiters();
         }
         view
     }
@@ -220,6 +226,16 @@ impl Member {
     #[inline]
     pub fn is_handed_over(&self) -> bool {
         self.view.load().as_deref().is_some_and(service::seal::is_handed_over) && !self.is_standby()
+    }
+
+    /// Calls `notify` now, and whenever [`Self::is_handed_over`] may have become true. It never completes.
+    pub async fn follow_handover(&self, notify: impl Fn()) {
+        loop {
+            // Created before the call, so that a change in between is not missed.
+            let published = self.handover_published.notified();
+            notify();
+            published.await;
+        }
     }
 
     /// Records whether the member may serve clients, as the runtime has decided.

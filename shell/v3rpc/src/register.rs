@@ -167,10 +167,20 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
     stream!(stream, "grpc.health.v1.Health", "Watch", health::watch);
     services.exempt(service::overload::is_essential);
     services.admit_with(Rc::new(Policy(local.clone())));
-    let member = local.member().clone();
-    services.close_connections_when(move || member.is_handed_over());
+    close_connections_after_handover(services, local);
     crate::usage::register(services, local);
     crate::standby::register(services, local);
+}
+
+fn close_connections_after_handover(services: &mut Services, local: &Local) {
+    let policy = grpc::MovePolicy {
+        served_for: service::seal::CONNECTION_SERVED_FOR,
+        closed_after: service::seal::CONNECTION_CLOSED_AFTER,
+    };
+    let (member, asked) = (local.member().clone(), local.member().clone());
+    let moved = grpc::Move::new(policy, move || asked.is_handed_over());
+    services.close_connections_when(moved.clone());
+    unwind::spawn_local(async move { member.follow_handover(|| moved.announce()).await });
 }
 
 #[cfg(test)]

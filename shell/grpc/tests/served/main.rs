@@ -12,4 +12,5 @@ mod floods;
 mod flow_control;
 mod gzip;
 mod http_streams;
+mod moved;
 mod streams;

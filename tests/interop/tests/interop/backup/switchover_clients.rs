@@ -73,6 +73,43 @@ fn go_clients_with_a_password_keep_their_watches_and_leases() {
 }
 
 #[test]
+fn no_write_fails_on_idle_connections_to_the_old_primary() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let archive = Archive::on_disk(&programs);
+    let [first, second, third] = ["primary", "standby", "proxy"].map(Place::new);
+    let [primary, standby, proxy] = [&first, &second, &third].map(Place::endpoint);
+    let _servers = (archive.start(&first, &[]), archive.start_standby(&second, &[]));
+    ask(&programs, &primary, &["put", "k", "v"]);
+    followed(&standby, 2);
+    let servers = Arc::new(Mutex::new(vec![primary.clone()]));
+    let balancers = [(); 7].map(|()| start_balancer(servers.clone())).join(",");
+    // A long-running Go client.
+    let mut command = Command::new(programs.path("etcd-3.7"));
+    command.args(["grpc-proxy", "start", "--listen-addr", &proxy, "--endpoints", &balancers, "--data-dir"]);
+    command.arg(third.data());
+    let _proxy = Server::spawn(command, third.path());
+    let put = || etcdctl(&programs, &proxy, &["put", "k", "v"]);
+    wait_until("the proxy serves", || put().code() == 0);
+
+    etcdctl(&programs, &primary, &["standby", "switchover", "--standby", &standby]).expect_success();
+    // grpc-go redials after each GOAWAY, and the balancers have not moved yet.
+    for _ in 0..14 {
+        assert_ne!(put().code(), 0);
+    }
+    *servers.lock().unwrap() = vec![standby.clone()];
+    // Twice as long as the old primary keeps an idle connection.
+    std::thread::sleep(std::time::Duration::from_secs(10));
+    for _ in 0..14 {
+        put().expect_success();
+    }
+
+    let file = first.path().join("sealed.db");
+    ask(&programs, &primary, &["snapshot", "save", &file.to_string_lossy()]);
+    let rejected = programs.run("etcdctl-3.7", &["--endpoints", &primary, "put", "k", "v"]);
+    assert!(rejected.stderr.contains("is sealed"), "{rejected:?}");
+}
+
+#[test]
 fn a_standby_that_cannot_archive_is_not_promoted() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let archive = Archive::on_disk(&programs);
