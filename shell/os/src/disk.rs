@@ -6,6 +6,7 @@ use crate::lock;
 use crate::map::MappedView;
 use crate::page_tail::PageTail;
 use crate::path_check::PathCheck;
+use crate::unnamed;
 use crate::write_back::{Unsynced, begin_write_back, write_back};
 use crate::zeros_ahead::{ZERO_PAGE, ZerosAhead};
 use parking_lot::Mutex;
@@ -96,9 +97,11 @@ impl RealDisk {
         let flags = flags | OFlags::CLOEXEC;
         let try_open =
             || retry_with_room(|| true, || rustix::fs::open(path, flags, Mode::from_raw_mode(bits)));
-        let opened = match try_open() {
+        let unnamed = unnamed::open(path, mode);
+        let is_unnamed = unnamed.is_some();
+        let opened = match unnamed.unwrap_or_else(try_open) {
             // Only the name is ours: the file may be a link into a backup.
-            Err(Errno::EXIST) if flags.contains(OFlags::EXCL) => {
+            Err(Errno::EXIST) if flags.contains(OFlags::EXCL) && !is_unnamed => {
                 rustix::fs::unlink(path).and_then(|()| try_open())
             }
             opened => opened,
@@ -110,6 +113,7 @@ impl RealDisk {
         let open = OpenFile {
             fd: Some(fd),
             name: FileName::new(path),
+            is_unnamed,
             known_len: AtomicU64::new(0),
             locks_pages: self.locks_pages,
             notes_unreadable_pages: self.notes_unreadable_pages,
@@ -187,7 +191,9 @@ impl Disk for RealDisk {
     }
 
     fn exists(&self, path: &Path) -> Result<bool> {
-        path.try_exists().map_err(|cause| error("stat", path, cause))
+        unnamed::exists(path)
+            .map_or_else(|| path.try_exists(), Ok)
+            .map_err(|cause| error("stat", path, cause))
     }
 
     fn create_dir_all(&self, path: &Path, mode: u32) -> Result<()> {
@@ -212,6 +218,9 @@ impl Disk for RealDisk {
     }
 
     fn remove_file(&self, path: &Path) -> Result<()> {
+        if let Some(removed) = unnamed::remove(path) {
+            return removed.map_err(|cause| error("remove", path, cause));
+        }
         // Held open over the removal, a large file is freed piece by piece when it is closed here.
         let is_large = |file: &RealFile| file.len().is_ok_and(|len| len > SMALL_BYTES);
         let _open = self.open_file(path, OpenMode::ReadWrite).ok().filter(is_large);
@@ -263,6 +272,8 @@ pub(crate) struct OpenFile {
     /// There until the file is dropped.
     fd: Option<OwnedFd>,
     name: FileName,
+    /// Whether it is a [`crate::UnnamedFile`], whose content outlives this descriptor.
+    is_unnamed: bool,
     /// A length that the file is known to have had and that nobody here has cut: pages below it need no system call.
     known_len: AtomicU64,
     /// Whether pages stay in memory once they were read through a mapping.
@@ -294,7 +305,8 @@ impl OpenFile {
     /// The length of a file that has no name any more. Closing it frees its blocks, which can wait for the disk.
     pub(crate) fn long_to_close(&self) -> Option<u64> {
         let stat = rustix::fs::fstat(self.fd()).ok()?;
-        (stat.st_nlink == 0 && is_unlinked(self.fd())).then(|| u64::try_from(stat.st_size).unwrap_or(0))
+        (stat.st_nlink == 0 && !self.is_unnamed && is_unlinked(self.fd()))
+            .then(|| u64::try_from(stat.st_size).unwrap_or(0))
     }
 
     /// Reads exactly `len` bytes; `None` if the file ends before, or cannot be read.

@@ -5,9 +5,8 @@ use super::scratch::Scratch;
 use super::source::Source;
 use aws_lc_rs::digest::{Context, SHA256};
 use cli::{Command, Failure, Invocation, Progress, warn};
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Write};
-use std::path::Path;
+use std::fs::File;
+use std::io::{self, Read, Seek, Write};
 
 pub(super) const COMMAND: Command = Command {
     name: "export",
@@ -32,24 +31,22 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     };
     let absolute = std::path::absolute(&output).map_err(failed)?;
     let directory = absolute.parent().unwrap_or(&absolute);
-    let path = scratch.place_in(directory)?;
+    let path = scratch.place_output_in(directory)?;
     let restoration = point::build(&mut source, target, &path, true)?;
     let size = bolt::Root::open_read_only(&os::RealDisk::new(), &path).map_err(Failure::error)?.size_bytes();
-    append_digest(&path, size).map_err(failed)?;
+    scratch.open(&path).and_then(|file| append_digest(file, size)).map_err(failed)?;
     if output.symlink_metadata().is_ok() {
         return Err(taken());
     }
-    scratch
-        .uninterrupted(|| fs::rename(&path, &absolute).and_then(|()| File::open(directory)?.sync_all()))
-        .map_err(failed)?;
+    scratch.publish(&path, &absolute).map_err(failed)?;
     point::describe(&restoration, false);
     warn(format!("Snapshot saved at {}; it is not encrypted.", output.display()));
     Ok(())
 }
 
 /// Makes the first `size` bytes of a database what `etcdctl snapshot save` writes, durably.
-fn append_digest(path: &Path, size: u64) -> io::Result<()> {
-    let mut file = OpenOptions::new().read(true).write(true).open(path)?;
+fn append_digest(mut file: File, size: u64) -> io::Result<()> {
+    file.rewind()?;
     file.set_len(size)?;
     let (mut digest, mut piece, mut done) = (Context::new(&SHA256), vec![0; 1 << 20], 0);
     let mut progress = Progress::new("hashing the snapshot");

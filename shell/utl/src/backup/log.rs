@@ -58,7 +58,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         _ => Detail::Counts,
     };
     let (source, only_deletes) = (Source::open(invocation, 1)?, flags.bool("deletes"));
-    let path = scratch.place_in(&std::env::temp_dir())?;
+    let path = scratch.place_unnamed()?;
     let mut output =
         Output { format, detail, tables: Tables::default(), printed: 0, timeline: String::new() };
     let each = &mut |change: &Change<'_>| {

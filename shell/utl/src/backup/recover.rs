@@ -66,10 +66,10 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let scratch = Scratch::new()?;
     // Rebuilding the database can take minutes, and should not end with a wrong password.
     connect::check(&config, &prefix)?;
-    let (mut source, path) = (Source::open(invocation, 1)?, scratch.place_in(&std::env::temp_dir())?);
+    let (mut source, path) = (Source::open(invocation, 1)?, scratch.place_unnamed()?);
     let revision = point::build(&mut source, target, &path, true)?.point.revision;
     let root = Root::open_read_only(&RealDisk::new(), &path).map_err(Failure::error)?;
-    // The open file stays readable, and no kind of exit can leave it behind.
+    // The open file stays readable.
     drop(scratch);
     let archived = Archived::find(&root, &prefix)?;
     if archived.count() == 0 {

@@ -32,7 +32,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         return Err(Failure::arguments("--max-age must be positive, such as 10m"));
     }
     let (began_us, source) = (now_us(), Source::open(invocation, 1)?);
-    let (path, timelines) = (scratch.place_in(&std::env::temp_dir())?, &source.timelines);
+    let (path, timelines) = (scratch.place_unnamed()?, &source.timelines);
     let (mut problems, mut rows) = (Vec::new(), Vec::new());
     let last_seen = source.recovery(&path, &mut Terminal::default()).last_seen(timelines);
     match (last_seen, max_age) {

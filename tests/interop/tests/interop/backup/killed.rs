@@ -1,6 +1,6 @@
 //! Every offline command that writes files, killed by strace on entry to its system calls.
 //!
-//! Normally that is each rename. `cargo xtask restores` takes every call that can change the disk, and also starts Go etcd on what
+//! Normally that is each rename and link. `cargo xtask restores` takes every call that can change the disk, and also starts Go etcd on what
 //! is left. A kill cannot lose what is in the page cache, so the trace of a whole run must show the fsyncs.
 
 use interop::{Place, Programs, Server, ours, skip};
@@ -12,7 +12,7 @@ use std::process::Command;
 use std::time::Duration;
 
 const CHANGES: &str =
-    "/^(rename|mkdir|rmdir|unlink|open|write|pwrite|ftruncate|fallocate|f.*sync|.?chown|fchmod)";
+    "/^(rename|link|mkdir|rmdir|unlink|open|write|pwrite|ftruncate|fallocate|f.*sync|.?chown|fchmod)";
 const READY: &str = "ready to serve client requests";
 
 struct Stage {
@@ -99,7 +99,8 @@ impl Stage {
             *count += 1;
             let is_change = call.1.contains(&*self.out().to_string_lossy())
                 && (!call.0.starts_with("open") || call.1.contains("O_CREAT"));
-            if !is_change || !self.is_thorough && !call.0.starts_with("rename") {
+            let gives_name = call.0.starts_with("rename") || call.0.starts_with("link");
+            if !is_change || !self.is_thorough && !gives_name {
                 continue;
             }
             reset();
@@ -107,7 +108,7 @@ impl Stage {
             let inject = format!("-etrace={0} -einject={0}:signal=KILL:when={count}", call.0);
             let (succeeded, _) = self.run(&format!("{wrapper} strace -D -o/dev/null {inject} {line}"));
             // The number of writes depends on timing.
-            assert!(!succeeded || !call.0.starts_with("rename"), "{when}: it was not killed");
+            assert!(!succeeded || !gives_name, "{when}: it was not killed");
             if !is_finished(&when) {
                 let (succeeded, output) = self.run(&format!("{wrapper} {line}"));
                 assert!(succeeded && is_finished(&when), "{when}: {output}");
@@ -152,16 +153,27 @@ impl Stage {
 /// What remains in `out` must have been fsynced before it got its name, and that name before the exit.
 fn check_fsyncs(trace: &str, out: &Path) {
     let (mut unsynced, mut new_names) = (BTreeSet::<PathBuf>::new(), BTreeSet::<PathBuf>::new());
+    let mut last_written = PathBuf::new();
     for line in trace.lines().filter(|line| !line.contains(" = -1 ")) {
         let file = line.split(['<', '>']).nth(1).map(PathBuf::from).unwrap_or_default();
         let named = Vec::from_iter(line.split('"').skip(1).step_by(2).map(PathBuf::from));
         match line.split('(').next().unwrap_or_default() {
-            "write" | "pwrite64" | "pwritev" | "ftruncate" => drop(unsynced.insert(file)),
+            "write" | "pwrite64" | "pwritev" | "ftruncate" => {
+                if file.starts_with(out) {
+                    last_written.clone_from(&file);
+                }
+                unsynced.insert(file);
+            }
             "fsync" | "fdatasync" => {
                 unsynced.remove(&file);
                 new_names.retain(|name| name.parent() != Some(&file));
             }
             "mkdir" | "mkdirat" => drop(new_names.insert(named[0].clone())),
+            "linkat" => {
+                // The trace does not tell which file gets the name. A compressed download is written earlier, and discarded.
+                assert!(!unsynced.contains(&last_written), "no fsync before {line}");
+                new_names.insert(named[1].clone());
+            }
             call if call.starts_with("rename") => {
                 if unsynced.remove(&named[0]) {
                     assert!(!named[1].exists(), "no fsync before {line}");
@@ -266,6 +278,23 @@ fn a_killed_export_or_save_leaves_a_whole_file_or_none() {
     stage.check("true", "", "etcdutl backup export $ARCHIVE $OUT/copy.db", |when| stage.is_snapshot(when));
     let _server = stage.place.start(&ours("etcd"), &[]);
     stage.check("true", "", "etcdctl snapshot save $OUT/copy.db", |when| stage.is_snapshot(when));
+}
+
+#[test]
+fn a_killed_reader_of_an_archive_leaves_no_database() {
+    let Some(stage) = Stage::new("killed-reader") else { return };
+    let _server = stage.place.start(&ours("etcd"), &[]);
+    let recover =
+        format!("recover $ARCHIVE --prefix=k --to-revision=2 --endpoints={}", stage.place.endpoint());
+    for line in ["verify $ARCHIVE", "log $ARCHIVE", "export $ARCHIVE $OUT/copy.db", &recover] {
+        stage.shell("rm -rf out && mkdir out").expect_success();
+        // The database is locked when it is opened, after its download.
+        let strace = "strace -Dfy -otrace -etrace=flock -einject=flock:signal=KILL";
+        let (succeeded, output) = stage.run(&format!("env TMPDIR=$OUT {strace} etcdutl backup {line}"));
+        let trace = fs::read_to_string(stage.place.path().join("trace")).expect("strace has written it");
+        assert!(!succeeded && trace.contains(&*stage.out().to_string_lossy()), "{line}: {output}{trace}");
+        assert_eq!(stage.shell("ls -A out").expect_success(), "", "{line}");
+    }
 }
 
 #[test]
