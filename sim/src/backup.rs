@@ -3,6 +3,7 @@
 //! A seed draws a series of incidents. After each, the cluster runs undisturbed for a while, and then the oracle
 //! restores random points and compares them with what the clusters really held.
 
+mod copies;
 pub(crate) mod oracle;
 pub(crate) mod refusals;
 mod site;
@@ -30,15 +31,6 @@ const INCIDENTS: u64 = 6;
 pub(crate) const EPOCH_US: u64 = 1_700_000_000_000_000;
 const DAY_S: i64 = 86_400;
 
-/// Whether the archive can tell which cluster has the newest state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Newest {
-    Clear,
-    Ambiguous,
-    /// The clone of an idle cluster is a rival only if it ran long enough to notice the original.
-    Either,
-}
-
 struct World {
     rng: Prng,
     /// True nanoseconds since the start.
@@ -49,8 +41,7 @@ struct World {
     sites: Vec<Site>,
     /// The one that the operator cares about.
     production: usize,
-    newest: Newest,
-    /// Some timeline never took the place of another.
+    /// Two clusters have run that the archive could not tell apart.
     has_had_rivals: bool,
     has_had_wrong_clock: bool,
     /// By so much, objects may expire early after a boot with the clock ahead.
@@ -76,7 +67,6 @@ pub fn run(seed: u64) -> Result<Counts, String> {
             let incident = world.incident()?;
             incidents.push(format!("{incident} until {} s", world.now / SECOND_NS));
             world.count(incident);
-            world.has_had_rivals |= world.newest != Newest::Clear;
             world.pass(2, 10)?;
             world.load = 0;
             world.pass(SETTLE_SECONDS, SETTLE_SECONDS)?;
@@ -119,7 +109,6 @@ impl World {
             settings,
             sites,
             production: 0,
-            newest: Newest::Clear,
             has_had_rivals: false,
             has_had_wrong_clock: false,
             early_expiry_ns: 0,
@@ -162,7 +151,7 @@ impl World {
     fn step(&mut self) -> Result<(), String> {
         self.now += STEP_NS / 2;
         for site in self.sites.iter_mut().filter(|site| site.is_running()) {
-            if self.store.fault() != Fault::None {
+            if self.store.fault() != Fault::None || site.is_cut_off() {
                 site.undisturbed_at = self.now + RETRY_SECONDS * SECOND_NS;
             } else if (site.writers, site.paused) == (1, Some(0)) {
                 site.undisturbed_at = site.undisturbed_at.max(self.now);
@@ -172,6 +161,7 @@ impl World {
             }
         }
         self.now += STEP_NS / 2;
+        self.store.set_time(EPOCH_US + self.now / 1000);
         let is_alone = self.sites.len() == 1;
         self.sites.iter_mut().try_for_each(|site| site.step(self.now, is_alone))
     }
@@ -217,7 +207,7 @@ impl World {
     }
 
     fn clock_incident(&mut self) -> Result<&'static str, String> {
-        let (seconds, kind, began) = (self.clock_error(), self.rng.below(4), self.now);
+        let (seconds, kind, began) = (self.clock_error(), self.rng.below(5), self.now);
         let error = Error { seconds, has_peers: kind == 3 };
         self.has_had_wrong_clock = true;
         match kind {
@@ -236,6 +226,7 @@ impl World {
                 self.sites[self.production].correct_clock(began, self.now);
                 Ok("clocks set after boot")
             }
+            4 => self.run_behind(),
             _ => {
                 self.halt(self.production);
                 self.reboot(Error { seconds: seconds.signum() * 30 * DAY_S, ..error })?;
@@ -251,26 +242,18 @@ impl World {
         }
     }
 
-    /// The clone continues the timeline, and production writes nothing that would conflict with it.
-    fn clone_idle_production(&mut self) -> Result<(), String> {
-        self.count("clones of an idle cluster");
-        let copy = self.sites[self.production].copy(self.sites.len());
-        let copy = self.found(copy)?;
-        self.sites[copy].put(self.now + 1000, &mut self.rng)?;
-        let began = self.now + SECOND_NS;
-        self.pass(3, 2 * SETTLE_SECONDS)?;
-        let ended = self.now;
-        self.halt(copy);
-        let must_have_noticed = ended - began >= SETTLE_SECONDS * SECOND_NS;
-        if must_have_noticed || self.sites[self.production].has_changed_timeline_since(&self.sites[copy]) {
-            // Production has noticed the clone, but its next heartbeat may still be to come.
-            self.check_is_production_or_refused(ended - SECOND_NS)?;
+    /// The clock is behind for a whole run, and the pauses around that hide it. Only the objects' own times show it.
+    fn run_behind(&mut self) -> Result<&'static str, String> {
+        let began = self.now;
+        for (seconds, run) in [(-20, 30), (0, 0)] {
+            self.halt(self.production);
+            self.pass(25, 25)?;
+            self.reboot(Error { seconds, has_peers: false })?;
+            self.pass(run, run)?;
         }
-        self.pass(2 * SETTLE_SECONDS, 2 * SETTLE_SECONDS)?;
-        (self.newest, self.has_had_rivals) = (Newest::Either, true);
-        self.check_restores()?;
-        let times = [(); 3].map(|()| began + self.rng.below(ended - began) / 1000 * 1000);
-        times.into_iter().try_for_each(|at| self.check_is_production_or_refused(at))
+        self.sites[self.production].doubt(began, self.now, 0);
+        let (now, production) = (self.now + 1000, self.production);
+        self.sites[production].put(now, &mut self.rng).map(|()| "clocks set while the member is down")
     }
 
     /// During an outage that outlasts the WAL, new members take over. Only the cluster's keys link them to its timeline,
@@ -303,49 +286,6 @@ impl World {
             self.pass(3, 5)?;
         }
         Ok(())
-    }
-
-    fn copy_incident(&mut self) -> Result<&'static str, String> {
-        let (kind, number, old) = (self.rng.below(5), self.sites.len(), self.production);
-        match kind {
-            0 | 1 => {
-                let copy = if kind == 0 { self.restored(number)? } else { self.sites[old].copy(number) };
-                let copy = self.found(copy)?;
-                for site in [old, copy] {
-                    self.sites[site].put(self.now + 1000, &mut self.rng)?;
-                }
-                self.pass(2 * SETTLE_SECONDS, 2 * SETTLE_SECONDS)?;
-                self.halt(copy);
-                self.newest = Newest::Ambiguous;
-                Ok(if kind == 0 { "drills" } else { "clones" })
-            }
-            2 => {
-                self.halt(old);
-                self.pass(1, 10)?;
-                let restored = self.restored(number)?;
-                (self.production, self.newest) = (self.found(restored)?, Newest::Clear);
-                Ok("restored clusters")
-            }
-            3 => {
-                self.halt(old);
-                self.pass(1, 10)?;
-                (self.production, self.newest) = (self.found(Site::empty(number))?, Newest::Ambiguous);
-                Ok("empty restarts")
-            }
-            _ => {
-                let mut copy = self.sites[old].copy(number);
-                self.sites[old].put(self.now + 1000, &mut self.rng)?;
-                self.pass(5, 20)?;
-                copy.owes_alarm = self.sites[old].has_archived_since(&copy, self.now);
-                if copy.owes_alarm {
-                    self.count("rollbacks that the archive shows");
-                }
-                self.halt(old);
-                self.pass(1, 10)?;
-                self.production = self.found(copy)?;
-                Ok("volumes rolled back")
-            }
-        }
     }
 }
 
@@ -398,7 +338,13 @@ mod tests {
                 "clocks wrong until a restart",
                 "clones",
                 "clones of an idle cluster",
+                "clones of a production that cannot reach its archive",
+                "clocks set while the member is down",
                 "drills",
+                "guests of a stopped production",
+                "restored namespaces",
+                "restores without a takeover",
+                "takeovers",
                 "empty restarts",
                 "paused writers",
                 "replaced archivers",

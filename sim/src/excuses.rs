@@ -30,8 +30,6 @@ macro_rules! excuses {
 excuses! {
     SHORT_RAFT_LOG: "a write was cut short by a snapshot, without a fault",
         "the run keeps at most ten entries for followers, so a healthy one can need a snapshot, which leaves the outcome of its writes unknown";
-    UNLINKED_TIMELINE: "a member that had followed no backup timeline has begun a later one",
-        "with no record of the old timeline and no put of its log, a cluster looks as if it was started empty, so a restore needs --timeline";
     UNKNOWN_CHANGE: "a disk was lost, or a new voter had no Raft log yet, during a change of the voters",
         "the survivors cannot tell whether the change took effect, so they wait for an operator; some disk has every committed entry";
     LAST_VOTER: "the last voter has missed the commit of the other's removal",

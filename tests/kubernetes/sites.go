@@ -79,6 +79,22 @@ func (m *member) promote(want string, flags ...string) {
 	}
 }
 
+// finalRevision waits until the standby has all that its stopped primary has archived, and returns its revision.
+func (m *member) finalRevision() int64 {
+	var status struct {
+		Primary  string
+		Revision int64
+	}
+	await("the standby to show its primary as stopped", func() error {
+		check(json.Unmarshal([]byte(m.etcdctl("standby", "status", "--write-out=json")), &status))
+		if status.Primary != "stopped" {
+			return fmt.Errorf("it is %s", status.Primary)
+		}
+		return nil
+	})
+	return status.Revision
+}
+
 func twoSites() {
 	progress("generating certificates and manifests with kubeadm; starting three members and a standby")
 	members := newCluster()
@@ -98,7 +114,7 @@ func twoSites() {
 	for _, m := range slices.Backward(members) {
 		m.process.stop()
 	}
-	first.promote("no write is missing")
+	first.promote("no write is missing", fmt.Sprint("--final-revision=", first.finalRevision()))
 	front.target.Store(first)
 	load.awaitProgress()
 	steadyState(cluster{first}, load)

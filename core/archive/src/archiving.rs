@@ -6,9 +6,11 @@
 pub(crate) mod attach;
 mod audit;
 mod chore;
+pub(crate) mod claim;
 mod continuity;
 pub(crate) mod feed;
 pub(crate) mod health;
+mod knock;
 mod log;
 mod log_reader;
 mod notes;
@@ -16,7 +18,6 @@ pub(crate) mod progress;
 mod retention;
 mod retirement;
 mod rollback;
-mod succession;
 mod survivors;
 mod timeline;
 
@@ -29,11 +30,12 @@ use crate::format::base::Pinned;
 use crate::format::cipher::Recipients;
 use crate::format::name::{Link, Point, SegmentName, TimelineName};
 use crate::format::note::Departure;
-use crate::format::origin::Origin;
+use crate::format::origin::{Claim, Home, Origin};
 use crate::store::{Store, StoreError, StoreResult};
+use crate::timelines::ownership::Role;
 use bytes::Bytes;
 pub use chore::{Chore, Outcome};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use types::{ClusterId, MemberId};
 use vfs::Disk;
@@ -55,6 +57,8 @@ pub trait Host {
     fn flush(&self) -> bool;
     /// Proposes [`apply::Alarm::ROLLBACK`], and waits until the view has it; false if that fails.
     fn raise_rollback_alarm(&self) -> bool;
+    /// Commits an entry without effect; false if that fails.
+    fn commit_no_op(&self) -> bool;
     /// Reports an event to the operator.
     fn record(&self, event: Event);
     /// Asks the peers for their [`Feed::progress`], which saves listing the archive.
@@ -88,8 +92,12 @@ pub enum Event {
     Resumed,
     /// Objects that this member knew have disappeared from the archive; with what is missing.
     HistoryLost(String),
-    /// This timeline at the same URL is of another history, so a restore must choose between them.
+    /// This cluster owns the archive, and another has written this timeline in it.
     OtherHistory(TimelineName),
+    /// This cluster does not own the archive, or not alone; with the timeline that it writes.
+    NotOwner(TimelineName, Role),
+    /// It owns the archive now.
+    BecameOwner,
     /// The wall clock was stepped by so many microseconds.
     ClockStepped(i64),
     /// This host's clock is so many microseconds ahead of a quorum's, whose time the archive gets instead.
@@ -124,6 +132,10 @@ pub struct Settings {
     pub retention_ns: u64,
     /// A hash of `--backup-url`; 0 if unknown.
     pub target: u64,
+    /// The [`claim::hash_of_hosts`] of the peer URLs in its flags; 0 if unknown.
+    pub hosts: u64,
+    /// [`node::BootInfo::is_backend_foreign`].
+    pub is_backend_foreign: bool,
     /// Whether bases are compressed.
     pub compresses: bool,
     /// `--backup-recipients`.
@@ -131,8 +143,9 @@ pub struct Settings {
 }
 
 impl Settings {
-    fn member_dir(&self) -> &Path {
-        self.snap_dir.parent().unwrap_or(&self.snap_dir)
+    fn home<'a>(&'a self, disk: &'a dyn Disk) -> Home<'a> {
+        let dir = self.snap_dir.parent().unwrap_or(&self.snap_dir);
+        Home { disk, dir, cluster: self.cluster, member: self.member }
     }
 }
 
@@ -164,8 +177,15 @@ pub struct Archiver {
     predecessor: Option<TimelineName>,
     /// Where it left a timeline to another history, until it has noted that in its next one.
     departure: Option<Departure>,
-    /// The newest timeline whose relation to this member's is settled.
-    checked: Option<TimelineName>,
+    /// What the process had applied when it was ready. That includes its attributes, which no other cluster has.
+    first_index: u64,
+    claim: Claim,
+    /// Its data directory last archived on another host, and no peer has shown since that this is the same cluster.
+    is_displaced: bool,
+    /// It appends to no timeline up to this one.
+    parted: Option<TimelineName>,
+    knocks: knock::Knocks,
+    survey: claim::Survey,
     notes: notes::Outbox,
     survivors: survivors::Survivors,
     /// It is the only voter.
@@ -205,9 +225,16 @@ impl Archiver {
         host: &dyn Host,
     ) -> Self {
         feed.set_ready();
+        let claim = Claim::load(settings.home(&*disk)).unwrap_or_default();
         let mut archiver = Self {
+            claim,
+            is_displaced: claim.hosts[0] != 0 && !claim.hosts.contains(&settings.hosts),
+            parted: None,
+            first_index: feed.applied().0.0,
+            knocks: knock::Knocks::default(),
+            survey: claim::Survey::default(),
             log: LogReader::new(disk.clone(), feed.clone()),
-            origin: Origin::load(&*disk, settings.member_dir(), settings.cluster, settings.member),
+            origin: Origin::load(settings.home(&*disk)),
             settings,
             store,
             disk,
@@ -217,7 +244,6 @@ impl Archiver {
             is_writer: false,
             streak: (0, 0),
             trusts_peers: false,
-            checked: None,
             may_be_rolled_back: true,
             predecessor: None,
             departure: None,
@@ -238,6 +264,7 @@ impl Archiver {
             check_at: 0,
             chores: chore::Schedule::default(),
         };
+        archiver.share_claim();
         archiver.pinned = archiver.pin(host).ok();
         archiver
     }
@@ -257,6 +284,7 @@ impl Archiver {
         self.voters = notes::hash_of(cluster.voters().map(|voter| voter.id));
         self.is_alone = rank == 0 && cluster.voter_set().is_sole(self.settings.member);
         self.watch_clock(cluster.members().count(), host);
+        self.note_hosts(&cluster, host);
         self.watch_restarts(cluster, host);
         let has_become_leader = std::mem::replace(&mut self.rank, rank) > 0 && rank == 0;
         if host.now() < self.paused_until && !has_become_leader {
@@ -273,12 +301,23 @@ impl Archiver {
         })
     }
 
+    /// When [`Archiver::finish`] can upload at the earliest: a process that has just started waits for a response to its knock.
+    pub fn can_finish_at(&self) -> u64 {
+        self.knocks.waits_until().unwrap_or(0)
+    }
+
     /// Uploads the rest of the log of a member that has stopped.
     pub fn finish(&mut self, host: &dyn Host) {
         if self.is_retired {
             return;
         }
         let mut finish = || {
+            if self.knocks.waits_until().is_some() {
+                self.attach(host)?;
+            }
+            if let Some(view) = host.view() {
+                self.note_hosts(&view.state.cluster, host);
+            }
             let view = host.view().filter(|view| apply::seal::handed_to(&view.state.alarms).is_some());
             self.handed_over_at = view.map(|view| view.state.store.revision());
             if let Some(revision) = self.handed_over_at {
@@ -306,11 +345,16 @@ impl Archiver {
         let is_dormant =
             self.rank > 0 && self.feed.unarchived_since().is_none() && host.now() < self.check_at;
         if self.head.is_none() && !is_dormant {
+            self.learn_claim(host);
             if !self.check_rollback(host)? {
                 self.pause(host, 1);
                 return Ok(None);
             }
             self.attach(host)?;
+        }
+        self.poll_knock(host);
+        if self.knocks.is_owed(self.head) && self.is_log_due(host) {
+            self.archive_log(host, false)?;
         }
         if host.now() >= self.check_at {
             self.catch_up_with_listing(host)?;

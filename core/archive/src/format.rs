@@ -6,4 +6,5 @@ pub(crate) mod name;
 pub(crate) mod note;
 pub(crate) mod origin;
 pub(crate) mod segment;
+pub(crate) mod standing;
 pub(crate) mod tokens;

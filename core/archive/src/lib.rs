@@ -11,14 +11,17 @@
 //! | `archiving` | writing, auditing and pruning an archive |
 //! | `restore` | restoring a point, verifying an archive, listing its changes |
 //! | `standby` | following an archive continuously |
+//! | `takeover` | moving an archive to another owner |
 
 mod archiving;
 mod format;
 mod restore;
 mod standby;
 mod store;
+mod takeover;
 mod timelines;
 
+pub use archiving::claim::hash_of_hosts;
 pub use archiving::feed::{Feed, Status};
 pub use archiving::health::Problem;
 pub use archiving::progress::Progress;
@@ -32,6 +35,8 @@ pub use standby::{Follower, FollowerEvent, FollowerHost, FollowerSettings};
 pub use store::check::check_target;
 pub use store::retrying::{Retrying, Waiter};
 pub use store::{Store, StoreError, StoreResult};
-pub use timelines::catalog::{Range, Timeline, timelines};
+pub use takeover::{Takeover, Ticket, roles};
+pub use timelines::catalog::{Range, Timeline, has_backup, timelines};
 pub use timelines::history::Overview;
+pub use timelines::ownership::Role;
 pub use timelines::select::Target;

@@ -1,6 +1,7 @@
 //! Reads an archive: restores a point, verifies everything, or lists the changes.
 
 mod changes;
+mod clocks;
 mod error;
 mod plaintext;
 mod point;
@@ -21,6 +22,7 @@ use crate::format::note::Departure;
 use crate::store::Store;
 use crate::timelines::dating;
 use crate::timelines::history::History;
+use crate::timelines::ownership::Ownership;
 use crate::timelines::select::Target;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -109,10 +111,19 @@ impl<'a> Recovery<'a> {
     }
 
     /// One line for each range that can be restored.
-    fn choices<'h>(&self, histories: impl IntoIterator<Item = &'h History>) -> String {
-        let mut lines = String::new();
-        for history in histories {
+    fn choices(&self, all: &[History]) -> String {
+        self.choices_among(all, &Vec::from_iter(0..all.len()))
+    }
+
+    fn choices_among(&self, all: &[History], positions: &[usize]) -> String {
+        let (ownership, mut lines) = (Ownership::of(all), String::new());
+        for &position in positions {
+            let history = &all[position];
             let (label, ranges) = (history.label(), history.timeline.ranges());
+            // A single timeline may be one that the operator has picked from the archive.
+            let is_known = ownership.epoch() > 0 && all.len() > 1;
+            let role =
+                if is_known { format!("; {}", ownership.role(position).name()) } else { String::new() };
             let origin =
                 history.notes.parents().max().map(|parent| match history.notes.departures(parent).min() {
                     Some(Departure { index, .. }) => format!(
@@ -126,7 +137,7 @@ impl<'a> Recovery<'a> {
                 format!("from {} to {}", self.point(history, it.first), self.point(history, it.last))
             });
             for span in spans.chain(ranges.is_empty().then(|| "no base snapshot".into())) {
-                lines += &format!("\n  timeline {label}: {span}; last seen {seen}{origin}");
+                lines += &format!("\n  timeline {label}: {span}; last seen {seen}{origin}{role}");
             }
         }
         lines

@@ -7,7 +7,7 @@ mod agreement;
 mod bases;
 mod course;
 mod log;
-mod successor;
+mod owner;
 mod window;
 
 use crate::format::cipher::Identities;
@@ -16,10 +16,8 @@ use crate::restore::{Cause, Error, Recovery, Report};
 use crate::store::Store;
 use node::Completion;
 use node::standby::{Position, Record, Standby};
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use successor::Successor;
 use vfs::Disk;
 use window::Window;
 
@@ -72,6 +70,8 @@ pub struct FollowerSettings {
 enum Halt {
     Stalled(Error),
     Forked(String),
+    /// A fork after which its own last entries may be a clone's.
+    Disputed(String),
 }
 
 impl<E: Into<Error>> From<E> for Halt {
@@ -106,9 +106,7 @@ pub struct Follower {
     sent: Option<Sent>,
     /// The end of the archive when the member last failed to apply the next entry.
     stopped_at: Option<(u64, Option<u64>)>,
-    /// Since when it knows of each timeline that is of another history.
-    rivals: BTreeMap<TimelineName, u64>,
-    successor: Option<Successor>,
+    guests: owner::Guests,
     bases: bases::Attempts,
     look_at: u64,
     /// When it also lists notes and timelines.
@@ -127,7 +125,6 @@ impl Follower {
         standby: Arc<Standby>,
     ) -> Self {
         Self {
-            successor: Successor::load(&*disk, &settings.snap_dir),
             settings,
             store,
             disk,
@@ -135,7 +132,7 @@ impl Follower {
             window: None,
             sent: None,
             stopped_at: None,
-            rivals: BTreeMap::new(),
+            guests: owner::Guests::default(),
             bases: bases::Attempts::default(),
             look_at: 0,
             survey_at: 0,
@@ -153,6 +150,7 @@ impl Follower {
         }
         if self.standby.take_question() {
             (self.look_at, self.survey_at) = (0, 0);
+            self.guests.forget();
         }
         if self.standby.take_hurry() {
             self.look_at = 0;
@@ -175,9 +173,8 @@ impl Follower {
     }
 
     /// Removes a base that a promotion has overtaken.
-    pub fn finish(mut self) {
+    pub fn finish(self) {
         if self.standby.is_promoted() {
-            self.forget_successor();
             // There is seldom one.
             let _ = self.disk.remove_file(&self.scratch());
         }
@@ -239,18 +236,22 @@ impl Follower {
             self.with_recovery(|recovery| window.find_fork(recovery, link))?;
         }
         let at = record.position.as_ref().expect("it follows a timeline");
-        self.yield_to_successor(window.timeline.name, at, host.now())?;
+        let neighbours = is_survey.then(|| self.list_neighbours(window, host.now())).transpose()?;
+        neighbours.iter().try_for_each(|neighbours| self.check_owner(window, neighbours, at))?;
         let obstacle = match self.send_log(window, record, link, host) {
-            Ok(true) => {
-                self.forget_successor();
-                return Ok(());
-            }
+            Ok(true) => return Ok(()),
             Ok(false) if !is_survey => return Ok(()),
             Ok(false) => None,
             Err(Halt::Stalled(error)) if matches!(error.cause(), Cause::Corrupt | Cause::Key) => Some(error),
             Err(halt) => return Err(halt),
         };
-        self.find_way(window, record, obstacle, host)
+        match (neighbours, obstacle) {
+            (Some(neighbours), obstacle) if obstacle.is_none() || self.is_in_doubt => {
+                self.find_way(window, record, neighbours, obstacle, host)
+            }
+            // A listing that races with an upload can show a gap too, so the next step lists everything again.
+            (_, obstacle) => obstacle.map_or(Ok(()), |error| Err(error.into())),
+        }
     }
 
     fn conclude(&mut self, outcome: Result<(), Halt>, surveyed_at: Option<u64>, host: &dyn FollowerHost) {
@@ -266,9 +267,10 @@ impl Follower {
         if outcome.is_err() {
             self.look_at = now + if is_final { SECOND_NS } else { pause_ns };
         }
+        let is_disputed = matches!(outcome, Err(Halt::Disputed(_)));
         let (problem, is_fork) = match outcome {
             Ok(()) => (None, false),
-            Err(Halt::Forked(text)) => (Some(text), true),
+            Err(Halt::Forked(text) | Halt::Disputed(text)) => (Some(text), true),
             Err(Halt::Stalled(error)) => {
                 (Some(error.to_string().replace("--identity", "--standby-identity")), false)
             }
@@ -287,6 +289,8 @@ impl Follower {
                 event = Some(problem.clone().map_or(FollowerEvent::Resumed, of));
             }
             (source.problem, source.is_fork) = (problem, is_fork);
+            // An outage settles nothing.
+            source.is_disputed = is_disputed || source.is_disputed && is_failing;
         });
         event.into_iter().for_each(|event| host.record(event));
     }

@@ -6,4 +6,5 @@ pub(crate) mod clock;
 pub(crate) mod dating;
 pub(crate) mod history;
 pub(crate) mod lineage;
+pub(crate) mod ownership;
 pub(crate) mod select;

@@ -130,6 +130,8 @@ pub struct Source {
     pub problem: Option<String>,
     /// That is a fork.
     pub is_fork: bool,
+    /// The archive does not tell the primary from a copy of it, so the standby's last entries may be the copy's.
+    pub is_disputed: bool,
     /// The last request to the archive has failed.
     pub is_failing: bool,
     /// When the archive last counted as unreachable.
@@ -171,8 +173,6 @@ pub struct Status {
     pub lag_ns: Option<u64>,
     /// How long the archive has had nothing new.
     pub quiet_ns: u64,
-    /// How long ago the archive was last unreachable.
-    pub outage_age_ns: Option<u64>,
     /// How long ago the primary had the state that it has.
     pub position_age_ns: u64,
 }
@@ -196,8 +196,8 @@ impl Status {
         let is_other = |name: &&String| self.state == State::Following && Some(*name) != own;
         let other = self.source.newer_timeline.as_ref().filter(is_other).map(|name| {
             format!(
-                "another cluster, perhaps a promoted standby, has begun timeline {name}; this standby follows the original \
-                 one, so check which of the two your clients use"
+                "another cluster has begun timeline {name} as a guest of the archive; this standby follows the owner, so \
+                 check which of the two your clients use"
             )
         });
         let v2 = "the primary has v2 keys, which are not archived and not on the standby";
@@ -348,20 +348,10 @@ impl Standby {
             _ => Primary::Unknown,
         };
         let quiet_ns = source.checked_at.map_or(0, |_| now.saturating_sub(source.active_at));
-        let outage_age_ns = source.outage_at.map(|at| now.saturating_sub(at));
         let position_us = record.position.as_ref().map_or(wall_us, |at| at.time_us);
         let position_age_ns = wall_us.saturating_sub(position_us).saturating_mul(1000).max(quiet_ns);
-        let mut status = Status {
-            state,
-            record,
-            source,
-            primary,
-            seal,
-            lag_ns: None,
-            quiet_ns,
-            outage_age_ns,
-            position_age_ns,
-        };
+        let mut status =
+            Status { state, record, source, primary, seal, lag_ns: None, quiet_ns, position_age_ns };
         let position = status.record.position.as_ref().filter(|_| state != State::Promoted);
         status.lag_ns = position.map(|at| status.lag(at, wall_us));
         status

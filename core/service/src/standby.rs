@@ -2,7 +2,7 @@
 
 mod promotion;
 
-pub use promotion::{REVISIONS_ADDED, Wish, decide, promote};
+pub use promotion::{Wish, decide, promote};
 
 use crate::wait::timeout;
 use crate::{Caller, Error, Host, Result, Submission, propose, seal};

@@ -75,6 +75,14 @@ async fn inspect(host: &impl Host) -> Result<()> {
 /// Listing the alarms is an entry that every release applies, and that changes nothing.
 async fn probe(host: &impl Host) -> Result<()> {
     check_sealable(host).await?;
+    commit_no_op(host).await
+}
+
+/// Commits an entry without effect, which every release and Go etcd apply under any alarm.
+///
+/// # Errors
+/// Those of any proposal.
+pub async fn commit_no_op(host: &impl Host) -> Result<()> {
     propose::internal(host, Command::Alarm, &AlarmRequest::default()).await.map(drop)
 }
 

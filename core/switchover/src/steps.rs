@@ -283,12 +283,12 @@ async fn seal_and_hand_over(sites: &impl Sites, standby: u32) -> Result<Report, 
         Ok(sealed) => sealed,
         // A seal that has timed out may still be committed, also after an attempt to lift it.
         Err(cause) => {
-            return give_up(sites, cause).await.map_err(in_doubt);
+            return give_up(sites, standby, cause).await.map_err(in_doubt);
         }
     };
     match hand_over(sites, &sealed, standby).await {
         Ok(primary) => Ok(primary),
-        Err(cause) => give_up(sites, cause).await,
+        Err(cause) => give_up(sites, standby, cause).await,
     }
 }
 
@@ -338,12 +338,17 @@ async fn await_seal(sites: &impl Sites, sealed: &Report, tag: u32) -> Result<u32
     }
 }
 
-/// Lifts the seal after a failure, since no site serves meanwhile. Returns the primary if its handover was committed after all.
-async fn give_up(sites: &impl Sites, cause: String) -> Result<Report, Error> {
-    let standby = ask(sites, Site::Standby, Request::Inspect).await;
-    let standby = standby.inspect_err(|cause| warn_of_unseen_standby(sites, cause));
-    if standby.is_ok_and(|standby| !standby.is_standby && standby.follows.is_some()) {
-        // Both sites would accept writes. A concurrent run may have completed the switchover.
+/// Lifts the seal after a failure, since no site serves meanwhile, if the standby confirms that it does not serve either.
+/// Returns the primary if its handover was committed after all.
+async fn give_up(sites: &impl Sites, tag: u32, cause: String) -> Result<Report, Error> {
+    let cause_of_stop = match ask(sites, Site::Standby, Request::Inspect).await {
+        Ok(standby) if standby.is_standby && standby.tag == tag => None,
+        Ok(standby) if standby.tag == tag => Some(cause.clone()),
+        Ok(_) => Some(format!("{cause}; {}", unconfirmed("the member in --standby is another one now"))),
+        Err(silence) => Some(format!("{cause}; {}", unconfirmed(&silence))),
+    };
+    if let Some(cause) = cause_of_stop {
+        // A concurrent run may have completed the switchover.
         let primary = sites.request(Site::Primary, Request::Inspect).await.ok();
         return primary.filter(|it| it.handed_to.is_some()).ok_or(Error { cause, primary: Primary::Sealed });
     }
@@ -355,10 +360,12 @@ async fn give_up(sites: &impl Sites, cause: String) -> Result<Report, Error> {
     }
 }
 
-fn warn_of_unseen_standby(sites: &impl Sites, cause: &str) {
-    sites.warn(&format!(
-        "{cause}; if it was promoted with standby promote --force, stop one of the two sites"
-    ));
+/// Why a seal stays although the operator may want it lifted.
+fn unconfirmed(cause: &str) -> String {
+    format!(
+        "the standby cannot confirm that it was not promoted, and both sites would then accept writes ({cause}). Once you have \
+         made sure that it does not serve, --abort --force lifts the seal"
+    )
 }
 
 /// Also if the standby is promoted: the response shows that its database has the promotion.
@@ -375,11 +382,11 @@ async fn promote(sites: &impl Sites, primary: &Report, standby: &Report) -> Resu
     Ok(Outcome { standby: promoted, was_complete: !standby.is_standby })
 }
 
-/// Lifts the primary's seal. It needs no response from the standby. Returns whether there was a seal.
+/// Lifts the primary's seal. It needs the standby's word that it was not promoted, unless `is_forced`. Returns whether there was a seal.
 ///
 /// # Errors
-/// The primary was handed over or does not respond, or the standby is known to accept writes.
-pub async fn abort(sites: &impl Sites) -> Result<bool, Error> {
+/// The primary was handed over or does not respond, or the standby accepts writes, or may.
+pub async fn abort(sites: &impl Sites, is_forced: bool) -> Result<bool, Error> {
     let primary = ask(sites, Site::Primary, Request::Inspect).await.map_err(leaving(Primary::Sealed))?;
     let too_late = || Error { cause: "it is too late to abort".into(), primary: Primary::HandedOver };
     if primary.is_standby {
@@ -391,13 +398,15 @@ pub async fn abort(sites: &impl Sites) -> Result<bool, Error> {
         _ => {}
     }
     // An operator can have promoted it, or a concurrent switchover.
-    match ask(sites, Site::Standby, Request::Inspect).await {
-        Ok(standby) if !standby.is_standby && standby.follows.as_ref() == Some(&primary.cluster_id) => {
-            let apart = Error { cause: PROMOTED_APART.into(), primary: Primary::Unchanged };
-            return Err(if standby.has_taken_over { too_late() } else { apart });
+    let standby = ask(sites, Site::Standby, Request::Inspect).await;
+    match standby.and_then(|standby| check_pair(&primary, &standby).map(|()| standby)) {
+        Ok(standby) if standby.is_standby => {}
+        Ok(standby) if standby.has_taken_over => return Err(too_late()),
+        Ok(_) => return Err(Error { cause: PROMOTED_APART.into(), primary: Primary::Unchanged }),
+        Err(cause) if is_forced => {
+            sites.warn(&format!("{cause}; if the standby was promoted, stop one of the two sites"));
         }
-        Ok(_) => {}
-        Err(cause) => warn_of_unseen_standby(sites, &cause),
+        Err(cause) => return Err(Error { cause: unconfirmed(&cause), primary: Primary::Unchanged }),
     }
     sites.begin(Step::Unsealing);
     let primary = ask(sites, Site::Primary, Request::Unseal).await.map_err(leaving(Primary::Sealed))?;

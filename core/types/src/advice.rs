@@ -64,8 +64,9 @@ macro_rules! advice {
     };
     (rolled_back) => {
         "Compare the revisions of the cluster (etcdctl endpoint status -w fields) and of the backup (etcdutl backup list). To \
-         keep the backup's data, stop all members, keep their data directories, and restore with etcdutl backup restore. To \
-         continue without those writes, run etcdctl alarm disarm; the old timeline then expires"
+         keep the backup's data, stop all members, keep their data directories, and run etcdutl backup restore --take-over. To \
+         continue without those writes, run etcdctl alarm disarm, and then etcdutl backup take-over; the old timeline then \
+         expires"
     };
     (standby_forked) => {
         "This standby may have the last copy of its data: save it (etcdctl snapshot save), and compare the timelines (etcdutl \

@@ -17,7 +17,7 @@ pub use dialect::Dialect;
 pub use health::{HealthReason, ProbeLine};
 pub use ids::{ClusterId, LeaseId, LogIndex, MemberId, RequestId, RequestIds, Term};
 pub use restore_notice::RestoreNotice;
-pub use revision::{REVISION_KEY_LEN, Revision, TOMBSTONE_KEY_LEN};
+pub use revision::{REVISION_KEY_LEN, REVISIONS_ADDED, Revision, TOMBSTONE_KEY_LEN, revisions_in};
 pub use server_error::{ServerError, StatusAlarm};
 pub use version::{ParseVersionError, Version};
 pub use voters::Voters;

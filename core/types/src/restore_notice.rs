@@ -11,10 +11,12 @@ pub enum RestoreNotice {
     SealedPoint,
     /// The snapshot file does not end with a SHA-256.
     NoDigest,
+    /// The time cannot be restored, and the rest of the message is a command for an earlier revision.
+    EarlierRevision,
 }
 
 impl RestoreNotice {
-    const ALL: [Self; 3] = [Self::SealedSnapshot, Self::SealedPoint, Self::NoDigest];
+    const ALL: [Self; 4] = [Self::SealedSnapshot, Self::SealedPoint, Self::NoDigest, Self::EarlierRevision];
 
     /// The part of the message that identifies it.
     pub const fn text(self) -> &'static str {
@@ -22,6 +24,7 @@ impl RestoreNotice {
             Self::SealedSnapshot => "Warning: a switchover had sealed the cluster of this snapshot",
             Self::SealedPoint => "Warning: a switchover had sealed the cluster at this point",
             Self::NoDigest => "has no SHA-256",
+            Self::EarlierRevision => "is the last that certainly precedes that time",
         }
     }
 

@@ -65,6 +65,14 @@ impl fmt::Display for Revision {
     }
 }
 
+/// The least by which a restore or a promotion raises the revision when writes may be missing: more than a cluster makes in a week.
+pub const REVISIONS_ADDED: u64 = 1_000_000_000;
+
+/// More revisions than a cluster can make in `duration_ns`. Another restore or promotion of a state that old may have taken writes.
+pub fn revisions_in(duration_ns: u64) -> u64 {
+    duration_ns / 1_000_000_000 * 100_000
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

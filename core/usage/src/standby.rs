@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 pub const SERVICE: &str = "oxetcd.Standby";
 
 /// The request of `Promote`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct PromoteRequest {
     /// `--force`.
@@ -18,6 +18,9 @@ pub struct PromoteRequest {
     /// `--skip-unapplied`. Release 0.3.0 rejects the field.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub skip_unapplied: bool,
+    /// `--timeline`. Releases up to 0.5.0 reject the field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<String>,
 }
 
 /// The response of both.

@@ -102,8 +102,10 @@ restore:
   timeline: ""
   # A Secret with an age private key under "identity".
   identitySecret: ""
-  # Makes watchers list again. 0 keeps the revision.
-  bumpRevision: 1000000000
+  # Makes the restored cluster the owner of that backup. Each name works once, so give a new one, such as today's date.
+  takeOverOnce: ""
+  # Makes watchers list again. By default it skips all earlier revisions; 0 keeps the revision.
+  bumpRevision: ""
 
 # One read-only pod that follows another cluster's backup until it is promoted. It needs replicas: 1.
 standby:

@@ -17,6 +17,7 @@ mod help;
 mod output;
 mod progress;
 mod resolve;
+mod shell_word;
 
 pub use command::{Arguments, Command, Flag, Kind, Program, Run, validate};
 pub use complete::COMPLETION;
@@ -28,3 +29,4 @@ pub use os::signals::exit_on_stop_signals;
 pub use output::{advise, is_interactive, note, print, warn, warning};
 pub use progress::Progress;
 pub use resolve::{Rejection, Resolved, perform, process_args, resolve, try_resolve};
+pub use shell_word::shell_word;

@@ -20,17 +20,18 @@ pub(crate) const COMMANDS: &[Command] = &[
                 "bump-revision",
                 "add this to the revision and mark it compacted; by default 1000000000 or more if writes may be missing",
             ),
-            Flag::int(
-                "final-revision",
-                "the revision at which you stopped the primary, if the archive cannot show that",
-            ),
+            Flag::int("final-revision", "you have stopped every member of the primary, at this revision"),
             Flag::switch(
                 "force",
-                "promote although the primary may be running or the archive is unreachable, and assume that writes are missing",
+                "you have fenced the primary; promote, and assume that its last writes are missing",
             ),
             Flag::switch(
                 "skip-unapplied",
-                "with --force, promote at once and lose what the archive has beyond the standby",
+                "with --force, promote at once and lose what the archive has or may have beyond the standby",
+            ),
+            Flag::text(
+                "timeline",
+                "keep the standby's timeline, by name or number, although a clone may have written it",
             ),
         ],
         run: Some(promote),
@@ -118,6 +119,7 @@ fn promote(invocation: &Invocation) -> Result<(), Failure> {
         session.config.call_timeout = None;
     }
     request.final_revision = flags.is_given("final-revision").then(|| flags.int("final-revision"));
+    request.timeline = flags.is_given("timeline").then(|| flags.text("timeline"));
     request.bump_revision = flags.is_given("bump-revision").then(|| flags.uint("bump-revision"));
     let (client, request) = (session.client()?, serde_json::to_vec(&request).map_err(Failure::error)?);
     let response = Progress::during("applying the rest of the archive", || {

@@ -324,7 +324,8 @@ pub(crate) fn open_archives(
     options: &mut Options,
 ) -> Result<(Option<OpenedBackup>, Option<OpenedStandby>), String> {
     let (settings, boot) = (&mut options.extensions.settings, &options.boot);
-    let backup = settings.backup.as_ref().map(|flags| flags.open(boot)).transpose()?;
+    let backup =
+        settings.backup.as_ref().map(|flags| flags.open(boot, &options.advertise_peer_urls)).transpose()?;
     let standby = settings.standby.as_ref().map(|flags| flags.open(boot)).transpose()?;
     settings.features.standby = standby.as_ref().map(|opened| opened.standby.clone());
     Ok((backup, standby))

@@ -9,6 +9,7 @@ mod restore;
 mod scratch;
 mod snapshot;
 mod source;
+mod take_over;
 mod time;
 mod verify;
 
@@ -26,6 +27,7 @@ pub(crate) const COMMAND: Command = Command {
         log::COMMAND,
         recover::COMMAND,
         restore::COMMAND,
+        take_over::COMMAND,
         verify::COMMAND,
     ],
     flags: &[

@@ -50,16 +50,25 @@ pub fn restore(invocation: &Invocation) -> Result<(), Failure> {
         ("data-dir", log::path(&config.data_dir)),
         ("snap-dir", log::path(&config.data_dir.join("member/snap"))),
     ];
+    let bump = config.revisions_added;
     let restored = make(config)?;
-    report_file(&restored);
+    report_file(&restored, bump);
     let fields: Vec<_> = places.into_iter().chain([("revision", restored.revision.to_string())]).collect();
     log::info("restored snapshot", &fields);
     Ok(())
 }
 
-/// Logs the new members, and warns of a seal.
-pub(crate) fn report_file(restored: &Restored) {
+/// Logs the new members, and warns of a seal, and of revisions that are used again without a `bump`.
+pub(crate) fn report_file(restored: &Restored, bump: u64) {
     log_members(restored);
+    if bump == 0 {
+        warn(format!(
+            "Warning: the cluster uses the revisions after {} again, so a watcher that has seen those misses writes without an \
+             error. Restart such clients, or restore with --bump-revision {} --mark-compacted",
+            restored.revision,
+            types::REVISIONS_ADDED
+        ));
+    }
     if restored.was_sealed {
         let sealed = types::RestoreNotice::SealedSnapshot.text();
         warn(format!(

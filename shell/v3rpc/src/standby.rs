@@ -42,6 +42,7 @@ async fn promote(request: Bytes, caller: Caller) -> Result<Bytes, Status> {
     let mut wish = Wish::default();
     (wish.is_forced, wish.final_revision) = (request.force, request.final_revision);
     (wish.revisions_added, wish.skips_unapplied) = (request.bump_revision, request.skip_unapplied);
+    wish.timeline = request.timeline;
     respond(&caller, service::standby::promote(&caller, wish).await)
 }
 

@@ -2,9 +2,9 @@
 
 use super::site::Site;
 use super::target::{Fault, Mask, Objects};
-use super::{EPOCH_US, MAX_LAG_NS, Newest, SECOND_NS, SETTLE_SECONDS, STEP_NS, World, refusals};
+use super::{EPOCH_US, MAX_LAG_NS, SECOND_NS, SETTLE_SECONDS, STEP_NS, World, refusals};
 use crate::shape::Shape;
-use archive::{Cause, Error, Recovery, Restoration, Retrying, StoreError, Target, Timeline};
+use archive::{Cause, Error, Recovery, Restoration, Retrying, StoreError, Takeover, Target, Timeline};
 use node::{Member, View};
 use prost::Message;
 use proto::mvccpb::KeyValue;
@@ -188,7 +188,7 @@ impl World {
     }
 
     /// A cluster restored from a random revision of production's newest timeline.
-    pub(super) fn restored(&mut self, number: usize) -> Result<Site, String> {
+    pub(super) fn restored(&mut self, number: usize, takes_over: bool) -> Result<Site, String> {
         let (all, disk) = (self.store.timelines(), MemDisk::new());
         let own = all
             .iter()
@@ -213,12 +213,14 @@ impl World {
             revisions_added: 0,
             segment_size_bytes: 4 << 10,
         };
+        let takeover =
+            takes_over.then(|| Takeover::of(&*self.store)).transpose().map_err(|it| it.to_string())?;
         let (shared, data_dir) = (Arc::new(disk.clone()), boot.data_dir);
         let job = Job::new(async move |cx| {
             let directory =
                 config.begin(&cx, shared.clone(), node::unfinished::Builder::BackupRestore).await?;
             let member = node::restore_database(&cx, &directory, config, Some(&restoration.contents)).await?;
-            restoration.record_origin(&*shared, &data_dir, &member)?;
+            restoration.record_origin(&*shared, &data_dir, &member, takeover)?;
             directory.finish(&cx).await
         });
         drive(&disk, job).map_err(|error| error.to_string())?;
@@ -253,27 +255,9 @@ impl World {
             return Err("production reports lag although its target is healthy".into());
         }
         let current = state_at(production, self.now).expect("it runs");
-        match (restore(&self.store, &all, Target::Latest), self.newest) {
-            (Ok((state, _)), Newest::Clear | Newest::Either) if state == *current => self.count(EXACT),
-            (Err(error), Newest::Ambiguous | Newest::Either) if error.cause() == Cause::SeveralHistories => {
-                self.count(AMBIGUOUS);
-                let own = all.iter().filter(|it| self.sites[self.production].timelines.contains(&it.name));
-                let mut choices = own
-                    .flat_map(|it| (0..=BRANCHES_MAX).map(move |branch| (std::slice::from_ref(it), branch)));
-                let current = state_at(&self.sites[self.production], self.now);
-                if !choices.any(|it| {
-                    restore_on(&MemDisk::new(), &self.store, it, Target::Latest)
-                        .is_ok_and(|it| Some(&it.0) == current)
-                }) {
-                    return Err(format!("no choice restores production's state: {error}"));
-                }
-            }
-            (other, newest) => {
-                return Err(format!(
-                    "the newest state is {newest:?}, but restores as {:?}",
-                    other.map(|it| it.1)
-                ));
-            }
+        match restore(&self.store, &all, Target::Latest) {
+            Ok((state, _)) if state == *current => self.count(EXACT),
+            other => return Err(format!("the newest state restores as {:?}", other.map(|it| it.1))),
         }
         for _ in 0..SAMPLES {
             let one = self.rng.below(all.len() as u64) as usize;
@@ -299,6 +283,51 @@ impl World {
         self.check_damage(&all)
     }
 
+    /// A restore of the newest state gives one of production's, or asks.
+    pub(super) fn check_newest_is_no_guests(&self) -> Result<(), String> {
+        let all = self.store.timelines();
+        match restore(&self.store, &all, Target::Latest) {
+            Ok((state, _)) if self.sites[self.production].find_state(&state, 0).is_some() => Ok(()),
+            Err(error) if error.cause() == Cause::SeveralHistories => Ok(()),
+            // Production has just begun a timeline.
+            Err(error) if error.cause() == Cause::Corrupt && all.iter().any(|it| it.bases.is_empty()) => {
+                Ok(())
+            }
+            other => Err(format!("beside a guest, the newest state restores as {:?}", other.map(|it| it.1))),
+        }
+    }
+
+    /// A restore of the newest state asks, and one of the choices is production.
+    pub(super) fn check_newest_is_asked_for(&mut self) -> Result<(), String> {
+        let (all, production) = (self.store.timelines(), &self.sites[self.production]);
+        let error = match restore(&self.store, &all, Target::Latest) {
+            Err(error) if error.cause() == Cause::SeveralHistories => error,
+            other => {
+                return Err(format!(
+                    "without an owner, the newest state restores as {:?}",
+                    other.map(|it| it.1)
+                ));
+            }
+        };
+        let own = production.timelines.last().expect("it follows one");
+        if !error.to_string().contains(&own.to_string()) {
+            return Err(format!("production is not among the choices: {error}"));
+        }
+        self.count(AMBIGUOUS);
+        Ok(())
+    }
+
+    /// Whether the archive may lack the evidence that an owner has outlasted its guest: a clock was wrong, or that owner's
+    /// timelines have expired after a takeover.
+    fn may_doubt_guests(&self) -> bool {
+        self.has_had_wrong_clock || self.settings.retention_ns > 0 && self.production > 0
+    }
+
+    /// Whether a restore among `timelines` must leave out `site`.
+    fn is_left_out(site: &Site, timelines: &[Timeline]) -> bool {
+        site.is_guest && timelines.len() > 1
+    }
+
     /// Production ran `at` that time, so a restore without `--timeline` gives its state or names the ambiguity.
     pub(super) fn check_is_production_or_refused(&self, at: u64) -> Result<(), String> {
         let all = self.store.timelines();
@@ -312,7 +341,8 @@ impl World {
 
     fn check_revision(&self, timelines: &[Timeline], revision: i64) -> Result<&'static str, String> {
         let holders = timelines.iter().filter(|it| holds(it, revision));
-        let sites: Vec<_> = holders.flat_map(|it| self.writers_of(it)).collect();
+        let (guests, sites): (Vec<_>, Vec<_>) =
+            holders.flat_map(|it| self.writers_of(it)).partition(|site| Self::is_left_out(site, timelines));
         let lacks_base = timelines.iter().any(|it| it.missing_base().is_some());
         let is_shared = |sites: &[&Site]| sites.iter().any(|site| site.born != sites[0].born);
         let is_ambiguous = is_shared(&sites) || lacks_base && is_shared(&self.writers_of_any(timelines));
@@ -328,13 +358,14 @@ impl World {
                     states_of(site, revision).next_back() == Some(&state)
                         || is_end && has_left && states_of(site, revision).any(|it| *it == state)
                 };
-                if !self.writers_of(used).any(is_true) {
+                if !self.writers_of(used).any(|site| is_true(site) && !Self::is_left_out(site, timelines)) {
                     return Err(format!("{restoration:?} is not the true state"));
                 }
                 let sole_writers =
                     timelines.iter().filter(|it| holds(it, revision) && self.writers_of(it).count() == 1);
                 let mut others = sole_writers
                     .flat_map(|it| self.writers_of(it))
+                    .filter(|site| !Self::is_left_out(site, timelines))
                     .flat_map(|site| states_of(site, revision));
                 if others.any(|other| other.pairs != state.pairs) {
                     return Err(format!("{restoration:?} was chosen over a cluster with other keys"));
@@ -344,7 +375,9 @@ impl World {
             Err(error) => match error.cause() {
                 Cause::NotHeld if sites.is_empty() => Ok(OUTSIDE),
                 Cause::Corrupt if sites.is_empty() && lacks_base => Ok(OUTSIDE),
-                Cause::SeveralHistories if is_ambiguous => Ok(AMBIGUOUS),
+                Cause::SeveralHistories if is_ambiguous || !guests.is_empty() && self.may_doubt_guests() => {
+                    Ok(AMBIGUOUS)
+                }
                 _ => Err(format!("refused without reason: {error}")),
             },
         }
@@ -365,7 +398,7 @@ impl World {
         let has_left_out = timelines.len() < self.store.timelines().len();
         // By revisions alone: some timeline has the state before the time and a later one, or is still being written.
         let is_held = timelines.iter().any(|timeline| {
-            self.writers_of(timeline).any(|site| {
+            self.writers_of(timeline).filter(|site| !Self::is_left_out(site, timelines)).any(|site| {
                 let Some(state) = state_at(site, at).filter(|_| site.born < at) else { return false };
                 let is_followed = site.is_running() && site.timelines.last() == Some(&timeline.name);
                 // Only a heartbeat shows that an idle archive reaches a time, and not one whose own time the clock showed twice.
@@ -386,7 +419,9 @@ impl World {
             Ok((state, restoration)) => {
                 let used =
                     timelines.iter().find(|it| it.name == restoration.timeline).expect("it is one of them");
-                if !self.writers_of(used).any(|site| state_at(site, at) == Some(&state)) {
+                let is_true =
+                    |site| state_at(site, at) == Some(&state) && !Self::is_left_out(site, timelines);
+                if !self.writers_of(used).any(is_true) {
                     let revisions: Vec<_> =
                         self.writers_of(used).map(|site| state_at(site, at).map(|it| it.revision)).collect();
                     return Err(format!("{restoration:?} is not the true state, of revision {revisions:?}"));
@@ -404,6 +439,7 @@ impl World {
                 // in the archive shows that the time precedes the first change that the original and its clone do not share.
                 Cause::SeveralHistories
                     if begun.len() > 1 && (self.has_had_rivals || has_left_out)
+                        || begun.iter().any(|site| site.is_guest) && self.may_doubt_guests()
                         || sites.len() > 1 && is_doubtful
                         || timelines.len() > 1 && (is_doubtful || may_have_begun || precedes_clone) =>
                 {

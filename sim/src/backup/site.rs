@@ -1,8 +1,8 @@
 //! One cluster: a real member, up to three archivers that take it for the leader or for followers, and its true history.
 
 use super::oracle::State;
-use super::target::Objects;
-use super::writer::{Host, Writer};
+use super::target::{Objects, Route};
+use super::writer::{Host, Writer, no_op};
 use super::{EPOCH_US, SECOND_NS};
 use crate::machine::{Driving, Machine, Pace};
 use crate::request::{encode, put_of};
@@ -17,6 +17,8 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use stdx::prng::Prng;
 use types::MemberId;
 use vfs::mem::MemDisk;
@@ -55,6 +57,13 @@ pub(super) struct Site {
     disk: MemDisk,
     process: Option<Process>,
     boots: u64,
+    /// Stands for the hosts of its peer URLs.
+    pub hosts: u64,
+    is_cut_off: Arc<AtomicBool>,
+    /// It is a drill or a clone that the archive can tell from production.
+    pub is_guest: bool,
+    /// A clone has continued its timeline while it was down.
+    pub may_be_alarmed: bool,
     pub writers: usize,
     pub paused: Option<usize>,
     /// Revisions that were archived, with a true time at which each was current.
@@ -100,13 +109,14 @@ impl Site {
     }
 
     pub fn with_disk(number: usize, disk: MemDisk) -> Self {
-        Self { number, disk, ..Self::default() }
+        Self { number, disk, hosts: 1, ..Self::default() }
     }
 
     /// A cluster on a snapshot of this one's volume.
     pub fn copy(&self, number: usize) -> Self {
         Self {
             states: self.states.clone(),
+            hosts: self.hosts,
             doubts: self.doubts.clone(),
             shown_twice: self.shown_twice.clone(),
             repeated_us: self.repeated_us.clone(),
@@ -140,9 +150,20 @@ impl Site {
     /// Leaves the data of a stopped cluster as new members would have it from a snapshot.
     pub fn forget_timeline(&mut self) {
         for rank in 0..self.writers {
-            // A writer that has never followed a timeline has no such file.
-            drop(vfs::Disk::remove_file(&self.disk, &member_dir(rank).join("backup-origin")));
+            for name in ["backup-origin", "backup-claim"] {
+                // A writer that has never followed a timeline has no such file.
+                drop(vfs::Disk::remove_file(&self.disk, &member_dir(rank).join(name)));
+            }
         }
+    }
+
+    /// Whether it can reach the target is its own matter.
+    pub fn cut_off(&self, is_cut_off: bool) {
+        self.is_cut_off.store(is_cut_off, Relaxed);
+    }
+
+    pub fn is_cut_off(&self) -> bool {
+        self.is_cut_off.load(Relaxed)
     }
 
     /// The first position of `state` among its states, from `from` on.
@@ -176,11 +197,13 @@ impl Site {
         let writer = |rank: usize| {
             let (mut writer, mut settings) = (Writer::default(), settings.clone());
             (settings.member, settings.cluster) = (MemberId(info.member.0 + rank as u64), info.cluster);
+            settings.hosts = self.hosts;
             settings.snap_dir = member_dir(rank).join("snap");
             vfs::Disk::create_dir_all(&self.disk, &settings.snap_dir, 0o700).expect("the disk has no faults");
             writer.feed.booted(machine.member());
             writer.feed.record(machine.member(), now, clock.wall_us(now) * 1000);
-            writer.start(settings, store, &self.disk, &clock.host(now, &view));
+            let route = Route { objects: store.clone(), is_cut: self.is_cut_off.clone() };
+            writer.start(settings, Arc::new(route), &self.disk, &clock.host(now, &view));
             writer
         };
         let writers = (0..self.writers).map(writer).collect();
@@ -305,15 +328,18 @@ impl Site {
                 Event::TimelineStarted(..) | Event::TimelineFound(..) if self.owes_alarm => {
                     return Err(format!("a rollback goes unnoticed at {} s: {event:?}", now / SECOND_NS));
                 }
-                Event::RolledBack(_) if self.copied_on.is_some() && self.boots == 1 => {
+                Event::RolledBack(_)
+                    if self.copied_on.is_some() && self.boots == 1 || self.may_be_alarmed =>
+                {
                     self.owes_alarm = false
                 }
                 Event::TimelineStarted(name, _) | Event::TimelineFound(name, _) => {
                     _ = self.timelines.insert(name)
                 }
-                Event::OtherHistory(_) | Event::TimelineTaken(..) if !is_alone => {}
+                Event::OtherHistory(_) | Event::TimelineTaken(..) | Event::NotOwner(..) if !is_alone => {}
                 Event::HistoryLost(_)
                 | Event::OtherHistory(_)
+                | Event::NotOwner(..)
                 | Event::TimelineTaken(..)
                 | Event::RolledBack(_) => {
                     return Err(format!("a false alarm at {} s: {event:?}", now / SECOND_NS));
@@ -321,7 +347,7 @@ impl Site {
                 _ => {}
             }
         }
-        Ok(())
+        if host.wants_no_op.get() { self.propose(now, no_op()) } else { Ok(()) }
     }
 
     /// What its members report.

@@ -11,7 +11,8 @@ use apply::Refusal;
 use node::standby::{Primary, State};
 use node::{Failure, Input};
 use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest, PutRequest};
-use service::standby::{REVISIONS_ADDED, Wish};
+use service::standby::Wish;
+use types::REVISIONS_ADDED;
 
 const INCIDENTS: u64 = 4;
 
@@ -62,7 +63,7 @@ impl Sites {
         Ok(())
     }
 
-    fn promote(&mut self, wish: Wish) -> Result<Result<(), String>, String> {
+    fn promote(&mut self, wish: &Wish) -> Result<Result<(), String>, String> {
         loop {
             let outcome = self.second.promote(self.world.now, wish, &self.world.sites[0]);
             if let Some(outcome) = self.second.unless_crashed(outcome)? {
@@ -71,7 +72,7 @@ impl Sites {
         }
     }
 
-    fn expect_refusal(&mut self, wish: Wish, words: &str) -> Result<(), String> {
+    fn expect_refusal(&mut self, wish: &Wish, words: &str) -> Result<(), String> {
         match self.promote(wish)? {
             Err(refusal) if refusal.contains(words) => Ok(()),
             other => Err(format!("a promotion must be refused with {words:?}, and gave {other:?}")),
@@ -80,7 +81,7 @@ impl Sites {
 
     fn begin(&mut self) -> Result<(), String> {
         self.world.found(Site::empty(0))?;
-        self.expect_refusal(forced(), "first base")?;
+        self.expect_refusal(&forced(), "first base")?;
         self.world.load = 30;
         self.world.pass(0, 25)?;
         self.second.volume.doom(150);
@@ -104,7 +105,7 @@ impl Sites {
                 if self.world.sites[0].find_state(&state, due.unwrap_or(0)).is_none() {
                     return Err(format!("the standby understates its lag: {:?}", self.second.status(now)));
                 }
-                return self.expect_refusal(Wish::default(), "still archiving");
+                return self.expect_refusal(&Wish::default(), "still archiving");
             }
         }
         Err(format!("the standby does not catch up: {:?}", self.second.status(self.world.now)))
@@ -112,7 +113,7 @@ impl Sites {
 
     fn incident(&mut self) -> Result<&'static str, String> {
         let seconds = 1 + self.world.rng.below(40);
-        match self.world.rng.below(7) {
+        match self.world.rng.below(9) {
             0 => {
                 self.second.volume.doom(400);
                 self.pass(seconds).map(|()| "crashes of the standby")
@@ -138,7 +139,7 @@ impl Sites {
                 self.pass(seconds)?;
                 self.world.reboot(Error::NONE)?;
                 self.pass(1)?;
-                self.expect_refusal(Wish::default(), "--force").map(|()| "restarts of the primary")
+                self.expect_refusal(&Wish::default(), "--force").map(|()| "restarts of the primary")
             }
             4 => {
                 self.world.pass(4, 4)?;
@@ -156,7 +157,34 @@ impl Sites {
                 if (status.lag_ns, status.primary) != (Some(0), Primary::Archiving) {
                     return Err(format!("an idle primary is no lag: {status:?}"));
                 }
-                self.expect_refusal(Wish::default(), "still archiving").map(|()| "idle primaries")
+                self.expect_refusal(&Wish::default(), "still archiving").map(|()| "idle primaries")
+            }
+            6 => {
+                // A drill needs a sound archive, and `Second` checks that it gets nothing but the primary's states.
+                if self.world.counts.contains_key("corrupt segments") {
+                    return Ok("no guests");
+                }
+                self.world.load = [0, 30][self.world.rng.below(2) as usize];
+                self.pass(4)?;
+                let (guest, name) = self.world.start_guest(true)?;
+                self.pass(seconds)?;
+                self.world.halt(guest);
+                Ok(name)
+            }
+            7 => {
+                // After a graceful shutdown, the archive even says that the primary has stopped.
+                let restarts = self.world.rng.chance(1, 2);
+                if restarts {
+                    self.world.sites[0].halt(self.world.now, true);
+                }
+                self.world.sites[0].cut_off(true);
+                if restarts {
+                    self.world.reboot(Error::NONE)?;
+                }
+                self.pass(3 * seconds)?;
+                self.expect_refusal(&Wish::default(), "--force")?;
+                self.world.sites[0].cut_off(false);
+                Ok("primaries that cannot reach their archive")
             }
             _ => {
                 let put = Some(PutRequest { key: "k".into(), ..PutRequest::default() });
@@ -185,26 +213,33 @@ impl Sites {
         let least = if is_graceful { states.len() - 1 } else { archived };
         self.world.sites[0].halt(now, is_graceful);
         let (name, wish) = match kind {
-            0 => ("switchovers", Wish::default()),
+            0 => {
+                self.expect_refusal(&Wish::default(), "--final-revision")?;
+                ("switchovers", self.at_final_revision())
+            }
             1 => {
-                self.expect_refusal(Wish::default(), "still archiving")?;
+                self.expect_refusal(&Wish::default(), "still archiving")?;
                 self.pass(40)?;
-                ("site losses", Wish::default())
+                self.expect_refusal(&Wish::default(), "may be running")?;
+                ("site losses", forced())
             }
             2 => {
                 self.pass(2)?;
                 self.world.store.set(Fault::Down);
                 self.pass(40)?;
-                self.expect_refusal(Wish::default(), "--force")?;
-                ("site losses", forced())
+                self.expect_refusal(&Wish::default(), "--force")?;
+                self.expect_refusal(&forced(), "--skip-unapplied")?;
+                ("site losses", Wish { skips_unapplied: true, ..forced() })
             }
             3 => {
                 let restores =
                     self.world.rng.chance(1, 2) && !self.world.counts.contains_key("corrupt segments");
-                let other = if restores { self.world.restored(1)? } else { Site::empty(1) };
+                let (number, takes_over) = (self.world.sites.len(), self.world.rng.chance(1, 2));
+                let other =
+                    if restores { self.world.restored(number, takes_over)? } else { Site::empty(number) };
                 self.world.found(other)?;
                 self.pass(15)?;
-                self.expect_refusal(Wish::default(), "forked")?;
+                self.expect_refusal(&Wish::default(), "forked")?;
                 let mut wish = forced();
                 wish.final_revision =
                     self.second.status(self.world.now).and_then(|it| Some(it.record.position?.revision));
@@ -214,27 +249,21 @@ impl Sites {
             _ => ("site losses", forced()),
         };
         self.second.volume.doom(12);
-        // A restart makes a lost primary count as archiving again.
-        let mut again = if name == "site losses" { forced() } else { wish };
-        // And a process that starts during the outage cannot know what the archive has.
-        again.skips_unapplied = kind == 2;
-        let first = self.second.promote(self.world.now, wish, &self.world.sites[0]);
-        self.second.unless_crashed(first)?.unwrap_or_else(|| self.promote(again)?)?;
+        let first = self.second.promote(self.world.now, &wish, &self.world.sites[0]);
+        self.second.unless_crashed(first)?.unwrap_or_else(|| self.promote(&wish)?)?;
         self.second.crash();
         self.check_promoted(least, name == "switchovers").map(|()| name)
     }
 
+    fn at_final_revision(&self) -> Wish {
+        Wish {
+            final_revision: self.world.sites[0].states.last().map(|(_, it)| it.revision),
+            ..Wish::default()
+        }
+    }
+
     /// The archive cannot tell a primary that stays down from one that runs without it.
     fn stay_stopped(&mut self) -> Result<(&'static str, Wish), String> {
-        if self.world.rng.chance(1, 3) {
-            self.pass(2)?;
-            self.world.store.set(Fault::Down);
-            self.pass(10)?;
-            self.world.store.set(Fault::None);
-            self.pass(3)?;
-            self.expect_refusal(Wish::default(), "may have run since")?;
-            return Ok(("site losses", forced()));
-        }
         self.pass(310)?;
         if self.world.rng.chance(1, 2) {
             self.second.crash();
@@ -244,11 +273,10 @@ impl Sites {
         if status.lag_ns < Some(300 * SECOND_NS) {
             return Err(format!("the lag must grow while the primary is stopped: {status:?}"));
         }
-        self.expect_refusal(Wish::default(), "may have run since")?;
-        let mut wish = Wish { final_revision: Some(0), ..Wish::default() };
-        self.expect_refusal(wish, "went on from revision 0")?;
-        wish.final_revision = self.world.sites[0].states.last().map(|(_, state)| state.revision);
-        Ok(if self.world.rng.chance(1, 2) { ("switchovers", wish) } else { ("site losses", forced()) })
+        self.expect_refusal(&Wish::default(), "may be running")?;
+        self.expect_refusal(&Wish { final_revision: Some(0), ..Wish::default() }, "went on from revision 0")?;
+        let is_planned = self.world.rng.chance(1, 2);
+        Ok(if is_planned { ("switchovers", self.at_final_revision()) } else { ("site losses", forced()) })
     }
 
     /// It has a prefix of the primary's history that reaches the state at position `least`, and takes writes.
@@ -294,7 +322,11 @@ mod tests {
             &total,
             [
                 "absences of the standby",
+                "clones",
                 "corrupt segments",
+                "drills",
+                "primaries that cannot reach their archive",
+                "restored namespaces",
                 "crashes of the standby",
                 "idle primaries",
                 "power losses",

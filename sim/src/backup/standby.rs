@@ -193,7 +193,7 @@ impl Second {
     }
 
     /// Returns the refusal, if there is one.
-    pub fn promote(&mut self, now: u64, wish: Wish, primary: &Site) -> Result<Result<(), String>, Stop> {
+    pub fn promote(&mut self, now: u64, wish: &Wish, primary: &Site) -> Result<Result<(), String>, Stop> {
         self.try_step(now, primary)?;
         for _ in 0..2 {
             self.process.as_ref().expect("it runs").shared.ask();

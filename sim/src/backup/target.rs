@@ -5,6 +5,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -41,11 +44,60 @@ pub(crate) struct Objects {
     pub objects: Mutex<BTreeMap<String, Bytes>>,
     /// With the number of requests.
     fault: Mutex<(Fault, u64)>,
+    /// The true time, if it was set, and when each object was stored. Both are in whole seconds, as in a bucket.
+    times: Mutex<(Option<u64>, BTreeMap<String, u64>)>,
+}
+
+/// One cluster's way to the target.
+pub(crate) struct Route {
+    pub objects: Arc<Objects>,
+    pub is_cut: Arc<AtomicBool>,
+}
+
+impl Route {
+    fn reach(&self) -> StoreResult<&Objects> {
+        if self.is_cut.load(Relaxed) {
+            Err(StoreError::Unreachable("no route".into()))
+        } else {
+            Ok(&self.objects)
+        }
+    }
+}
+
+impl Store for Route {
+    fn directories(&self) -> StoreResult<Vec<String>> {
+        self.reach()?.directories()
+    }
+
+    fn list(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, u64)) -> StoreResult<()> {
+        self.reach()?.list(directory, after, each)
+    }
+
+    fn create(
+        &self,
+        name: &str,
+        size: u64,
+        pieces: &mut dyn Iterator<Item = StoreResult<Bytes>>,
+    ) -> StoreResult<()> {
+        self.reach()?.create(name, size, pieces)
+    }
+
+    fn read(&self, name: &str, each: &mut dyn FnMut(&[u8]) -> StoreResult<()>) -> StoreResult<()> {
+        self.reach()?.read(name, each)
+    }
+
+    fn delete(&self, names: &[String]) -> StoreResult<()> {
+        self.reach()?.delete(names)
+    }
 }
 
 impl Objects {
     pub fn set(&self, fault: Fault) {
         self.fault.lock().0 = fault;
+    }
+
+    pub fn set_time(&self, now_us: u64) {
+        self.times.lock().0 = Some(now_us / 1_000_000 * 1_000_000);
     }
 
     pub fn fault(&self) -> Fault {
@@ -113,7 +165,18 @@ impl Store for Objects {
         assert_eq!(object.len() as u64, size, "an upload has the size that it announces");
         let old = self.objects.lock().insert(name.into(), object.clone());
         assert!(old.is_none_or(|old| old == object), "{name} is overwritten with other bytes");
+        let (now_us, times) = &mut *self.times.lock();
+        times.extend(now_us.map(|now_us| (name.to_owned(), now_us)));
         self.reach(Fault::LosesResponses)
+    }
+
+    fn list_times(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, u64)) -> StoreResult<()> {
+        let times = self.times.lock();
+        self.list(directory, after, &mut |name, _| {
+            if let Some(time_us) = times.1.get(name) {
+                each(name, *time_us);
+            }
+        })
     }
 
     fn read(&self, name: &str, each: &mut dyn FnMut(&[u8]) -> StoreResult<()>) -> StoreResult<()> {

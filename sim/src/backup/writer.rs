@@ -1,8 +1,9 @@
 //! The archiver of one process, driven in steps during which no time passes.
 
 use super::target::Objects;
-use archive::{Archiver, Chore, Event, Feed, Progress, Settings};
+use archive::{Archiver, Chore, Event, Feed, Progress, Settings, Store};
 use node::View;
+use proto::etcdserverpb::{AlarmRequest, InternalRaftRequest};
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use vfs::mem::MemDisk;
@@ -16,9 +17,9 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    pub fn start(&mut self, settings: Settings, store: &Arc<Objects>, disk: &MemDisk, host: &Host) {
+    pub fn start(&mut self, settings: Settings, store: Arc<dyn Store>, disk: &MemDisk, host: &Host) {
         let disk = Arc::new(disk.clone());
-        self.archiver = Some(Archiver::new(settings, store.clone(), disk, self.feed.clone(), host));
+        self.archiver = Some(Archiver::new(settings, store, disk, self.feed.clone(), host));
     }
 
     pub fn step(&mut self, host: &Host) {
@@ -28,6 +29,11 @@ impl Writer {
         }
         self.chore = archiver.step(host);
     }
+}
+
+/// The request of [`archive::Host::commit_no_op`].
+pub(crate) fn no_op() -> InternalRaftRequest {
+    InternalRaftRequest { alarm: Some(AlarmRequest::default()), ..InternalRaftRequest::default() }
 }
 
 /// A member as its archiver sees it during one step.
@@ -43,6 +49,7 @@ pub(crate) struct Host {
     /// The index of its backend, if that lacks applied entries, and the target.
     pub unflushed: Option<(u64, Arc<Objects>)>,
     pub wants_flush: Cell<bool>,
+    pub wants_no_op: Cell<bool>,
     pub events: RefCell<Vec<Event>>,
 }
 
@@ -71,6 +78,12 @@ impl archive::Host for Host {
 
     /// The operator disarms it at once.
     fn raise_rollback_alarm(&self) -> bool {
+        true
+    }
+
+    /// A step cannot wait here, so the entry follows it.
+    fn commit_no_op(&self) -> bool {
+        self.wants_no_op.set(true);
         true
     }
 

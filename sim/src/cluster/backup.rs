@@ -3,17 +3,15 @@
 //! What a member reports as restorable must be in the archive at that moment. In the end the archive must pass its verification,
 //! be of one history, and restore the newest state and earlier ones exactly.
 
-use super::rot::Counts;
 use super::sim_node::snap_dir;
 use super::{Cluster, SECOND_NS, Text};
 use crate::backup::EPOCH_US;
 use crate::backup::oracle::{State, holds, restore, verify};
 use crate::backup::target::{Fault, Objects};
-use crate::backup::writer::Host;
 pub(super) use crate::backup::writer::Writer as Backup;
-use crate::excuses::UNLINKED_TIMELINE;
+use crate::backup::writer::{Host, no_op};
 use crate::shape::pick;
-use archive::{Cause, Event, Segment, Target, Timeline};
+use archive::{Event, Segment, Target, Timeline};
 use node::Input;
 use proto::raftpb::Entry;
 use std::collections::BTreeMap;
@@ -41,8 +39,6 @@ pub(super) struct Archive {
     calm_since: u64,
     /// The highest revision that a member has reported as restorable.
     reported: i64,
-    /// A member that had followed no timeline has begun a later one.
-    has_orphan: bool,
 }
 
 /// The members' clocks differ by a few microseconds.
@@ -53,10 +49,6 @@ fn wall_us(now: u64, place: usize) -> u64 {
 /// Whether its disk records a timeline that it has followed.
 fn has_origin(node: &super::SimNode) -> bool {
     node.disk.content(&snap_dir().with_file_name("backup-origin")).is_ok()
-}
-
-fn timeline_names(store: &Objects) -> Vec<archive::TimelineName> {
-    store.timelines().iter().map(|timeline| timeline.name).collect()
 }
 
 /// A member looks a token up by what precedes its first dot.
@@ -142,24 +134,18 @@ impl Cluster {
             unflushed: (flushed < index).then(|| (flushed, archive.store.clone())),
             ..Host::default()
         };
-        let known_to_unlinked = (!has_origin(node)).then(|| timeline_names(&archive.store));
         let node = &mut self.nodes[place];
         let mut writer = node.backup.take().expect("its member has published a view");
         if let (None, Some((settings, _))) = (&writer.archiver, &archive.drawn) {
             let mut settings = settings.clone();
             (settings.member, settings.cluster) = (node.id, cluster);
             settings.min_lease_ttl = node.config(&self.shape).min_lease_ttl;
-            writer.start(settings, &archive.store, &node.disk, &host);
+            writer.start(settings, archive.store.clone(), &node.disk, &host);
         }
         writer.step(&host);
         let reported = node.backup.insert(writer).feed.status(now).revision;
         let events = host.events.take();
-        // The target shows a new timeline before its creator does, if the response is lost.
-        if let Some(known) = known_to_unlinked {
-            let names = timeline_names(&archive.store);
-            archive.has_orphan |= names.iter().any(|name| name.number > 1 && !known.contains(name));
-        }
-        let checked = archive.check_report(reported, &events, &mut self.counts);
+        let checked = archive.check_report(reported, &events);
         let machine = node.machine.as_mut().expect("it serves");
         let applier = machine.member().applier();
         if applier.applied().0.0 == index
@@ -170,10 +156,12 @@ impl Cluster {
             archive.states.extend(State::of_member(machine.member(), &view).map(|state| (index, state)));
         }
         let flush = host.wants_flush.get().then(|| Input::Flush(machine.request_id()));
+        let id = host.wants_no_op.get().then(|| machine.request_id());
+        let no_op = id.map(|id| Input::Propose { id, data: crate::request::encode(id, no_op()) });
         let name = &self.nodes[place].name;
         events.iter().for_each(|event| self.trace(|| format!("backup of {name}: {event:?}")));
         checked.map_err(|what| format!("{name} {what}"))?;
-        flush.map_or(Ok(()), |flush| self.tell(place, flush))
+        flush.into_iter().chain(no_op).try_for_each(|input| self.tell(place, input))
     }
 
     /// Waits until the archive has the entry at `index`, and no member reports lag from before the call.
@@ -221,8 +209,7 @@ impl Cluster {
         let Some(archive) = &self.archive else { return Ok(()) };
         let newest = *archive.states.keys().next_back().expect("a member has served");
         self.await_archive(&archive.store.clone(), newest)?;
-        let Archive { store, states, has_orphan, shown_at, .. } =
-            self.archive.take().expect("it was there above");
+        let Archive { store, states, shown_at, .. } = self.archive.take().expect("it was there above");
         self.check_segments(&store, &shown_at)?;
         let timelines = store.timelines();
         for timeline in &timelines {
@@ -243,9 +230,6 @@ impl Cluster {
             match restore(&store, &timelines, target) {
                 Ok((state, it)) if is_exact(&states, newest, target, (it.point.link.index, &state)) => {
                     self.count("exact restores")
-                }
-                Err(error) if error.cause() == Cause::SeveralHistories && has_orphan => {
-                    UNLINKED_TIMELINE.grant(&mut self.counts)
                 }
                 other => return Err(format!("the archive restores {target:?} as {other:?}").into()),
             }
@@ -274,16 +258,13 @@ fn is_exact(
 
 impl Archive {
     /// A member has logged `events`, and reports `revision` as restorable.
-    fn check_report(&mut self, revision: i64, events: &[Event], counts: &mut Counts) -> Result<(), String> {
+    fn check_report(&mut self, revision: i64, events: &[Event]) -> Result<(), String> {
         use Event::{ClockStepped, HistoryLost, OtherHistory, TimelineTaken};
-        for event in events {
-            match event {
-                OtherHistory(_) if self.has_orphan => UNLINKED_TIMELINE.grant(counts),
-                HistoryLost(_) | OtherHistory(_) | TimelineTaken(..) | ClockStepped(_) => {
-                    return Err(format!("raises a false alarm about the archive: {event:?}"));
-                }
-                _ => {}
-            }
+        let is_alarm = |it: &&Event| {
+            matches!(it, HistoryLost(_) | OtherHistory(_) | TimelineTaken(..) | ClockStepped(_))
+        };
+        if let Some(event) = events.iter().find(is_alarm) {
+            return Err(format!("raises a false alarm about the archive: {event:?}"));
         }
         if revision > self.reported && !self.store.timelines().iter().any(|it| holds(it, revision)) {
             return Err(format!("reports revision {revision} as archived, which it is not"));
@@ -301,6 +282,7 @@ mod tests {
     use super::*;
     use crate::cluster::clients::Clients;
     use crate::cluster::script::{MS, calm, run, steady, voter_and_learner};
+    use archive::Cause;
     use proto::raftpb::{Message, MessageType};
 
     /// Gives the member at `place` a store of its own, as if its peers were Go etcd.

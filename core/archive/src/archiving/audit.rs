@@ -1,15 +1,15 @@
-//! The audit of an archive by a member that writes it: what is lost, what has expired, and who else writes there.
+//! The audit of an archive by a member that writes it: what is lost, and what has expired.
 
-use crate::archiving::continuity::passes_through;
 use crate::archiving::retention::{self, Births, Now};
 use crate::format::base::Uploaded;
-use crate::format::name::{BaseName, Link, Point, TimelineName};
+use crate::format::name::{BaseName, Point, TimelineName};
 use crate::format::note::Note;
 use crate::store::{Store, StoreResult};
 use crate::timelines::catalog::{self, Timeline};
 use crate::timelines::dating;
 use crate::timelines::history::History;
 use crate::timelines::lineage::{self, Descent, Lineage};
+use crate::timelines::ownership::{self, Ownership, Role};
 use std::collections::BTreeSet;
 
 /// A cluster that still writes a timeline has said so within this time of the start of a rival.
@@ -30,10 +30,6 @@ pub(super) struct Findings {
     pub lost: Option<String>,
     /// The newest base, if the log after it has a gap.
     pub broken_base: Option<Point>,
-    /// All timelines.
-    pub names: Vec<TimelineName>,
-    /// The older ones that this history is not known to have taken the place of, with their ends.
-    pub others: Vec<(TimelineName, Link)>,
     pub deleted: StoreResult<usize>,
 }
 
@@ -70,63 +66,54 @@ impl Audit {
         }
         let broken_base = own.timeline.bases.last().map(|base| base.at).filter(|_| is_broken);
 
-        let names = catalog::names(store)?;
-        let older = names.iter().filter(|it| **it < name).map(|it| History::outline(store, *it));
-        let all = older.chain([Ok(own)]).collect::<StoreResult<Vec<_>>>()?;
-        let (lineage, newest) = (lineage_of(store, &all)?, all.len() - 1);
-        let is_other = |it: &usize| !all[*it].timeline.bases.is_empty() && !lineage.supersedes(newest, *it);
-        // A history is judged by its last timeline, which a peer may still follow.
-        let others = lineage.current(&Vec::from_iter((0..newest).filter(is_other)));
-        let others = others.into_iter().map(|it| (all[it].name(), all[it].end().link)).collect();
-        let deleted = if is_broken { Ok(0) } else { self.prune(store, &all, &lineage, kept) };
-        Ok(Findings { births: self.births, gaps, lost, broken_base, names, others, deleted })
+        let others = catalog::names(store)?.into_iter().filter(|it| *it != name);
+        let mut all = others.map(|it| History::outline(store, it)).collect::<StoreResult<Vec<_>>>()?;
+        let position = all.partition_point(|it| it.name() < name);
+        all.insert(position, own);
+        let deleted = if is_broken { Ok(0) } else { self.prune(store, &all, position, kept) };
+        Ok(Findings { births: self.births, gaps, lost, broken_base, deleted })
     }
 
-    /// The last of `all` is the timeline being written. Of the others, only relatives that it has taken the place of expire.
+    /// Prunes the timeline at position `newest`. Only the owner also deletes others: the older relatives that it has superseded.
     fn prune(
         &self,
         store: &dyn Store,
         all: &[History],
-        lineage: &Lineage,
+        newest: usize,
         kept: Option<BaseName>,
     ) -> StoreResult<usize> {
-        let (own, newest) = (all.last().expect("it has the own timeline"), all.len() - 1);
+        let own = &all[newest];
         let expired = retention::expired(own, kept.map_or(0, |base| base.at.link.index));
         assert_keeps_newest_state(&own.timeline, &expired);
         let mut deleted = delete(store, &expired)?;
+        // An empty one has no say in who owns the archive.
+        let (empty, all): (Vec<_>, Vec<_>) = all.iter().cloned().partition(History::is_empty);
+        let newest = all.partition_point(|it| it.name() < own.name());
+        let (owners, lineage) = (Ownership::of(&all), Lineage::new(&all, &[]));
+        if kept.is_none() || owners.role(newest) != Role::Owner || owners.epoch() == 0 {
+            return Ok(deleted);
+        }
+        for old in empty.iter().filter(|it| it.name() < own.name() && it.name().cluster == own.name().cluster)
+        {
+            deleted += delete(store, &retention::expired(old, u64::MAX))?;
+        }
         let has_waited = self.births.newest_of_age(NOTICE_US, self.now).is_some();
-        let family = lineage::family(all, newest);
+        let family = lineage::family(&all, newest);
         // Oldest first: each one's notes lead to the one before.
-        for (position, old) in all[..newest].iter().enumerate().filter(|_| kept.is_some()) {
+        for (position, old) in all[..newest].iter().enumerate() {
             let interval_us = old.notes.heartbeats().map(|beat| beat.interval_us).max().unwrap_or(0);
             let is_silent =
                 dating::last_seen(old).saturating_add(interval_us.saturating_mul(2)) < self.now.wall_us;
-            let is_over = has_waited || is_silent || lineage.descent(newest, position) == Descent::Contains;
-            if (lineage.supersedes(newest, position) || old.is_empty())
-                && family.contains(&position)
-                && is_over
-            {
+            let is_over = has_waited && !ownership::has_seen(old, own)
+                || is_silent
+                || lineage.descent(newest, position) == Descent::Contains;
+            if lineage.supersedes(newest, position) && family.contains(&position) && is_over {
                 let whole = History { timeline: Timeline::list(store, old.name())?, ..old.clone() };
                 deleted += delete(store, &retention::expired(&whole, u64::MAX))?;
             }
         }
         Ok(deleted)
     }
-}
-
-/// The last of `all` is the timeline being written. A member may extend an older one after its peers have begun the next, and
-/// then be unable to note that the next contains it. As in a restore, the archived logs show it.
-fn lineage_of(store: &dyn Store, all: &[History]) -> StoreResult<Lineage> {
-    let (noted, newest, mut contained) = (Lineage::new(all, &[]), all.len() - 1, Vec::new());
-    for old in (0..newest).filter(|old| !noted.supersedes(newest, *old) && !all[*old].notes.has_met_rival()) {
-        for new in (old + 1..=newest).filter(|new| all[*new].name().cluster == all[old].name().cluster) {
-            if !all[new].notes.has_met_rival() && passes_through(store, all[new].name(), all[old].end().link)?
-            {
-                contained.push((new, old));
-            }
-        }
-    }
-    Ok(Lineage::new(all, &contained))
 }
 
 /// Whether `base` is not as it was stored: by its size, and if `reads` also by its content.

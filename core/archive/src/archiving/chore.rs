@@ -2,8 +2,7 @@
 
 use super::audit::{Audit, Findings};
 use super::{Archiver, Event, Host};
-use crate::archiving::attach::{Head, Relation, relate};
-use crate::archiving::continuity::{descends, is_followed_by_peer};
+use crate::archiving::attach::Head;
 use crate::archiving::health::Problem;
 use crate::archiving::log_reader::{LogReader, Seek};
 use crate::archiving::retention::{Births, Now};
@@ -12,7 +11,7 @@ use crate::format::name::{BaseName, Link, Point, TimelineName};
 use crate::format::note::{Note, Notes};
 use crate::store::{Store, StoreError, StoreResult};
 use node::standby::Record;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use vfs::Disk;
@@ -51,10 +50,6 @@ pub(super) struct Schedule {
     audit_at: u64,
     /// What the last audit knew of this timeline: the ages of its bases, and where its log had gaps.
     audited: Option<(TimelineName, Births, BTreeSet<u64>)>,
-    /// Timelines of other histories.
-    pub others: BTreeSet<TimelineName>,
-    /// Ancestors of the audited timeline that have grown since it began, with the time at which they count as other histories.
-    grown: BTreeMap<TimelineName, u64>,
 }
 
 impl Schedule {
@@ -130,6 +125,7 @@ impl Archiver {
         let head = self.head.filter(|head| head.name == timeline);
         match done {
             Done::Base(at, base, unread) => {
+                self.settings.is_backend_foreign = false;
                 (self.chores.base_failures, self.chores.audit_at) = (0, 0);
                 self.feed.count(|status| status.uploaded_bytes += base.size);
                 if let Some(head) = head {
@@ -173,40 +169,13 @@ impl Archiver {
         host: &dyn Host,
     ) {
         self.chores.unverified = None;
-        let before = self.chores.audited.replace((timeline, findings.births, findings.gaps));
-        if before.is_none_or(|(audited, ..)| audited != timeline) {
-            self.chores.grown.clear();
-        }
+        self.chores.audited = Some((timeline, findings.births, findings.gaps));
         if let Some(what) = findings.lost {
             self.report_loss(host, what);
         }
         if let Some((base, head)) = findings.broken_base.zip(head) {
             self.chores.distrusted = Some(base);
             self.set_head(head, host);
-        }
-        if head.is_some() {
-            self.chores.others.retain(|name| *name > timeline && findings.names.contains(name));
-            self.feed.count(|status| status.other_histories = self.chores.others.len() as u64);
-            self.chores.grown.retain(|name, _| findings.others.iter().any(|(other, _)| other == name));
-            for (name, end) in findings.others {
-                let is_comparable = name.cluster == timeline.cluster;
-                match is_comparable.then(|| relate(end, &mut self.log, &self.feed, host)) {
-                    Some(Ok(Relation::Same)) => {
-                        _ = self.notes.add(Note::Contains { timeline: name, index: end.index })
-                    }
-                    Some(Ok(Relation::Later) | Err(_)) => {}
-                    // The peer notes the link when it moves to this timeline.
-                    Some(Ok(Relation::Unknown)) if is_followed_by_peer(name, host) => {
-                        self.chores.grown.remove(&name);
-                    }
-                    Some(Ok(Relation::Unknown))
-                        if descends(&*self.store, timeline, name).unwrap_or(false) =>
-                    {
-                        self.judge_grown_ancestor(name, host);
-                    }
-                    _ => self.report_other_history(name, host),
-                }
-            }
         }
         match findings.deleted {
             Ok(0) => {}
@@ -215,18 +184,6 @@ impl Archiver {
                 host.record(Event::Pruned(deleted));
             }
             Err(error) => self.fail(host, error),
-        }
-    }
-
-    /// A peer that has extended the ancestor `name` may be between the two timelines, and follow neither. It can note the link once
-    /// this member has archived entries that its WAL still has, so it gets a round, however often the audits come.
-    fn judge_grown_ancestor(&mut self, name: TimelineName, host: &dyn Host) {
-        let after_round = host.now().saturating_add(self.round_ns());
-        let due_at = *self.chores.grown.entry(name).or_insert(after_round);
-        if host.now() < due_at {
-            self.chores.audit_at = self.chores.audit_at.min(due_at);
-        } else {
-            self.report_other_history(name, host);
         }
     }
 
@@ -276,7 +233,9 @@ impl Archiver {
 
     /// An audit, if one is due. A member that finds no room for a new timeline or its base audits the one before.
     pub(super) fn next_audit(&mut self, host: &dyn Host) -> Option<Chore> {
-        let followed = self.origin.filter(|it| it.revision == 0).map(|it| it.timeline);
+        // The timeline in the data directory of a copy is its original's.
+        let is_copy = self.claim.standing.is_guest() || self.is_displaced || self.departure.is_some();
+        let followed = self.origin.filter(|it| it.revision == 0 && !is_copy).map(|it| it.timeline);
         let baseless = self.head.filter(|head| head.base.is_none()).and(self.predecessor);
         let timeline = baseless.or(self.head.map(|head| head.name)).or(followed)?;
         let is_troubled = self.is_failing() || self.chores.base_failures > 0;
@@ -323,7 +282,10 @@ impl Archiver {
         let is_outdated = |base: Point| {
             let is_old = time_us.abs_diff(base.time_us) >= self.base_interval_ns() / 1000;
             let has_long_log = head.log_bytes >= LOG_BYTES_MIN.max(2 * size);
-            let is_unfit = !self.chores.trusts(base) || self.chores.of_other_key == Some(base);
+            // Only a leader's database is known to be what the cluster serves.
+            let may_differ =
+                self.settings.is_backend_foreign && self.rank == 0 && base.link.index < self.first_index;
+            let is_unfit = !self.chores.trusts(base) || self.chores.of_other_key == Some(base) || may_differ;
             head.end.link.index > base.link.index && (is_old || has_long_log) || is_unfit
         };
         if !head.base.is_none_or(is_outdated) {

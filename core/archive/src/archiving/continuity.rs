@@ -6,11 +6,11 @@
 use crate::archiving::Host;
 use crate::archiving::attach::Relation;
 use crate::format::base::failed;
-use crate::format::name::{Link, SegmentName, TimelineName};
-use crate::format::note::{Note, Notes};
+use crate::format::name::{SegmentName, TimelineName};
+use crate::format::note::Note;
 use crate::format::segment::{self, Segment};
 use crate::store::{Store, StoreResult};
-use crate::timelines::catalog::{self, Timeline};
+use crate::timelines::catalog::Timeline;
 use apply::Payload;
 use prost::Message;
 use proto::etcdserverpb::request_op::Request;
@@ -96,36 +96,13 @@ pub(crate) fn has_removed_writer(notes: &[Note], view: &node::View) -> bool {
 
 /// Whether another member of this cluster archives to the timeline `name`.
 pub(crate) fn is_followed_by_peer(name: TimelineName, host: &dyn Host) -> bool {
-    host.peer_progress().iter().any(|progress| progress.0.name == name)
+    host.peer_progress().iter().any(|progress| progress.follows(name))
 }
 
-/// Whether only gaps lead from `ancestor` to the timeline `name`: no restore, and no second cluster.
-pub(crate) fn descends(
-    store: &dyn Store,
-    mut name: TimelineName,
-    ancestor: TimelineName,
-) -> StoreResult<bool> {
-    loop {
-        let notes = Notes::list(store, name)?;
-        let is_restored = notes.0.iter().any(|note| matches!(note, Note::Parent { revision: 1.., .. }));
-        match notes.parents().filter(|parent| (ancestor..name).contains(parent)).min() {
-            _ if notes.has_met_rival() => return Ok(false),
-            Some(parent) if !is_restored => name = parent,
-            _ => return Ok(name == ancestor),
-        }
-    }
-}
-
-/// Whether the archived log of the timeline `name` passes through `link`. Of an encrypted log, only the ends of segments show.
-pub(crate) fn passes_through(store: &dyn Store, name: TimelineName, link: Link) -> StoreResult<bool> {
-    let segments = catalog::segments(store, name, link.index)?;
-    let Some(covering) = segments.iter().find(|it| it.from_index <= link.index && link.hash != 0) else {
-        return Ok(false);
-    };
-    let reaches = |it: Segment| {
-        it.entries.iter().take_while(|entry| entry.index <= link.index).fold(it.from, Link::after) == link
-    };
-    Ok(covering.to.link == link || read(store, name, covering)?.is_some_and(reaches))
+/// The record of the promotion that founded this member's cluster, if one did.
+pub(crate) fn promotion(host: &dyn Host) -> Option<node::standby::Record> {
+    let view = host.view()?;
+    node::standby::Record::of_founder(view.state.store.data().file(), &view.state.cluster)
 }
 
 /// The newest segment from whose revisions `view` has a put, with some before it, and the newest puts from all of those.

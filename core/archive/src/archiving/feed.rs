@@ -3,8 +3,9 @@
 use crate::archiving::attach::Head;
 use crate::archiving::health::{Health, Problem};
 use crate::archiving::progress::{DatedRuns, Progress};
-use crate::format::name::Point;
+use crate::format::name::{Point, TimelineName};
 use crate::format::segment::Mark;
+use crate::format::standing::Standing;
 use crate::timelines::clock::{Clock, TOLERANCE_US};
 use bolt::Image;
 use node::{LiveWal, Member};
@@ -33,8 +34,14 @@ pub struct Status {
     pub problem: Option<Problem>,
     /// Whether [`Problem::HistoryLost`] applies, alone or with another problem.
     pub has_lost_history: bool,
-    /// Timelines at the same URL that make a restore ambiguous.
+    /// The other clusters that have written to the same URL, and that no takeover has superseded.
     pub other_histories: u64,
+    /// Whether [`Problem::NotOwner`] applies, alone or with another problem.
+    pub is_not_owner: bool,
+    /// Whether every applied entry is restorable.
+    pub is_caught_up: bool,
+    /// The timeline that the member follows.
+    pub timeline: Option<TimelineName>,
 }
 
 /// Tells the archiver what its member has applied, and when. The entries themselves come from the WAL.
@@ -63,6 +70,7 @@ struct State {
     health: Health,
     clock: Clock,
     head: Option<Head>,
+    claim: Option<(Standing, u64)>,
 }
 
 impl State {
@@ -132,13 +140,27 @@ impl Feed {
         let since = [state.baseless_since, state.unarchived_since(), problem.map(|(since, _)| since)];
         let lag_ns = since.into_iter().flatten().min().map_or(0, |since| now.saturating_sub(since));
         let (problem, has_lost_history) = (state.health.most_urgent(now), state.health.has_lost_history(now));
-        Status { lag_ns, problem, has_lost_history, ..state.status }
+        Status {
+            lag_ns,
+            problem,
+            has_lost_history,
+            is_not_owner: state.health.has(Problem::NotOwner),
+            is_caught_up: state.baseless_since.or(state.unarchived_since()).is_none(),
+            timeline: state.head.map(|head| head.name),
+            ..state.status
+        }
     }
 
     /// What this member knows to be archived, for its peers.
     pub fn progress(&self) -> Option<Progress> {
         let state = self.0.lock();
-        state.head.map(|head| Progress(head, DatedRuns::new(state.runs(false))))
+        let (head, claim) = (state.head, state.claim);
+        let dated = DatedRuns::new(head.map(|_| state.runs(false)).unwrap_or_default());
+        (head.is_some() || claim.is_some()).then_some(Progress { head, dated, claim })
+    }
+
+    pub(crate) fn set_claim(&self, claim: Option<(Standing, u64)>) {
+        self.0.lock().claim = claim;
     }
 
     pub(crate) fn set_progress(&self, head: Option<Head>) {

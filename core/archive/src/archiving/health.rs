@@ -16,11 +16,14 @@ pub enum Problem {
     CutOff,
     /// The cluster lacks entries that it had archived, and waits for the operator.
     RolledBack,
+    /// The cluster does not own its archive, so a restore does not choose its data.
+    NotOwner,
 }
 
 impl Problem {
     /// Every kind.
-    pub const ALL: &[Self] = &[Self::Target, Self::Base, Self::HistoryLost, Self::CutOff, Self::RolledBack];
+    pub const ALL: &[Self] =
+        &[Self::Target, Self::Base, Self::HistoryLost, Self::CutOff, Self::RolledBack, Self::NotOwner];
 
     /// Its label in metrics and logs.
     pub fn name(self) -> &'static str {
@@ -30,6 +33,7 @@ impl Problem {
             Self::HistoryLost => "history_lost",
             Self::CutOff => "no_quorum",
             Self::RolledBack => "rolled_back",
+            Self::NotOwner => "not_owner",
         }
     }
 }
@@ -58,10 +62,15 @@ impl Health {
         (problem != Problem::HistoryLost || now < last.saturating_add(LOSS_NS)).then_some(since)
     }
 
-    /// The oldest problem that lasts. A past loss is named only if there is none, because it would hide them for an hour.
+    /// The oldest problem that stops uploads. The others are named only if there is none, because they would hide it for long.
     pub fn most_urgent(&self, now: u64) -> Option<Problem> {
         let rank = |problem: &Problem| {
-            Some((*problem == Problem::HistoryLost, self.since(*problem, now)?, *problem))
+            Some((
+                *problem == Problem::HistoryLost,
+                *problem == Problem::NotOwner,
+                self.since(*problem, now)?,
+                *problem,
+            ))
         };
         Problem::ALL.iter().filter_map(rank).min().map(|(.., problem)| problem)
     }

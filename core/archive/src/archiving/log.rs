@@ -23,6 +23,7 @@ impl Archiver {
                 || self.is_due_after_restart(since, host)
                 || self.may_be_purged()
                 || is_back()
+                || self.knocks.is_owed(self.head)
         })
     }
 
@@ -80,7 +81,7 @@ impl Archiver {
     /// The furthest that a peer has seen this member's timeline reach, if that is news.
     fn ask_peers(&self, host: &dyn Host) -> Option<Head> {
         let own = self.head.filter(|_| !self.is_alone || self.rank > 0)?;
-        let heads = host.peer_progress().into_iter().map(|progress| progress.0);
+        let heads = host.peer_progress().into_iter().filter_map(|progress| progress.head);
         heads
             .filter(|it| it.name == own.name && it.end.link.index > own.end.link.index)
             .max_by_key(|it| it.end)

@@ -5,6 +5,7 @@ use crate::archiving::health::Problem;
 use crate::format::name::TimelineName;
 use crate::format::note::{Heartbeat, Note, Stop};
 use crate::store::StoreResult;
+use crate::timelines::catalog;
 use crate::timelines::clock::Correction;
 use std::collections::{BTreeSet, VecDeque};
 
@@ -16,6 +17,8 @@ pub(super) struct Outbox {
     pub is_unborn: bool,
     /// The timeline that this one replaces because its log has disappeared, until that is reported.
     pub lost_parent: Option<TimelineName>,
+    /// The newer timelines that it has found to be of other clusters.
+    pub seen: BTreeSet<TimelineName>,
     pending: VecDeque<Note>,
     added: BTreeSet<Note>,
     /// As last added, without their serials.
@@ -153,7 +156,7 @@ impl Archiver {
         is_kept
     }
 
-    /// Once all voters have written this and the log reaches it, a standby knows that it lacks nothing.
+    /// Shows a standby that the member has stopped, and whether the archive has all that it had applied.
     pub(super) fn note_stop(&self, host: &dyn Host) -> StoreResult<()> {
         let (Some(timeline), Some(view)) = (self.notes.timeline, host.view()) else { return Ok(()) };
         let ids: Vec<_> = view.state.cluster.voters().map(|voter| voter.id).collect();
@@ -173,7 +176,7 @@ impl Archiver {
     pub(super) fn say_goodbye(&mut self, host: &dyn Host) -> StoreResult<()> {
         let Some(head) = self.head else { return Ok(()) };
         let time_us = self.time_us(host);
-        self.check_newer(head, false, host)?;
+        self.check_newer(head, &catalog::names(&*self.store)?, false, host)?;
         self.send_notes(host)?;
         // Without this member, no other can have committed anything.
         if self.is_alone { self.write_heartbeat(time_us, 0, host) } else { Ok(()) }

@@ -2,6 +2,7 @@
 
 use crate::archiving::attach::Head;
 use crate::format::name::{Point, TimelineName};
+use crate::format::standing::Standing;
 use std::fmt;
 
 /// Keeps the text well below the 1 KiB that peers read.
@@ -22,31 +23,56 @@ impl DatedRuns {
     }
 }
 
-/// A timeline, the end of its log, its newest base, and the later entries that the member can date. Its text is one line.
+/// What a member tells its peers, as two lines of text. Either may be empty.
 #[derive(Clone, Copy, Debug)]
-pub struct Progress(pub(crate) Head, pub(crate) DatedRuns);
+pub struct Progress {
+    /// The timeline that it follows, the end of its log, and its newest base.
+    pub(crate) head: Option<Head>,
+    /// The later entries that the member can date.
+    pub(crate) dated: DatedRuns,
+    /// Its standing, with the `Settings::target` of the archive. Releases up to 0.5.0 send none.
+    pub(crate) claim: Option<(Standing, u64)>,
+}
 
 impl Progress {
     /// `None` for any other text. Further fields are ignored.
     pub fn parse(text: &str) -> Option<Self> {
-        let point = |field: &str| Point::parse(&mut field.split('-'));
-        let mut fields = text.split_ascii_whitespace();
-        let (name, end) = (TimelineName::parse(fields.next()?)?, point(fields.next()?)?);
-        let (base, log_bytes) = (point(fields.next()?), fields.next()?.parse().ok()?);
+        let (first, second) = text.split_once('\n').unwrap_or((text, ""));
+        let mut fields = first.split_ascii_whitespace();
+        let head = parse_head(&mut fields);
         // Releases up to 0.4.0 send no runs.
-        let runs = fields.map_while(|field| {
+        let dated = DatedRuns::new(fields.map_while(|field| {
             let (after, last) = field.split_once("..")?;
             after.parse().ok().zip(last.parse().ok())
-        });
-        Some(Self(Head { name, end, base, log_bytes }, DatedRuns::new(runs)))
+        }));
+        let mut fields = second.split_ascii_whitespace();
+        let claim = fields.next().and_then(Standing::parse).zip(fields.next().and_then(|it| it.parse().ok()));
+        (head.is_some() || claim.is_some()).then_some(Self { head, dated, claim })
     }
+
+    /// Whether the member follows a timeline.
+    pub fn is_archiving(&self) -> bool {
+        self.head.is_some()
+    }
+
+    pub(crate) fn follows(&self, timeline: TimelineName) -> bool {
+        self.head.is_some_and(|head| head.name == timeline)
+    }
+}
+
+fn parse_head<'a>(fields: &mut impl Iterator<Item = &'a str>) -> Option<Head> {
+    let point = |field: &str| Point::parse(&mut field.split('-'));
+    let (name, end) = (TimelineName::parse(fields.next()?)?, point(fields.next()?)?);
+    Some(Head { name, end, base: point(fields.next()?), log_bytes: fields.next()?.parse().ok()? })
 }
 
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Head { name, end, base, log_bytes } = self.0;
-        write!(f, "{name} {} {} {log_bytes}", end.name(), base.map_or("none".into(), Point::name))?;
-        self.1.iter().try_for_each(|(after, last)| write!(f, " {after}..{last}"))
+        if let Some(Head { name, end, base, log_bytes }) = self.head {
+            write!(f, "{name} {} {} {log_bytes}", end.name(), base.map_or("none".into(), Point::name))?;
+            self.dated.iter().try_for_each(|(after, last)| write!(f, " {after}..{last}"))?;
+        }
+        self.claim.map_or(Ok(()), |(standing, target)| write!(f, "\n{standing} {target}"))
     }
 }
 
@@ -59,6 +85,9 @@ mod tests {
         let old = format!("000001-00000000000000ab-000000cd {} none 7", Point::default().name());
         for (sent, kept) in [("", ""), (" 3..9 12..14", " 3..9 12..14"), (" 3..9 other 1..2", " 3..9")] {
             assert_eq!(Progress::parse(&format!("{old}{sent}")).unwrap().to_string(), format!("{old}{kept}"));
+        }
+        for text in [format!("{old} 3..9\nowner_2 7"), "\nguest_1 7".into()] {
+            assert_eq!(Progress::parse(&text).unwrap().to_string(), text);
         }
     }
 }

@@ -98,7 +98,7 @@ pub(crate) fn expired(history: &History, kept: u64) -> [Vec<String>; 3] {
             beat.at.index < kept || history.notes.heartbeats().any(is_repeated)
         }
         Note::Clock(correction) => correction.last < kept,
-        Note::Key { index, .. } | Note::Stored { index, .. } => index < kept,
+        Note::Key { index, .. } | Note::Stored { index, .. } | Note::Knock(index) => index < kept,
         Note::Stopped(stop) => stop.index < kept,
         _ => kept == u64::MAX,
     };

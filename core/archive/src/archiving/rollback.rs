@@ -1,14 +1,16 @@
 //! Whether the whole cluster was put back on an old copy of its data directories.
 //!
-//! Such members agree with each other. But the timeline that they followed holds committed entries that they lack. A new timeline
-//! would take its place and let it expire, so they raise an alarm instead, and archive nothing until the operator disarms it.
+//! Such members agree with each other. But the timeline that they followed holds committed entries that they lack. So they raise an
+//! alarm, and archive nothing until the operator disarms it. A clone looks the same, so they are guests until the operator's takeover.
 
 use super::{Archiver, Event, Host};
 use crate::archiving::attach::{Head, Relation, relate};
 use crate::archiving::continuity::compare_records;
 use crate::archiving::health::Problem;
+use crate::archiving::progress::Progress;
 use crate::format::name::TimelineName;
 use crate::format::note::{Note, Notes};
+use crate::format::standing::Standing;
 use crate::store::StoreResult;
 use crate::timelines::catalog;
 
@@ -44,7 +46,7 @@ impl Archiver {
             match self.compare_from(followed.timeline, host)? {
                 Finding::Later => return Ok(false),
                 // A peer that archives has run all along, so those entries are another cluster's.
-                Finding::Lacks(_) if !host.peer_progress().is_empty() => {}
+                Finding::Lacks(_) if host.peer_progress().iter().any(Progress::is_archiving) => {}
                 Finding::Lacks(head) | Finding::Overlooked(head) => {
                     if host.raise_rollback_alarm() {
                         self.note_success(host);
@@ -62,6 +64,7 @@ impl Archiver {
     /// Once this process has seen the alarm, its absence is the operator's consent.
     fn await_operator(&mut self, lacked: Option<Head>, host: &dyn Host) {
         if std::mem::take(&mut self.may_be_rolled_back) {
+            self.set_standing(Standing::Guest(self.claim.standing.epoch()), host);
             host.record(Event::RolledBack(lacked.map(|head| (head.name, head.end))));
         }
         self.pinned = None;
@@ -77,6 +80,7 @@ impl Archiver {
             }
             let Some(head) = Head::list(&*self.store, name)? else { continue };
             let relation = match relate(head.end.link, &mut self.log, &self.feed, host)? {
+                Relation::Unknown | Relation::Other if name > followed && self.is_guests(name)? => continue,
                 // The target may have been down until the WAL was purged.
                 Relation::Unknown => compare_records(&*self.store, name, host)?,
                 relation => relation,

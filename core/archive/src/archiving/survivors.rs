@@ -70,8 +70,8 @@ impl Archiver {
         if late.is_empty() || cannot_wait || has_waited {
             return None;
         }
-        let peers = host.peer_progress().into_iter().filter(|peer| peer.0.name == head.name);
-        let dated = peers.flat_map(|peer| peer.1.iter());
+        let peers = host.peer_progress().into_iter().filter(|peer| peer.follows(head.name));
+        let dated = peers.flat_map(|peer| peer.dated.iter());
         let overlaps =
             dated.flat_map(|theirs| late.iter().map(move |own| (own.0.max(theirs.0), own.1.min(theirs.1))));
         overlaps.filter(|(after, last)| after < last).map(|(after, _)| after).min()

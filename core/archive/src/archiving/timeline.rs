@@ -3,60 +3,95 @@
 use super::{Archiver, Event, Host};
 use crate::archiving::attach::{Head, Relation, relate};
 use crate::archiving::continuity;
+use crate::archiving::knock::Entry;
 use crate::archiving::log_reader::Seek;
-use crate::archiving::succession;
-use crate::format::base::failed;
+use crate::format::base::{Pinned, failed};
 use crate::format::name::{Link, Point, TimelineName};
 use crate::format::note::{Note, Notes};
 use crate::format::origin::Origin;
+use crate::format::standing::Standing;
 use crate::store::StoreResult;
 use crate::timelines::catalog;
+use crate::timelines::history::History;
+use crate::timelines::ownership::Ownership;
 
 /// How many of the cluster's newest timelines a member compares with its log.
 const CANDIDATES: usize = 3;
 
+/// The newest timelines with the member's cluster ID that it cannot continue, newest first.
+#[derive(Default)]
+struct Passed {
+    /// Its WAL does not reach their ends.
+    unknown: Vec<Head>,
+    /// They have another history.
+    foreign: Vec<TimelineName>,
+}
+
 impl Archiver {
     /// Finds the timeline that this member's log continues, or starts one.
     pub(super) fn attach(&mut self, host: &dyn Host) -> StoreResult<()> {
-        let (names, mut unknown) = (catalog::names(&*self.store)?, Vec::new());
-        let (cluster, store) = (self.settings.cluster, self.store.clone());
-        let own = names.iter().rev().filter(|name| name.cluster == cluster);
-        for head in own.filter_map(|name| Head::list(&*store, *name).transpose()).take(CANDIDATES) {
-            let head = head?;
-            match relate(head.end.link, &mut self.log, &self.feed, host)? {
-                Relation::Same if !self.dead_ends.contains(&head.end.link) => {
-                    return self.join(head, &names, host);
-                }
-                Relation::Later => {
-                    self.pause(host, 1);
-                    return Ok(());
-                }
-                Relation::Same | Relation::Unknown => unknown.push(head),
-                Relation::Other => {}
-            }
+        if let Some(until) = self.knocks.waits_until().filter(|until| host.now() < *until) {
+            self.paused_until = until;
+            return Ok(());
         }
+        let names = catalog::names(&*self.store)?;
+        let Some(passed) = self.continue_any(&names, host)? else { return Ok(()) };
         if self.handed_over_at.is_some() {
             // Its timeline may have expired. A new one would rival that of its successor.
             self.end_backup();
             return Ok(());
         }
-        if self.rank > 0 && self.leaves_timeline_to_others(unknown.first().copied(), host)
+        if self.rank > 0 && self.leaves_timeline_to_others(passed.unknown.first().copied(), host)
             || self.chores.is_uploading()
             || host.now() < self.next_start.0
         {
             self.pause(host, 1);
             return Ok(());
         }
-        let written = self.find_written(&unknown, &names, host)?;
-        let parent = written.iter().copied().max_by_key(|it| it.timeline).or(self.origin);
-        // A number is not used again, also if its timeline has disappeared or is at an earlier --backup-url.
-        let highest = names.last().copied().max(parent.filter(|it| it.revision == 0).map(|it| it.timeline));
-        let number = highest.map_or(1, |last| last.number.saturating_add(1));
-        let seed = [self.settings.member.0, host.wall_us()].map(u64::to_le_bytes);
-        let nonce = stdx::fnv::fnv1a_64(seed.as_flattened()) as u32;
-        // Repeated attempts must not leave a directory of notes each.
-        let name = self.notes.timeline.filter(|it| Some(*it) == highest && self.notes.is_unborn);
-        self.start(name.unwrap_or(TimelineName { number, cluster, nonce }), parent, &written, host)
+        self.start(&names, passed, host)
+    }
+
+    /// `None` if the member has joined a timeline, or must wait before it can tell.
+    fn continue_any(&mut self, names: &[TimelineName], host: &dyn Host) -> StoreResult<Option<Passed>> {
+        let (cluster, store, mut passed) = (self.settings.cluster, self.store.clone(), Passed::default());
+        let own = names.iter().rev().filter(|name| name.cluster == cluster);
+        let mut compared = 0;
+        for head in own.filter_map(|name| Head::list(&*store, *name).transpose()) {
+            let head = head?;
+            match relate(head.end.link, &mut self.log, &self.feed, host)? {
+                Relation::Same if !self.dead_ends.contains(&head.end.link) => {
+                    let notes = Notes::list(&*store, head.name)?;
+                    if !self.may_join(head.name, &notes, names) {
+                        continue;
+                    }
+                    match self.seek_entry(head, &notes, host)? {
+                        Entry::Free => return self.join(head, &notes, names, host).map(|()| None),
+                        Entry::Later => return Ok(None),
+                        Entry::Denied => self.part_from(head.name, &notes, host),
+                    }
+                }
+                Relation::Later => {
+                    self.pause(host, 1);
+                    return Ok(None);
+                }
+                // Drills and clones may have left any number of timelines after the member's own.
+                Relation::Unknown | Relation::Other
+                    if !self.knocks.is_at(head.name) && self.is_guests(head.name)? =>
+                {
+                    continue;
+                }
+                Relation::Same | Relation::Unknown => passed.unknown.push(head),
+                Relation::Other if self.knocks.is_at(head.name) && Some(head.name) > self.parted => {
+                    self.part_from(head.name, &Notes::list(&*store, head.name)?, host);
+                }
+                Relation::Other => passed.foreign.push(head.name),
+            }
+            compared += 1;
+            if compared >= CANDIDATES && self.origin.is_none_or(|origin| origin.timeline >= head.name) {
+                break;
+            }
+        }
+        Ok(Some(passed))
     }
 
     /// Remembers that the WAL lacks the entries after `link`. Each candidate may end at another gap.
@@ -65,55 +100,27 @@ impl Archiver {
         self.dead_ends.truncate(CANDIDATES);
     }
 
-    /// The newest timeline that this cluster has written, or several if members began them at the same moment. This member's WAL
-    /// does not reach the ends of the `unknown` timelines, newest first.
-    fn find_written(
-        &mut self,
-        unknown: &[Head],
-        names: &[TimelineName],
-        host: &dyn Host,
-    ) -> StoreResult<Vec<Origin>> {
-        let recorded = self.origin.filter(|it| names.contains(&it.timeline));
-        let followed = recorded.filter(|it| it.revision == 0);
-        let is_twin = |name: TimelineName| {
-            followed.is_some_and(|it| it.timeline.number == name.number && it.timeline != name)
-        };
-        let mut written = Vec::from_iter(followed);
-        for head in
-            unknown.iter().filter(|it| Some(it.name) > recorded.map(|it| it.timeline) || is_twin(it.name))
-        {
-            if written.iter().any(|it| it.timeline.number > head.name.number) {
-                break;
-            }
+    /// The newest timeline that this cluster has written, if that is a later one than the member knows of. Adds to `passed.foreign`.
+    fn find_written(&mut self, passed: &mut Passed, host: &dyn Host) -> StoreResult<Option<Origin>> {
+        let known = self.origin.filter(|it| it.revision == 0).map(|it| it.timeline);
+        for head in passed.unknown.iter().filter(|it| Some(it.name) > known) {
             let is_own = match continuity::compare_records(&*self.store, head.name, host)? {
                 Relation::Same => true,
-                Relation::Other => false,
+                Relation::Other => {
+                    passed.foreign.push(head.name);
+                    false
+                }
                 Relation::Unknown | Relation::Later => {
                     continuity::is_followed_by_peer(head.name, host)
-                        || followed.map_or(Ok(false), |it| continuity::descends(&*self.store, head.name, it.timeline))?
                         // The members of an older timeline may have had the IDs of a later cluster's founders.
-                        || head.name == unknown[0].name && self.has_members_of(head.name, host)?
+                        || head.name == passed.unknown[0].name && self.has_members_of(head.name, host)?
                 }
             };
             if is_own {
-                // An image from before the timeline's end would look like a rollback.
-                self.pinned.take_if(|pinned| pinned.at.link.index < head.end.link.index);
-                if self.pinned.is_none() && !host.flush() {
-                    return Err(failed("the database cannot be committed for a base snapshot"));
-                }
-                written.push(Origin { timeline: head.name, revision: 0, target: self.settings.target });
+                return Ok(Some(Origin { timeline: head.name, revision: 0, target: self.settings.target }));
             }
         }
-        // Older ones are theirs to name, as they may be rivals.
-        let newest = written.iter().map(|it| it.timeline.number).max();
-        written.retain(|it| Some(it.timeline.number) == newest);
-        // But this member may have extended its own after the next one began.
-        if let (Some(own), Some(last)) = (followed.filter(|it| !written.contains(it)), written.first())
-            && continuity::descends(&*self.store, last.timeline, own.timeline)?
-        {
-            written.push(own);
-        }
-        Ok(written)
+        Ok(None)
     }
 
     /// Whether the membership shows that this cluster wrote the timeline `name`, which has its cluster ID.
@@ -122,7 +129,7 @@ impl Archiver {
         let has_removed_writer =
             host.view().is_some_and(|view| continuity::has_removed_writer(&notes.0, &view));
         // The cluster ID of a standby is random, so no empty start or restore repeats it.
-        let has_unique_id = succession::promotion(host).is_some();
+        let has_unique_id = continuity::promotion(host).is_some();
         // Release 0.2.0 recorded neither a timeline's writers nor a member's timeline.
         let is_format_1 = self.origin.is_none() && !notes.has(Note::Start);
         Ok(has_removed_writer || has_unique_id || is_format_1)
@@ -151,13 +158,24 @@ impl Archiver {
         host.now() - since < self.tenths(3 + 3 * self.rank) || !host.catch_up()
     }
 
-    fn start(
-        &mut self,
-        name: TimelineName,
-        parent: Option<Origin>,
-        written: &[Origin],
-        host: &dyn Host,
-    ) -> StoreResult<()> {
+    /// A timeline for the archive that has the directories `names`.
+    fn name_for_new(&self, names: &[TimelineName], parent: Option<Origin>, host: &dyn Host) -> TimelineName {
+        // A number is not used again, also if its timeline has disappeared or is at an earlier --backup-url.
+        let highest = names.last().copied().max(parent.filter(|it| it.revision == 0).map(|it| it.timeline));
+        let number = highest.map_or(1, |last| last.number.saturating_add(1));
+        let seed = [self.settings.member.0, host.wall_us()].map(u64::to_le_bytes);
+        let nonce = stdx::fnv::fnv1a_64(seed.as_flattened()) as u32;
+        // Repeated attempts must not leave a directory of notes each.
+        let unborn = self.notes.timeline.filter(|it| Some(*it) == highest && self.notes.is_unborn);
+        unborn.unwrap_or(TimelineName { number, cluster: self.settings.cluster, nonce })
+    }
+
+    /// The state with which a new timeline begins. One from before `reached`, which the cluster has archived, would look like a rollback.
+    fn pin_for_new(&mut self, reached: u64, host: &dyn Host) -> StoreResult<(Pinned, Point)> {
+        self.pinned.take_if(|pinned| pinned.at.link.index < reached);
+        if reached > 0 && self.pinned.is_none() && !host.flush() {
+            return Err(failed("the database cannot be committed for a base snapshot"));
+        }
         let pinned = match self.pinned.take().filter(|pinned| !pinned.is_released()) {
             Some(pinned) => pinned,
             // A promotion may still have to be committed.
@@ -166,15 +184,39 @@ impl Archiver {
         let Seek::Found(link) = self.log.seek(pinned.at.link.index)? else {
             return Err(failed("the WAL lacks the entries that follow the database"));
         };
-        let head = Head { name, end: Point { link, ..pinned.at }, base: None, log_bytes: 0 };
-        let has_lost_log =
-            parent.map(|it| Head::list(&*self.store, it.timeline)).transpose()?.flatten().is_none();
-        let mut notes = vec![Note::Start];
-        notes.extend(succession::first_notes(&*self.store, head, parent, host)?);
-        for twin in written.iter().filter(|it| Some(**it) != parent) {
-            notes.extend(succession::parent_note(&*self.store, *twin)?);
-        }
+        let first = Point { link, ..pinned.at };
+        Ok((pinned, first))
+    }
+
+    fn start(&mut self, names: &[TimelineName], mut passed: Passed, host: &dyn Host) -> StoreResult<()> {
+        let written = self.find_written(&mut passed, host)?;
+        let all = History::outlines(&*self.store)?;
+        let reached = written.and_then(|written| all.iter().find(|it| it.name() == written.timeline));
+        // First, as only a commit puts the record of a promotion into the database.
+        let (pinned, first) = self.pin_for_new(reached.map_or(0, |it| it.end().link.index), host)?;
+        // A member that joined a promoted cluster has no origin of its own.
+        let promoted_from = || Origin::of_promotion(&continuity::promotion(host)?.position?);
+        let parent = written.or(self.origin).or_else(promoted_from);
+        let own_ones = [written, self.origin].into_iter().flatten().filter(|it| it.revision == 0);
+        let own_ones: Vec<_> = own_ones.map(|it| it.timeline).collect();
+        let standing = self.standing_of_new(&all, &own_ones, &passed.foreign, host);
+        let old = parent.and_then(|parent| all.iter().find(|it| it.name() == parent.timeline));
+        let name = self.name_for_new(names, parent, host);
+        let head = Head { name, end: first, base: None, log_bytes: 0 };
+        let has_lost_log = old.is_none_or(|old| old.timeline.segments.is_empty());
+        let ownership = Ownership::of(&all);
+        let mut owners = ownership.owners(standing.epoch()).map(|it| &all[it]);
+        let is_rival = |it: &&History| standing.is_owner() && passed.foreign.contains(&it.name());
+        let rivals: Vec<_> = owners.clone().filter(is_rival).collect();
+
+        let mut notes = vec![Note::Start, Note::Standing(standing)];
+        // Without the old timeline, the cluster has changed its --backup-url. Its standby, and a copy of the old archive, may come after it.
+        let end = old.map_or(first, History::end).link.index;
+        let parent_note = |Origin { timeline, revision, .. }| Note::Parent { timeline, end, revision };
+        notes.extend(parent.filter(|it| old.is_some() || it.revision == 0).map(parent_note));
         notes.extend(self.departure.map(Note::Left));
+        notes.extend(rivals.iter().map(|it| Note::Rival(it.name())));
+        self.set_standing(standing, host);
         self.notes.switch_to(name, notes.into_iter());
         (self.unattached, self.unsent, self.check_at, self.notes.is_unborn) = (None, None, 0, true);
         let predecessor = parent.filter(|it| self.is_own(it)).map(|it| it.timeline);
@@ -190,35 +232,37 @@ impl Archiver {
             let pause_ns =
                 if is_repeated { 2 * self.next_start.1 } else { 0 }.max(self.tenths(10)).min(self.round_ns());
             self.next_start = (host.now().saturating_add(pause_ns), pause_ns);
-            self.predecessor = predecessor;
+            self.predecessor = predecessor.filter(|_| standing.is_owner() && rivals.is_empty());
             self.follow(name, host);
+            rivals.into_iter().try_for_each(|rival| self.dispute(name, rival))?;
+            // Until the owner has noted that it still runs, a restore must ask whether this guest has replaced it.
+            if let Some(owner) = owners.next_back().filter(|_| standing.is_guest()) {
+                Note::Knock(owner.end().link.index).write(&*self.store, owner.name())?;
+            }
         }
         Ok(())
     }
 
-    /// Follows `head`, and records which of the older timelines among `names` it continues.
-    fn join(&mut self, head: Head, names: &[TimelineName], host: &dyn Host) -> StoreResult<()> {
-        let (known, mut notes) = (Notes::list(&*self.store, head.name)?, Vec::new());
-        if self.origin.is_none_or(|origin| origin.timeline != head.name) {
-            let is_news =
-                |it: &Origin| it.timeline < head.name && !known.parents().any(|old| old == it.timeline);
-            let has_followed_none = self.origin.is_none_or(|it| it.revision > 0 && is_news(&it));
-            if has_followed_none && known.parents().next().is_none() {
-                // Its creator may have joined after a restore, or run release 0.3.0 and not know of a promotion.
-                notes.extend(succession::first_notes(&*self.store, head, self.origin, host)?);
-            } else if let Some(origin) = self.origin.filter(is_news) {
-                notes.extend(succession::parent_note(&*self.store, origin)?);
-            }
-            let older =
-                names.iter().rev().filter(|name| name.cluster == head.name.cluster && **name < head.name);
-            for name in older.take(CANDIDATES) {
-                if let Some(old) = Head::list(&*self.store, *name)?
-                    && relate(old.end.link, &mut self.log, &self.feed, host)? == Relation::Same
-                {
-                    notes.push(Note::Contains { timeline: *name, index: old.end.link.index });
-                }
-            }
-            notes.extend(self.note_on_abandoned(head)?);
+    /// Follows `head`, whose timeline has the `known` notes.
+    fn join(
+        &mut self,
+        head: Head,
+        known: &Notes,
+        names: &[TimelineName],
+        host: &dyn Host,
+    ) -> StoreResult<()> {
+        let mut notes = Vec::new();
+        let standing = self.standing_at(names).max(known.standing().unwrap_or_default());
+        if standing != Standing::Unsure {
+            self.set_standing(standing, host);
+            notes.push(Note::Standing(standing));
+        }
+        // Its creator may have joined the cluster after a restore or a gap, and not know where that came from.
+        if let Some(Origin { timeline, revision, .. }) = self.origin.filter(|it| it.timeline < head.name)
+            && !known.parents().any(|parent| parent == timeline)
+            && let Some(old) = Head::list(&*self.store, timeline)?
+        {
+            notes.push(Note::Parent { timeline, end: old.end.link.index, revision });
         }
         if !names.iter().any(|name| Some(*name) == self.origin.map(|it| it.timeline))
             && let Some(lost) = self.origin.filter(|it| self.is_own(it) && it.timeline > head.name)
@@ -233,8 +277,8 @@ impl Archiver {
             Note::Parent { timeline, revision: 0, .. } => Some(timeline),
             _ => None,
         });
-        self.predecessor = followed.max();
-        self.adopt_encryption(head, &known, host);
+        self.predecessor = followed.max().filter(|_| standing.is_owner() && known.rivals().next().is_none());
+        self.adopt_encryption(head, known, host);
         self.set_head(head, host);
         self.has_just_joined = true;
         host.record(Event::TimelineFound(head.name, head.end));
@@ -242,27 +286,16 @@ impl Archiver {
         self.send_notes(host)
     }
 
-    /// A member that was sent a snapshot may begin a timeline, and then find that its peers still write the older `head`. If its own
-    /// has no request yet, no log shows that the two are one history.
-    fn note_on_abandoned(&self, head: Head) -> StoreResult<Option<Note>> {
-        let Some(own) = self.origin.filter(|it| self.is_own(it) && it.timeline > head.name) else {
-            return Ok(None);
-        };
-        let end = Head::list(&*self.store, own.timeline)?.map(|it| it.end.link).filter(|end| end.hash == 0);
-        Ok(end.map(|end| Note::Contains { timeline: own.timeline, index: end.index }))
-    }
-
     fn follow(&mut self, timeline: TimelineName, host: &dyn Host) {
         // A member also joins the timeline that it has begun, if the response to its first segment was lost.
         if let Some(lost) = self.notes.lost_parent.take() {
             self.report_loss(host, format!("the log of timeline {lost} has disappeared"));
         }
-        let (origin, settings) =
-            (Origin { timeline, revision: 0, target: self.settings.target }, &self.settings);
-        self.checked = Some(timeline);
+        let origin = Origin { timeline, revision: 0, target: self.settings.target };
+        self.knocks.enter();
+        self.survey.due_at = 0;
         if self.origin.replace(origin) != Some(origin)
-            && let Err(error) =
-                origin.save(&*self.disk, settings.member_dir(), settings.cluster, settings.member)
+            && let Err(error) = origin.save(self.settings.home(&*self.disk))
         {
             self.fail(
                 host,
@@ -286,7 +319,7 @@ impl Archiver {
             (head.base, head.log_bytes) = (base, 0);
             self.set_head(head, host);
         }
-        let rounds = if self.trusts_peers && !self.is_in_charge() { 5 } else { 1 };
+        let rounds = if self.trusts_peers && !self.is_in_charge() && !self.is_not_owner() { 5 } else { 1 };
         // Without a base: soon, but less often the longer that lasts.
         let baseless_ns = (self.feed.status(host.now()).lag_ns / 8).max(self.tenths(2));
         let pause_ns = base.map_or(baseless_ns, |_| u64::MAX).min(rounds * self.round_ns());
@@ -295,45 +328,65 @@ impl Archiver {
         if host.now() < self.check_at {
             due_at = due_at.min(self.check_at);
         }
-        let has_moved = self.check_newer(head, true, host)?;
-        self.check_at = if has_moved { 0 } else { due_at };
+        let names = catalog::names(&*self.store)?;
+        let has_moved = self.check_newer(head, &names, true, host)?;
+        if !has_moved {
+            self.survey(head, &names, host)?;
+        }
+        self.check_at = if has_moved || self.head.is_none() { 0 } else { due_at };
         Ok(())
     }
 
     /// Moves to a newer timeline of this history, if `may_move`, and notes those of other histories. Returns whether it
     /// has moved.
-    pub(super) fn check_newer(&mut self, head: Head, may_move: bool, host: &dyn Host) -> StoreResult<bool> {
-        // One without a base is left to its creator, unless that has gone.
-        let (names, checked) = (catalog::names(&*self.store)?, self.checked);
+    pub(super) fn check_newer(
+        &mut self,
+        head: Head,
+        names: &[TimelineName],
+        may_move: bool,
+        host: &dyn Host,
+    ) -> StoreResult<bool> {
         let quiet_since = self.time_us(host).saturating_sub(self.tenths(600) / 1000);
-        let (mut is_settled, mut is_first) = (true, true);
-        for &name in names.iter().rev().take_while(|name| Some(**name) > checked) {
+        let mut is_first = true;
+        for &name in names.iter().rev().take_while(|name| **name > head.name) {
+            if self.notes.seen.contains(&name) {
+                continue;
+            }
             let Some(newer) = Head::list(&*self.store, name)? else { continue };
-            let relation = self.relate_newer(head, newer, host)?;
+            // One without a base is left to its creator, unless that has gone.
             let is_established = newer.base.is_some() || newer.end.time_us < quiet_since;
             // This member would only return from a timeline that it cannot extend, and then try again.
             let can_extend = !self.dead_ends.contains(&newer.end.link);
-            match relation {
+            match self.relate_newer(head, newer, host)? {
                 Relation::Same if may_move && is_established && is_first && can_extend => {
-                    // The new one may begin after the end of the old one.
-                    self.archive_log(host, true)?;
-                    self.join(newer, &names, host)?;
-                    self.archive_log(host, true)?;
-                    return Ok(true);
-                }
-                Relation::Other => {
-                    if self.notes.add(Note::Saw(name.number)) {
-                        self.report_other_history(name, host);
+                    let notes = Notes::list(&*self.store, name)?;
+                    if self.may_join(name, &notes, names) {
+                        // The new one may begin after the end of the old one.
+                        self.archive_log(host, true)?;
+                        self.join(newer, &notes, names, host)?;
+                        self.archive_log(host, true)?;
+                        return Ok(true);
                     }
                 }
-                _ => (is_settled, is_first) = (false, false),
+                Relation::Other => {
+                    self.notes.seen.insert(name);
+                    self.notes.add(Note::Saw(name.number));
+                }
+                // A guest's timeline is no later one of the owner, however long ago it ended.
+                Relation::Unknown if self.is_guests(name)? => {
+                    self.notes.seen.insert(name);
+                    self.notes.add(Note::Saw(name.number));
+                }
+                _ => is_first = false,
             }
         }
-        if is_settled {
-            // One with only notes so far must be looked at again.
-            self.checked = self.checked.max(self.chores.others.last().copied());
-        }
         Ok(false)
+    }
+
+    /// Whether a guest wrote the timeline `name`, and this member's cluster is not known to be one.
+    pub(super) fn is_guests(&self, name: TimelineName) -> StoreResult<bool> {
+        let is_guest = |notes: Notes| notes.standing().is_some_and(Standing::is_guest);
+        Ok(!self.claim.standing.is_guest() && is_guest(Notes::list(&*self.store, name)?))
     }
 
     /// How a `newer` timeline relates to this member, which follows `head`.
@@ -353,11 +406,5 @@ impl Archiver {
             }
         }
         Ok(relation)
-    }
-
-    pub(super) fn report_other_history(&mut self, name: TimelineName, host: &dyn Host) {
-        self.chores.others.insert(name);
-        self.feed.count(|status| status.other_histories = self.chores.others.len() as u64);
-        host.record(Event::OtherHistory(name));
     }
 }

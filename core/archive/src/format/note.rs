@@ -1,6 +1,7 @@
 //! Notes: small facts about a timeline that its bases and segments cannot hold. The name is the whole content.
 
 use crate::format::name::{Link, TimelineName};
+use crate::format::standing::Standing;
 use crate::store::{Store, StoreResult};
 use crate::timelines::clock::Correction;
 use bytes::Bytes;
@@ -47,12 +48,12 @@ pub(crate) enum Note {
         end: u64,
         revision: i64,
     },
-    /// The cluster was restored or promoted when this other timeline ended at index `end`.
+    /// The cluster was restored or promoted when this other timeline ended at index `end`. Written by releases up to 0.5.0.
     Follows {
         timeline: TimelineName,
         end: u64,
     },
-    /// This history includes `timeline` up to `index`.
+    /// This history includes `timeline` up to `index`. Written by releases up to 0.5.0.
     Contains {
         timeline: TimelineName,
         index: u64,
@@ -93,6 +94,14 @@ pub(crate) enum Note {
     Left(Departure),
     /// A member archives with this `--backup-max-lag`, in microseconds, which is above the default.
     MaxLag(u64),
+    /// Whether the cluster that writes the timeline owns the archive. Of several, the greatest holds.
+    Standing(Standing),
+    /// This other timeline of the same epoch has another history.
+    Rival(TimelineName),
+    /// The operator has made the cluster that writes the timeline the owner of this epoch.
+    Granted(u32),
+    /// Asks the cluster whose archived log ends at this index to extend it, and to look at the archive.
+    Knock(u64),
 }
 
 impl Note {
@@ -118,6 +127,10 @@ impl Note {
                 format!("stored_{index}_{time_us}_{size}_{digest}")
             }
             Self::MaxLag(lag_us) => format!("lag_{lag_us}"),
+            Self::Standing(standing) => standing.to_string(),
+            Self::Rival(timeline) => format!("rival_{timeline}"),
+            Self::Granted(epoch) => format!("granted_{epoch}"),
+            Self::Knock(index) => format!("knock_{index}"),
             Self::V2 => "v2".into(),
             Self::Ended => "ended".into(),
             Self::HandedOver(revision) => format!("handed_{revision}"),
@@ -134,7 +147,8 @@ impl Note {
         fn next<'a, T: std::str::FromStr>(fields: &mut impl Iterator<Item = &'a str>) -> Option<T> {
             fields.next()?.parse().ok()
         }
-        let it = &mut path.rsplit('/').next()?.split('_');
+        let name = path.rsplit('/').next()?;
+        let it = &mut name.split('_');
         let note = match it.next()? {
             "start" => Self::Start,
             "parent" => Self::Parent {
@@ -182,7 +196,10 @@ impl Note {
                 voter_count: next(it)?,
                 voters: next(it)?,
             }),
-            _ => return None,
+            "rival" => Self::Rival(TimelineName::parse(it.next()?)?),
+            "granted" => Self::Granted(next(it)?),
+            "knock" => Self::Knock(next(it)?),
+            _ => Self::Standing(Standing::parse(name)?),
         };
         (note.path(timeline) == path).then_some(note)
     }
@@ -214,6 +231,26 @@ impl Notes {
 
     pub fn has(&self, note: Note) -> bool {
         self.0.binary_search(&note).is_ok()
+    }
+
+    pub fn insert(&mut self, note: Note) {
+        if let Err(position) = self.0.binary_search(&note) {
+            self.0.insert(position, note);
+        }
+    }
+
+    /// `None` if only releases up to 0.5.0 have written the timeline.
+    pub fn standing(&self) -> Option<Standing> {
+        self.0.iter().filter_map(|note| if let Note::Standing(it) = note { Some(*it) } else { None }).max()
+    }
+
+    /// The latest epoch that the operator has offered to the timeline's cluster.
+    pub fn granted(&self) -> Option<u32> {
+        self.0.iter().filter_map(|note| if let Note::Granted(it) = note { Some(*it) } else { None }).max()
+    }
+
+    pub fn rivals(&self) -> impl Iterator<Item = TimelineName> {
+        self.0.iter().filter_map(|note| if let Note::Rival(it) = note { Some(*it) } else { None })
     }
 
     /// Whether a member that wrote these notes has found a second cluster at its URL.

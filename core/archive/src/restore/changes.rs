@@ -5,7 +5,7 @@ use crate::format::segment::Mark;
 use crate::timelines::catalog::Timeline;
 use crate::timelines::dating::{self, Place};
 use crate::timelines::history::History;
-use crate::timelines::lineage::Descent;
+use crate::timelines::lineage::{Descent, Trust};
 use crate::timelines::select::Target;
 use apply::{Payload, Revocation};
 use node::Replay;
@@ -57,13 +57,15 @@ impl Recovery<'_> {
     ) -> Result<Vec<Error>, Error> {
         let all = self.histories(timelines)?;
         let (lineage, mut problems) = (self.lineage(&all)?, Vec::new());
-        for (position, history) in all.iter().enumerate() {
+        // A drill's changes are not the cluster's.
+        let is_listed = |position: &usize| lineage.trust(*position) != Trust::None;
+        for (position, history) in all.iter().enumerate().filter(|(position, _)| is_listed(position)) {
             let after = match self.locate(history, since_us.saturating_sub(1))?.place {
                 Place::Before => 0,
                 Place::Between(low, _) => low.index,
                 Place::After(_) => continue,
             };
-            let same = (0..position).filter(|old| {
+            let same = (0..position).filter(is_listed).filter(|old| {
                 [lineage.descent(position, *old), lineage.descent(*old, position)]
                     .contains(&Descent::Contains)
             });

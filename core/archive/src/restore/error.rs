@@ -38,11 +38,12 @@ pub struct Error {
     text: String,
     /// Consequences and remedies, which callers have added.
     additions: Vec<String>,
+    earlier: Option<Box<(String, i64)>>,
 }
 
 impl Error {
     pub(crate) fn new(cause: Cause, text: String) -> Self {
-        Self { cause, text, additions: Vec::new() }
+        Self { cause, text, additions: Vec::new(), earlier: None }
     }
 
     pub(crate) fn corrupt(text: String) -> Self {
@@ -62,6 +63,16 @@ impl Error {
     /// Whether this is `other`, perhaps with further additions.
     pub(crate) fn includes(&self, other: &Self) -> bool {
         self.text == other.text && self.additions.starts_with(&other.additions)
+    }
+
+    #[must_use]
+    pub(crate) fn with_earlier(self, timeline: String, revision: i64) -> Self {
+        Self { earlier: Some(Box::new((timeline, revision))), ..self }
+    }
+
+    /// For a time that cannot be restored: the last revision that certainly precedes it, with its timeline as `--timeline` takes it.
+    pub fn earlier(&self) -> Option<(&str, i64)> {
+        self.earlier.as_deref().map(|(timeline, revision)| (timeline.as_str(), *revision))
     }
 
     /// Its kind.

@@ -4,21 +4,26 @@ use super::walk::Walk;
 use super::{Cause, Error, Recovery};
 use crate::format::name::{Point, TimelineName};
 use crate::format::note::Note;
-use crate::format::origin::Origin;
+use crate::format::origin::{Claim, Home, Origin};
+use crate::format::standing::Standing;
+use crate::takeover::Takeover;
 use crate::timelines::catalog::Timeline;
 use crate::timelines::dating::{self, Bound, Place};
 use crate::timelines::history::History;
+use crate::timelines::lineage::Trust;
+use crate::timelines::ownership::Ownership;
 use crate::timelines::select::{self, Target};
 use node::{Contents, Replay, Restored};
 use std::ops::ControlFlow;
 use std::path::Path;
+use types::{REVISIONS_ADDED, revisions_in};
 use vfs::Disk;
 
 /// Within this time of the last change, a member with the default flags writes its first heartbeat.
 const FIRST_HEARTBEAT_US: u64 = 15_000_000;
 
 /// The first and the last entry after which the state may be that at a time.
-type Bounds = (Bound, Bound);
+pub(super) type Bounds = (Bound, Bound);
 
 /// What a restore has left in the scratch file.
 #[derive(Clone, Debug)]
@@ -36,14 +41,34 @@ pub struct Restoration {
 }
 
 impl Restoration {
-    /// Notes in the data directory of the `member` that was made from it where it came from, so that the member's timeline
-    /// takes the place of this one.
+    /// A revision bump that skips all revisions of an archive whose highest is `newest`, and what its cluster may have made since.
+    ///
+    /// The members of one restore must agree, so the result is the same for a slightly higher `newest`. A sole member passes the time
+    /// as `now_us`, which also skips the revisions of an earlier restore that this archive does not show.
+    pub fn revision_bump(&self, newest: i64, now_us: Option<u64>) -> u64 {
+        let revision = self.point.revision.unsigned_abs();
+        let raised = (newest.unsigned_abs().max(revision) / REVISIONS_ADDED + 2) * REVISIONS_ADDED;
+        let age_us = now_us.map_or(0, |now_us| now_us.saturating_sub(self.point.time_us));
+        raised - revision + revisions_in(age_us.saturating_mul(1000))
+    }
+
+    /// Notes in the data directory of the `member` that was made from it where it came from. With a `takeover`, its cluster becomes
+    /// the owner of that archive once it writes there.
     ///
     /// # Errors
     /// Those of the disk.
-    pub fn record_origin(&self, disk: &dyn Disk, data_dir: &Path, member: &Restored) -> vfs::Result<()> {
-        let origin = Origin { timeline: self.timeline, revision: self.point.revision, target: 0 };
-        origin.save(disk, &data_dir.join("member"), member.cluster, member.member)
+    pub fn record_origin(
+        &self,
+        disk: &dyn Disk,
+        data_dir: &Path,
+        member: &Restored,
+        takeover: Option<Takeover>,
+    ) -> vfs::Result<()> {
+        let dir = &data_dir.join("member");
+        let home = Home { disk, dir, cluster: member.cluster, member: member.member };
+        Origin { timeline: self.timeline, revision: self.point.revision, target: 0 }.save(home)?;
+        takeover
+            .map_or(Ok(()), |it| Claim { standing: Standing::Owner(it.epoch), ..Claim::default() }.save(home))
     }
 }
 
@@ -104,23 +129,17 @@ impl Recovery<'_> {
                     format!("the archive does not hold {name}; it has:{}", self.choices(all)),
                 ));
             }
-            [chosen] => chosen,
-            _ => {
-                let choices = self.choices(candidates.iter().map(|it| &all[*it]));
-                let clock = if dated.is_empty() { "" } else { ", or if a wrong clock dated one of them" };
-                let text = format!(
-                    "several timelines hold {name}, as after a restore drill or an empty start with the same \
-                     --backup-url{clock}: choose one with --timeline{choices}"
-                );
-                return Err(Error::new(Cause::SeveralHistories, text));
-            }
+            [chosen] if lineage.trust(chosen) == Trust::Full => chosen,
+            _ => return Err(self.ambiguity(all, &candidates, target)),
         };
         let (history, Some(dated)) = (&all[chosen], dated.get(chosen)) else {
             return Ok((&all[chosen], None));
         };
         dated.warning.iter().for_each(|text| self.report.warn(text));
         let complete_us = match dated.place {
-            Place::Between(low, high) => return Ok((history, Some((low, high)))),
+            Place::Between(low, high) => {
+                return Ok((history, Some(self.check_clocks(history, (low, high), target)?)));
+            }
             Place::Before => unreachable!("a history that has not begun is no candidate"),
             Place::After(complete_us) => complete_us,
         };
@@ -131,7 +150,7 @@ impl Recovery<'_> {
                 self.last_point(history, end),
                 self.choices(all)
             );
-            return Err(Error::new(Cause::NotHeld, text));
+            return Err(Error::new(Cause::NotHeld, text).with_earlier(history.label(), end.revision));
         }
         // The last heartbeat of a member that has stopped says nothing about a later run.
         let beats =
@@ -152,7 +171,25 @@ impl Recovery<'_> {
              restore the newest archived state, revision {}",
             end.revision
         );
-        Err(Error::new(Cause::NotYetHeld { complete_us, next_us }, text))
+        Err(Error::new(Cause::NotYetHeld { complete_us, next_us }, text)
+            .with_earlier(history.label(), end.revision))
+    }
+
+    /// Asks the operator to choose among `candidates`.
+    fn ambiguity(&self, all: &[History], candidates: &[usize], target: Target) -> Error {
+        let (ownership, name) = (Ownership::of(all), self.name(target));
+        let cause = if candidates.iter().any(|it| !ownership.standing(*it).is_owner()) {
+            "a guest of this archive may be a drill, or production after a restore without --take-over"
+        } else if matches!(target, Target::Time(_)) {
+            "two clusters have written this archive, or a wrong clock dated one of the timelines"
+        } else {
+            "two clusters have written this archive, as when a copy of the volumes runs with the same --backup-url"
+        };
+        let choices = self.choices_among(all, candidates);
+        let text = format!(
+            "the archive does not tell which timeline holds {name}: {cause}; choose one with --timeline{choices}"
+        );
+        Error::new(Cause::SeveralHistories, text)
     }
 
     pub(super) fn locate(&self, history: &History, time_us: u64) -> Result<dating::Dated, Error> {
@@ -251,7 +288,8 @@ impl Recovery<'_> {
         let why = "a clock was wrong or stepped around then, or a member archived those changes only after a restart, a freeze or a partition";
         let text =
             format!("the archive does not tell {} exactly, because {why}; {choices}", self.name(target));
-        Err(Error::new(Cause::UncertainTime, text))
+        let error = Error::new(Cause::UncertainTime, text);
+        Err(if low.revision > 0 { error.with_earlier(history.label(), first) } else { error })
     }
 
     /// Opens the newest sound base at or before `target`.

@@ -2,11 +2,13 @@
 
 use super::{Cause, Error, Recovery};
 use crate::format::name::{Link, Point};
+use crate::format::note::Note;
 use crate::format::segment::Segment;
 use crate::timelines::branches;
 use crate::timelines::catalog::Timeline;
 use crate::timelines::history::History;
 use crate::timelines::lineage::{Descent, Lineage};
+use crate::timelines::ownership::are_rivals;
 use std::collections::BTreeMap;
 
 /// The position before and after each entry.
@@ -53,6 +55,7 @@ impl Recovery<'_> {
             }
             all.extend(branches);
         }
+        self.find_rivals(&mut all)?;
         if let Some(branch) = self.branch {
             all.retain(|history| history.branch == branch);
             if all.is_empty() {
@@ -60,6 +63,29 @@ impl Recovery<'_> {
             }
         }
         Ok(all)
+    }
+
+    /// Notes the timelines of one owner whose logs differ, as their writers do if they run for long enough.
+    fn find_rivals(&self, all: &mut [History]) -> Result<(), Error> {
+        for (one, other) in
+            (0..all.len()).flat_map(|one| (0..one).map(move |other| (one, other))).collect::<Vec<_>>()
+        {
+            let standing = all[one].notes.standing().filter(|it| it.is_owner());
+            if standing.is_none()
+                || standing != all[other].notes.standing()
+                || are_rivals(&all[one], &all[other])
+            {
+                continue;
+            }
+            let (long, short) =
+                if all[one].end().link > all[other].end().link { (one, other) } else { (other, one) };
+            let end = all[short].end().link;
+            if self.link_at(&all[long], end.index)?.is_some_and(|link| link.conflicts_with(end)) {
+                let rival = Note::Rival(all[other].name());
+                all[one].notes.insert(rival);
+            }
+        }
+        Ok(())
     }
 
     /// The last state that `branch` shares with an `older` one. The split knows only the last common segment.
@@ -117,16 +143,17 @@ impl Recovery<'_> {
     }
 
     /// Whether the log of `history` passes through `link`.
-    pub(crate) fn holds(&self, History { timeline, .. }: &History, link: Link) -> Result<bool, Error> {
-        let mut covering = timeline
-            .segments
-            .iter()
-            .filter(|name| (name.from_index..=name.to.link.index).contains(&link.index));
-        match covering.next().filter(|_| link.hash != 0) {
-            Some(name) if name.to.link.index == link.index => Ok(name.to.link == link),
+    pub(crate) fn holds(&self, history: &History, link: Link) -> Result<bool, Error> {
+        Ok(link.hash != 0 && self.link_at(history, link.index)? == Some(link))
+    }
+
+    /// The position of `history` after the entry at `index`, if its log has that and can be read.
+    fn link_at(&self, History { timeline, .. }: &History, index: u64) -> Result<Option<Link>, Error> {
+        match timeline.segments.iter().find(|name| (name.from_index..=name.to.link.index).contains(&index)) {
+            Some(name) if name.to.link.index == index => Ok(Some(name.to.link)),
             Some(name) => Ok(unless_locked(self.read_one(timeline, name))?
-                .is_some_and(|it| links(&it).any(|own| own == link))),
-            None => Ok(false),
+                .and_then(|it| links(&it).find(|own| own.index == index))),
+            None => Ok(None),
         }
     }
 }

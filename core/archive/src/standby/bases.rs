@@ -45,7 +45,7 @@ impl Follower {
         let wanted = self.settings.timeline.as_deref();
         let mut timelines = Vec::new();
         for name in catalog::names(&*self.store)? {
-            if wanted.is_none_or(|it| it == name.to_string() || it.parse() == Ok(name.number)) {
+            if wanted.is_none() || self.is_chosen(name) {
                 timelines.extend(
                     Some(History::outline(&*self.store, name)?)
                         .filter(|it| !it.is_empty())
@@ -75,7 +75,7 @@ impl Follower {
             }
             _ => {
                 return Err(stalled(format!(
-                    "several histories use --standby-url, as after a restore drill: choose one of {} with \
+                    "the archive does not tell which cluster is the primary: choose one of {} with \
                      --standby-timeline; see etcdutl backup list",
                     names.join(", ")
                 )));

@@ -1,17 +1,20 @@
 //! Where a standby goes at the end of its timeline, or at a gap in it.
 //!
-//! It moves only to a timeline on which its own cluster went on. A restored cluster may be a drill, and one that was started
-//! empty or from old volumes has other revisions, so those are forks.
+//! It moves only to a timeline on which its own cluster went on as the owner. A guest feeds no standby. It is a fork for as long as
+//! the primary has not shown that it still runs.
 
 use super::bases::Proof;
+use super::owner::{Neighbours, dispute};
 use super::window::Window;
 use super::{Follower, FollowerEvent, FollowerHost, Halt, stalled};
 use crate::format::name::{BaseName, Link, TimelineName};
 use crate::format::note::Note;
+use crate::format::standing::Standing;
 use crate::restore::Error;
 use crate::timelines::catalog::{self, Timeline};
 use crate::timelines::history::History;
 use crate::timelines::lineage::is_after_outage;
+use crate::timelines::ownership::{are_rivals, has_seen};
 use node::standby::{Position, Record};
 
 /// The revision that `history` was restored from, if it was.
@@ -44,6 +47,7 @@ impl Follower {
         &mut self,
         window: &mut Window,
         record: &Record,
+        Neighbours { newer, has_moved, .. }: Neighbours,
         obstacle: Option<Error>,
         host: &dyn FollowerHost,
     ) -> Result<(), Halt> {
@@ -51,9 +55,6 @@ impl Follower {
         // Watchers must not see the revision go back.
         let is_later = |base: &BaseName| base.at.link.index > at.index && base.at.revision >= at.revision;
         if obstacle.is_some() {
-            if !self.is_in_doubt {
-                return obstacle.map_or(Ok(()), |error| Err(error.into()));
-            }
             let bases: Vec<_> = catalog::bases(&*self.store, name)?.into_iter().filter(is_later).collect();
             if let Some(newest) = bases.last() {
                 self.note_listed(newest.at);
@@ -64,16 +65,6 @@ impl Follower {
                 );
             }
         }
-        let names = catalog::names(&*self.store)?;
-        let newest = names.iter().max().filter(|it| **it > name).map(ToString::to_string);
-        self.standby.report(|source| source.newer_timeline = newest);
-        let is_active =
-            host.now() - window.active_at <= window.quiet_ns_max() && window.stop(record).is_none();
-        let is_known = |it: &TimelineName| is_active && window.notes.has(Note::Saw(it.number));
-        // At a new URL, release 0.3.0 numbers timelines from 1 again.
-        let has_moved = !names.contains(&name);
-        let is_newer = |it: &TimelineName| *it > name || has_moved && it.cluster == name.cluster;
-        let newer: Vec<_> = names.iter().copied().filter(|it| is_newer(it) && !is_known(it)).collect();
         if newer.is_empty() && !has_moved {
             return obstacle.map_or(Ok(()), |error| Err(error.and("waiting for a newer base").into()));
         }
@@ -87,20 +78,21 @@ impl Follower {
             return Ok(());
         }
         let (mut line, mut proof, mut rival) = (vec![own.clone()], Proof::NoConflict, None);
+        let barred = barred_guests(&own, &newer);
         for other in newer {
-            let other = History::outline(&*self.store, other)?;
-            if let Some(needed) = self.kinship(&other, &line, at)? {
+            if !barred.contains(&other.name())
+                && let Some(needed) = self.kinship(&other, &line, at)?
+            {
                 proof = proof.max(needed);
                 self.note_listed(other.end());
                 line.push(other);
                 continue;
             }
-            if self.trails(&other, &own, at)? {
+            if has_same_owner(&other, &own) || self.trails(&other, &own, at)? {
                 continue;
             }
-            let revision = other.end().revision;
-            self.standby.report(|source| source.other_revision = source.other_revision.max(revision));
-            if !other.is_empty() && self.has_replaced(&other, &own, window, host.now()) {
+            self.note_other(&other);
+            if !other.is_empty() && !has_seen(&own, &other) {
                 rival = Some(other);
             }
         }
@@ -118,11 +110,11 @@ impl Follower {
             }
             return self.take_base(next, proof, host);
         }
-        // Beside a primary that runs, it is more likely a drill.
-        if let Some(rival) = rival.as_ref().filter(|_| !is_active && obstacle.is_none()) {
-            self.note_successor(rival.name());
-        }
         match (rival, line[1..].iter().rfind(|it| it.end().link.index > at.index), obstacle) {
+            // Whichever of a cluster and its clone uploads first keeps their timeline.
+            (Some(rival), ..) if rival.notes.departures(name).any(|it| it.index < at.index) => {
+                Err(Halt::Disputed(dispute(name, rival.name())))
+            }
             (Some(rival), ..) => Err(Halt::Forked(describe(&rival, at))),
             (_, Some(next), _) => Err(stalled(format!(
                 "the primary went on with timeline {}, which has no base yet",
@@ -143,11 +135,12 @@ impl Follower {
         if name.cluster != own.name().cluster || self.bases.foreign.contains(&name) {
             return Ok(None);
         }
-        if line.iter().any(|old| continues(other, old, at)) {
-            return Ok(Some(Proof::NoConflict));
-        }
-        if own.notes.has(Note::Saw(name.number)) {
+        if own.notes.has(Note::Saw(name.number)) || own.notes.has(Note::Rival(name)) {
             return Ok(None);
+        }
+        let is_later = begins_after(other, at) || other.end().link.index > at.index;
+        if line.iter().any(|old| continues(other, old, at) || has_same_owner(other, old) && is_later) {
+            return Ok(Some(Proof::NoConflict));
         }
         if self.passes_through(other, at)? {
             return Ok(Some(Proof::NoConflict));
@@ -181,33 +174,29 @@ impl Follower {
         }
         self.with_recovery(|recovery| recovery.holds(&history, link))
     }
+}
 
-    /// Whether `other` rather than `own` may be the primary now. A primary that runs notes other histories, or at least
-    /// writes something. The order of writes is that in which the standby saw them, whatever the clusters' clocks say.
-    fn has_replaced(&mut self, other: &History, own: &History, window: &Window, now: u64) -> bool {
-        let known_since = *self.rivals.entry(other.name()).or_insert(now);
-        let has_outlived = window.active_at > known_since || own.notes.has(Note::Saw(other.name().number));
-        let is_silent = now - window.active_at > window.quiet_ns_max();
-        let wrote_after = self.watch(other, now).wrote_after;
-        !has_outlived || is_silent && wrote_after > Some(window.active_at)
+/// Whether one cluster has written both as the owner. Every archive has an owner 1, so they must be at one URL.
+fn has_same_owner(one: &History, other: &History) -> bool {
+    let standing = one.notes.standing().filter(|it| it.is_owner());
+    standing.is_some() && standing == other.notes.standing() && !are_rivals(one, other)
+}
+
+/// The guests among `newer`, unless the standby was told to follow a guest, or they have since taken over.
+fn barred_guests(own: &History, newer: &[History]) -> Vec<TimelineName> {
+    let is_guest = |it: &History| matches!(it.notes.standing(), Some(Standing::Guest(_) | Standing::Unsure));
+    let (mut ancestors, mut barred) = (Vec::new(), Vec::new());
+    for other in newer.iter().rev().filter(|_| !is_guest(own)) {
+        if !is_guest(other) || ancestors.contains(&other.name()) {
+            ancestors.extend(other.notes.parents());
+        } else {
+            barred.push(other.name());
+        }
     }
+    barred
 }
 
 pub(super) fn describe(rival: &History, at: &Position) -> String {
-    // Whichever of a cluster and its clone uploads first keeps their timeline, so the standby may have followed the clone.
-    let own = TimelineName::parse(&at.timeline);
-    if let Some(left) = own.and_then(|own| rival.notes.departures(own).find(|it| it.index < at.index)) {
-        return format!(
-            "two clusters have written timeline {}, and this standby's entries after Raft index {} may be a clone's; the other \
-             cluster went on with timeline {}. Save the standby's data (etcdctl snapshot save), compare the timelines \
-             (etcdutl backup list), and stop the clone. If the primary has its data, start a standby on a new data \
-             directory, and keep the old one. Otherwise etcdctl standby promote --force keeps this data, with any writes of \
-             the clone",
-            at.timeline,
-            left.index,
-            rival.name()
-        );
-    }
     let origin = match restored_revision(rival) {
         Some(revision) => format!("was restored or promoted from revision {revision}"),
         None => format!(
@@ -215,8 +204,12 @@ pub(super) fn describe(rival: &History, at: &Position) -> String {
             rival.start().revision
         ),
     };
+    let fate = match rival.notes.standing() {
+        Some(Standing::Guest(_) | Standing::Unsure) => "may have taken its place without a takeover",
+        _ => "has taken its place",
+    };
     format!(
-        "its timeline was at revision {}, and another history has taken its place: the cluster of timeline {} {origin}. {}",
+        "its timeline was at revision {}, and another history {fate}: the cluster of timeline {} {origin}. {}",
         at.revision,
         rival.name(),
         types::advice!(standby_forked)

@@ -83,9 +83,10 @@ impl Follower {
 }
 
 fn forked(window: &Window, revision: i64) -> Halt {
-    Halt::Forked(format!(
-        "two clusters have written timeline {}, and differ after revision {revision} or so, as when a copy of the primary's \
-         volumes runs with its --backup-url; stop the copy, and make a new standby with --standby-timeline",
+    Halt::Disputed(format!(
+        "two clusters have written timeline {}, and differ after revision {revision} or so, so one of them runs on a copy of the \
+         other's volumes, and this standby's later entries may be a clone's. Stop the clone, run etcdutl backup take-over with \
+         the primary's timeline (etcdutl backup list), start a standby on a new data directory, and keep the old one",
         window.timeline.name
     ))
 }

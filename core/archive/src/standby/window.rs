@@ -149,8 +149,7 @@ impl Window {
         quiet_ns.max(QUIET_NS_MIN).saturating_add(self.notes.max_lag_us().saturating_mul(3000))
     }
 
-    /// Whether the log ends because members have shut down. A write that any client has seen was applied by some voter,
-    /// so nothing is missing if all of them have stopped at or before the end, and none has started since.
+    /// Whether the log ends because members have shut down. They may have been started again without the archive.
     pub fn stop(&self, record: &Record) -> Option<Primary> {
         let (last, stopped) = self.stopped_voters(record)?;
         Some(if stopped.len() as u64 >= last.voter_count { Primary::Stopped } else { Primary::PartlyStopped })

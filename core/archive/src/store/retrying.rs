@@ -33,6 +33,21 @@ impl Retrying {
         Self { store, waiter, limit_ns, has_responded: AtomicBool::new(false) }
     }
 
+    /// Passes on only the attempt that succeeds.
+    fn repeat_listing(
+        &self,
+        list: impl Fn(&mut dyn FnMut(&str, u64)) -> StoreResult<()>,
+        each: &mut dyn FnMut(&str, u64),
+    ) -> StoreResult<()> {
+        let mut listed = Vec::new();
+        self.repeat(|| {
+            listed.clear();
+            (list(&mut |name, number| listed.push((name.to_owned(), number))), false)
+        })?;
+        listed.iter().for_each(|(name, number)| each(name, *number));
+        Ok(())
+    }
+
     /// `attempt` also returns whether it made progress.
     fn repeat<T>(&self, mut attempt: impl FnMut() -> (StoreResult<T>, bool)) -> StoreResult<T> {
         let (mut since, mut pause_ns) = (self.waiter.now(), PAUSE_MIN_NS);
@@ -62,13 +77,11 @@ impl Store for Retrying {
     }
 
     fn list(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, u64)) -> StoreResult<()> {
-        let mut listed = Vec::new();
-        self.repeat(|| {
-            listed.clear();
-            (self.store.list(directory, after, &mut |name, size| listed.push((name.to_owned(), size))), false)
-        })?;
-        listed.iter().for_each(|(name, size)| each(name, *size));
-        Ok(())
+        self.repeat_listing(|each| self.store.list(directory, after, each), each)
+    }
+
+    fn list_times(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, u64)) -> StoreResult<()> {
+        self.repeat_listing(|each| self.store.list_times(directory, after, each), each)
     }
 
     fn create(

@@ -40,6 +40,19 @@ pub fn timelines(store: &dyn Store) -> StoreResult<Vec<Timeline>> {
     Ok(all)
 }
 
+/// Whether any timeline has a base snapshot.
+///
+/// # Errors
+/// Those of the store.
+pub fn has_backup(store: &dyn Store) -> StoreResult<bool> {
+    for name in names(store)? {
+        if !bases(store, name)?.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 pub(crate) fn names(store: &dyn Store) -> StoreResult<Vec<TimelineName>> {
     let mut names: Vec<_> =
         store.directories()?.iter().filter_map(|name| TimelineName::parse(name)).collect();
@@ -95,7 +108,7 @@ impl Timeline {
     }
 
     /// The newest state that any object has.
-    pub(crate) fn end(&self) -> Point {
+    pub fn end(&self) -> Point {
         let points = self.bases.iter().map(|base| base.at).chain(self.segments.iter().map(|it| it.to));
         // A segment's name has a lower bound of its revision, which an earlier object may exceed.
         let revision = points.map(|point| point.revision).max().unwrap_or_default();

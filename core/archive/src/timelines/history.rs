@@ -32,6 +32,12 @@ impl History {
         Self::of(store, Timeline { name, bases, segments })
     }
 
+    /// The outlines of all timelines that have a base or a segment, oldest first.
+    pub fn outlines(store: &dyn Store) -> StoreResult<Vec<Self>> {
+        let outlines = catalog::names(store)?.into_iter().map(|name| Self::outline(store, name));
+        outlines.filter(|it| !it.as_ref().is_ok_and(Self::is_empty)).collect()
+    }
+
     pub fn name(&self) -> TimelineName {
         self.timeline.name
     }

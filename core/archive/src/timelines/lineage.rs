@@ -1,7 +1,12 @@
-//! Which history took the place of which. No rule here depends on a clock, except for timelines of format 1.
+//! Which history took the place of which.
+//!
+//! Ownership decides that: a later epoch supersedes all before it, and one owner's timelines are ordered by Raft index. The notes
+//! on descent count where it does not: between timelines of releases up to 0.5.0, of guests, or of an epoch that is disputed.
 
 use crate::format::note::Note;
+use crate::format::standing::Standing;
 use crate::timelines::history::History;
+use crate::timelines::ownership::{Ownership, are_rivals};
 
 /// How one history relates to another, from the weakest to the strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,8 +20,22 @@ pub(crate) enum Descent {
     Contains,
 }
 
+/// Whether a restore may use a history without `--timeline`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Trust {
+    /// An owner wrote it, or has its data from it.
+    Full,
+    /// A guest wrote it that may have replaced the owner without a takeover, so the operator must choose.
+    Doubtful,
+    /// A guest wrote it alongside the owner.
+    None,
+}
+
 /// The descent of each of some histories from each other one.
-pub(crate) struct Lineage(Vec<Vec<Descent>>);
+pub(crate) struct Lineage {
+    table: Vec<Vec<Descent>>,
+    trust: Vec<Trust>,
+}
 
 impl Lineage {
     /// `contained` has pairs of positions whose logs have shown that the first contains the second.
@@ -26,6 +45,14 @@ impl Lineage {
         for &(new, old) in contained {
             (table[new][old], table[old][new]) = (Descent::Contains, Descent::None);
         }
+        let ownership = Ownership::of(all);
+        let disputed: Vec<_> =
+            (0..all.len()).map(|it| ownership.is_disputed(ownership.epoch_of(it))).collect();
+        for (new, row) in table.iter_mut().enumerate() {
+            for (old, descent) in row.iter_mut().enumerate().filter(|(old, _)| *old != new) {
+                *descent = by_ownership(all, &ownership, (new, old), disputed[new], *descent);
+            }
+        }
         for middle in 0..all.len() {
             for new in 0..all.len() {
                 for old in (0..all.len()).filter(|old| *old != new) {
@@ -33,15 +60,19 @@ impl Lineage {
                 }
             }
         }
-        Self(table)
+        Self { table, trust: trust(all, &ownership) }
+    }
+
+    pub fn trust(&self, position: usize) -> Trust {
+        self.trust[position]
     }
 
     pub fn descent(&self, new: usize, old: usize) -> Descent {
-        self.0[new][old]
+        self.table[new][old]
     }
 
     pub fn supersedes(&self, new: usize, old: usize) -> bool {
-        self.0[new][old] >= Descent::Replaces && self.0[old][new] < Descent::Replaces
+        self.table[new][old] >= Descent::Replaces && self.table[old][new] < Descent::Replaces
     }
 
     /// Those of `candidates` that none of the others supersedes.
@@ -51,11 +82,55 @@ impl Lineage {
     }
 }
 
+/// The descent of the history at `new` from that at `old`, given what their notes or logs have `shown`.
+fn by_ownership(
+    all: &[History],
+    ownership: &Ownership<'_>,
+    (new, old): (usize, usize),
+    is_disputed: bool,
+    shown: Descent,
+) -> Descent {
+    let reach = |it: usize| (all[it].end().link.index, !all[it].timeline.bases.is_empty(), it);
+    let by_index = match () {
+        () if reach(new) < reach(old) => Descent::None,
+        () if all[new].start().link.index <= all[old].end().link.index => Descent::Contains,
+        () => Descent::Replaces,
+    };
+    match (ownership.standing(new), ownership.standing(old)) {
+        (Standing::Owner(epoch), _) if epoch > ownership.epoch_of(old) => shown.max(Descent::Replaces),
+        (Standing::Owner(epoch), _) if epoch < ownership.epoch_of(old) => Descent::None,
+        (Standing::Owner(0), _) => shown,
+        (Standing::Owner(_), Standing::Owner(_) | Standing::Unsure) if are_rivals(&all[new], &all[old]) => {
+            shown.min(Descent::Rivals)
+        }
+        (Standing::Owner(_), Standing::Owner(_) | Standing::Unsure) if !is_disputed => by_index,
+        (Standing::Guest(_) | Standing::Unsure, Standing::Owner(_)) => shown.min(Descent::Rivals),
+        _ => shown,
+    }
+}
+
+fn trust(all: &[History], ownership: &Ownership<'_>) -> Vec<Trust> {
+    let mut trust = vec![Trust::Full; all.len()];
+    // Newest first, as a parent is older than its child.
+    for guest in (0..all.len()).rev().filter(|it| all.len() > 1 && ownership.standing(*it).is_guest()) {
+        let is_child = |it: usize| all[it].notes.parents().any(|parent| parent == all[guest].name());
+        // Only the branches of one timeline are left if the operator has named it.
+        let is_chosen = all.iter().all(|it| it.name() == all[guest].name());
+        if !is_chosen && !(guest + 1..all.len()).any(|it| trust[it] == Trust::Full && is_child(it)) {
+            trust[guest] = if ownership.is_outlasted(guest) { Trust::None } else { Trust::Doubtful };
+        }
+    }
+    trust
+}
+
 /// The positions of the histories that share data with the one at `own`: its ancestors, and all that descends from those.
 pub(crate) fn family(all: &[History], own: usize) -> Vec<usize> {
     let is_child = |new: &History, old: &History| {
         let is_parent = |note: &Note| matches!(note, Note::Parent { timeline, .. } | Note::Contains { timeline, .. } if *timeline == old.name());
+        let has_same_owner =
+            new.notes.standing().is_some_and(|it| it.is_owner() && old.notes.standing() == Some(it));
         new.notes.0.iter().any(is_parent)
+            || has_same_owner
             || !new.notes.has(Note::Start) && direct(new, old) >= Descent::Replaces
     };
     let mut family = vec![own];

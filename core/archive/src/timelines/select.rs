@@ -4,7 +4,7 @@ use crate::format::name::Point;
 use crate::format::note::Note;
 use crate::timelines::dating::Place;
 use crate::timelines::history::History;
-use crate::timelines::lineage::{Descent, Lineage, is_after_last_request};
+use crate::timelines::lineage::{Descent, Lineage, Trust, is_after_last_request};
 
 /// The state to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +46,8 @@ pub(crate) fn by_position(all: &[History], lineage: &Lineage, target: Target) ->
         }
         _ => true,
     };
-    let mut holders: Vec<_> = (0..all.len()).filter(|it| holds(&all[*it])).collect();
+    let mut holders: Vec<_> =
+        (0..all.len()).filter(|it| lineage.trust(*it) != Trust::None && holds(&all[*it])).collect();
     if target == Target::Latest {
         return lineage.current(&holders);
     }
@@ -55,7 +56,12 @@ pub(crate) fn by_position(all: &[History], lineage: &Lineage, target: Target) ->
     let is_duplicate = |own: usize, other: usize| {
         let continues = |new: usize, old: usize| match lineage.descent(new, old) {
             Descent::Contains => true,
-            Descent::Replaces => is_after_last_request(&all[new], &all[old]),
+            // After a takeover, a cluster that was rolled back may have passed the old one's end too.
+            Descent::Replaces => {
+                let is_parent = all[new].notes.parents().any(|parent| parent == all[old].name());
+                (is_parent || all[new].notes.standing() == all[old].notes.standing())
+                    && is_after_last_request(&all[new], &all[old])
+            }
             _ => false,
         };
         let is_restored = all[own].notes.0.iter().any(|note| {
@@ -77,7 +83,8 @@ pub(crate) fn by_position(all: &[History], lineage: &Lineage, target: Target) ->
 /// The histories that hold different states for a time, given its place in each.
 pub(crate) fn by_time(all: &[History], lineage: &Lineage, places: &[Place]) -> Vec<usize> {
     let covers = |it: usize| matches!(places[it], Place::Between(..));
-    let mut left: Vec<_> = (0..all.len()).filter(|it| places[*it] != Place::Before).collect();
+    let eligible = || (0..all.len()).filter(|it| lineage.trust(*it) != Trust::None);
+    let mut left: Vec<_> = eligible().filter(|it| places[*it] != Place::Before).collect();
     let is_usable = |it: usize| covers(it) && !all[it].timeline.bases.is_empty();
     // Two branches, of which `other` dates the time at least as well.
     let precedes_fork =
@@ -120,7 +127,7 @@ pub(crate) fn by_time(all: &[History], lineage: &Lineage, places: &[Place]) -> V
         }
         _ => false,
     };
-    let unborn = (0..all.len()).filter(|it| places[*it] == Place::Before);
+    let unborn = eligible().filter(|it| places[*it] == Place::Before);
     let hidden: Vec<_> = unborn.filter(|other| left.iter().any(|own| ran_beside(*other, *own))).collect();
     [left, hidden].concat()
 }

@@ -109,12 +109,14 @@ fn three_members_cost_less_than_seven_dollars_a_month_at_any_rate() {
     for fifths_between_puts in [2, 10, 36, 52, 66, 100, 3000] {
         let mut world = World::new(|it| it.config.segment_size_bytes = 1 << 20);
         world.write_for(20);
-        *world.store.billed.lock() = 0;
+        (*world.store.billed.lock(), *world.store.reads.lock()) = (0, 0);
         for _ in 0..3000 / fifths_between_puts {
             world.put("v");
             world.step(fifths_between_puts);
         }
-        let dollars = *world.store.billed.lock() as f64 / 600.0 * 730.0 * 3600.0 * 0.005 / 1000.0 + 0.73;
+        let per_thousand =
+            *world.store.billed.lock() as f64 * 0.005 + *world.store.reads.lock() as f64 * 0.0004;
+        let dollars = per_thousand / 600.0 * 730.0 * 3600.0 / 1000.0 + 0.73;
         println!("a put every {fifths_between_puts}/5 s: ${dollars:.2}");
         assert!(dollars < 7.0);
     }

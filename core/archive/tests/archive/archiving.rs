@@ -167,6 +167,7 @@ fn another_history_with_equal_ids_terms_and_indexes_gets_its_own_timeline() {
         let timelines = world.store.timelines();
         assert_eq!(timelines.len(), 2);
         assert_eq!(world.store.restore_from(&timelines[..1], Target::Latest), Ok(old));
+        world.take_over();
         assert_eq!(world.store.restore(Target::Latest), Ok(world.content()));
         world.assert_restores([3]);
         let shared = world.store.restore(Target::Revision(12));
@@ -177,6 +178,18 @@ fn another_history_with_equal_ids_terms_and_indexes_gets_its_own_timeline() {
                 world.history[&12]
             );
         }
+    }
+}
+
+#[test]
+fn a_leader_takes_one_base_after_another_program_has_written_its_database() {
+    for (is_foreign, bases) in [(false, 1), (true, 2)] {
+        let mut world = World::new(|_| {});
+        world.write_for(5);
+        world.settings.is_backend_foreign = is_foreign;
+        world.restart();
+        world.write_for(30);
+        assert_eq!(world.store.names(".db").len(), bases);
     }
 }
 
@@ -214,11 +227,11 @@ fn retention_keeps_the_whole_window_and_the_last_base_and_other_clusters() {
     let copy = world.disk();
     world.write_for(5);
     world.boot(copy);
+    world.take_over();
     world.write_for(160);
     for _ in 0..20 {
         world.write_for(7);
         let oldest = Target::Time(world.node.wall_us() - 30_000_000);
-        // The archive also has another cluster's timeline, so the operator has to choose one.
         assert_eq!(
             world.store.restore_from(&world.store.timelines()[1..], oldest).unwrap(),
             world.history[&(world.revision() - 29)]
@@ -227,7 +240,7 @@ fn retention_keeps_the_whole_window_and_the_last_base_and_other_clusters() {
     world.pass(300);
     let timelines = world.store.timelines();
     assert_eq!((timelines.len(), timelines[1].bases.len(), timelines[1].segments.len()), (2, 1, 1));
-    assert!(world.store.names("").starts_with(&foreign));
+    assert!(foreign.iter().all(|name| world.store.objects.lock().contains_key(name)));
     assert_eq!(world.store.restore_from(&timelines[1..], Target::Latest), Ok(world.content()));
 }
 

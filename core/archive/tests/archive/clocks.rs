@@ -201,7 +201,10 @@ fn a_timeline_that_began_while_the_clock_was_behind_leaves_earlier_times_to_the_
 
     let (timelines, (time_us, content)) = (world.store.timelines(), &before[5]);
     let error = world.store.restore(Target::Time(*time_us)).unwrap_err();
-    assert!(error.contains("a wrong clock dated one of them: choose one with --timeline"), "{error}");
+    assert!(
+        error.contains("a wrong clock dated one of the timelines; choose one with --timeline"),
+        "{error}"
+    );
     assert_eq!(world.store.restore_from(&timelines[..1], Target::Time(*time_us)).as_ref(), Ok(content));
     assert!(world.store.restore_from(&timelines[1..], Target::Time(*time_us)).is_err());
     assert_exact(&world, &after);

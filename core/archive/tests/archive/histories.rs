@@ -20,7 +20,7 @@ fn an_empty_restart_neither_hides_nor_expires_the_old_data() {
         world.boot(MemDisk::new());
         // Format 1 does not record how a timeline began. Only its first base shows an empty start, so that must not expire here.
         world.write_for(if is_format_1 { 10 } else { 200 });
-        assert!(has_warned(&world) && world.status(0).other_histories == 1);
+        assert!(world.status(0).is_not_owner && world.status(0).other_histories == 1);
         if is_format_1 {
             world.store.drop_notes();
         }
@@ -49,7 +49,7 @@ fn a_copy_never_becomes_the_newest_state_of_an_original_that_was_only_idle() {
     }
     copy.write_for(100);
     assert!(has_warned(&original));
-    assert!(copy.store.restore(Target::Latest).unwrap_err().contains("choose one with --timeline"));
+    assert_eq!(copy.store.restore(Target::Latest), Ok(original.content()));
 }
 
 #[test]
@@ -110,8 +110,9 @@ fn a_clone_that_has_stopped_does_not_take_the_place_of_an_idle_original() {
         let (mut original, clone) = idle_original_and_clone(unarchived);
         let during = Target::Time(clone.node.wall_us() - 10_000_000);
         original.pass(70);
-        assert_eq!(original.store.restore(Target::Latest), Ok(original.content()));
-        assert!(original.store.restore(during).unwrap_err().contains("choose one with --timeline"));
+        for target in [Target::Latest, during] {
+            assert!(original.store.restore(target).unwrap_err().contains("choose one with --timeline"));
+        }
         original.store.restore(Target::Time(1_002_500_000)).unwrap();
         original.write_for(10);
         let error = original.store.restore(during).unwrap_err();
@@ -150,7 +151,7 @@ fn a_clone_does_not_follow_an_idle_original_to_its_new_timeline() {
             clone.write_for(1);
         }
         assert_eq!(original.store.timelines().len(), 2);
-        assert!(has_warned(&clone));
+        assert!(clone.status(0).is_not_owner && original.status(0).is_not_owner);
         assert!(clone.store.restore(Target::Latest).unwrap_err().contains("choose one with --timeline"));
         let own = &original.store.timelines()[1..];
         assert_eq!(original.store.restore_from(own, Target::Latest), Ok(original.content()));

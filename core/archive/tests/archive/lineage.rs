@@ -5,7 +5,7 @@ use crate::world::{Fault, SECOND, World};
 use archive::{Event, Target};
 use membership::{Change, Member};
 use node::standby::State;
-use proto::etcdserverpb::{CompactionRequest, InternalRaftRequest, PutRequest};
+use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 use std::path::Path;
 use types::MemberId;
 use vfs::Disk;
@@ -29,12 +29,7 @@ fn outage(world: &mut World, work: impl FnOnce(&mut World)) {
 
 /// Leaves the cluster's data with archivers that have never seen a timeline, and lets them archive.
 fn replace_archivers(world: &mut World) {
-    let disk = world.disk();
-    for directory in ["member", "other-1", "other-2"] {
-        // A cluster that has never archived has none.
-        drop(disk.remove_file(&Path::new("/data").join(directory).join("backup-origin")));
-    }
-    world.boot(disk);
+    world.forget_archive(&["member", "other-1", "other-2"]);
     resume(world);
 }
 
@@ -42,11 +37,6 @@ fn resume(world: &mut World) {
     *world.store.fault.lock() = Fault::None;
     world.write_for(5);
     world.pass(10);
-}
-
-fn compact(world: &mut World) {
-    let compaction = Some(CompactionRequest { revision: world.revision(), physical: true });
-    world.propose(InternalRaftRequest { compaction, ..Default::default() });
 }
 
 /// Puts a key that no later write changes.
@@ -105,7 +95,7 @@ fn new_archivers_continue_the_clusters_lineage() {
         world.pass(6);
         outage(&mut world, |_| {});
         if is_compacted {
-            compact(&mut world);
+            world.compact();
         }
         replace_archivers(&mut world);
         assert_eq!(world.store.timelines().len(), 2);
@@ -132,7 +122,7 @@ fn without_a_record_to_compare_only_a_removed_writer_shows_the_lineage() {
                 remove_writer(world)
             }
         });
-        compact(&mut world);
+        world.compact();
         replace_archivers(&mut world);
         if is_removed {
             assert_follows(&world, &mut second);
@@ -186,7 +176,7 @@ fn a_member_that_was_away_continues_the_timeline_that_others_began_meanwhile() {
         world.archivers[0].is_paused = true;
         world.write_for(100);
         if is_compacted {
-            compact(&mut world);
+            world.compact();
         }
         world.archivers[1].is_paused = false;
         resume(&mut world);
@@ -205,10 +195,10 @@ fn the_timeline_of_a_known_clone_is_not_continued_after_an_outage() {
     clone.write_for(10);
     world.pass(70);
     outage(&mut world, |_| {});
-    compact(&mut world);
+    world.compact();
     resume(&mut world);
     assert_eq!(world.store.timelines().len(), 3);
-    assert!(world.store.restore(Target::Latest).unwrap_err().contains("choose one with --timeline"));
+    assert_eq!(world.store.restore(Target::Latest), Ok(world.content()));
 }
 
 /// Members 1 and 0 begin the first timeline without seeing each other's, more than a WAL apart. Only the higher one goes on.
@@ -285,27 +275,16 @@ fn a_member_stays_away_from_newer_timelines_that_end_at_gaps_in_its_wal() {
 }
 
 #[test]
-fn an_extended_ancestor_is_another_history_only_after_a_round() {
-    // The audit that finds it is the first of the process or a later one, and the next is due soon or much later.
-    for (is_first, base_interval) in [(true, 3600), (true, 4), (false, 4)] {
-        let (mut world, _) = pair();
-        let (short, disk) = (world.store.objects.lock().clone(), world.disk());
-        world.write_for(130);
-        let extended = std::mem::replace(&mut *world.store.objects.lock(), short);
-        outage(&mut world, |world| world.boot(disk));
-        resume(&mut world);
-        world.write_for(130);
-        world.settings.base_interval_ns = base_interval * SECOND;
-        world.restart();
-        if !is_first {
-            world.pass(70);
-        }
-        world.store.objects.lock().extend(extended);
-        world.pass(50);
-        assert_eq!(world.status(0).other_histories, 0, "{is_first}, {base_interval} s");
-        world.pass(22);
-        assert_eq!(world.status(0).other_histories, 1, "{is_first}, {base_interval} s");
-    }
+fn a_restore_finds_that_another_history_has_extended_an_ancestor() {
+    let (mut world, _) = pair();
+    let (short, disk) = (world.store.objects.lock().clone(), world.disk());
+    world.write_for(130);
+    let extended = std::mem::replace(&mut *world.store.objects.lock(), short);
+    outage(&mut world, |world| world.boot(disk));
+    resume(&mut world);
+    world.write_for(130);
+    world.store.objects.lock().extend(extended);
+    assert!(world.store.restore(Target::Latest).unwrap_err().contains("choose one with --timeline"));
 }
 
 #[test]
@@ -373,53 +352,9 @@ fn a_standby_does_not_follow_an_unrelated_archive_with_its_primarys_cluster_id()
             put_lasting(world, "other");
         });
         if is_compacted {
-            compact(&mut world);
+            world.compact();
         }
         resume(&mut world);
         assert_keeps_its_data(&mut second);
-    }
-}
-
-/// A cluster that was started empty on the archive of `world`, with a clock that is ahead by so many seconds.
-fn other_cluster(world: &World, ahead_s: i64) -> World {
-    let mut other = World::new(|it| {
-        (it.store, it.config.now_ms) = (world.store.clone(), 7);
-        it.node.clock_error_us = ahead_s * 1_000_000;
-    });
-    other.write_for(10);
-    other
-}
-
-#[test]
-fn a_drill_that_outlives_the_primary_is_a_fork_whatever_the_clocks_say() {
-    for (ahead_s, outlives) in [(-900, true), (86_400, false)] {
-        let (mut world, mut second) = pair();
-        let mut drill = other_cluster(&world, ahead_s);
-        for _ in 0..20 {
-            world.write_for(5);
-            second.pass(5);
-        }
-        for _ in 0..30 {
-            drill.write_for(if outlives { 5 } else { 0 });
-            second.pass(5);
-        }
-        assert_eq!(second.status().state, if outlives { State::Forked } else { State::Following });
-    }
-}
-
-#[test]
-fn an_idle_successor_whose_clock_is_set_back_does_not_count_as_ended() {
-    let (mut world, mut second) = pair();
-    second.pass(100);
-    let mut successor = other_cluster(&world, 86_400);
-    successor.pass(10);
-    second.pass(6);
-    successor.node.clock_error_us = 0;
-    successor.restart();
-    for _ in 0..80 {
-        world.write_for(1);
-        successor.pass(5);
-        second.pass(5);
-        assert_eq!(second.status().state, State::Forked);
     }
 }

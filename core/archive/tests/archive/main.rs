@@ -8,6 +8,8 @@ mod clocks;
 mod common;
 mod histories;
 mod lineage;
+mod object_times;
+mod ownership;
 mod plaintext;
 mod promotion;
 mod release_markers;

@@ -31,6 +31,9 @@ impl Host for Promoted {
     fn raise_rollback_alarm(&self) -> bool {
         unreachable!("a promoted standby has followed no timeline")
     }
+    fn commit_no_op(&self) -> bool {
+        unreachable!("no other process knocks")
+    }
     fn record(&self, _: Event) {}
     fn peer_progress(&self) -> Vec<archive::Progress> {
         Vec::new()
@@ -121,8 +124,12 @@ fn a_promoted_standby_does_not_take_the_place_of_an_unrelated_cluster() {
         });
         unrelated.put("unrelated");
         unrelated.pass(6);
-        promote_and_archive(second, 0, &unrelated);
-        assert!(unrelated.store.restore(Target::Latest).unwrap_err().contains("choose one with --timeline"));
+        let second = promote_and_archive(second, 0, &unrelated);
+        match unrelated.store.restore(Target::Latest) {
+            // The unrelated cluster was a guest of the primary.
+            newest if shares_url => assert_eq!(newest, Ok(second.content())),
+            newest => assert!(newest.unwrap_err().contains("choose one with --timeline")),
+        }
     }
 }
 

@@ -39,6 +39,9 @@ fn a_rolled_back_cluster_leaves_the_archive_alone_until_the_alarm_is_disarmed() 
     world.pass(1);
     world.node.set_rollback_alarm(AlarmAction::Deactivate);
     world.write_for(2);
+    assert_eq!(world.status(0).problem, Some(Problem::NotOwner));
+    assert!(world.store.restore(Target::Latest).unwrap_err().contains("choose one with --timeline"));
+    world.take_over();
     for _ in 0..2 {
         world.pass(30);
         assert!(!has_alarm(&world));
@@ -84,7 +87,9 @@ fn a_timeline_of_peers_that_knew_of_none_hides_no_rollback() {
     let mut recorded = vec![0; 4096];
     let length = copy.open(origin, OpenMode::Read).unwrap().read_at(0, &mut recorded).unwrap();
     for directory in ["member", "other-1", "other-2"] {
-        copy.remove_file(&Path::new("/data").join(directory).join("backup-origin")).unwrap();
+        for file in ["backup-origin", "backup-claim"] {
+            copy.remove_file(&Path::new("/data").join(directory).join(file)).unwrap();
+        }
     }
     world.boot(copy);
     world.write_for(10);

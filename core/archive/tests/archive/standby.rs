@@ -349,6 +349,7 @@ fn a_primary_that_returns_beside_its_successor_is_not_followed() {
     second.pass(100);
     let mut successor = World::new(|it| (it.store, it.config.now_ms) = (world.store.clone(), 7));
     successor.write_for(10);
+    successor.take_over();
     second.pass(6);
     for round in 0..80 {
         if round == 40 {
@@ -362,15 +363,15 @@ fn a_primary_that_returns_beside_its_successor_is_not_followed() {
     }
     assert_eq!(second.content(), before);
     assert!(second.status().source.other_revision > second.revision() + 100);
+}
 
-    // It was a drill after all.
-    for _ in 0..65 {
-        world.write_for(5);
-        second.pass(5);
-    }
-    world.pass(6);
-    second.pass(2);
-    assert_eq!((second.status().state, second.content()), (State::Following, world.content()));
+#[test]
+fn a_primary_with_a_long_backup_lag_is_not_silent_between_uploads() {
+    let mut world = World::new(|it| it.settings.max_lag_ns = 600 * SECOND);
+    world.pass(2);
+    let mut second = Second::of(&world);
+    second.pass(3 * 600);
+    assert_eq!(second.status().primary, Primary::Archiving);
 }
 
 #[test]

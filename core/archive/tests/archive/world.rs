@@ -7,7 +7,7 @@ use archive::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmRequest, InternalRaftRequest};
+use proto::etcdserverpb::{AlarmRequest, CompactionRequest, InternalRaftRequest};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -40,6 +40,10 @@ pub struct Memory {
     pub warnings: Mutex<String>,
     /// Listings and uploads, which S3 bills alike.
     pub billed: Mutex<u64>,
+    /// Reads, which cost less.
+    pub reads: Mutex<u64>,
+    /// The true time, if objects get one, and that of each object.
+    pub times: Mutex<(Option<u64>, BTreeMap<String, u64>)>,
     /// Uploads fail that would take more bytes in all.
     pub quota: Mutex<Option<usize>>,
 }
@@ -113,6 +117,12 @@ impl Store for Memory {
         self.unless(Fault::Unreachable)
     }
 
+    fn list_times(&self, directory: &str, _: &str, each: &mut dyn FnMut(&str, u64)) -> StoreResult<()> {
+        let times = self.times.lock();
+        times.1.iter().filter(|(name, _)| name.starts_with(directory)).for_each(|(name, at)| each(name, *at));
+        Ok(())
+    }
+
     fn create(
         &self,
         name: &str,
@@ -132,6 +142,8 @@ impl Store for Memory {
         object[0] ^= u8::from(name.contains("/base/") && self.unless(Fault::CorruptsBases).is_err());
         let old = self.objects.lock().insert(name.into(), object.clone());
         assert!(old.is_none_or(|old| old == object), "{name} was overwritten");
+        let (now_us, times) = &mut *self.times.lock();
+        times.extend(now_us.map(|now_us| (name.to_owned(), now_us)));
         if name.ends_with(".log") {
             self.unless(Fault::LosesResponsesToSegments)?;
         }
@@ -139,6 +151,7 @@ impl Store for Memory {
     }
 
     fn read(&self, name: &str, each: &mut dyn FnMut(&[u8]) -> StoreResult<()>) -> StoreResult<()> {
+        *self.reads.lock() += 1;
         self.unless(Fault::DeniesReads)?;
         self.objects
             .lock()
@@ -193,7 +206,11 @@ pub struct Node {
 impl Node {
     pub fn set_rollback_alarm(&self, action: AlarmAction) {
         let apply::Alarm { member: member_id, kind: alarm } = apply::Alarm::ROLLBACK;
-        let alarm = Some(AlarmRequest { action: action as i32, member_id, alarm });
+        self.request_alarm(AlarmRequest { action: action as i32, member_id, alarm });
+    }
+
+    fn request_alarm(&self, request: AlarmRequest) {
+        let alarm = Some(request);
         let mut machine = self.machine.borrow_mut();
         machine.propose(InternalRaftRequest { alarm, ..Default::default() }).result.unwrap();
         self.feeds.iter().for_each(|feed| feed.record(&machine.member, self.now(), self.wall_us() * 1000));
@@ -225,6 +242,10 @@ impl Host for Node {
         }
         true
     }
+    fn commit_no_op(&self) -> bool {
+        self.request_alarm(AlarmRequest::default());
+        true
+    }
     fn record(&self, event: Event) {
         self.events.borrow_mut().push(event);
     }
@@ -250,6 +271,8 @@ pub struct World {
     /// The last state of each revision.
     pub history: BTreeMap<i64, Content>,
     pub stalls_chores: bool,
+    /// The store tells when it has received each object.
+    pub dates_objects: bool,
 }
 
 impl World {
@@ -269,7 +292,16 @@ impl World {
             keeps_alarms: false,
         };
         let (store, archivers, history) = Default::default();
-        let mut world = Self { node, store, archivers, settings, config, history, stalls_chores: false };
+        let mut world = Self {
+            node,
+            store,
+            archivers,
+            settings,
+            config,
+            history,
+            stalls_chores: false,
+            dates_objects: false,
+        };
         adjust(&mut world);
         world.restart();
         world
@@ -325,6 +357,35 @@ impl World {
         self.applied();
     }
 
+    pub fn compact(&mut self) {
+        let compaction = Some(CompactionRequest { revision: self.revision(), physical: true });
+        self.propose(InternalRaftRequest { compaction, ..Default::default() });
+    }
+
+    /// Restarts without these `files` in the directories of these `members`.
+    pub fn remove_files(&mut self, members: &[&str], files: &[&str]) {
+        let disk = self.disk();
+        for member in members {
+            // A cluster that has never archived has none.
+            files.iter().for_each(|file| drop(disk.remove_file(&Path::new("/data").join(member).join(file))));
+        }
+        self.boot(disk);
+    }
+
+    /// Restarts with these `members` as if they had just joined.
+    pub fn forget_archive(&mut self, members: &[&str]) {
+        self.remove_files(members, &["backup-origin", "backup-claim"]);
+    }
+
+    /// `etcdutl backup take-over`.
+    pub fn take_over(&mut self) {
+        let takeover = archive::Takeover::of(&*self.store).unwrap();
+        self.pass(6);
+        takeover.grant(&*self.store, self.status(0).timeline.unwrap()).unwrap();
+        self.pass(6);
+        assert_eq!(takeover.outcome(&*self.store).unwrap(), self.status(0).timeline);
+    }
+
     pub fn add_learner(&mut self) {
         let peer_urls = vec!["http://learner:2380".into()];
         let learner =
@@ -361,6 +422,7 @@ impl World {
     pub fn step(&mut self, count: u64) {
         for _ in 0..count {
             *self.node.now.get_mut() += SECOND / 5;
+            self.store.times.lock().0 = self.dates_objects.then(|| self.node.now() / SECOND * 1_000_000);
             for driver in self.archivers.iter_mut().filter(|driver| !driver.is_paused) {
                 if let Some(chore) = driver.chore.take_if(|_| !self.stalls_chores) {
                     driver.archiver.chore_done(chore.run(), &self.node);

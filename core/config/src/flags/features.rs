@@ -237,7 +237,14 @@ pub(super) const FLAGS: &[Flag] = &[
         "initial-restore-bump-revision",
         Kind::Text,
         "",
-        "Raise the restored revision by this amount and mark it compacted, so that watchers list again.",
+        "Raise the restored revision by this amount and mark it compacted, so that watchers list again. By default it skips all earlier revisions; 0 keeps it.",
+    ),
+    Flag::new(
+        Section::Own,
+        "initial-restore-take-over-once",
+        Kind::Text,
+        "",
+        "Make the restored cluster the owner of that backup, unless an earlier takeover had this name. Give a new one, such as today's date.",
     ),
     Flag::new(
         Section::Own,

@@ -213,6 +213,8 @@ pub struct BootInfo {
     pub repaired: Option<String>,
     /// The members whose backend records boot has corrected, because an older etcd had left them wrong.
     pub corrected_members: Vec<String>,
+    /// Another program has written the backend last, or it was copied in. So it may not follow from the Raft log.
+    pub is_backend_foreign: bool,
 }
 
 /// A member ready to run.
@@ -274,6 +276,7 @@ impl LogContent {
             cluster_version: None,
             repaired: None,
             corrected_members: Vec::new(),
+            is_backend_foreign: false,
         }
     }
 
@@ -529,7 +532,8 @@ async fn restart(
     db.settle(cx).await?;
     let watermark = history::watermark_at(&*disk, paths, &log, consistent.0);
     let is_own = db.checksum_rebuild().is_none() && history::has_stamp(&*disk, paths, watermark);
-    if !is_own && !log.is_backend_received || config.forces_new_cluster {
+    let is_foreign = !is_own && !log.is_backend_received;
+    if is_foreign || config.forces_new_cluster {
         history::doubt_backend(cx, &*disk, paths, &log, (consistent.0, config.now_ms)).await?;
     }
     // An idle member may not commit for long, and a rebuild, a salvage or a received snapshot leaves no watermark.
@@ -568,6 +572,7 @@ async fn restart(
         paths,
         Opened { db, scan, auth, cluster, log, raft, wal, v2, corrected_members },
     )?;
+    booted.info.is_backend_foreign = is_foreign && consistent.0 > 0;
     rebuilt.into_iter().for_each(|event| booted.member.record(event));
     loss.into_iter().for_each(|loss| booted.member.recover_from(loss));
     Ok(booted)
@@ -840,6 +845,7 @@ fn assemble(
         cluster_version,
         repaired: log.repaired,
         corrected_members,
+        is_backend_foreign: false,
     };
     let ids = RequestIds::new(own, config.now_ms);
     Ok(Booted {

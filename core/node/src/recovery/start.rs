@@ -55,6 +55,8 @@ pub struct Start {
     is_rejoining: bool,
     /// No peer was seen whose name comes before this member's.
     is_first: bool,
+    /// Whether `--backup-url` holds a backup; `None` until it is listed.
+    has_backup: Option<bool>,
 }
 
 impl Start {
@@ -78,6 +80,7 @@ impl Start {
             blockers: Vec::new(),
             is_rejoining: false,
             is_first: true,
+            has_backup: (!flags.contains(&Flag::Archives)).then_some(false),
         }
     }
 
@@ -88,7 +91,21 @@ impl Start {
             _ if self.is_moved => Directory::Moved,
             directory => directory,
         };
-        decide(directory, &self.flags, self.peers)
+        table::guard_backup(
+            decide(directory, &self.flags, self.peers),
+            &self.flags,
+            self.peers,
+            self.has_backup,
+        )
+    }
+
+    /// Takes the response to [`Question::Archive`].
+    pub fn take_archive(&mut self, has_backup: bool) {
+        self.has_backup = Some(has_backup);
+        if has_backup {
+            // The peers may have founded the cluster, and archived it, since they responded.
+            self.ask_again();
+        }
     }
 
     /// Makes the process confirm its peer URLs before it does anything else.

@@ -4,22 +4,15 @@ use super::{commit, refusal, standby_of};
 use crate::{Caller, Host, Result, read};
 use node::standby::{Position, Primary, Promotion, Seal, Standby, State, Status};
 use std::time::Duration;
+use types::{REVISIONS_ADDED, revisions_in};
 
-/// The least that a promotion adds to the revision when writes may be missing: more than a cluster makes in a week.
-pub const REVISIONS_ADDED: u64 = 1_000_000_000;
-/// The revision bump per second of age of the standby's position: more than a cluster can write. Another standby may
-/// have been promoted and taken writes during that time.
-const REVISIONS_PER_SECOND: u64 = 100_000;
 /// How often the archived log may grow before a promotion stops catching up. With a running primary it would never
 /// finish.
 const GROWTHS_MAX: u32 = 3;
-/// A promotion follows a shutdown within minutes. A primary that has seemed stopped for longer has more likely been
-/// started again without the archive.
-const STOP_AGE_NS_MAX: u64 = 300_000_000_000;
 const POLL: Duration = Duration::from_millis(5);
 
 /// The options of `etcdctl standby promote`.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Wish {
     /// `--force`: promote even if the primary may still be running.
     pub is_forced: bool,
@@ -29,6 +22,8 @@ pub struct Wish {
     pub revisions_added: Option<u64>,
     /// `--skip-unapplied`, with `is_forced`: promote at once, without applying the rest of the archive.
     pub skips_unapplied: bool,
+    /// `--timeline`: the operator's choice between two clusters that the archive cannot tell apart.
+    pub timeline: Option<String>,
 }
 
 /// Promotes a standby once it has applied all that the archive lists, however long that takes. A second call changes nothing.
@@ -44,7 +39,7 @@ pub async fn promote(caller: &Caller<impl Host>, wish: Wish) -> Result<Status> {
         if standby.is_over() {
             return Err(api::error::STOPPED.into());
         }
-        let promotion = decide(&status, is_fresh, wish).map_err(refusal)?;
+        let promotion = decide(&status, is_fresh, &wish).map_err(refusal)?;
         // The primary's auth rules may have changed meanwhile.
         caller.permit_administration().await?;
         commit(host, standby, promotion).await?;
@@ -114,8 +109,9 @@ async fn apply_up_to(host: &impl Host, standby: &Standby, index: u64) -> bool {
 ///
 /// # Errors
 /// The reason for the rejection and its remedy, as a message for the operator.
-pub fn decide(status: &Status, is_fresh: bool, wish: Wish) -> std::result::Result<Promotion, String> {
+pub fn decide(status: &Status, is_fresh: bool, wish: &Wish) -> std::result::Result<Promotion, String> {
     let revision = sound_revision(status)?;
+    check_choice(status, wish)?;
     check_final_revision_reached(wish, revision)?;
     let primary = if is_fresh { status.primary } else { Primary::Unknown };
     let mut promotion = Promotion::default();
@@ -135,12 +131,10 @@ pub fn decide(status: &Status, is_fresh: bool, wish: Wish) -> std::result::Resul
              --force instead of --final-revision"
         ));
     }
-    // With --force, assume that the primary may have restarted.
-    let has_all = !wish.is_forced && primary == Primary::Stopped;
     // Clients may have seen the revisions of another history, or those that are skipped.
     let has_other_revisions =
         status.state == State::Forked || promotion.skipped_to.is_some_and(|skipped| skipped > revision);
-    let keeps_revisions = (has_all || wish.final_revision.is_some()) && !has_other_revisions;
+    let keeps_revisions = wish.final_revision.is_some() && !has_other_revisions;
     // Changes of users and leases make no revision, so only the archiver's own shutdown shows that it has them all.
     promotion.is_complete = keeps_revisions && status.source.stop.is_some();
     promotion.revision = if keeps_revisions { revision } else { 0 };
@@ -169,7 +163,25 @@ fn sound_revision(status: &Status) -> std::result::Result<i64, String> {
     }
 }
 
-fn check_final_revision_reached(wish: Wish, revision: i64) -> std::result::Result<(), String> {
+/// Only the operator knows which of a cluster and its copy is production.
+fn check_choice(status: &Status, wish: &Wish) -> std::result::Result<(), String> {
+    let own = status.record.position.as_ref().map_or("", |at| &at.timeline);
+    let number = own.split('-').next().and_then(|it| it.parse::<u32>().ok());
+    match &wish.timeline {
+        Some(given) if given == own || given.parse().ok().is_some_and(|it| Some(it) == number) => Ok(()),
+        Some(_) => Err(format!(
+            "this standby has the data of timeline {own}; to use another one, run etcdutl backup restore --timeline --take-over"
+        )),
+        None if status.source.is_disputed => Err(format!(
+            "{}. If the primary is lost, choose: to keep this standby's data, add --timeline={own}; to use the other \
+             cluster's, run etcdutl backup restore --timeline --take-over",
+            status.source.problem.as_deref().unwrap_or_default()
+        )),
+        None => Ok(()),
+    }
+}
+
+fn check_final_revision_reached(wish: &Wish, revision: i64) -> std::result::Result<(), String> {
     match wish.final_revision {
         Some(wanted) if wanted > revision => Err(format!(
             "the standby is at revision {revision}, not at {wanted}; let the primary archive the rest, or give --force \
@@ -181,7 +193,7 @@ fn check_final_revision_reached(wish: Wish, revision: i64) -> std::result::Resul
 
 /// The revision of the newest listed state, if the standby will not apply it. One that follows a running primary has
 /// applied what was listed when the operator asked.
-fn unapplied_revision(status: &Status, is_fresh: bool, wish: Wish) -> Option<i64> {
+fn unapplied_revision(status: &Status, is_fresh: bool, wish: &Wish) -> Option<i64> {
     let source = &status.source;
     let is_stuck = source.problem.is_some() || source.lacks_marker || !is_fresh || wish.skips_unapplied;
     let (index, revision) = source.listed.max((source.end.index, source.end.revision));
@@ -189,12 +201,12 @@ fn unapplied_revision(status: &Status, is_fresh: bool, wish: Wish) -> Option<i64
     (is_stuck && index > at.index).then_some(revision.max(at.revision))
 }
 
-/// `--force` accepts only the loss of writes that were never archived. Skipping archived writes also needs
+/// `--force` accepts only the loss of writes that were never archived. Skipping archived writes, or what may be some, also needs
 /// `--skip-unapplied`.
 fn check_nothing_is_skipped(
     status: &Status,
     promotion: Promotion,
-    wish: Wish,
+    wish: &Wish,
     revision: i64,
 ) -> std::result::Result<(), String> {
     let unnamed = if status.source.lacks_marker {
@@ -208,10 +220,7 @@ fn check_nothing_is_skipped(
         Some(listed) => {
             format!("the archive reaches revision {listed}, and the standby cannot apply the rest")
         }
-        // Nothing shows that it had caught up before it was started.
-        None if status.source.checked_at.is_none() => {
-            "the standby could not list the archive since its start".into()
-        }
+        None if promotion.is_archive_unread => "the standby cannot read the archive to its end".into(),
         None => return Ok(()),
     };
     Err(format!(
@@ -220,17 +229,15 @@ fn check_nothing_is_skipped(
     ))
 }
 
-/// Without `--force`, the archive must show that the primary has stopped, and the standby must have all of it.
+/// Without `--force`, only the operator's `--final-revision` says that the primary has stopped. The archive can refute that, but
+/// never shows it: a primary may run on without reaching the archive.
 fn check_primary_has_stopped(
     status: &Status,
     primary: Primary,
-    wish: Wish,
+    wish: &Wish,
     revision: i64,
 ) -> std::result::Result<(), String> {
-    let (source, seconds) = (&status.source, |ns: u64| ns.div_ceil(1_000_000_000));
-    let lag_ns = status.lag_ns.unwrap_or(0);
-    // An outage of the archive would have hidden a restart.
-    let is_stop_doubtful = lag_ns > STOP_AGE_NS_MAX || status.outage_age_ns.is_some_and(|age| age < lag_ns);
+    let source = &status.source;
     let objection = match (&source.problem, primary) {
         (Some(problem), _) if status.state == State::Forked => format!("the standby is forked: {problem}"),
         (Some(problem), _) => format!("the standby is stalled: {problem}; fix that and run the command again"),
@@ -245,28 +252,22 @@ fn check_primary_has_stopped(
                                            is lost, check that no other standby has taken over"
             .into(),
         (_, Primary::Archiving) => format!(
-            "the primary is still archiving: it wrote {}s ago, and counts as lost after {}s; use etcdctl standby \
-             switchover, or stop all its members first",
-            status.quiet_ns / 1_000_000_000,
-            seconds(source.quiet_ns_max)
+            "the primary is still archiving: it wrote {}s ago; use etcdctl standby switchover, or stop all its members and \
+             give --final-revision",
+            status.quiet_ns / 1_000_000_000
         ),
         _ if !status.is_caught_up() => format!(
             "the archive reaches revision {}, and the standby has not caught up; run the command again",
             source.end.revision
         ),
-        (_, Primary::PartlyStopped) if wish.final_revision.is_none() => {
-            "not every member of the primary is known to have stopped; stop the others, and give --final-revision if some \
-             do not archive"
-                .into()
-        }
-        (_, Primary::Stopped) if wish.final_revision.is_none() && is_stop_doubtful => format!(
-            "the primary stopped {}s ago, and may have run since without archiving; if it has not, give \
-             --final-revision={revision}",
-            seconds(lag_ns)
-        ),
+        _ if wish.final_revision.is_none() => "the primary may be running without its archive; use etcdctl standby switchover, \
+                                               or stop all its members and give the revision that they had as --final-revision"
+            .into(),
         _ => return Ok(()),
     };
-    Err(format!("{objection}; --force promotes at revision {revision} and loses any later write"))
+    Err(format!(
+        "{objection}; once the primary is fenced, --force promotes at revision {revision} and loses any later write"
+    ))
 }
 
 /// A bump past every revision that clients may have seen after `revision`, on the primary or on another cluster.
@@ -274,7 +275,7 @@ fn revisions_to_skip(status: &Status, revision: i64) -> u64 {
     let source = &status.source;
     let archived =
         source.end.revision.max(source.listed.1).max(source.other_revision).max(revision).abs_diff(revision);
-    archived.saturating_add(REVISIONS_ADDED + status.position_age_ns / 1_000_000_000 * REVISIONS_PER_SECOND)
+    archived.saturating_add(REVISIONS_ADDED + revisions_in(status.position_age_ns))
 }
 
 #[cfg(test)]
@@ -293,10 +294,35 @@ mod tests {
         status
     }
 
+    fn forced() -> Wish {
+        Wish { is_forced: true, ..Wish::default() }
+    }
+
+    #[test]
+    fn nothing_that_the_archive_shows_allows_a_promotion() {
+        use Primary::{Archiving, PartlyStopped, Silent, Stopped, Unknown};
+        for primary in [Archiving, PartlyStopped, Silent, Stopped, Unknown] {
+            let refusal = decide(&caught_up(primary), true, &Wish::default()).unwrap_err();
+            assert!(refusal.contains("--force promotes at revision 7"), "{refusal}");
+        }
+    }
+
+    #[test]
+    fn a_standby_that_may_have_a_clones_entries_needs_the_operators_choice() {
+        let mut status = caught_up(Primary::Silent);
+        status.source.is_disputed = true;
+        status.record.position.as_mut().unwrap().timeline = "000002-00000000000000ab-000000cd".into();
+        let choose =
+            |timeline: &str| decide(&status, true, &Wish { timeline: Some(timeline.into()), ..forced() });
+        assert!(decide(&status, true, &forced()).unwrap_err().contains("add --timeline=000002-"));
+        assert!(choose("2").is_ok() && choose("000002-00000000000000ab-000000cd").is_ok());
+        assert!(choose("3").unwrap_err().contains("etcdutl backup restore"));
+    }
+
     #[test]
     fn a_later_promotion_of_the_same_state_skips_the_revisions_of_an_earlier_one() {
         let mut status = caught_up(Primary::Silent);
-        let bump = |status: &Status| decide(status, true, Wish::default()).unwrap().revisions_added;
+        let bump = |status: &Status| decide(status, true, &forced()).unwrap().revisions_added;
         let first = bump(&status);
         status.position_age_ns += 60 * SECOND_NS;
         assert!(first >= REVISIONS_ADDED && bump(&status) > first + 60 * 50_000);
@@ -309,10 +335,10 @@ mod tests {
     fn a_final_revision_proves_completeness_only_after_the_archivers_shutdown() {
         let wish = |revision| Wish { final_revision: Some(revision), ..Wish::default() };
         for (primary, is_complete) in [(Primary::PartlyStopped, true), (Primary::Silent, false)] {
-            let promotion = decide(&caught_up(primary), true, wish(7)).unwrap();
+            let promotion = decide(&caught_up(primary), true, &wish(7)).unwrap();
             assert_eq!((promotion.is_complete, promotion.revisions_added), (is_complete, 0));
             for wrong in [6, 8] {
-                let refusal = decide(&caught_up(primary), true, wish(wrong)).unwrap_err();
+                let refusal = decide(&caught_up(primary), true, &wish(wrong)).unwrap_err();
                 assert!(refusal.contains("--force instead of --final-revision"), "{refusal}");
             }
         }
@@ -320,22 +346,21 @@ mod tests {
 
     #[test]
     fn only_the_flag_for_it_leaves_out_listed_entries() {
-        let forced = Wish { is_forced: true, ..Wish::default() };
-        let skipping = Wish { skips_unapplied: true, ..forced };
-        let behind: [fn(&mut Status); 3] = [
+        let skipping = Wish { skips_unapplied: true, final_revision: Some(7), ..forced() };
+        let behind: [fn(&mut Status); 4] = [
             |status| (status.source.end.index, status.source.end.revision) = (1, 9),
             |status| status.source.listed = (1, 9),
             |status| status.source.checked_at = None,
+            |_| {},
         ];
-        for (change, skipped_to) in behind.into_iter().zip([Some(9), Some(9), None]) {
+        for (change, skipped_to) in behind.into_iter().zip([Some(9), Some(9), None, None]) {
             let mut status = caught_up(Primary::Unknown);
             status.source.problem = Some("the bucket fails".into());
-            let promotion = decide(&status, false, forced).unwrap();
-            assert_eq!((promotion.skipped_to, promotion.is_archive_unread), (None, true));
             change(&mut status);
-            let refusal = decide(&status, false, forced).unwrap_err();
+            let refusal = decide(&status, false, &forced()).unwrap_err();
             assert!(refusal.find("fix that").unwrap() < refusal.find("--force --skip-unapplied").unwrap());
-            let promotion = decide(&status, false, Wish { final_revision: Some(7), ..skipping }).unwrap();
+            let promotion = decide(&status, false, &skipping).unwrap();
+            assert!(promotion.is_archive_unread);
             assert_eq!(
                 (promotion.skipped_to, promotion.revisions_added > 0),
                 (skipped_to, skipped_to.is_some())
@@ -349,8 +374,8 @@ mod tests {
             for primary in [Primary::Archiving, Primary::Silent, Primary::Stopped] {
                 let mut status = caught_up(primary);
                 status.seal = seal;
-                assert!(decide(&status, true, Wish::default()).unwrap_err().contains("switchover again"));
-                let forced = decide(&status, true, Wish { is_forced: true, ..Wish::default() }).unwrap();
+                assert!(decide(&status, true, &Wish::default()).unwrap_err().contains("switchover again"));
+                let forced = decide(&status, true, &forced()).unwrap();
                 assert!(!forced.is_complete && forced.revisions_added > 0);
             }
         }

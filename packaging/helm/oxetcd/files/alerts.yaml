@@ -108,7 +108,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.instance }} has a backup that lags or fails'
+          summary: '{{ $labels.instance }} has a backup that lags or fails, or does not own it'
           description: 'oxetcd_backup_problem and the server log have the cause. See docs/continuous-backup.md.'
       - alert: EtcdBackupIsAmbiguous
         expr: oxetcd_backup_other_histories{job=~".*etcd.*"} > 0
@@ -116,7 +116,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} shares its backup URL with another history'
-          description: 'A restore will need --timeline. See docs/continuous-backup.md.'
+          description: 'A drill or a clone needs its own URL. See docs/continuous-backup.md.'
       - alert: EtcdStandbyIsBehind
         expr: oxetcd_standby_lag_seconds{job=~".*etcd.*"} > 60
         for: 5m

@@ -38,7 +38,7 @@
   {{- end -}}
 {{- end -}}
 {{- with .Values.restore -}}
-  {{- if and (not .url) (or .toTime .toRevision .timeline) }}{{ fail "the settings in restore have no effect; set restore.url" }}{{ end -}}
+  {{- if and (not .url) (or .toTime .toRevision .timeline .takeOverOnce) }}{{ fail "the settings in restore have no effect; set restore.url" }}{{ end -}}
   {{- if and .toTime .toRevision }}{{ fail "set restore.toTime or restore.toRevision, not both" }}{{ end -}}
 {{- end -}}
 {{- if $standby -}}

@@ -32,8 +32,11 @@ ETCD_INITIAL_RESTORE_TIMELINE: {{ quote . }}
 {{- if .identitySecret }}
 ETCD_INITIAL_RESTORE_IDENTITY: /etc/etcd/restore/identity
 {{- end }}
-{{- with .bumpRevision }}
-ETCD_INITIAL_RESTORE_BUMP_REVISION: {{ int64 . | quote }}
+{{- with .takeOverOnce }}
+ETCD_INITIAL_RESTORE_TAKE_OVER_ONCE: {{ quote . }}
+{{- end }}
+{{- if not (has (kindOf .bumpRevision) (list "string" "invalid")) }}
+ETCD_INITIAL_RESTORE_BUMP_REVISION: {{ int64 .bumpRevision | quote }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -16,13 +16,13 @@ impl Etcdctl {
     pub(super) fn new(given: &Flags, has_endpoints_variable: bool) -> Self {
         let mut flags = String::new();
         for name in ["cacert", "cert", "key", "password-file"].into_iter().filter(|it| given.is_given(it)) {
-            flags += &format!(" --{name}={}", quoted(&given.text(name)));
+            flags += &format!(" --{name}={}", cli::shell_word(&given.text(name)));
         }
         if given.bool("insecure-skip-tls-verify") {
             flags += " --insecure-skip-tls-verify";
         }
         if let Some(user) = given.text("user").split(':').next().filter(|name| !name.is_empty()) {
-            flags += &format!(" --user={}", quoted(user));
+            flags += &format!(" --user={}", cli::shell_word(user));
         }
         if given.is_given("auth-jwt-token") {
             flags += " --auth-jwt-token=\"$TOKEN\"";
@@ -32,22 +32,13 @@ impl Etcdctl {
 
     /// The command line that sends `command` to `endpoints`.
     pub(super) fn at(&self, endpoints: &[&str], command: &str) -> String {
-        let (endpoints, flags) = (quoted(&endpoints.join(",")), &self.flags);
+        let (endpoints, flags) = (cli::shell_word(&endpoints.join(",")), &self.flags);
         if self.has_endpoints_variable {
             format!("ETCDCTL_ENDPOINTS={endpoints} etcdctl{flags} {command}")
         } else {
             format!("etcdctl --endpoints={endpoints}{flags} {command}")
         }
     }
-}
-
-/// `text` as one word of a POSIX shell. Names and URLs come from servers, and must not add commands.
-pub(super) fn quoted(text: &str) -> String {
-    let is_plain = |character: char| character.is_ascii_alphanumeric() || "_-.,:/=@%+".contains(character);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]

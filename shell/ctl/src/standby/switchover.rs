@@ -17,11 +17,15 @@ pub(super) const COMMAND: Command = Command {
     usage: "--standby <endpoint> [options]",
     about: "Seals the primary in --endpoints and promotes its standby, without losing a write",
     details: "The primary rejects writes from the seal on. After an interruption, run the command again.\n\
-              It has no time limit; with --command-timeout, or on Ctrl-C, it lifts the seal unless that is already final.",
+              It has no time limit; with --command-timeout, or on Ctrl-C, it lifts the seal, unless that is final or the standby does not respond.",
     flags: &[
         Flag::switch(
             "abort",
             "lift the seal of an unfinished switchover, unless the primary was handed over",
+        ),
+        Flag::switch(
+            "force",
+            "with --abort, lift the seal although the standby cannot confirm that it was not promoted",
         ),
         Flag::text("standby", "the standby's endpoint; it gets the same credentials and TLS flags"),
     ],
@@ -43,11 +47,17 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
             "give the primary in --endpoints, and the standby's one endpoint in --standby",
         ));
     }
+    if invocation.flags.bool("force") && !invocation.flags.bool("abort") {
+        return Err(Failure::arguments(
+            "--force is for --abort; to promote without the primary, use etcdctl standby promote",
+        ));
+    }
     let session = Session::without_time_limit(invocation, &[Format::Simple, Format::Json])?;
     let text = block_on(async {
         let sites = Connections::new(&session, standby)?;
         if invocation.flags.bool("abort") {
-            let was_sealed = switchover::abort(&sites).await.map_err(failure)?;
+            let was_sealed =
+                switchover::abort(&sites, invocation.flags.bool("force")).await.map_err(failure)?;
             return Ok(describe_abort(was_sealed, session.style.format));
         }
         let outcome = switchover::run(&sites).await.map_err(failure)?;

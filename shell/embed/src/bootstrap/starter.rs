@@ -25,6 +25,10 @@ const POLL_TIMEOUTS: [Duration; 2] = [Duration::from_secs(1), Duration::from_sec
 /// cluster dials it several times meanwhile, and it can return to that by itself only before its first write.
 const LONE_FOUNDER_PAUSE: Duration = Duration::from_millis(500);
 
+const BESIDE_BACKUP: &str = "If the data directory is only missing, mount it. To restore the backup, set --initial-restore-url to that \
+    URL and --initial-restore-take-over-once to a new name; several members need --auto-rejoin too, or etcdutl backup restore \
+    --take-over on each. To start afresh, give another --backup-url";
+
 /// Why the member has not started.
 pub(crate) struct NotStarted {
     pub error: StartError,
@@ -182,8 +186,41 @@ impl<'a> Starter<'a> {
             }
             Question::Statuses => self.ask_for_statuses()?,
             Question::QuorumLoss => self.start.take_quorum_loss(survivor::has_lost_quorum(&self.options)?),
+            Question::Archive => self.ask_archive()?,
         }
         Ok(())
+    }
+
+    /// Returns without an answer if the target fails: that does not show that it holds no backup.
+    fn ask_archive(&mut self) -> Result<(), StartError> {
+        let flags =
+            self.options.extensions.settings.backup.as_ref().expect("the flag has raised the question");
+        let backup =
+            flags.open(&self.options.boot, &self.options.advertise_peer_urls).map_err(StartError::Flags)?;
+        let error = match archive::has_backup(&*backup.store) {
+            Ok(has_backup) => {
+                self.start.take_archive(has_backup);
+                return Ok(());
+            }
+            Err(error) => {
+                format!("this member has no data, and cannot tell whether --backup-url holds it: {error}")
+            }
+        };
+        let remedy = "fix the target, or start once without --backup-url to found a new cluster";
+        if !self.options.extensions.settings.waits_for_peers {
+            return Err(StartError::Failed(format!("{error}; {remedy}")));
+        }
+        if self.serve_probes()?.set_reason(&error) {
+            tracing::warn!(error, remedy, "waiting for the backup target");
+        }
+        std::thread::sleep(RETRY_INTERVAL);
+        self.start.ask_again();
+        Ok(())
+    }
+
+    fn serve_probes(&mut self) -> Result<&mut WaitingServer, StartError> {
+        let server = self.server.take().map_or_else(|| WaitingServer::for_probes(&self.options), Ok)?;
+        Ok(self.server.insert(server))
     }
 
     fn ask_for_lists(&mut self) -> Result<(), NotStarted> {
@@ -245,12 +282,16 @@ impl<'a> Starter<'a> {
                     );
                 }
             }
+            Awaited::ArchivedCluster => {
+                const REASON: &str = "this member has no data, and --backup-url holds a backup; waiting for a peer that runs that cluster";
+                if self.serve_probes()?.set_reason(REASON) {
+                    tracing::warn!("if-they-have-no-data" = BESIDE_BACKUP, "{REASON}");
+                }
+            }
             Awaited::Quorum => {
                 const REASON: &str =
                     "waiting for a quorum of the other members, to recover the unusable WAL from them";
-                let server =
-                    self.server.take().map_or_else(|| WaitingServer::for_probes(&self.options), Ok)?;
-                if self.server.insert(server).set_reason(REASON) {
+                if self.serve_probes()?.set_reason(REASON) {
                     tracing::warn!(
                         "if-they-run" = "check that --initial-cluster lists the current members",
                         "if-it-does" = "they may not know that this member has run. Unless they have lost their data too, \
@@ -314,6 +355,9 @@ impl<'a> Starter<'a> {
                 types::advice!(compare),
                 types::advice!(move_away)
             )),
+            Reason::Archived => StartError::Failed(format!(
+                "this member has no data, and would start an empty cluster although --backup-url holds a backup. {BESIDE_BACKUP}"
+            )),
             Reason::StandbyJoins => StartError::Flags(
                 "a standby is a new cluster of one member; to join a cluster, remove --standby-url".into(),
             ),
@@ -348,6 +392,7 @@ fn flags(options: &Options) -> Result<Vec<Flag>, StartError> {
         (boot.initial_cluster.len() <= 1 && !founders::uses_discovery(options)).then_some(Flag::Sole),
         settings.standby.is_some().then_some(Flag::Standby),
         settings.restore.is_some().then_some(Flag::Backup),
+        settings.backup.is_some().then_some(Flag::Archives),
         (!settings.waits_for_peers).then_some(Flag::Embedded),
     ];
     let rejoin = settings.rejoin.as_ref().filter(|_| !boot.forces_new_cluster);

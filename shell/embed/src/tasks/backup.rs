@@ -52,7 +52,7 @@ impl BackupFlags {
     }
 
     /// Opens the target, which needs no network.
-    pub fn open(&self, boot: &node::BootConfig) -> Result<OpenedBackup, String> {
+    pub fn open(&self, boot: &node::BootConfig, peer_urls: &[String]) -> Result<OpenedBackup, String> {
         let dirs: Vec<_> =
             [Some(&boot.data_dir), boot.wal_dir.as_ref()].into_iter().flatten().cloned().collect();
         let store =
@@ -62,6 +62,7 @@ impl BackupFlags {
         flags.settings.quota_bytes =
             apply::Quota::from_flag(boot.quota_bytes).reported().try_into().unwrap_or(0);
         flags.settings.min_lease_ttl = boot.min_lease_ttl;
+        flags.settings.hosts = archive::hash_of_hosts(peer_urls);
         Ok(OpenedBackup { flags, store, feed: Arc::default() })
     }
 }
@@ -82,6 +83,7 @@ impl OpenedBackup {
     ) -> io::Result<(Backup, impl FnOnce(Rc<Local>) + use<>)> {
         let Self { flags: BackupFlags { target, mut settings }, store, feed } = self;
         (settings.member, settings.cluster) = (info.member, info.cluster);
+        settings.is_backend_foreign = info.is_backend_foreign;
         let max_lag = Duration::from_nanos(settings.max_lag_ns);
         tracing::info!(url = %target, "max-lag" = ?max_lag, encrypted = settings.recipients.is_some(), "starting continuous backup");
         let (requests, received) = unbounded_channel();

@@ -41,6 +41,7 @@ fn size(bytes: u64) -> Field {
 
 pub(super) fn ranges(source: &Source, timeline: &Timeline) -> Result<Vec<Vec<Field>>, Failure> {
     let overview = timeline.overview(&*source.store).map_err(Failure::error)?;
+    let role = source.role_of(timeline.name)?;
     let count = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
     let row = |range: archive::Range| {
         vec![
@@ -55,6 +56,7 @@ pub(super) fn ranges(source: &Source, timeline: &Timeline) -> Result<Vec<Vec<Fie
             size(range.size),
             Field::text("lastSeen", "LastSeen", "last seen", time_text(overview.last_seen_us)),
             Field::number("parent", "Parent", "parent", overview.parent.map_or(0, |it| it.number.into())),
+            Field::text("role", "Role", "role", role.name().into()),
         ]
     };
     Ok(timeline.ranges().into_iter().map(row).collect())

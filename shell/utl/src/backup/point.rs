@@ -2,18 +2,16 @@
 
 use super::source::{IDENTITY, RETRY_FOR, Source, TIMELINE, Terminal, now_us, time_text};
 use archive::{Cause, Restoration, Target};
-use cli::{Failure, Flag, Flags, Progress, warn};
+use cli::{Failure, Flag, Flags, Progress, shell_word, warn};
 use std::path::Path;
 use std::time::Duration;
 
-pub(super) const FLAGS: &[Flag] = &[
-    IDENTITY,
-    RETRY_FOR,
-    TIMELINE,
-    Flag::uint("to-index", "use the state after this Raft index, as an earlier restore has printed it"),
-    Flag::int("to-revision", "use the last state that had this revision"),
-    Flag::text("to-time", "use the state at this time, such as 2026-01-31T14:05:00Z or \"10m ago\""),
-];
+pub(super) const TO_INDEX: Flag =
+    Flag::uint("to-index", "use the state after this Raft index, as an earlier restore has printed it");
+pub(super) const TO_REVISION: Flag = Flag::int("to-revision", "use the last state that had this revision");
+pub(super) const TO_TIME: Flag =
+    Flag::text("to-time", "use the state at this time, such as 2026-01-31T14:05:00Z or \"10m ago\"");
+pub(super) const FLAGS: &[Flag] = &[IDENTITY, RETRY_FOR, TIMELINE, TO_INDEX, TO_REVISION, TO_TIME];
 
 pub(super) fn target(flags: &Flags) -> Result<Target, Failure> {
     if flags.is_given("to-index") {
@@ -54,10 +52,10 @@ pub(super) fn build(
         };
         let (Cause::NotYetHeld { complete_us, next_us }, Target::Time(time_us)) = (error.cause(), target)
         else {
-            return Err(Failure::error(error));
+            return Err(with_command(&error));
         };
         if time_us > began_us || now_us() >= next_us {
-            return Err(Failure::error(error));
+            return Err(with_command(&error));
         }
         if !std::mem::replace(&mut has_waited, true) {
             Progress::erase();
@@ -75,6 +73,39 @@ pub(super) fn build(
             .try_for_each(|timeline| timeline.refresh(&*source.store))
             .map_err(Failure::error)?;
     }
+}
+
+/// Adds the command for an earlier revision to the failure of a restore by time.
+fn with_command(error: &archive::Error) -> Failure {
+    let Some((timeline, revision)) = error.earlier() else { return Failure::error(error) };
+    let words: Vec<_> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+    Failure::error(format!(
+        "{error}\nRevision {revision} of timeline {timeline} {}. To use it, run:\n  {}",
+        types::RestoreNotice::EarlierRevision.text(),
+        at_revision(&words, timeline, revision)
+    ))
+}
+
+/// The command line `words` with a revision in place of its time, and without its passwords.
+fn at_revision(words: &[String], timeline: &str, revision: i64) -> String {
+    let (mut kept, mut words) = (Vec::new(), words.iter());
+    while let Some(word) = words.next() {
+        let (flag, value) =
+            word.split_once('=').map_or((word.as_str(), None), |(flag, value)| (flag, Some(value)));
+        if !["--to-time", "--timeline", "--user", "--password"].contains(&flag) {
+            kept.push(shell_word(word));
+            continue;
+        }
+        let value = value.or_else(|| words.next().map(String::as_str)).unwrap_or_default();
+        match flag {
+            "--to-time" => kept.push(format!("--timeline={timeline} --to-revision={revision}")),
+            "--user" => {
+                kept.push(format!("--user={}", shell_word(value.split(':').next().unwrap_or_default())))
+            }
+            _ => {}
+        }
+    }
+    kept.join(" ")
 }
 
 /// Says what the database holds. `is_member` if its alarms were dropped for a new member.
@@ -113,5 +144,18 @@ pub(super) fn describe(
             "clear it with etcdctl alarm disarm"
         };
         warn(format!("Warning: the cluster had the alarm {} at this point; {fate}", alarms.join(" and ")));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_offered_command_has_the_other_flags_and_no_password() {
+        let line = "etcdutl|backup|recover|s3://b/p?region=x|--to-time|10m ago|--timeline=1|--user|root:pw|--password=pw|--prefix=a b";
+        let words: Vec<_> = line.split('|').map(String::from).collect();
+        assert_eq!(
+            super::at_revision(&words, "T+1", 7),
+            "etcdutl backup recover 's3://b/p?region=x' --timeline=T+1 --to-revision=7 --user=root '--prefix=a b'"
+        );
     }
 }

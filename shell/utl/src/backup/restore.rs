@@ -1,23 +1,38 @@
 //! `backup restore`: a new member's data directory at a revision or time.
 
 use super::scratch::Scratch;
-use super::source::{self, Listing, Source, time_text};
+use super::source::{self, IDENTITY, Listing, RETRY_FOR, Source, TIMELINE, now_us, time_text};
 use super::{point, snapshot};
 use crate::new_directory::NewDirectory;
 use crate::{log, restore};
-use cli::{Command, Failure, Invocation, Progress, warn};
+use archive::{Restoration, Takeover, Ticket};
+use cli::{Command, Failure, Flag, Flags, Invocation, Progress, warn};
+use node::RestoreConfig;
 use node::unfinished::Builder;
 use os::RealDisk;
 
 pub(super) const COMMAND: Command = Command {
     name: "restore",
-    usage: "<URL> --data-dir {output dir} [--to-revision N | --to-time T] [options]",
+    usage: "<URL> --data-dir {output dir} [--take-over] [--to-revision N | --to-time T] [options]",
     about: "Restores a member's data directory from a continuous backup, or from the URL of a snapshot file",
+    details: "Without --bump-revision it raises the revision past all earlier ones, and marks it compacted.\n\
+              --bump-revision 0 keeps the revision and the history.",
     flags: restore::FLAGS,
-    shared_flags: point::FLAGS,
+    shared_flags: FLAGS,
     run: Some(run),
     ..Command::EMPTY
 };
+
+const FLAGS: &[Flag] = &[
+    IDENTITY,
+    RETRY_FOR,
+    Flag::switch("take-over", "make the restored cluster the owner of this backup; not for a drill"),
+    Flag::text("take-over-once", "the same, unless an earlier takeover of this backup had this name"),
+    TIMELINE,
+    point::TO_INDEX,
+    point::TO_REVISION,
+    point::TO_TIME,
+];
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let (target, scratch) = (point::target(&invocation.flags)?, Scratch::new()?);
@@ -33,22 +48,43 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         }
     };
     let restoration = point::build(&mut source, target, &config.snapshot, config.checks_digest)?;
+    bump_revision(&mut config, &invocation.flags, &restoration, source.newest_revision);
+    let (takeover, ticket) = takeover(&source, &invocation.flags)?;
+    let bump = config.revisions_added;
     let (data_dir, contents) = (config.data_dir.clone(), restoration.contents.clone());
     let write = || {
         let restored = directory.fill(config, Some(contents))?;
-        restoration.record_origin(&RealDisk::new(), &data_dir, &restored)?;
+        restoration.record_origin(&RealDisk::new(), &data_dir, &restored, takeover)?;
         directory.finish().map(|()| restored)
     };
     let restored = scratch
         .uninterrupted(|| Progress::during("writing the data directory", write))
         .map_err(Failure::error)?;
+    // Last, so that a restore that has failed can be repeated under the same name.
+    ticket.iter().try_for_each(|ticket| ticket.use_up(&*source.store)).map_err(Failure::error)?;
     restore::log_members(&restored);
     point::describe(&restoration, true);
+    if bump > 0 {
+        warn(format!(
+            "The revision was raised to {} and marked compacted, so watchers list again.",
+            restored.revision
+        ));
+    }
+    warn(if takeover.is_some() {
+        "The cluster becomes the owner of this backup once it runs with it as its --backup-url."
+    } else {
+        "The cluster does not own this backup. If it replaces production and keeps the --backup-url, run etcdutl backup \
+         take-over once it has started."
+    });
     if restored.members.len() > 1 {
         warn(format!(
-            "Restore the other members from the same archive with --timeline {} --to-index {}. The cluster ID must be {} \
-             for each: members that were restored to different points get different IDs, and do not join.",
-            restoration.label, restoration.point.link.index, restored.cluster
+            "Restore the other members from the same archive with --timeline {} --to-index {} --bump-revision {bump}{}{}. The \
+             cluster ID must be {} for each: members that were restored differently get different IDs, and do not join.",
+            restoration.label,
+            restoration.point.link.index,
+            if bump > 0 { " --mark-compacted" } else { "" },
+            if takeover.is_some() { " --take-over" } else { "" },
+            restored.cluster
         ));
     }
     let fields = [
@@ -60,4 +96,31 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     ];
     log::info("restored backup", &fields);
     Ok(())
+}
+
+/// Clients have seen revisions that the restore undoes. If the cluster used them again, a watcher would miss those writes.
+fn bump_revision(config: &mut RestoreConfig, flags: &Flags, restoration: &Restoration, newest: i64) {
+    if !flags.is_given("bump-revision") {
+        let now_us = (config.initial_cluster.len() == 1).then(now_us);
+        config.revisions_added = restoration.revision_bump(newest, now_us);
+    } else if restoration.point.revision.saturating_add_unsigned(config.revisions_added) < newest {
+        warn(format!(
+            "Warning: the archive reaches revision {newest}, so with this --bump-revision the cluster uses revisions again; \
+             restart its watchers, or leave the flag out"
+        ));
+    }
+}
+
+/// The takeover that `flags` ask for, and the name to use up for it.
+fn takeover(source: &Source, flags: &Flags) -> Result<(Option<Takeover>, Option<Ticket>), Failure> {
+    let name = flags.text("take-over-once");
+    let ticket = (!name.is_empty()).then(|| Ticket::new(&name));
+    if ticket.as_ref().map(|it| it.is_used(&*source.store)).transpose().map_err(Failure::error)? == Some(true)
+    {
+        warn(format!("Warning: an earlier takeover had the name {name:?}, so this restore is none"));
+        return Ok((None, None));
+    }
+    let is_wanted = ticket.is_some() || flags.bool("take-over");
+    let takeover = is_wanted.then(|| Takeover::of(&*source.store)).transpose().map_err(Failure::error)?;
+    Ok((takeover, ticket))
 }

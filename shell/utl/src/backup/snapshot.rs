@@ -14,20 +14,21 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
-/// A snapshot holds one state, so these have nothing to choose from.
-const POINT_FLAGS: [&str; 4] = ["timeline", "to-index", "to-revision", "to-time"];
+/// A snapshot holds one state, and has no owner.
+const POINT_FLAGS: [&str; 6] =
+    ["timeline", "to-index", "to-revision", "to-time", "take-over", "take-over-once"];
 /// The length of a database is a multiple of this, so the remainder tells whether a SHA-256 follows it.
 const ALIGNMENT_BYTES: u64 = 512;
 const READ_BYTES: u64 = 1 << 20;
 
-/// Restores the file or object at `target`, with the same result as `snapshot restore`. It is downloaded to the snapshot path of `config`.
+/// Restores the file or object at `target`, as `snapshot restore` does, but raises the revision by default. It is downloaded to the snapshot path of `config`.
 ///
 /// `listing_error` is why it is unknown whether `target` holds a continuous backup.
 pub(super) fn restore(
     invocation: &Invocation,
     target: &Target,
     listing_error: Option<StoreError>,
-    config: RestoreConfig,
+    mut config: RestoreConfig,
     directory: NewDirectory,
     scratch: &Scratch,
 ) -> Result<(), Failure> {
@@ -69,6 +70,9 @@ pub(super) fn restore(
         Ok(None) => drop(file),
         Ok(Some(problem)) => return Err(Failure::error(format!("{target} {problem}"))),
         Err(error) => return Err(Failure::error(disk_error(&path, &error))),
+    }
+    if !invocation.flags.is_given("bump-revision") {
+        config.revisions_added = types::REVISIONS_ADDED;
     }
     create_member(target, config, directory, scratch)
 }
@@ -122,7 +126,7 @@ fn create_member(
     mut directory: NewDirectory,
     scratch: &Scratch,
 ) -> Result<(), Failure> {
-    let data_dir = log::path(&config.data_dir);
+    let (data_dir, bump) = (log::path(&config.data_dir), config.revisions_added);
     let write = || directory.fill(config, None).and_then(|restored| directory.finish().map(|()| restored));
     let restored =
         scratch.uninterrupted(|| Progress::during("writing the data directory", write)).map_err(|error| {
@@ -133,7 +137,7 @@ fn create_member(
                 other => Failure::error(other),
             }
         })?;
-    restore::report_file(&restored);
+    restore::report_file(&restored, bump);
     log::info("restored snapshot", &[("data-dir", data_dir), ("revision", restored.revision.to_string())]);
     Ok(())
 }

@@ -1,10 +1,11 @@
 //! What the commands on an archive share: its URL, keys and timelines, retries, and output on the terminal.
 
-use archive::{Recovery, Retrying, Store, StoreError, Timeline};
+use archive::{Recovery, Retrying, Role, Store, StoreError, Timeline, TimelineName};
 use cli::{Failure, Flag, Flags, Invocation, Kind, Progress, warn};
 use encryption::PrivateKeys;
 use objects::Target;
 use parking_lot::Mutex;
+use std::cell::OnceCell;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +28,9 @@ pub(super) struct Source {
     pub store: Arc<dyn Store>,
     /// At least one.
     pub timelines: Vec<Timeline>,
+    /// The highest revision of any timeline, also of one that `--timeline` leaves out.
+    pub newest_revision: i64,
+    roles: OnceCell<Vec<(TimelineName, Role)>>,
     branch: Option<usize>,
     keys: Option<PrivateKeys>,
 }
@@ -73,7 +77,8 @@ impl Source {
     /// Looks for an archive at `target`.
     pub fn list(target: &Target, flags: &Flags) -> Result<Listing, Failure> {
         let mut keys = None::<PrivateKeys>;
-        for path in flags.list("identity") {
+        let identities = if flags.is_given("identity") { flags.list("identity") } else { Vec::new() };
+        for path in identities {
             if path.to_ascii_uppercase().starts_with("AGE-SECRET-KEY-") {
                 return Err(Failure::arguments("--identity takes the name of a file, not the key itself"));
             }
@@ -90,6 +95,7 @@ impl Source {
             Err(error) if error.is_transient() => return Err(Failure::error(error)),
             Err(error) => return Ok(Listing::Rejected(error)),
         };
+        let newest_revision = timelines.iter().map(|it| it.end().revision).max().unwrap_or(0);
         let given = flags.text("timeline");
         let (wanted, branch) = match given.split_once('+').map(|(name, branch)| (name, branch.parse())) {
             Some((name, Ok(branch))) => (name, Some(branch)),
@@ -103,7 +109,25 @@ impl Source {
                 "{target} has no timeline {given:?}; see etcdutl backup list"
             )));
         }
-        Ok(Listing::Archive(Self { store: Arc::new(store), timelines, branch, keys }))
+        Ok(Listing::Archive(Self {
+            store: Arc::new(store),
+            timelines,
+            newest_revision,
+            roles: OnceCell::new(),
+            branch,
+            keys,
+        }))
+    }
+
+    /// What `timeline` is to the whole archive.
+    pub fn role_of(&self, timeline: TimelineName) -> Result<Role, Failure> {
+        if self.roles.get().is_none() {
+            let roles = archive::roles(&*self.store).map_err(Failure::error)?;
+            self.roles.get_or_init(|| roles);
+        }
+        let known = self.roles.get().into_iter().flatten().find(|(name, _)| *name == timeline);
+        // Otherwise it has just expired.
+        Ok(known.map_or(Role::FormerOwner, |(_, role)| *role))
     }
 
     /// A reader that builds databases in the file `scratch`, without fsyncs.

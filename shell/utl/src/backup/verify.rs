@@ -3,7 +3,7 @@
 use super::scratch::Scratch;
 use super::source::{IDENTITY, RETRY_FOR, Source, TIMELINE, Terminal, now_us, time_text};
 use crate::print::{Field, Format, records};
-use archive::{Cause, Plaintext};
+use archive::{Cause, Plaintext, Role, Timeline};
 use cli::{Command, Failure, Flag, Invocation, print, warn};
 use std::time::Duration;
 
@@ -42,7 +42,9 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         (Err(error), None) if error.cause() == Cause::SeveralHistories => warn(format!("Warning: {error}")),
         (Err(error), _) => return Err(Failure::error(error)),
     }
-    for (position, timeline) in timelines.iter().enumerate() {
+    let is_guest = |it: &&Timeline| source.role_of(it.name).is_ok_and(|role| role == Role::Guest);
+    let newest = timelines.iter().rfind(|it| !is_guest(it)).or(timelines.last()).map(|it| it.name);
+    for timeline in timelines {
         let found = source
             .recovery(&path, &mut Terminal::default())
             .check_timeline(timeline)
@@ -56,7 +58,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         found.plaintext.iter().map(unencrypted).for_each(warn);
         if let Some(text) = timeline.missing_base() {
             // Otherwise an upload or a deletion was interrupted, and a later base has made up for it.
-            if timeline.bases.is_empty() && position + 1 == timelines.len() {
+            if timeline.bases.is_empty() && Some(timeline.name) == newest {
                 problems.push(text);
             } else {
                 warn(format!("Warning: {text}"));

@@ -88,7 +88,7 @@ fn promise_an_archive_of_format_1_restores_whole() {
     let time = std::fs::read_to_string(recorded.join("middle.time")).unwrap();
     for (name, target) in [("middle", &["--to-time", time.trim()][..]), ("newest", &[])] {
         run(Command::new(programs.path("etcdutl"))
-            .args(["backup", "restore", &url, "--data-dir", name])
+            .args(["backup", "restore", &url, "--bump-revision=0", "--data-dir", name])
             .args(target));
         assert_serves(&programs, &place, name, &recorded.join(name).with_extension("txt"));
     }
@@ -104,7 +104,13 @@ fn promise_an_archive_without_release_markers_restores_whole() {
     run(Command::new("tar").arg("-xf").arg(recorded.join("files.tar.gz")));
     let url = format!("file://{}/archive", place.path().display());
     programs.run("etcdutl", &["backup", "verify", &url]).expect_success();
-    run(Command::new(programs.path("etcdutl")).args(["backup", "restore", &url, "--data-dir=restored"]));
+    run(Command::new(programs.path("etcdutl")).args([
+        "backup",
+        "restore",
+        &url,
+        "--bump-revision=0",
+        "--data-dir=restored",
+    ]));
     assert_serves(&programs, &place, "restored", &recorded.join("newest.txt"));
 }
 
@@ -118,7 +124,9 @@ fn promise_compressed_and_encrypted_archives_restore_whole() {
     let place = unpack(&programs, WITH_STANDBY);
     for (name, flags) in [("compressed", &[][..]), ("encrypted", &["--identity=identity"])] {
         let (url, restored) = (archive_url(&place, name), format!("{name}.etcd"));
-        for command in [&["verify", &url][..], &["restore", &url, "--data-dir", &restored]] {
+        for command in
+            [&["verify", &url][..], &["restore", &url, "--bump-revision=0", "--data-dir", &restored]]
+        {
             let mut etcdutl = Command::new(programs.path("etcdutl"));
             etcdutl.current_dir(place.path()).arg("backup").args(command).args(flags);
             programs.run_command(&mut etcdutl).expect_success();

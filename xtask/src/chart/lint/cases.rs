@@ -132,7 +132,15 @@ pub const RENDERED: &[Rendered] = &[
     Rendered {
         values: "restore.url=file:///backup/snap.db,backup.existingClaim=snapshots",
         has: &["ETCD_INITIAL_RESTORE_URL: \"file:///backup/snap.db\"", "mountPath: /backup"],
-        lacks: &["--backup-url"],
+        lacks: &["--backup-url", "BUMP_REVISION", "TAKE_OVER"],
+    },
+    Rendered {
+        values: "restore.url=s3://bucket,restore.takeOverOnce=monday,restore.bumpRevision=0",
+        has: &[
+            "ETCD_INITIAL_RESTORE_TAKE_OVER_ONCE: \"monday\"",
+            "ETCD_INITIAL_RESTORE_BUMP_REVISION: \"0\"",
+        ],
+        lacks: &[],
     },
     Rendered {
         values: "global.imageRegistry=mirror,image.repository=team/oxetcd,global.storageClass=a,global.defaultStorageClass=b",

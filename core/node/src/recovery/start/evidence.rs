@@ -60,6 +60,8 @@ pub enum Flag {
     Pod,
     /// The member is embedded in a program, which may start the peers only afterwards.
     Embedded,
+    /// `--backup-url`.
+    Archives,
 }
 
 /// What the peers say.

@@ -60,6 +60,8 @@ pub enum Question {
     QuorumLoss,
     /// Who responds at the advertised peer URLs? See [`super::Start::take_responder`].
     OwnUrl,
+    /// Does `--backup-url` hold a backup? See [`super::Start::take_archive`].
+    Archive,
 }
 
 /// What a member waits for.
@@ -73,6 +75,8 @@ pub enum Awaited {
     Quorum,
     /// Its peer URLs to lead to this process.
     OwnUrl,
+    /// A peer that runs the cluster whose backup is at `--backup-url`.
+    ArchivedCluster,
 }
 
 /// Why a member does not start.
@@ -98,6 +102,8 @@ pub enum Reason {
     SeveralRestore,
     /// Another process runs at its peer URLs.
     UrlTaken,
+    /// It would found an empty cluster beside a backup.
+    Archived,
 }
 
 /// A row applies to any of its directories, with all of its flags, and any of its responses.
@@ -180,6 +186,25 @@ pub(super) const TABLE: &[Row] = &[
 /// The verdict on this evidence. A directory that no row accepts is refused.
 pub(crate) fn decide(directory: Directory, flags: &[Flag], peers: Peers) -> Verdict {
     row_for(directory, flags, peers).map_or(Refuse(Reason::Unbootable), |row| TABLE[row].3)
+}
+
+/// Amends a verdict that founds an empty cluster, for a member with `--backup-url`. `has_backup` is `None` until that is known.
+///
+/// The backup may be that of a running cluster which awaits the member as a late founder. Only a peer can show that.
+pub(super) fn guard_backup(
+    verdict: Verdict,
+    flags: &[Flag],
+    peers: Peers,
+    has_backup: Option<bool>,
+) -> Verdict {
+    let founds = matches!(verdict, Bootstrap | FoundAlone) && !flags.contains(&Standby);
+    match has_backup {
+        _ if !founds || matches!(peers, NeverRan | Unconfirmed) => verdict,
+        None => Ask(Question::Archive),
+        Some(false) => verdict,
+        Some(true) if peers == Silent && !flags.contains(&Embedded) => Wait(Awaited::ArchivedCluster),
+        Some(true) => Refuse(Reason::Archived),
+    }
 }
 
 pub(super) fn row_for(directory: Directory, flags: &[Flag], peers: Peers) -> Option<usize> {

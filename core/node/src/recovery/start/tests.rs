@@ -1,4 +1,4 @@
-use super::table::{TABLE, row_for};
+use super::table::{TABLE, guard_backup, row_for};
 use super::{Directory as D, Flag as F, MemberList, Peers as P, Question, Verdict as V, decide, testimony};
 use membership::Member;
 use std::collections::BTreeSet;
@@ -62,6 +62,26 @@ fn for_all(mut check: impl FnMut(D, &[F], P)) {
                 .for_each(|directory| PEERS.into_iter().for_each(|peers| check(directory, &flags, peers)));
         }
     }
+}
+
+#[test]
+fn no_member_founds_an_empty_cluster_beside_a_backup() {
+    for_all(|directory, flags, peers| {
+        let verdict = decide(directory, flags, peers);
+        assert_eq!(guard_backup(verdict, flags, peers, Some(false)), verdict);
+        let is_awaited = matches!(peers, P::NeverRan | P::Unconfirmed);
+        for has_backup in [None, Some(true)] {
+            let founds =
+                matches!(guard_backup(verdict, flags, peers, has_backup), V::Bootstrap | V::FoundAlone);
+            assert!(
+                !founds || is_awaited || flags.contains(&F::Standby),
+                "{directory:?} {flags:?} {peers:?}"
+            );
+        }
+    });
+    let of_founder = |peers| guard_backup(V::Bootstrap, &[], peers, Some(true));
+    assert_eq!(of_founder(P::Unconfirmed), V::Bootstrap, "a late founder joins its cluster");
+    assert_eq!(of_founder(P::Silent), V::Wait(super::Awaited::ArchivedCluster));
 }
 
 #[test]

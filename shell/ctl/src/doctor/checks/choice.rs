@@ -2,10 +2,10 @@
 //! agree says nothing about which data the operator wants: two empty members outvote a restored one.
 
 use super::super::cluster::{Member, Presence};
-use super::super::commands::quoted;
 use super::super::facts::{Read, Visit};
 use super::super::report::{Action, Finding, Step};
 use super::{Exam, certificates};
+use cli::shell_word;
 use proto::etcdserverpb as pb;
 
 /// A member of any cluster, running or not.
@@ -251,7 +251,7 @@ fn force(exam: &Exam, survivor: &Member) -> Vec<Step> {
         .on(Action::ForceNewCluster, own),
     ];
     if let (Some(urls), Some(url)) = (&survivor.moved_to, survivor.url()) {
-        let update = format!("member update {:x} --peer-urls={}", survivor.id, quoted(&urls.join(",")));
+        let update = format!("member update {:x} --peer-urls={}", survivor.id, shell_word(&urls.join(",")));
         steps.push(Step::new("Correct its peer URL", [exam.etcdctl.at(&[url], &update)]));
     }
     steps
@@ -266,9 +266,9 @@ fn restore(exam: &Exam, survivor: &Holder) -> Vec<Step> {
         format!(
             "etcdutl snapshot restore DATA_DIR/member/snap/db --skip-hash-check --data-dir DATA_DIR/new.{now} --name={} \
              --initial-cluster={} --initial-advertise-peer-urls={} --initial-cluster-token={now}",
-            quoted(name),
-            quoted(&format!("{name}={url}")),
-            quoted(url)
+            shell_word(name),
+            shell_word(&format!("{name}={url}")),
+            shell_word(url)
         ),
         format!("mv DATA_DIR/member DATA_DIR/member.{now}"),
         format!("mv DATA_DIR/new.{now}/member DATA_DIR/member"),
@@ -330,10 +330,10 @@ fn rejoin(exam: &Exam, side: &[Holder], list: &[pb::Member], others: &[Holder]) 
         let peer_urls = if other.peer_urls.is_empty() {
             "PEER_URL".to_owned()
         } else {
-            quoted(&other.peer_urls.join(","))
+            shell_word(&other.peer_urls.join(","))
         };
         let is_name_taken = side.iter().any(|it| it.name == other.name);
-        let name = if is_name_taken { "NEW_NAME".to_owned() } else { quoted(&other.name) };
+        let name = if is_name_taken { "NEW_NAME".to_owned() } else { shell_word(&other.name) };
         let commands = match old {
             _ if other.is_learner => {
                 let remove = old.map(|old| format!("member remove {:x}", old.id));

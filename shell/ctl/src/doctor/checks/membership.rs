@@ -1,10 +1,10 @@
 //! Members that are down, were never started, are cut off or lag, and members of different versions.
 
 use super::super::cluster::{Member, Presence};
-use super::super::commands::quoted;
 use super::super::facts::Read;
 use super::super::report::{Action, Check, Finding, Step};
 use super::{Exam, certificates, choice, names, why_unreached};
+use cli::shell_word;
 use std::collections::BTreeMap;
 use types::Version;
 
@@ -87,9 +87,9 @@ fn unstarted(exam: &Exam, member: &Member) -> Finding {
     }
     let start = format!(
         "etcd ITS_OTHER_FLAGS --name={} --initial-cluster-state=existing --initial-advertise-peer-urls={} --initial-cluster={}",
-        quoted(own_name),
-        quoted(&urls),
-        quoted(&initial.join(","))
+        shell_word(own_name),
+        shell_word(&urls),
+        shell_word(&initial.join(","))
     );
     let finding = Finding::warning(Check::Members, "member-never-started", message);
     let finding = if has_name {

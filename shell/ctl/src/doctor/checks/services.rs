@@ -18,7 +18,7 @@ pub(super) fn check(exam: &mut Exam) {
             file_descriptors(exam, member),
             backup(member),
             lost_backup_history(member),
-            ambiguous_backup(member),
+            shared_backup(member),
             standby(exam, member),
         ];
         exam.findings.extend(findings.into_iter().flatten().map(|finding| finding.about(&[member])));
@@ -41,8 +41,7 @@ pub(super) fn check_waiting(exam: &mut Exam) {
             visit.metrics.as_ref().ok().and_then(|it| it.active("oxetcd_member_waiting", "to"))
         {
             let message = format!("the member at {} has no data, and waits to {goal}", visit.url);
-            let readiness =
-                format!("curl {}", super::super::commands::quoted(&format!("{}/readyz", visit.url)));
+            let readiness = format!("curl {}", cli::shell_word(&format!("{}/readyz", visit.url)));
             let finding = Finding::critical(Check::State, "member-waiting", message);
             exam.findings.push(
                 finding.run("Start the other members. To see what it waits for", [readiness]).if_it_lasts(),
@@ -207,9 +206,10 @@ fn file_descriptors(exam: &Exam, member: &Member) -> Option<Finding> {
 fn backup(member: &Member) -> Option<Finding> {
     let lag = member.metric(BACKUP_LAG)?;
     let log = "Its server log has the cause, as \"failed to archive\"";
-    // A recent loss counts as lag, and has a finding of its own.
-    let has_loss = backup_problems(member).any(|problem| problem == HISTORY_LOST);
-    let lasting = backup_problems(member).find(|problem| *problem != HISTORY_LOST);
+    // These count as lag, and have findings of their own.
+    let is_apart = |problem: &str| [HISTORY_LOST, NOT_OWNER].contains(&problem);
+    let is_lag_hidden = backup_problems(member).any(is_apart);
+    let lasting = backup_problems(member).find(|problem| !is_apart(problem));
     let (code, what, advice) = match lasting {
         Some("rolled_back") => (
             "backup-failing",
@@ -224,14 +224,14 @@ fn backup(member: &Member) -> Option<Finding> {
             "fails",
             format!("Check the address, credentials and free space of its --backup-url. {log}"),
         ),
-        None if lag > LAG_SECONDS_MAX && !has_loss => (
+        None if lag > LAG_SECONDS_MAX && !is_lag_hidden => (
             "backup-behind",
             "is behind",
             "Check that its --backup-url responds, and is fast enough".to_owned(),
         ),
         None => return None,
     };
-    let age = if has_loss { String::new() } else { format!("; its lag is {lag:.0} s") };
+    let age = if is_lag_hidden { String::new() } else { format!("; its lag is {lag:.0} s") };
     let message = format!("the continuous backup of {} {what}{age}", member.name);
     Some(Finding::warning(Check::Backup, code, message).advise(advice).if_it_lasts())
 }
@@ -244,6 +244,7 @@ fn lost_backup_history(member: &Member) -> Option<Finding> {
 }
 
 const HISTORY_LOST: &str = "history_lost";
+const NOT_OWNER: &str = "not_owner";
 
 fn backup_problems<'a>(member: &Member<'a>) -> impl Iterator<Item = &'a str> {
     member.metrics.into_iter().flat_map(|metrics| metrics.all_active("oxetcd_backup_problem", "problem"))
@@ -268,14 +269,26 @@ fn standby_backup(exam: &mut Exam, outcome: &Result<(), Fault>) {
     }
 }
 
-fn ambiguous_backup(member: &Member) -> Option<Finding> {
+fn shared_backup(member: &Member) -> Option<Finding> {
+    if backup_problems(member).any(|problem| problem == NOT_OWNER) {
+        let timeline =
+            member.metrics?.all_active("oxetcd_backup_timeline", "timeline").pop().unwrap_or("TIMELINE");
+        let message = format!(
+            "the cluster does not own the archive at the --backup-url of {}, or not alone, so a restore does not choose its data",
+            member.name
+        );
+        let text = "If this is a drill or a clone, give it its own --backup-url. If it is production, stop any other cluster that \
+                    writes there, and take the archive over";
+        let commands = [
+            "etcdutl backup list URL".to_owned(),
+            format!("etcdutl backup take-over URL --timeline {}", cli::shell_word(timeline)),
+        ];
+        return Some(Finding::warning(Check::Backup, "backup-not-owned", message).run(text, commands));
+    }
     member.metric("oxetcd_backup_other_histories").filter(|count| *count > 0.0)?;
-    let message = format!(
-        "another cluster has written to the --backup-url of {}, so a restore is ambiguous",
-        member.name
-    );
-    let text = "If this cluster was started empty by mistake, save a snapshot of it and restore the older timeline. If two clusters use the URL, give one of them \
-                another. To list the timelines";
+    let message = format!("another cluster has written to the --backup-url of {}", member.name);
+    let text = "This cluster owns the archive. Give the other one its own --backup-url; once it no longer writes there, delete the \
+                directories of its timelines. To list them";
     Some(
         Finding::warning(Check::Backup, "backup-ambiguous", message)
             .run(text, ["etcdutl backup list URL".to_owned()]),

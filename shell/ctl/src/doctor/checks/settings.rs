@@ -1,11 +1,11 @@
 //! Flags and keys with which the cluster works now, and fails at a restart or on another member.
 
 use super::super::cluster::Member;
-use super::super::commands::quoted;
 use super::super::facts::{Fault, Tokens};
 use super::super::report::{Action, Check, Finding, Gap, Step};
 use super::super::urls;
 use super::{Exam, names};
+use cli::shell_word;
 use std::collections::BTreeMap;
 
 pub(super) fn check(exam: &mut Exam) {
@@ -216,7 +216,7 @@ fn stale_peer_url(exam: &Exam, member: &Member) -> Option<Finding> {
         return None;
     }
     let (name, listed) = (&member.name, member.peer_urls.join(","));
-    let new = if has_moved { quoted(&advertised.join(",")) } else { "PEER_URL".to_owned() };
+    let new = if has_moved { shell_word(&advertised.join(",")) } else { "PEER_URL".to_owned() };
     let detail = if has_moved { format!("; its flags say {new}") } else { String::new() };
     let message =
         format!("the member list has the peer URL {listed} for {name}, where it cannot be reached{detail}");

@@ -379,6 +379,10 @@ fn what_a_member_says_about_itself_is_reported() {
             "oxetcd_backup_lag_seconds 1\noxetcd_backup_problem{problem=\"base_failing\"} 1",
             Some("backup-failing"),
         ),
+        (
+            "oxetcd_backup_lag_seconds 99\noxetcd_backup_problem{problem=\"not_owner\"} 1\noxetcd_backup_other_histories 1",
+            Some("backup-not-owned"),
+        ),
         ("oxetcd_backup_other_histories 1", Some("backup-ambiguous")),
         ("oxetcd_standby_state{state=\"promoted\"} 1", None),
         ("oxetcd_standby_state{state=\"forked\"} 1", Some("standby-forked")),

@@ -20,7 +20,8 @@ use vfs::{Cx, Job, drive};
 
 const STAGING_PREFIX: &str = "restoring-";
 /// Flags of `etcdutl backup restore`, which the server has with `initial-restore-` before them.
-const OPTIONS: [&str; 5] = ["to-time", "to-revision", "timeline", "identity", "bump-revision"];
+const OPTIONS: [&str; 6] =
+    ["to-time", "to-revision", "timeline", "identity", "bump-revision", "take-over-once"];
 
 /// The URL and the options for `etcdutl backup restore`.
 #[derive(Clone)]
@@ -36,7 +37,9 @@ impl Restore {
             });
         }
         let mut arguments: Vec<_> = given.iter().map(|name| format!("--{name}={}", text(name))).collect();
-        arguments.extend(given.contains(&"bump-revision").then(|| "--mark-compacted".to_owned()));
+        if text("bump-revision").bytes().any(|digit| digit != b'0') {
+            arguments.push("--mark-compacted".to_owned());
+        }
         arguments.extend(["--".to_owned(), text("url").to_owned()]);
         Ok(Some(Self(arguments.iter().map(|argument| to_path(argument).into_os_string()).collect())))
     }
@@ -135,7 +138,16 @@ impl Restore {
 
     /// Rewrites an error of `etcdutl` so that its remedy fits the server's flags.
     fn in_server_terms(&self, failure: String, options: &Options) -> String {
+        let earlier = RestoreNotice::EarlierRevision.text();
+        if let Some((before, _command)) = failure.split_once(earlier) {
+            return format!(
+                "{before}{earlier}; to use it, set --initial-restore-timeline and --initial-restore-to-revision in place of \
+                 --initial-restore-to-time"
+            );
+        }
         if RestoreNotice::parse(&failure) != Some(RestoreNotice::NoDigest) {
+            let failure =
+                failure.replace("choose one with --timeline", "choose one with --initial-restore-timeline");
             return OPTIONS.iter().fold(failure, |text, name| {
                 text.replace(&format!("remove --{name},"), &format!("remove --initial-restore-{name},"))
             });

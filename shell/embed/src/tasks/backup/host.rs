@@ -1,6 +1,6 @@
 //! The member as its archiver sees it, and the archiver's log lines.
 
-use archive::{Event, Feed, Problem, Progress, TimelineName};
+use archive::{Event, Feed, Problem, Progress, Role, TimelineName};
 use bytes::Bytes;
 use os::clock::monotonic_ns;
 use shared::Member;
@@ -23,6 +23,7 @@ pub(super) enum Request {
     CatchUp(Sender<bool>),
     Flush(Sender<bool>),
     RaiseRollbackAlarm(Sender<bool>),
+    CommitNoOp(Sender<bool>),
     PeerProgress(Sender<Vec<Progress>>),
 }
 
@@ -30,6 +31,7 @@ pub(super) struct Host {
     member: Weak<Member>,
     requests: UnboundedSender<Request>,
     warned_at: Cell<Option<Instant>>,
+    ownership_warned_at: Cell<Option<Instant>>,
     others_warned_at: RefCell<BTreeMap<TimelineName, Cell<Option<Instant>>>>,
 }
 
@@ -39,6 +41,7 @@ impl Host {
             member: Arc::downgrade(member),
             requests,
             warned_at: Cell::new(None),
+            ownership_warned_at: Cell::new(None),
             others_warned_at: RefCell::default(),
         }
     }
@@ -72,6 +75,10 @@ impl archive::Host for Host {
 
     fn raise_rollback_alarm(&self) -> bool {
         self.ask(Request::RaiseRollbackAlarm)
+    }
+
+    fn commit_no_op(&self) -> bool {
+        self.ask(Request::CommitNoOp)
     }
 
     fn peer_progress(&self) -> Vec<Progress> {
@@ -118,11 +125,19 @@ impl archive::Host for Host {
             {
                 tracing::warn!(
                     %timeline,
-                    "another history uses this --backup-url, so a restore needs --timeline; if this cluster was started \
-                     empty by mistake, restore it from that timeline; if two clusters use the URL, give one of them \
-                     another; etcdutl backup list shows when each timeline was last written"
+                    "another history uses this --backup-url; this cluster owns the archive, so give the other one its own URL. \
+                     etcdutl backup list shows when each timeline was last written"
                 );
             }
+            Event::NotOwner(timeline, role) if is_warning_due(&self.ownership_warned_at) => tracing::warn!(
+                %timeline,
+                role = role.name(),
+                "if-this-is-production" = format!("etcdutl backup take-over URL --timeline {timeline}"),
+                "if-it-is-a-copy" = "give it its own --backup-url, or none",
+                "this cluster does not own its backup archive{}",
+                if role == Role::Disputed { " alone, so a restore must ask for --timeline" } else { ", so restores and standbys do not use its data" }
+            ),
+            Event::BecameOwner => tracing::info!("this cluster owns its backup archive now"),
             Event::TimelineTaken(timeline, at) => tracing::warn!(
                 %timeline,
                 "after-revision" = at.revision,
@@ -179,6 +194,9 @@ pub(super) async fn serve(
             Ok(Some(Request::RaiseRollbackAlarm(reply))) => {
                 reply.send(service::corruption::raise_rollback_alarm(&*local).await.is_ok()).is_ok()
             }
+            Ok(Some(Request::CommitNoOp(reply))) => {
+                reply.send(service::switchover::commit_no_op(&*local).await.is_ok()).is_ok()
+            }
             Ok(Some(Request::PeerProgress(reply))) => {
                 reply.send(peer_progress(&local, max_lag / 20).await).is_ok()
             }
@@ -187,8 +205,9 @@ pub(super) async fn serve(
         };
         let status = feed.status(monotonic_ns());
         let lag = Duration::from_nanos(status.lag_ns);
-        // A loss has its own log line, and nothing to catch up with.
-        let is_behind = lag > max_lag && status.problem != Some(Problem::HistoryLost);
+        // These have their own log lines, and nothing to catch up with.
+        let is_behind =
+            lag > max_lag && !matches!(status.problem, Some(Problem::HistoryLost | Problem::NotOwner));
         if is_behind && is_warning_due(&warned_at) {
             let problem = status.problem.map(Problem::name);
             tracing::warn!(?lag, problem, "archived-revision" = status.revision, "backup is behind");

@@ -35,13 +35,14 @@ pub(super) fn upload_the_rest(
     stage: &Sender<Stage>,
 ) {
     let status = || feed.status(monotonic_ns());
-    let lacks_base = || feed.progress().is_some() && status().base_time_us == 0;
+    let lacks_base = || status().timeline.is_some() && status().base_time_us == 0;
     outcomes.try_iter().for_each(|outcome| archiver.chore_done(outcome, host));
     let needs_chore = lacks_base();
     if !needs_chore {
         // This cancels a base snapshot, which would compete with the log for the link.
         feed.unpin();
     }
+    std::thread::sleep(Duration::from_nanos(archiver.can_finish_at().saturating_sub(monotonic_ns())));
     loop {
         let before = status();
         archiver.finish(host);
@@ -71,7 +72,7 @@ pub(super) fn wait(stages: &Receiver<Stage>, store: &dyn Store, feed: &Feed) {
     }
     let status = feed.status(monotonic_ns());
     let revision = status.revision;
-    if status.lag_ns == 0 {
+    if status.lag_ns == 0 || status.is_caught_up && status.problem == Some(Problem::NotOwner) {
         tracing::info!("archived-revision" = revision, "the backup has all writes of this member");
     } else if status.problem == Some(Problem::HistoryLost) {
         // The loss counts as lag, and hides whether the last writes are archived.

@@ -89,7 +89,7 @@ impl Operator {
         let was_handed_over = self.shared.checks.borrow().handed_to.is_some();
         let result = match action {
             Action::Switchover => switchover::run(self).await.map(|outcome| !outcome.was_complete),
-            Action::Abort => switchover::abort(self).await,
+            Action::Abort => switchover::abort(self, false).await,
         };
         let checks = self.shared.checks.borrow();
         let is_true = match (&result, action) {
@@ -133,7 +133,7 @@ impl Operator {
     /// `etcdctl standby promote`.
     pub async fn promote(&self, wish: Wish) -> Result<node::standby::Status, String> {
         self.exchange(Site::Standby, u64::MAX, async move |caller| {
-            service::standby::promote(caller, wish).await
+            service::standby::promote(caller, wish.clone()).await
         })
         .await
     }

@@ -92,10 +92,14 @@ impl archive::Host for ArchiverHost {
         panic!("a false alarm: no cluster is rolled back")
     }
 
+    fn commit_no_op(&self) -> bool {
+        block_on(async |host| service::switchover::commit_no_op(&*host).await.is_ok())
+    }
+
     fn record(&self, event: archive::Event) {
-        use archive::Event::{HistoryLost, OtherHistory, TimelineTaken};
+        use archive::Event::{HistoryLost, NotOwner, OtherHistory, TimelineTaken};
         assert!(
-            !matches!(event, HistoryLost(_) | OtherHistory(_) | TimelineTaken(..)),
+            !matches!(event, HistoryLost(_) | NotOwner(..) | OtherHistory(_) | TimelineTaken(..)),
             "a false alarm: {event:?}"
         );
     }

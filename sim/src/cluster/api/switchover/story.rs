@@ -20,7 +20,7 @@ use service::{Caller, Host, kv};
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use switchover::{Request, Step};
+use switchover::{Request, Site, Step};
 
 /// The longest pause of writes with a nearby target and without faults.
 const PAUSE_NS_MAX: u64 = 2 * SECOND_NS;
@@ -32,6 +32,9 @@ impl TwoSites {
         self.begin()?;
         if self.shared.scenario.loses_site {
             return self.lose_site();
+        }
+        if self.shared.scenario.has_faults && self.shared.world.below(12) == 0 {
+            return self.promote_under_seal();
         }
         if self.shared.scenario.has_faults {
             self.attempt_under_faults()?;
@@ -142,6 +145,27 @@ impl TwoSites {
         self.expect_service(Place::Primary)?;
         let index = self.cluster.checker.last_committed();
         self.await_state("a standby does not follow after an abort", |sites| sites.standbys_follow(index))
+    }
+
+    /// A switchover has died after the seal. One operator promotes by force, and another aborts while that standby is down.
+    fn promote_under_seal(&mut self) -> Result<(), Text> {
+        let shared = self.shared.clone();
+        let operator = Operator::new(&shared, 0);
+        self.complete(
+            "a seal does not end",
+            async move { operator.send(Site::Primary, Request::Seal).await },
+        )?;
+        let index = self.cluster.checker.last_committed();
+        self.await_state("a standby does not apply the seal", |sites| sites.standbys_follow(index))?;
+        shared.checks.borrow_mut().is_site_lost = true;
+        self.promote()?;
+        self.standbys[0].lose_power(self.cluster.now);
+        self.standbys[0].starts_at = u64::MAX;
+        let operator = Operator::new(&shared, 0);
+        self.complete("an abort does not end", async move { Ok(operator.perform(Action::Abort).await) })
+            .map(drop)?;
+        shared.world.reach("aborts after a forced promotion");
+        self.complete("the old primary does not respond", expect_sealed(shared))
     }
 
     /// The standby that the primary was handed over to, or else the first.
@@ -292,8 +316,8 @@ impl TwoSites {
         self.expect_service(Place::Standby(0))
     }
 
-    /// `promote --force`. It leaves out nothing that the standby has seen listed, and nothing at all unless the target is down
-    /// and it says so. Returns false if that outage or a power loss has made it fail.
+    /// `promote --force`, which leaves out nothing. Returns false if an outage or a power loss has made it fail. After an outage the
+    /// operator may add `--skip-unapplied`, which must say what it has done.
     fn promote(&mut self) -> Result<bool, Text> {
         let shared = self.shared.clone();
         let (listed, end) = (shared.standbys[0].listed.load(Relaxed), shared.target.objects.end());
@@ -304,18 +328,27 @@ impl TwoSites {
         let is_down = shared.target.objects.fault() == Fault::Down;
         let record = match result {
             Ok(status) => status.record,
+            Err(refusal) if is_down && refusal.contains("--skip-unapplied") && shared.world.below(2) == 0 => {
+                let (operator, wish) =
+                    (Operator::new(&shared, 0), Wish { skips_unapplied: true, ..forced() });
+                let status =
+                    self.complete("a promotion does not end", async move { operator.promote(wish).await })?;
+                shared.world.reach("promotions without the archive");
+                let is_reported = status.record.promotion.is_some_and(|it| it.is_archive_unread);
+                return if is_reported {
+                    Ok(true)
+                } else {
+                    Err("a promotion hides that it has not read the archive".to_owned().into())
+                };
+            }
             Err(_) if is_down || self.standbys[0].volume.power_losses > power_losses => return Ok(false),
             Err(refusal) => return Err(format!("a forced promotion fails: {refusal}").into()),
         };
-        let (at, promotion) = record.position.zip(record.promotion).expect("it is promoted");
-        let is_unread = is_down && promotion.is_archive_unread;
-        if at.index < listed || at.index < end && !is_unread {
+        let at = record.position.expect("it is promoted");
+        if at.index < listed.max(end) {
             let what =
                 format!("a promotion at entry {} leaves out listed ones, up to {listed} or {end}", at.index);
             return Err(what.into());
-        }
-        if is_unread {
-            shared.world.reach("promotions without the archive");
         }
         Ok(true)
     }

@@ -2,8 +2,9 @@ use super::run;
 use crate::backup::target::Fault;
 use crate::sweep::{assert_occurred, ci_sweep_with};
 
-const SITUATIONS: [&str; 24] = [
+const SITUATIONS: [&str; 25] = [
     "aborts",
+    "aborts after a forced promotion",
     "aborts after the handover",
     "commands that died",
     "concurrent aborts",

@@ -91,9 +91,13 @@ impl<'a> Archive<'a> {
         self.list(&[]).iter().map(|range| bounds(range).expect("revisions are numbers")).collect()
     }
 
+    /// Keeps the revision, which tests compare, unless `flags` say otherwise.
     pub fn restore(&self, place: &Place, flags: &[&str]) -> Outcome {
         let member = member_flags(place);
-        self.run("restore", &[&member.each_ref().map(String::as_str), flags].concat())
+        self.run(
+            "restore",
+            &[&member.each_ref().map(String::as_str)[..], &["--bump-revision=0"], flags].concat(),
+        )
     }
 
     /// Restores a new member and starts it.

@@ -8,6 +8,7 @@ mod killed;
 mod lineage;
 mod log;
 mod outages;
+mod ownership;
 mod recover;
 mod restore;
 mod shutdown;

@@ -79,6 +79,11 @@ fn archiving_starts_once_the_directory_can_be_created() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-blocked"));
     std::fs::write(archive.path(), "not a directory").unwrap();
+    // Without data it cannot know that the target has none either.
+    let mut waiting = interop::Server::spawn(archive.command(&place, &[]), place.path());
+    waiting.wait_for("start once without --backup-url");
+    waiting.kill();
+    place.start(&interop::ours("etcd"), &[]).stop();
     let (mut server, endpoint) = (archive.start(&place, &[]), place.endpoint());
     server.wait_for("failed to archive");
     put(&programs, &endpoint, "key");

@@ -98,11 +98,12 @@ fn a_standby_serves_reads_under_the_primarys_auth_and_rejects_the_rest() {
     let mut watcher = watch(&programs, &second, &[ROOT, "leased", "--rev=1"]);
     watcher.wait_for("PUT");
     fails_with(&ctl(&["--user=reader:pw", "standby", "promote"]), "permission denied");
-    let report = ctl(&[ROOT, "standby", "promote"]).expect_success();
+    fails_with(&ctl(&[ROOT, "standby", "promote"]), "may be running without its archive");
+    let report = ctl(&[ROOT, "standby", "promote", "--force"]).expect_success();
     let raised: u64 = report.split("raised to ").nth(1).unwrap().split(' ').next().unwrap().parse().unwrap();
     assert!(report.contains("at revision 4 of") && raised > 1_000_900_000, "{report}");
     watcher.wait_for("has been compacted");
-    assert_eq!(ctl(&[ROOT, "standby", "promote"]).expect_success(), report, "it may be repeated");
+    assert_eq!(ctl(&[ROOT, "standby", "promote", "--force"]).expect_success(), report, "it may be repeated");
     assert_eq!(ask(&programs, &standby, &[ROOT, "get", "leased"]), "leased\nv\n", "a lease begins anew");
     assert_eq!(get(&standby, "/readyz").status, "200");
     wait_until("the lease expires", || revision(&standby) == raised + 1);
@@ -134,7 +135,9 @@ fn a_switchover_keeps_revisions_and_watchers_and_the_cluster_grows_with_go_membe
     followed(&standby, 300);
     (0..3).for_each(|index| cluster.stop(index));
     load.kill();
-    let report = etcdctl(&programs, &standby, &["standby", "promote"]).expect_success();
+    fails_with(&etcdctl(&programs, &standby, &["standby", "promote"]), "--final-revision");
+    let stopped_at = format!("--final-revision={}", archive.ranges().last().unwrap().1);
+    let report = etcdctl(&programs, &standby, &["standby", "promote", &stopped_at]).expect_success();
     assert!(report.contains("no write is missing") && report.contains("Revisions are unchanged"), "{report}");
     fails_with(&etcdctl(&programs, &standby, &["standby", "promote", "--force"]), "already promoted");
     let last = revision(&standby);

@@ -77,9 +77,9 @@ fn a_seal_stops_writes_and_leases_across_restarts_until_it_is_lifted() {
     assert_eq!(ask(&programs, &all, &["get", "leased", "--consistency=s"]), "leased\nv\n");
     fails_with(&etcdctl(&programs, &standby, &["standby", "promote"]), "switchover again");
 
-    // An abort needs only the primary.
     server.kill();
-    let report = switchover(&programs, &all, &standby, &["--abort"]).expect_success();
+    let report = switchover(&programs, &all, &standby, &["--abort", "--force", "--command-timeout=1s"])
+        .expect_success();
     assert!(report.contains("accepts writes again"), "{report}");
     (0..3).for_each(|index| put(&programs, &cluster.endpoint(index), "after the abort"));
     let _standby = archive.start_standby(&second, &[]);
@@ -224,10 +224,14 @@ fn a_rerun_finishes_after_the_handover_and_an_interrupt_lifts_the_seal() {
     let mut waiting = Server::spawn(timed, second.path());
     waiting.wait_for("Waiting for the standby to apply the seal");
     new.signal(Signal::STOP);
-    for text in ["no response within 5s; if it was promoted", "accepts writes again"] {
-        waiting.wait_for(text);
-    }
+    waiting.wait_for("cannot confirm that it was not promoted");
+    fails_with(
+        &switchover(&programs, &primary, &standby, &["--abort", "--command-timeout=1s"]),
+        "--abort --force",
+    );
+    fails_with(&etcdctl(&programs, &primary, &["put", "k", "v"]), "is sealed");
     new.signal(Signal::CONT);
+    switchover(&programs, &primary, &standby, &["--abort"]).expect_success();
     old.stop();
 
     let old = archive.start(&first, &[]);
@@ -338,18 +342,4 @@ fn a_seal_that_is_disarmed_through_go_etcd_is_lifted_on_all_members() {
     for advice in [doctor, preflight] {
         assert!(advice.contains("switchover") && !advice.contains("disarm"), "{advice}");
     }
-}
-
-#[test]
-fn a_primary_with_a_long_backup_lag_does_not_count_as_lost_between_uploads() {
-    let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, first, second) =
-        (Archive::on_disk(&programs), Place::new("primary"), Place::new("standby"));
-    let _primary = archive.start(&first, &["--backup-max-lag=10m"]);
-    let _standby = archive.start_standby(&second, &[]);
-    followed(&second.endpoint(), 1);
-    let error = etcdctl(&programs, &second.endpoint(), &["standby", "promote"]).stderr;
-    let seconds =
-        error.split_once("counts as lost after ").and_then(|(_, rest)| rest.split_once('s')?.0.parse().ok());
-    assert!(seconds >= Some(3 * 600), "{error}");
 }

@@ -105,7 +105,7 @@ fn a_restored_cluster_with_identical_flags_overwrites_nothing() {
     for keys in [&["b1", "b2"][..], &["c1"]] {
         let before = interop::contents(&archive.path());
         std::fs::remove_dir_all(place.data()).unwrap();
-        archive.restore(&place, &["--to-revision=2", "--timeline=1"]).expect_success();
+        archive.restore(&place, &["--to-revision=2", "--timeline=1", "--take-over"]).expect_success();
         histories.push(write(keys));
         let after = interop::contents(&archive.path());
         for (path, object) in &before {
@@ -133,6 +133,7 @@ fn retention_deletes_old_history_but_not_that_of_another_cluster() {
     server.stop();
 
     let place = Place::new("backup-retention");
+    place.start(&ours("etcd"), &[]).stop();
     let server = archive.start(&place, &["--backup-base-interval=500ms", "--backup-retention=1s"]);
     let endpoint = place.endpoint();
     archived(&endpoint);

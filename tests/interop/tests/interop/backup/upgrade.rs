@@ -4,8 +4,8 @@
 #![cfg(test)]
 
 use super::fixture::{
-    Archive, PROGRAMS, archived, content, content_at, etcdctl, followed, member_flags, put, to_revision,
-    wait_until,
+    Archive, PROGRAMS, archived, content, content_at, etcdctl, followed, member_flags, metric, put,
+    to_revision, wait_until,
 };
 use crate::clusters::ask;
 use client::{Client, Config, WithoutLeader};
@@ -111,7 +111,7 @@ fn start(name: &str, members: usize, release: &Path, variables: &[(&str, &str)])
 /// The content of a member that `release` has restored to `revision`, and serves.
 fn restored(programs: &Programs, archive: &Archive<'_>, release: &Path, revision: u64) -> String {
     let place = Place::new("restored");
-    let flags = [&member_flags(&place)[..], &[to_revision(revision)]].concat();
+    let flags = [&member_flags(&place)[..], &[to_revision(revision), "--bump-revision=0".into()]].concat();
     let flags = Vec::from_iter(flags.iter().map(String::as_str));
     archive.run_with(&release.join("etcdutl"), "restore", &flags).expect_success();
     let _server = place.start(&release.join("etcd"), &[]);
@@ -160,6 +160,7 @@ fn promise_swapping_each_member_under_load_keeps_writes_backup_and_standby() {
     (0..3).for_each(|index| assert!(content(&programs, &primary.endpoint(index)) == expected));
     assert_eq!(ask(&programs, &primary.endpoint(0), &["alarm", "list"]), "");
     assert_eq!(archive.list(&[]).len(), 1, "the archive has one timeline without a gap");
+    assert_eq!(metric(&primary.endpoint(0), "oxetcd_backup_problem{problem=\"not_owner\"}"), 0.0);
     for release in previous.iter().chain([&current]) {
         archive.run_with(&release.join("etcdutl"), "verify", &[]).expect_success();
         for &revision in revisions.iter().chain([&last]) {

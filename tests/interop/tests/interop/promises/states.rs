@@ -70,7 +70,9 @@ fn promise_a_released_seal_holds_until_the_switchover_is_aborted() {
     let primary = recorded.start("m1", &[]);
     primary.assert_is_sealed();
     let [stopped_standby] = free_ports().map(|port| format!("127.0.0.1:{port}"));
-    primary.run(&["standby", "switchover", "--abort", "--standby", &stopped_standby]).expect_success();
+    primary
+        .run(&["standby", "switchover", "--abort", "--force", "--standby", &stopped_standby])
+        .expect_success();
     primary.assert_serves("snapshot.txt");
 }
 

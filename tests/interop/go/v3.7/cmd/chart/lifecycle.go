@@ -71,5 +71,5 @@ func (r *release) restore() {
 		}
 		return nil
 	})
-	r.restoreFrom("restore from the backup", revision, append(backupValues, "restore.url=file:///backup/etcd")...)
+	r.restoreFrom("restore from the backup", revision, append(backupValues, "restore.url=file:///backup/etcd", "restore.takeOverOnce=first")...)
 }

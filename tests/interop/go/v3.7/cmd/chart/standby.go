@@ -37,10 +37,10 @@ func standby(r *release) {
 	expectRejection(r.tryHelm("upgrade", "--reuse-values", "--set=replicas=3"), "a standby is a single member")
 	expectRejection(r.tryHelm("upgrade", "--reuse-values", "--set=standby.url=,replicas=3"), "etcd-is-promoted")
 	r.kubectl("wait", "pod/etcd-0", "--for=condition=Ready=false", "--timeout=2m")
-	for _, verb := range []string{"status", "promote"} {
-		_, err = etcdctl("standby", verb)
-		check(err)
-	}
+	_, err = etcdctl("standby", "status")
+	check(err)
+	_, err = etcdctl("standby", "promote", "--force")
+	check(err)
 	r.awaitReady(1)
 	r.load.start(r.client(3))
 	r.verify("promotion", 1)

@@ -1,0 +1,110 @@
+//! Drills, clones and empty starts with production's flags, and the takeovers that move its archive.
+
+use super::fixture::{Archive, PROGRAMS, archived, etcdctl, followed, member_flags, metric, put, revision};
+use crate::clusters::ask;
+use interop::{Place, Programs};
+
+const NOT_OWNER: &str = "this cluster does not own its backup archive";
+
+fn roles(archive: &Archive<'_>) -> Vec<String> {
+    archive.list(&[]).iter().map(|range| range["role"].as_str().expect("it is text").to_owned()).collect()
+}
+
+#[test]
+fn a_restored_cluster_skips_all_revisions_and_is_a_guest_until_its_takeover() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, first, second) = (Archive::on_disk(&programs), Place::new("owner"), Place::new("guest"));
+    let production = archive.start(&first, &[]);
+    put(&programs, &first.endpoint(), "production");
+    archived(&first.endpoint());
+    production.stop();
+    archive.run("restore", &member_flags(&second).each_ref().map(String::as_str)).expect_success();
+    let (mut guest, endpoint) = (archive.start(&second, &[]), second.endpoint());
+    guest.wait_for(NOT_OWNER);
+    put(&programs, &endpoint, "guest");
+    assert!(archived(&endpoint) > 2_000_000_000);
+    assert_eq!(roles(&archive), ["owner", "guest"]);
+    assert_eq!(metric(&endpoint, "oxetcd_backup_problem{problem=\"not_owner\"}"), 1.0);
+    let report = etcdctl(&programs, &endpoint, &["doctor"]).stdout;
+    assert!(
+        report.contains("backup-not-owned") && report.contains("take-over URL --timeline 000002-"),
+        "{report}"
+    );
+    assert!(archive.restore_error(&[]).contains("choose one with --timeline"));
+
+    assert!(archive.run("take-over", &["--timeline=2"]).expect_success().contains("owns the archive now"));
+    guest.wait_for("this cluster owns its backup archive now");
+    assert_eq!(roles(&archive), ["former owner", "guest", "owner"]);
+    assert!(archive.content(&[]).contains("guest"));
+}
+
+#[test]
+fn the_members_of_one_restore_agree_on_the_revision() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, place) = (Archive::on_disk(&programs), Place::new("owner"));
+    let _production = archive.start(&place, &[]);
+    put(&programs, &place.endpoint(), "restored");
+    let members = "--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2";
+    let outcomes = [("a", 1), ("b", 2)].map(|(name, port)| {
+        put(&programs, &place.endpoint(), "later");
+        archived(&place.endpoint());
+        let own = [
+            format!("--name={name}"),
+            format!("--initial-advertise-peer-urls=http://127.0.0.1:{port}"),
+            format!("--data-dir={}", place.path().join(name).display()),
+        ];
+        let stderr = archive.run("restore", &[&own[0], &own[1], &own[2], members, "--to-revision=2"]).stderr;
+        stderr
+            .lines()
+            .find(|line| line.starts_with("Restore the other"))
+            .expect("it names the flags")
+            .to_owned()
+    });
+    assert!(
+        outcomes[0] == outcomes[1] && outcomes[0].contains("--bump-revision 1999999998 --mark-compacted"),
+        "{outcomes:?}"
+    );
+}
+
+#[test]
+fn a_member_does_not_start_empty_beside_its_backup_and_a_takeover_in_its_flags_works_once() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, place) = (Archive::on_disk(&programs), Place::new("owner"));
+    let (production, endpoint) = (archive.start(&place, &[]), place.endpoint());
+    put(&programs, &endpoint, "key");
+    archived(&endpoint);
+    production.stop();
+    std::fs::remove_dir_all(place.data()).unwrap();
+    let outcome = programs.run_command(&mut archive.command(&place, &[]));
+    assert!(outcome.code() != 0 && outcome.stderr.contains("set --initial-restore-url"), "{outcome:?}");
+
+    let url = format!("--initial-restore-url=file://{}", archive.path().display());
+    let flags = [url.as_str(), "--initial-restore-take-over-once=today"];
+    let _production = archive.start(&place, &flags);
+    assert_eq!(ask(&programs, &endpoint, &["get", "key", "--print-value-only"]), "value\n");
+    archived(&endpoint);
+    let other = Place::new("drill");
+    let mut drill = archive.start(&other, &flags);
+    drill.wait_for(NOT_OWNER);
+    assert!(archived(&other.endpoint()) > revision(&endpoint) + 1_000_000_000);
+    assert_eq!(roles(&archive), ["former owner", "owner", "guest"]);
+}
+
+#[test]
+fn a_clone_of_an_idle_primary_feeds_no_standby() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let archive = Archive::on_disk(&programs);
+    let [first, copy, second] = ["owner", "clone", "standby"].map(Place::new);
+    // A knock gets more time with a longer lag.
+    let flags = ["--backup-max-lag=5s"];
+    let _production = archive.start(&first, &flags);
+    put(&programs, &first.endpoint(), "production");
+    let _standby = archive.start_standby(&second, &[]);
+    followed(&second.endpoint(), archived(&first.endpoint()));
+    interop::copy(&first.data(), &copy.data());
+    let mut clone = archive.start(&copy, &[flags[0], "--force-new-cluster"]);
+    put(&programs, &copy.endpoint(), "clone");
+    clone.wait_for(NOT_OWNER);
+    archived(&copy.endpoint());
+    assert_eq!((roles(&archive), revision(&second.endpoint())), (vec!["owner".into(), "guest".into()], 2));
+}
