@@ -26,6 +26,10 @@ struct Aside {
 static ASIDE: Mutex<Aside> = Mutex::new(Aside { working: 0, waiting: 0 });
 static ASIDE_CHANGED: Condvar = Condvar::new();
 
+/// Held by the tests that call [`finish`], and by those that need the pauses which it ends.
+#[cfg(test)]
+pub(crate) static TEST_TURN: Mutex<()> = Mutex::new(());
+
 /// Ends all pauses, and returns when the files that are being closed are gone.
 pub(crate) fn finish() {
     let mut aside = ASIDE.lock();
@@ -141,6 +145,7 @@ mod tests {
 
     #[test]
     fn a_file_is_truncated_only_when_nothing_else_can_reach_it() {
+        let _turn = crate::deferred_close::TEST_TURN.lock();
         let path = std::env::temp_dir().join(format!("oxetcd-sole-user-{}", std::process::id()));
         let link = path.with_extension("link");
         let file = File::create(&path).unwrap();

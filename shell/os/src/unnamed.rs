@@ -118,6 +118,7 @@ mod tests {
         assert_eq!(disk.exists(&path), Ok(false));
         create().set_len(LARGE_BYTES).unwrap();
         // A closed file without a name would be freed in pieces.
+        let _turn = crate::deferred_close::TEST_TURN.lock();
         crate::deferred_close::finish();
         let first = disk.open(&path, OpenMode::Read).unwrap();
         assert_eq!(create().len(), Ok(0));

@@ -148,7 +148,9 @@ mod tests {
     #[tokio::test]
     async fn every_rpc_is_classified_for_the_audit_log() {
         let (harness, mut services) = (crate::harness::Harness::new(0), Services::new());
-        crate::register(&mut services, &harness.caller);
+        tokio::task::LocalSet::new()
+            .run_until(async { crate::register(&mut services, &harness.caller) })
+            .await;
         assert!(services.stats().count() > 50);
         for path in services.stats().map(|method| method.path()) {
             assert!(Method::is_classified(path), "add {path} to core/audit/src/methods.rs");
