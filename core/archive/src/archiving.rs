@@ -136,6 +136,8 @@ pub struct Settings {
     pub hosts: u64,
     /// [`node::BootInfo::is_backend_foreign`].
     pub is_backend_foreign: bool,
+    /// `--initial-restore-take-over-once`, until it is used up. This member needs no restore, and a drill with its flags must not take over.
+    pub ticket: Option<crate::Ticket>,
     /// Whether bases are compressed.
     pub compresses: bool,
     /// `--backup-recipients`.

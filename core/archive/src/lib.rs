@@ -30,7 +30,9 @@ pub use format::cipher::{Encrypting, Identities, Recipients};
 pub use format::name::{BaseName, Link, Point, SegmentName, TimelineName};
 pub use format::note::is_note;
 pub use format::segment::{Mark, Segment};
-pub use restore::{Cause, Change, Changed, Error, Examination, Plaintext, Recovery, Report, Restoration};
+pub use restore::{
+    Cause, Change, Changed, Error, Examination, Plaintext, Recovery, Report, Restoration, RestoreRecord,
+};
 pub use standby::{Follower, FollowerEvent, FollowerHost, FollowerSettings};
 pub use store::check::check_target;
 pub use store::retrying::{Retrying, Waiter};

@@ -6,6 +6,7 @@ mod error;
 mod plaintext;
 mod point;
 mod read;
+mod revisions;
 mod survey;
 mod verify;
 mod walk;
@@ -14,6 +15,7 @@ pub use changes::{Change, Changed};
 pub use error::{Cause, Error};
 pub use plaintext::Plaintext;
 pub use point::Restoration;
+pub use revisions::RestoreRecord;
 pub use verify::Examination;
 
 use crate::format::cipher::Identities;

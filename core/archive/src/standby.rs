@@ -70,7 +70,7 @@ pub struct FollowerSettings {
 enum Halt {
     Stalled(Error),
     Forked(String),
-    /// A fork after which its own last entries may be a clone's.
+    /// A fork after which another cluster owns the archive, or claims to.
     Disputed(String),
 }
 

@@ -32,6 +32,15 @@ impl Takeover {
         Note::Knock(History::outline(store, timeline)?.end().link.index).write(store, timeline)
     }
 
+    /// Takes back the offer. Returns whether a cluster has accepted it before.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub fn withdraw(self, store: &dyn Store, timeline: TimelineName) -> StoreResult<bool> {
+        store.delete(&[Note::Granted(self.epoch).path(timeline)])?;
+        Ok(Ownership::of(&History::outlines(store)?).owners(self.epoch).next().is_some())
+    }
+
     /// The first timeline of the cluster that has taken over, once there is one with a base.
     ///
     /// # Errors
@@ -55,6 +64,7 @@ pub fn roles(store: &dyn Store) -> StoreResult<Vec<(TimelineName, Role)>> {
 }
 
 /// The name that an operator has given a takeover in a member's flags. Those flags get copied to drills, so a name works only once.
+#[derive(Clone, Debug)]
 pub struct Ticket(String);
 
 impl Ticket {
@@ -63,7 +73,7 @@ impl Ticket {
         Self(format!("takeovers/{:016x}", stdx::fnv::fnv1a_64(name.as_bytes())))
     }
 
-    /// Whether a takeover of this archive has had the name.
+    /// Whether a takeover has had the name, or a member with data has archived with it in its flags.
     ///
     /// # Errors
     /// Those of the store.

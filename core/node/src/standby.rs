@@ -130,7 +130,7 @@ pub struct Source {
     pub problem: Option<String>,
     /// That is a fork.
     pub is_fork: bool,
-    /// The archive does not tell the primary from a copy of it, so the standby's last entries may be the copy's.
+    /// Another cluster than the one that it followed owns the archive, or claims to. So its data may be outdated, or a clone's.
     pub is_disputed: bool,
     /// The last request to the archive has failed.
     pub is_failing: bool,

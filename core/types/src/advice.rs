@@ -63,10 +63,11 @@ macro_rules! advice {
         )
     };
     (rolled_back) => {
-        "Compare the revisions of the cluster (etcdctl endpoint status -w fields) and of the backup (etcdutl backup list). To \
-         keep the backup's data, stop all members, keep their data directories, and run etcdutl backup restore --take-over. To \
-         continue without those writes, run etcdctl alarm disarm, and then etcdutl backup take-over; the old timeline then \
-         expires"
+        "Compare the revisions of the cluster (etcdctl endpoint status -w fields) and of the backup (etcdutl backup list). If \
+         they are equal, no key differs, but leases or users may. The backup's writes (etcdutl backup log) may also be those of \
+         a clone. To keep the backup's data, stop all members, keep their data directories, and run etcdutl backup restore \
+         --take-over. To continue without those writes, run etcdctl alarm disarm, and then the takeover that etcdctl doctor \
+         prints; the old timeline then expires"
     };
     (standby_forked) => {
         "This standby may have the last copy of its data: save it (etcdctl snapshot save), and compare the timelines (etcdutl \

@@ -48,6 +48,11 @@ impl Target {
         matches!(&self.location, Location::Directory(path) if path.is_file())
     }
 
+    /// Whether this is a `file:` URL at which nothing exists yet.
+    pub fn is_missing_directory(&self) -> bool {
+        matches!(&self.location, Location::Directory(path) if !path.exists())
+    }
+
     /// Reads the URL as that of one object, and returns the target that holds it and its name there.
     ///
     /// `None` for the root of a bucket, and for a local path that is not a regular file.

@@ -241,8 +241,12 @@ impl Sites {
                 self.pass(15)?;
                 self.expect_refusal(&Wish::default(), "forked")?;
                 let mut wish = forced();
-                wish.final_revision =
-                    self.second.status(self.world.now).and_then(|it| Some(it.record.position?.revision));
+                let at = self.second.status(self.world.now).and_then(|it| it.record.position);
+                wish.final_revision = at.as_ref().map(|at| at.revision);
+                if restores && takes_over {
+                    self.expect_refusal(&wish, "--timeline")?;
+                    wish.timeline = at.map(|at| at.timeline);
+                }
                 ("forks", wish)
             }
             4 => self.stay_stopped()?,

@@ -179,6 +179,8 @@ impl Archiver {
             return Ok(());
         }
         self.send_notes(host)?;
+        // `etcdutl` may have made that directory as another user, which must not stop the backup.
+        self.settings.ticket.take_if(|ticket| ticket.use_up(&*self.store).is_ok());
         let mut all = History::outlines(&*self.store)?;
         let Some(own) = all.iter().position(|it| it.name() == head.name) else { return Ok(()) };
         let epoch = Ownership::of(&all).epoch();

@@ -205,9 +205,9 @@ impl Archiver {
         let head = Head { name, end: first, base: None, log_bytes: 0 };
         let has_lost_log = old.is_none_or(|old| old.timeline.segments.is_empty());
         let ownership = Ownership::of(&all);
-        let mut owners = ownership.owners(standing.epoch()).map(|it| &all[it]);
+        let owners = ownership.owners(standing.epoch()).map(|it| &all[it]);
         let is_rival = |it: &&History| standing.is_owner() && passed.foreign.contains(&it.name());
-        let rivals: Vec<_> = owners.clone().filter(is_rival).collect();
+        let rivals: Vec<_> = owners.filter(is_rival).collect();
 
         let mut notes = vec![Note::Start, Note::Standing(standing)];
         // Without the old timeline, the cluster has changed its --backup-url. Its standby, and a copy of the old archive, may come after it.
@@ -235,8 +235,11 @@ impl Archiver {
             self.predecessor = predecessor.filter(|_| standing.is_owner() && rivals.is_empty());
             self.follow(name, host);
             rivals.into_iter().try_for_each(|rival| self.dispute(name, rival))?;
-            // Until the owner has noted that it still runs, a restore must ask whether this guest has replaced it.
-            if let Some(owner) = owners.next_back().filter(|_| standing.is_guest()) {
+            // Until the owner has noted that it still runs, a restore must ask whether this guest has replaced it. A former owner
+            // that still runs must report its loss.
+            let owner = ownership.owners(ownership.epoch()).next_back().map(|it| &all[it]);
+            if let Some(owner) = owner.filter(|_| standing.is_guest() || standing.epoch() > ownership.epoch())
+            {
                 Note::Knock(owner.end().link.index).write(&*self.store, owner.name())?;
             }
         }

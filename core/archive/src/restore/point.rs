@@ -11,12 +11,11 @@ use crate::timelines::catalog::Timeline;
 use crate::timelines::dating::{self, Bound, Place};
 use crate::timelines::history::History;
 use crate::timelines::lineage::Trust;
-use crate::timelines::ownership::Ownership;
+use crate::timelines::ownership::{Ownership, Role};
 use crate::timelines::select::{self, Target};
 use node::{Contents, Replay, Restored};
 use std::ops::ControlFlow;
 use std::path::Path;
-use types::{REVISIONS_ADDED, revisions_in};
 use vfs::Disk;
 
 /// Within this time of the last change, a member with the default flags writes its first heartbeat.
@@ -41,17 +40,6 @@ pub struct Restoration {
 }
 
 impl Restoration {
-    /// A revision bump that skips all revisions of an archive whose highest is `newest`, and what its cluster may have made since.
-    ///
-    /// The members of one restore must agree, so the result is the same for a slightly higher `newest`. A sole member passes the time
-    /// as `now_us`, which also skips the revisions of an earlier restore that this archive does not show.
-    pub fn revision_bump(&self, newest: i64, now_us: Option<u64>) -> u64 {
-        let revision = self.point.revision.unsigned_abs();
-        let raised = (newest.unsigned_abs().max(revision) / REVISIONS_ADDED + 2) * REVISIONS_ADDED;
-        let age_us = now_us.map_or(0, |now_us| now_us.saturating_sub(self.point.time_us));
-        raised - revision + revisions_in(age_us.saturating_mul(1000))
-    }
-
     /// Notes in the data directory of the `member` that was made from it where it came from. With a `takeover`, its cluster becomes
     /// the owner of that archive once it writes there.
     ///
@@ -85,6 +73,9 @@ impl Recovery<'_> {
                 format!("using timeline {} of {}; --timeline chooses another", history.label(), all.len());
             self.report.warn(&text);
         }
+        if target == Target::Latest {
+            self.name_later_guests(&all, history);
+        }
         self.seen.clear();
         let goal = bounds.map_or(target, |(low, _)| Target::Index(low.index));
         let restored = self.reach(history, goal, &all).and_then(|mut walk| {
@@ -97,6 +88,21 @@ impl Recovery<'_> {
         point.time_us = dating::corrected(history)(point.link.index, point.time_us);
         let had_v2_keys = history.notes.has(Note::V2);
         Ok(Restoration { timeline: history.name(), label: history.label(), point, contents, had_v2_keys })
+    }
+
+    /// A guest that ran alongside the owner is not asked about, but may be production all the same.
+    fn name_later_guests(&mut self, all: &[History], chosen: &History) {
+        let ownership = Ownership::of(all);
+        for (position, guest) in all.iter().enumerate().filter(|(_, it)| it.name() != chosen.name()) {
+            if ownership.role(position) == Role::Guest && guest.end().time_us > dating::last_seen(chosen) {
+                self.report.warn(&format!(
+                    "a guest has written timeline {} until {}, which is later than the owner; if that was production, \
+                     restore with its --timeline",
+                    guest.label(),
+                    self.report.time(guest.end().time_us)
+                ));
+            }
+        }
     }
 
     /// When the history that holds the newest state was last written or found complete, in Unix microseconds.
@@ -178,8 +184,10 @@ impl Recovery<'_> {
     /// Asks the operator to choose among `candidates`.
     fn ambiguity(&self, all: &[History], candidates: &[usize], target: Target) -> Error {
         let (ownership, name) = (Ownership::of(all), self.name(target));
-        let cause = if candidates.iter().any(|it| !ownership.standing(*it).is_owner()) {
+        let cause = if candidates.iter().any(|it| ownership.role(*it) == Role::Guest) {
             "a guest of this archive may be a drill, or production after a restore without --take-over"
+        } else if candidates.iter().any(|it| !ownership.standing(*it).is_owner()) {
+            "before its takeover, a cluster has written this archive as a guest of the former owner"
         } else if matches!(target, Target::Time(_)) {
             "two clusters have written this archive, or a wrong clock dated one of the timelines"
         } else {

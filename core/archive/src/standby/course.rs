@@ -115,6 +115,9 @@ impl Follower {
             (Some(rival), ..) if rival.notes.departures(name).any(|it| it.index < at.index) => {
                 Err(Halt::Disputed(dispute(name, rival.name())))
             }
+            (Some(rival), ..) if rival.notes.standing().is_some_and(Standing::is_owner) => {
+                Err(Halt::Disputed(describe(&rival, at)))
+            }
             (Some(rival), ..) => Err(Halt::Forked(describe(&rival, at))),
             (_, Some(next), _) => Err(stalled(format!(
                 "the primary went on with timeline {}, which has no base yet",

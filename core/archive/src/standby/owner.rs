@@ -70,7 +70,7 @@ impl Follower {
         match (heir, rival) {
             (Some(heir), _) if is_other_cluster(heir, window) => {
                 self.note_other(heir);
-                Err(Halt::Forked(describe(heir, at)))
+                Err(Halt::Disputed(describe(heir, at)))
             }
             (None, Some(rival)) if !self.is_chosen(name) => {
                 self.note_other(&History::outline(&*self.store, rival)?);

@@ -15,7 +15,7 @@ pub enum Role {
     Owner,
     /// One of two clusters wrote it that both have the owner's identity, as a cluster and a copy of its volumes do.
     Disputed,
-    /// The owner before a takeover or promotion wrote it.
+    /// It is from before a takeover or promotion: the owner until then wrote it, or a guest from which an owner has its data.
     FormerOwner,
     /// A cluster wrote it that did not own the archive.
     Guest,
@@ -85,8 +85,19 @@ impl<'a> Ownership<'a> {
             Standing::Owner(epoch) if epoch < self.epoch() => Role::FormerOwner,
             Standing::Owner(epoch) if self.is_disputed(epoch) => Role::Disputed,
             Standing::Owner(_) => Role::Owner,
+            Standing::Guest(_) | Standing::Unsure if self.has_heir(position) => Role::FormerOwner,
             Standing::Guest(_) | Standing::Unsure => Role::Guest,
         }
+    }
+
+    /// Whether an owner of a later epoch descends from the history at `position`.
+    fn has_heir(&self, position: usize) -> bool {
+        let mut line = vec![self.all[position].name()];
+        (position + 1..self.all.len()).any(|it| {
+            let is_child = self.all[it].notes.parents().any(|parent| line.contains(&parent));
+            line.extend(is_child.then(|| self.all[it].name()));
+            is_child && self.standing(it).is_owner() && self.epoch_of(it) > self.epoch_of(position)
+        })
     }
 
     /// Whether the owner is known to have run on beside the guest at `position`, and for as long. Otherwise the guest may be

@@ -2,7 +2,7 @@
 
 use crate::standby::{Second, pair};
 use crate::world::{Fault, SECOND, World};
-use archive::{Event, Problem, Role, Target, Ticket};
+use archive::{Event, Problem, Role, Takeover, Target, Ticket};
 use node::standby::State;
 use vfs::mem::MemDisk;
 
@@ -66,6 +66,7 @@ fn a_copy_on_another_host_is_a_guest_while_the_original_is_down() {
             assert_asks(&copy);
             copy.take_over();
             assert_eq!(is_owner(&copy), [true; 3]);
+            assert_eq!(roles(&copy), [Role::FormerOwner, Role::FormerOwner, Role::Owner]);
         }
         copy.pass(6);
         assert_eq!(copy.store.restore(Target::Latest), Ok(copy.content()));
@@ -125,6 +126,7 @@ fn a_takeover_settles_a_dispute_and_stops_the_other_clusters_standby() {
     original.take_over();
     let (later, status) = run(&mut original, &mut clone);
     assert_eq!((later, status.state, is_owner(&original)), (revision, State::Forked, [true; 3]));
+    assert!(status.source.is_disputed, "a promotion must ask");
     assert_eq!(roles(&clone), [Role::FormerOwner, Role::FormerOwner, Role::Owner]);
     assert_eq!(clone.store.restore(Target::Latest), Ok(original.content()));
 }
@@ -204,4 +206,27 @@ fn the_name_of_a_takeover_works_once() {
     let is_used = |name| Ticket::new(name).is_used(&*world.store).unwrap();
     Ticket::new("monday").use_up(&*world.store).unwrap();
     assert_eq!([is_used("monday"), is_used("tuesday")], [true, false]);
+}
+
+#[test]
+fn a_member_that_archives_uses_up_the_name_in_its_flags() {
+    let mut world = World::new(|it| it.settings.ticket = Some(Ticket::new("monday")));
+    world.write_for(3);
+    assert!(Ticket::new("monday").is_used(&*world.store).unwrap());
+}
+
+#[test]
+fn a_withdrawn_offer_is_not_accepted_later() {
+    let (mut original, _) = pair();
+    let mut clone = clone_of(&original, |_| {});
+    for _ in 0..20 {
+        clone.write_for(1);
+        original.pass(1);
+    }
+    let (store, takeover) = (clone.store.clone(), Takeover::of(&*clone.store).unwrap());
+    let guest = archive::roles(&*store).unwrap()[1].0;
+    takeover.grant(&*store, guest).unwrap();
+    assert!(!takeover.withdraw(&*store, guest).unwrap());
+    clone.write_for(70);
+    assert_eq!(roles(&clone), [Role::Owner, Role::Guest]);
 }

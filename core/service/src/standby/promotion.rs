@@ -22,7 +22,7 @@ pub struct Wish {
     pub revisions_added: Option<u64>,
     /// `--skip-unapplied`, with `is_forced`: promote at once, without applying the rest of the archive.
     pub skips_unapplied: bool,
-    /// `--timeline`: the operator's choice between two clusters that the archive cannot tell apart.
+    /// `--timeline`: the operator's choice between two clusters that have owned the archive.
     pub timeline: Option<String>,
 }
 
@@ -163,18 +163,18 @@ fn sound_revision(status: &Status) -> std::result::Result<i64, String> {
     }
 }
 
-/// Only the operator knows which of a cluster and its copy is production.
+/// Only the operator knows which of two clusters that have owned the archive is production.
 fn check_choice(status: &Status, wish: &Wish) -> std::result::Result<(), String> {
     let own = status.record.position.as_ref().map_or("", |at| &at.timeline);
     let number = own.split('-').next().and_then(|it| it.parse::<u32>().ok());
     match &wish.timeline {
         Some(given) if given == own || given.parse().ok().is_some_and(|it| Some(it) == number) => Ok(()),
         Some(_) => Err(format!(
-            "this standby has the data of timeline {own}; to use another one, run etcdutl backup restore --timeline --take-over"
+            "this standby has the data of timeline {own}; to use another one, give that as --timeline to etcdutl backup restore --take-over"
         )),
         None if status.source.is_disputed => Err(format!(
-            "{}. If the primary is lost, choose: to keep this standby's data, add --timeline={own}; to use the other \
-             cluster's, run etcdutl backup restore --timeline --take-over",
+            "the standby is forked: {}. If the primary is lost, choose: to keep this standby's data, add --timeline={own}; to use the other \
+             cluster's, give its --timeline to etcdutl backup restore --take-over",
             status.source.problem.as_deref().unwrap_or_default()
         )),
         None => Ok(()),

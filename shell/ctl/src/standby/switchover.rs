@@ -200,15 +200,18 @@ impl<'a> Connections<'a> {
         if is_read && may_be_sealed { allowed.min(usual) } else { allowed }
     }
 
-    fn explain(&self, error: &client::Error) -> String {
+    fn explain(&self, site: Site, error: &client::Error) -> String {
         match error {
-            client::Error::Status { code: client::Code::Unimplemented, .. } => UNSUPPORTED.into(),
+            client::Error::Status { code: client::Code::Unimplemented, .. } => {
+                let site = if site == Site::Primary { "primary" } else { "standby" };
+                format!("a member of the {site} {UNSUPPORTED}")
+            }
             _ => self.session.explain(error),
         }
     }
 }
 
-const UNSUPPORTED: &str = "the member runs Go etcd or oxetcd before 0.4.0, which cannot honour a seal; upgrade it, or stop \
+const UNSUPPORTED: &str = "runs Go etcd or oxetcd before 0.4.0 (etcdctl doctor shows which), which cannot honour a seal; upgrade it, or stop \
                            the primary and run etcdctl standby promote --final-revision, as two-sites.md describes";
 
 impl Sites for Connections<'_> {
@@ -224,7 +227,7 @@ impl Sites for Connections<'_> {
         let response = self.await_unless_stopped(is_stoppable, response).await?;
         let json = response
             .map_err(|_| format!("no response within {limit:.0?}"))?
-            .map_err(|it| self.explain(&it))?;
+            .map_err(|it| self.explain(site, &it))?;
         serde_json::from_slice(&json).map_err(|error| format!("a malformed response: {error}"))
     }
 

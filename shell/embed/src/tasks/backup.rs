@@ -36,17 +36,21 @@ impl BackupFlags {
         }
         let target = objects::Target::parse(url).map_err(|error| format!("--backup-url: {error}"))?;
         let duration = |name: &str| nanoseconds(config.settings.duration(name).as_duration());
-        let mut settings = archive::Settings::default();
-        settings.max_lag_ns = duration("backup-max-lag");
-        settings.base_interval_ns = duration("backup-base-interval");
-        settings.retention_ns = duration("backup-retention");
-        settings.target = stdx::fnv::fnv1a_64(target.to_string().as_bytes());
-        settings.recipients = encryption::recipients(config.settings.text("backup-recipients"))
-            .map_err(|error| format!("--backup-recipients: {error}"))?;
-        settings.compresses = match config.settings.text("backup-compression") {
-            "lz4" => true,
-            "none" => false,
-            _ => return Err("--backup-compression must be lz4 or none".into()),
+        let takeover = config.settings.text("initial-restore-take-over-once");
+        let settings = archive::Settings {
+            max_lag_ns: duration("backup-max-lag"),
+            base_interval_ns: duration("backup-base-interval"),
+            retention_ns: duration("backup-retention"),
+            target: stdx::fnv::fnv1a_64(target.to_string().as_bytes()),
+            ticket: (!takeover.is_empty()).then(|| archive::Ticket::new(takeover)),
+            recipients: encryption::recipients(config.settings.text("backup-recipients"))
+                .map_err(|error| format!("--backup-recipients: {error}"))?,
+            compresses: match config.settings.text("backup-compression") {
+                "lz4" => true,
+                "none" => false,
+                _ => return Err("--backup-compression must be lz4 or none".into()),
+            },
+            ..archive::Settings::default()
         };
         Ok(Some(Self { target, settings }))
     }
@@ -86,6 +90,9 @@ impl OpenedBackup {
         settings.is_backend_foreign = info.is_backend_foreign;
         let max_lag = Duration::from_nanos(settings.max_lag_ns);
         tracing::info!(url = %target, "max-lag" = ?max_lag, encrypted = settings.recipients.is_some(), "starting continuous backup");
+        if target.is_missing_directory() {
+            tracing::warn!(url = %target, "creating the backup directory; if it should exist, stop this member and mount its disk");
+        }
         let (requests, received) = unbounded_channel();
         let host = Host::new(member, requests);
         let mut archiver =

@@ -5,11 +5,12 @@ use super::source::{self, IDENTITY, Listing, RETRY_FOR, Source, TIMELINE, now_us
 use super::{point, snapshot};
 use crate::new_directory::NewDirectory;
 use crate::{log, restore};
-use archive::{Restoration, Takeover, Ticket};
+use archive::{Restoration, RestoreRecord, Takeover, Ticket};
 use cli::{Command, Failure, Flag, Flags, Invocation, Progress, warn};
 use node::RestoreConfig;
 use node::unfinished::Builder;
 use os::RealDisk;
+use types::REVISIONS_ADDED;
 
 pub(super) const COMMAND: Command = Command {
     name: "restore",
@@ -48,7 +49,8 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         }
     };
     let restoration = point::build(&mut source, target, &config.snapshot, config.checks_digest)?;
-    bump_revision(&mut config, &invocation.flags, &restoration, source.newest_revision);
+    bump_revision(&mut config, &invocation.flags, &restoration, &source);
+    let record = RestoreRecord::of(&config, &restoration);
     let (takeover, ticket) = takeover(&source, &invocation.flags)?;
     let bump = config.revisions_added;
     let (data_dir, contents) = (config.data_dir.clone(), restoration.contents.clone());
@@ -62,6 +64,17 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         .map_err(Failure::error)?;
     // Last, so that a restore that has failed can be repeated under the same name.
     ticket.iter().try_for_each(|ticket| ticket.use_up(&*source.store)).map_err(Failure::error)?;
+    // Without retries, as a full or read-only target must not delay a restore.
+    if bump > 0
+        && let Err(error) = url.open().and_then(|store| record.write(&*store).map_err(|it| it.to_string()))
+        && restored.members.len() > 1
+    {
+        warn(format!(
+            "Warning: cannot record this restore in the archive: {error}. Unless the cluster archives there, a later restore \
+             needs a --bump-revision above {}",
+            bump + REVISIONS_ADDED
+        ));
+    }
     restore::log_members(&restored);
     point::describe(&restoration, true);
     if bump > 0 {
@@ -78,8 +91,8 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     });
     if restored.members.len() > 1 {
         warn(format!(
-            "Restore the other members from the same archive with --timeline {} --to-index {} --bump-revision {bump}{}{}. The \
-             cluster ID must be {} for each: members that were restored differently get different IDs, and do not join.",
+            "Restore the other members from the same archive with --timeline {} --to-index {} --bump-revision {bump}{}{}, \
+             before you start any. The cluster ID must be {} for each: members that were restored differently get different IDs, and do not join.",
             restoration.label,
             restoration.point.link.index,
             if bump > 0 { " --mark-compacted" } else { "" },
@@ -99,10 +112,19 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
 }
 
 /// Clients have seen revisions that the restore undoes. If the cluster used them again, a watcher would miss those writes.
-fn bump_revision(config: &mut RestoreConfig, flags: &Flags, restoration: &Restoration, newest: i64) {
+fn bump_revision(config: &mut RestoreConfig, flags: &Flags, restoration: &Restoration, source: &Source) {
+    let newest = source.newest_revision;
     if !flags.is_given("bump-revision") {
-        let now_us = (config.initial_cluster.len() == 1).then(now_us);
-        config.revisions_added = restoration.revision_bump(newest, now_us);
+        let earlier = RestoreRecord::list(&*source.store).unwrap_or_else(|error| {
+            warn(format!(
+                "Warning: cannot list the earlier restores, so their revisions may be used again: {error}"
+            ));
+            Vec::new()
+        });
+        let age_us =
+            (config.initial_cluster.len() == 1).then(|| now_us().saturating_sub(restoration.point.time_us));
+        let own = RestoreRecord::of(config, restoration);
+        config.revisions_added = own.raised(&earlier, newest, age_us) - own.revision;
     } else if restoration.point.revision.saturating_add_unsigned(config.revisions_added) < newest {
         warn(format!(
             "Warning: the archive reaches revision {newest}, so with this --bump-revision the cluster uses revisions again; \
@@ -117,7 +139,9 @@ fn takeover(source: &Source, flags: &Flags) -> Result<(Option<Takeover>, Option<
     let ticket = (!name.is_empty()).then(|| Ticket::new(&name));
     if ticket.as_ref().map(|it| it.is_used(&*source.store)).transpose().map_err(Failure::error)? == Some(true)
     {
-        warn(format!("Warning: an earlier takeover had the name {name:?}, so this restore is none"));
+        warn(format!(
+            "Warning: the takeover name {name:?} was used before, so the cluster will be a guest of this backup"
+        ));
         return Ok((None, None));
     }
     let is_wanted = ticket.is_some() || flags.bool("take-over");

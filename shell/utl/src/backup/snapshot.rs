@@ -20,6 +20,7 @@ const POINT_FLAGS: [&str; 6] =
 /// The length of a database is a multiple of this, so the remainder tells whether a SHA-256 follows it.
 const ALIGNMENT_BYTES: u64 = 512;
 const READ_BYTES: u64 = 1 << 20;
+const YEAR_2027_NS: u64 = 1_798_761_600_000_000_000;
 
 /// Restores the file or object at `target`, as `snapshot restore` does, but raises the revision by default. It is downloaded to the snapshot path of `config`.
 ///
@@ -72,7 +73,10 @@ pub(super) fn restore(
         Err(error) => return Err(Failure::error(disk_error(&path, &error))),
     }
     if !invocation.flags.is_given("bump-revision") {
-        config.revisions_added = types::REVISIONS_ADDED;
+        // A sole member need not agree with others, so the time keeps it from the revisions of an earlier restore of this file.
+        let elapsed_ns = os::clock::wall_ns().saturating_sub(YEAR_2027_NS);
+        let since = if config.initial_cluster.len() == 1 { types::revisions_in(elapsed_ns) } else { 0 };
+        config.revisions_added = types::REVISIONS_ADDED + since;
     }
     create_member(target, config, directory, scratch)
 }

@@ -1,7 +1,7 @@
 //! `backup take-over`: makes a running cluster the owner of the archive that it writes to.
 
 use super::source::{RETRY_FOR, Source, TIMELINE};
-use archive::{Takeover, TimelineName};
+use archive::{StoreResult, Takeover, TimelineName};
 use cli::{Command, Failure, Flag, Invocation, Progress, print};
 use std::time::{Duration, Instant};
 
@@ -42,7 +42,10 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
             }
         }
     });
-    let owned = owned.map_err(Failure::error)?.ok_or_else(|| Failure::error(unanswered(name)))?;
+    let Some(owned) = owned.map_err(Failure::error)? else {
+        // Otherwise a stopped drill would take the archive whenever it is started again.
+        return Err(Failure::error(unanswered(name, takeover.withdraw(store, name))));
+    };
     print(
         format!("Cluster {} owns the archive now, and writes timeline {owned}.\n", owned.cluster)
             .into_bytes(),
@@ -50,10 +53,17 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     Ok(())
 }
 
-fn unanswered(name: TimelineName) -> String {
+fn unanswered(name: TimelineName, was_accepted: StoreResult<bool>) -> String {
+    let fate = match was_accepted {
+        Ok(true) => {
+            return "the cluster has become the owner, but has not archived its first base snapshot yet; see etcdctl doctor".into();
+        }
+        Ok(false) => "The offer is withdrawn".to_owned(),
+        Err(error) => format!("The offer stays until the next takeover, as it cannot be deleted: {error}"),
+    };
     format!(
-        "no cluster has archived a base snapshot as the new owner yet. The offer stays: the cluster that writes timeline {name} \
-         accepts it once it runs this release and reaches the archive. If it writes a later timeline (etcdutl backup list), run \
-         the command with that one. If it is lost, use etcdutl backup restore --timeline {name} --take-over"
+        "no cluster has accepted the archive. {fate}. The cluster that writes timeline {name} must run this release, and reach \
+         the archive. If it writes a later timeline (etcdutl backup list), run the command with that one. If it is lost, use \
+         etcdutl backup restore --timeline {name} --take-over"
     )
 }

@@ -211,7 +211,7 @@ pub(super) fn for_forked_standby(exam: &Exam, finding: Finding, member: &Member)
         .run("Compare that with the histories in the archive", ["etcdutl backup list STANDBY_URL".to_owned()])
         .choice(
             name,
-            [Step::new("Stop the primary, keep its data directories, and promote the standby", promote)],
+            [Step::new("Stop the primary, keep its data directories, and promote the standby; add the --timeline that this may ask for", promote)],
         )
         .choice(&["the primary".to_owned()], follow)
 }

@@ -278,10 +278,10 @@ fn shared_backup(member: &Member) -> Option<Finding> {
             member.name
         );
         let text = "If this is a drill or a clone, give it its own --backup-url. If it is production, stop any other cluster that \
-                    writes there, and take the archive over";
+                    writes there or has replaced it, and take the archive over";
         let commands = [
-            "etcdutl backup list URL".to_owned(),
-            format!("etcdutl backup take-over URL --timeline {}", cli::shell_word(timeline)),
+            "etcdutl backup list BACKUP_URL -w table".to_owned(),
+            format!("etcdutl backup take-over BACKUP_URL --timeline {}", cli::shell_word(timeline)),
         ];
         return Some(Finding::warning(Check::Backup, "backup-not-owned", message).run(text, commands));
     }
@@ -291,7 +291,7 @@ fn shared_backup(member: &Member) -> Option<Finding> {
                 directories of its timelines. To list them";
     Some(
         Finding::warning(Check::Backup, "backup-ambiguous", message)
-            .run(text, ["etcdutl backup list URL".to_owned()]),
+            .run(text, ["etcdutl backup list BACKUP_URL -w table".to_owned()]),
     )
 }
 

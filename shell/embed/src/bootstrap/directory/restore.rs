@@ -105,7 +105,13 @@ impl Restore {
         let (mut failure, mut seal_warning) = (None::<String>, None);
         for line in BufReader::new(child.stderr.take().expect("it is piped")).split(b'\n') {
             let line = String::from_utf8_lossy(&line?).into_owned();
-            tracing::info!(line, "etcdutl backup restore");
+            // The start fails with the error in the server's terms.
+            if failure.is_none() && !line.starts_with("Error: ") {
+                match line.strip_prefix("Warning: ") {
+                    Some(_) => tracing::warn!(line, "etcdutl backup restore"),
+                    None => tracing::info!(line, "etcdutl backup restore"),
+                }
+            }
             if let Some(seal @ (RestoreNotice::SealedSnapshot | RestoreNotice::SealedPoint)) =
                 RestoreNotice::parse(&line)
             {
@@ -146,8 +152,9 @@ impl Restore {
             );
         }
         if RestoreNotice::parse(&failure) != Some(RestoreNotice::NoDigest) {
-            let failure =
-                failure.replace("choose one with --timeline", "choose one with --initial-restore-timeline");
+            let failure = failure
+                .replace("choose one with --timeline", "choose one with --initial-restore-timeline")
+                .replace("--identity", "--initial-restore-identity");
             return OPTIONS.iter().fold(failure, |text, name| {
                 text.replace(&format!("remove --{name},"), &format!("remove --initial-restore-{name},"))
             });

@@ -132,10 +132,14 @@ impl archive::Host for Host {
             Event::NotOwner(timeline, role) if is_warning_due(&self.ownership_warned_at) => tracing::warn!(
                 %timeline,
                 role = role.name(),
-                "if-this-is-production" = format!("etcdutl backup take-over URL --timeline {timeline}"),
+                "if-this-is-production" = format!("etcdutl backup take-over BACKUP_URL --timeline {timeline}"),
                 "if-it-is-a-copy" = "give it its own --backup-url, or none",
                 "this cluster does not own its backup archive{}",
-                if role == Role::Disputed { " alone, so a restore must ask for --timeline" } else { ", so restores and standbys do not use its data" }
+                match role {
+                    Role::Disputed => " alone, so a restore must ask for --timeline",
+                    Role::FormerOwner => " any more: another cluster has taken it over, and restores and standbys use its data",
+                    Role::Guest | Role::Owner => ", so restores and standbys do not use its data",
+                }
             ),
             Event::BecameOwner => tracing::info!("this cluster owns its backup archive now"),
             Event::TimelineTaken(timeline, at) => tracing::warn!(

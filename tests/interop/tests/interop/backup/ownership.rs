@@ -27,25 +27,26 @@ fn a_restored_cluster_skips_all_revisions_and_is_a_guest_until_its_takeover() {
     assert_eq!(metric(&endpoint, "oxetcd_backup_problem{problem=\"not_owner\"}"), 1.0);
     let report = etcdctl(&programs, &endpoint, &["doctor"]).stdout;
     assert!(
-        report.contains("backup-not-owned") && report.contains("take-over URL --timeline 000002-"),
+        report.contains("backup-not-owned") && report.contains("take-over BACKUP_URL --timeline 000002-"),
         "{report}"
     );
     assert!(archive.restore_error(&[]).contains("choose one with --timeline"));
 
     assert!(archive.run("take-over", &["--timeline=2"]).expect_success().contains("owns the archive now"));
     guest.wait_for("this cluster owns its backup archive now");
-    assert_eq!(roles(&archive), ["former owner", "guest", "owner"]);
+    assert_eq!(roles(&archive), ["former owner", "former owner", "owner"]);
     assert!(archive.content(&[]).contains("guest"));
 }
 
 #[test]
-fn the_members_of_one_restore_agree_on_the_revision() {
+fn the_members_of_one_restore_agree_on_a_revision_that_the_next_restore_skips() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let (archive, place) = (Archive::on_disk(&programs), Place::new("owner"));
     let _production = archive.start(&place, &[]);
     put(&programs, &place.endpoint(), "restored");
     let members = "--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2";
-    let outcomes = [("a", 1), ("b", 2)].map(|(name, port)| {
+    let outcomes = [("a", 1), ("b", 2), ("b", 2), ("a", 1)].map(|(name, port)| {
+        let _absent = std::fs::remove_dir_all(place.path().join(name));
         put(&programs, &place.endpoint(), "later");
         archived(&place.endpoint());
         let own = [
@@ -60,10 +61,10 @@ fn the_members_of_one_restore_agree_on_the_revision() {
             .expect("it names the flags")
             .to_owned()
     });
-    assert!(
-        outcomes[0] == outcomes[1] && outcomes[0].contains("--bump-revision 1999999998 --mark-compacted"),
-        "{outcomes:?}"
-    );
+    for (pair, bump) in outcomes.chunks(2).zip([1_999_999_998_u64, 3_999_999_998]) {
+        let flags = format!("--bump-revision {bump} --mark-compacted");
+        assert!(pair[0] == pair[1] && pair[0].contains(&flags), "{outcomes:?}");
+    }
 }
 
 #[test]
