@@ -11,7 +11,7 @@ use crate::backup::target::{Fault, Objects};
 pub(super) use crate::backup::writer::Writer as Backup;
 use crate::backup::writer::{Host, no_op};
 use crate::shape::pick;
-use archive::{Event, Segment, Target, Timeline};
+use archive::{Event, Segment, Takeover, Target, Timeline};
 use node::Input;
 use proto::raftpb::Entry;
 use std::collections::BTreeMap;
@@ -39,6 +39,8 @@ pub(super) struct Archive {
     calm_since: u64,
     /// The highest revision that a member has reported as restorable.
     reported: i64,
+    /// A member's disk has recorded that the cluster owns the archive.
+    was_claimed: bool,
 }
 
 /// The members' clocks differ by a few microseconds.
@@ -49,6 +51,11 @@ fn wall_us(now: u64, place: usize) -> u64 {
 /// Whether its disk records a timeline that it has followed.
 fn has_origin(node: &super::SimNode) -> bool {
     node.disk.content(&snap_dir().with_file_name("backup-origin")).is_ok()
+}
+
+fn has_owners_claim(node: &super::SimNode) -> bool {
+    let claim = node.disk.content(&snap_dir().with_file_name("backup-claim"));
+    claim.is_ok_and(|line| String::from_utf8_lossy(&line).contains(" owner_"))
 }
 
 /// A member looks a token up by what precedes its first dot.
@@ -144,6 +151,7 @@ impl Cluster {
         }
         writer.step(&host);
         let reported = node.backup.insert(writer).feed.status(now).revision;
+        archive.was_claimed = archive.was_claimed || has_owners_claim(node);
         let events = host.events.take();
         let checked = archive.check_report(reported, &events);
         let machine = node.machine.as_mut().expect("it serves");
@@ -166,10 +174,20 @@ impl Cluster {
 
     /// Waits until the archive has the entry at `index`, and no member reports lag from before the call.
     fn await_archive(&mut self, store: &Objects, index: u64) -> Result<(), Text> {
-        let began = self.now;
+        let (began, mut has_taken_over) = (self.now, false);
         loop {
             let statuses =
                 Vec::from_iter(self.members().flat_map(|it| &it.backup).map(|it| it.feed.status(self.now)));
+            // All members that knew of the ownership were emptied before a peer had learnt of it. The operator follows the manual.
+            let is_claim_lost = self.archive.as_ref().is_some_and(|it| it.was_claimed)
+                && !self.members().any(has_owners_claim)
+                && store.objects.lock().keys().any(|name| name.ends_with("/unsure"));
+            let unowned = statuses.iter().filter(|it| it.is_not_owner).filter_map(|it| it.timeline).max();
+            if let Some(timeline) = unowned.filter(|_| is_claim_lost && !has_taken_over) {
+                Takeover::of(store).and_then(|it| it.grant(store, timeline)).map_err(|it| it.to_string())?;
+                has_taken_over = true;
+                self.count("takeovers after the loss of every claim");
+            }
             if statuses.iter().all(|it| it.lag_ns <= self.now - began)
                 && spans(&store.timelines()).iter().any(|span| *span.end() >= index)
             {

@@ -173,6 +173,22 @@ fn a_new_cluster_starts_from_a_snapshot_in_a_bucket() {
     }
     for name in ["top", "daily/snap.db"] {
         let place = Place::new("from-bucket");
-        assert_restores(&programs, &place, restoring(&place, &s3.url(name), &[], &env), 2);
+        let unbumped = ["--initial-restore-bump-revision=0"];
+        assert_restores(&programs, &place, restoring(&place, &s3.url(name), &unbumped, &env), 2);
     }
+}
+
+#[test]
+fn a_restore_of_a_snapshot_skips_revisions_or_warns_that_it_does_not() {
+    let Some(programs) = Programs::find(&["etcd-3.5"]) else { return };
+    let source = save(&programs, &programs.path("etcd-3.5"), "snap");
+    let file = source.path().join("snap").display().to_string();
+    let restore = |command: &str, from: &str| {
+        let target = format!("--data-dir={}", source.path().join(command).display());
+        programs.run_command(Command::new(ours("etcdutl")).args([command, "restore", from, &target])).stderr
+    };
+    let warning = "Warning: the cluster uses the revisions after 2 again";
+    assert!(restore("snapshot", &file).contains(warning));
+    let log = restore("backup", &format!("file://{file}"));
+    assert!(log.contains("restored snapshot") && !log.contains("Warning"), "{log}");
 }

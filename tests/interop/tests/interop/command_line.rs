@@ -58,8 +58,9 @@ fn comparable(outcome: &Outcome) -> String {
     without_revisions(&format!("exit {}\n--- stdout\n{stdout}\n--- stderr\n{stderr}", outcome.code()))
 }
 
-/// The beginnings of lines that only oxetcd prints; `accidents.rs` tests them.
-const REMARKS: [&str; 2] = ["Warning: ignored ", "Note: no member is named"];
+/// The beginnings of lines that only oxetcd prints; `accidents.rs` and `adoption.rs` test them.
+const REMARKS: [&str; 3] =
+    ["Warning: ignored ", "Note: no member is named", "Warning: the cluster uses the revisions after "];
 
 /// What a program says on standard error, without Go's log and oxetcd's [`REMARKS`].
 pub(crate) fn without_log(stderr: &str) -> String {
