@@ -325,7 +325,13 @@ mod tests {
         ];
         // The branch with fewer entries has the higher revision.
         let forked = [149_383_187];
-        let total = sweep("--backup", (1..=40).chain(rare).chain(rarer).chain(forked), super::run);
+        // A wrong clock from the oldest retained base on, and an outage during a step that was undone.
+        let object_times = [210_000_240, 210_000_652];
+        let total = sweep(
+            "--backup",
+            (1..=40).chain(rare).chain(rarer).chain(forked).chain(object_times),
+            super::run,
+        );
         assert_occurred(&total, ["runs with compression", "runs with encryption", "runs with retention"]);
         assert_occurred(&total, Fault::ALL.map(Fault::name).into_iter().take(4));
         assert_occurred(

@@ -429,7 +429,7 @@ impl World {
                 Ok(EXACT)
             }
             Err(error) => match error.cause() {
-                Cause::UncertainTime if is_doubtful || lacks_right_time => Ok(UNCERTAIN),
+                Cause::UncertainTime if is_doubtful || lacks_right_time || may_have_begun => Ok(UNCERTAIN),
                 Cause::UncertainTime | Cause::NotHeld | Cause::NotYetHeld { .. } if !is_held => Ok(OUTSIDE),
                 Cause::Corrupt if !is_held && timelines.iter().any(|it| it.missing_base().is_some()) => {
                     Ok(OUTSIDE)

@@ -15,7 +15,7 @@ use crate::format::standing::Standing;
 use crate::store::StoreResult;
 use crate::timelines::history::History;
 use crate::timelines::lineage::Lineage;
-use crate::timelines::ownership::{Ownership, Role};
+use crate::timelines::ownership::{Ownership, Role, has_seen};
 use crate::timelines::select::{self, Target};
 use membership::Cluster;
 
@@ -29,6 +29,8 @@ const COMPARED_MAX: usize = 3;
 pub(super) struct Survey {
     names: Vec<TimelineName>,
     pub due_at: u64,
+    /// When a guest looks whether the owner has noted it.
+    pub knock_ends_at: Option<u64>,
 }
 
 /// Identifies the hosts of some peer URLs. Turning on TLS changes schemes and ports, and moves no member.
@@ -203,7 +205,12 @@ impl Archiver {
         }
         self.find_rivals(&mut all, own, host)?;
         self.report_role(&all, own, host);
+        // Until the owner has noted that it still runs, a restore must ask whether this guest has replaced it.
+        let ownership = Ownership::of(&all);
+        let owner = ownership.owners(epoch).next_back().map(|it| &all[it]);
+        let unaware = owner.filter(|it| ownership.standing(own).is_guest() && !has_seen(it, &all[own]));
         self.survey = Survey {
+            knock_ends_at: unaware.map(|owner| self.knock_at_owner(owner, host)).transpose()?,
             names: all.iter().map(History::name).collect(),
             due_at: host.now().saturating_add(SURVEY_ROUNDS * self.round_ns()),
         };

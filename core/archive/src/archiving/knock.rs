@@ -9,6 +9,7 @@ use crate::archiving::continuity::is_followed_by_peer;
 use crate::format::name::TimelineName;
 use crate::format::note::{Note, Notes};
 use crate::store::StoreResult;
+use crate::timelines::history::History;
 
 /// The longest time between two polls. A poll is a read, which costs a twelfth of a listing.
 const POLL_NS_MAX: u64 = 1_000_000_000;
@@ -25,6 +26,8 @@ pub(super) struct Knocks {
     poll_at: u64,
     /// The end of the archived log at the last knock that it has responded to.
     responded: Option<(TimelineName, u64)>,
+    /// Where it has last knocked as a guest.
+    at_owner: Option<(TimelineName, u64)>,
 }
 
 /// Whether a process may append to a timeline that its Raft log continues.
@@ -80,6 +83,17 @@ impl Archiver {
         let wait_ns = WAIT_POLLS * self.poll_ns() + WAIT_REQUESTS * (host.now() - began);
         self.knocks.own = Some((head.name, end, host.now() + wait_ns));
         Ok(Entry::Later)
+    }
+
+    /// Asks the `owner` to note this guest. Returns when to look again: the owner misses a knock if it uploads before its next poll.
+    pub(super) fn knock_at_owner(&mut self, owner: &History, host: &dyn Host) -> StoreResult<u64> {
+        let (name, end) = (owner.name(), owner.end().link.index);
+        if self.knocks.at_owner == Some((name, end)) {
+            return Ok(u64::MAX);
+        }
+        Note::Knock(end).write(&*self.store, name)?;
+        self.knocks.at_owner = Some((name, end));
+        Ok(host.now() + WAIT_POLLS * self.poll_ns())
     }
 
     /// Responds to a knock at the end of the archived log. A new guest and `etcdutl backup take-over` knock too, to be noticed at once.

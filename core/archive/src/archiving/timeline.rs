@@ -235,10 +235,9 @@ impl Archiver {
             self.predecessor = predecessor.filter(|_| standing.is_owner() && rivals.is_empty());
             self.follow(name, host);
             rivals.into_iter().try_for_each(|rival| self.dispute(name, rival))?;
-            // Until the owner has noted that it still runs, a restore must ask whether this guest has replaced it. A former owner
-            // that still runs must report its loss.
+            // A former owner that still runs must report its loss.
             let owner = ownership.owners(ownership.epoch()).next_back().map(|it| &all[it]);
-            if let Some(owner) = owner.filter(|_| standing.is_guest() || standing.epoch() > ownership.epoch())
+            if let Some(owner) = owner.filter(|_| standing.is_owner() && standing.epoch() > ownership.epoch())
             {
                 Note::Knock(owner.end().link.index).write(&*self.store, owner.name())?;
             }
@@ -335,6 +334,7 @@ impl Archiver {
         let has_moved = self.check_newer(head, &names, true, host)?;
         if !has_moved {
             self.survey(head, &names, host)?;
+            due_at = due_at.min(self.survey.knock_ends_at.take().unwrap_or(u64::MAX));
         }
         self.check_at = if has_moved || self.head.is_none() { 0 } else { due_at };
         Ok(())

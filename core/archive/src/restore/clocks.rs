@@ -6,7 +6,7 @@
 use super::point::Bounds;
 use super::{Error, Recovery};
 use crate::format::name::SegmentName;
-use crate::timelines::clock::TOLERANCE_US;
+use crate::timelines::clock::{Correction, TOLERANCE_US};
 use crate::timelines::dating::{self, Bound};
 use crate::timelines::history::History;
 use crate::timelines::select::Target;
@@ -56,9 +56,11 @@ impl Uploads {
         !self.is_early(position) && !self.is_delayed(position)
     }
 
-    /// Whether the objects up to `position` were stored much faster than they were written, and none of them on time.
+    /// Whether the objects around `position` were stored much faster than they were written, and none before it on time.
     fn is_copied(&self, position: usize) -> bool {
-        let positions = position.saturating_sub(NEIGHBOURS_MAX)..=position;
+        let later =
+            (position + 1..self.segments.len()).take(NEIGHBOURS_MAX).take_while(|it| !self.is_prompt(*it));
+        let positions = position.saturating_sub(NEIGHBOURS_MAX)..=later.last().unwrap_or(position);
         let base = self.base.filter(|_| *positions.start() == 0);
         let objects = || positions.clone().map(|it| self.segments[it].1).chain(base);
         let span = |time: fn(Timed) -> u64| {
@@ -136,7 +138,10 @@ impl Recovery<'_> {
     /// may have changed the clock; a late mark shows the first, and a note the second.
     fn was_outage(&self, history: &History, uploads: &Uploads, position: usize) -> Result<bool, Error> {
         let index = uploads.segments[position].0.to.link.index;
-        if history.notes.corrections().any(|it| !it.is_certain && it.after < index && index <= it.last) {
+        let covering = || history.notes.corrections().filter(|it| it.after < index && index <= it.last);
+        let is_replaced =
+            |old: Correction| covering().any(|it| it.from_us == old.from_us && it.serial > old.serial);
+        if covering().any(|it| !it.is_certain && !is_replaced(it)) {
             return Ok(false);
         }
         let continues_run = |position: usize| {
