@@ -325,13 +325,11 @@ mod tests {
         ];
         // The branch with fewer entries has the higher revision.
         let forked = [149_383_187];
-        // A wrong clock from the oldest retained base on, and an outage during a step that was undone.
-        let object_times = [210_000_240, 210_000_652];
-        let total = sweep(
-            "--backup",
-            (1..=40).chain(rare).chain(rarer).chain(forked).chain(object_times),
-            super::run,
-        );
+        // A wrong clock from the oldest retained base on, and an outage during a step that was undone. An owner that could return to
+        // its timeline as a guest.
+        let owned = [210_000_240, 210_000_652, 220_000_761];
+        let total =
+            sweep("--backup", (1..=40).chain(rare).chain(rarer).chain(forked).chain(owned), super::run);
         assert_occurred(&total, ["runs with compression", "runs with encryption", "runs with retention"]);
         assert_occurred(&total, Fault::ALL.map(Fault::name).into_iter().take(4));
         assert_occurred(

@@ -125,6 +125,8 @@ impl Archiver {
             (own @ Standing::Guest(_), Some(theirs @ Standing::Owner(_))) => theirs > own,
             (Standing::Guest(_), None) => self.origin.is_none_or(|origin| origin.timeline < name),
             (Standing::Guest(_), _) => self.origin.is_none_or(|origin| origin.timeline <= name),
+            // What it wrote before its takeover has ended, also if a copy has continued its later timeline.
+            (Standing::Owner(own), Some(Standing::Owner(theirs) | Standing::Guest(theirs))) => theirs >= own,
             _ => true,
         };
         is_open && Some(name) > self.parted
