@@ -66,7 +66,11 @@ impl Uploads {
         let span = |time: fn(Timed) -> u64| {
             objects().map(time).max().unwrap_or(0) - objects().map(time).min().unwrap_or(0)
         };
-        !positions.clone().any(|it| self.is_prompt(it))
+        // One late upload is enough to compress a few seconds, so those show a copy only if no object is on time.
+        let is_telling = span(|it| it.dated_us) > self.delay_us_max
+            || !(0..self.segments.len()).any(|it| self.is_prompt(it));
+        is_telling
+            && !positions.clone().any(|it| self.is_prompt(it))
             && span(|it| it.stored_us) < span(|it| it.dated_us) / 2
     }
 }

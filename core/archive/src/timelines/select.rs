@@ -2,6 +2,7 @@
 
 use crate::format::name::Point;
 use crate::format::note::Note;
+use crate::format::standing::Standing;
 use crate::timelines::dating::Place;
 use crate::timelines::history::History;
 use crate::timelines::lineage::{Descent, Lineage, Trust, is_after_last_request};
@@ -59,6 +60,8 @@ pub(crate) fn by_position(all: &[History], lineage: &Lineage, target: Target) ->
             // After a takeover, a cluster that was rolled back may have passed the old one's end too.
             Descent::Replaces => {
                 let is_parent = all[new].notes.parents().any(|parent| parent == all[old].name());
+                let was_owner = all[old].notes.standing().is_some_and(Standing::is_owner);
+                let is_parent = is_parent && (!was_owner || all[old].notes.granted().is_some());
                 (is_parent || all[new].notes.standing() == all[old].notes.standing())
                     && is_after_last_request(&all[new], &all[old])
             }
