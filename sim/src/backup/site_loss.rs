@@ -166,9 +166,17 @@ impl Sites {
                 }
                 self.world.load = [0, 30][self.world.rng.below(2) as usize];
                 self.pass(4)?;
-                let (guest, name) = self.world.start_guest(true)?;
+                let is_stopped = self.world.rng.chance(1, 3);
+                if is_stopped {
+                    self.world.sites[0].halt(self.world.now, true);
+                }
+                let (guest, name) = self.world.start_guest(!is_stopped)?;
                 self.pass(seconds)?;
                 self.world.halt(guest);
+                if is_stopped {
+                    self.world.reboot(Error::NONE)?;
+                    return self.pass(30).map(|()| "guests of a stopped primary");
+                }
                 Ok(name)
             }
             7 => {
@@ -329,6 +337,7 @@ mod tests {
                 "clones",
                 "corrupt segments",
                 "drills",
+                "guests of a stopped primary",
                 "primaries that cannot reach their archive",
                 "restored namespaces",
                 "crashes of the standby",
