@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn a_file_is_truncated_only_when_nothing_else_can_reach_it() {
-        let _turn = crate::deferred_close::TEST_TURN.lock();
+        let _turn = TEST_TURN.lock();
         let path = std::env::temp_dir().join(format!("oxetcd-sole-user-{}", std::process::id()));
         let link = path.with_extension("link");
         let file = File::create(&path).unwrap();

@@ -567,7 +567,7 @@ mod tests {
 
     #[test]
     fn removed_large_file_is_freed_in_pieces() {
-        let _turn = crate::deferred_close::TEST_TURN.lock();
+        let _turn = deferred_close::TEST_TURN.lock();
         let path = std::env::temp_dir().join(format!("oxetcd-remove-test-{}", std::process::id()));
         fs::File::create(&path).unwrap().set_len(2 * SMALL_BYTES).unwrap();
         let file = observer(&path);
@@ -580,7 +580,7 @@ mod tests {
 
     #[test]
     fn large_file_without_a_name_is_freed_in_pieces() {
-        let _turn = crate::deferred_close::TEST_TURN.lock();
+        let _turn = deferred_close::TEST_TURN.lock();
         let dir = std::env::temp_dir().join(format!("oxetcd-free-test-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
         let path = dir.join("db");
