@@ -40,15 +40,8 @@ pub trait Store: Send + Sync {
 
     /// As [`Store::list`], with the time at which each object was written in place of its size, in Unix microseconds.
     ///
-    /// The time is by the store's clock, and some stores round it to a second. The default lists nothing.
-    fn list_times(
-        &self,
-        _directory: &str,
-        _after: &str,
-        _each: &mut dyn FnMut(&str, u64),
-    ) -> StoreResult<()> {
-        Ok(())
-    }
+    /// The time is by the store's clock, and some stores round it to a second.
+    fn list_times(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, u64)) -> StoreResult<()>;
 
     /// Stores the `size` bytes of `pieces` atomically and durably; an error among them leaves no object. A name determines
     /// its content, so an object that exists already is a success.

@@ -73,6 +73,10 @@ impl Store for Route {
         self.reach()?.list(directory, after, each)
     }
 
+    fn list_times(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, u64)) -> StoreResult<()> {
+        self.reach()?.list_times(directory, after, each)
+    }
+
     fn create(
         &self,
         name: &str,

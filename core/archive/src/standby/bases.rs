@@ -206,6 +206,10 @@ impl Store for UntilOver<'_> {
         self.0.list(directory, after, each)
     }
 
+    fn list_times(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, u64)) -> StoreResult<()> {
+        self.0.list_times(directory, after, each)
+    }
+
     fn create(&self, _: &str, _: u64, _: &mut dyn Iterator<Item = StoreResult<Bytes>>) -> StoreResult<()> {
         unreachable!("a standby only reads the archive")
     }

@@ -105,6 +105,10 @@ impl Store for Bucket {
         Ok(())
     }
 
+    fn list_times(&self, _: &str, _: &str, _: &mut dyn FnMut(&str, u64)) -> StoreResult<()> {
+        unreachable!("no member restores by time")
+    }
+
     fn create(
         &self,
         name: &str,
