@@ -72,6 +72,10 @@ impl FileStore {
     /// Calls `each` for the files below `directory` whose names sort after `after`.
     fn walk(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, &Metadata)) -> StoreResult<()> {
         let top = object::prefix_of(directory)?;
+        // As in a bucket, a foreign file has nothing below it.
+        if !directory.is_empty() && !is_archive_name(directory) && self.root.join(directory).is_file() {
+            return Ok(());
+        }
         let mut pending = vec![top.clone()];
         while let Some(prefix) = pending.pop() {
             if *prefix < *after && !after.starts_with(&prefix) {

@@ -49,7 +49,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         }
     };
     let restoration = point::build(&mut source, target, &config.snapshot, config.checks_digest)?;
-    bump_revision(&mut config, &invocation.flags, &restoration, &source);
+    bump_revision(&mut config, &invocation.flags, &restoration, &source)?;
     let record = RestoreRecord::of(&config, &restoration);
     let (takeover, ticket) = takeover(&source, &invocation.flags)?;
     let bump = config.revisions_added;
@@ -112,15 +112,20 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
 }
 
 /// Clients have seen revisions that the restore undoes. If the cluster used them again, a watcher would miss those writes.
-fn bump_revision(config: &mut RestoreConfig, flags: &Flags, restoration: &Restoration, source: &Source) {
+fn bump_revision(
+    config: &mut RestoreConfig,
+    flags: &Flags,
+    restoration: &Restoration,
+    source: &Source,
+) -> Result<(), Failure> {
     let newest = source.newest_revision;
     if !flags.is_given("bump-revision") {
-        let earlier = RestoreRecord::list(&*source.store).unwrap_or_else(|error| {
-            warn(format!(
-                "Warning: cannot list the earlier restores, so their revisions may be used again: {error}"
-            ));
-            Vec::new()
-        });
+        let earlier = RestoreRecord::list(&*source.store).map_err(|error| {
+            Failure::error(format!(
+                "cannot list the earlier restores, whose revisions this one must skip: {error}. Fix that, or give a \
+                 --bump-revision above all revisions that clients have seen, with --mark-compacted"
+            ))
+        })?;
         let age_us =
             (config.initial_cluster.len() == 1).then(|| now_us().saturating_sub(restoration.point.time_us));
         let own = RestoreRecord::of(config, restoration);
@@ -131,6 +136,7 @@ fn bump_revision(config: &mut RestoreConfig, flags: &Flags, restoration: &Restor
              restart its watchers, or leave the flag out"
         ));
     }
+    Ok(())
 }
 
 /// The takeover that `flags` ask for, and the name to use up for it.

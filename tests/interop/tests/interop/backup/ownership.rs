@@ -109,3 +109,25 @@ fn a_clone_of_an_idle_primary_feeds_no_standby() {
     archived(&copy.endpoint());
     assert_eq!((roles(&archive), revision(&second.endpoint())), (vec!["owner".into(), "guest".into()], 2));
 }
+
+#[test]
+fn a_restore_that_cannot_list_the_earlier_ones_does_not_guess_their_revisions() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, place) = (Archive::on_disk(&programs), Place::new("owner"));
+    let _production = archive.start(&place, &[]);
+    put(&programs, &place.endpoint(), "key");
+    archived(&place.endpoint());
+    let records = archive.path().join("restores");
+    let data_dir = |name: &str| format!("--data-dir={}", place.path().join(name).display());
+    std::os::unix::fs::symlink("unmounted", &records).unwrap();
+    let outcome = archive.run("restore", &[&data_dir("a")]);
+    assert!(outcome.code() == 1 && outcome.stderr.contains("earlier restores"), "{outcome:?}");
+    archive
+        .run("restore", &[&data_dir("a"), "--bump-revision=9000000000", "--mark-compacted"])
+        .expect_success();
+
+    // A foreign file of that name holds no records.
+    std::fs::remove_file(&records).unwrap();
+    std::fs::write(&records, "foreign").unwrap();
+    archive.run("restore", &[&data_dir("b")]).expect_success();
+}
