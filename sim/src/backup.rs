@@ -326,8 +326,9 @@ mod tests {
         // The branch with fewer entries has the higher revision.
         let forked = [149_383_187];
         // A wrong clock from the oldest retained base on, and an outage during a step that was undone. An owner that could return to
-        // its timeline as a guest, and one that was rolled back and has passed the former owner's end.
-        let owned = [210_000_240, 230_000_786, 210_000_652, 220_000_761, 230_001_159];
+        // its timeline as a guest, and one that was rolled back and has passed the former owner's end. A time before the
+        // oldest base that a clock showed again after a step back.
+        let owned = [210_000_240, 230_000_786, 210_000_652, 220_000_761, 230_001_159, 250_001_405];
         let total =
             sweep("--backup", (1..=40).chain(rare).chain(rarer).chain(forked).chain(owned), super::run);
         assert_occurred(&total, ["runs with compression", "runs with encryption", "runs with retention"]);

@@ -284,14 +284,16 @@ impl<'a> Search<'a> {
         let end = self.history.end().link.index;
         let Some(earlier) = self.earlier else {
             let Some(first) = self.items.first() else { return Place::Before };
-            if self.earliest_start() > self.time_us && self.times.iter().all(|(_, high)| *high > self.time_us)
+            // A clock that was stepped back may have shown the time again, after the first item.
+            let last_step = self.doubts.step_back(self.time_us, (0, 0), false).map(|(_, last)| last);
+            if last_step.is_none()
+                && self.earliest_start() > self.time_us
+                && self.times.iter().all(|(_, high)| *high > self.time_us)
             {
                 return Place::Before;
             }
-            return Place::Between(
-                Bound { index: first.mark.index, revision: 0 },
-                self.bound(next.unwrap_or(end)),
-            );
+            let high = next.unwrap_or(end).max(last_step.unwrap_or(0));
+            return Place::Between(Bound { index: first.mark.index, revision: 0 }, self.bound(high));
         };
         let (mut low, doubtful) = (self.items[earlier].mark.index, &self.items[earlier + 1..self.later]);
         let is_exact = self.times[earlier].1 == self.time_us && self.fall.is_none();
