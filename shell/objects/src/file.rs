@@ -72,8 +72,9 @@ impl FileStore {
     /// Calls `each` for the files below `directory` whose names sort after `after`.
     fn walk(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, &Metadata)) -> StoreResult<()> {
         let top = object::prefix_of(directory)?;
-        // As in a bucket, a foreign file has nothing below it.
-        if !directory.is_empty() && !is_archive_name(directory) && self.root.join(directory).is_file() {
+        // As in a bucket, a foreign file beside the timelines has nothing below it.
+        let is_top_level = !directory.is_empty() && !directory.contains('/');
+        if is_top_level && !is_archive_name(directory) && self.root.join(directory).is_file() {
             return Ok(());
         }
         let mut pending = vec![top.clone()];
