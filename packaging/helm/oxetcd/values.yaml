@@ -132,8 +132,11 @@ service:
   # Further fields of the clients' Service, such as loadBalancerSourceRanges. They override the chart's.
   extraSpec: {}
 
+# It opens the peer port only to the members.
 networkPolicy:
-  enabled: false
+  # Unless you set it, a new release gets a policy, and an upgrade changes nothing. That policy admits all clients if they must
+  # authenticate, by auth or mTLS, and clientsFrom is unchanged.
+  enabled: null
   # NetworkPolicyPeers. By default the pods of this namespace are clients, and every pod may read the metrics.
   clientsFrom: [{podSelector: {}}]
   metricsFrom: [{namespaceSelector: {}}]

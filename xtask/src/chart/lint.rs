@@ -34,6 +34,7 @@ pub fn ci() -> anyhow::Result<()> {
         let chart = Chart { helm: super::helm()?, path: CHART.into() };
         check_values_files(&chart)?;
         check_standby(&chart)?;
+        check_default_policy(&chart)?;
         check_selectors(&chart)?;
         check_pod_template(&chart)?;
         chart.check(RENDERED, REJECTED)?;
@@ -137,6 +138,30 @@ fn check_standby(chart: &Chart) -> anyhow::Result<()> {
             !chart.template(&[STANDBY, values])?.contains("standby"),
             "{values} leaves parts of a standby"
         );
+    }
+    Ok(())
+}
+
+/// Which releases get a NetworkPolicy, and whether that admits clients from anywhere.
+fn check_default_policy(chart: &Chart) -> anyhow::Result<()> {
+    let tls = "--set=tls.client.enabled=true,tls.client.existingSecret=tls";
+    let auth = "--set=auth.existingSecret=root";
+    let cases: [(&[&str], _); 9] = [
+        (&[], Some(false)),
+        (&[auth], Some(true)),
+        (&[tls], Some(false)),
+        (&[tls, "--set=tls.client.requireClientCertificate=true"], Some(true)),
+        (&[auth, "--set=auth.turningOff=true"], Some(false)),
+        (&[auth, "--set=networkPolicy.enabled=true"], Some(false)),
+        (&[auth, "--set=networkPolicy.clientsFrom[0].podSelector.matchLabels.a=b"], Some(false)),
+        (&["--set=networkPolicy.enabled=false"], None),
+        (&["--is-upgrade"], None),
+    ];
+    for (values, expected) in cases {
+        let manifests = chart.template(values)?;
+        let policy = manifests.split("\n---").find(|it| it.contains("\nkind: NetworkPolicy\n"));
+        let admits_all = policy.map(|it| it.contains("- ports: [{port: 2379}]"));
+        ensure!(admits_all == expected, "with {values:?}, the NetworkPolicy is {policy:?}");
     }
     Ok(())
 }

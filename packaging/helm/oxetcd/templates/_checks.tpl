@@ -16,7 +16,7 @@
 {{- if and .Values.tls.certManager.issuerRef (not (or .Values.tls.client.enabled .Values.tls.peer.enabled)) -}}
   {{- fail "tls.certManager has no effect; set tls.client.enabled or tls.peer.enabled" -}}
 {{- end -}}
-{{- if and (include "oxetcd.egress" .) (not .Values.networkPolicy.enabled) -}}
+{{- if and (include "oxetcd.egress" .) (not (include "oxetcd.hasPolicy" .)) -}}
   {{- fail "networkPolicy.egress has no effect; set networkPolicy.enabled=true, or networkPolicy.egress=none" -}}
 {{- end -}}
 {{- range $url := list .Values.backup.url .Values.restore.url $standby -}}

@@ -1,3 +1,28 @@
+{{/*
+Not empty if the release has a NetworkPolicy without asking for one. A new release does, and notes that on its ConfigMap. Any
+other stays as it is, since a policy could cut off its clients.
+*/}}
+{{- define "oxetcd.hasDefaultPolicy" -}}
+{{- if not (kindIs "bool" .Values.networkPolicy.enabled) -}}
+  {{- $name := include "oxetcd.name" . -}}
+  {{- $isNew := and (not .Release.IsUpgrade) (not (lookup "apps/v1" "StatefulSet" .Release.Namespace $name)) -}}
+  {{- $members := lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members") -}}
+  {{- if or $isNew (dig "metadata" "annotations" "oxetcd/default-policy" "" $members) }}true{{ end -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "oxetcd.hasPolicy" -}}
+{{- if or .Values.networkPolicy.enabled (include "oxetcd.hasDefaultPolicy" .) }}true{{ end -}}
+{{- end -}}
+
+{{/* Not empty if the default policy admits clients from anywhere: they must authenticate, and clientsFrom is unchanged. */}}
+{{- define "oxetcd.admitsAllClients" -}}
+{{- $hasAuth := and .Values.auth.existingSecret (not .Values.auth.turningOff) -}}
+{{- $hasMutualTls := and .Values.tls.client.enabled .Values.tls.client.requireClientCertificate -}}
+{{- $isUnchanged := eq (toJson .Values.networkPolicy.clientsFrom) `[{"podSelector":{}}]` -}}
+{{- if and (or $hasAuth $hasMutualTls) $isUnchanged (include "oxetcd.hasDefaultPolicy" .) }}true{{ end -}}
+{{- end -}}
+
 {{/* The spec of the members' NetworkPolicy. */}}
 {{- define "oxetcd.policySpec" -}}
 {{- $egress := include "oxetcd.egress" . -}}
@@ -18,8 +43,10 @@ ingress:
       {{- end }}
     ports: [{port: 2379}, {port: 2380}]
   {{- /* A rule with an empty list would admit everybody. */}}
-  {{- with .Values.networkPolicy.clientsFrom }}
-  - from: {{ toJson . }}
+  {{- if include "oxetcd.admitsAllClients" . }}
+  - ports: [{port: 2379}]
+  {{- else if .Values.networkPolicy.clientsFrom }}
+  - from: {{ toJson .Values.networkPolicy.clientsFrom }}
     ports: [{port: 2379}]
   {{- end }}
   {{- with .Values.networkPolicy.metricsFrom }}

@@ -3,6 +3,9 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   {{- include "oxetcd.metadata" (list . "-members") | nindent 2 }}
+  {{- if include "oxetcd.hasDefaultPolicy" . }}
+  annotations: {oxetcd/default-policy: "true"}
+  {{- end }}
 data:
   {{- $flags := include "oxetcd.settingsOf" (dict "args" .Values.extraArgs) | fromJson }}
   {{- range $name, $value := include "oxetcd.startVariables" . | fromYaml }}

@@ -1,4 +1,4 @@
-{{- if .Values.networkPolicy.enabled -}}
+{{- if include "oxetcd.hasPolicy" . -}}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
