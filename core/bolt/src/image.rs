@@ -10,8 +10,8 @@ use std::ops::Range;
 
 /// The bytes of a file whose only state is that of a [`Root`]: both metas say so. Pins the root.
 ///
-/// The bytes of free pages are copied as they are, whatever they hold. If the root has checksums, live pages are verified
-/// as they are read and the metas are sealed, so that a receiver can verify them again.
+/// If the root has checksums, free pages are zeros, since they hold deleted values. Live pages are verified as they are read and
+/// the metas are sealed, so that a receiver can verify them again. Without checksums every page is copied as it is.
 pub struct Image {
     root: Root,
     metas: Vec<u8>,
@@ -47,13 +47,22 @@ impl Image {
 
     fn copy_pages(&self, start: u64, buffer: &mut [u8]) -> Result<()> {
         let pages = &self.root.state().pages;
-        let page_size = u64::from(pages.page_size);
-        let (first, skipped) = (PageId(start / page_size), (start % page_size) as usize);
-        let len = (skipped + buffer.len()).next_multiple_of(page_size as usize);
-        let whole = pages.view.page(first.0 * page_size, len);
-        let whole = whole.ok_or_else(|| pages.corrupt(first, "beyond the end of the file"))?;
-        buffer.copy_from_slice(&whole[skipped..skipped + buffer.len()]);
-        pages.verify_live(first, if len == buffer.len() { buffer } else { &whole })
+        let (page_size, end) = (u64::from(pages.page_size), start + buffer.len() as u64);
+        let (mut rest, mut copied) = (start - start % page_size..end.next_multiple_of(page_size), 0);
+        pages.ensure_sound()?;
+        while let Some(run) = self.next_needed(rest.clone(), rest.end - rest.start) {
+            let (first, len) = (PageId(run.start / page_size), (run.end - run.start) as usize);
+            let whole = pages.view.page(run.start, len);
+            let whole = whole.ok_or_else(|| pages.corrupt(first, "beyond the end of the file"))?;
+            let (from, to) = ((run.start.max(start) - start) as usize, (run.end.min(end) - start) as usize);
+            buffer[copied..from].fill(0);
+            let part = &mut buffer[from..to];
+            part.copy_from_slice(&whole[start.saturating_sub(run.start) as usize..][..to - from]);
+            pages.verify_live(first, if part.len() == len { part } else { &whole })?;
+            (rest.start, copied) = (run.end, to);
+        }
+        buffer[copied..].fill(0);
+        Ok(())
     }
 
     /// All of it in order, `piece_bytes` at a time and the rest at the end. A piece may have to come from the disk first.
@@ -67,7 +76,7 @@ impl Image {
         })
     }
 
-    /// The first run of bytes in `range` that a copy needs, of about `len_max` at most. Free pages may hold anything.
+    /// The first run of bytes in `range` that a copy needs, of about `len_max` at most. It leaves out free pages.
     ///
     /// `range` begins at a page, and so does the run.
     pub fn next_needed(&self, range: Range<u64>, len_max: u64) -> Option<Range<u64>> {

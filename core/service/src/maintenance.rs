@@ -16,6 +16,7 @@ use proto::etcdserverpb::{
     StatusResponse,
 };
 use std::sync::Arc;
+use std::time::Duration;
 use types::MemberId;
 
 /// This member's Raft state, backend size and alarms.
@@ -156,11 +157,38 @@ pub async fn defragment_backend(host: &impl Host) -> Result<()> {
 }
 
 /// The view whose backend file is sent as a snapshot: it holds everything applied before the request (contract C8).
+///
+/// It first waits for a compaction in progress, because the file still has the values that this removes.
 pub async fn snapshot(caller: &Caller<impl Host>) -> Result<Arc<View>> {
     caller.permit_administration().await?;
-    read::flush(caller.host()).await?;
-    caller.view()
+    let (compacted, began) = (caller.view()?.state.store.compact_revision(), caller.now());
+    loop {
+        read::flush(caller.host()).await?;
+        let view = caller.view()?;
+        if compacted <= finished_compaction(&view)? {
+            return Ok(view);
+        }
+        // A backup must not fail for it.
+        if caller.since(began) >= COMPACTION_WAIT_MAX {
+            caller.record(Event::SnapshotDuringCompaction(compacted));
+            return Ok(view);
+        }
+        drop(view);
+        caller.sleep(COMPACTION_POLL).await;
+    }
 }
+
+/// The revision of the last compaction that the backend file has finished; 0 if there is none.
+fn finished_compaction(view: &View) -> Result<i64> {
+    let meta = view.state.store.data().file().root.bucket(backend::Bucket::Meta.name().as_bytes());
+    let stored = meta.map(|meta| meta.get(backend::META_FINISHED_COMPACT)).transpose();
+    let stored = stored.map_err(|error| mvcc::Error::from(backend::Error::from(error)))?.flatten();
+    Ok(stored.and_then(|key| types::Revision::from_key(&key)).map_or(0, |(revision, _)| revision.main))
+}
+
+/// Well below the 45 s after which `etcdctl snapshot save` gives up.
+const COMPACTION_WAIT_MAX: Duration = Duration::from_secs(20);
+const COMPACTION_POLL: Duration = Duration::from_millis(50);
 
 /// Lists, raises or disarms alarms.
 pub async fn alarm(caller: &Caller<impl Host>, request: AlarmRequest) -> Result<Answer> {

@@ -43,13 +43,16 @@ pub(crate) fn record(local: &Local, event: Event<'_>) {
         Event::Promotion(failure) => stats.count_promotion(failure.map(reason_of)),
         Event::FileHashed(took) => stats.file_hashes.observe(nanoseconds(took)),
         Event::HistoryHashed(took) => stats.history_hashes.observe(nanoseconds(took)),
+        Event::SnapshotDuringCompaction(revision) => tracing::warn!(
+            "compact-revision" = revision,
+            "sending a snapshot during a long compaction; it still has some of the compacted values"
+        ),
         // `request_log` logs it, with the token's fingerprint.
         Event::InvalidToken => {}
         Event::WrongPassword(user) => log_wrong_password(user),
         Event::LoginRejected(user, error) if REJECTED_LOGINS.admits() => {
             let user: String = user.chars().take(USER_CHARS_MAX).collect();
-            // The name may be all of `--user NAME:PASSWORD`.
-            let user = user.split_once(':').map_or(user.clone(), |(name, _)| format!("{name}:***"));
+            let user = &*gostd::redact::user(&user);
             tracing::warn!(user, error = &*error.message, "invalid authentication was requested");
         }
         Event::LoginRejected(..) => {}

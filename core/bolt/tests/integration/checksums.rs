@@ -241,3 +241,21 @@ fn pinned_roots_verify_while_pages_are_reused() {
     }
     assert!(db.root().high_water().0 > 1023, "more than one block of checksums");
 }
+
+#[test]
+fn an_image_has_nothing_of_replaced_values_however_it_is_cut() {
+    let (disk, db) = filled(b"old");
+    let has = |bytes: &[u8], byte: u8| bytes.windows(8).any(|window| window == [byte; 8]);
+    let read = |piece_bytes| {
+        let pieces: Result<Vec<_>> = db.root().image().pieces(piece_bytes).collect();
+        pieces.unwrap().concat()
+    };
+    let whole = read(1 << 20);
+    assert!(has(&content(&disk), b'l'));
+    assert_eq!([b'o', b'l', b'd'].map(|byte| has(&whole, byte)), [false, false, true]);
+    for piece_bytes in [100, PAGE, 3 * PAGE + 1] {
+        assert!(read(piece_bytes) == whole, "{piece_bytes}");
+    }
+    let copy = crate::common::disk_with(&whole);
+    assert_eq!(read_all(&open(&copy).unwrap().root()).unwrap(), read_all(&db.root()).unwrap());
+}

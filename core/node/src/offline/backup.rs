@@ -93,7 +93,13 @@ fn read(disk: &dyn Disk, paths: &Paths, scan: &Scan, config: &BackupConfig) -> R
     };
     let is_needed = |entry: &Entry| config.with_v3 && entry.index > consistent.0 && is_for_backend(entry);
     let entries = log.entries.into_iter().filter(is_needed).collect();
-    Ok(Additions { v2, entries, skips_database: !config.with_v3, ..Additions::default() })
+    Ok(Additions {
+        v2,
+        entries,
+        skips_database: !config.with_v3,
+        clears_free_pages: true,
+        ..Additions::default()
+    })
 }
 
 /// Whether `entry` changes neither v2 keys nor the old members.

@@ -184,6 +184,8 @@ pub(crate) struct Additions {
     pub skips_database: bool,
     /// Move the database instead of copying it.
     pub moves_database: bool,
+    /// Overwrite the free pages of the copy, which hold deleted values.
+    pub clears_free_pages: bool,
     /// See [`restore_database`].
     pub point: Option<u64>,
 }
@@ -298,7 +300,10 @@ async fn make(
         let from = if additions.point.is_some() { revision } else { scan.last_revision };
         revision = revision.max(raise_revision(&mut batch, from, config.revisions_added)?);
     }
-    db.commit(cx, batch).await.map_err(BootError::from)?;
+    let root = db.commit(cx, batch).await.map_err(BootError::from)?;
+    if additions.clears_free_pages {
+        clear_free_pages(cx, &disk.open(&unfinished, OpenMode::ReadWrite)?, &root).await?;
+    }
 
     let metadata = raftpb::SnapshotMetadata { conf_state: cluster.conf_state(), index, term: FIRST_TERM };
     let data = Some(match additions.v2 {
@@ -312,6 +317,18 @@ async fn make(
     snap::save(cx, &**disk, &directory.paths.snap, &snapshot).await.map_err(BootError::from)?;
     make_log(cx, directory, config, identity, &cluster, additions.entries).await?;
     Ok((revision, was_sealed))
+}
+
+/// Overwrites `file` with the image of its own newest state `root`. Not crash-safe.
+async fn clear_free_pages(cx: &Cx, file: &Arc<dyn File>, root: &bolt::Root) -> Result<(), BootError> {
+    let mut offset = 0;
+    for piece in root.image().pieces(1 << 20) {
+        let piece = piece?;
+        file.write_at(offset, &piece)?;
+        offset += piece.len() as u64;
+    }
+    file.set_len(offset)?;
+    Ok(cx.sync_data(file).await?)
 }
 
 async fn make_log(

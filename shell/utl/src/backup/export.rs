@@ -6,7 +6,7 @@ use super::source::Source;
 use aws_lc_rs::digest::{Context, SHA256};
 use cli::{Command, Failure, Invocation, Progress, warn};
 use std::fs::File;
-use std::io::{self, Read, Seek, Write};
+use std::io::{self, Seek, Write};
 
 pub(super) const COMMAND: Command = Command {
     name: "export",
@@ -33,8 +33,13 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let directory = absolute.parent().unwrap_or(&absolute);
     let path = scratch.place_output_in(directory)?;
     let restoration = point::build(&mut source, target, &path, true)?;
-    let size = bolt::Root::open_read_only(&os::RealDisk::new(), &path).map_err(Failure::error)?.size_bytes();
-    scratch.open(&path).and_then(|file| append_digest(file, size)).map_err(failed)?;
+    let mut progress = Progress::new("verifying the snapshot");
+    let verified = bolt::verify(&os::RealDisk::new(), &path, None, &mut |_, _, _| {}, &mut |done, total| {
+        progress.show(done, total)
+    });
+    drop(progress);
+    let image = verified.map_err(Failure::error)?.root.image();
+    scratch.open(&path).and_then(|file| make_snapshot(file, &image)).map_err(failed)?;
     if output.symlink_metadata().is_ok() {
         return Err(taken());
     }
@@ -44,16 +49,18 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Makes the first `size` bytes of a database what `etcdctl snapshot save` writes, durably.
-fn append_digest(mut file: File, size: u64) -> io::Result<()> {
+/// Overwrites a database with its own `image`, which has no deleted values, and makes it what `etcdctl snapshot save` writes.
+fn make_snapshot(mut file: File, image: &bolt::Image) -> io::Result<()> {
     file.rewind()?;
-    file.set_len(size)?;
-    let (mut digest, mut piece, mut done) = (Context::new(&SHA256), vec![0; 1 << 20], 0);
+    file.set_len(image.size_bytes())?;
+    let (mut digest, mut done) = (Context::new(&SHA256), 0);
     let mut progress = Progress::new("hashing the snapshot");
-    while let len @ 1.. = file.read(&mut piece)? {
-        digest.update(&piece[..len]);
-        done += len as u64;
-        progress.show(done, size);
+    for piece in image.pieces(1 << 20) {
+        let piece = piece.map_err(io::Error::other)?;
+        digest.update(&piece);
+        file.write_all(&piece)?;
+        done += piece.len() as u64;
+        progress.show(done, image.size_bytes());
     }
     drop(progress);
     file.write_all(digest.finish().as_ref())?;

@@ -2,6 +2,7 @@
 
 mod acceptance;
 mod corruption;
+mod deleted;
 mod encryption;
 pub mod fixture;
 mod killed;

@@ -1,0 +1,53 @@
+//! Copies of a database have no value that was deleted and compacted.
+
+use super::fixture::{Archive, PROGRAMS, archived, revision};
+use crate::clusters::ask;
+use interop::{Place, Programs};
+use std::path::Path;
+
+fn has_secret(path: &Path) -> bool {
+    std::fs::read(path).expect("it was written").windows(10).any(|window| window == b"classified")
+}
+
+/// Go etcd has written half of the values. The compaction may still be running when a copy is asked for.
+#[test]
+fn snapshots_bases_and_exports_have_no_compacted_value() {
+    let Some(programs) = Programs::find(&[PROGRAMS, &["etcd-3.7"]].concat()) else { return };
+    let (archive, place) = (Archive::on_disk(&programs), Place::new("deleted"));
+    let run = |words: &[&str]| ask(&programs, &place.endpoint(), words);
+    let write = |prefix: &str| {
+        let puts = (0..60).map(|it| {
+            format!("put secret/{prefix}{it} {}\nput kept/{prefix}{it} v\n", "classified".repeat(it * 9 + 1))
+        });
+        let words = ["--endpoints", &place.endpoint(), "txn"];
+        programs
+            .run_with_input("etcdctl-3.7", &words, &format!("\n{}\n\n", puts.collect::<String>()))
+            .expect_success();
+    };
+    let go = place.start(&programs.path("etcd-3.7"), &[]);
+    write("go");
+    go.stop();
+    let mut server = archive.start(&place, &[]);
+    server.wait_for("archived a base snapshot");
+    write("own");
+    run(&["del", "--prefix", "secret/"]);
+    run(&["put", "other", "v"]);
+    run(&["compaction", &revision(&place.endpoint()).to_string()]);
+    let [saved, exported] = ["saved.db", "exported.db"].map(|name| place.path().join(name));
+    run(&["snapshot", "save", &saved.display().to_string()]);
+    archived(&place.endpoint());
+    archive.run("export", &[&exported.display().to_string()]).expect_success();
+    server.stop();
+
+    let copied = place.path().join("copied");
+    let directories =
+        [format!("--data-dir={}", place.data().display()), format!("--backup-dir={}", copied.display())];
+    programs.run("etcdutl", &["backup", &directories[0], &directories[1]]).expect_success();
+
+    let later = Archive::on_disk(&programs);
+    later.start(&place, &["--backup-compression=none"]).wait_for("archived a base snapshot");
+    assert!(has_secret(&place.data().join("member/snap/db")), "its free pages have them");
+    for copy in [saved, exported, copied.join("member/snap/db"), later.files("db").remove(0)] {
+        assert!(!has_secret(&copy), "{}", copy.display());
+    }
+}
