@@ -101,7 +101,7 @@ export class ApiError extends Error {
  * @returns {Promise<Report | ApiError>}
  */
 export function fetchReport(token) {
-  return get("report", bearer(token));
+  return request("report", bearer(token));
 }
 
 /**
@@ -109,7 +109,7 @@ export function fetchReport(token) {
  * @returns {Promise<Trends | ApiError>}
  */
 export function fetchTrends(token) {
-  return get("trends", bearer(token));
+  return request("trends", bearer(token));
 }
 
 /**
@@ -127,18 +127,28 @@ function bearer(token) {
  */
 export function fetchToken(user, password) {
   const bytes = new TextEncoder().encode(`${user.replaceAll("%", "%25").replaceAll(":", "%3A")}:${password}`);
-  return get("token", { authorization: `Basic ${btoa(String.fromCharCode(...bytes))}` });
+  return request("session", { authorization: `Basic ${btoa(String.fromCharCode(...bytes))}` });
+}
+
+/**
+ * @param {string} token
+ * @returns {Promise<object | ApiError>}
+ */
+export function endSession(token) {
+  return request("session", bearer(token), "DELETE");
 }
 
 /**
  * @template T
  * @param {string} name
  * @param {Record<string, string>} headers
+ * @param {string} [method]
  * @returns {Promise<T | ApiError>}
  */
-async function get(name, headers) {
+async function request(name, headers, method = "GET") {
   try {
-    const response = await fetch(new URL(name, import.meta.url), { headers, signal: AbortSignal.timeout(TIMEOUT_MS) });
+    const signal = AbortSignal.timeout(TIMEOUT_MS);
+    const response = await fetch(new URL(name, import.meta.url), { method, headers, signal });
     if (response.ok) return await response.json();
     // A proxy's error is not JSON.
     const body = await response.json().catch(() => null);

@@ -1,7 +1,7 @@
 // Polls the report, and switches between the login form, the data and the notice of a lost connection.
 
 /** @import { Report } from "./api.js" */
-import { ApiError, fetchReport, fetchToken, fetchTrends } from "./api.js";
+import { ApiError, endSession, fetchReport, fetchToken, fetchTrends } from "./api.js";
 import { byId } from "./dom.js";
 import { clock, nameOf, number } from "./format.js";
 import { followsGap, forgetHistory, record } from "./history.js";
@@ -144,9 +144,10 @@ form.addEventListener("submit", (event) => {
   event.preventDefault();
   logIn();
 });
-byId("logout").addEventListener("click", () => {
+byId("logout").addEventListener("click", async () => {
+  const result = await endSession(token);
   forgetHistory();
-  askForLogin("");
+  askForLogin(result instanceof ApiError ? `The session lasts until it expires, because ${result.message}.` : "");
 });
 byId("pause").addEventListener("click", () => {
   setPaused(!isPaused);

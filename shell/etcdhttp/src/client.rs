@@ -46,10 +46,13 @@ async fn route(
     let unclean = normalize_path(&mut request);
     // Before CORS: no other origin may read it, whatever `--cors` allows.
     if site.has_dashboard && unclean.is_none() && dashboard::serves(request.uri().path()) {
-        return Box::pin(dashboard::handle(&request, &connection, &local)).await;
+        return Box::pin(dashboard::handle(&request, &connection, &local, &site.dashboard_sessions)).await;
     }
-    if settings.cors.refuses(request.headers()) {
-        return text_error(403, "origin not allowed; add it to --cors");
+    // The pages of a program that embeds the member are not etcd's API.
+    if settings.pages.find(request.uri().path()).is_none()
+        && let Some(rejection) = settings.cors.rejection(request.headers())
+    {
+        return rejection;
     }
     let headers = request.headers().clone();
     let path = request.uri().path();

@@ -1,7 +1,11 @@
 //! `/dashboard`: a read-only page of the usage report (`--enable-dashboard`).
 //!
-//! The page's files are public and hold no data. Its script gets `trends` and polls `report`, with a token from `token` if
-//! auth is enabled.
+//! The page's files are public and hold no data. Its script gets `trends` and polls `report`, with a name from `session` if
+//! auth is enabled. Scripts get a token from `token`.
+
+mod sessions;
+
+pub(crate) use sessions::Sessions;
 
 use crate::reply::{JSON, not_allowed, reply};
 use base64::Engine;
@@ -15,7 +19,7 @@ use prost::Message;
 use proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use serde::Serialize;
 use serde_json::json;
-use service::Credentials;
+use service::{Authenticator as _, Credentials};
 use std::rc::Rc;
 use types::ServerError;
 use v3rpc::Local;
@@ -29,14 +33,27 @@ pub(crate) async fn handle(
     request: &HttpRequest,
     connection: &HttpConnection,
     local: &Rc<Local>,
+    sessions: &Sessions,
 ) -> HttpResponse {
     let headers = request.headers();
-    let caller = || credentials(headers, &connection.peer, local.member().logins.are_by_certificate());
+    let shown = credentials(headers, &connection.peer, local.member().logins.are_by_certificate());
+    let name = if let Credentials::Token(name) = &shown { &**name } else { "" };
+    let caller =
+        || sessions.token(name).map_or_else(|| shown.clone(), |token| Credentials::Token(token.into()));
     let mut response = match request.uri().path().strip_prefix(ROOT).unwrap_or_default() {
+        "/session" if request.method() == Method::DELETE => {
+            sessions.end(name);
+            json_reply(Ok(json!({})))
+        }
         _ if ![Method::GET, Method::HEAD].contains(request.method()) => not_allowed("GET, HEAD"),
         "/report" => json_reply(v3rpc::usage::usage_report(local, caller()).await),
         "/trends" => json_reply(v3rpc::usage::cluster_trends(local, caller()).await),
         "/token" => json_reply(log_in(headers, connection).await.map(|token| json!({ "token": token }))),
+        "/session" => json_reply(log_in(headers, connection).await.and_then(|token| {
+            let name = local.new_token_prefix().map_err(|error| internal(error.message))?;
+            sessions.begin(name.clone(), token);
+            Ok(json!({ "token": name }))
+        })),
         // The page's links are relative, so that it works below a reverse proxy's prefix.
         "/" => {
             let mut response = text_error(308, "the dashboard is at /dashboard");

@@ -52,6 +52,7 @@ pub struct Site {
     pub(crate) v2_requests: Mutex<BTreeMap<&'static str, KeyRequests>>,
     pub(crate) v2v3_prefix: Option<bytes::Bytes>,
     pub(crate) has_dashboard: bool,
+    pub(crate) dashboard_sessions: crate::dashboard::Sessions,
 }
 
 impl Site {
@@ -64,6 +65,7 @@ impl Site {
             v2_requests: Mutex::default(),
             v2v3_prefix: None,
             has_dashboard: false,
+            dashboard_sessions: Default::default(),
         }
     }
 

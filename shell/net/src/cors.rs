@@ -3,7 +3,7 @@
 use crate::HttpResponse;
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, HOST, ORIGIN,
-    UPGRADE,
+    UPGRADE, USER_AGENT,
 };
 use http::{HeaderMap, HeaderValue};
 use std::collections::BTreeSet;
@@ -11,6 +11,8 @@ use std::collections::BTreeSet;
 /// Origins that browsers may call from (`--cors`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cors {
+    /// No page.
+    None,
     /// Every page.
     All,
     /// Pages of these origins, as in `https://host:443`.
@@ -18,33 +20,44 @@ pub enum Cors {
 }
 
 impl Cors {
-    /// Reads the values of the flag: nothing or `*` stands for all.
+    /// Reads the values of the flag: `*` stands for all, and nothing for none.
     pub fn new(origins: &[String]) -> Self {
-        let is_all = |origin: &String| origin.is_empty() || origin == "*";
-        if origins.is_empty() || origins.iter().any(is_all) {
+        let origins: BTreeSet<_> = origins.iter().filter(|origin| !origin.is_empty()).cloned().collect();
+        if origins.is_empty() {
+            Self::None
+        } else if origins.contains("*") {
             Self::All
         } else {
-            Self::Origins(origins.iter().cloned().collect())
+            Self::Origins(origins)
         }
     }
 
-    /// Whether a page that may not call asks for a websocket. Browsers leave it to the server to refuse that.
-    pub fn refuses(&self, request: &HeaderMap) -> bool {
-        let Self::Origins(origins) = self else { return false };
-        let host = request.get(HOST).and_then(|host| host.to_str().ok());
-        let is_foreign = |origin: &HeaderValue| {
-            let Ok(text) = origin.to_str() else { return true };
-            // Tools say where they call.
-            let is_own = host.is_some() && text.split_once("://").map(|(_, rest)| rest) == host;
-            !is_own && !is_listed(origins, text)
+    /// The response to a request from a page that may not call. The headers alone would not do: without asking, a browser sends
+    /// a plain POST, and opens a WebSocket.
+    pub fn rejection(&self, request: &HeaderMap) -> Option<HttpResponse> {
+        let origin = request.get(ORIGIN)?.to_str().unwrap_or_default();
+        let header = |name| request.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
+        let is_own = origin.split_once("://").is_some_and(|(_, host)| header(HOST) == Some(host));
+        let is_allowed = match self {
+            Self::All => true,
+            Self::Origins(origins) => is_own || is_listed(origins, origin),
+            // WebSocket libraries send the server's own origin. So does a page whose DNS name was rebound to this address, but
+            // it cannot change the browser's agent there.
+            Self::None => {
+                let is_browser = header(USER_AGENT).is_some_and(|agent| agent.starts_with("Mozilla/"));
+                is_own
+                    && header(UPGRADE).is_some_and(|it| it.eq_ignore_ascii_case("websocket"))
+                    && !is_browser
+            }
         };
-        request.contains_key(UPGRADE) && request.get(ORIGIN).is_some_and(is_foreign)
+        (!is_allowed).then(|| crate::text_error(403, "origin not allowed; add it to --cors"))
     }
 
     /// Adds the headers to the response to a request with the headers `request`: to each, or to that of a page that
     /// may call.
     pub fn allow(&self, request: &HeaderMap, response: &mut HttpResponse) {
         let allowed = match self {
+            Self::None => return,
             Self::All => HeaderValue::from_static("*"),
             Self::Origins(origins) => {
                 let may_call =
@@ -83,22 +96,41 @@ mod tests {
     }
 
     #[test]
-    fn websockets_are_for_pages_that_may_call() {
-        let refused = |flag: &str, origin: Option<&'static str>| {
-            let mut request = HeaderMap::from_iter([(UPGRADE, HeaderValue::from_static("websocket"))]);
-            request.extend(origin.map(|origin| (ORIGIN, HeaderValue::from_static(origin))));
-            Cors::new(&[flag.to_owned()]).refuses(&request)
+    fn only_listed_pages_are_served() {
+        let is_served = |flag: &str, origin: Option<&str>, is_websocket: bool, agent: &str| {
+            let websocket = is_websocket.then_some((UPGRADE, "websocket"));
+            let headers = [
+                Some((HOST, "own:2379")),
+                Some((USER_AGENT, agent)),
+                websocket,
+                origin.map(|it| (ORIGIN, it)),
+            ];
+            let request = headers.into_iter().flatten().map(|(name, value)| (name, value.parse().unwrap()));
+            Cors::new(&[flag.to_owned()]).rejection(&request.collect()).is_none()
         };
-        assert!(refused("http://a:80", Some("http://evil")));
-        assert!(!refused("http://a:80", Some("http://a:80")) && !refused("http://a:80", None));
-        assert!(!refused("http://a:80", Some("http://a")) && refused("https://a:443", Some("http://a")));
-        assert!(!refused("*", Some("http://evil")));
+        for is_websocket in [false, true] {
+            let is_served = |flag, origin| is_served(flag, origin, is_websocket, "Mozilla/5.0");
+            for origin in ["http://evil", "null", "http://own:2379"] {
+                assert!(!is_served("", Some(origin)) && is_served("*", Some(origin)), "{origin}");
+            }
+            assert!(is_served("", None) && is_served("http://a:80", None));
+            assert!(
+                !is_served("http://a:80", Some("http://evil"))
+                    && !is_served("https://a:443", Some("http://a"))
+            );
+            assert!(
+                is_served("http://a:80", Some("http://a:80")) && is_served("http://a:80", Some("http://a"))
+            );
+        }
+        assert!(is_served("", Some("http://own:2379"), true, "a library"));
+        assert!(!is_served("", Some("http://evil"), true, "a library"));
+        assert!(!is_served("", Some("http://own:2379"), false, "a page's choice"));
     }
 
     #[test]
-    fn every_page_may_call_unless_some_are_named() {
+    fn only_listed_pages_may_read_a_response() {
         assert_eq!(allowed(&["*"], None).as_deref(), Some("*"));
-        assert_eq!(allowed(&[""], Some("http://a:80")).as_deref(), Some("*"));
+        assert_eq!((allowed(&[""], Some("http://a:80")), allowed(&[], None)), (None, None));
         let named = ["http://a:80", "https://b:443"];
         assert_eq!(allowed(&named, Some("https://b:443")).as_deref(), Some("https://b:443"));
         assert_eq!(allowed(&named, Some("https://c:443")), None);

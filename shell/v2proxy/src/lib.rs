@@ -63,7 +63,12 @@ impl Proxy {
         if let Some(response) = net::normalize_path(&mut request) {
             return response;
         }
+        if let Some(rejection) = self.settings.cors.rejection(request.headers()) {
+            return rejection;
+        }
         let headers = request.headers().clone();
+        // The page is this proxy's client, not the member's.
+        request.headers_mut().remove(http::header::ORIGIN);
         let mut response = match (request.method(), request.uri().path()) {
             (_, "/metrics") => {
                 reply(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", self.stats.borrow().page())

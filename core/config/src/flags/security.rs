@@ -96,7 +96,12 @@ pub(super) const FLAGS: &[Flag] = &[
         "",
         "Comma-separated TLS 1.2 cipher suites, by IANA name (empty: the defaults).",
     ),
-    flag("cors", Kind::Origins, "*", "Comma-separated origins allowed by CORS (empty or *: all)."),
+    flag(
+        "cors",
+        Kind::Origins,
+        "",
+        "Comma-separated origins of the web pages that may use the API; * allows all.",
+    ),
     flag(
         "host-whitelist",
         Kind::Set,

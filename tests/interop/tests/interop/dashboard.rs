@@ -115,10 +115,13 @@ fn the_page_shows_a_cluster_with_names_as_text() {
     let (own, other) = (format!("http://{}", cluster.endpoint(0)), format!("http://{}", cluster.endpoint(1)));
     ctl(&programs, &own, &["put", &format!("{MARKUP}/key"), VALUE]).expect_success();
 
-    // Another origin may read what etcd's default CORS allows, but not the report.
+    // Another origin can neither read nor write.
     browser.open(&format!("{other}/version"));
     let fetch = |path| format!("fetch('{own}{path}').then(response => response.status, () => 'blocked')");
-    assert_eq!(browser.evaluate(&fetch("/version")), 200);
+    assert_eq!(browser.evaluate(&fetch("/version")), "blocked");
+    let blind = r#"{ method: 'POST', mode: 'no-cors', body: '{"key":"ZXZpbA=="}' }"#;
+    assert_eq!(browser.evaluate(&format!("fetch('{own}/v3/kv/put', {blind}).then(it => it.type)")), "opaque");
+    assert_eq!(ctl(&programs, &own, &["get", "evil"]).expect_success(), "");
     assert_eq!(browser.evaluate(&fetch("/dashboard/report")), "blocked");
 
     browser.open(&format!("{own}/dashboard"));
@@ -173,8 +176,19 @@ fn the_page_logs_root_in_without_the_gateway() {
     programs.run_with_input("etcdctl", &change, "new\n").expect_success();
     browser.wait_for("#login-error", "expired");
     assert_eq!(browser.evaluate("document.querySelectorAll('table').length"), 0);
+    browser.evaluate(
+        "{ const send = fetch; fetch = (url, options) => send(url, (globalThis.sent = options)); 0 }",
+    );
     log_in(&mut browser, "root", "new");
     browser.wait_for("#members", "leader");
+
+    let header =
+        format!("Authorization: {}", browser.evaluate("sent.headers.authorization").as_str().unwrap());
+    let report = || curl(&programs, &format!("http://{endpoint}/dashboard/report"), &["-H", &header]).0;
+    assert_eq!(report(), 200);
+    browser.evaluate("document.getElementById('logout').click()");
+    browser.wait_for("#status", "Logged out");
+    assert_eq!(report(), 401);
     assert_eq!(browser.errors(), [""; 0]);
 }
 
