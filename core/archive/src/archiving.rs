@@ -8,6 +8,7 @@ mod audit;
 mod chore;
 pub(crate) mod claim;
 mod continuity;
+mod encryption;
 pub(crate) mod feed;
 pub(crate) mod health;
 mod knock;
@@ -102,8 +103,6 @@ pub enum Event {
     ClockStepped(i64),
     /// This host's clock is so many microseconds ahead of a quorum's, whose time the archive gets instead.
     ClockOverruled(i64),
-    /// Other members encrypt this archive, and this one has no recipients.
-    Unencrypted,
     /// Another history has continued this member's timeline after the point, so the member leaves it.
     TimelineTaken(TimelineName, Point),
     /// The cluster lacks entries that it had archived, and has the alarm for that. The member that raises it names the timeline
@@ -186,6 +185,8 @@ pub struct Archiver {
     is_displaced: bool,
     /// It appends to no timeline up to this one.
     parted: Option<TimelineName>,
+    /// It has no recipients, and another member has had some for the same URL.
+    has_encrypting_peer: bool,
     knocks: knock::Knocks,
     survey: claim::Survey,
     notes: notes::Outbox,
@@ -233,6 +234,7 @@ impl Archiver {
             is_displaced: claim.hosts[0] != 0 && !claim.hosts.contains(&settings.hosts),
             parted: None,
             first_index: feed.applied().0.0,
+            has_encrypting_peer: false,
             knocks: knock::Knocks::default(),
             survey: claim::Survey::default(),
             log: LogReader::new(disk.clone(), feed.clone()),

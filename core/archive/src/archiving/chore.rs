@@ -8,7 +8,7 @@ use crate::archiving::log_reader::{LogReader, Seek};
 use crate::archiving::retention::{Births, Now};
 use crate::format::base::{Encoding, Pinned, Uploaded, failed, has_room_to_spool};
 use crate::format::name::{BaseName, Link, Point, TimelineName};
-use crate::format::note::{Note, Notes};
+use crate::format::note::Note;
 use crate::store::{Store, StoreError, StoreResult};
 use node::standby::Record;
 use std::collections::BTreeSet;
@@ -44,7 +44,7 @@ pub(super) struct Schedule {
     /// A base after which the log has a gap.
     distrusted: Option<Point>,
     /// A base that is not encrypted to this member's recipients.
-    of_other_key: Option<Point>,
+    pub of_other_key: Option<Point>,
     /// A base whose read-back failed. Nothing is pruned until it succeeds.
     unverified: Option<Uploaded>,
     audit_at: u64,
@@ -187,25 +187,6 @@ impl Archiver {
         }
     }
 
-    /// A member whose recipients have changed takes a base. After the last member's, the new keys suffice for a restore.
-    pub(super) fn adopt_encryption(&mut self, head: Head, notes: &Notes, host: &dyn Host) {
-        let theirs = head.base.and_then(|base| notes.key_of(base.link.index));
-        match self.encryption_note() {
-            None if theirs.is_some() => host.record(Event::Unencrypted),
-            Some(own @ Note::Encrypts { fingerprint, .. })
-                if theirs != Some(fingerprint) || !notes.has(own) =>
-            {
-                self.chores.of_other_key = head.base;
-            }
-            _ => {}
-        }
-    }
-
-    fn encryption_note(&self) -> Option<Note> {
-        let fingerprint = self.settings.recipients.as_ref()?.fingerprint();
-        Some(Note::Encrypts { member: self.settings.member.0, fingerprint })
-    }
-
     pub(super) fn next_chore(&mut self, host: &dyn Host) -> StoreResult<Option<Chore>> {
         if self.head.is_none() || self.chores.running.is_some() {
             return Ok(None);
@@ -217,6 +198,8 @@ impl Archiver {
         if self.pinned.is_none() && !self.is_base_due(host) {
             return Ok(None);
         }
+        self.ask_who_encrypts(host);
+        self.check_encryption_of_peers()?;
         let spool = self.chores.spools.then(|| (self.disk.clone(), self.settings.snap_dir.clone()));
         let encoding =
             Encoding { compresses: self.settings.compresses, recipients: self.settings.recipients.clone() };

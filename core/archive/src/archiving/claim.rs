@@ -85,7 +85,10 @@ impl Archiver {
 
     pub(super) fn share_claim(&self) {
         let is_valid = self.claim.target == self.settings.target && !self.is_displaced;
-        self.feed.set_claim(is_valid.then_some((self.claim.standing, self.claim.target)));
+        self.feed.set_claim(
+            is_valid.then_some((self.claim.standing, self.claim.target)),
+            self.settings.recipients.is_some(),
+        );
     }
 
     /// Takes over what the peers know. It needs no request to the target, so a new member learns it also during an outage.

@@ -71,6 +71,7 @@ struct State {
     clock: Clock,
     head: Option<Head>,
     claim: Option<(Standing, u64)>,
+    encrypts: bool,
 }
 
 impl State {
@@ -156,11 +157,17 @@ impl Feed {
         let state = self.0.lock();
         let (head, claim) = (state.head, state.claim);
         let dated = DatedRuns::new(head.map(|_| state.runs(false)).unwrap_or_default());
-        (head.is_some() || claim.is_some()).then_some(Progress { head, dated, claim })
+        (head.is_some() || claim.is_some()).then_some(Progress {
+            head,
+            dated,
+            claim,
+            encrypts: state.encrypts,
+        })
     }
 
-    pub(crate) fn set_claim(&self, claim: Option<(Standing, u64)>) {
-        self.0.lock().claim = claim;
+    pub(crate) fn set_claim(&self, claim: Option<(Standing, u64)>, encrypts: bool) {
+        let mut state = self.0.lock();
+        (state.claim, state.encrypts) = (claim, encrypts);
     }
 
     pub(crate) fn set_progress(&self, head: Option<Head>) {

@@ -59,6 +59,9 @@ impl Archiver {
             // Another member works through a backlog, and duplicates would slow it down.
             self.pause(host, 4);
         } else if is_urgent || self.is_log_due(host) {
+            if !is_urgent {
+                self.ask_who_encrypts(host);
+            }
             let applied = self.feed.applied().0.0;
             let left_after = if is_urgent { None } else { self.leaves_to_peer_after(head, host) };
             let until = left_after.unwrap_or(applied);
@@ -136,6 +139,7 @@ impl Archiver {
         may_be_empty: bool,
         host: &dyn Host,
     ) -> StoreResult<bool> {
+        self.check_encryption_of_peers()?;
         let from = head.end;
         let (name, object) = if let Some(unsent) = self.unsent.clone() {
             unsent

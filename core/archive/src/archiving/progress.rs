@@ -32,6 +32,8 @@ pub struct Progress {
     pub(crate) dated: DatedRuns,
     /// Its standing, with the `Settings::target` of the archive. Releases up to 0.5.0 send none.
     pub(crate) claim: Option<(Standing, u64)>,
+    /// It has recipients. Sent only with a claim.
+    pub(crate) encrypts: bool,
 }
 
 impl Progress {
@@ -47,12 +49,17 @@ impl Progress {
         }));
         let mut fields = second.split_ascii_whitespace();
         let claim = fields.next().and_then(Standing::parse).zip(fields.next().and_then(|it| it.parse().ok()));
-        (head.is_some() || claim.is_some()).then_some(Self { head, dated, claim })
+        let encrypts = fields.next() == Some("encrypts");
+        (head.is_some() || claim.is_some()).then_some(Self { head, dated, claim, encrypts })
     }
 
     /// Whether the member follows a timeline.
     pub fn is_archiving(&self) -> bool {
         self.head.is_some()
+    }
+
+    pub(crate) fn encrypts_at(&self, target: u64) -> bool {
+        self.encrypts && self.claim.is_some_and(|(_, own)| own == target)
     }
 
     pub(crate) fn follows(&self, timeline: TimelineName) -> bool {
@@ -72,7 +79,8 @@ impl fmt::Display for Progress {
             write!(f, "{name} {} {} {log_bytes}", end.name(), base.map_or("none".into(), Point::name))?;
             self.dated.iter().try_for_each(|(after, last)| write!(f, " {after}..{last}"))?;
         }
-        self.claim.map_or(Ok(()), |(standing, target)| write!(f, "\n{standing} {target}"))
+        let encrypts = if self.encrypts { " encrypts" } else { "" };
+        self.claim.map_or(Ok(()), |(standing, target)| write!(f, "\n{standing} {target}{encrypts}"))
     }
 }
 
@@ -86,7 +94,7 @@ mod tests {
         for (sent, kept) in [("", ""), (" 3..9 12..14", " 3..9 12..14"), (" 3..9 other 1..2", " 3..9")] {
             assert_eq!(Progress::parse(&format!("{old}{sent}")).unwrap().to_string(), format!("{old}{kept}"));
         }
-        for text in [format!("{old} 3..9\nowner_2 7"), "\nguest_1 7".into()] {
+        for text in [format!("{old} 3..9\nowner_2 7"), "\nguest_1 7 encrypts".into()] {
             assert_eq!(Progress::parse(&text).unwrap().to_string(), text);
         }
     }

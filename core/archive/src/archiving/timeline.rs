@@ -191,6 +191,8 @@ impl Archiver {
     fn start(&mut self, names: &[TimelineName], mut passed: Passed, host: &dyn Host) -> StoreResult<()> {
         let written = self.find_written(&mut passed, host)?;
         let all = History::outlines(&*self.store)?;
+        self.check_encryption_of(&all)?;
+        self.ask_who_encrypts(host);
         let reached = written.and_then(|written| all.iter().find(|it| it.name() == written.timeline));
         // First, as only a commit puts the record of a promotion into the database.
         let (pinned, first) = self.pin_for_new(reached.map_or(0, |it| it.end().link.index), host)?;
@@ -253,6 +255,7 @@ impl Archiver {
         names: &[TimelineName],
         host: &dyn Host,
     ) -> StoreResult<()> {
+        self.adopt_encryption(head, known)?;
         let mut notes = Vec::new();
         let standing = self.standing_at(names).max(known.standing().unwrap_or_default());
         if standing != Standing::Unsure {
@@ -280,7 +283,6 @@ impl Archiver {
             _ => None,
         });
         self.predecessor = followed.max().filter(|_| standing.is_owner() && known.rivals().next().is_none());
-        self.adopt_encryption(head, known, host);
         self.set_head(head, host);
         self.has_just_joined = true;
         host.record(Event::TimelineFound(head.name, head.end));

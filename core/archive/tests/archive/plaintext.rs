@@ -69,6 +69,11 @@ fn plaintext_is_reported_only_where_it_follows_encrypted_objects() {
     assert_eq!(run(&mut world, false).1, None);
     assert_eq!(run(&mut world, true).1, None);
 
+    assert_eq!(run(&mut world, false), (vec![], None), "a member without recipients uploads nothing");
+    assert_eq!(world.status(0).problem, Some(archive::Problem::Target));
+
+    // Releases up to 0.5.0 did not heed these notes.
+    world.store.objects.lock().retain(|name, _| !name.contains("/note/key_"));
     let (written, found) = run(&mut world, false);
     let found = found.unwrap();
     let mut paths = found.paths.clone();
@@ -78,4 +83,13 @@ fn plaintext_is_reported_only_where_it_follows_encrypted_objects() {
 
     let later = run(&mut world, true).1.unwrap();
     assert_eq!((later.paths, later.is_at_end), (found.paths, false));
+}
+
+#[test]
+fn another_cluster_without_recipients_begins_no_timeline_in_an_encrypted_archive() {
+    let mut world = World::new(|it| it.settings.recipients = Some(Arc::new(Header)));
+    world.write_for(12);
+    let mut drill = World::new(|it| (it.store, it.config.now_ms) = (world.store.clone(), 7));
+    drill.write_for(12);
+    assert_eq!((world.store.timelines().len(), drill.status(0).problem), (1, Some(archive::Problem::Target)));
 }

@@ -108,7 +108,7 @@ fn differing_encryption(exam: &Exam) -> Option<Finding> {
         member.host.has("has-backup-url", "true").then_some(setting == "true")
     })?;
     let message = format!(
-        "the continuous backup is encrypted on {}, but not on {}, so the archive can get plaintext",
+        "the continuous backup is encrypted on {}, but not on {}, which cannot archive, or up to release 0.5.0 uploads plaintext",
         names(&with),
         names(&without)
     );

@@ -163,9 +163,6 @@ impl archive::Host for Host {
                 "ahead-seconds" = seconds(us),
                 "this host's clock differs from the other members'; the backup uses theirs"
             ),
-            Event::Unencrypted => tracing::warn!(
-                "the backup was encrypted so far, and this member writes it unencrypted; set --backup-recipients on every member"
-            ),
             _ => {}
         }
     }

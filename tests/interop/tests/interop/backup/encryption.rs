@@ -56,13 +56,11 @@ fn an_encrypted_archive_hides_values_keeps_older_history_and_opens_with_age() {
     assert!(std::fs::read(place.path().join("segment")).unwrap().starts_with(b"oxetcdlg"));
 
     let server = archive.start(&place, &[]);
-    wait_until("a member without recipients warns", || server.log().contains("writes it unencrypted"));
     put(&programs, &endpoint, "exposed");
-    archived(&endpoint);
+    wait_until("a member without recipients refuses", || server.log().contains("would upload plaintext"));
     server.stop();
-    let warned = archive.run("verify", &["--identity", &old, "--identity", &new]);
-    assert!(warned.stderr.contains("The timeline ends in plaintext"), "{warned:?}");
-    warned.expect_success();
+    let mut contents = interop::contents(&archive.path()).into_values();
+    assert!(!contents.any(|(_, bytes)| bytes.windows(7).any(|window| window == b"exposed")));
 }
 
 #[test]
