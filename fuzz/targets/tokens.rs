@@ -30,7 +30,7 @@ fn run(input: &[u8]) -> Outcome {
 fn web_token(token: &str) -> Outcome {
     let tokens = jwt::Tokens::with_secret(SECRET);
     let Ok(claims) = tokens.verify(token, NOW) else { return Outcome::Refused };
-    let again = tokens.sign(&claims.user, claims.auth_revision, NOW).expect("there is a secret");
+    let again = tokens.sign(&claims, NOW).expect("there is a secret");
     let read = tokens.verify(&again, NOW).expect("our own tokens are valid");
     assert_eq!(read.user, claims.user);
     Outcome::Accepted

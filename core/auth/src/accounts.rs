@@ -146,6 +146,12 @@ impl Auth {
         self.accounts.get(name).map(|account| &account.user)
     }
 
+    /// Identifies the password of the user `name`. Hashes are salted, so it also changes when the same password is set again, and
+    /// does not help to guess one.
+    pub fn password_fingerprint(&self, name: &str) -> Option<u64> {
+        self.user(name).map(|user| stdx::fnv::fnv1a_64(&user.password))
+    }
+
     /// The names of all users, ascending.
     pub fn users(&self) -> impl Iterator<Item = &str> {
         self.accounts.keys().map(String::as_str)

@@ -1,6 +1,5 @@
 //! The simple tokens that clients show instead of a password, on the member that they were given to and on all others.
 
-use crate::Auth;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
@@ -53,14 +52,6 @@ impl Tokens {
         self.known.lock().tokens.retain(|_, (of, _)| of != user);
     }
 
-    /// Forgets the tokens that the changes from `before` to `after` have ended, for a member that has skipped those entries.
-    ///
-    /// Hashes are salted, so a user who was created again or given the same password again has another one.
-    pub fn skip_changes(&self, before: &Auth, after: &Auth) {
-        let is_unchanged = |user: &str| before.stored_password(user) == after.stored_password(user);
-        self.known.lock().tokens.retain(|_, (user, _)| is_unchanged(user));
-    }
-
     /// Forgets all of them.
     pub fn clear(&self) {
         self.known.lock().tokens.clear();
@@ -70,8 +61,6 @@ impl Tokens {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use backend::Buffer;
-    use proto::etcdserverpb::{AuthUserAddRequest, AuthUserChangePasswordRequest};
 
     #[test]
     fn a_token_lives_as_long_as_it_is_used() {
@@ -95,38 +84,5 @@ mod tests {
         assert_eq!((tokens.user("a2", 0), tokens.user("b3", 0).as_deref()), (None, Some("bob")));
         tokens.clear();
         assert_eq!(tokens.user("b3", 0), None);
-    }
-
-    #[test]
-    fn skipped_changes_end_only_the_tokens_that_they_would_have_ended() {
-        let add = |auth: &mut Auth, name: &str, hash: &str| {
-            let request =
-                AuthUserAddRequest { name: name.into(), hashed_password: hash.into(), ..Default::default() };
-            auth.add_user(&request, [0; 16], &mut Buffer::default()).unwrap();
-        };
-        let users = ["root", "promoted", "changed", "deleted", "recreated"];
-        let (mut before, buffer, tokens) = (Auth::default(), &mut Buffer::default(), Tokens::new(100));
-        for user in users {
-            add(&mut before, user, "b2xk");
-            tokens.add(user.to_owned(), user.to_owned(), 0);
-        }
-        before.grant_role("root", "root", buffer).unwrap();
-        before.enable(buffer).unwrap();
-
-        let mut after = before.clone();
-        after.grant_role("promoted", "root", buffer).unwrap();
-        let (name, hashed_password) = ("changed".into(), "bmV3".into());
-        let change = AuthUserChangePasswordRequest { name, hashed_password, ..Default::default() };
-        after.change_password(&change, [0; 16], buffer).unwrap();
-        after.delete_user("deleted", buffer).unwrap();
-        after.delete_user("recreated", buffer).unwrap();
-        add(&mut after, "recreated", "bmV3");
-        tokens.skip_changes(&before, &after);
-        assert_eq!(Vec::from_iter(users.iter().filter_map(|it| tokens.user(it, 0))), ["root", "promoted"]);
-
-        let mut disabled = after.clone();
-        disabled.disable(buffer);
-        tokens.skip_changes(&after, &disabled);
-        assert_eq!(tokens.user("root", 0), None);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Changes are authorized by apply. Queries are linearizable reads and need no entry in the Raft log.
 
-use crate::{Caller, Event, Host, Result, TokenKind, propose, read};
+use crate::{Caller, Event, Host, Login, Result, TokenKind, propose, read};
 use api::{Command, Identity, error};
 use apply::Answer;
 use auth::{Auth, Refusal};
@@ -48,7 +48,8 @@ pub async fn authenticate(caller: &Caller<impl Host>, request: AuthenticateReque
     let AuthenticateRequest { name, password } = request;
     let mut verified = None;
     loop {
-        let (stored, auth_revision) = stored_password(caller.host(), &name).await?;
+        let (stored, login) = stored_password(caller.host(), &name).await?;
+        let auth_revision = login.identity.auth_revision;
         if verified.as_ref() != Some(&stored)
             && !caller.verify_password(&name, caller.address, password.clone(), stored.clone()).await?
         {
@@ -58,7 +59,7 @@ pub async fn authenticate(caller: &Caller<impl Host>, request: AuthenticateReque
         verified = Some(stored);
         let answer = match caller.settings().tokens {
             TokenKind::Jwt => {
-                let token = caller.sign_jwt(&Identity { user: name.clone(), auth_revision })?;
+                let token = caller.sign_jwt(&login)?;
                 let body = AuthenticateResponse { header: None, token }.encode_to_vec().into();
                 Answer { revision: caller.view()?.state.store.revision(), body }
             }
@@ -77,16 +78,17 @@ pub async fn authenticate(caller: &Caller<impl Host>, request: AuthenticateReque
     }
 }
 
-/// The hash of a user's password and the auth revision. A login that waits for bcrypt must not keep the auth store itself,
+/// The hash of a user's password, and what a JWT says of a login with it. A login that waits for bcrypt must not keep the auth store itself,
 /// of which every change makes a copy.
-async fn stored_password(host: &impl Host, user: &str) -> Result<(Bytes, u64)> {
+async fn stored_password(host: &impl Host, user: &str) -> Result<(Bytes, Login)> {
     let auth = &read::linearizable_view(host).await?.state.auth;
     let stored = auth.stored_password(user).cloned().inspect_err(|refusal| {
         if auth.is_enabled() {
             host.record(Event::LoginRejected(user, &(*refusal).into()));
         }
     })?;
-    Ok((stored, auth.revision()))
+    let identity = Identity { user: user.to_owned(), auth_revision: auth.revision() };
+    Ok((stored, Login { identity, password_fingerprint: auth.password_fingerprint(user) }))
 }
 
 /// The plaintext password if the entry needs it, which it does before cluster version 3.5. etcd 3.4 ignores the hash,

@@ -3,7 +3,7 @@
 //! A write carries the caller's identity and is authorized by apply; a read is authorized inside the view that it reads.
 
 use crate::tenant::Tenant;
-use crate::{Credentials, Host, Result, propose};
+use crate::{Credentials, Host, Login, Result, propose};
 use admission::Account;
 use api::{Command, Identity, error};
 use apply::{Access, Answer, DeferredResponse, authorise};
@@ -27,6 +27,8 @@ pub struct Caller<H> {
     pub address: Option<IpAddr>,
     /// The account that is charged for the request's memory and CPU time.
     pub account: Rc<Account>,
+    /// The client logs in before each watch stream, and resumes one that fails with UNAVAILABLE. Go's does.
+    pub logs_in_for_streams: bool,
 }
 
 impl<H> Clone for Caller<H> {
@@ -36,6 +38,7 @@ impl<H> Clone for Caller<H> {
             credentials: self.credentials.clone(),
             address: self.address,
             account: self.account.clone(),
+            logs_in_for_streams: self.logs_in_for_streams,
         }
     }
 }
@@ -51,7 +54,13 @@ impl<H> Deref for Caller<H> {
 impl<H: Host> Caller<H> {
     /// A caller without an address, and without limits.
     pub fn new(host: &Rc<H>, credentials: Credentials) -> Self {
-        Self { host: host.clone(), credentials, address: None, account: Account::detached() }
+        Self {
+            host: host.clone(),
+            credentials,
+            address: None,
+            account: Account::detached(),
+            logs_in_for_streams: false,
+        }
     }
 
     /// The receiving thread.
@@ -98,11 +107,11 @@ impl<H: Host> Caller<H> {
         Ok(())
     }
 
-    /// Checks that the caller may create this watcher, and returns its user.
+    /// Checks that the caller may create this watcher, and returns the login that the watcher depends on.
     ///
     /// # Errors
     /// As [`Caller::permit`].
-    pub async fn permit_watch(&self, request: &WatchCreateRequest) -> Result<String> {
+    pub async fn permit_watch(&self, request: &WatchCreateRequest) -> Result<Login> {
         // The range as requested: etcd up to 3.6 took an open-ended one for a single key here (CVE-2026-73499).
         let reads = RangeRequest {
             key: if request.key.is_empty() { Bytes::from_static(b"\0") } else { request.key.clone() },
@@ -112,7 +121,9 @@ impl<H: Host> Caller<H> {
         let view = self.view()?;
         let identity = self.identity(&view).await?;
         authorise(&view.state.auth, &identity, Access::Range(&reads))?;
-        Ok(identity.user)
+        let has_token = matches!(self.credentials, Credentials::Token(_));
+        let password_fingerprint = view.state.auth.password_fingerprint(&identity.user).filter(|_| has_token);
+        Ok(Login { identity, password_fingerprint })
     }
 
     /// Requires the root role, if auth is enabled.

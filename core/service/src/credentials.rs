@@ -3,6 +3,7 @@
 use crate::wait::{timeout, unless};
 use crate::{Detail, Event, Host, Result, TokenKind};
 use api::{Identity, error};
+use auth::Auth;
 use node::View;
 use std::rc::Rc;
 use std::time::Duration;
@@ -24,6 +25,25 @@ pub enum Credentials {
     Certificate(Rc<str>),
 }
 
+/// A user, and the password with which it has logged in.
+#[derive(Clone, Debug, Default)]
+pub struct Login {
+    /// Empty for an anonymous client.
+    pub identity: Identity,
+    /// See [`Auth::password_fingerprint`]. `None` without a password, and in a JWT that Go etcd or another program has signed.
+    pub password_fingerprint: Option<u64>,
+}
+
+impl Login {
+    /// Whether a JWT still stands for its user. Reads and writes of keys need the current auth revision anyway. Other requests
+    /// take an older one, as in etcd, unless the password may have changed since.
+    fn is_current(&self, auth: &Auth) -> bool {
+        let Identity { user, auth_revision } = &self.identity;
+        *auth_revision >= auth.revision()
+            || self.password_fingerprint.is_some_and(|it| auth.password_fingerprint(user) == Some(it))
+    }
+}
+
 impl Credentials {
     /// The user of a token that is known to be valid, without waiting: for accounting, not for authorization.
     pub fn known_user(&self, host: &impl Host) -> Option<String> {
@@ -32,7 +52,7 @@ impl Credentials {
         match host.settings().tokens {
             TokenKind::None => None,
             TokenKind::Simple => host.token_user(token.split_once('.')?.0),
-            TokenKind::Jwt => host.verify_jwt(token).map(|identity| identity.user),
+            TokenKind::Jwt => host.verify_jwt(token).map(|login| login.identity.user),
         }
     }
 
@@ -49,7 +69,13 @@ impl Credentials {
             (Self::Token(_), TokenKind::None) => None,
             (Self::Token(token), TokenKind::Simple) => user_of(host, token).await.map(current),
             // A JWT names the auth revision of its login: after any change the client logs in again, as in etcd.
-            (Self::Token(token), TokenKind::Jwt) => host.verify_jwt(token),
+            (Self::Token(token), TokenKind::Jwt) => match host.verify_jwt(token) {
+                Some(login) if !login.is_current(auth) => {
+                    host.describe(Detail::User(&login.identity.user, auth));
+                    return Err(error::OLD_AUTH_REVISION.into());
+                }
+                login => login.map(|login| login.identity),
+            },
         };
         if let Some(identity) = &found {
             host.describe(Detail::User(&identity.user, auth));

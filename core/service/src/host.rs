@@ -2,9 +2,9 @@
 
 use crate::overload::Overload;
 use crate::peer::{PeerError, PeerRequest, PeerResponse};
-use crate::{Event, Result};
+use crate::{Event, Login, Result};
 use admission::Account;
-use api::{Header, Identity, error};
+use api::{Header, error};
 use apply::Answer;
 use bytes::Bytes;
 use lease::Lessor;
@@ -104,11 +104,11 @@ pub trait Authenticator {
     /// The user of the simple token with this prefix, whose TTL restarts.
     fn token_user(&self, prefix: &str) -> Option<String>;
 
-    /// A JWT for `identity`. Fails without a signing key.
-    fn sign_jwt(&self, identity: &Identity) -> Result<String>;
+    /// A JWT for `login`. Fails without a signing key.
+    fn sign_jwt(&self, login: &Login) -> Result<String>;
 
     /// The claims of a valid JWT.
-    fn verify_jwt(&self, token: &str) -> Option<Identity>;
+    fn verify_jwt(&self, token: &str) -> Option<Login>;
 }
 
 /// One thread's access to a member. An implementation performs and waits; it never retries or times out.

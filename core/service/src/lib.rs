@@ -51,7 +51,7 @@ pub mod wait;
 pub mod watch;
 
 pub use caller::Caller;
-pub use credentials::Credentials;
+pub use credentials::{Credentials, Login};
 pub use error::{Error, Result};
 pub use event::{Detail, Event};
 pub use host::{Authenticator, Clock, Host, Settings, Submission, TokenKind};

@@ -281,6 +281,12 @@ pub struct Context {
 }
 
 impl Context {
+    /// Whether the client uses Go's gRPC library.
+    pub fn is_from_go(&self) -> bool {
+        let agent = self.header("user-agent").and_then(|value| value.to_str().ok());
+        agent.is_some_and(|agent| agent.contains("grpc-go/"))
+    }
+
     /// The first value of a header, if it is text.
     pub fn metadata(&self, name: &str) -> Option<&str> {
         self.header(name).and_then(|value| value.to_str().ok())

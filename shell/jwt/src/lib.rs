@@ -7,8 +7,8 @@
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let now = std::time::Duration::ZERO;
 //! let tokens = jwt::Tokens::from_options("sign-method=ES256,priv-key=token.pem,ttl=10m")?;
-//! let token = tokens.sign("alice", 7, now)?;
-//! assert_eq!(tokens.verify(&token, now)?, jwt::Claims { user: "alice".into(), auth_revision: 7 });
+//! let claims = jwt::Claims::new("alice", 7);
+//! assert_eq!(tokens.verify(&tokens.sign(&claims, now)?, now)?, claims);
 //! # Ok(()) }
 //! ```
 //!
@@ -46,6 +46,15 @@ pub struct Claims {
     pub user: String,
     /// The revision of users and roles that the token was made at.
     pub auth_revision: u64,
+    /// Identifies the password of the login. Go etcd neither writes nor reads this claim.
+    pub password_fingerprint: Option<u64>,
+}
+
+impl Claims {
+    /// The claims that Go etcd writes.
+    pub fn new(user: &str, auth_revision: u64) -> Self {
+        Self { user: user.to_owned(), auth_revision, password_fingerprint: None }
+    }
 }
 
 /// Why no token can be made. The texts are etcd's.
@@ -82,15 +91,18 @@ impl Tokens {
         options::with_secret(secret).expect("any bytes are a secret")
     }
 
-    /// A token that tells that its bearer is `user`. `now` is the time since the beginning of 1970.
+    /// A token with these `claims`. `now` is the time since the beginning of 1970.
     ///
     /// # Errors
     /// [`NotSigned`], always or never.
-    pub fn sign(&self, user: &str, auth_revision: u64, now: Duration) -> Result<String, NotSigned> {
+    pub fn sign(&self, claims: &Claims, now: Duration) -> Result<String, NotSigned> {
+        let Claims { user, auth_revision, password_fingerprint } = claims;
         let now = i64::try_from(now.as_nanos()).unwrap_or(i64::MAX);
         let end = now.saturating_add(self.lifetime.0).div_euclid(NANOSECONDS);
         let mut claims = format!("{{\"exp\":{end},\"revision\":{auth_revision},\"username\":");
         stdx::json::push_string(&mut claims, user);
+        // As text, since JSON numbers lose digits.
+        claims.extend(password_fingerprint.map(|it| format!(",\"{FINGERPRINT}\":\"{it}\"")));
         claims.push('}');
         let header = format!("{{\"alg\":\"{}\",\"typ\":\"JWT\"}}", self.method.name);
         let mut token = BASE64_URL_SAFE_NO_PAD.encode(header);
@@ -135,8 +147,9 @@ impl Tokens {
         let user = claims.get("username").and_then(Value::as_str).ok_or(Invalid("token names no user"))?;
         let auth_revision = claims.get("revision").and_then(Value::as_f64);
         let auth_revision = auth_revision.ok_or(Invalid("token names no revision"))?;
+        let password_fingerprint = claims.get(FINGERPRINT).and_then(|it| it.as_str()?.parse().ok());
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it ends at the bounds")]
-        Ok(Claims { user: user.to_owned(), auth_revision: auth_revision as u64 })
+        Ok(Claims { password_fingerprint, ..Claims::new(user, auth_revision as u64) })
     }
 }
 
@@ -162,6 +175,9 @@ fn seconds(time: Duration) -> f64 {
 
 /// Bits that no byte needs are not looked at, as in Go.
 const LENIENT: GeneralPurpose = GeneralPurpose::new(&URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
+
+/// The name of the claim for [`Claims::password_fingerprint`].
+const FINGERPRINT: &str = "oxetcd_login";
 
 const NANOSECONDS: i64 = 1_000_000_000;
 

@@ -77,15 +77,15 @@ fn each_method_accepts_its_own_tokens_and_no_others() {
         ("ed25519", &["EdDSA"]),
         ("secret", &["HS256", "HS384", "HS512"]),
     ];
-    let expected = Claims { user: "<alice> \"ö\"".into(), auth_revision: 7 };
+    let expected = Claims { password_fingerprint: Some(u64::MAX), ..Claims::new("<alice> \"ö\"", 7) };
     for (key, methods) in methods {
         for method in methods {
             let options = format!("sign-method={method},priv-key=@{key}.key");
             let tokens = keys.tokens(&options).expect("the key fits");
-            let token = tokens.sign(&expected.user, 7, NOW).expect("there is a private key");
+            let token = tokens.sign(&expected, NOW).expect("there is a private key");
             assert_eq!(tokens.verify(&token, NOW), Ok(expected.clone()), "{method}");
             let (text, signature) = token.rsplit_once('.').expect("there are three parts");
-            let other = tokens.sign("bob", 7, NOW).expect("there is a private key");
+            let other = tokens.sign(&Claims::new("bob", 7), NOW).expect("there is a private key");
             let other = other.rsplit_once('.').expect("there are three parts").0;
             assert!(tokens.verify(&format!("{other}.{signature}"), NOW).is_err(), "{method}");
             assert!(tokens.verify(&format!("{text}."), NOW).is_err(), "{method}");
@@ -99,7 +99,7 @@ fn each_method_accepts_its_own_tokens_and_no_others() {
             let public = keys.tokens(&format!("sign-method={method},pub-key=@{key}.pub"));
             let public = public.expect("the key fits");
             assert_eq!(public.verify(&token, NOW), Ok(expected.clone()), "{method}");
-            assert_eq!(public.sign("alice", 7, NOW), Err(NotSigned::VerifyOnly), "{method}");
+            assert_eq!(public.sign(&Claims::new("alice", 7), NOW), Err(NotSigned::VerifyOnly), "{method}");
         }
     }
 }
@@ -108,7 +108,7 @@ fn each_method_accepts_its_own_tokens_and_no_others() {
 fn a_token_says_what_etcds_say() {
     let tokens =
         Keys::new("text").tokens("sign-method=HS256,priv-key=@secret.key,ttl=1m30s").expect("it fits");
-    let token = tokens.sign("a", 3, NOW + Duration::from_millis(999)).expect("there is a key");
+    let token = tokens.sign(&Claims::new("a", 3), NOW + Duration::from_millis(999)).expect("there is a key");
     let part =
         |index| decode(token.split('.').nth(index).expect("there are three parts")).expect("it is base64");
     assert_eq!(part(0), br#"{"alg":"HS256","typ":"JWT"}"#);
@@ -201,10 +201,10 @@ fn options_are_refused_with_etcds_words() {
 fn a_key_of_another_curve_starts_and_is_good_for_nothing() {
     let keys = Keys::new("curve");
     let token = keys.tokens("sign-method=ES384,priv-key=@p384.key").expect("the key fits");
-    let token = token.sign("alice", 1, NOW).expect("there is a key");
+    let token = token.sign(&Claims::new("alice", 1), NOW).expect("there is a key");
     for file in ["priv-key=@p384.key", "pub-key=@p384.pub"] {
         let tokens = keys.tokens(&format!("sign-method=ES256,{file}")).expect("etcd starts too");
-        assert!(tokens.sign("alice", 1, NOW).is_err() && tokens.verify(&token, NOW).is_err());
+        assert!(tokens.sign(&Claims::new("alice", 1), NOW).is_err() && tokens.verify(&token, NOW).is_err());
     }
 }
 

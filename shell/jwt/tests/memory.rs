@@ -19,7 +19,7 @@ fn bytes_allocated_by(work: impl FnOnce()) -> i64 {
 #[test]
 fn cve_2025_30204_dots_take_no_memory() {
     let tokens = jwt::Tokens::with_secret(b"secret");
-    let valid = tokens.sign("alice", 1, Duration::ZERO).unwrap();
+    let valid = tokens.sign(&jwt::Claims::new("alice", 1), Duration::ZERO).unwrap();
     let dots = ".".repeat(2 << 20);
     assert!(os::heap::start());
     let split = bytes_allocated_by(|| drop(black_box(dots.split('.').collect::<Vec<_>>())));

@@ -13,7 +13,6 @@ mod lease;
 mod leasing;
 mod namespace;
 mod pass;
-mod permissions;
 mod register;
 mod relay;
 mod watch;
@@ -26,7 +25,6 @@ use client::{Client, Credentials};
 use grpc::{Code, Context, EndSpan, Limits, Listener, MethodStats, NetPool, Protocols, Services, Status};
 use leasing::Leasing;
 use namespace::Namespace;
-use permissions::Permissions;
 use register::Advertised;
 use std::cell::{Cell, RefCell};
 use std::num::NonZeroUsize;
@@ -69,7 +67,6 @@ struct Proxy {
     namespace: Namespace,
     cache: RefCell<Cache>,
     leasing: Option<Leasing>,
-    permissions: Permissions,
     watches: Rc<Upstreams>,
     budget: Rc<Budget>,
     /// The newest revision that was told.
@@ -178,7 +175,6 @@ fn proxy(settings: &Settings) -> Rc<Proxy> {
             leasing: Some(&settings.leasing_prefix)
                 .filter(|prefix| !prefix.is_empty())
                 .map(|prefix| Leasing::new(&settings.namespace, prefix)),
-            permissions: Permissions::default(),
             watches: Upstreams::new(settings.namespace.clone(), budget.common_account()),
             budget,
             revision_seen: Cell::new(0),

@@ -4,7 +4,7 @@ use crate::local::Local;
 use admission::Account;
 use api::Identity;
 use grpc::Context;
-use service::Credentials;
+use service::{Credentials, Login};
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
@@ -32,6 +32,7 @@ pub(crate) fn caller_of(local: &Rc<Local>, context: &Context, account: Rc<Accoun
         credentials,
         address: context.peer.address.map(|address| address.ip()),
         account,
+        logs_in_for_streams: false,
     }
 }
 
@@ -46,24 +47,24 @@ pub(crate) fn token_of(value: &[u8]) -> Credentials {
 #[derive(Debug, Default)]
 pub(crate) struct JwtCache {
     second: u64,
-    valid: HashMap<Box<str>, Identity>,
+    valid: HashMap<Box<str>, Login>,
 }
 
 impl JwtCache {
-    /// The identity in a JWT, if the token is valid.
-    pub fn identity(&mut self, token: &str, tokens: &jwt::Tokens) -> Option<Identity> {
+    /// The login in a JWT, if the token is valid.
+    pub fn login(&mut self, token: &str, tokens: &jwt::Tokens) -> Option<Login> {
         let now = since_epoch();
         if self.second != now.as_secs() {
             self.second = now.as_secs();
             self.valid.clear();
         }
-        if let Some(identity) = self.valid.get(token) {
-            return Some(identity.clone());
+        if let Some(login) = self.valid.get(token) {
+            return Some(login.clone());
         }
-        let jwt::Claims { user, auth_revision } = tokens.verify(token, now).ok()?;
-        let identity = Identity { user, auth_revision };
-        self.valid.insert(token.into(), identity.clone());
-        Some(identity)
+        let jwt::Claims { user, auth_revision, password_fingerprint } = tokens.verify(token, now).ok()?;
+        let login = Login { identity: Identity { user, auth_revision }, password_fingerprint };
+        self.valid.insert(token.into(), login.clone());
+        Some(login)
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::caller::since_epoch;
 use crate::local::Local;
 use crate::{audited, events};
-use api::{Code, Identity, error};
+use api::{Code, error};
 use apply::Answer;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -13,7 +13,7 @@ use http::{HeaderValue, Method, Request};
 use lease::Lessor;
 use node::{Failure, PeerHash, View};
 use service::peer::{PeerError, PeerRequest, PeerResponse};
-use service::{Authenticator, Clock, Error, Event, Host, Settings, Submission};
+use service::{Authenticator, Clock, Error, Event, Host, Login, Settings, Submission};
 use shared::ToNode;
 use shared::TokenKind;
 use std::net::IpAddr;
@@ -265,17 +265,19 @@ impl Authenticator for Local {
         self.member().user_of(prefix)
     }
 
-    fn sign_jwt(&self, identity: &Identity) -> service::Result<String> {
+    fn sign_jwt(&self, Login { identity, password_fingerprint }: &Login) -> service::Result<String> {
         let TokenKind::Jwt(tokens) = &self.member().logins.settings.tokens else {
             return Err(error::AUTHENTICATION_FAILED.into());
         };
-        let signed = tokens.sign(&identity.user, identity.auth_revision, since_epoch());
+        let claims = jwt::Claims::new(&identity.user, identity.auth_revision);
+        let signed = tokens
+            .sign(&jwt::Claims { password_fingerprint: *password_fingerprint, ..claims }, since_epoch());
         signed.map_err(|error| Error::new(Code::Unknown, error.to_string()))
     }
 
-    fn verify_jwt(&self, token: &str) -> Option<Identity> {
+    fn verify_jwt(&self, token: &str) -> Option<Login> {
         let TokenKind::Jwt(tokens) = &self.member().logins.settings.tokens else { return None };
-        self.jwt_cache.borrow_mut().identity(token, tokens)
+        self.jwt_cache.borrow_mut().login(token, tokens)
     }
 }
 

@@ -19,14 +19,14 @@ pub(crate) fn pass(context: &Context, local: &Local, kind: CallKind, method: &st
     Ok(())
 }
 
-/// See [`service::seal::check_go_watch`]. Other clients would retry with the same token.
+/// Notes that `caller` logs in for each watch stream, if it is Go's client. See [`service::seal::check_go_watch`]. Other clients would retry with the same token.
 pub(crate) fn check_go_watch(
     context: &Context,
-    caller: &crate::caller::Caller,
+    caller: &mut crate::caller::Caller,
     method: &str,
 ) -> Result<(), Status> {
-    let agent = context.header("user-agent").and_then(|value| value.to_str().ok());
-    if method == "Watch" && agent.is_some_and(|agent| agent.contains("grpc-go/")) {
+    caller.logs_in_for_streams = method == "Watch" && context.is_from_go();
+    if caller.logs_in_for_streams {
         service::seal::check_go_watch(caller.host(), &caller.credentials).map_err(status)?;
     }
     Ok(())

@@ -74,8 +74,8 @@ macro_rules! add_stream {
         $services.$kind($service, $method, move |requests, replies, context| {
             let passed = interceptor::pass(&context, &local, kind_of($method), $method);
             // The handler's future is boxed, because the async block below would hold it three times.
-            let caller = caller_of(&local, &context, replies.account().clone());
-            let passed = passed.and_then(|()| interceptor::check_go_watch(&context, &caller, $method));
+            let mut caller = caller_of(&local, &context, replies.account().clone());
+            let passed = passed.and_then(|()| interceptor::check_go_watch(&context, &mut caller, $method));
             crate::accounting::count_stream(&caller, $method);
             let waiting = (kind_of($method) == CallKind::Unary)
                 .then(|| Waiting::begin(&caller, concat!("/", $service, "/", $method)));

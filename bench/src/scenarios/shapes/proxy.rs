@@ -88,7 +88,7 @@ async fn get_cached(case: &Case, number: usize) -> anyhow::Result<()> {
     kv::get_one(case.client(), &RangeRequest { serializable: true, ..get(key(number % case.size)) }).await
 }
 
-/// Fills the cache first, in each role, since oxetcd's proxy caches per token.
+/// Fills the cache first. oxetcd's proxy caches no read that has a token.
 fn with_cache(case: &Case, operation: impl AsyncFn(usize) -> anyhow::Result<()>) -> anyhow::Result<()> {
     case.block_on(for_each(0..case.size, async |number| get_cached(case, number).await))?;
     case.concurrently(operation)

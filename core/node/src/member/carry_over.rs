@@ -5,7 +5,7 @@ use crate::member::internal::internal_proposals::InternalProposals;
 use crate::member::io::Policy;
 use crate::member::replica::Replica;
 use crate::member::requests::publisher::Publisher;
-use auth::{Auth, Tokens};
+use auth::Tokens;
 use std::sync::Arc;
 use types::{LogIndex, RequestIds};
 
@@ -17,8 +17,8 @@ pub struct CarryOver {
     /// Kept so that frequent snapshot installs cannot postpone auto-compaction forever.
     auto_compaction: Option<AutoCompaction>,
     tokens: Arc<Tokens>,
-    /// The auth store with which the tokens were last valid.
-    auth: Auth,
+    /// The auth revision at which the tokens were last valid.
+    auth_revision: u64,
     v2: Arc<apply::v2::Shared>,
     /// The applied index of the last published view.
     shown: LogIndex,
@@ -32,7 +32,7 @@ impl CarryOver {
             ids,
             auto_compaction: InternalProposals::new(policy).auto_compaction,
             tokens: Arc::new(Tokens::new(policy.token_life_ns)),
-            auth: Auth::default(),
+            auth_revision: 0,
             v2: Arc::default(),
             shown: LogIndex(0),
             is_first: true,
@@ -50,7 +50,7 @@ impl CarryOver {
             is_first: false,
             auto_compaction: internal.auto_compaction,
             tokens: replica.apply.tokens().clone(),
-            auth: replica.apply.applier().auth().clone(),
+            auth_revision: replica.apply.applier().auth().revision(),
             v2: publisher.withheld_v2.unwrap_or_else(|| replica.apply.applier().v2_shared().clone()),
             ids: replica.ids,
         }
@@ -69,7 +69,10 @@ impl CarryOver {
         } else {
             replica.apply.inherit_v2(self.v2);
         }
-        self.tokens.skip_changes(&self.auth, replica.apply.applier().auth());
+        // A snapshot does not show which tokens the skipped changes have ended.
+        if replica.apply.applier().auth().revision() != self.auth_revision {
+            self.tokens.clear();
+        }
         replica.apply.replace_tokens(self.tokens);
     }
 }

@@ -1,7 +1,7 @@
 //! A hub that reads events only from a view in which all of its watchers are permitted.
 
-use crate::Error;
-use api::Identity;
+use crate::{Error, Login};
+use api::{Identity, error};
 use auth::{Auth, Kind, Refusal, Reliance};
 use node::View;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,8 +12,8 @@ use watch::{Hub, Message, Refused, Room, Spec, StreamId};
 
 /// Whose permissions a stream needs.
 pub(super) enum Reader {
-    /// A client's user; empty if it is anonymous.
-    User(String),
+    /// A client, which may be anonymous.
+    User(Login),
     /// The member itself. It needs no permission, because it forwards no event to a client.
     Member,
 }
@@ -22,13 +22,21 @@ pub(super) enum Reader {
 pub(super) enum Rejection {
     Failed(Error),
     Refused(Refused),
+    /// The password has changed since the login was checked. The stream must end with [`login_ended`].
+    LoginEnded,
 }
 
-/// A watcher that has lost its permission and was removed.
-pub(super) struct Revoked {
-    pub stream: StreamId,
-    pub watch_id: i64,
-    pub refusal: Refusal,
+/// Watchers that were removed.
+pub(super) enum Revoked {
+    /// One that has lost its permission.
+    Watcher { stream: StreamId, watch_id: i64, refusal: Refusal },
+    /// All of a stream whose password has changed. It must end with [`login_ended`].
+    Login(StreamId),
+}
+
+/// The error of a stream whose token has ended. On this code clients log in again, and resume their watchers if they can.
+pub(super) fn login_ended() -> Error {
+    crate::seal::for_stream(error::INVALID_AUTH_TOKEN.into())
 }
 
 /// The streams of one user, and the permissions that their watchers use.
@@ -36,10 +44,14 @@ pub(super) struct Revoked {
 struct UserStreams {
     streams: BTreeSet<StreamId>,
     reliance: Reliance,
+    /// Those of `streams` that have a token. The others are anonymous, or have a certificate.
+    logged_in: BTreeSet<StreamId>,
+    /// The password from which those tokens come.
+    password_fingerprint: Option<u64>,
 }
 
 /// Invariants: `auth` is that of the hub's view, and lets the user of each stream read the ranges of its watchers; each of
-/// those watchers is noted in its user's reliance.
+/// those watchers is noted in its user's reliance; while auth is enabled, no watcher comes from an earlier password.
 pub(super) struct AuthorizedHub {
     hub: Hub,
     auth: Arc<Auth>,
@@ -80,7 +92,15 @@ impl AuthorizedHub {
     /// Checks the watchers only of those users who may have lost a permission that one of them uses.
     fn replace_auth(&mut self, auth: Arc<Auth>) -> Vec<Revoked> {
         let mut revoked = Vec::new();
-        for (user, UserStreams { streams, reliance }) in &mut self.users {
+        for (user, UserStreams { streams, reliance, logged_in, password_fingerprint }) in &mut self.users {
+            // The watchers of a deleted user lose their permission instead.
+            let present = auth.password_fingerprint(user).filter(|_| auth.is_enabled());
+            if present.is_some() && present != *password_fingerprint {
+                for stream in std::mem::take(logged_in) {
+                    cancel_all(&mut self.hub, stream);
+                    revoked.push(Revoked::Login(stream));
+                }
+            }
             if auth.still_permits(user, reliance) {
                 continue;
             }
@@ -89,12 +109,14 @@ impl AuthorizedHub {
             for &stream in &*streams {
                 revoked.extend(self.hub.ranges(stream).filter_map(|(watch_id, range)| {
                     let refusal = auth.permit_lasting_read(&who, range.as_requested(), reliance).err()?;
-                    Some(Revoked { stream, watch_id, refusal })
+                    Some(Revoked::Watcher { stream, watch_id, refusal })
                 }));
             }
         }
-        for Revoked { stream, watch_id, .. } in &revoked {
-            self.hub.cancel(*stream, *watch_id);
+        for revoked in &revoked {
+            if let Revoked::Watcher { stream, watch_id, .. } = revoked {
+                self.hub.cancel(*stream, *watch_id);
+            }
         }
         self.auth = auth;
         revoked
@@ -103,14 +125,22 @@ impl AuthorizedHub {
     /// Adds a watcher if the hub's view permits it.
     pub fn create(&mut self, stream: StreamId, reader: Reader, spec: Spec) -> Result<i64, Rejection> {
         assert!(self.hub.view().is_some(), "a watcher is authorized against a view");
-        if let Reader::User(user) = reader {
-            self.admit(stream, user, &spec).map_err(|refusal| Rejection::Failed(refusal.into()))?;
+        if let Reader::User(Login { identity, password_fingerprint }) = reader {
+            let present = self.auth.password_fingerprint(&identity.user);
+            if password_fingerprint.zip(present).is_some_and(|(checked, present)| checked != present) {
+                return Err(Rejection::LoginEnded);
+            }
+            let own = self.admit(stream, identity.user, &spec).map_err(|it| Rejection::Failed(it.into()))?;
+            if password_fingerprint.is_some() {
+                own.logged_in.insert(stream);
+                own.password_fingerprint = password_fingerprint;
+            }
         }
         self.hub.create(stream, spec).map_err(Rejection::Refused)
     }
 
     /// All credentials of a stream are the same, so its user changes only to or from none, while auth is disabled.
-    fn admit(&mut self, stream: StreamId, user: String, spec: &Spec) -> Result<(), Refusal> {
+    fn admit(&mut self, stream: StreamId, user: String, spec: &Spec) -> Result<&mut UserStreams, Refusal> {
         let (who, range) = (identity(&self.auth, &user), spec.range.as_requested());
         if self.readers.get(&stream) != Some(&user) {
             // The earlier watchers pass to the new user too.
@@ -118,21 +148,24 @@ impl AuthorizedHub {
                 self.auth.permit(&who, Kind::Read, key, range_end)?;
             }
             self.forget_reader(stream);
-            let UserStreams { streams, reliance } = self.users.entry(user.clone()).or_default();
+            let UserStreams { streams, reliance, .. } = self.users.entry(user.clone()).or_default();
             streams.insert(stream);
             self.readers.insert(stream, user);
             for (_, earlier) in self.hub.ranges(stream) {
                 self.auth.permit_lasting_read(&who, earlier.as_requested(), reliance)?;
             }
         }
-        let UserStreams { reliance, .. } = self.users.get_mut(&who.user).expect("the stream has this user");
-        self.auth.permit_lasting_read(&who, range, reliance)
+        let own = self.users.get_mut(&who.user).expect("the stream has this user");
+        self.auth.permit_lasting_read(&who, range, &mut own.reliance)?;
+        Ok(own)
     }
 
     fn forget_reader(&mut self, stream: StreamId) {
         let Some(user) = self.readers.remove(&stream) else { return };
-        let UserStreams { streams, .. } = self.users.get_mut(&user).expect("the stream has this user");
+        let UserStreams { streams, logged_in, .. } =
+            self.users.get_mut(&user).expect("the stream has this user");
         streams.remove(&stream);
+        logged_in.remove(&stream);
         if streams.is_empty() {
             self.users.remove(&user);
         }
@@ -153,6 +186,15 @@ impl AuthorizedHub {
 
     pub fn cancel(&mut self, stream: StreamId, watch_id: i64) -> bool {
         self.hub.cancel(stream, watch_id)
+    }
+
+    pub fn cancel_all(&mut self, stream: StreamId) {
+        cancel_all(&mut self.hub, stream);
+    }
+
+    /// Whether a client's token has been good for a watcher of `stream`.
+    pub fn has_logged_in(&self, stream: StreamId) -> bool {
+        self.readers.get(&stream).is_some_and(|user| self.users[user].logged_in.contains(&stream))
     }
 
     pub fn ask_progress(&mut self, stream: StreamId) {
@@ -188,7 +230,13 @@ impl AuthorizedHub {
     }
 }
 
-/// A watcher outlives the token that created it, so only the user's present permissions count.
+fn cancel_all(hub: &mut Hub, stream: StreamId) {
+    for watch_id in Vec::from_iter(hub.ranges(stream).map(|(watch_id, _)| watch_id)) {
+        hub.cancel(stream, watch_id);
+    }
+}
+
+/// A watcher outlives the expiry of its token, so the user's present permissions count.
 fn identity(auth: &Auth, user: &str) -> Identity {
     Identity { user: user.to_owned(), auth_revision: if user.is_empty() { 0 } else { auth.revision() } }
 }

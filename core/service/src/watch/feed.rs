@@ -1,10 +1,10 @@
 //! A stream with one watcher, which a handler on the same thread reads.
 
 use super::WatchHost;
-use super::authorized::{Reader, Rejection};
+use super::authorized::{Reader, Rejection, login_ended};
 use super::outlet::Outlet;
 use super::stream::Stream;
-use crate::{Caller, Error, Result};
+use crate::{Caller, Error, Login, Result};
 use api::Code;
 use bytes::Bytes;
 use mvcc::KeyRange;
@@ -25,13 +25,13 @@ impl<H: WatchHost> Feed<H> {
     pub async fn open(caller: &Caller<H>, request: &WatchCreateRequest) -> Result<Self> {
         let invalid = |reason| Error::new(Code::InvalidArgument, reason);
         let range = api::watch::range(request).map_err(invalid)?;
-        let user = caller.permit_watch(request).await?;
-        Self::new(caller, Reader::User(user), api::watch::spec(request, range).map_err(invalid)?)
+        let login = caller.permit_watch(request).await?;
+        Self::new(caller, Reader::User(login), api::watch::spec(request, range).map_err(invalid)?)
     }
 
     /// Watches without a user, so only while auth is disabled. Errors as [`Feed::open`].
     pub fn anonymous(host: &Rc<H>, range: KeyRange, start_revision: i64, wants: Wants) -> Result<Self> {
-        Self::new(host, Reader::User(String::new()), spec(range, start_revision, wants))
+        Self::new(host, Reader::User(Login::default()), spec(range, start_revision, wants))
     }
 
     fn new(host: &Rc<H>, reader: Reader, spec: Spec) -> Result<Self> {
@@ -39,6 +39,7 @@ impl<H: WatchHost> Feed<H> {
         match stream.create(reader, spec) {
             Ok(_) => Ok(Self(stream)),
             Err(Rejection::Failed(error)) => Err(error),
+            Err(Rejection::LoginEnded) => Err(login_ended()),
             Err(Rejection::Refused(refused)) => unreachable!("a new stream has no watcher: {refused:?}"),
         }
     }

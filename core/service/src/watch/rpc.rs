@@ -1,6 +1,6 @@
 //! The Watch RPC: one stream that carries many watchers.
 
-use super::authorized::{Reader, Rejection};
+use super::authorized::{Reader, Rejection, login_ended};
 use super::long::LongResponse;
 use super::outlet::{Client, Outlet};
 use super::stream::Stream;
@@ -83,6 +83,7 @@ pub async fn serve<H: WatchHost>(
         // The futures below are boxed, to keep the future of an idle stream small.
         match turn {
             Turn::Request(request) => {
+                stream.outlet.check().map_err(StreamError::Member)?;
                 let Some(request) = request.map_err(StreamError::Transport)? else {
                     // As in etcd the watchers continue.
                     is_listening = false;
@@ -126,7 +127,11 @@ async fn handle<H: WatchHost>(stream: &Stream<H>, caller: &Caller<H>, request: W
         Some(RequestUnion::CreateRequest(request)) => {
             responses.send(match create(stream, caller, request).await {
                 Ok((watch_id, revision)) => WatchResponse { created: true, ..response(watch_id, revision) },
-                Err(cancel_reason) => {
+                Err(NotCreated::LoginEnded) => {
+                    stream.with_hub(|hub| hub.cancel_all(stream.id));
+                    return stream.outlet.fail(login_ended());
+                }
+                Err(NotCreated::Cancelled(cancel_reason)) => {
                     let revision = stream.with_hub(|hub| hub.revision());
                     WatchResponse { created: true, canceled: true, cancel_reason, ..response(-1, revision) }
                 }
@@ -147,35 +152,53 @@ async fn handle<H: WatchHost>(stream: &Stream<H>, caller: &Caller<H>, request: W
     caller.observe(Activity::Request(caller.since(began)));
 }
 
-/// As [`Stream::create`]; the error is the `cancel_reason` for the client.
+/// What the client is told instead of a new watcher's ID.
+enum NotCreated {
+    /// With the `cancel_reason`.
+    Cancelled(String),
+    /// The stream ends, so that the client logs in again.
+    LoginEnded,
+}
+
+/// As [`Stream::create`].
 async fn create<H: WatchHost>(
     stream: &Stream<H>,
     caller: &Caller<H>,
     request: WatchCreateRequest,
-) -> Result<(i64, i64), String> {
+) -> Result<(i64, i64), NotCreated> {
     // A slice would keep the connection's whole read buffer.
     let (key, range_end) = (Bytes::copy_from_slice(&request.key), Bytes::copy_from_slice(&request.range_end));
     let request = &WatchCreateRequest { key, range_end, ..request };
     let invalid = |reason: String| {
         caller
             .describe(Detail::Watcher(request, Err(&Error::new(api::Code::InvalidArgument, reason.clone()))));
-        reason
+        NotCreated::Cancelled(reason)
     };
     let range = api::watch::range(request).map_err(invalid)?;
     let denied = |error: Error| {
         caller.describe(Detail::Watcher(request, Err(&error)));
-        api::watch::denied(error.code, &error.message)
+        // A stream keeps its first token. One that never worked would not work on a new stream either.
+        let has_token_ended =
+            error == api::error::INVALID_AUTH_TOKEN || error == api::error::OLD_AUTH_REVISION;
+        if has_token_ended
+            && caller.logs_in_for_streams
+            && stream.with_hub(|hub| hub.has_logged_in(stream.id))
+        {
+            return NotCreated::LoginEnded;
+        }
+        NotCreated::Cancelled(api::watch::denied(error.code, &error.message))
     };
     let key_bytes = request.key.len() + request.range_end.len();
     let memory = reserve_watcher(caller, &caller.account, key_bytes).map_err(denied)?;
-    let user = caller.permit_watch(request).await.map_err(denied)?;
-    match stream.create(Reader::User(user), api::watch::spec(request, range).map_err(invalid)?) {
+    let login = caller.permit_watch(request).await.map_err(denied)?;
+    match stream.create(Reader::User(login), api::watch::spec(request, range).map_err(invalid)?) {
         Ok((watch_id, revision)) => {
             client(stream).memory.borrow_mut().created(watch_id, memory);
             caller.describe(Detail::Watcher(request, Ok(revision)));
             Ok((watch_id, revision))
         }
         Err(Rejection::Failed(error)) => Err(denied(error)),
+        Err(Rejection::LoginEnded) => Err(NotCreated::LoginEnded),
         Err(Rejection::Refused(refused)) => Err(invalid(api::watch::refused(refused))),
     }
 }

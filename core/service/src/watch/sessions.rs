@@ -1,6 +1,6 @@
 //! The watch streams of one thread.
 
-use super::authorized::{AuthorizedHub, Revoked};
+use super::authorized::{AuthorizedHub, Revoked, login_ended};
 use super::outlet::Outlet;
 use super::{Activity, Responses, WatchHost, delivery};
 use crate::Error;
@@ -147,8 +147,14 @@ impl<R: Responses> Sessions<R> {
 
     fn advance(&self, host: &impl WatchHost<Responses = R>, hub: &mut AuthorizedHub, view: &View) {
         let revision = hub.revision();
-        for Revoked { stream, watch_id, refusal } in hub.advance(view) {
-            self.outlets.borrow()[&stream].revoke(watch_id, refusal.into(), host.header().at(revision));
+        for revoked in hub.advance(view) {
+            let outlets = self.outlets.borrow();
+            match revoked {
+                Revoked::Watcher { stream, watch_id, refusal } => {
+                    outlets[&stream].revoke(watch_id, refusal.into(), host.header().at(revision));
+                }
+                Revoked::Login(stream) => outlets[&stream].fail(login_ended()),
+            }
         }
     }
 
@@ -157,9 +163,7 @@ impl<R: Responses> Sessions<R> {
         let Some(hub) = &mut *self.hub.borrow_mut() else { return };
         hub.finish_closing();
         for (stream, outlet) in &*self.outlets.borrow() {
-            for watch_id in hub.ranges(*stream).map(|(watch_id, _)| watch_id).collect::<Vec<_>>() {
-                hub.cancel(*stream, watch_id);
-            }
+            hub.cancel_all(*stream);
             outlet.fail(error.clone());
         }
     }

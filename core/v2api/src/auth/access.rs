@@ -34,7 +34,9 @@ impl Exchange<'_> {
         }
         let user = self.authenticate().await?;
         let (roles, recursive) = roles_of(user.as_ref(), recursive);
-        let Some(principal) = passwordless.or(user.map(|user| Principal::Verified(user.name))) else {
+        let Some(principal) =
+            passwordless.or(user.map(|user| Principal::Verified { name: user.name, hash: user.password }))
+        else {
             return Ok(None);
         };
         for name in roles {

@@ -9,8 +9,8 @@ use crate::backend::Watch;
 pub(crate) enum Principal {
     /// A client without a password, perhaps with the CN of a certificate. It is a guest unless that names a user.
     Passwordless(Option<String>),
-    /// A user whose password was right.
-    Verified(String),
+    /// A user whose password was right, with the hash that it was checked against.
+    Verified { name: String, hash: String },
     /// A client whose password was not checked, because auth was disabled.
     Unverified,
 }
@@ -35,7 +35,9 @@ impl Permit {
         let user = match &self.principal {
             Principal::Passwordless(None) => None,
             Principal::Passwordless(Some(name)) => load::<User>(watch, name)?,
-            Principal::Verified(name) => Some(load::<User>(watch, name)??),
+            Principal::Verified { name, hash } => {
+                Some(load::<User>(watch, name)?.filter(|it| it.password == *hash)?)
+            }
             Principal::Unverified => return Some(false),
         };
         let (roles, recursive) = roles_of(user.map(User::with_implied_role).as_ref(), self.recursive);

@@ -1,12 +1,15 @@
-//! Responses to reads, kept until a write through the proxy touches them.
+//! Responses to reads without a token, kept for [`LIFE`] or until a write through the proxy touches them.
 //!
 //! The proxy does not see a lease expire, so it keeps no response that an expiry could change.
 
 use bytes::Bytes;
 use proto::etcdserverpb as pb;
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 use watch::{KeyRange, Ranges};
 
+/// How long a response is served from memory. The proxy sees neither the writes that bypass it, nor changes of the auth store.
+pub(super) const LIFE: Duration = Duration::from_secs(1);
 /// As many as etcd's proxy keeps.
 const ENTRIES_MAX: usize = 2048;
 /// What the kept answers may hold, in bytes.
@@ -45,6 +48,7 @@ struct Entry {
     response: pb::RangeResponse,
     bytes: usize,
     last_use: u64,
+    asked_at: Instant,
 }
 
 /// What a kept answer is found by.
@@ -52,6 +56,7 @@ struct Entry {
 pub(crate) struct Place {
     key: Bytes,
     invalidations: u64,
+    asked_at: Instant,
 }
 
 /// What is known about a read.
@@ -75,14 +80,12 @@ impl Cache {
             .min(BYTES_MAX)
     }
 
-    /// The place of a request. The answer to another user is none for this one: `token` belongs to the key.
-    pub(crate) fn place(&self, request: &pb::RangeRequest, token: &str) -> Place {
+    /// The place of a request that has arrived at `asked_at`.
+    pub(crate) fn place(&self, request: &pb::RangeRequest, asked_at: Instant) -> Place {
         use prost::Message as _;
         // What was read by consensus answers those who take less.
-        let mut key =
-            pb::RangeRequest { serializable: true, ..request.clone() }.encode_length_delimited_to_vec();
-        key.extend_from_slice(token.as_bytes());
-        Place { key: key.into(), invalidations: self.invalidations }
+        let key = pb::RangeRequest { serializable: true, ..request.clone() }.encode_to_vec();
+        Place { key: key.into(), invalidations: self.invalidations, asked_at }
     }
 
     pub(crate) fn find(&mut self, place: &Place, revision: i64) -> Found {
@@ -92,7 +95,8 @@ impl Cache {
             return Found::Compacted;
         }
         self.clock += 1;
-        let Some(entry) = self.entries.get_mut(&place.key) else {
+        let is_fresh = |entry: &&mut Entry| place.asked_at - entry.asked_at < LIFE;
+        let Some(entry) = self.entries.get_mut(&place.key).filter(is_fresh) else {
             self.misses += 1;
             return Found::Nothing;
         };
@@ -117,7 +121,13 @@ impl Cache {
         self.clock += 1;
         self.by_use.insert(self.clock, place.key.clone());
         let range = is_current.then(|| self.add_range(&place, request));
-        let entry = Entry { range, response: response.clone(), bytes, last_use: self.clock };
+        let entry = Entry {
+            range,
+            response: response.clone(),
+            bytes,
+            last_use: self.clock,
+            asked_at: place.asked_at,
+        };
         self.entries.insert(place.key, entry);
         self.bytes += bytes;
         self.evict();
@@ -213,6 +223,9 @@ fn may_expire(request: &pb::RangeRequest, response: &pb::RangeResponse) -> bool 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::sync::LazyLock;
+
+    static NOW: LazyLock<Instant> = LazyLock::new(Instant::now);
 
     fn read(key: &'static str, range_end: &'static str, revision: i64) -> pb::RangeRequest {
         pb::RangeRequest { key: key.into(), range_end: range_end.into(), revision, ..Default::default() }
@@ -224,8 +237,8 @@ mod tests {
     }
 
     fn is_kept(cache: &mut Cache, request: &pb::RangeRequest, response: &pb::RangeResponse) -> bool {
-        cache.add(cache.place(request, ""), request, response);
-        cache.find(&cache.place(request, ""), request.revision) != Found::Nothing
+        cache.add(cache.place(request, *NOW), request, response);
+        cache.find(&cache.place(request, *NOW), request.revision) != Found::Nothing
     }
 
     #[test]
@@ -271,11 +284,11 @@ mod tests {
         ] {
             let mut cache = Cache::default();
             for request in &reads {
-                cache.add(cache.place(request, ""), request, &answer(1));
+                cache.add(cache.place(request, *NOW), request, &answer(1));
             }
             cache.invalidate(&key.into(), &range_end.into());
             let found = reads.each_ref().map(|request| {
-                let place = cache.place(request, "");
+                let place = cache.place(request, *NOW);
                 cache.find(&place, request.revision) != Found::Nothing
             });
             assert_eq!(found, left, "{key} {range_end:?}");
@@ -283,16 +296,15 @@ mod tests {
     }
 
     #[test]
-    fn answers_belong_to_a_user_and_are_dropped_when_written_meanwhile() {
-        let mut cache = Cache::default();
-        let request = read("a", "", 0);
-        let early = cache.place(&request, "one");
+    fn a_response_is_dropped_when_written_meanwhile_and_expires() {
+        let (mut cache, request, now) = (Cache::default(), read("a", "", 0), Instant::now());
+        let early = cache.place(&request, now);
         cache.invalidate(&"x".into(), &Bytes::new());
         cache.add(early.clone(), &request, &answer(1));
         assert_eq!(cache.find(&early, 0), Found::Nothing);
-        cache.add(cache.place(&request, "one"), &request, &answer(2));
-        assert_eq!(cache.find(&early, 0), Found::Answer(answer(2)));
-        assert_eq!(cache.find(&cache.place(&request, "two"), 0), Found::Nothing);
+        cache.add(cache.place(&request, now), &request, &answer(2));
+        assert_eq!(cache.find(&cache.place(&request, now + LIFE / 2), 0), Found::Answer(answer(2)));
+        assert_eq!(cache.find(&cache.place(&request, now + LIFE), 0), Found::Nothing);
     }
 
     #[test]
@@ -300,12 +312,12 @@ mod tests {
         let mut cache = Cache::default();
         let request = |limit| pb::RangeRequest { limit, ..read("a", "", 0) };
         for limit in 0..=ENTRIES_MAX as i64 {
-            cache.add(cache.place(&request(limit), ""), &request(limit), &answer(limit));
-            let first = cache.place(&request(0), "");
+            cache.add(cache.place(&request(limit), *NOW), &request(limit), &answer(limit));
+            let first = cache.place(&request(0), *NOW);
             assert_eq!(cache.find(&first, 0), Found::Answer(answer(0)));
         }
         assert_eq!((cache.len(), cache.by_number.len()), (ENTRIES_MAX, ENTRIES_MAX));
-        let place = cache.place(&request(1), "");
+        let place = cache.place(&request(1), *NOW);
         assert_eq!(cache.find(&place, 0), Found::Nothing);
         cache.compact(9);
         assert_eq!(cache.find(&place, 8), Found::Compacted);

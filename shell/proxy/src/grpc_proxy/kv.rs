@@ -4,7 +4,6 @@ use super::budget::{forwarding, reserve_read, returning_values};
 use super::cache::Found;
 use super::identity::token;
 use super::leasing::{Leasing, Range};
-use super::permissions::is_rejection;
 use super::relay::{Delivery, Options, Relayed, reply_to_read};
 use super::{Proxy, status};
 use admission::Reservation;
@@ -15,6 +14,7 @@ use proto::etcdserverpb as pb;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 use std::rc::Rc;
+use std::time::Instant;
 
 const KV: &str = "etcdserverpb.KV";
 
@@ -80,20 +80,14 @@ impl Proxy {
     ) -> Result<Reply, Status> {
         check_key(&request.key)?;
         let memory = reserve_read(&admitted.account, &request).await?;
-        let place = self.cache.borrow().place(&request, token(&context));
+        // Only a member knows whether a token is still good, so its reads are never served from memory.
+        let place = token(&context).is_empty().then(|| self.cache.borrow().place(&request, Instant::now()));
         let caller = self.caller(&context)?;
         let upstream = self.namespace.range(&request);
-        if request.serializable {
-            let found = self.cache.borrow_mut().find(&place, request.revision);
+        if let Some(place) = place.as_ref().filter(|_| request.serializable) {
+            let found = self.cache.borrow_mut().find(place, request.revision);
             match found {
-                Found::Answer(response) => {
-                    let checked = self.permissions.check(&caller, token(&context), &upstream).await;
-                    if checked.as_ref().is_err_and(is_rejection) {
-                        self.cache.borrow_mut().forget(&place);
-                    }
-                    checked.map_err(status)?;
-                    return response.into_reply();
-                }
+                Found::Answer(response) => return response.into_reply(),
                 Found::Compacted => {
                     let text = "etcdserver: mvcc: required revision has been compacted";
                     return Err(Status::new(Code::OutOfRange, text));
@@ -101,17 +95,13 @@ impl Proxy {
                 Found::Nothing => {}
             }
         }
-        // Whether a user may read a key is for members to say.
-        let leasing = self.leasing.as_ref().filter(|_| !request.serializable && token(&context).is_empty());
-        // The read that fills the cache is also the permission check for the hits that follow.
-        let check = request
-            .serializable
-            .then(|| self.permissions.missing_check(token(&context), &upstream))
-            .flatten();
+        let leasing = self.leasing.as_ref().filter(|_| !request.serializable && place.is_some());
         let by_lease = match leasing {
             Some(leasing) => self.read_by_lease(leasing, &caller, &request).await.map_err(status)?,
             None => None,
         };
+        // A response from memory must not begin another life in the cache.
+        let place = place.filter(|_| by_lease.is_none());
         let delivery = match by_lease {
             Some(response) => {
                 self.is_behind(response.header);
@@ -122,14 +112,11 @@ impl Proxy {
         match delivery {
             Delivery::Whole(mut response, memory) => {
                 self.namespace.strip_all(&mut response.kvs);
-                self.cache.borrow_mut().add(place, &request, &response);
-                if let Some(check) = check {
-                    self.permissions.passed(check);
-                }
+                place.into_iter().for_each(|place| self.cache.borrow_mut().add(place, &request, &response));
                 reply_to_read(response, memory)
             }
             Delivery::InPieces(reply) => {
-                self.cache.borrow_mut().forget(&place);
+                place.iter().for_each(|place| self.cache.borrow_mut().forget(place));
                 Ok(reply)
             }
         }

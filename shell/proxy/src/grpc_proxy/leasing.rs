@@ -7,8 +7,8 @@
 //! An owner that loses track gives up: what may have been written by a call without an answer is not owned any more.
 
 use super::Proxy;
+use super::cache::LIFE;
 use super::namespace::Namespace;
-use super::permissions::is_rejection;
 use bytes::Bytes;
 use client::{Client, Session, WithoutLeader, prefix_end};
 use prost::Message as _;
@@ -67,7 +67,8 @@ struct Owned {
     number: u64,
     /// That created the owner's key; 0 until that is known.
     revision: i64,
-    answer: Option<pb::RangeResponse>,
+    /// With the time of its read. It is read again after [`LIFE`], because auth may have been enabled.
+    answer: Option<(pb::RangeResponse, Instant)>,
 }
 
 /// What is to be done for a read.
@@ -118,9 +119,9 @@ impl State {
         }
         if let Some(owned) = self.owned.get(key) {
             return match &owned.answer {
-                Some(answer) => Read::Answered(answer.clone()),
-                None if owned.revision > 0 => Read::Owned(owned.number),
-                None => Read::Plain,
+                Some((answer, read_at)) if read_at.elapsed() < LIFE => Read::Answered(answer.clone()),
+                _ if owned.revision > 0 => Read::Owned(owned.number),
+                _ => Read::Plain,
             };
         }
         let rests = self.given_up.get(key).is_some_and(|since| since.elapsed() < REST);
@@ -155,7 +156,7 @@ impl State {
         let is_lasting = answer.kvs.iter().all(|kv| kv.lease == 0);
         let is_kept = is_lasting && answer.encoded_len() <= ANSWER_BYTES_MAX && !self.is_written(key);
         if let Some(owned) = self.owned.get_mut(key).filter(|owned| is_kept && owned.number == number) {
-            owned.answer = Some(answer.clone());
+            owned.answer = Some((answer.clone(), Instant::now()));
         }
     }
 }
@@ -249,12 +250,6 @@ impl Proxy {
                 if let Some(header) = &mut answer.header {
                     header.revision = header.revision.max(self.revision_seen.get());
                 }
-                // Auth may have been enabled since. The response was current during this RPC, however long the check takes.
-                let checked = self.permissions.check(caller, "", &self.namespace.range(&plain)).await;
-                if checked.as_ref().is_err_and(is_rejection) {
-                    leasing.state.borrow_mut().forget_answers(&[(key.clone(), Bytes::new())]);
-                }
-                checked?;
                 answer
             }
             Read::Owned(number) => {

@@ -17,10 +17,10 @@ mod upstream;
 pub(super) use upstream::Upstreams;
 
 use super::identity::Identity;
-use super::{Proxy, permissions, status};
+use super::{Proxy, status};
 use admission::Rejection;
 use bytes::Bytes;
-use client::Client;
+use client::{Client, ServerError};
 use downstream::{Downstream, Next};
 use grpc::{Code, Context, Replies, Requests, Services, Status};
 use proto::etcdserverpb as pb;
@@ -49,6 +49,7 @@ async fn serve(
     let rpc = Rpc {
         caller: proxy.stream_caller(&context)?,
         identity: Identity::of(&context),
+        logs_in_for_streams: context.is_from_go(),
         downstream: Downstream::new(replies.account(), proxy.watches.common()),
         catch_up: RefCell::default(),
         proxy,
@@ -62,6 +63,8 @@ struct Rpc {
     proxy: Rc<Proxy>,
     caller: Client,
     identity: Identity,
+    /// The client logs in again when this RPC fails with `Unavailable`.
+    logs_in_for_streams: bool,
     downstream: Rc<Downstream>,
     /// The latest stream on which its watches have caught up.
     catch_up: RefCell<Option<Rc<Upstream>>>,
@@ -152,12 +155,28 @@ impl Rpc {
         &self,
         request: &pb::WatchCreateRequest,
     ) -> Result<Result<pb::ResponseHeader, String>, Status> {
-        let count = permissions::probe(request.key.clone(), request.range_end.clone());
+        let (key, range_end) = (request.key.clone(), request.range_end.clone());
+        let count = pb::RangeRequest {
+            key,
+            range_end,
+            serializable: true,
+            count_only: true,
+            limit: 1,
+            ..Default::default()
+        };
         match self.caller.range(self.proxy.namespace.range(&count)).await {
             Ok(response) => Ok(Ok(response.header.unwrap_or_default())),
             Err(error) => match status(error.clone()) {
                 // Clients retry a stream, but not a rejected watch.
                 failure @ Status { code: Code::Unavailable, .. } => Err(failure),
+                // As on a member: the token has worked for an earlier watch.
+                failure
+                    if (error.is_invalid_token() || error.is(ServerError::OldAuthRevision))
+                        && self.logs_in_for_streams
+                        && self.downstream.has_watches() =>
+                {
+                    Err(Status { code: Code::Unavailable, ..failure })
+                }
                 _ => Ok(Err(error.to_string())),
             },
         }

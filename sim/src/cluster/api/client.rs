@@ -228,7 +228,7 @@ fn new_connection(host: &Rc<SimHost>, credentials: Credentials) -> Caller<SimHos
     let common_name = if let Credentials::Certificate(name) = &credentials { Some(&**name) } else { None };
     let origin = Origin { user: user.as_deref(), common_name, ..Origin::default() };
     let account = host.overload().clients.open(origin, host.now());
-    Caller { host: host.clone(), credentials, address: None, account }
+    Caller { account, ..Caller::new(host, credentials) }
 }
 
 /// Empty for a check that is no RPC.

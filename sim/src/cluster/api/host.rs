@@ -15,7 +15,7 @@ use membership::address::Link;
 use node::{Failure, Input, PeerHash, View};
 use service::peer::{PeerError, PeerRequest, PeerResponse};
 use service::switchover::Support;
-use service::{Authenticator, Clock, Error, Event, Host, Result, Settings, Submission};
+use service::{Authenticator, Clock, Error, Event, Host, Login, Result, Settings, Submission};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -44,8 +44,8 @@ pub struct SimHost {
     view: RefCell<Option<Arc<View>>>,
     leader_changed_at: Cell<u64>,
     memory: RefCell<(Arc<Lessor>, Arc<Tokens>)>,
-    /// When it last accepted each token of the user `app`, whose password never changes.
-    app_tokens: RefCell<BTreeMap<String, u64>>,
+    /// When it last accepted each token of the user `app`, whose password never changes, and at which auth revision.
+    app_tokens: RefCell<BTreeMap<String, (u64, u64)>>,
     pub v2: RefCell<Arc<apply::v2::Shared>>,
     pub capabilities: service::v2::Capabilities,
     /// Inputs that the member has not taken yet.
@@ -182,13 +182,14 @@ impl SimHost {
         self.queue_view(view);
     }
 
-    /// Go's client does not log in again for a watch stream that is open, so a snapshot must not end its token.
+    /// Some clients never log in again, so a snapshot that has no change of the auth store must not end a token.
     fn check_tokens_are_kept(&self, view: &View) {
         let life_ns = node::Policy::default().token_life_ns;
-        for (prefix, accepted_at) in self.app_tokens.take() {
-            let is_valid = view.state.auth.is_enabled() && self.now() < accepted_at + life_ns;
+        for (prefix, (accepted_at, revision)) in self.app_tokens.take() {
+            let is_valid = view.state.auth.revision() == revision && self.now() < accepted_at + life_ns;
             if is_valid && self.token_user(&prefix).is_none() {
-                self.world.violate(format!("a snapshot has ended {prefix}, although its user is unchanged"));
+                self.world
+                    .violate(format!("a snapshot has ended {prefix}, although the auth store is unchanged"));
             }
         }
     }
@@ -452,17 +453,20 @@ impl Authenticator for SimHost {
     fn token_user(&self, prefix: &str) -> Option<String> {
         let user = self.memory.borrow().1.user(prefix, self.now());
         if user.as_deref() == Some("app") {
-            self.app_tokens.borrow_mut().insert(prefix.to_owned(), self.now());
+            let revision = self.view.borrow().as_ref().map_or(0, |view| view.state.auth.revision());
+            self.app_tokens.borrow_mut().insert(prefix.to_owned(), (self.now(), revision));
         }
         user
     }
 
-    fn sign_jwt(&self, identity: &Identity) -> Result<String> {
-        Ok(format!("{}@{}", identity.user, identity.auth_revision))
+    fn sign_jwt(&self, Login { identity, password_fingerprint }: &Login) -> Result<String> {
+        Ok(format!("{}@{}@{}", identity.user, identity.auth_revision, password_fingerprint.unwrap_or(0)))
     }
 
-    fn verify_jwt(&self, token: &str) -> Option<Identity> {
-        let (user, revision) = token.split_once('@')?;
-        Some(Identity { user: user.to_owned(), auth_revision: revision.parse().ok()? })
+    fn verify_jwt(&self, token: &str) -> Option<Login> {
+        let mut fields = token.split('@');
+        let identity =
+            Identity { user: fields.next()?.to_owned(), auth_revision: fields.next()?.parse().ok()? };
+        Some(Login { identity, password_fingerprint: fields.next().and_then(|it| it.parse().ok()) })
     }
 }

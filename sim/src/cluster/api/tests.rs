@@ -30,6 +30,7 @@ const SITUATIONS: [&str; 27] = [
     "full watch stream",
     "long watch response",
     "revoked watcher",
+    "changed password of a watcher",
     "watch stream without leader",
     "watch stream reset",
     "proclamation",

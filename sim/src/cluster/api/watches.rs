@@ -1,7 +1,7 @@
 //! Clients of Watch and Observe: slow, impatient for progress, and losing their permission.
 
 use super::World;
-use super::client::{Client, send};
+use super::client::{Client, PASSWORD, send};
 use super::rbac::{add_user_with_role, grant};
 use super::watch_stream::{FORBIDDEN, WatchStream, check_permitted};
 use super::world::Phase;
@@ -83,11 +83,33 @@ pub async fn enable_auth(root: &mut Client) -> Result<()> {
     revoke_watcher(root, &stream, &key, enable).await
 }
 
-/// A new user watches or observes a prefix, and loses its permission in one of four ways. Then root writes there.
+/// A new user watches or observes a prefix, and loses its permission in one of four ways, or gets another password. Then root writes there.
 pub async fn revocation(root: &mut Client, name: &str) -> Result<()> {
     let (world, prefix) = (root.world.clone(), prefix_of(name.as_bytes()));
     let mut user = add_reader(root, name, &prefix).await?;
-    let revoke = async |root: &mut Client| revoke_any_way(root, name, &prefix).await;
+    let has_password = world.below(3) == 0;
+    if has_password {
+        user = Client::with_password(&world, name);
+        user.log_in().await?;
+    }
+    let mut old = user.clone();
+    let revoke = async |root: &mut Client| {
+        if !has_password {
+            return revoke_any_way(root, name, &prefix).await;
+        }
+        let change = pb::AuthUserChangePasswordRequest {
+            name: name.into(),
+            password: PASSWORD.into(),
+            ..Default::default()
+        };
+        send!(root, "UserChangePassword", auth::user_change_password, change)?;
+        world.reach("changed password of a watcher");
+        // This RPC takes an old auth revision, and is linearizable.
+        if send!(old, "UserGet", auth::user_get, pb::AuthUserGetRequest { name: name.into() }).is_ok() {
+            world.violate(format!("a token of {name} outlives its password"));
+        }
+        Ok(())
+    };
     if world.below(3) == 0 {
         put(root, &prefix, "proclaimed").await?;
         return revoke_observer(root, user, name, revoke).await;

@@ -1,6 +1,7 @@
 //! `etcd grpc-proxy`, ours and Go's, in front of a member.
 
 mod lists;
+mod revocation;
 mod streams;
 
 use crate::command_line::{unescape, without_log, words};

@@ -58,7 +58,8 @@ fn go_takes_our_tokens_and_we_take_those_of_go() {
         let now = UNIX_EPOCH.elapsed().expect("it is later than 1970");
         let claims = tokens.verify(&token(&place.endpoint()), now).expect("Go's token is valid");
         assert_eq!(claims.user, "root", "{method}");
-        let token = tokens.sign(&claims.user, claims.auth_revision, now).expect("there is a private key");
+        let claims = jwt::Claims { password_fingerprint: Some(7), ..claims };
+        let token = tokens.sign(&claims, now).expect("there is a private key");
         assert_eq!(control(&[&format!("--auth-jwt-token={token}"), "put", "key", method]), "OK\n");
         server.stop();
     }

@@ -152,12 +152,15 @@ fn a_v2_watch_ends_when_it_loses_its_permission_in_either_store() {
         };
         let (mut guest, mut unverified) = (open("", 1), open("root:wrong@", 2));
         as_root("auth/enable", "{}");
-        let mut alice = open("alice:pw@", 3);
+        as_root("auth/users/bob", r#"{"user":"bob","password":"pw","roles":["app"]}"#);
+        let (mut alice, mut bob) = (open("alice:pw@", 3), open("bob:pw@", 4));
+        as_root("auth/users/alice", r#"{"user":"alice","grant":["guest"]}"#);
+        as_root("auth/users/bob", r#"{"user":"bob","password":"new"}"#);
         let put = || succeed(format!("{v2}/keys/k -XPUT -u root:pw"));
         put();
         assert!(guest.line_or_end().is_some() && alice.line_or_end().is_some(), "{name}");
         // Permitted as a guest, but a request with a wrong password is no guest.
-        assert_eq!(unverified.line_or_end(), None, "{name}");
+        assert_eq!((unverified.line_or_end(), bob.line_or_end()), (None, None), "{name}");
         as_root("auth/users/alice", r#"{"user":"alice","revoke":["app"]}"#);
         as_root("auth/roles/guest", &format!(r#"{{"role":"guest","revoke":{read}}}"#));
         put();

@@ -25,7 +25,10 @@ pub const REJECTED: &[(&str, &str)] = &[
     ("extraEnv[0].name=ETCD_DATA_DIR,extraEnv[0].value=/data", "remove ETCD_DATA_DIR from extraEnv"),
     ("extraArgs={--log-level=warn},extraEnv[0].name=ETCD_LOG_LEVEL", "remove one"),
     ("extraEnv[0].name=POD_NAME,extraEnv[0].value=other", "the chart sets POD_NAME"),
-    ("networkPolicy.enabled=false,networkPolicy.egress[0].ports[0].port=443", "set networkPolicy.enabled=true"),
+    (
+        "networkPolicy.enabled=false,networkPolicy.egress[0].ports[0].port=443",
+        "set networkPolicy.enabled=true",
+    ),
     ("networkPolicy.enabled=true,networkPolicy.egress=all", "^none$"),
     // Kubernetes may drop the unknown field, and the empty rule would allow everything.
     ("networkPolicy.enabled=true,networkPolicy.egress[0].port=443", "'to', 'ports'"),

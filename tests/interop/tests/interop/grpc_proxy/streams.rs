@@ -16,10 +16,10 @@ pub(super) const MEMBERS: [&str; 2] = ["etcd", "etcd-3.7"];
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
 pub(super) struct Setup {
-    programs: Programs,
+    pub programs: Programs,
     member: Option<Server>,
     pub proxy: Server,
-    place: Place,
+    pub place: Place,
     pub door: Place,
     /// A client of the member.
     pub direct: Client,
@@ -39,7 +39,7 @@ impl Setup {
         self.direct.put(put(key, bytes)).await.unwrap().header.unwrap().revision
     }
 
-    fn ctl(&self, line: &str) {
+    pub fn ctl(&self, line: &str) {
         let endpoint = self.place.endpoint();
         let words: Vec<_> = ["--endpoints", &endpoint].into_iter().chain(line.split(' ')).collect();
         self.programs.run("etcdctl-3.7", &words).expect_success();
@@ -80,7 +80,7 @@ fn raw(message: &impl Message) -> Raw {
     Raw(message.encode_to_vec().into())
 }
 
-fn key(key: &str) -> pb::WatchCreateRequest {
+pub(super) fn key(key: &str) -> pb::WatchCreateRequest {
     pb::WatchCreateRequest { key: key.to_owned().into(), ..Default::default() }
 }
 
@@ -88,7 +88,7 @@ pub(super) async fn in_time<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(LIMIT, future).await.expect("the proxy responds")
 }
 
-struct Stream(Exchange<Raw, Raw>);
+pub(super) struct Stream(Exchange<Raw, Raw>);
 
 impl Stream {
     async fn try_open(client: &Client, first: pb::WatchCreateRequest) -> Result<Self, Error> {
@@ -96,7 +96,7 @@ impl Stream {
         in_time(client.forward_exchange("/etcdserverpb.Watch/Watch", first)).await.map(Self)
     }
 
-    async fn open(client: &Client, first: pb::WatchCreateRequest) -> Self {
+    pub async fn open(client: &Client, first: pb::WatchCreateRequest) -> Self {
         let mut stream = Self::try_open(client, first).await.unwrap();
         let response = stream.next().await;
         assert!(response.created && !response.canceled, "{response:?}");
@@ -116,7 +116,7 @@ impl Stream {
         self.send(RequestUnion::ProgressRequest(pb::WatchProgressRequest {})).await;
     }
 
-    async fn try_next(&mut self) -> Result<pb::WatchResponse, Error> {
+    pub async fn try_next(&mut self) -> Result<pb::WatchResponse, Error> {
         Ok(pb::WatchResponse::decode(in_time(self.0.receive()).await?.0).unwrap())
     }
 
@@ -141,7 +141,7 @@ impl Stream {
     }
 
     /// Returns once the member has all watches of the stream.
-    async fn sync(&mut self, revision: i64) {
+    pub async fn sync(&mut self, revision: i64) {
         self.request_progress().await;
         self.expect_progress(revision).await;
     }
@@ -406,7 +406,7 @@ async fn reads_from_memory_end_with_the_permission() {
 }
 
 #[tokio::test]
-async fn the_read_that_fills_the_cache_is_also_its_permission_check() {
+async fn a_repeated_read_is_served_from_the_cache() {
     let Some(setup) = Setup::start("etcd", &[], &[]) else { return };
     let client = connect(&setup.door);
     for number in 0..50 {
@@ -416,7 +416,7 @@ async fn the_read_that_fills_the_cache_is_also_its_permission_check() {
             client.range(read.clone()).await.unwrap();
         }
     }
-    // A period of the checks can end between two reads.
+    // A response can expire between two reads.
     setup.expect_metric_in("etcd_mvcc_range_total", 50..=59).await;
 }
 
