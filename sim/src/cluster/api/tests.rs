@@ -6,7 +6,7 @@ use crate::modes::MODES;
 use crate::sweep::{assert_occurred, sweep};
 use api::error;
 
-const SITUATIONS: [&str; 27] = [
+const SITUATIONS: [&str; 28] = [
     "audited revisions",
     "permitted request",
     "forbidden request",
