@@ -121,7 +121,7 @@ impl Summary {
         } else if let Some(revoke) = &request.lease_revoke {
             format!("id:{:016x}", revoke.id)
         } else {
-            auth_subject(request).map(|name| text("name", name)).unwrap_or_default()
+            auth_subject(request).map(|name| text("name", &*name)).unwrap_or_default()
         };
         format!("{}:<{fields}>", RequestKind::of(request).field_name())
     }
@@ -146,21 +146,24 @@ impl Summary {
     }
 }
 
-/// The user or role that an auth request is about.
-fn auth_subject(request: &InternalRaftRequest) -> Option<&String> {
-    let names = [
+/// The user or role that an auth request is about. A user's name may be `NAME:PASSWORD` by mistake.
+fn auth_subject(request: &InternalRaftRequest) -> Option<std::borrow::Cow<'_, str>> {
+    let users = [
         request.authenticate.as_ref().map(|it| &it.name),
         request.auth_user_add.as_ref().map(|it| &it.name),
         request.auth_user_delete.as_ref().map(|it| &it.name),
         request.auth_user_change_password.as_ref().map(|it| &it.name),
         request.auth_user_grant_role.as_ref().map(|it| &it.user),
         request.auth_user_revoke_role.as_ref().map(|it| &it.name),
+    ];
+    let roles = [
         request.auth_role_add.as_ref().map(|it| &it.name),
         request.auth_role_delete.as_ref().map(|it| &it.role),
         request.auth_role_grant_permission.as_ref().map(|it| &it.name),
         request.auth_role_revoke_permission.as_ref().map(|it| &it.role),
     ];
-    names.into_iter().flatten().next()
+    let user = users.into_iter().flatten().next().map(|name| gostd::redact::user(name));
+    user.or_else(|| roles.into_iter().flatten().next().map(Into::into))
 }
 
 fn compare(compare: &Compare) -> String {

@@ -224,10 +224,14 @@ fn resolve(url: &Url, addresses: &BTreeMap<String, String>) -> Url {
 /// # Errors
 /// A URL is invalid.
 pub fn parse_members(text: &str) -> Result<Members, Error> {
+    crate::url::without_password_in_error(text, members_of).map_err(Error::InitialCluster)
+}
+
+fn members_of(text: &str) -> Result<Members, String> {
     let mut members = Members::new();
     for pair in text.split(',').filter(|pair| !pair.is_empty()) {
         let (name, url) = pair.split_once('=').unwrap_or((pair, ""));
-        let url = Url::parse(url).map_err(Error::InitialCluster)?;
+        let url = Url::parse(url)?;
         members.entry(name.to_owned()).or_default().push(url);
     }
     for urls in members.values_mut() {

@@ -32,7 +32,7 @@ pub(crate) fn read(args: &[String], settings: &mut Settings) -> Result<Outcome, 
             return Ok(Outcome::Read { left_over: Some(arg.clone()) });
         };
         if name.is_empty() || name.starts_with(['-', '=']) {
-            return Err(format!("bad flag syntax: {arg}"));
+            return Err(format!("bad flag syntax: {}", gostd::redact::argument(arg)));
         }
         let (name, value) = match name.split_once('=') {
             Some((name, value)) => (name, Some(value)),
@@ -42,7 +42,7 @@ pub(crate) fn read(args: &[String], settings: &mut Settings) -> Result<Outcome, 
             if name == "help" || name == "h" {
                 return Ok(Outcome::Help);
             }
-            return Err(format!("flag provided but not defined: -{name}"));
+            return Err(format!("flag provided but not defined: -{}", gostd::redact::unknown_flag(name)));
         };
         let value = match value {
             Some(value) => value,

@@ -4,8 +4,8 @@ use crate::error::Error;
 use crate::flags;
 use crate::logging::Level;
 use crate::notice::Notice;
-use crate::secrets::{redact_unknown_variable, redact_value};
 use crate::settings::{Origin, Settings};
+use gostd::redact;
 
 /// What stops the start.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ pub(crate) fn read(
         match settings.set(flag, value, Origin::Environment) {
             Ok(()) => {
                 let line = Notice::info("recognized and used environment variable");
-                let value = redact_value(flag.name, value);
+                let value = redact::value(flag.name, value);
                 notices.push(line.text("variable-name", &variable).text("variable-value", value));
             }
             // Logged as unrecognized below, as by etcd 3.7.
@@ -67,7 +67,7 @@ pub(crate) fn read(
         }
         if name.starts_with("ETCD_") {
             let line = Notice::warn("unrecognized environment variable");
-            let value = redact_unknown_variable(value);
+            let value = redact::unknown_value(value);
             notices.push(line.text("environment-variable", format!("{name}={value}")));
         }
     }
@@ -81,3 +81,31 @@ const ARCHITECTURE: &str = "ETCD_UNSUPPORTED_ARCH";
 // The closing brackets are etcd's.
 const CONFLICT: &str = "conflicting environment variable is shadowed by corresponding command-line flag (either unset \
                         environment variable or disable flag))";
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn no_notice_or_error_has_a_password() {
+        for (arguments, variable, value) in [
+            ("", "ETCD_DISCOVERY_USER", "u:hunter2"),
+            ("", "ETCD_DISCOVERY_PROXY", "u:hunter2@h:1"),
+            ("", "ETCD_ROOT_PASSWORD", "hunter2"),
+            ("", "ETCD_USER", "u:hunter2"),
+            ("", "ETCD_OPTS", "--user root:hunter2"),
+            ("", "ETCD_ENDPOINTS", "http://u:hunter2@h:1"),
+            ("", "ETCD_LISTEN_PEER_URLS", "http://u:hunter2@h"),
+            ("--listen-peer-urls=http://u:hunter2@h", "A", ""),
+            ("--listen-peer-urls=http://u:hunter2/hunter2@h:1", "A", ""),
+            ("--listen-peer-urls=http://u:hunter2,hunter2@h:1", "A", ""),
+            ("--config-file=f", "ETCD_BACKUP_URL", "s3://b?key=hunter2"),
+        ] {
+            let arguments: Vec<_> = arguments.split_whitespace().map(str::to_owned).collect();
+            let shown =
+                match crate::parse(&arguments, &[(variable.into(), value.into())], &|_| Ok(String::new())) {
+                    Ok((_, notices)) => format!("{notices:?}"),
+                    Err(failure) => format!("{failure:?}"),
+                };
+            assert!(shown.contains(gostd::redact::MASK) && !shown.contains("hunter2"), "{shown}");
+        }
+    }
+}

@@ -24,7 +24,6 @@ mod limits;
 mod logging;
 mod namespace;
 mod notice;
-mod secrets;
 mod settings;
 mod url;
 
@@ -42,12 +41,12 @@ pub use go::GoDuration;
 pub use help::{Build, SHORT_USAGE, flags_text, version_text};
 pub use logging::{Level, Logging, Rotation, Style};
 pub use notice::{Failure, Field, Notice};
-pub use secrets::{is_secret, redact_arguments};
 pub use settings::{Origin, Setting, Settings, Value};
 pub use url::{Scheme, Url, join_urls};
 
 use command_line::Outcome;
 use environment::Stop;
+use gostd::redact;
 
 /// What the program is asked to do.
 #[derive(Clone, Debug)]
@@ -83,12 +82,16 @@ pub fn parse(
         Ok(Outcome::Help) => return Ok((Action::PrintHelp, notices)),
         Ok(Outcome::Read { left_over }) => left_over,
         Err(line) => {
-            let stderr = format!("{}\n{SHORT_USAGE}", gostd::redact_urls(&line));
+            let stderr = format!("{}\n{SHORT_USAGE}", redact::text(&line));
             return Err(Failure { exit_code: 2, stderr, notices, logging: Logging::default() });
         }
     };
     if let Some(word) = left_over {
-        return Err(refuse(&Error::NotAFlag(word), notices, Logging::default()));
+        return Err(refuse(
+            &Error::NotAFlag(redact::stray_word(&word, args).into_owned()),
+            notices,
+            Logging::default(),
+        ));
     }
     if settings.bool("version") {
         return Ok((Action::PrintVersion, notices));
@@ -164,7 +167,7 @@ fn keep_own_flags(
             // An empty value is a script's unset variable, and must not cancel what the file says.
             settings.insert(setting.clone());
             let line = Notice::info("oxetcd-only flag overrides the configuration file");
-            let value = secrets::redact_value(setting.flag.name, &setting.text);
+            let value = redact::value(setting.flag.name, &setting.text);
             notices.push(line.text("flag", flag).text("value", value));
         }
     }
@@ -192,7 +195,7 @@ fn refuse(error: &Error, notices: Vec<Notice>, logging: Logging) -> Failure {
 }
 
 fn reject(text: &str, mut notices: Vec<Notice>, logging: Logging) -> Failure {
-    notices.push(Notice::warn("failed to verify flags").text("error", gostd::redact_urls(text)));
+    notices.push(Notice::warn("failed to verify flags").text("error", redact::text(text)));
     Failure { exit_code: 1, stderr: String::new(), notices, logging }
 }
 

@@ -46,6 +46,10 @@ impl Url {
     /// # Errors
     /// The text that etcd 3.7.5 prints for it.
     pub fn parse(text: &str) -> Result<Self, String> {
+        without_password_in_error(text, Self::parse_one)
+    }
+
+    fn parse_one(text: &str) -> Result<Self, String> {
         let text = text.trim();
         if text.chars().any(char::is_control) {
             return Err(format!("parse {}: net/url: invalid control character in URL", quote(text)));
@@ -89,7 +93,8 @@ impl Url {
     /// # Errors
     /// The text that etcd 3.7.5 prints for the first bad element.
     pub fn parse_list(text: &str) -> Result<Vec<Self>, String> {
-        let mut urls = text.split(',').map(Self::parse).collect::<Result<Vec<_>, _>>()?;
+        let mut urls: Vec<_> =
+            without_password_in_error(text, |text| text.split(',').map(Self::parse_one).collect())?;
         urls.sort();
         urls.dedup();
         Ok(urls)
@@ -159,6 +164,19 @@ fn split_scheme(text: &str) -> Result<(&str, &str), String> {
         return refuse("first path segment in URL cannot contain colon");
     }
     Ok(("", text))
+}
+
+/// An error of `parse` quotes parts of its input, such as a password that it took for a port, so it comes from the masked text.
+pub(crate) fn without_password_in_error<T>(
+    text: &str,
+    parse: impl Fn(&str) -> Result<T, String>,
+) -> Result<T, String> {
+    parse(text).map_err(|_| {
+        let masked = gostd::redact::text(text);
+        let of_password =
+            || format!("parse {}: invalid character in the password; percent-encode it", quote(&masked));
+        parse(&masked).err().unwrap_or_else(of_password)
+    })
 }
 
 /// What Go's parser demands of a host and its port.

@@ -19,6 +19,8 @@ pub struct Program {
     pub groups: &'static [&'static str],
     /// The last line of help; empty for none.
     pub footer: &'static str,
+    /// Whether [`Flag::if_empty`] applies. The flags of a server take an empty value for their default, as in Go.
+    pub rejects_empty_values: bool,
 }
 
 /// One command or group of commands.
@@ -42,6 +44,8 @@ pub struct Command {
     pub required: &'static [&'static str],
     /// Which positional arguments are taken.
     pub arguments: Arguments,
+    /// Whether the first argument chooses what the command acts on, and therefore must not be empty.
+    pub has_target_argument: bool,
     /// The commands below, sorted by name.
     pub commands: &'static [Command],
     /// `None` for a group.
@@ -62,6 +66,7 @@ impl Command {
         shared_flags: &[],
         required: &[],
         arguments: Arguments::Any,
+        has_target_argument: false,
         commands: &[],
         run: None,
         is_hidden: false,
@@ -106,32 +111,51 @@ pub struct Flag {
     pub about: &'static str,
     /// Values that shells offer; others may be taken too.
     pub choices: &'static [&'static str],
+    /// What an empty text or list entry leads to.
+    pub if_empty: IfEmpty,
 }
 
 impl Flag {
+    const fn new(name: &'static str, kind: Kind, default: &'static str, about: &'static str) -> Self {
+        Self { name, short: None, kind, default, about, choices: &[], if_empty: IfEmpty::Reject }
+    }
+
     /// A boolean that is off unless given.
     pub const fn switch(name: &'static str, about: &'static str) -> Self {
-        Self { name, short: None, kind: Kind::Bool, default: "false", about, choices: &[] }
+        Self::new(name, Kind::Bool, "false", about)
     }
 
     /// A signed number, 0 unless given.
     pub const fn int(name: &'static str, about: &'static str) -> Self {
-        Self { name, short: None, kind: Kind::Int, default: "0", about, choices: &[] }
+        Self::new(name, Kind::Int, "0", about)
     }
 
     /// An unsigned number, 0 unless given.
     pub const fn uint(name: &'static str, about: &'static str) -> Self {
-        Self { name, short: None, kind: Kind::Uint, default: "0", about, choices: &[] }
+        Self::new(name, Kind::Uint, "0", about)
     }
 
-    /// A text, empty unless given.
+    /// A text, empty unless given. Giving an empty one is an error.
     pub const fn text(name: &'static str, about: &'static str) -> Self {
-        Self { name, short: None, kind: Kind::Text, default: "", about, choices: &[] }
+        Self::new(name, Kind::Text, "", about)
     }
 
     /// A duration, given with its unit.
     pub const fn duration(name: &'static str, default: &'static str, about: &'static str) -> Self {
-        Self { name, short: None, kind: Kind::Duration, default, about, choices: &[] }
+        Self::new(name, Kind::Duration, default, about)
+    }
+
+    /// The flag with another rule for an empty value.
+    #[must_use]
+    pub const fn if_empty(mut self, rule: IfEmpty) -> Self {
+        self.if_empty = rule;
+        self
+    }
+
+    /// The flag with [`IfEmpty::Accept`].
+    #[must_use]
+    pub const fn may_be_empty(self) -> Self {
+        self.if_empty(IfEmpty::Accept)
     }
 
     /// The flag with another default.
@@ -141,11 +165,11 @@ impl Flag {
         self
     }
 
-    /// The flag with values that shells offer.
+    /// The flag with values that shells offer. The command checks the value, also an empty one.
     #[must_use]
     pub const fn one_of(mut self, choices: &'static [&'static str]) -> Self {
         self.choices = choices;
-        self
+        self.may_be_empty()
     }
 
     /// The flag with a single letter.
@@ -154,6 +178,19 @@ impl Flag {
         self.short = Some(short);
         self
     }
+}
+
+/// What happens if a flag is given an empty value, as by an unset shell variable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IfEmpty {
+    /// The command does not run.
+    Reject,
+    /// The command gets it. Either it is harmless, or the command rejects it in Go's words.
+    Accept,
+    /// It is accepted only if this other flag has a value.
+    AcceptWith(&'static str),
+    /// It is rejected only if this other flag has a value.
+    RejectWith(&'static str),
 }
 
 /// What a flag takes.

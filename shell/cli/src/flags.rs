@@ -1,8 +1,9 @@
 //! Flags as given.
 
-use super::command::{Command, Flag, HELP_FLAG, Kind};
+use super::command::{Command, Flag, HELP_FLAG, IfEmpty, Kind};
 use crate::format::{parse_bool, parse_duration, parse_int, parse_uint, quote};
 use gostd::arg::{escape, to_bytes, to_lossy, to_path};
+use gostd::redact;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -62,6 +63,8 @@ enum Value {
 pub struct Flags {
     scope: Vec<&'static Flag>,
     given: BTreeMap<&'static str, Value>,
+    /// The lists that were given an empty value, which adds no entry.
+    blank_lists: BTreeSet<&'static str>,
     /// The flags of the command itself.
     own: &'static [Flag],
     /// Warnings about what the command line had and parsing dropped.
@@ -75,7 +78,7 @@ impl Flags {
         scope.extend(path.iter().flat_map(|command| command.shared_flags));
         let own = path.last().map_or(&[][..], |command| command.flags);
         scope.extend(own);
-        Self { scope, given: BTreeMap::new(), own, dropped: BTreeSet::new() }
+        Self { scope, given: BTreeMap::new(), blank_lists: BTreeSet::new(), own, dropped: BTreeSet::new() }
     }
 
     /// Warns an interactive user of the values and arguments that parsing has dropped.
@@ -105,12 +108,36 @@ impl Flags {
                 .any(|other| other.name == flag.name || (other.short.is_some() && other.short == flag.short));
             assert!(!is_twice, "--{} is there twice", flag.name);
             assert!(parse(flag.kind, flag.default).is_ok(), "the default of --{} is no value", flag.name);
+            if let IfEmpty::AcceptWith(other) | IfEmpty::RejectWith(other) = flag.if_empty {
+                assert!(self.by_name(other).is_some(), "--{} refers to the unknown --{other}", flag.name);
+            }
         }
     }
 
     /// Whether the flag was given.
     pub fn is_given(&self, name: &str) -> bool {
         self.given.contains_key(name)
+    }
+
+    /// Whether the flag was given an empty text, or a list with a blank entry.
+    pub(super) fn has_empty_value(&self, name: &str) -> bool {
+        match self.given.get(name) {
+            Some(Value::Text(text)) => text.is_empty(),
+            Some(Value::List(all)) => {
+                self.blank_lists.contains(name) || all.iter().any(|it| it.trim().is_empty())
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether the flag was given, and is neither empty nor false.
+    pub(super) fn has_value(&self, name: &str) -> bool {
+        match self.given.get(name) {
+            None | Some(Value::Bool(false)) => false,
+            Some(Value::Text(text)) => !text.is_empty(),
+            Some(Value::List(all)) => all.iter().any(|it| !it.trim().is_empty()),
+            Some(_) => true,
+        }
     }
 
     /// The value of a boolean flag.
@@ -185,6 +212,9 @@ impl Flags {
     pub fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
         let flag = self.by_name(name).unwrap_or_else(|| wrong_kind(name));
         let mut value = parse(flag.kind, text)?;
+        if value == Value::List(Vec::new()) {
+            self.blank_lists.insert(flag.name);
+        }
         if let (Value::List(new), Some(Value::List(old))) = (&mut value, self.given.get(flag.name)) {
             new.splice(0..0, old.iter().cloned());
         }
@@ -220,13 +250,14 @@ impl Flags {
     fn parse_long(&mut self, arg: &str, args: &mut impl Iterator<Item = Vec<u8>>) -> Result<(), String> {
         let body = &arg[2..];
         if body.starts_with(['-', '=']) {
-            return Err(format!("bad flag syntax: {arg}"));
+            return Err(format!("bad flag syntax: {}", redact::argument(arg)));
         }
         let (name, value) = match body.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
             None => (body, None),
         };
-        let flag = self.by_name(name).ok_or_else(|| format!("unknown flag: --{name}"))?;
+        let flag =
+            self.by_name(name).ok_or_else(|| format!("unknown flag: --{}", redact::unknown_flag(name)))?;
         let value = value
             .or_else(|| (flag.kind == Kind::Bool).then(|| "true".to_owned()))
             .or_else(|| args.next().map(into_text))
@@ -238,9 +269,9 @@ impl Flags {
         let mut letters = &arg[1..];
         while let Some(letter) = letters.chars().next() {
             let rest = &letters[letter.len_utf8()..];
-            let flag = self
-                .by_short(letter)
-                .ok_or_else(|| format!("unknown shorthand flag: '{letter}' in -{letters}"))?;
+            let flag = self.by_short(letter).ok_or_else(|| {
+                format!("unknown shorthand flag: '{letter}' in -{}", self.shown_letters(letters))
+            })?;
             let mut after = "";
             let value = match rest.strip_prefix('=') {
                 Some(value) if !value.is_empty() => value.to_owned(),
@@ -258,6 +289,18 @@ impl Flags {
             letters = after;
         }
         Ok(())
+    }
+
+    /// Unknown `letters` for a message. They may be a long flag with one dash, or `-pPASSWORD`.
+    fn shown_letters(&self, letters: &str) -> String {
+        let (name, value) = letters.split_once('=').unwrap_or((letters, ""));
+        match letters.chars().next() {
+            Some(first) if name.chars().count() > 2 && self.by_name(name).is_none() => {
+                format!("{first}{}", redact::MASK)
+            }
+            _ if value.is_empty() => letters.to_owned(),
+            _ => format!("{name}={}", redact::unknown_value(value)),
+        }
     }
 
     fn set_named(&mut self, flag: &Flag, text: &str) -> Result<(), String> {

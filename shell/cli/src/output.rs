@@ -1,5 +1,6 @@
-//! Writing what a command has to say.
+//! Writing what a command has to say. Secrets are masked on stderr; stdout carries data, and is left as it is.
 
+use gostd::redact;
 use std::io::{ErrorKind, IsTerminal, Write, stderr, stdout};
 
 /// Writes to stdout, at once.
@@ -12,12 +13,12 @@ pub fn print(bytes: impl AsRef<[u8]>) {
 
 /// Writes a line to stderr.
 pub fn warn(line: impl AsRef<str>) {
-    check(writeln!(stderr().lock(), "{}", line.as_ref()));
+    check(writeln!(stderr().lock(), "{}", redact::text(line.as_ref())));
 }
 
 /// Writes `Warning: text` to stderr. A closed stderr does not end the command.
 pub fn warning(text: impl AsRef<str>) {
-    let _ = writeln!(stderr().lock(), "Warning: {}", text.as_ref());
+    let _ = writeln!(stderr().lock(), "Warning: {}", redact::text(text.as_ref()));
 }
 
 /// As [`warning`], but only if [`is_interactive`]. For a command that Go's tools run in silence, and that loses no data:
@@ -46,7 +47,7 @@ fn is_shell_job() -> bool {
 
 /// As [`warning`], for `Note: text`.
 pub fn note(text: impl AsRef<str>) {
-    let _ = writeln!(stderr().lock(), "Note: {}", text.as_ref());
+    let _ = writeln!(stderr().lock(), "Note: {}", redact::text(text.as_ref()));
 }
 
 /// What a shell shows for a process that the pipe signal ended.

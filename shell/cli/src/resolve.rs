@@ -3,12 +3,13 @@
 use super::command::{Arguments, Command, HELP, Program};
 use super::complete::{COMPLETE, complete};
 use super::explain::explain;
-use super::failure::code;
+use super::failure::{Failure, code};
 use super::find::{Found, find, suggestions};
 use super::flags::{Flags, Invocation, path_name};
 use super::help::{help, usage};
 use super::output::{is_interactive, print, warn, warning};
 use crate::format::quote;
+use gostd::redact;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::process::ExitCode;
@@ -120,7 +121,7 @@ pub fn try_resolve(program: &'static Program, args: Vec<Vec<u8>>) -> Result<Reso
     if path.len() == 1
         && let Some(word) = unknown
     {
-        return Err(unknown_command(program.root, &word));
+        return Err(unknown_command(program.root, &word, &args));
     }
     let refused = |reason: &str| {
         let usage = usage(program, &path);
@@ -143,7 +144,7 @@ pub fn try_resolve(program: &'static Program, args: Vec<Vec<u8>>) -> Result<Reso
     }
     if flags.bool(HELP) || command.run.is_none() {
         if let Some(word) = unknown.filter(|_| !flags.bool(HELP)) {
-            let (word, group) = (quote(word.as_bytes()), path_name(&path));
+            let (word, group) = (quote(redact::user(&word).as_bytes()), path_name(&path));
             warning(format!("ignored the unknown command {word} of `{group}`; nothing was done"));
         }
         return Ok(Resolved::Help(help(program, &path)));
@@ -160,13 +161,23 @@ pub fn try_resolve(program: &'static Program, args: Vec<Vec<u8>>) -> Result<Reso
     if !missing.is_empty() {
         return refused(&format!("required flag(s) {} not set", missing.join(", ")));
     }
-    Ok(Resolved::Run { invocation: Invocation { path, flags, args, dashes_at }, notes })
+    let invocation = Invocation { path, flags, args, dashes_at };
+    if program.rejects_empty_values
+        && let Err(Failure { code, message: reason }) = invocation.reject_empty()
+    {
+        let text = format!("Error: {reason}\n");
+        return Err(Rejection { reason, usage: None, unknown_command: None, text, code });
+    }
+    Ok(Resolved::Run { invocation, notes })
 }
 
-fn unknown_command(root: &Command, word: &str) -> Rejection {
-    let reason = format!("unknown command {} for \"{}\"", quote(word.as_bytes()), root.name);
-    let mut text = format!("Error: {reason}\n");
+fn unknown_command(root: &Command, word: &str, args: &[Vec<u8>]) -> Rejection {
     let suggestions = suggestions(root, word);
+    // A word that resembles a command is not a password.
+    let args = args.iter().filter(|_| suggestions.is_empty()).map(|arg| String::from_utf8_lossy(arg));
+    let shown = quote(redact::user(&redact::stray_word(word, args)).as_bytes());
+    let reason = format!("unknown command {shown} for \"{}\"", root.name);
+    let mut text = format!("Error: {reason}\n");
     if !suggestions.is_empty() {
         text.push_str("\nDid you mean this?\n");
         suggestions.iter().for_each(|name| text.push_str(&format!("\t{name}\n")));
@@ -178,7 +189,7 @@ fn unknown_command(root: &Command, word: &str) -> Rejection {
 
 fn help_topic(program: &'static Program, words: Vec<Vec<u8>>) -> Result<Resolved, Rejection> {
     let shown: Vec<String> =
-        words.iter().map(|word| format!("`{}`", String::from_utf8_lossy(word))).collect();
+        words.iter().map(|word| format!("`{}`", redact::user(&String::from_utf8_lossy(word)))).collect();
     let found = find(program.root, words);
     if found.path.len() == 1 && found.unknown.is_some() {
         let usage = usage(program, &found.path);

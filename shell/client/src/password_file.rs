@@ -17,12 +17,17 @@ impl PasswordFile {
     /// Reads `path`, which the operator gave as `--flag`.
     ///
     /// # Errors
-    /// The file is unreadable or holds no valid password. The message names the flag and the path.
+    /// The file is unreadable or holds no valid password. The message names the flag, and the path unless that may be the password.
     pub fn read(flag: &str, path: &Path) -> Result<Self, String> {
         let (origin, mut bytes) = (format!("--{flag} {}", path.display()), Vec::new());
         std::fs::File::open(path)
             .and_then(|file| file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
-            .map_err(|error| format!("cannot read {origin}: {error}"))?;
+            .map_err(|error| {
+                format!(
+                    "cannot read --{flag} {}: {error}",
+                    gostd::redact::value(flag, &path.to_string_lossy())
+                )
+            })?;
         let password = decode(&bytes).map_err(|error| format!("{origin} {error}"))?.to_owned();
         Ok(Self { password, origin })
     }

@@ -43,7 +43,7 @@ Exit codes: 0 healthy, 1 a check could not be made, 2 warnings, 3 critical findi
     flags: &[
         Flag {
             kind: cli::Kind::List,
-            ..Flag::text("allow-unchecked", "comma-separated checks that may be NOT CHECKED in a healthy cluster; their findings still count")
+            ..Flag::text("allow-unchecked", "comma-separated checks that may be NOT CHECKED in a healthy cluster; their findings still count").may_be_empty()
         },
         Flag::switch("hash", "compare the members' hashes even if a database has more than 256 MB in use"),
         Flag::duration("timeout", "10s", "time limit of the whole examination; replaces --command-timeout"),
@@ -59,7 +59,11 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         return Err(Failure::arguments(format!("--timeout must be at least {TIMEOUT_MIN:?}")));
     }
     let allowed = allowed_gaps(&invocation.flags.list("allow-unchecked"))?;
-    let (session, spent) = session_within(invocation, timeout / 2)?;
+    let (session, spent) = session_within(invocation, timeout / 2).map_err(|failure| match failure.code {
+        // That exit code means warnings here.
+        cli::code::BAD_CONNECTION => Failure::error(failure),
+        _ => failure,
+    })?;
     let access = visit::Access::new(&session, timeout)?;
     let etcdctl = Etcdctl::new(&invocation.flags, std::env::var_os("ETCDCTL_ENDPOINTS").is_some());
     let collecting = collect::collect(access, timeout.saturating_sub(spent), &session.flags);

@@ -16,6 +16,7 @@ pub(crate) const COMMAND: Command = Command {
     about: "Campaigns in or observes a leader election",
     details: "Campaigns with a proposal and stays leader until interrupted. With --listen, prints each new leader instead.",
     flags: &[Flag::switch("listen", "observe the election without campaigning").short('l')],
+    has_target_argument: true,
     run: Some(run),
     ..Command::EMPTY
 };

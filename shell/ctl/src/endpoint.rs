@@ -44,7 +44,7 @@ pub(crate) fn endpoints(session: &Session) -> Result<Vec<String>, Failure> {
     if !session.flags.bool("cluster") {
         // As in Go, `--discovery-srv` does not extend a health check or a defragmentation to other members.
         if !session.flags.text("discovery-srv").is_empty() {
-            return Ok(crate::session::endpoints(&session.flags));
+            return utl::endpoints(&session.flags);
         }
         return Ok(session.config.endpoints.clone());
     }
@@ -53,7 +53,9 @@ pub(crate) fn endpoints(session: &Session) -> Result<Vec<String>, Failure> {
     let response = response.map_err(|error| {
         Failure::error(format!("failed to fetch endpoints from etcd cluster member list: {error}"))
     })?;
-    Ok(response.members.into_iter().flat_map(|member| member.client_ur_ls).collect())
+    utl::without_passwords(
+        &response.members.into_iter().flat_map(|member| member.client_ur_ls).collect::<Vec<_>>(),
+    )
 }
 
 fn status(invocation: &Invocation) -> Result<(), Failure> {

@@ -8,7 +8,7 @@ use crate::security::Security;
 use crate::session::timeout::explain_on_failure;
 use crate::session::{Session, block_on};
 use bytes::Bytes;
-use cli::{Command, Failure, Flag, Invocation};
+use cli::{Command, Failure, Flag, IfEmpty, Invocation};
 use client::{Client, Code, Config, Error, WithoutLeader};
 use prost::Message;
 use proto::etcdserverpb as pb;
@@ -34,14 +34,15 @@ mirrored keys.",
         Flag::text("dest-cert", "TLS client certificate for the destination"),
         Flag::switch("dest-insecure-transport", "connect to the destination without TLS").default("true"),
         Flag::text("dest-key", "private key for --dest-cert"),
-        Flag::text("dest-password", "password for --dest-user"),
-        Flag::text("dest-prefix", "replace --prefix with this prefix at the destination"),
-        Flag::text("dest-user", "authenticate at the destination as username[:password]"),
+        Flag::text("dest-password", "password for --dest-user").may_be_empty(),
+        Flag::text("dest-prefix", "replace --prefix with this prefix at the destination").if_empty(IfEmpty::AcceptWith("no-dest-prefix")),
+        Flag::text("dest-user", "authenticate at the destination as username[:password]").may_be_empty(),
         Flag::uint("max-txn-ops", "maximum operations per transaction at the destination").default("128"),
         Flag::switch("no-dest-prefix", "strip --prefix from keys at the destination"),
         Flag::text("prefix", "mirror only keys with this prefix"),
         Flag::int("rev", "skip the initial copy and mirror changes from this revision on"),
     ],
+    has_target_argument: true,
     run: Some(run),
     ..Command::EMPTY
 };
@@ -61,6 +62,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let destination = invocation.text(0).filter(|_| invocation.args.len() == 1);
     let destination =
         destination.ok_or_else(|| Failure::arguments("make-mirror takes one destination argument"))?;
+    let destination = utl::without_passwords(&[destination.into_owned()])?.concat();
     let flags = &invocation.flags;
     let (prefix, new_prefix) = (flags.bytes("prefix"), flags.bytes("dest-prefix"));
     let new_prefix = match (new_prefix.is_empty(), flags.bool("no-dest-prefix")) {
@@ -76,7 +78,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let Security { client: tls, is_default: has_tls_by_default } = Security::new(flags, "dest-")?;
     let config = Config { tls, has_tls_by_default, credentials, ..session.config.clone() };
     let at_destination = Session { config, ..session.clone() };
-    let of_destination = Config { endpoints: vec![destination.to_string()], ..at_destination.config.clone() };
+    let of_destination = Config { endpoints: vec![destination.clone()], ..at_destination.config.clone() };
     explain_on_failure(vec![("source: ", session.config.clone()), ("destination: ", of_destination)]);
     let mirror = Mirror {
         source: session.client()?,

@@ -25,7 +25,9 @@ use proto::etcdserverpb as pb;
 pub(crate) const LIST: Command = Command {
     name: "list",
     about: "Lists the members of the cluster",
-    flags: &[Flag::text("consistency", "read consistency: linearizable (l) or serializable (s)").default("l")],
+    flags: &[Flag::text("consistency", "read consistency: linearizable (l) or serializable (s)")
+        .may_be_empty()
+        .default("l")],
     run: Some(list),
     ..Command::EMPTY
 };

@@ -25,7 +25,7 @@ $ cat file | put <key>",
     flags: &[
         Flag::switch("ignore-lease", "keep the key's current lease"),
         Flag::switch("ignore-value", "keep the key's current value"),
-        Flag::text("lease", "ID of the lease to attach, in hexadecimal").default("0"),
+        Flag::text("lease", "ID of the lease to attach, in hexadecimal").may_be_empty().default("0"),
         Flag::switch("prev-kv", "print the previous key-value"),
     ],
     run: Some(run),

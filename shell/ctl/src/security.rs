@@ -11,7 +11,10 @@ mod tests {
     fn check(line: &str) -> Result<(bool, bool), (u8, String)> {
         let args = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
         let Resolved::Run { invocation, .. } = resolve(&PROGRAM, args) else { panic!("{line} runs nothing") };
-        Security::new(&invocation.flags, "")
+        invocation
+            .flags
+            .reject_empty()
+            .and_then(|()| Security::new(&invocation.flags, ""))
             .map(|security| (security.client.is_some(), security.is_default))
             .map_err(|failure| (failure.code, failure.message))
     }

@@ -13,6 +13,7 @@ use crate::tree::PROGRAM;
 use crate::watch;
 use cli::{Failure, Flags, Invocation, code, warn};
 use client::{Client, Config, Credentials, PasswordFile};
+use gostd::redact;
 use std::ffi::OsString;
 use std::future::Future;
 use std::os::unix::ffi::OsStrExt;
@@ -46,8 +47,15 @@ impl Session {
                 .iter()
                 // The lines are those of Go's etcdctl.
                 .filter(|flag| flag.name != PASSWORD_FILE || !flags.text(PASSWORD_FILE).is_empty())
-                .for_each(|flag| warn(format!("{}={}", variable_of(flag.name), flags.shown(flag.name))));
+                .for_each(|flag| {
+                    warn(format!(
+                        "{}={}",
+                        variable_of(flag.name),
+                        redact::value(flag.name, &flags.shown(flag.name))
+                    ))
+                });
         }
+        flags.reject_empty()?;
         let tls = discovery::require_domain(Security::new(&flags, "")?, &flags)?;
         let format = Format::parse(&flags.text("write-out"))
             .ok_or_else(|| Failure::feature("unsupported output format"))?;
@@ -58,7 +66,7 @@ impl Session {
         };
         let config = Config {
             endpoints: match discovery::endpoints(&flags)? {
-                found if found.is_empty() => endpoints(&flags),
+                found if found.is_empty() => utl::endpoints(&flags)?,
                 found => found,
             },
             tls: tls.client,
@@ -180,22 +188,6 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> Result<T, Failure>
     Ok(output)
 }
 
-/// The endpoints of the flag. An empty flag, as an unset shell variable leaves it, means the default.
-pub(crate) fn endpoints(flags: &Flags) -> Vec<String> {
-    let given: Vec<String> = flags
-        .list("endpoints")
-        .iter()
-        .map(|text| text.trim().to_owned())
-        .filter(|text| !text.is_empty())
-        .collect();
-    if !given.is_empty() {
-        return given;
-    }
-    let default = Config::default().endpoints;
-    warn(format!("Note: no endpoints given; using {}", default.join(",")));
-    default
-}
-
 fn variable_of(flag: &str) -> String {
     format!("{VARIABLE_PREFIX}{}", flag.to_uppercase().replace('-', "_"))
 }
@@ -225,18 +217,30 @@ fn flags_from(
             Some(_) if !value.is_empty() => {}
             _ if name == API_VARIABLE => remarks.extend(api_note(&value)),
             _ if OTHER_VARIABLES.contains(&&*name) => {}
-            _ => remarks.push(log_line("warn", UNRECOGNIZED, &[(VARIABLE, &format!("{name}={value}"))])),
+            _ => remarks.push(log_line(
+                "warn",
+                UNRECOGNIZED,
+                &[(VARIABLE, &format!("{name}={}", redact::unknown_value(&value)))],
+            )),
         }
     }
-    for (name, value) in variables.iter().filter(|(_, value)| !value.is_empty()) {
-        if let Some(flag) = name.to_str().and_then(flag_of) {
+    for (name, value) in variables {
+        let Some(flag) = name.to_str().and_then(flag_of) else { continue };
+        let value = gostd::arg::escape(value.as_bytes());
+        if CLUSTER_FLAGS.contains(flag) {
+            let invalid =
+                |why| Failure::arguments(format!("invalid {}: {why}; correct or unset it", name.display()));
+            flags.set(flag, &value).map_err(invalid)?;
+        } else if !value.is_empty() {
             // A value that does not parse is ignored, as in the original.
-            let _ = flags.set(flag, &gostd::arg::escape(value.as_bytes()));
+            let _ = flags.set(flag, &value);
         }
     }
     Ok((flags, remarks))
 }
 
+/// These choose the cluster. Go ignores an empty or malformed variable for them, and so acts on the member on localhost.
+const CLUSTER_FLAGS: [&str; 2] = ["discovery-srv", "endpoints"];
 /// What `watch` reads itself.
 const OTHER_VARIABLES: [&str; 2] = [watch::KEY_VARIABLE, watch::RANGE_END_VARIABLE];
 /// The field of a line that names a variable.
@@ -302,8 +306,9 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_list_of_endpoints_means_the_default() {
-        assert_eq!(endpoints(&flags_of("--endpoints= get a")), ["127.0.0.1:2379"]);
-        assert_eq!(endpoints(&flags_of("--endpoints=,b:1, --endpoints c:2 get a")), ["b:1", "c:2"]);
+    fn blank_endpoints_are_skipped_and_do_not_mean_the_default() {
+        let endpoints = |line| utl::endpoints(&flags_of(line)).map_err(|failure| failure.code);
+        assert_eq!(endpoints("--endpoints= get a"), Err(code::BAD_CONNECTION));
+        assert_eq!(endpoints("--endpoints=,b:1, --endpoints c:2 get a").unwrap(), ["b:1", "c:2"]);
     }
 }

@@ -21,6 +21,7 @@ pub(crate) const SAVE: Command = Command {
     about: "Saves a snapshot of a member to a file",
     details: "Saves a snapshot of a member to a file, and verifies its SHA-256 checksum. The file appears only once it is complete.\n\
               It fails if no data arrives for 45 seconds. If --command-timeout is given, that limits the whole download instead.",
+    has_target_argument: true,
     run: Some(save),
     ..Command::EMPTY
 };

@@ -4,7 +4,7 @@ use crate::{
     alarm, auth, check, compaction, del, doctor, downgrade, elect, endpoint, get, lease, lock, make_mirror,
     member, put, role, snapshot, standby, top, txn, upkeep, user, version, watch,
 };
-use cli::{COMPLETION, Command, Failure, Flag, Invocation, Kind, Program, options, print, warn};
+use cli::{COMPLETION, Command, Failure, Flag, IfEmpty, Invocation, Kind, Program, options, print, warn};
 
 /// `etcdctl`.
 pub(crate) static PROGRAM: Program = Program {
@@ -13,6 +13,7 @@ pub(crate) static PROGRAM: Program = Program {
     hides_global_flags: true,
     groups: &[KEYS, CLUSTER, CONCURRENCY, AUTHENTICATION, UTILITY],
     footer: "Use \"etcdctl options\" for a list of global command-line options (applies to all commands).",
+    rejects_empty_values: true,
 };
 
 const KEYS: &str = "Key-value commands";
@@ -79,17 +80,22 @@ static ROOT: Command = Command {
 };
 
 const GLOBAL_FLAGS: &[Flag] = &[
-    Flag::text("auth-jwt-token", "JWT to authenticate with, instead of --user and --password"),
+    Flag::text("auth-jwt-token", "JWT to authenticate with, instead of --user and --password").may_be_empty(),
     Flag::text("cacert", "CA bundle to verify server certificates with"),
     Flag::text("cert", "TLS client certificate file"),
     Flag::duration("command-timeout", "5s", "timeout of commands that are not long-running"),
     Flag::switch("debug", "enable debug logging"),
     Flag::duration("dial-timeout", "2s", "timeout of a connection attempt"),
-    Flag::text("discovery-srv", "domain whose DNS SRV records list the endpoints").short('d'),
-    Flag::text("discovery-srv-name", "suffix of the SRV service name"),
+    Flag::text("discovery-srv", "domain whose DNS SRV records list the endpoints")
+        .if_empty(IfEmpty::AcceptWith("endpoints"))
+        .short('d'),
+    Flag::text("discovery-srv-name", "suffix of the SRV service name")
+        .if_empty(IfEmpty::RejectWith("discovery-srv")),
     Flag {
         kind: Kind::List,
-        ..Flag::text("endpoints", "comma-separated client endpoints of the cluster").default("127.0.0.1:2379")
+        ..Flag::text("endpoints", "comma-separated client endpoints of the cluster")
+            .may_be_empty()
+            .default("127.0.0.1:2379")
     },
     Flag::switch("hex", "show keys and values in hexadecimal"),
     Flag::switch("insecure-discovery", "accept endpoints without TLS from SRV discovery").default("true"),
@@ -101,9 +107,9 @@ const GLOBAL_FLAGS: &[Flag] = &[
     Flag::text("key", "private key for --cert"),
     Flag::int("max-recv-bytes", "maximum response size in bytes (0: 2147483647)"),
     Flag::int("max-request-bytes", "maximum request size in bytes (0: 2097152)"),
-    Flag::text("password", "password for --user, which is then the user name only"),
-    Flag::text("password-file", "file with the password for --user"),
-    Flag::text("user", "authenticate as username[:password] (prompts for a missing password)"),
+    Flag::text("password", "password for --user, which is then the user name only").may_be_empty(),
+    Flag::text("password-file", "file with the password for --user").may_be_empty(),
+    Flag::text("user", "authenticate as username[:password] (prompts for a missing password)").may_be_empty(),
     Flag::text("write-out", "output format (fields, json, protobuf, simple, table)")
         .default("simple")
         .one_of(&["fields", "json", "protobuf", "simple", "table"])

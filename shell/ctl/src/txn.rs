@@ -44,6 +44,7 @@ static REQUESTS: Program = Program {
     hides_global_flags: true,
     groups: &[],
     footer: "",
+    rejects_empty_values: true,
 };
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {

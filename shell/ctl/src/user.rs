@@ -16,7 +16,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         about: "Adds a user",
         flags: &[
             INTERACTIVE,
-            Flag::text("new-user-password", "password of the new user"),
+            Flag::text("new-user-password", "password of the new user").may_be_empty(),
             Flag::switch("no-password", "create a user who authenticates by client certificate (CN) only"),
         ],
         run: Some(add),

@@ -2,8 +2,14 @@
 
 use cli::{Command, Failure, Flag, Invocation, Program, Resolved, warn};
 
-static PROGRAM: Program =
-    Program { root: &ROOT, has_titles: false, hides_global_flags: false, groups: &[], footer: "" };
+static PROGRAM: Program = Program {
+    root: &ROOT,
+    has_titles: false,
+    hides_global_flags: false,
+    groups: &[],
+    footer: "",
+    rejects_empty_values: true,
+};
 
 static ROOT: Command = Command { name: "etcdctl", commands: &[BACKUP], ..Command::EMPTY };
 
@@ -12,9 +18,9 @@ const BACKUP: Command = Command {
     about: "Copies the v2 store of a data directory into that of a new cluster",
     flags: &[
         Flag::text("backup-dir", "data directory to create"),
-        Flag::text("backup-wal-dir", "WAL directory to create"),
+        Flag::text("backup-wal-dir", "WAL directory to create").may_be_empty(),
         Flag::text("data-dir", "path of the data directory"),
-        Flag::text("wal-dir", "path of the WAL directory"),
+        Flag::text("wal-dir", "path of the WAL directory").may_be_empty(),
         Flag::switch("with-v3", "also copy the v3 data; the member must be stopped"),
     ],
     required: &["backup-dir", "data-dir"],

@@ -85,10 +85,11 @@ fn start_log(logging: &config::Logging) -> Result<Log, i32> {
     };
     let started = Log::start(&options).and_then(|log| log.install().map(|()| log));
     started.map_err(|error| {
-        match &error {
-            log::Error::Open { source, .. } => eprintln!("{error}: {}", os::words(source)),
-            _ => eprintln!("{error}"),
-        }
+        let line = match &error {
+            log::Error::Open { source, .. } => format!("{error}: {}", os::words(source)),
+            _ => error.to_string(),
+        };
+        eprintln!("{}", gostd::redact::text(&line));
         1
     })
 }
@@ -128,7 +129,7 @@ fn serve(
     signals: std::io::Result<Signals>,
 ) -> i32 {
     let program = std::env::args_os().next().unwrap_or_default().to_string_lossy().into_owned();
-    let words = config::redact_arguments(std::iter::once(&program).chain(args));
+    let words = gostd::redact::arguments(std::iter::once(&program).chain(args));
     tracing::info!(args = log::Json::strings(words).value(), "Running: ");
     write_notices(log, notices);
     advertise_own_address(config);

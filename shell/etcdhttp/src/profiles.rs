@@ -53,10 +53,7 @@ pub async fn profiles(path: &str, query: &str, command_line: &[String]) -> Optio
     }
     Some(match path.strip_prefix("/debug/pprof/")? {
         "" => reply(200, HTML, INDEX),
-        "cmdline" => {
-            let words: Vec<_> = command_line.iter().map(|word| gostd::redact_urls(word)).collect();
-            reply(200, TEXT, words.join("\0"))
-        }
+        "cmdline" => reply(200, TEXT, gostd::redact::arguments(command_line).join("\0")),
         // Profiles name their functions themselves.
         "symbol" => reply(200, TEXT, "num_symbols: 0\n"),
         "profile" => {

@@ -72,7 +72,7 @@ impl Encoder {
 
     /// The line, its newline included.
     pub(crate) fn line(&self, head: &Head<'_>, message: &str, fields: &Fields) -> String {
-        let message = &*gostd::redact_urls(message);
+        let message = &*gostd::redact::text(message);
         let mut out = String::with_capacity(LINE_BYTES_USUAL + message.len() + fields.text.len());
         match self.style {
             Style::Json => self.push_json(&mut out, head, message, fields),

@@ -49,10 +49,10 @@ impl Error for Json {}
 
 /// Appends `text` as a JSON string. Unlike Go's `encoding/json`, etcd's logger leaves `<`, `>` and `&` alone.
 ///
-/// Passwords in URLs are masked here, because URLs reach the server log in many fields and errors.
+/// Secrets are masked here, because URLs and paths reach the server log in many fields and errors.
 pub(crate) fn push_string(out: &mut String, text: &str) {
     out.push('"');
-    for ch in gostd::redact_urls(text).chars() {
+    for ch in gostd::redact::text(text).chars() {
         match ch {
             '"' => out.push_str("\\\""),
             '\\' => out.push_str("\\\\"),

@@ -37,7 +37,7 @@ fn start(invocation: &Invocation) -> Result<(), Failure> {
     os::process::raise_fd_limit();
     let log = Log::start(&Options::default()).map_err(Failure::error)?;
     log.install().map_err(Failure::error)?;
-    let words: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+    let words = gostd::redact::arguments(std::env::args_os().map(|word| word.to_string_lossy().into_owned()));
     tracing::info!(args = Json::strings(&words).value(), "Running: ");
     let outcome = run(&invocation.flags);
     log.flush();
@@ -56,7 +56,7 @@ fn run(flags: &Flags) -> Result<(), Failure> {
     let listen = flags.text("listen-addr");
     let mut targets = targets(&endpoints, &listen).map_err(|complaint| {
         // On standard output, as in the original.
-        print(complaint);
+        print(gostd::redact::text(&complaint).as_bytes());
         Failure { code: code::ERROR, message: String::new() }
     })?;
     for (target, Found { service, .. }) in targets.iter_mut().zip(&found) {

@@ -21,8 +21,14 @@ pub fn main() -> ExitCode {
     cli::perform(cli::resolve(&PROGRAM, cli::process_args()))
 }
 
-static PROGRAM: Program =
-    Program { root: &ROOT, has_titles: true, hides_global_flags: false, groups: &[], footer: "" };
+static PROGRAM: Program = Program {
+    root: &ROOT,
+    has_titles: true,
+    hides_global_flags: false,
+    groups: &[],
+    footer: "",
+    rejects_empty_values: false,
+};
 
 static ROOT: Command = Command {
     name: "etcd",

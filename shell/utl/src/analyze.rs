@@ -26,6 +26,7 @@ pub(crate) const COMMAND: Command = Command {
         Flag::text("prefix", "count only the keys with this prefix"),
     ],
     arguments: Arguments::Exactly(1),
+    has_target_argument: true,
     run: Some(run),
     ..Command::EMPTY
 };

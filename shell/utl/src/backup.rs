@@ -32,9 +32,9 @@ pub(crate) const COMMAND: Command = Command {
     ],
     flags: &[
         Flag::text("backup-dir", "data directory to create"),
-        Flag::text("backup-wal-dir", "WAL directory to create"),
+        Flag::text("backup-wal-dir", "WAL directory to create").may_be_empty(),
         Flag::text("data-dir", "path of the data directory"),
-        Flag::text("wal-dir", "path of the WAL directory"),
+        Flag::text("wal-dir", "path of the WAL directory").may_be_empty(),
         Flag::switch("with-v3", "also copy the v3 data; the member must be stopped").default("true"),
     ],
     required: &["backup-dir", "data-dir"],

@@ -10,7 +10,7 @@ pub(crate) const COMMAND: Command = Command {
         about: "Checks a data directory for v2 keys",
         flags: &[
             Flag::text("data-dir", "path of the data directory"),
-            Flag::text("wal-dir", "path of the WAL directory"),
+            Flag::text("wal-dir", "path of the WAL directory").may_be_empty(),
         ],
         required: &["data-dir"],
         run: Some(check_v2store),

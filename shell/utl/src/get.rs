@@ -25,6 +25,7 @@ reads all keys. It needs no server and changes no file.",
             Flag::text("wal-dir", "path of the member's WAL directory, if it is outside the data directory"),
         ],
     ),
+    has_target_argument: true,
     run: Some(run),
     ..Command::EMPTY
 };

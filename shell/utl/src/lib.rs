@@ -10,6 +10,7 @@ mod cert;
 mod check;
 mod database;
 mod defrag;
+mod endpoints;
 mod get;
 mod hashkv;
 mod log;
@@ -33,6 +34,7 @@ mod version;
 
 pub use backup::backup as backup_directory;
 pub use defrag::defragment_directory;
+pub use endpoints::{endpoints, without_passwords};
 pub use login::credentials;
 pub use restore::{FLAGS as SNAPSHOT_RESTORE_FLAGS, restore as snapshot_restore};
 pub use sealed::warn_if_sealed;

@@ -32,8 +32,8 @@ pub(crate) const COMMAND: Command = Command {
         ),
         Flag::switch("insecure-transport", "connect in plain text").default("true"),
         Flag::text("key", "private key file for --cert"),
-        Flag::text("password", "the password of --user, which then is the name alone"),
-        Flag::text("user", "authenticate as username:password; root sees everything"),
+        Flag::text("password", "the password of --user, which then is the name alone").may_be_empty(),
+        Flag::text("user", "authenticate as username:password; root sees everything").may_be_empty(),
         Flag::text("wal-dir", "the WAL directory, if it is outside the data directory"),
     ],
     run: Some(run),
@@ -56,7 +56,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let is_safe = findings.iter().all(|finding| finding.grade < Grade::Obstacle);
     let steps = if is_safe { facts.steps() } else { Vec::new() };
     let render = if format == Format::Json { json } else { text };
-    print(render(&findings, &clients.warnings(&facts), &steps));
+    print(gostd::redact::text(&render(&findings, &clients.warnings(&facts), &steps)).as_bytes());
     if is_safe { Ok(()) } else { Err(Failure { code: code::ERROR, message: String::new() }) }
 }
 
@@ -74,7 +74,7 @@ async fn check(invocation: &Invocation) -> Result<Survey, Failure> {
     let mut survey = match (data_dir.as_str(), endpoints.as_slice()) {
         ("", []) => return Err(Failure::arguments("one of --data-dir and --endpoints is needed")),
         (directory, []) => stopped(directory, wal_dir.as_deref())?,
-        ("", endpoints) => running::ask(endpoints, &invocation.flags).await?,
+        ("", endpoints) => running::ask(&crate::without_passwords(endpoints)?, &invocation.flags).await?,
         _ => return Err(Failure::arguments("--data-dir and --endpoints are mutually exclusive")),
     };
     let Survey { facts, topology, findings, .. } = &mut survey;
@@ -122,7 +122,7 @@ const PEER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 /// Replaces the status line on a terminal.
 fn progress(step: &str) {
     if std::io::stderr().is_terminal() {
-        eprint!("\r\x1b[K{}", printable(step));
+        eprint!("\r\x1b[K{}", printable(&gostd::redact::text(step)));
     }
 }
 

@@ -25,13 +25,15 @@ pub const FLAGS: &[Flag] = &[
     Flag::text("initial-advertise-peer-urls", "peer URLs of this member").default("http://localhost:2380"),
     Flag::text("initial-cluster", "members of the restored cluster, as name=url,name=url")
         .default("default=http://localhost:2380"),
-    Flag::text("initial-cluster-token", "cluster token of the restored cluster").default("etcd-cluster"),
+    Flag::text("initial-cluster-token", "cluster token of the restored cluster")
+        .may_be_empty()
+        .default("etcd-cluster"),
     Flag::uint("initial-memory-map-size", "ignored: the memory map is sized automatically")
         .default("10737418240"),
     Flag::switch("mark-compacted", "mark the bumped revision as compacted (required with --bump-revision)"),
     Flag::text("name", "name of this member").default("default"),
     Flag::switch("skip-hash-check", "skip the checksum (needed for a db file copied from a data directory)"),
-    Flag::text("wal-dir", "WAL directory to create (default: inside the data directory)"),
+    Flag::text("wal-dir", "WAL directory to create (default: inside the data directory)").may_be_empty(),
 ];
 
 /// Makes the data directory that the flags of `invocation` describe from the file that its one argument names.

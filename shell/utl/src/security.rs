@@ -29,11 +29,6 @@ impl Security {
     /// As [`Security::new`].
     pub fn speaking(protocol: Protocol, flags: &Flags, prefix: &str) -> Result<Self, Failure> {
         let name = |name: &str| format!("{prefix}{name}");
-        for name in ["cert", "key", "cacert"].map(name) {
-            if flags.is_given(&name) && flags.text(&name).is_empty() {
-                return Err(Failure::arguments(format!("empty string is passed to --{name} option")));
-            }
-        }
         let [certificate, key, authorities] =
             ["cert", "key", "cacert"].map(|flag| flags.escaped(&name(flag)));
         let identity = Identity::from_flags(&certificate, &key).map_err(Failure::arguments)?;

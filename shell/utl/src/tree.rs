@@ -7,8 +7,14 @@ use crate::{
 use cli::{COMPLETION, Command, Flag, Program};
 
 /// `etcdutl`.
-pub(crate) static PROGRAM: Program =
-    Program { root: &ROOT, has_titles: false, hides_global_flags: false, groups: &[], footer: "" };
+pub(crate) static PROGRAM: Program = Program {
+    root: &ROOT,
+    has_titles: false,
+    hides_global_flags: false,
+    groups: &[],
+    footer: "",
+    rejects_empty_values: true,
+};
 
 static ROOT: Command = Command {
     name: "etcdutl",

@@ -14,6 +14,7 @@ pub(crate) const COMMAND: Command = Command {
         Flag::text("data-dir", "path of the data directory, instead of the argument"),
         Flag::text("wal-dir", "path of the WAL directory, if it is outside the data directory"),
     ],
+    has_target_argument: true,
     run: Some(run),
     ..Command::EMPTY
 };

@@ -14,18 +14,14 @@ pub(super) struct Etcdctl {
 impl Etcdctl {
     /// `given` are the flags of the command line.
     pub(super) fn new(given: &Flags, has_endpoints_variable: bool) -> Self {
+        let names = ["cacert", "cert", "key", "password-file", "user", "auth-jwt-token"];
+        let repeated = names.into_iter().filter(|name| !given.text(name).is_empty());
         let mut flags = String::new();
-        for name in ["cacert", "cert", "key", "password-file"].into_iter().filter(|it| given.is_given(it)) {
-            flags += &format!(" --{name}={}", cli::shell_word(&given.text(name)));
+        for flag in repeated.filter_map(|name| cli::shell_flag(name, &given.text(name))) {
+            flags += &format!(" {flag}");
         }
         if given.bool("insecure-skip-tls-verify") {
             flags += " --insecure-skip-tls-verify";
-        }
-        if let Some(user) = given.text("user").split(':').next().filter(|name| !name.is_empty()) {
-            flags += &format!(" --user={}", cli::shell_word(user));
-        }
-        if given.is_given("auth-jwt-token") {
-            flags += " --auth-jwt-token=\"$TOKEN\"";
         }
         Self { flags, has_endpoints_variable }
     }

@@ -78,7 +78,7 @@ fn configuration(process: &Path, signature: &Signature) -> Option<Box<Config>> {
         return None;
     }
     let command_line = strings(&process.join("cmdline"))?;
-    if config::redact_arguments(&command_line) != config::redact_arguments(&signature.command_line) {
+    if gostd::redact::arguments(&command_line) != gostd::redact::arguments(&signature.command_line) {
         return None;
     }
     let variable =

@@ -29,18 +29,6 @@ pub(super) fn has_tls(url: &str) -> bool {
     url.starts_with("https:") || url.starts_with("unixs:")
 }
 
-/// `text` without the credentials and queries of the URLs in it. A query can hold a signature.
-pub(super) fn redact(text: &str) -> String {
-    let redact_word = |word: &str| {
-        let Some((scheme, rest)) = word.split_once("://").filter(|_| !word.contains("://@")) else {
-            return word.to_owned();
-        };
-        let rest = rest.rsplit_once('@').map_or(rest, |(_, host)| host);
-        format!("{scheme}://{}", rest.split('?').next().unwrap_or(rest))
-    };
-    text.split(' ').map(redact_word).collect::<Vec<_>>().join(" ")
-}
-
 fn is_unix(endpoint: &str) -> bool {
     endpoint.starts_with("unix:") || endpoint.starts_with("unixs:")
 }
@@ -64,11 +52,5 @@ mod tests {
             ["http://localhost:1", "https://127.0.0.9:1", "http://[::1]:1", "http://0.0.0.0:1", "unix:a"];
         assert_eq!(local.map(is_local), [true; 5]);
         assert_eq!(["http://10.0.0.1:1", "http://localhost.example:1"].map(is_local), [false; 2]);
-    }
-
-    #[test]
-    fn credentials_and_queries_are_removed() {
-        let text = "GET s3://key:se/cr@et@bucket/a and https://b/c?sig=secret failed for a@b, unix://@c";
-        assert_eq!(redact(text), "GET s3://bucket/a and https://b/c failed for a@b, unix://@c");
     }
 }

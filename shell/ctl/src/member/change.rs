@@ -16,7 +16,7 @@ pub(crate) const ADD: Command = Command {
     about: "Adds a member",
     flags: &[
         Flag::switch("learner", "add it as a learner (non-voting member)"),
-        Flag::text("peer-urls", "comma-separated peer URLs of the new member"),
+        Flag::text("peer-urls", "comma-separated peer URLs of the new member").may_be_empty(),
     ],
     run: Some(add),
     ..Command::EMPTY
@@ -42,7 +42,7 @@ pub(crate) const UPDATE: Command = Command {
     name: "update",
     usage: "<memberID or name> [options]",
     about: "Changes the peer URLs of a member",
-    flags: &[Flag::text("peer-urls", "comma-separated new peer URLs")],
+    flags: &[Flag::text("peer-urls", "comma-separated new peer URLs").may_be_empty()],
     run: Some(update),
     ..Command::EMPTY
 };

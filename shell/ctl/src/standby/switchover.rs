@@ -69,7 +69,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
 
 /// A closed stderr must not end the command while the primary is sealed. Ctrl-C closes it in a pipeline.
 fn say(line: &str) {
-    let _ = writeln!(std::io::stderr(), "{line}");
+    let _ = writeln!(std::io::stderr(), "{}", gostd::redact::text(line));
 }
 
 fn failure(mut error: switchover::Error) -> Failure {

@@ -144,7 +144,7 @@ pub(super) fn merge(samples: &[&Sample]) -> Overview {
     let mut lagging_watchers = on_members(&reports, |report| &report.lagging_watchers);
     lagging_watchers.sort_by_key(|row| Reverse(row.item.lag_revisions));
     let endpoint = |sample: &&Sample| EndpointRow {
-        endpoint: sample.urls.join(","),
+        endpoint: gostd::redact::text(&sample.urls.join(",")).into_owned(),
         member_id: sample.member_id.clone(),
         error: sample.error().map(|error| error.message.clone()),
         is_denied: sample.error().is_some_and(|error| error.is_denied),

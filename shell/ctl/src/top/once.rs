@@ -19,7 +19,8 @@ pub(super) fn run(mut poller: Poller, is_cluster: bool, format: Format) -> Resul
         }
     }
     if format == Format::Json {
-        print(serde_json::to_string(&overview).map_err(Failure::error)? + "\n");
+        let json = serde_json::to_string(&overview).map_err(Failure::error)? + "\n";
+        print(gostd::redact::text(&json).as_bytes());
     } else if !overview.members.is_empty() {
         print(tables(&overview, format));
     }

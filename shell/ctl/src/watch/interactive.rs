@@ -18,6 +18,7 @@ static LINES: Program = Program {
     hides_global_flags: true,
     groups: &[],
     footer: "",
+    rejects_empty_values: true,
 };
 
 /// The watches that run, and how each is asked how far it has come.

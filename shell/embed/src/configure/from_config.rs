@@ -141,7 +141,7 @@ fn site(config: &Config) -> SiteSettings {
         has_profiles: is_debugged || config.settings.bool("enable-pprof"),
         has_traces: is_debugged,
         pages: etcdhttp::Pages::default(),
-        command_line: config::redact_arguments(
+        command_line: gostd::redact::arguments(
             std::env::args_os().map(|word| word.to_string_lossy().into_owned()),
         ),
         compiler: "unknown",

@@ -2,7 +2,7 @@
 
 use super::source::{IDENTITY, RETRY_FOR, Source, TIMELINE, Terminal, now_us, time_text};
 use archive::{Cause, Restoration, Target};
-use cli::{Failure, Flag, Flags, Progress, shell_word, warn};
+use cli::{Failure, Flag, Flags, Progress, shell_flag, shell_word, warn};
 use std::path::Path;
 use std::time::Duration;
 
@@ -86,23 +86,23 @@ fn with_command(error: &archive::Error) -> Failure {
     ))
 }
 
-/// The command line `words` with a revision in place of its time, and without its passwords.
+/// The command line `words` with a revision in place of its time, and without its secrets.
 fn at_revision(words: &[String], timeline: &str, revision: i64) -> String {
     let (mut kept, mut words) = (Vec::new(), words.iter());
     while let Some(word) = words.next() {
         let (flag, value) =
             word.split_once('=').map_or((word.as_str(), None), |(flag, value)| (flag, Some(value)));
-        if !["--to-time", "--timeline", "--user", "--password"].contains(&flag) {
-            kept.push(shell_word(word));
+        let is_replaced =
+            |name: &&str| ["to-time", "timeline"].contains(name) || gostd::redact::takes_secret(name);
+        let Some(name) = flag.strip_prefix("--").filter(is_replaced) else {
+            kept.push(shell_word(&gostd::redact::text(word)));
             continue;
-        }
+        };
         let value = value.or_else(|| words.next().map(String::as_str)).unwrap_or_default();
-        match flag {
-            "--to-time" => kept.push(format!("--timeline={timeline} --to-revision={revision}")),
-            "--user" => {
-                kept.push(format!("--user={}", shell_word(value.split(':').next().unwrap_or_default())))
-            }
-            _ => {}
+        match name {
+            "to-time" => kept.push(format!("--timeline={timeline} --to-revision={revision}")),
+            "timeline" => {}
+            _ => kept.extend(shell_flag(name, value)),
         }
     }
     kept.join(" ")
@@ -151,11 +151,11 @@ pub(super) fn describe(
 mod tests {
     #[test]
     fn the_offered_command_has_the_other_flags_and_no_password() {
-        let line = "etcdutl|backup|recover|s3://b/p?region=x|--to-time|10m ago|--timeline=1|--user|root:pw|--password=pw|--prefix=a b";
+        let line = "etcdutl|backup|recover|s3://b/p?region=x|--to-time|10m ago|--timeline=1|--user|root:pw|--password=pw|--prefix=a b|--auth-jwt-token|pw";
         let words: Vec<_> = line.split('|').map(String::from).collect();
         assert_eq!(
             super::at_revision(&words, "T+1", 7),
-            "etcdutl backup recover 's3://b/p?region=x' --timeline=T+1 --to-revision=7 --user=root '--prefix=a b'"
+            "etcdutl backup recover 's3://b/p?region=x' --timeline=T+1 --to-revision=7 --user=root '--prefix=a b' --auth-jwt-token=\"$TOKEN\""
         );
     }
 }

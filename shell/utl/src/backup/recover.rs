@@ -20,13 +20,15 @@ use transfer::Transfer;
 
 pub(super) const COMMAND: Command = Command {
     name: "recover",
-    usage: "<URL> --prefix P (--to-revision N | --to-time T) --endpoints LIST [options]",
+    usage: "<URL> (--prefix P | --all-keys) (--to-revision N | --to-time T) --endpoints LIST [options]",
     about: "Puts missing keys back into a live cluster from a continuous backup",
     details: "Rebuilds the keys at a revision or time in TMPDIR, and puts those under --prefix that the cluster lacks. It \
               deletes nothing, and can be interrupted and rerun. The connection flags are those of etcdctl, and \
               default to its ETCDCTL_* variables.",
     flags: &[
-        Flag::text("auth-jwt-token", "JWT to authenticate with, instead of --user and --password"),
+        Flag::switch("all-keys", "recover the keys of all prefixes"),
+        Flag::text("auth-jwt-token", "JWT to authenticate with, instead of --user and --password")
+            .may_be_empty(),
         Flag::text("cacert", "CA bundle to verify server certificates with"),
         Flag::text("cert", "TLS client certificate file"),
         Flag::duration("command-timeout", "5s", "timeout of each request"),
@@ -34,7 +36,7 @@ pub(super) const COMMAND: Command = Command {
         Flag::switch("dry-run", "report what would be done, and write nothing"),
         Flag {
             kind: Kind::List,
-            ..Flag::text("endpoints", "comma-separated client endpoints of the cluster")
+            ..Flag::text("endpoints", "comma-separated client endpoints of the cluster").may_be_empty()
         },
         Flag::switch("insecure-skip-tls-verify", "skip verification of server certificates (insecure)"),
         Flag::switch("insecure-transport", "connect without TLS unless an endpoint or TLS flag asks for it")
@@ -42,20 +44,23 @@ pub(super) const COMMAND: Command = Command {
         Flag::text("key", "private key for --cert"),
         Flag::switch("list-all", "list every key, not only the first 20 of each outcome"),
         Flag::switch("overwrite", "also replace keys that now have another value"),
-        Flag::text("password", "the password of --user, which then is the name alone"),
-        Flag::text("prefix", "recover the keys with this prefix; '' for all keys"),
+        Flag::text("password", "the password of --user, which then is the name alone").may_be_empty(),
+        Flag::text("prefix", "recover the keys with this prefix"),
         Flag::duration("retry-timeout", "1m", "how long to retry while the cluster is unavailable"),
-        Flag::text("user", "authenticate as username[:password]; prompts for a missing password"),
+        Flag::text("user", "authenticate as username[:password]; prompts for a missing password")
+            .may_be_empty(),
         Flag::switch("without-expired-leases", "put keys whose lease has expired back without a lease"),
     ],
     shared_flags: point::FLAGS,
-    required: &["prefix"],
     run: Some(run),
     ..Command::EMPTY
 };
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let flags = &invocation.flags;
+    if flags.is_given("prefix") == flags.bool("all-keys") {
+        return Err(Failure::arguments("give either --prefix or --all-keys"));
+    }
     if !["to-revision", "to-time", "to-index"].iter().any(|name| flags.is_given(name)) {
         return Err(Failure::arguments(
             "give --to-revision or --to-time, with a point before the keys were lost",

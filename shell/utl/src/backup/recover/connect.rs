@@ -28,13 +28,12 @@ const PASSWORD_BYTES_MAX: u64 = 4096;
 
 pub(super) fn config(flags: &Flags) -> Result<Config, Failure> {
     let flags = with_variables(flags)?;
-    let mut endpoints: Vec<_> = flags.list("endpoints").iter().map(|text| text.trim().to_owned()).collect();
-    endpoints.retain(|endpoint| !endpoint.is_empty());
-    if endpoints.is_empty() {
+    if !flags.is_given("endpoints") {
         return Err(Failure::arguments(
             "name the cluster to write to, with --endpoints or ETCDCTL_ENDPOINTS",
         ));
     }
+    let endpoints = crate::endpoints(&flags)?;
     if flags.duration("command-timeout").is_zero() {
         return Err(Failure::arguments("--command-timeout must be positive, such as 5s"));
     }

@@ -48,12 +48,12 @@ impl<'a> Source<'a> {
     fn command(&self, flags: &[&str]) -> Command {
         let mut command = Command::new(ours("etcdutl"));
         let url = format!("file://{}", self.archive.path().display());
-        command.args(["backup", "recover", &url, &self.point, "--prefix="]).args(flags);
+        command.args(["backup", "recover", &url, &self.point, "--all-keys"]).args(flags);
         command
     }
 
     fn recover(&self, endpoints: &str, flags: &[&str]) -> Outcome {
-        self.archive.run("recover", &[&[&self.point, "--prefix=", "--endpoints", endpoints], flags].concat())
+        self.archive.run("recover", &[&[&self.point, "--all-keys", "--endpoints", endpoints], flags].concat())
     }
 }
 
