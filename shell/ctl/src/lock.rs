@@ -32,20 +32,23 @@ before a command that has flags:
 
 $ lock <lockname> -- <command> --flag
 
-The lock is lost if its lease expires or is revoked, or its key is deleted. That prints a warning, and the command
-keeps running. With --stop-on-loss, the command and its child processes get SIGTERM, and SIGKILL after 5 seconds.
-The next holder can start while they are still exiting, so fence writes with ETCD_LOCK_KEY and ETCD_LOCK_REV.
+The lock is lost if its lease expires or is revoked, or its key is deleted. The command and its child processes then
+get SIGTERM, and SIGKILL after 5 seconds, and the exit code is 1. The next holder can start while they are still
+exiting, so fence writes with ETCD_LOCK_KEY and ETCD_LOCK_REV. A SIGKILL to etcdctl also kills them.
 
-With --stop-on-loss, a SIGTERM, SIGHUP or SIGQUIT to etcdctl stops the command in the same way, and then releases the lock.
-So does a SIGINT, except on a terminal, where the command gets Ctrl-C itself and decides.
-A SIGKILL to etcdctl also kills the command and its child processes.
+After a SIGTERM, SIGHUP or SIGQUIT to etcdctl, they get SIGTERM, and the lock is held until they have exited. The same
+goes for SIGINT, except on a terminal, where the command gets Ctrl-C itself and decides. They get SIGKILL at a second
+signal, or after 5 seconds if --stop-on-loss is given explicitly.
+
+With --stop-on-loss=false, the command keeps running in all these cases, and a lost lock only prints a warning.
 
 If the lock cannot be released within 15 seconds, or within --command-timeout if that is longer, the exit code is 1,
 unless the command has failed with its own.",
     flags: &[
-        Flag::switch("stop-on-loss", "if the lock is lost, stop the command and exit with code 1"),
+        Flag::switch("stop-on-loss", "stop the command if the lock is lost or etcdctl is killed; false lets it run on").default("true"),
         Flag::int("ttl", "TTL of the session lease in seconds; a dead holder's lock is released after it").default("10"),
     ],
+    has_target_argument: true,
     run: Some(run),
     ..Command::EMPTY
 };
@@ -101,7 +104,10 @@ async fn hold(
         acquired = lock.acquire() => acquired.map_err(Failure::error)?,
         () = interrupt.wait() => return Err(Failure::error(INTERRUPTED)),
     };
-    let held = Held { lease, lock, name, stops_on_loss: session.flags.bool("stop-on-loss") };
+    let stops_on_loss = session.flags.bool("stop-on-loss");
+    // Under Go's etcdctl, a command may take as long as it needs for a graceful shutdown.
+    let signal_grace = (stops_on_loss && session.flags.is_given("stop-on-loss")).then_some(job::GRACE);
+    let held = Held { lease, lock, name, stops_on_loss, signal_grace };
     if command.is_empty() {
         held.keep(session.style, interrupt).await
     } else {
@@ -115,6 +121,8 @@ struct Held<'a> {
     lock: Lock<'a>,
     name: &'a [u8],
     stops_on_loss: bool,
+    /// How long the command has to exit after a signal to etcdctl, while the lock is still held.
+    signal_grace: Option<Duration>,
 }
 
 impl Held<'_> {
@@ -154,7 +162,10 @@ impl Held<'_> {
                 biased;
                 signal = interrupt.next() => if stops_command(signal, self.stops_on_loss, is_init) {
                     job.terminate();
-                    job.wait_or_kill(self.stops_on_loss.then_some(job::GRACE), interrupt).await;
+                    tokio::select! {
+                        () = job.wait_or_kill(self.signal_grace, interrupt) => {}
+                        cause = &mut lost, if self.stops_on_loss => self.handle_loss(cause, &job, interrupt).await?,
+                    }
                     break job.outcome_of_stop().await;
                 },
                 cause = &mut lost, if !is_lost => {
@@ -194,7 +205,7 @@ impl Held<'_> {
         }
     }
 
-    /// Prints the warning. Under `--stop-on-loss`, it also stops the command and fails.
+    /// Prints the warning. Unless `--stop-on-loss=false`, it also stops the command and fails.
     async fn handle_loss(
         &self,
         cause: &str,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
-/// How long the command gets between SIGTERM and SIGKILL under `--stop-on-loss`.
+/// How long the command gets between SIGTERM and SIGKILL once the lock is lost.
 pub(super) const GRACE: Duration = Duration::from_secs(5);
 /// A process of another user cannot be killed, and one that waits for a disk exits late.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -251,7 +251,7 @@ fn dropped_arguments_and_empty_prefixes_are_mentioned() {
 }
 
 #[test]
-fn a_lost_lock_is_mentioned_and_can_stop_the_command() {
+fn a_lost_lock_stops_the_command_unless_it_may_run_on() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
     let place = Place::new("lost-lock");
     let server = place.start(&ours("etcd"), &[]);
@@ -265,11 +265,15 @@ fn a_lost_lock_is_mentioned_and_can_stop_the_command() {
     };
     let read = |name: &str| std::fs::read_to_string(place.path().join(name)).expect("the command wrote it");
     assert_eq!(ctl.quiet("lock kept --stop-on-loss echo done"), "done\n");
-    ctl.check("lock kept --stop-on-loss -- sh -c 'exit 7'", 7, "Error: exit status 7");
+    ctl.check("lock kept -- sh -c 'exit 7'", 7, "Error: exit status 7");
 
-    // Without the flag, the command goes on and its exit code counts.
-    let mut plain = spawn("lock a -- sh -c 'echo started; until [ -e end ]; do sleep 0.05; done'", "started");
-    let mut holder = spawn("lock b", "b/");
+    // With the flag off, the command goes on and its exit code counts.
+    let mut plain = spawn(
+        "lock a --stop-on-loss=false -- sh -c 'echo started; until [ -e end ]; do sleep 0.05; done'",
+        "started",
+    );
+    let mut holder = spawn("lock b --stop-on-loss=false", "b/");
+    let mut loser = spawn("lock b2", "b2/");
     let mut leader = spawn("elect c me", "me");
     ctl.quiet("del a --from-key");
     plain.wait_for("Warning: lost the lock \"a\": its key was deleted");
@@ -277,15 +281,16 @@ fn a_lost_lock_is_mentioned_and_can_stop_the_command() {
     leader.wait_for("Warning: lost the leadership of \"c\"");
     std::fs::write(place.path().join("end"), "").expect("a file can be made");
     assert_eq!([plain.wait().code(), holder.stop().code(), leader.stop().code()], [Some(0); 3]);
+    assert_eq!(loser.wait().code(), Some(1));
 
     // The descendants: an orphan in a session of its own, and a child that ignores SIGTERM.
     let script = "(setsid sleep 300 & echo $! >orphan); trap \"\" TERM; sleep 300 & echo $! >stubborn; echo started; wait";
-    let mut revoked = spawn(&format!("lock d --stop-on-loss -- sh -c '{script}'"), "started");
+    let mut revoked = spawn(&format!("lock d -- sh -c '{script}'"), "started");
     let key = ctl.quiet("get d/ --prefix --keys-only");
     ctl.quiet(&format!("lease revoke {}", key.trim().trim_start_matches("d/")));
     revoked.wait_for("Warning: lost the lock \"d\"");
 
-    let mut cut_off = spawn("lock e --stop-on-loss --ttl=3 -- sh -c 'echo started; sleep 300'", "started");
+    let mut cut_off = spawn("lock e --ttl=3 -- sh -c 'echo started; sleep 300'", "started");
     server.kill();
     for lock in [&mut revoked, &mut cut_off] {
         assert_eq!(lock.wait().code(), Some(1));
@@ -385,7 +390,7 @@ fn blocked_output_does_not_keep_a_command_running_without_its_lock() {
     let place = Place::new("blocked-loss");
     let _server = place.start(&ours("etcd"), &[]);
     let ctl = Ctl(&programs, place.endpoint());
-    let line = "lock l --stop-on-loss --ttl=600 -- sh -c 'echo $$ >new; mv new pid; exec sleep 100'";
+    let line = "lock l --ttl=600 -- sh -c 'echo $$ >new; mv new pid; exec sleep 100'";
     let mut lock = Blocked::spawn(ctl.command(line), &place);
     let command = pid(&until("the command", || std::fs::read_to_string(place.path().join("pid")).ok()));
     ctl.quiet("del l/ --prefix");
@@ -401,7 +406,7 @@ fn a_killed_etcdctl_takes_its_command_with_it_and_one_that_exits_leaves_a_daemon
     let place = Place::new("killed-lock");
     let _server = place.start(&ours("etcd"), &[]);
     let spawn = |name: &str, script: &str| {
-        let line = format!("lock {name} --stop-on-loss --ttl=600 -- sh -c '{script}'");
+        let line = format!("lock {name} --ttl=600 -- sh -c '{script}'");
         let mut command = Ctl(&programs, place.endpoint()).command(&line);
         command.current_dir(place.path());
         Server::spawn(command, place.path())
@@ -423,7 +428,7 @@ fn a_killed_etcdctl_takes_its_command_with_it_and_one_that_exits_leaves_a_daemon
 
     // Ctrl-C signals the process group, and a shell's background processes ignore it.
     let lock = Ctl(&programs, place.endpoint())
-        .command("lock c --stop-on-loss -- sh -c '(echo started; exec sleep 300) & echo $! >background; echo noted; wait'");
+        .command("lock c -- sh -c '(echo started; exec sleep 300) & echo $! >background; echo noted; wait'");
     let mut command = Command::new("env");
     command.arg("--default-signal=INT").arg(lock.get_program()).args(lock.get_args());
     command.current_dir(place.path()).process_group(0);
@@ -502,6 +507,29 @@ fn signals_stop_the_command_before_the_lock_is_released() {
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).expect("a mask");
     assert_eq!(u64::from_str_radix(ignored.trim(), 16).map(|mask| mask & 1), Ok(1), "SIGHUP stays ignored");
     assert_eq!(nohup.stop().code(), Some(7));
+}
+
+#[test]
+fn a_graceful_shutdown_may_take_its_time_while_the_lock_is_held() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let place = Place::new("slow-shutdown");
+    let _server = place.start(&ours("etcd"), &[]);
+    let ctl = Ctl(&programs, place.endpoint());
+    let script = "trap \"echo stopping\" TERM; echo started; until [ -e end ]; do sleep 0.05; done; exit 7";
+    let [mut patient, mut lost, mut explicit] = ["patient", "lost", "explicit --stop-on-loss"].map(|name| {
+        let mut command = ctl.command(&format!("lock {name} --ttl=600 -- sh -c '{script}'"));
+        command.current_dir(place.path());
+        let mut running = Server::spawn(command, place.path());
+        running.wait_for("started");
+        running.signal(Signal::TERM);
+        running.wait_for("stopping");
+        running
+    });
+    ctl.quiet("del lost/ --prefix");
+    assert_eq!([lost.wait().code(), explicit.wait().code()], [Some(1), Some(255)]);
+    assert!(ctl.quiet("get patient/ --prefix").starts_with("patient/"));
+    std::fs::write(place.path().join("end"), "").expect("a file can be made");
+    assert_eq!(patient.wait().code(), Some(7));
 }
 
 /// The first process of a new PID namespace.
