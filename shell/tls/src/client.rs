@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
@@ -19,7 +20,7 @@ use crate::error_text::of_handshake;
 use crate::files::Identity;
 use crate::parameters::Parameters;
 use crate::reloading::{Load, Reloading};
-use crate::validity::{Loaded, Validity};
+use crate::validity::{Loaded, RecordingResolver, Validity};
 use crate::verify::{AnyServer, Verifier};
 use crate::x509::path::TrustStore;
 
@@ -111,6 +112,19 @@ impl Client {
     where
         IO: AsyncRead + AsyncWrite + Unpin,
     {
+        self.connect_with(io, host, None).await
+    }
+
+    /// As [`Client::connect`]. If the server asks for a certificate, `accepted_cas` gets the names of the CAs that it lists.
+    pub(crate) async fn connect_with<IO>(
+        &self,
+        io: IO,
+        host: &str,
+        accepted_cas: Option<Arc<Mutex<Vec<String>>>>,
+    ) -> io::Result<ClientStream<IO>>
+    where
+        IO: AsyncRead + AsyncWrite + Unpin,
+    {
         let host = self.server_name.as_deref().unwrap_or(host);
         let host = host.trim_start_matches('[').trim_end_matches(']');
         // A zone says which way to go, not where.
@@ -122,6 +136,10 @@ impl Client {
             Arc::make_mut(&mut config)
                 .dangerous()
                 .set_certificate_verifier(Arc::new(verifier.for_host(host)));
+        }
+        if let Some(names) = accepted_cas {
+            let resolver = &mut Arc::make_mut(&mut config).client_auth_cert_resolver;
+            *resolver = Arc::new(RecordingResolver { inner: resolver.clone(), names });
         }
         // rustls cannot send a name such as `etcd.1`. Given an address, it sends no SNI.
         let name = name.unwrap_or_else(|_| Ipv4Addr::UNSPECIFIED.into());

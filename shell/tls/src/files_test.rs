@@ -88,4 +88,13 @@ fn crls_revoke_in_every_form_and_damaged_ones_are_rejected() {
     assert_eq!(revokes(&version1(&[])), Some(false));
     assert_eq!(revokes(&version1(&sequence(&[&entry]))), Some(true));
     assert_eq!(revokes(&version1(&sequence(&[&empty, &entry]))), None);
+
+    let leaf = crate::certificate::Certificate::read(&chain[0]).unwrap();
+    for (key, expected) in [(&*leaf.public_key().subject_public_key.data, true), (b"another", false)] {
+        let extension = crate::Crl::keys_extension(&[crate::KeyDigest::of(key)].into());
+        assert_eq!(
+            revokes(&version1(&element(crate::der::FIELD_0, &sequence(&[&extension])))),
+            Some(expected)
+        );
+    }
 }

@@ -23,6 +23,7 @@
 //! secrecy (`docs/compat.md`, TLS). Sessions are never resumed, so that every handshake passes every check.
 
 mod allowed;
+mod bundle;
 mod certificate;
 mod client;
 mod der;
@@ -53,6 +54,7 @@ mod handshake_test;
 mod testing;
 
 pub use allowed::Allowed;
+pub use bundle::cas_above_issuer;
 pub use client::{Client, ClientOptions, ClientStream, Trust};
 pub use error::Error;
 pub use error_text::{RejectedCertificate, describe, described, is_untrusted_server};
@@ -60,8 +62,10 @@ pub use files::Identity;
 pub use handshaker::Handshaker;
 pub use parameters::Parameters;
 pub use pem::first_pem_block;
+pub use revoked::{Crl, KeyDigest};
 pub use server::{Accepted, ClientAuthentication, Role, Server, ServerOptions, ServerStream};
-pub use validity::{Loaded, Validity};
+pub use validity::{Loaded, Presented, Validity};
+pub use x509::path::check_new_chain;
 #[doc(hidden)]
 pub use x509::path::fuzz_certificate;
 

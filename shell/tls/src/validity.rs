@@ -2,9 +2,13 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
-use x509_parser::prelude::{FromDer as _, X509Certificate};
+use rustls::SignatureScheme;
+use rustls::client::ResolvesClientCert;
+use rustls::sign::CertifiedKey;
+use x509_parser::prelude::{FromDer as _, X509Certificate, X509Name};
 
 use crate::Client;
 use crate::certificate::{Certificate, Purpose};
@@ -38,6 +42,16 @@ pub struct Loaded {
     pub reloads: u64,
 }
 
+/// What a server shows in a handshake.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Presented {
+    /// Its own certificate first. Empty without TLS.
+    pub chain: Vec<Validity>,
+    /// The names of the CAs whose client certificates it accepts, if it asks for one. They are not escaped.
+    pub accepted_cas: Vec<String>,
+}
+
 impl Validity {
     /// Those of the certificates in a PEM file. Other blocks are skipped.
     ///
@@ -65,7 +79,8 @@ impl Validity {
         Certificate::read(&der).is_ok_and(|certificate| certificate.check_purpose(Purpose::Client).is_err())
     }
 
-    pub(crate) fn of_der(der: &[u8]) -> Option<Self> {
+    /// That of a certificate in DER.
+    pub fn of_der(der: &[u8]) -> Option<Self> {
         let (_, certificate) = X509Certificate::from_der(der).ok()?;
         Some(Self {
             subject: certificate.subject().to_string(),
@@ -78,31 +93,51 @@ impl Validity {
 }
 
 impl Client {
-    /// Makes a handshake over `route`, sends no data, and returns the chain that the server presented, its own certificate
-    /// first. The chain is empty if the route has no TLS. The caller sets the timeout.
+    /// Makes a handshake over `route`, and sends no data. The caller sets the timeout.
     ///
     /// # Errors
     /// The connection or the handshake fails.
-    pub async fn server_chain(&self, route: &dial::Route) -> io::Result<Vec<Validity>> {
-        let recorder = Recorder { client: self, chain: Mutex::default() };
+    pub async fn inspect(&self, route: &dial::Route) -> io::Result<Presented> {
+        let recorder = Recorder { client: self, presented: Mutex::default() };
         route.connect(dial::SocketOptions::default(), &recorder).await?;
-        Ok(recorder.chain.into_inner())
+        Ok(recorder.presented.into_inner())
     }
 }
 
-/// Keeps the chain of the last handshake, which is the one with the server if a proxy has TLS too.
+/// Keeps the result of the last handshake, which is the one with the server if a proxy has TLS too.
 struct Recorder<'a> {
     client: &'a Client,
-    chain: Mutex<Vec<Validity>>,
+    presented: Mutex<Presented>,
 }
 
 impl dial::Tls for Recorder<'_> {
     fn handshake<'a>(&'a self, io: dial::Stream, host: &'a str) -> dial::Handshake<'a> {
         Box::pin(async move {
-            let stream = self.client.connect(io, host).await?;
-            let presented = stream.get_ref().1.peer_certificates().unwrap_or_default();
-            *self.chain.lock() = presented.iter().filter_map(|der| Validity::of_der(der)).collect();
+            let names = Arc::new(Mutex::new(Vec::new()));
+            let stream = self.client.connect_with(io, host, Some(names.clone())).await?;
+            let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+            let chain = chain.iter().filter_map(|der| Validity::of_der(der)).collect();
+            *self.presented.lock() = Presented { chain, accepted_cas: names.lock().clone() };
             Ok(Box::new(stream) as dial::Stream)
         })
+    }
+}
+
+/// Keeps the names of the CAs in a server's request for a certificate.
+#[derive(Debug)]
+pub(crate) struct RecordingResolver {
+    pub(crate) inner: Arc<dyn ResolvesClientCert>,
+    pub(crate) names: Arc<Mutex<Vec<String>>>,
+}
+
+impl ResolvesClientCert for RecordingResolver {
+    fn resolve(&self, cas: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        let names = cas.iter().filter_map(|der| X509Name::from_der(der).ok());
+        *self.names.lock() = names.map(|(_, name)| name.to_string()).collect();
+        self.inner.resolve(cas, schemes)
+    }
+
+    fn has_certs(&self) -> bool {
+        self.inner.has_certs()
     }
 }

@@ -1,5 +1,6 @@
 //! The diagnosis: pure functions from the facts to findings and gaps. docs/internals/doctor.md lists the codes.
 
+mod bundles;
 mod certificates;
 mod choice;
 mod commits;
@@ -54,6 +55,7 @@ pub(super) fn diagnose(facts: &Facts, etcdctl: &Etcdctl) -> Report {
     coverage::check(&mut exam);
     services::check_waiting(&mut exam);
     certificates::check(&mut exam);
+    bundles::check(&mut exam);
     if !cluster.members.is_empty() {
         // Causes come before their symptoms.
         if !is_split {

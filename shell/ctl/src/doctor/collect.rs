@@ -28,7 +28,7 @@ pub(super) async fn collect(access: Access, timeout: Duration, flags: &Flags) ->
     // Before any connection to a peer port, which would look like a caller's.
     lookups.finish(&mut facts, halfway).await;
     let cluster = Cluster::of(&facts);
-    let (hashes, mut chains, relayed, lacks, tokens, peer_ports, standby_backup) = tokio::join!(
+    let (hashes, (mut chains, accepted_cas), relayed, lacks, tokens, peer_ports, standby_backup) = tokio::join!(
         hashes::collect(&cluster, &callers, flags.bool("hash"), end),
         server_chains(&access, &cluster, end),
         relayed(&cluster, &callers, access.step, end),
@@ -45,7 +45,7 @@ pub(super) async fn collect(access: Access, timeout: Duration, flags: &Flags) ->
             chains.push(Chain { origin: origin(flags.text(flag)), certificates });
         }
     }
-    Facts { hashes, chains, relayed, lacks, tokens, peer_ports, standby_backup, ..facts }
+    Facts { hashes, chains, accepted_cas, relayed, lacks, tokens, peer_ports, standby_backup, ..facts }
 }
 
 /// Visits all members at least twice, to get rates. Symptoms that an election or a restart also has must outlast
@@ -164,8 +164,12 @@ async fn peer_ports(
     tasks.join_all().await.into_iter().flatten().collect()
 }
 
-/// The certificates at the client and peer URLs that have TLS.
-async fn server_chains(access: &Arc<Access>, cluster: &Cluster<'_>, end: Instant) -> Vec<Chain> {
+/// The certificates at the client and peer URLs that have TLS, and the CAs that these accept.
+async fn server_chains(
+    access: &Arc<Access>,
+    cluster: &Cluster<'_>,
+    end: Instant,
+) -> (Vec<Chain>, BTreeMap<Origin, Vec<String>>) {
     let visited = cluster.facts.visits.iter().map(|visit| (&visit.url, Origin::ClientUrl(visit.url.clone())));
     let peers = cluster.members.iter().filter(|member| member.presence != Presence::Unstarted);
     let peers = peers.flat_map(|member| &member.peer_urls).map(|url| (url, Origin::PeerUrl(url.clone())));
@@ -179,15 +183,18 @@ async fn server_chains(access: &Arc<Access>, cluster: &Cluster<'_>, end: Instant
         }
         let (access, url) = (access.clone(), url.clone());
         tasks.spawn(async move {
-            Chain {
-                origin,
-                certificates: timeout_at(end, access.chain(&url)).await.unwrap_or(Err(Fault::Silent)),
-            }
+            (origin, timeout_at(end, access.inspect(&url)).await.unwrap_or(Err(Fault::Silent)))
         });
     }
-    chains.extend(tasks.join_all().await);
+    let mut accepted_cas = BTreeMap::new();
+    for (origin, presented) in tasks.join_all().await {
+        if let Ok(presented) = &presented {
+            accepted_cas.insert(origin.clone(), presented.accepted_cas.clone());
+        }
+        chains.push(Chain { origin, certificates: presented.map(|it| it.chain) });
+    }
     chains.sort_by(|a, b| a.origin.cmp(&b.origin));
-    chains
+    (chains, accepted_cas)
 }
 
 /// An oxetcd member hears from its peers over the peer port. That helps where their client URLs are out of reach, and while

@@ -32,6 +32,8 @@ pub(super) struct Facts {
     /// `--allow-unchecked`.
     pub allowed_gaps: Vec<super::report::Check>,
     pub chains: Vec<Chain>,
+    /// By URL: the names of the CAs whose client certificates it accepts.
+    pub accepted_cas: BTreeMap<Origin, Vec<String>>,
     /// By member ID: what an oxetcd member has heard from peers that could not be visited.
     pub relayed: BTreeMap<u64, Relayed>,
 }

@@ -13,7 +13,7 @@ use proto::etcdserverpb as pb;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
-use tls::Validity;
+use tls::Presented;
 use tokio::time::timeout;
 use types::{HealthReason, ProbeLine};
 use usage::standby::StandbyStatus;
@@ -96,9 +96,9 @@ impl Access {
         }
     }
 
-    /// The certificates that the server at `url` presents.
-    pub(super) async fn chain(&self, url: &str) -> Result<Vec<Validity>, Fault> {
-        let shaking = async { self.inspecting_tls.server_chain(&self.route(url).await?).await };
+    /// What the server at `url` shows in a TLS handshake.
+    pub(super) async fn inspect(&self, url: &str) -> Result<Presented, Fault> {
+        let shaking = async { self.inspecting_tls.inspect(&self.route(url).await?).await };
         timeout(self.step, shaking).await.map_err(|_| Fault::Silent)?.map_err(Fault::other)
     }
 

@@ -111,7 +111,7 @@ impl TrustStore {
         }
         let intermediates = intermediates.iter().map(Certificate::read).collect::<Result<Vec<_>, _>>()?;
         if self.certificates.iter().any(|trusted| trusted.as_ref() == leaf.as_raw()) {
-            return validate(&[leaf], now, purpose);
+            return validate(&[leaf], now, Some(purpose));
         }
         leaf.check_validity(now)?;
         let mut search = Search { store: self, intermediates: &intermediates, now, purpose, tried: 0 };
@@ -155,7 +155,11 @@ impl Search<'_> {
             }
             let longer = [path, &[issuer]].concat();
             let outcome = signature::check_issued(child, issuer).and_then(|()| {
-                if is_trusted { validate(&longer, self.now, self.purpose) } else { self.extend(&longer) }
+                if is_trusted {
+                    validate(&longer, self.now, Some(self.purpose))
+                } else {
+                    self.extend(&longer)
+                }
             });
             match outcome {
                 Ok(()) => return Ok(()),
@@ -174,13 +178,17 @@ fn is_same_entity(one: &Certificate<'_>, other: &Certificate<'_>) -> bool {
 }
 
 /// Checks everything but the signatures of a complete path, leaf first.
-fn validate(path: &[&Certificate<'_>], now: UnixTime, purpose: Purpose) -> Result<(), CertificateError> {
+fn validate(
+    path: &[&Certificate<'_>],
+    now: UnixTime,
+    purpose: Option<Purpose>,
+) -> Result<(), CertificateError> {
     for (depth, certificate) in path.iter().enumerate() {
         if well_formed::has_unhandled_critical_extension(certificate) {
             return Err(CertificateError::UnhandledCriticalExtension);
         }
         certificate.check_validity(now)?;
-        certificate.check_purpose(purpose)?;
+        purpose.map_or(Ok(()), |purpose| certificate.check_purpose(purpose))?;
         // Go counts self-issued intermediates too.
         if certificate.path_length().is_some_and(|most| depth.saturating_sub(1) > most as usize) {
             return Err(rejected("too many intermediates for path length constraint"));
@@ -192,6 +200,33 @@ fn validate(path: &[&Certificate<'_>], now: UnixTime, purpose: Purpose) -> Resul
     if policies::are_valid(path) { Ok(()) } else { Err(rejected("no valid chains built: invalid policies")) }
 }
 
+/// Checks that the CAs of `chain` can vouch for its first certificate, now and for each purpose that it names. The chain is in
+/// DER and in order. Its signatures are not checked.
+///
+/// # Errors
+/// Why a member or client would reject the certificate. The text is not escaped.
+pub fn check_new_chain(chain: &[&[u8]]) -> Result<(), String> {
+    let reason = |error| crate::error_text::of_certificate(&error);
+    let chain: Vec<_> = chain.iter().map(|der| CertificateDer::from(*der)).collect();
+    let path = chain.iter().map(Certificate::read).collect::<Result<Vec<_>, _>>().map_err(reason)?;
+    let Some((leaf, cas)) = path.split_first() else { return Ok(()) };
+    if let Some(ca) = cas.iter().find(|ca| !ca.may_sign()) {
+        return Err(format!("\"{}\" may not sign certificates", ca.subject()));
+    }
+    let purposes = [(Purpose::Client, "clientAuth"), (Purpose::Server, "serverAuth")];
+    let mut lacks = Vec::new();
+    for (purpose, name) in purposes.into_iter().filter(|(purpose, _)| leaf.check_purpose(*purpose).is_ok()) {
+        let ca = cas.iter().find(|ca| ca.check_purpose(purpose).is_err());
+        lacks.extend(ca.map(|ca| format!("the extended key usage of \"{}\" lacks {name}", ca.subject())));
+    }
+    // A certificate that names no purpose needs only one.
+    let tolerated = usize::from(matches!(leaf.extended_key_usage(), Ok(None)));
+    if lacks.len() > tolerated {
+        return Err(lacks.join(", and "));
+    }
+    validate(&Vec::from_iter(&path), UnixTime::now(), None).map_err(reason)
+}
+
 /// For the fuzz target, which cannot make signatures: whether `der` passes every other rule as its own issuer.
 #[doc(hidden)]
 pub fn fuzz_certificate(der: &[u8]) -> bool {
@@ -200,6 +235,6 @@ pub fn fuzz_certificate(der: &[u8]) -> bool {
     let begin = certificate.validity().not_before.timestamp().unsigned_abs();
     let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(begin));
     let _forged = signature::check_issued(&certificate, &certificate);
-    validate(&[&certificate; 3], now, Purpose::Client).is_ok()
+    validate(&[&certificate; 3], now, Some(Purpose::Client)).is_ok()
         && super::hostname::covers(&certificate, "a.test")
 }

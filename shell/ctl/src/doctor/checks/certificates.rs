@@ -163,7 +163,7 @@ fn expiry(certificate: &Validity, origin: &Origin, now: i64) -> Option<Finding> 
     }))
 }
 
-fn place(origin: &Origin) -> String {
+pub(super) fn place(origin: &Origin) -> String {
     match origin {
         Origin::ClientUrl(url) => format!("the client URL {url}"),
         Origin::PeerUrl(url) => format!("the peer URL {url}"),

@@ -358,6 +358,24 @@ fn a_certificate_gets_notice_in_proportion_to_its_lifetime_and_unused_cas_are_ig
 }
 
 #[test]
+fn a_port_that_accepts_the_root_of_its_ca_is_reported() {
+    let chain = [("m1", "etcd"), ("etcd", "root")].map(|(subject, issuer)| {
+        let mut it = Validity::default();
+        (it.subject, it.issuer) = (subject.into(), issuer.into());
+        (it.not_before, it.not_after) = (NOW - DAY, NOW + 99 * DAY);
+        it
+    });
+    let accepting = |names: &str| {
+        let origin = Origin::ClientUrl("https://m1:2379".into());
+        let accepted_cas = [(origin.clone(), names.split(' ').map(String::from).collect())].into();
+        Facts { chains: vec![Chain { origin, certificates: Ok(chain.to_vec()) }], accepted_cas, ..healthy(1) }
+    };
+    check(&accepting("etcd other"), Verdict::Healthy, &[]);
+    let report = check(&accepting("etcd root"), Verdict::Warning, &["ca-bundle-too-wide"]);
+    assert_eq!(report.findings[0].fix[0].commands, ["etcdutl cert trim --dir DIR"]);
+}
+
+#[test]
 fn a_loss_of_backup_history_does_not_hide_that_the_backup_fails() {
     let lost = "oxetcd_backup_lag_seconds 200\noxetcd_backup_problem{problem=\"history_lost\"} 1";
     assert_eq!(codes_with(lost), ["backup-history-lost"]);
