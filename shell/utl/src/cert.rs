@@ -5,32 +5,48 @@
 mod ca;
 mod certificate;
 mod cluster;
+mod crl;
 mod init;
 mod inventory;
 mod issue;
+mod keys;
 mod layout;
+mod ledger;
+mod lifetime;
 mod list;
 mod member;
 mod pem;
 mod pem_blocks;
 mod probe;
 mod probe_targets;
+mod publish;
 mod renew;
+mod revoke;
 mod rotate;
 mod sign;
 #[cfg(test)]
 mod tests;
 mod text;
 mod transaction;
+mod trim;
+mod vouch;
 
-use cli::{Command, Failure, Flag, Flags, Kind};
+use cli::{Command, Failure, Flag, Flags, Invocation, Kind};
+use std::path::{Path, PathBuf};
 
 pub(crate) use init::COMMAND as INIT;
 
 pub(crate) const COMMAND: Command = Command {
     name: "cert",
-    about: "Lists, issues and renews certificates, and rotates CAs",
-    commands: &[issue::COMMAND, list::COMMAND, renew::COMMAND, rotate::COMMAND],
+    about: "Lists, issues, renews and revokes certificates, and rotates CAs",
+    commands: &[
+        issue::COMMAND,
+        list::COMMAND,
+        renew::COMMAND,
+        revoke::COMMAND,
+        rotate::COMMAND,
+        trim::COMMAND,
+    ],
     ..Command::EMPTY
 };
 
@@ -41,6 +57,19 @@ fn days(flags: &Flags) -> Result<Option<i64>, Failure> {
         days @ 1..=DAYS_MAX => Ok(Some(days)),
         _ => Err(Failure::arguments(format!("--days must be between 1 and {DAYS_MAX}"))),
     }
+}
+
+/// The arguments, each relative to `root` or else to the working directory.
+fn named_paths(root: &Path, invocation: &Invocation) -> Result<Vec<PathBuf>, Failure> {
+    let mut paths = Vec::new();
+    for path in (0..).map_while(|position| invocation.file(position)) {
+        if path.as_os_str().is_empty() {
+            return Err(Failure::arguments("an argument is empty; name a file or subdirectory of --dir"));
+        }
+        let found = root.join(&path).canonicalize().or_else(|_| path.canonicalize());
+        paths.push(found.map_err(text::cannot("find", &root.join(&path)))?);
+    }
+    Ok(paths)
 }
 
 const DAYS_DEFAULT: i64 = 365;

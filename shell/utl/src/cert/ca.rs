@@ -15,8 +15,6 @@ pub(super) struct Ca {
     pub current: Identity,
     /// Present from the first stage of a rotation to the last.
     pub next: Option<Identity>,
-    /// The serial numbers in its CRLs in the directory.
-    pub revoked: Vec<Vec<u8>>,
 }
 
 impl Ca {
@@ -24,14 +22,7 @@ impl Ca {
         let file = PemFile::read(&path.canonicalize().map_err(cannot("read", path))?)?;
         let key_path = key_next_to(path)?;
         let key_file = PemFile::read(&key_path.canonicalize().map_err(cannot("read", &key_path))?)?;
-        let mut ca = Self {
-            role,
-            current: identity(&file, &key_file)?,
-            file,
-            key_file,
-            next: None,
-            revoked: Vec::new(),
-        };
+        let mut ca = Self { role, current: identity(&file, &key_file)?, file, key_file, next: None };
         if ca.next_path().exists() {
             let next = PemFile::read(&ca.next_path())?;
             let identity = identity(&next, &next)?;
@@ -48,19 +39,14 @@ impl Ca {
         self.key_file.path.with_added_extension("next")
     }
 
-    /// Takes the serial numbers from a file in PEM or DER, if it is a CRL of this CA or its successor.
-    pub(super) fn add_crl(&mut self, file: &[u8]) {
-        let der = tls::first_pem_block(file).unwrap_or(file.to_vec());
-        let Ok((_, crl)) = x509_parser::parse_x509_crl(&der) else { return };
-        let is_issuer = |ca: &Identity| ca.certificate.x509().subject().as_raw() == crl.issuer().as_raw();
-        if self.next.iter().chain([&self.current]).any(is_issuer) {
-            self.revoked.extend(crl.iter_revoked_certificates().map(|it| it.raw_serial().to_vec()));
-        }
+    /// Its own, and that of its successor.
+    pub(super) fn certificates(&self) -> Vec<&Certificate> {
+        [&self.current].into_iter().chain(&self.next).map(|ca| &ca.certificate).collect()
     }
 
     /// Whether this CA or its successor has signed `certificate`.
     pub(super) fn has_issued(&self, certificate: &Certificate) -> bool {
-        self.next.iter().chain([&self.current]).any(|ca| certificate.is_issued_by(&ca.certificate))
+        self.certificates().iter().any(|ca| certificate.is_issued_by(ca))
     }
 
     /// The successor, once it has signed one of `files`. Until then, members may not trust it.
@@ -87,5 +73,13 @@ fn identity(file: &PemFile, key_file: &PemFile) -> Result<Identity, Failure> {
     if !certificate.is_ca() || forbids_signing {
         return Err(bad_file(&file.path, "it may not sign certificates; name the certificate of a CA"));
     }
-    Ok(Identity { certificate, key })
+    let mut above: Vec<Certificate> = Vec::new();
+    loop {
+        let child = above.last().unwrap_or(&certificate);
+        let is_new = |ca: &Certificate| !above.iter().chain([&certificate]).any(|seen| seen.has_key_of(ca));
+        let issuers = file.certificates().filter(|ca| child.is_issued_by(ca) && is_new(ca));
+        let Some(issuer) = issuers.max_by_key(|issuer| issuer.not_after()) else { break };
+        above.push(issuer.clone());
+    }
+    Ok(Identity { certificate, key, above })
 }

@@ -1,7 +1,10 @@
 //! A certificate that is known to parse.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use time::OffsetDateTime;
+use tls::{Crl, KeyDigest};
+use usage::text::escape;
 use x509_parser::prelude::{FromDer as _, ParsedExtension, X509Certificate, X509Error, X509Version};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +18,36 @@ impl Certificate {
 
     pub(super) fn x509(&self) -> X509Certificate<'_> {
         X509Certificate::from_der(&self.0).expect("the constructor has parsed these bytes").1
+    }
+
+    pub(super) fn der(&self) -> &[u8] {
+        &self.0
+    }
+
+    /// Escaped.
+    pub(super) fn subject(&self) -> String {
+        escape(self.x509().subject().to_string().as_bytes())
+    }
+
+    /// Whom it is for, escaped: its last CN, which etcd takes for the user, or else its subject.
+    pub(super) fn holder(&self) -> String {
+        let x509 = self.x509();
+        let name = x509.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
+        name.map_or_else(|| self.subject(), |name| holder_name("CN", name.as_bytes()))
+    }
+
+    /// The contents of its DER integer.
+    pub(super) fn serial(&self) -> Vec<u8> {
+        self.x509().raw_serial().to_vec()
+    }
+
+    pub(super) fn key_digest(&self) -> KeyDigest {
+        KeyDigest::of(&self.x509().public_key().subject_public_key.data)
+    }
+
+    /// Whether its key identifier is derived as `etcdutl` does it.
+    pub(super) fn is_from_etcdutl(&self) -> bool {
+        self.key_id() == Some(key_id_of(self.x509().public_key().raw))
     }
 
     pub(super) fn pem(&self) -> String {
@@ -37,6 +70,17 @@ impl Certificate {
 
     pub(super) fn is_self_signed(&self) -> bool {
         self.is_issued_by(self)
+    }
+
+    /// Whether it is self-signed, and allows intermediate CAs.
+    pub(super) fn may_be_root(&self) -> bool {
+        let is_last = matches!(self.x509().basic_constraints(), Ok(Some(it)) if it.value.path_len_constraint == Some(0));
+        self.is_ca() && self.is_self_signed() && !is_last
+    }
+
+    /// By name: as in etcd, the signature is not checked.
+    pub(super) fn is_issuer_of(&self, crl: &Crl) -> bool {
+        self.x509().subject().as_raw() == crl.issuer
     }
 
     pub(super) fn has_key_of(&self, other: &Self) -> bool {
@@ -71,4 +115,14 @@ impl Certificate {
             _ => None,
         })
     }
+}
+
+/// The [`Certificate::holder`] of a subject with this one attribute.
+pub(super) fn holder_name(attribute: &str, value: &[u8]) -> String {
+    format!("{attribute}={}", escape(value))
+}
+
+/// The key identifier for a `SubjectPublicKeyInfo`.
+pub(super) fn key_id_of(public_key: &[u8]) -> Vec<u8> {
+    digest(&SHA256, public_key).as_ref()[..20].to_vec()
 }

@@ -1,6 +1,6 @@
 //! Writes the members' `etcd.yaml`, and reads the cluster back from them.
 
-use super::layout::{CLIENT_CA, CONFIG, PEER_CA};
+use super::layout::{CONFIG, PORTS, Port};
 use super::member::{Advertised, Member};
 use super::pem::read_text;
 use super::text::{bad_file, exact, path_word, word};
@@ -29,7 +29,7 @@ impl Cluster {
             if !path.ends_with(CONFIG) || ancestor(&path, 2) != root {
                 continue;
             }
-            let config = read_config(&path)?;
+            let config = parse_config(&path, &read_text(&path)?)?;
             if cluster.members.iter().any(|member| member.name == config.name) {
                 return Err(bad_file(
                     &path,
@@ -75,13 +75,14 @@ impl Cluster {
             yaml += &format!("{key}: {}\n", quoted(value));
         }
         let home = self.config_dir.join(&member.name);
-        for (port, files) in
-            [("client", ["server.crt", "server.key", CLIENT_CA]), ("peer", ["peer.crt", "peer.key", PEER_CA])]
-        {
-            yaml += &format!("{port}-transport-security:\n  client-cert-auth: true\n");
-            for (key, file) in ["cert-file", "key-file", "trusted-ca-file"].into_iter().zip(files) {
+        for port in &PORTS {
+            yaml += &format!("{}-transport-security:\n  client-cert-auth: true\n", port.name);
+            for (key, file) in
+                [("cert-file", port.certificate), ("key-file", port.key), ("trusted-ca-file", port.bundle)]
+            {
                 yaml += &format!("  {key}: {}\n", quoted(exact(&home.join(file))?));
             }
+            yaml += &crl_setting(port, &home.join(port.crl))?;
         }
         Ok(yaml)
     }
@@ -115,12 +116,16 @@ fn ancestor(path: impl AsRef<Path>, levels: usize) -> PathBuf {
     path.as_ref().ancestors().nth(levels).map(Path::to_owned).unwrap_or_default()
 }
 
-fn read_config(path: &Path) -> Result<Config, Failure> {
-    let text = read_text(path)?;
+/// The lines of `etcd.yaml` that make `path` the CRL of `port`.
+pub(super) fn crl_setting(port: &Port, path: &Path) -> Result<String, Failure> {
+    Ok(format!("{}:\n  CRLFile: {}\n", port.crl_section, quoted(exact(path)?)))
+}
+
+pub(super) fn parse_config(path: &Path, text: &str) -> Result<Config, Failure> {
     if text.trim().is_empty() {
         return Err(bad_file(path, "it is empty; restore it from the member"));
     }
-    match config::parse(&[format!("--config-file={CONFIG}")], &[], &|_| Ok(text.clone())) {
+    match config::parse(&[format!("--config-file={CONFIG}")], &[], &|_| Ok(text.to_owned())) {
         Ok((Action::Run(config), _)) => Ok(*config),
         _ => {
             Err(bad_file(path, "the configuration is invalid; `etcd --config-file` with this file says why"))

@@ -2,6 +2,7 @@
 
 use super::cluster::Cluster;
 use super::layout::{self, ADMIN_DIRECTORY, CA_DIRECTORY, CLIENT_CA, CONFIG, Issuer, PEER_CA, VARIABLES};
+use super::ledger::Ledger;
 use super::member::{self, Member};
 use super::sign::{Identity, random_id};
 use super::text::{cannot, exact, path_word};
@@ -65,17 +66,20 @@ fn plan(
     layout::check_unused(&root)?;
     let (admin, cas) = (root.join(ADMIN_DIRECTORY), root.join(CA_DIRECTORY));
     let (client, peer) = (Identity::new_ca("client", days)?, Identity::new_ca("peer", days)?);
+    let mut ledger = Ledger::new(&cas);
     for (ca, file) in [(&client, CLIENT_CA), (&peer, PEER_CA)] {
+        ledger.add_ca(&ca.certificate);
         transaction.write(cas.join(file), ca.certificate.pem(), PUBLIC);
         transaction.write(cas.join(file).with_extension("key"), ca.key.serialize_pem(), SECRET);
     }
     let [client, peer] =
         [&client, &peer].map(|signer| Issuer { signer, bundle: vec![&signer.certificate], days });
     for member in members {
-        layout::add_member(transaction, member, [&client, &peer])?;
+        layout::add_member(transaction, &mut ledger, member, [&client, &peer])?;
         transaction.write(root.join(&member.name).join(CONFIG), cluster.config(member, "new")?, PUBLIC);
     }
-    layout::add_user(transaction, "root", &admin, &client, &cluster.endpoints())?;
+    layout::add_user(transaction, &mut ledger, "root", &admin, &client, &cluster.endpoints())?;
+    ledger.save(transaction);
 
     let mut report =
         format!("Wrote {}. Keep it for renewals; give ca/ and admin/ to no member.\n", path_word(&root)?);

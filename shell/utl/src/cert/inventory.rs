@@ -2,9 +2,11 @@
 
 use super::ca::Ca;
 use super::layout::{CA_DIRECTORY, CLIENT_CA, PEER_CA};
-use super::pem::{PemFile, read_bytes};
+use super::ledger::Ledger;
+use super::pem::PemFile;
 use super::text::{bad_file, cannot, shown};
 use super::transaction::files_below;
+use super::trim::warn_of_wide_bundles;
 use cli::{Failure, Flags, warning};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -13,20 +15,23 @@ pub(super) struct Inventory {
     pub files: Vec<PemFile>,
     /// The client CA, then the peer CA if it is another one.
     pub cas: Vec<Ca>,
+    /// It includes the certificates of `files`.
+    pub ledger: Ledger,
+    pub links: Vec<Link>,
+}
+
+/// A symbolic link.
+pub(super) struct Link {
+    pub path: PathBuf,
+    pub target: PathBuf,
 }
 
 impl Inventory {
     pub(super) fn read(root: &Path, flags: &Flags) -> Result<Self, Failure> {
-        let mut cas = read_cas(root, flags)?;
-        for path in
-            files_below(root)?.iter().filter(|path| matches!(&*extension(path), "crl" | "pem" | "der"))
-        {
-            let file = read_bytes(path)?;
-            cas.iter_mut().for_each(|ca| ca.add_crl(&file));
-        }
+        let cas = read_cas(root, flags)?;
         let mut paths = certificate_paths(root)?;
         paths.extend(cas.iter().map(|ca| ca.file.path.clone()));
-        let files = paths.iter().map(|path| read_certificates(path)).collect::<Result<_, _>>()?;
+        let files = paths.iter().map(|path| read_certificates(path)).collect::<Result<Vec<_>, _>>()?;
 
         if let Ok(outside) = PemFile::read(&root.with_file_name(KUBEADM_CLIENT))
             && outside.leaf().is_some_and(|leaf| cas[0].has_issued(leaf))
@@ -36,7 +41,14 @@ impl Inventory {
                 "it has the same CA, but would be left out; pass its directory as --dir",
             ));
         }
-        Ok(Self { files, cas })
+        let mut ledger = Ledger::read(root, &cas)?;
+        for leaf in files.iter().filter_map(PemFile::leaf) {
+            ledger.adopt(&cas, leaf);
+        }
+        let links = files_below(root)?.into_iter().filter(|path| path.is_symlink());
+        let links = links.filter_map(|path| Some(Link { target: path.canonicalize().ok()?, path })).collect();
+        warn_of_wide_bundles(root, &files);
+        Ok(Self { files, cas, ledger, links })
     }
 }
 
@@ -53,7 +65,7 @@ pub(super) fn certificate_paths(root: &Path) -> Result<BTreeSet<PathBuf>, Failur
     Ok(paths)
 }
 
-fn extension(path: &Path) -> String {
+pub(super) fn extension(path: &Path) -> String {
     path.extension().unwrap_or_default().to_string_lossy().to_lowercase()
 }
 

@@ -9,7 +9,7 @@ use super::pem::PemFile;
 use super::text::{bad_file, is_printable, path_word, word};
 use super::transaction::{self, PUBLIC, Transaction};
 use super::{CA, DAYS, DAYS_DEFAULT, DIR, PEER_CA, SAN, days};
-use cli::{Arguments, Command, Failure, Flag, Flags, Invocation, Kind};
+use cli::{Arguments, Command, Failure, Flag, Flags, Invocation, Kind, note};
 
 pub(super) const COMMAND: Command = Command {
     name: "issue",
@@ -48,11 +48,12 @@ fn plan_user(transaction: &mut Transaction, flags: &Flags) -> Result<String, Fai
             "--user takes 1 to 64 printable characters, with no '/' and no leading '.' or '-'",
         ));
     }
-    let Inventory { files, cas } = read_inventory(transaction, flags)?;
+    let Inventory { files, cas, mut ledger, .. } = read_inventory(transaction, flags)?;
     let endpoints = Cluster::read(&transaction.root)?.endpoints();
     let home = transaction.root.join(USERS_DIRECTORY).join(&name);
     layout::check_unused(&home)?;
-    layout::add_user(transaction, &name, &home, &issuer(&cas[0], &files, flags)?, &endpoints)?;
+    layout::add_user(transaction, &mut ledger, &name, &home, &issuer(&cas[0], &files, flags)?, &endpoints)?;
+    ledger.save(transaction);
     let (home, name) = (path_word(&home)?, word(&name));
     Ok(format!(
         "Wrote {home}. With auth, create the user:\n  etcdctl user add {name} --no-password\n  \
@@ -63,18 +64,19 @@ fn plan_user(transaction: &mut Transaction, flags: &Flags) -> Result<String, Fai
 fn plan_member(transaction: &mut Transaction, flags: &Flags) -> Result<String, Failure> {
     let members = member::from_flags(flags)?;
     let member = &members[0];
-    let Inventory { files, cas } = read_inventory(transaction, flags)?;
+    let Inventory { files, cas, mut ledger, .. } = read_inventory(transaction, flags)?;
     let home = transaction.root.join(&member.name);
     layout::check_unused(&home)?;
     let (client, peer) = (issuer(&cas[0], &files, flags)?, issuer(&cas[cas.len() - 1], &files, flags)?);
-    layout::add_member(transaction, member, [&client, &peer])?;
+    layout::add_member(transaction, &mut ledger, member, [&client, &peer])?;
+    ledger.save(transaction);
 
     let [client_url, peer_url] = member.urls();
     let mut report = format!("Wrote {}. Add the member:\n", path_word(&home)?);
     report += &format!("  etcdctl member add {} --learner --peer-urls {}\n", member.name, word(&peer_url));
     let mut cluster = Cluster::read(&transaction.root)?;
     if cluster.members.is_empty() {
-        report += "Start it with these certificates and the settings that `member add` prints.\n";
+        report += "Start it with these certificates and CRLs, and the settings that `member add` prints.\n";
     } else {
         cluster.members.push(member.advertised());
         member::check_distinct(&cluster.members)?;
@@ -101,7 +103,11 @@ fn read_inventory(transaction: &Transaction, flags: &Flags) -> Result<Inventory,
 
 fn issuer<'a>(ca: &'a Ca, files: &[PemFile], flags: &Flags) -> Result<Issuer<'a>, Failure> {
     let days = days(flags)?.unwrap_or(DAYS_DEFAULT);
-    Ok(Issuer { signer: ca.signer(files), bundle: ca.file.certificates().collect(), days })
+    let is_related = |other| ca.current.chain().chain(ca.certificates()).any(|it| it.has_key_of(other));
+    for other in ca.file.certificates().filter(|other| !is_related(other)) {
+        note(format!("the new bundle has only the issuing CA, and not \"{}\"", other.subject()));
+    }
+    Ok(Issuer { signer: ca.signer(files), bundle: ca.certificates(), days })
 }
 
 /// From RFC 5280.

@@ -1,44 +1,55 @@
 //! The files in the directory of a new member or user.
 
 use super::certificate::Certificate;
+use super::crl;
+use super::ledger::{Ledger, Source};
 use super::member::Member;
 use super::sign::{Identity, Subject};
 use super::text::{bad_file, path_word, word};
 use super::transaction::{PUBLIC, SECRET, Transaction, files_below};
-use cli::{Failure, warning};
+use cli::Failure;
 use std::path::Path;
+
+/// A member's files for one of its ports, and the settings that name them.
+pub(super) struct Port {
+    pub name: &'static str,
+    pub certificate: &'static str,
+    pub key: &'static str,
+    pub bundle: &'static str,
+    pub crl: &'static str,
+    pub certificate_flag: &'static str,
+    pub crl_flag: &'static str,
+    /// In `etcd.yaml`, Go etcd takes a CRL only under the name of its own field.
+    pub crl_section: &'static str,
+}
 
 /// How the certificates of one port are issued.
 pub(super) struct Issuer<'a> {
     pub signer: &'a Identity,
-    /// The CAs that the holder must trust.
+    /// The issuing CA, and its successor during a rotation. A CA above them would admit the certificates of its other intermediates.
     pub bundle: Vec<&'a Certificate>,
     pub days: i64,
 }
 
-/// Adds the certificates, keys and CA bundles of `member`. The issuers are those of the client and the peer port.
+/// Adds the certificates, keys, CA bundles and CRLs of `member`. The issuers are those of the client and the peer port.
 pub(super) fn add_member(
     transaction: &mut Transaction,
+    ledger: &mut Ledger,
     member: &Member,
-    [client, peer]: [&Issuer<'_>; 2],
+    issuers: [&Issuer<'_>; 2],
 ) -> Result<(), Failure> {
     let home = transaction.root.join(&member.name);
-    for (issuer, file, bundle) in [(client, "server.crt", CLIENT_CA), (peer, "peer.crt", PEER_CA)] {
+    for (issuer, port) in issuers.into_iter().zip(&PORTS) {
         let mut hosts = member.hosts.clone();
-        if issuer.has_name_constraints() {
-            warning(format!("the CA has name constraints; check {file} with `openssl verify`"));
-        } else {
+        if !issuer.has_name_constraints() {
             // A peer port checks the source address, which is 127.0.0.1 even for a member at 127.0.0.2.
             hosts.extend(["localhost", "127.0.0.1", "::1"].map(String::from));
         }
         hosts.sort();
         hosts.dedup();
-        issuer.add(
-            transaction,
-            Subject::Member { name: &member.name, hosts: &hosts },
-            &home.join(file),
-            bundle,
-        )?;
+        let subject = Subject::Member { name: &member.name, hosts: &hosts };
+        issuer.add(transaction, ledger, subject, &home.join(port.certificate), port.bundle)?;
+        transaction.write(home.join(port.crl), crl::make(issuer.signer, &issuer.bundle, ledger)?, PUBLIC);
     }
     Ok(())
 }
@@ -46,12 +57,13 @@ pub(super) fn add_member(
 /// Adds a user's certificate, key, CA bundle and `ETCDCTL_` variables. `endpoints` is empty if they are unknown.
 pub(super) fn add_user(
     transaction: &mut Transaction,
+    ledger: &mut Ledger,
     name: &str,
     home: &Path,
     issuer: &Issuer<'_>,
     endpoints: &str,
 ) -> Result<(), Failure> {
-    issuer.add(transaction, Subject::User(name), &home.join("client.crt"), CLIENT_CA)?;
+    issuer.add(transaction, ledger, Subject::User(name), &home.join("client.crt"), CLIENT_CA)?;
     let mut variables = String::new();
     if !endpoints.is_empty() {
         variables += &format!("export ETCDCTL_ENDPOINTS={}\n", word(endpoints));
@@ -76,28 +88,55 @@ impl Issuer<'_> {
     fn add(
         &self,
         transaction: &mut Transaction,
+        ledger: &mut Ledger,
         subject: Subject<'_>,
         path: &Path,
         bundle: &str,
     ) -> Result<(), Failure> {
-        let Identity { certificate, key } = self.signer.issue(subject, self.days)?;
+        ledger.check_signer(self.signer)?;
+        let Identity { certificate, key, .. } = self.signer.issue(subject, self.days)?;
+        ledger.add(&self.signer.certificate, &certificate, Source::Issued);
         // The other side may trust only the root.
         let mut chain = certificate.pem();
-        chain.extend(self.bundle.iter().filter(|ca| !ca.is_self_signed()).map(|ca| ca.pem()));
+        chain.extend(self.signer.chain().filter(|ca| !ca.is_self_signed()).map(|ca| ca.pem()));
         transaction.write(path.to_owned(), chain, PUBLIC);
         transaction.write(path.with_extension("key"), key.serialize_pem(), SECRET);
         transaction.write(
             path.with_file_name(bundle),
-            self.bundle.iter().map(|ca| ca.pem()).collect(),
+            self.bundle.iter().map(|ca| ca.pem()).collect::<String>(),
             PUBLIC,
         );
         Ok(())
     }
 
     fn has_name_constraints(&self) -> bool {
-        self.bundle.iter().any(|ca| !matches!(ca.x509().name_constraints(), Ok(None)))
+        self.signer.chain().any(|ca| !matches!(ca.x509().name_constraints(), Ok(None)))
     }
 }
+
+/// The client port, then the peer port.
+pub(super) const PORTS: [Port; 2] = [
+    Port {
+        name: "client",
+        certificate: "server.crt",
+        key: "server.key",
+        bundle: CLIENT_CA,
+        crl: "client-ca.crl",
+        certificate_flag: "cert-file",
+        crl_flag: "client-crl-file",
+        crl_section: "ClientTLSInfo",
+    },
+    Port {
+        name: "peer",
+        certificate: "peer.crt",
+        key: "peer.key",
+        bundle: PEER_CA,
+        crl: "peer-ca.crl",
+        certificate_flag: "peer-cert-file",
+        crl_flag: "peer-crl-file",
+        crl_section: "PeerTLSInfo",
+    },
+];
 
 pub(super) const ADMIN_DIRECTORY: &str = "admin";
 pub(super) const CA_DIRECTORY: &str = "ca";

@@ -3,10 +3,12 @@
 use super::DIR;
 use super::certificate::Certificate;
 use super::inventory::{certificate_paths, read_certificates};
+use super::ledger::Ledger;
 use super::text::{bad_file, date, shown};
 use super::transaction::{RECORD, files_below, resolve};
+use super::trim::warn_of_wide_bundles;
 use crate::print::{Field, Format, records};
-use cli::{Arguments, Command, Failure, Invocation, note, print};
+use cli::{Arguments, Command, Failure, Invocation, note, print, warning};
 use std::path::Path;
 use time::OffsetDateTime;
 use usage::text::escape;
@@ -25,11 +27,14 @@ pub(super) const COMMAND: Command = Command {
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let format = Format::of(&invocation.flags)?;
     let root = resolve(&invocation.flags.path("dir"))?;
-    let (mut rows, mut problems) = (Vec::new(), Vec::new());
+    let (mut rows, mut read, mut problems) = (Vec::new(), Vec::new(), Vec::new());
     for path in certificate_paths(&root)? {
         let name = path.strip_prefix(&root).unwrap_or(&path);
         match read_certificates(&path) {
-            Ok(file) => rows.extend(file.certificates().map(|certificate| row(name, certificate))),
+            Ok(file) => {
+                rows.extend(file.certificates().map(|certificate| row(name, certificate)));
+                read.push(file);
+            }
             Err(problem) => problems.push(problem.message),
         }
     }
@@ -44,6 +49,15 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         ));
     }
     print(records(&rows, format)?);
+    warn_of_wide_bundles(&root, &read);
+    match Ledger::read(&root, &[]) {
+        Ok(ledger) => {
+            for file in read.iter().filter(|file| file.leaf().is_some_and(|leaf| ledger.is_revoked(leaf))) {
+                warning(format!("{} is revoked", shown(&file.path)));
+            }
+        }
+        Err(problem) => problems.push(problem.message),
+    }
     for path in files {
         if path.extension().is_some_and(|extension| extension == "next") {
             note(format!("a rotation to the CA in {} is in progress", shown(&path)));
@@ -63,7 +77,7 @@ pub(super) fn row(path: &Path, certificate: &Certificate) -> Vec<Field> {
     };
     vec![
         Field::text("file", "File", "file", shown(path)),
-        Field::text("subject", "Subject", "subject", escape(x509.subject().to_string().as_bytes())),
+        Field::text("subject", "Subject", "subject", certificate.subject()),
         Field::text("issuer", "Issuer", "issuer", escape(x509.issuer().to_string().as_bytes())),
         Field::text("notAfter", "NotAfter", "expires", date(certificate.not_after())),
         Field { shown: left, ..Field::number("daysLeft", "DaysLeft", "left", days) },

@@ -5,6 +5,7 @@ use super::text::{bad_file, cannot};
 use cli::Failure;
 use rcgen::{KeyPair, PublicKeyData as _};
 use std::path::{Path, PathBuf};
+use tls::KeyDigest;
 
 #[derive(Clone)]
 pub(super) struct PemFile {
@@ -21,8 +22,11 @@ enum Part {
 
 impl PemFile {
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
-        let text = read_text(path)?;
-        let parts = split(&text).ok_or_else(|| {
+        Self::parse(path, &read_text(path)?)
+    }
+
+    pub(super) fn parse(path: &Path, text: &str) -> Result<Self, Failure> {
+        let parts = split(text).ok_or_else(|| {
             bad_file(path, "a PEM block is truncated or corrupt; restore the file, or move it away")
         })?;
         Ok(Self { path: path.to_owned(), parts })
@@ -59,13 +63,21 @@ impl PemFile {
     pub(super) fn key(&self) -> Result<KeyPair, Failure> {
         let block =
             self.key_block().ok_or_else(|| bad_file(&self.path, "it has no PEM private key; restore it"))?;
-        let key = tls::first_pem_block(block.as_bytes()).and_then(|der| KeyPair::try_from(der).ok());
         let problem = if block.contains("ENCRYPTED") {
             "the key is encrypted; remove the passphrase with `openssl pkey`"
         } else {
             "the key is corrupt or unsupported; use RSA of 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519"
         };
-        key.ok_or_else(|| bad_file(&self.path, problem))
+        parse_key(block).ok_or_else(|| bad_file(&self.path, problem))
+    }
+
+    pub(super) fn key_digest(&self) -> Result<KeyDigest, Failure> {
+        Ok(KeyDigest::of(self.key()?.der_bytes()))
+    }
+
+    /// Whether it has the private key of `certificate`.
+    pub(super) fn has_key_of(&self, certificate: &Certificate) -> bool {
+        self.parts.iter().any(|part| part.is_key_of(certificate))
     }
 
     /// Of several certificates for `key`, the one that expires last.
@@ -93,8 +105,9 @@ impl PemFile {
         }
     }
 
-    pub(super) fn replace_key(&mut self, key: &KeyPair) {
-        if let Some(part) = self.parts.iter_mut().find(|part| matches!(part, Part::Key(_))) {
+    /// Replaces the private key of `old`, and no other.
+    pub(super) fn replace_key(&mut self, old: &Certificate, key: &KeyPair) {
+        for part in self.parts.iter_mut().filter(|part| part.is_key_of(old)) {
             *part = Part::Key(key.serialize_pem());
         }
     }
@@ -108,11 +121,27 @@ impl PemFile {
     }
 }
 
-/// The key file of a certificate, as OpenSSL users, kubeadm and cfssl name it.
-pub(super) fn key_next_to(certificate: &Path) -> Result<PathBuf, Failure> {
+impl Part {
+    fn is_key_of(&self, certificate: &Certificate) -> bool {
+        let Self::Key(block) = self else { return false };
+        parse_key(block).is_some_and(|key| KeyDigest::of(key.der_bytes()) == certificate.key_digest())
+    }
+}
+
+fn parse_key(block: &str) -> Option<KeyPair> {
+    KeyPair::try_from(tls::first_pem_block(block.as_bytes())?).ok()
+}
+
+/// The names for the key file of a certificate: that of OpenSSL users and kubeadm, and that of cfssl.
+pub(super) fn key_paths(certificate: &Path) -> [PathBuf; 2] {
     let mut cfssl = certificate.with_extension("").into_os_string();
     cfssl.push("-key.pem");
-    let found = [certificate.with_extension("key"), cfssl.into()].into_iter().find(|path| path.exists());
+    [certificate.with_extension("key"), cfssl.into()]
+}
+
+/// The first of [`key_paths`] that exists.
+pub(super) fn key_next_to(certificate: &Path) -> Result<PathBuf, Failure> {
+    let found = key_paths(certificate).into_iter().find(|path| path.exists());
     found.ok_or_else(|| {
         bad_file(certificate, "its key is missing; put it next to it, as NAME.key or NAME-key.pem")
     })
@@ -123,9 +152,13 @@ pub(super) fn read_text(path: &Path) -> Result<String, Failure> {
 }
 
 pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
+    read_at_most(path, SIZE_MIB_MAX)
+}
+
+pub(super) fn read_at_most(path: &Path, size_mib: u64) -> Result<Vec<u8>, Failure> {
     let metadata = path.metadata().map_err(cannot("read", path))?;
-    if !metadata.is_file() || metadata.len() > SIZE_BYTES_MAX {
-        return Err(bad_file(path, "expected a regular file of at most 4 MiB"));
+    if !metadata.is_file() || metadata.len() > size_mib << 20 {
+        return Err(bad_file(path, format!("expected a regular file of at most {size_mib} MiB")));
     }
     std::fs::read(path).map_err(cannot("read", path))
 }
@@ -144,4 +177,4 @@ fn split(text: &str) -> Option<Vec<Part>> {
     Some(parts)
 }
 
-const SIZE_BYTES_MAX: u64 = 4 << 20;
+const SIZE_MIB_MAX: u64 = 4;

@@ -4,7 +4,7 @@ use super::ca::Ca;
 use super::inventory::Inventory;
 use super::pem::{PemFile, key_next_to};
 use super::probe::{self, Expectation};
-use super::renew::{DAYS, Renewal};
+use super::renew::{DAYS, Renewal, warn_of_revoked};
 use super::sign::{Identity, random_id};
 use super::text::{bad_file, shown};
 use super::transaction::{self, SECRET, Transaction};
@@ -52,7 +52,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
 
 /// Makes the successors, and adds each to the bundles that have its predecessor.
 fn trust(transaction: &mut Transaction, flags: &Flags) -> Result<String, Failure> {
-    let Inventory { mut files, cas } = Inventory::read(&transaction.root, flags)?;
+    let Inventory { mut files, cas, mut ledger, .. } = Inventory::read(&transaction.root, flags)?;
     let mut report = String::new();
     for ca in &cas {
         check_replaceable(ca, &files)?;
@@ -61,6 +61,8 @@ fn trust(transaction: &mut Transaction, flags: &Flags) -> Result<String, Failure
             None => {
                 let next = Identity::new_ca(ca.role, DAYS_DEFAULT)?;
                 transaction.write(ca.next_path(), next.pem(), SECRET);
+                ledger.add_ca(&next.certificate);
+                ledger.save(transaction);
                 report += &format!("Created the new CA in {}\n", shown(&ca.next_path()));
                 next.certificate
             }
@@ -83,11 +85,16 @@ fn trust(transaction: &mut Transaction, flags: &Flags) -> Result<String, Failure
 fn reissue(transaction: &mut Transaction, flags: &Flags) -> Result<String, Failure> {
     let inventory = Inventory::read(&transaction.root, flags)?;
     let rotations = rotations(&inventory)?;
-    let mut report = String::new();
+    let (mut report, mut ledger) = (String::new(), inventory.ledger.clone());
     for &(ca, signer) in &rotations {
         for file in &inventory.files {
-            if let Some(leaf) = file.leaf().filter(|leaf| leaf.is_issued_by(&ca.current.certificate)) {
-                report += &Renewal { ca, signer, flags }.plan(transaction, file, leaf)?;
+            match file.leaf().filter(|leaf| leaf.is_issued_by(&ca.current.certificate)) {
+                Some(leaf) if ledger.is_revoked(leaf) => warn_of_revoked(file),
+                Some(leaf) => {
+                    let renewal = Renewal { inventory: &inventory, ca, signer, flags };
+                    report += &renewal.plan(transaction, &mut ledger, file, leaf)?;
+                }
+                None => {}
             }
         }
     }
@@ -97,6 +104,7 @@ fn reissue(transaction: &mut Transaction, flags: &Flags) -> Result<String, Failu
         ));
     }
     probe::check_members(transaction, flags, &rotations, Expectation::TrustsNewCa)?;
+    ledger.save(transaction);
     Ok(report + AFTER_REISSUE)
 }
 
@@ -105,10 +113,12 @@ pub(super) fn retire(transaction: &mut Transaction, flags: &Flags) -> Result<Str
     let inventory = Inventory::read(&transaction.root, flags)?;
     let rotations = rotations(&inventory)?;
     let (mut files, mut report) = (inventory.files.clone(), String::new());
+    let mut ledger = inventory.ledger.clone();
     for &(ca, next) in &rotations {
         let old = &ca.current.certificate;
+        ledger.retire(old, &next.certificate);
         for file in &mut files {
-            if file.leaf().is_some_and(|leaf| leaf.is_issued_by(old)) {
+            if file.leaf().is_some_and(|leaf| leaf.is_issued_by(old) && !ledger.is_revoked(leaf)) {
                 return Err(bad_file(&file.path, "the old CA has issued it; run the stage `reissue` first"));
             }
             if file.trusts(old) {
@@ -131,11 +141,11 @@ pub(super) fn retire(transaction: &mut Transaction, flags: &Flags) -> Result<Str
             .certificates()
             .filter(|it| !rotations.iter().any(|(_, next)| it.has_key_of(&next.certificate)))
         {
-            let name = usage::text::escape(other.x509().subject().to_string().as_bytes());
-            report += &format!("{} still trusts another CA: {name}\n", shown(&bundle.path));
+            report += &format!("{} still trusts another CA: {}\n", shown(&bundle.path), other.subject());
         }
     }
     probe::check_members(transaction, flags, &rotations, Expectation::ServesNewCertificate)?;
+    ledger.save(transaction);
     Ok(report + AFTER_RETIRE)
 }
 

@@ -1,15 +1,15 @@
 //! Makes keys and signs certificates.
 
-use super::certificate::Certificate;
-use super::text::date;
-use aws_lc_rs::digest::{SHA256, digest};
+use super::certificate::{Certificate, key_id_of};
+use super::lifetime::Lifetime;
+use super::vouch;
 use aws_lc_rs::signature::Ed25519KeyPair;
-use cli::{Failure, warning};
+use cli::Failure;
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
     IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, PublicKeyData as _, RsaKeySize, SigningKey as _,
 };
-use time::{Duration, OffsetDateTime};
+use time::OffsetDateTime;
 use x509_parser::asn1_rs::{Any, FromDer as _};
 use x509_parser::extensions::ParsedExtension;
 use x509_parser::oid_registry::OID_SIG_ED25519;
@@ -19,6 +19,8 @@ use x509_parser::public_key::PublicKey;
 pub(super) struct Identity {
     pub certificate: Certificate,
     pub key: KeyPair,
+    /// The CAs above it, as far as its file has them, the nearest first.
+    pub above: Vec<Certificate>,
 }
 
 /// Whom a new certificate is for. Only a user gets a CN, because etcd takes any CN for an RBAC user.
@@ -37,7 +39,8 @@ impl Identity {
     /// A self-signed CA that outlives certificates of `days`. Its name is unique, because TLS clients choose their
     /// certificate by the name of its CA.
     pub(super) fn new_ca(role: &str, days: i64) -> Result<Self, Failure> {
-        let mut params = valid_for(CA_DAYS_MIN.max(2 * days))?;
+        let mut params =
+            valid_for(Lifetime::Days(CA_DAYS_MIN.max(2 * days)).starting_now(OffsetDateTime::UNIX_EPOCH))?;
         params.distinguished_name.push(DnType::CommonName, format!("etcd {role} CA {}", random_id()?));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -47,7 +50,17 @@ impl Identity {
     fn self_signed(params: &CertificateParams) -> Result<Self, Failure> {
         let key = new_key()?;
         let der = params.self_signed(&key).map_err(failed)?.der().to_vec();
-        Ok(Self { certificate: Certificate::from_der(der).ok_or_else(malformed)?, key })
+        Ok(Self { certificate: Certificate::from_der(der).ok_or_else(malformed)?, key, above: Vec::new() })
+    }
+
+    /// Its certificate, then those above.
+    pub(super) fn chain(&self) -> impl Iterator<Item = &Certificate> {
+        [&self.certificate].into_iter().chain(&self.above)
+    }
+
+    /// When the first certificate of its chain expires.
+    pub(super) fn expiry(&self) -> OffsetDateTime {
+        self.above.iter().map(Certificate::not_after).fold(self.certificate.not_after(), Ord::min)
     }
 
     /// The key and the certificate, for one file.
@@ -56,7 +69,8 @@ impl Identity {
     }
 
     pub(super) fn issue(&self, subject: Subject<'_>, days: i64) -> Result<Self, Failure> {
-        let mut params = valid_for(days)?;
+        let mut params = CertificateParams::default();
+        params.distinguished_name = DistinguishedName::new();
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         // Members dial each other, and Go's JSON gateway dials its own member with the server certificate.
@@ -70,24 +84,24 @@ impl Identity {
                 params.subject_alt_names = CertificateParams::new(hosts).map_err(failed)?.subject_alt_names;
             }
         }
-        let Self { certificate: model, key } = Self::self_signed(&params)?;
-        Ok(Self { certificate: self.sign_like(&model, None, days)?, key })
+        let Self { certificate: model, key, above } = Self::self_signed(&params)?;
+        Ok(Self { certificate: self.sign_like(&model, None, Lifetime::Days(days))?, key, above })
     }
 
-    /// Signs a certificate with the subject and extensions of `model`, for its key or for `new_key`.
+    /// Signs a certificate with the subject and extensions of `model`, for its key or for `new_key`, if this CA can
+    /// vouch for it.
     pub(super) fn sign_like(
         &self,
         model: &Certificate,
         new_key: Option<&KeyPair>,
-        days: i64,
+        lifetime: Lifetime,
     ) -> Result<Certificate, Failure> {
         let (old, ca) = (model.x509(), self.certificate.x509());
         let public_key =
             new_key.map_or_else(|| old.public_key().raw.to_vec(), KeyPair::subject_public_key_info);
-        let mut params = valid_for(days)?;
-        params.not_after = self.limit_expiry(params.not_after)?;
+        let mut params = valid_for(lifetime.under(self)?)?;
         params.custom_extensions = self.kept_extensions(model)?;
-        let key_id = element(OCTET_STRING, &digest(&SHA256, &public_key).as_ref()[..20]);
+        let key_id = element(OCTET_STRING, &key_id_of(&public_key));
         params.custom_extensions.push(CustomExtension::from_oid_content(SUBJECT_KEY_ID, key_id));
         if let Some(id) = self.certificate.key_id() {
             params.use_authority_key_identifier_extension = true;
@@ -101,10 +115,16 @@ impl Identity {
         let [version, serial, _, _, validity, _, _, extensions] = fields(body)?;
         let (issuer, subject) = (ca.subject().as_raw(), old.subject().as_raw());
         let body = [version, serial, algorithm, issuer, validity, subject, &public_key, extensions];
+        let certificate = Certificate::from_der(self.sign(&body, algorithm)?).ok_or_else(malformed)?;
+        vouch::check(self, &certificate)?;
+        Ok(certificate)
+    }
+
+    /// A certificate or CRL in DER, from the encoded fields of its body and the encoded algorithm of this key.
+    pub(super) fn sign(&self, body: &[&[u8]], algorithm: &[u8]) -> Result<Vec<u8>, Failure> {
         let body = element(SEQUENCE, &body.concat());
         let signature = element(BIT_STRING, &[vec![0], self.key.sign(&body).map_err(failed)?].concat());
-        Certificate::from_der(element(SEQUENCE, &[&body, algorithm, &signature].concat()))
-            .ok_or_else(malformed)
+        Ok(element(SEQUENCE, &[&body, algorithm, &signature].concat()))
     }
 
     fn kept_extensions(&self, model: &Certificate) -> Result<Vec<CustomExtension>, Failure> {
@@ -132,25 +152,6 @@ impl Identity {
             kept.push(copy);
         }
         Ok(kept)
-    }
-
-    /// A certificate must not promise more than its CA.
-    fn limit_expiry(&self, wanted: OffsetDateTime) -> Result<OffsetDateTime, Failure> {
-        let (start, end) = (self.certificate.not_before(), self.certificate.not_after());
-        if !(start..end).contains(&OffsetDateTime::now_utc()) {
-            return Err(Failure::error(format!(
-                "the CA is valid only from {} to {}; check the clock, or replace the CA with `etcdutl cert rotate`",
-                date(start),
-                date(end)
-            )));
-        }
-        if wanted > end {
-            warning(format!(
-                "a certificate expires early, with its CA at {}; see `etcdutl cert rotate`",
-                date(end)
-            ));
-        }
-        Ok(wanted.min(end))
     }
 }
 
@@ -185,21 +186,19 @@ pub(super) fn random_id() -> Result<String, Failure> {
     Ok(format!("{:016x}", os::entropy::next_u64().map_err(failed)?))
 }
 
-fn valid_for(days: i64) -> Result<CertificateParams, Failure> {
+fn valid_for((start, end): (OffsetDateTime, OffsetDateTime)) -> Result<CertificateParams, Failure> {
     // rcgen would derive it from the key, which a renewal keeps.
     let mut serial = vec![0; 16];
     os::entropy::fill(&mut serial).map_err(failed)?;
-    let now = OffsetDateTime::now_utc();
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.serial_number = Some(serial.into());
-    params.not_before = now - CLOCK_SKEW_MAX;
-    params.not_after = now.saturating_add(Duration::days(days));
+    (params.not_before, params.not_after) = (start, end);
     Ok(params)
 }
 
 /// The encoded elements of a DER sequence.
-fn fields<const N: usize>(sequence: &[u8]) -> Result<[&[u8]; N], Failure> {
+pub(super) fn fields<const N: usize>(sequence: &[u8]) -> Result<[&[u8]; N], Failure> {
     let mut rest = Any::from_der(sequence).map_err(failed)?.1.data;
     let mut fields = Vec::new();
     while !rest.is_empty() {
@@ -210,7 +209,7 @@ fn fields<const N: usize>(sequence: &[u8]) -> Result<[&[u8]; N], Failure> {
     fields.try_into().map_err(|_| malformed())
 }
 
-fn element(tag: u8, contents: &[u8]) -> Vec<u8> {
+pub(super) fn element(tag: u8, contents: &[u8]) -> Vec<u8> {
     if let Ok(short @ ..0x80) = u8::try_from(contents.len()) {
         return [&[tag, short], contents].concat();
     }
@@ -218,7 +217,7 @@ fn element(tag: u8, contents: &[u8]) -> Vec<u8> {
     [&[tag, 0x80 | digits.len() as u8], digits, contents].concat()
 }
 
-fn failed(cause: impl std::fmt::Display) -> Failure {
+pub(super) fn failed(cause: impl std::fmt::Display) -> Failure {
     Failure::error(format!("cannot make a certificate: {cause}"))
 }
 
@@ -227,8 +226,7 @@ fn malformed() -> Failure {
 }
 
 const CA_DAYS_MIN: i64 = 3650;
-const CLOCK_SKEW_MAX: Duration = Duration::hours(1);
 const SUBJECT_KEY_ID: &[u64] = &[2, 5, 29, 14];
 const BIT_STRING: u8 = 0x03;
-const OCTET_STRING: u8 = 0x04;
-const SEQUENCE: u8 = 0x30;
+pub(super) const OCTET_STRING: u8 = 0x04;
+pub(super) const SEQUENCE: u8 = 0x30;

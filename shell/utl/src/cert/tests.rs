@@ -1,5 +1,8 @@
 //! The commands on real directories. OpenSSL makes the existing CAs, and verifies the results.
 
+mod existing;
+mod revocation;
+
 use super::certificate::Certificate;
 use super::pem::PemFile;
 use super::transaction::{Transaction, files_below};
@@ -305,7 +308,7 @@ fn an_intermediate_ca_issues_chains_and_is_not_rotated() {
     pki.run("cert issue --dir @ --ca @/ca.crt --member m=h");
     pki.run("cert renew --dir @ --ca @/ca.crt --days 2000");
     pki.shell("verify root.crt -untrusted m/peer.crt m/peer.crt");
-    assert_eq!(pki.certificate("m/peer.crt").not_after(), pki.certificate("ca.crt").not_after());
+    assert_eq!(pki.certificate("m/peer.crt").not_after(), pki.certificate("root.crt").not_after());
     pki.rejects("cert rotate trust --dir @ --ca @/ca.crt", "intermediate");
     pki.rejects("cert rotate trust --dir @ --ca @/root.crt", "subordinate");
 }
@@ -394,7 +397,10 @@ fn a_renewal_does_not_revive_a_revoked_key() {
           ca() { openssl ca -config conf -name own -cert ca/client-ca.crt -keyfile ca/client-ca.key $*; }
           ca -revoke admin/client.crt; ca -gencrl -crldays 1 -out crl.pem",
     );
-    pki.rejects("cert renew --dir @", "revoked");
-    pki.run("cert renew --dir @ admin --new-keys");
+    let old = pki.certificate("admin/client.crt");
+    pki.rejects("cert renew --dir @ admin", "revoked");
     pki.run("cert renew --dir @");
+    assert_eq!(pki.certificate("admin/client.crt"), old);
+    pki.run("cert renew --dir @ admin --new-keys");
+    pki.run("cert renew --dir @ admin");
 }

@@ -21,7 +21,7 @@ pub(super) struct Transaction {
     /// Without symbolic links.
     pub root: PathBuf,
     /// Contents, and the mode if the file is new. Empty contents remove the file.
-    changes: BTreeMap<PathBuf, (String, u32)>,
+    changes: BTreeMap<PathBuf, (Vec<u8>, u32)>,
     _lock: File,
 }
 
@@ -69,8 +69,12 @@ impl Transaction {
     }
 
     /// Plans to write a file. One that exists keeps its owner and mode.
-    pub(super) fn write(&mut self, path: PathBuf, contents: String, mode: u32) {
-        self.changes.insert(path, (contents, mode));
+    pub(super) fn write(&mut self, path: PathBuf, contents: impl Into<Vec<u8>>, mode: u32) {
+        self.changes.insert(path, (contents.into(), mode));
+    }
+
+    pub(super) fn planned_text(&self, path: &Path) -> Option<String> {
+        self.changes.get(path).map(|(contents, _)| String::from_utf8_lossy(contents).into_owned())
     }
 
     pub(super) fn is_changing(&self, path: &Path) -> bool {
@@ -78,12 +82,12 @@ impl Transaction {
     }
 
     pub(super) fn remove(&mut self, path: PathBuf) {
-        self.write(path, String::new(), SECRET);
+        self.write(path, Vec::new(), SECRET);
     }
 
     /// Writes a file at once. It is discarded before the commit.
     pub(super) fn temporary(&self, name: &str, contents: &str) -> Result<PathBuf, Failure> {
-        self.stage(&self.root.join(name), contents, SECRET)
+        self.stage(&self.root.join(name), contents.as_bytes(), SECRET)
     }
 
     /// Stages the changes and writes the commit record.
@@ -93,11 +97,11 @@ impl Transaction {
             self.stage(path, contents, *mode)?;
         }
         let record = self.root.join(RECORD);
-        let staged = self.stage(&record, &format!("{}\n{report}", request(invocation)), SECRET)?;
+        let staged = self.stage(&record, format!("{}\n{report}", request(invocation)).as_bytes(), SECRET)?;
         install(&staged, &record).map_err(cannot("write", &record))
     }
 
-    fn stage(&self, path: &Path, contents: &str, mode: u32) -> Result<PathBuf, Failure> {
+    fn stage(&self, path: &Path, contents: &[u8], mode: u32) -> Result<PathBuf, Failure> {
         // `settle` would not find it.
         if !path.starts_with(&self.root) || path.ancestors().any(Path::is_symlink) {
             let problem =
@@ -183,7 +187,7 @@ pub(super) fn create_directory(path: &Path) -> io::Result<()> {
 }
 
 /// Creates `path` with the owner and mode of `model`, if that exists.
-fn write_like(path: &Path, model: &Path, contents: &str, mode: u32) -> io::Result<()> {
+fn write_like(path: &Path, model: &Path, contents: &[u8], mode: u32) -> io::Result<()> {
     create_directory(path.parent().unwrap_or(path))?;
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
     if model.try_exists()? {
@@ -191,7 +195,7 @@ fn write_like(path: &Path, model: &Path, contents: &str, mode: u32) -> io::Resul
         fchown(&file, Some(model.uid()), Some(model.gid()))?;
         file.set_permissions(model.permissions())?;
     }
-    file.write_all(contents.as_bytes())?;
+    file.write_all(contents)?;
     file.sync_all()?;
     sync_parent(path)
 }

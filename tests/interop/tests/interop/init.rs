@@ -5,17 +5,31 @@ use std::process::Command;
 
 #[test]
 fn go_etcd_runs_on_the_generated_files_through_a_ca_rotation() {
-    let names = ["etcd", "etcdutl", "etcd-3.6", "etcd-3.7", "etcdctl-3.7"];
-    let Some(programs) = Programs::find(&names) else { return };
+    run("init", include_str!("init.sh"), &["etcd", "etcdutl", "etcd-3.6", "etcd-3.7", "etcdctl-3.7"]);
+}
+
+#[test]
+fn the_root_of_an_intermediate_ca_is_reported_and_once_trimmed_admits_nobody() {
+    run(
+        "intermediate",
+        include_str!("init_intermediate.sh"),
+        &["etcd", "etcdctl", "etcdutl", "etcd-3.7", "etcdctl-3.7"],
+    );
+}
+
+/// Runs `script` with the paths of the programs `names` as its arguments.
+fn run(name: &str, script: &str, names: &[&'static str]) {
+    let Some(programs) = Programs::find(names) else { return };
     let namespaces = ["--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child"];
-    let probe = Command::new("unshare").args(namespaces).args(["bash", "-c", "type ip curl"]).output();
+    let probe =
+        Command::new("unshare").args(namespaces).args(["bash", "-c", "type ip curl openssl"]).output();
     if !probe.is_ok_and(|output| output.status.success()) {
-        return skip("user namespaces, ip and curl are needed");
+        return skip("user namespaces, ip, curl and openssl are needed");
     }
-    let scratch = Scratch::new("init");
+    let scratch = Scratch::new(name);
     let mut command = Command::new("unshare");
-    command.args(namespaces).args(["timeout", "110", "bash", "-c", include_str!("init.sh"), "init"]);
-    command.args(names.map(|name| programs.path(name))).current_dir(scratch.path());
+    command.args(namespaces).args(["timeout", "110", "bash", "-c", script, "init"]);
+    command.args(names.iter().map(|name| programs.path(name))).current_dir(scratch.path());
     command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
     programs.run_command(&mut command).expect_success();
 }

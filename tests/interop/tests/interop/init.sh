@@ -77,3 +77,19 @@ start new
 "$ctl" put greeting hello
 has_joined() { ETCDCTL_ENDPOINTS=https://127.0.0.4:2379 "$ctl" get greeting --consistency s | grep hello; }
 retry has_joined
+
+# A revocation covers the certificate that a renewal has replaced, on every member and without a restart.
+version_as() { curl -sSf --cacert "$ETCDCTL_CACERT" --cert "$1/client.crt" --key "$1/client.key" "https://$2/version"; }
+"$utl" cert issue --dir "$pki" --user alice
+cp -r "$pki/users/alice" laptop
+"$utl" cert renew --dir "$pki" --new-keys users
+version_as laptop 127.0.0.4:2379
+"$utl" cert revoke --dir "$pki" --user alice
+"$utl" cert revoke --dir "$pki" --member new
+copy root no 010
+for address in 127.0.0.2:2379 127.0.0.3:2379 localhost:3381; do
+    fails_with curl: version_as laptop $address
+    version_as "$pki/admin" $address
+done
+fails_with curl: peer_version "$pki/new/peer"
+peer_version "$pki/no/peer"

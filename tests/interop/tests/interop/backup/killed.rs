@@ -309,8 +309,9 @@ fn a_killed_certificate_command_changes_all_files_or_none() {
     let init = "etcdutl init --member=m1=127.0.0.1 --output";
     let mut commands = vec![("mkdir out/pki".to_owned(), format!("{init}=$OUT/pki"))];
     stage.shell(&format!("{init}=pki")).expect_success();
-    for command in
-        ["renew --new-keys", "issue --user=alice", "rotate trust"].into_iter().filter(|_| stage.is_thorough)
+    for command in ["renew --new-keys", "issue --user=alice", "revoke --member=m1", "rotate trust"]
+        .into_iter()
+        .filter(|_| stage.is_thorough)
     {
         commands.push(("cp -r pki out".into(), format!("etcdutl cert {command} --dir=$OUT/pki")));
     }
