@@ -2,6 +2,7 @@
 
 use crate::answer::{Answer, Refusal, put_bytes};
 use crate::applier::Applier;
+use crate::receipt::Action;
 use backend::Bucket;
 use bytes::Bytes;
 use prost::Message;
@@ -80,12 +81,14 @@ impl Applier {
             Ok(AlarmAction::Activate) => {
                 if self.alarms.insert(wanted) {
                     self.buffer.put(Bucket::Alarm, wanted.encode(), Bytes::new());
+                    self.note_action(|| Some(Action::AlarmRaised(wanted)));
                     self.alarm_changed(wanted);
                 }
                 vec![wanted]
             }
             Ok(AlarmAction::Deactivate) if self.alarms.remove(&wanted) => {
                 self.buffer.delete(Bucket::Alarm, wanted.encode());
+                self.note_action(|| Some(Action::AlarmDisarmed(wanted)));
                 self.alarm_changed(wanted);
                 vec![wanted]
             }

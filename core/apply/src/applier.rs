@@ -518,6 +518,7 @@ impl Applier {
 
     /// Returns a view of the applied state for readers. Call it once per batch of entries.
     pub fn publish(&mut self) -> View {
+        self.report_progress();
         if std::mem::take(&mut self.cluster_changed) {
             self.published_cluster = None;
         }

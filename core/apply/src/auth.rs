@@ -3,6 +3,7 @@
 use crate::answer::{Answer, Refusal, put_bytes};
 use crate::applier::{Applier, Effect};
 use crate::auth_event::AuthEvent;
+use crate::receipt::Action;
 use crate::rules::Rule;
 use crate::steps::STEP_KEYS;
 use auth::{Auth, Identity};
@@ -39,6 +40,9 @@ impl Applier {
             self.effort += STEP_KEYS;
             let event = AuthEvent::of(request, &self.auth);
             self.change_auth(index, request)?;
+            self.note_action(|| {
+                event.clone().filter(|it| *it != AuthEvent::AlreadyEnabled).map(Action::Auth)
+            });
             self.auth_event = event.map(Box::new);
             Ok(self.answer(Vec::new()))
         })

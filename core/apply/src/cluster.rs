@@ -4,7 +4,7 @@ use crate::answer::{Answer, Refusal, Reply};
 use crate::applier::{Applier, Effect};
 use crate::inspect::changes_nothing;
 use crate::kv::Outcome;
-use crate::{Error, PrivateEntry, Result};
+use crate::{Action, Error, PrivateEntry, Result};
 use backend::{Bucket, META_STORAGE_VERSION};
 use membership::{Change, Cluster, Downgrade, Rejection, V2Request, Write};
 use proto::etcdserverpb::InternalRaftRequest;
@@ -29,6 +29,7 @@ impl Applier {
                 None
             };
             let write = self.cluster.set_downgrade(Downgrade { target });
+            self.note_action(|| Some(Action::Downgrade(target)));
             self.write(write);
         } else if let Some(PrivateEntry::Handover { seal, standby }) =
             request.range.clone().and_then(PrivateEntry::of_range)
@@ -53,7 +54,15 @@ impl Applier {
             }
             Some(V2Request::ClusterVersion(version)) => self.set_cluster_version(index, version)?,
             None => {
+                let before = self.v2_store().index();
                 self.v2.request(entry, &self.cluster).map_err(|error| unknown(index, error))?;
+                if self.v2_store().index() != before && matches!(&*request.method, "PUT" | "POST" | "DELETE")
+                {
+                    self.report_action(RequestId(request.id), || Action::V2 {
+                        method: request.method.clone(),
+                        path: bytes::Bytes::copy_from_slice(request.path.as_ref()),
+                    });
+                }
                 return Ok(Some(Reply { id: RequestId(request.id), result: Ok(Answer::default()) }));
             }
         }
@@ -69,6 +78,7 @@ impl Applier {
             let change = Change::from_conf_change(change).map_err(|error| unknown(index, error))?;
             apply_change(&mut self.cluster, change.clone(), self.options.max_learners)
                 .inspect(|_| self.v2.change(&change, &self.cluster))
+                .inspect(|_| self.report_action(id, || Action::Membership(change)))
         };
         let result = match changed {
             Ok(writes) => {

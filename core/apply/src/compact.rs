@@ -2,6 +2,7 @@
 
 use crate::answer::{Answer, Refusal};
 use crate::applier::{Applier, Effect};
+use crate::receipt::Action;
 use backend::{Bucket, META_SCHEDULED_COMPACT};
 use bytes::Bytes;
 use proto::etcdserverpb::CompactionRequest;
@@ -25,6 +26,7 @@ impl Applier {
         }
         let key = Revision::new(request.revision, 0).to_key();
         self.buffer.put(Bucket::Meta, META_SCHEDULED_COMPACT, Bytes::copy_from_slice(&key));
+        self.note_action(|| Some(Action::Compaction(request.revision)));
         let waits = request.physical.then_some(id);
         self.effects.push(Effect::Compact { revision: request.revision, previous, waits });
         if waits.is_some() { None } else { Some(Ok(self.answer(Vec::new()))) }

@@ -67,7 +67,7 @@ pub use pending_response::PendingResponse;
 pub use private_entry::PrivateEntry;
 pub use quota::{LEASE_GRANT_COST, Quota, has_only_nested_puts, put_cost, txn_cost};
 pub use read_txn::{ReadTxn, read_txn};
-pub use receipt::{ChangedKeys, Receipt, Receipts};
+pub use receipt::{Action, Applied, ChangedKeys, Receipt, Receipts};
 pub use release_marker::{MarkerSpan, release_marker};
 pub use response_body::ResponseBody;
 pub use revocation::Revocation;

@@ -3,18 +3,17 @@
 //! A response does not tell: it has a revision even if nothing changed, names no deleted key, may be an error after an applied
 //! write, and is not built if the client has left.
 
+use crate::alarm::Alarm;
 use crate::applier::Applier;
+use crate::auth_event::AuthEvent;
 use crate::counts::RequestKind;
 use crate::revocation::Revocation;
 use bytes::Bytes;
 use proto::etcdserverpb::InternalRaftRequest;
 use std::sync::Arc;
-use types::{LeaseId, RequestId};
+use types::{LeaseId, LogIndex, RequestId, Version};
 
-const NAMED_KEYS_MAX: usize = 1000;
-const NAMED_BYTES_MAX: usize = 64 << 10;
-
-/// The effect of one entry on keys and leases.
+/// The effect of one entry.
 #[derive(Clone, Debug, Default)]
 pub struct Receipt {
     /// The ID of its proposal.
@@ -31,48 +30,124 @@ pub struct Receipt {
     pub put: ChangedKeys,
     /// The keys that it deleted.
     pub deleted: ChangedKeys,
+    /// What it changed other than keys and leases.
+    pub action: Option<Box<Action>>,
 }
 
-/// Keys in bounded memory.
+/// A change that creates no revision. It holds no password or value.
+#[derive(Clone, Debug)]
+pub enum Action {
+    /// Of the auth store.
+    Auth(AuthEvent),
+    /// Of the members.
+    Membership(membership::Change),
+    /// A compaction at this revision.
+    Compaction(i64),
+    /// This alarm was raised.
+    AlarmRaised(Alarm),
+    /// This alarm was disarmed.
+    AlarmDisarmed(Alarm),
+    /// A downgrade to this version was enabled, or the downgrade has ended.
+    Downgrade(Option<Version>),
+    /// The standby was promoted.
+    StandbyPromotion,
+    /// A write to the v2 store.
+    V2 {
+        /// The HTTP method.
+        method: String,
+        /// The path in the store, in which keys are below `/1`.
+        path: Bytes,
+    },
+}
+
+/// Keys in one buffer, so that a million of them are cheap to collect and to free.
 #[derive(Clone, Debug, Default)]
 pub struct ChangedKeys {
-    /// The first of them.
-    pub named: Vec<Bytes>,
-    /// The number of the others.
-    pub omitted: u64,
-    bytes: usize,
+    bytes: Vec<u8>,
+    ends: Vec<usize>,
 }
 
 impl ChangedKeys {
-    pub(crate) fn push(&mut self, key: &Bytes) {
-        if self.named.len() < NAMED_KEYS_MAX && self.bytes < NAMED_BYTES_MAX {
-            self.bytes += key.len();
-            self.named.push(key.clone());
-        } else {
-            self.omitted += 1;
-        }
+    /// Appends a key.
+    pub fn push(&mut self, key: &[u8]) {
+        self.bytes.extend_from_slice(key);
+        self.ends.push(self.bytes.len());
     }
+
+    /// The keys, in the order in which they were changed.
+    pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
+        self.ends.iter().scan(0, |start, end| Some(&self.bytes[std::mem::replace(start, *end)..*end]))
+    }
+
+    /// The number of keys.
+    pub fn count(&self) -> usize {
+        self.ends.len()
+    }
+
+    /// The total size of the keys.
+    pub fn size_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+}
+
+/// How far a member has applied its Raft log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Applied {
+    /// The last entry.
+    pub index: LogIndex,
+    /// The store's revision after it.
+    pub revision: i64,
 }
 
 /// Takes receipts on the thread that applies, before the entry's reply is sent. It must not wait.
 pub trait Receipts: Send + Sync {
-    /// An entry has changed a key or a lease. An entry that is replayed after a crash has a receipt again.
+    /// An entry has changed something. An entry that is replayed after a crash has a receipt again.
     fn take(&self, receipt: Receipt);
 
     /// A put has created `revision`. Returns true if its request, which knows the rest, needs no receipt.
     fn confirm_put(&self, id: RequestId, revision: i64) -> bool;
+
+    /// The member has booted with this state. Entries that it has skipped to get there, as by a snapshot, have no receipts.
+    fn resume(&self, applied: Applied);
+
+    /// All receipts up to here were issued.
+    fn reach(&self, applied: Applied);
 }
 
 impl Applier {
     /// Reports the effects of this member's proposals from now on.
     pub fn report_to(&mut self, receipts: Arc<dyn Receipts>) {
+        receipts.resume(self.applied_state());
         self.receipts = Some(receipts);
+    }
+
+    fn applied_state(&self) -> Applied {
+        Applied { index: self.applied.0, revision: self.store.revision() }
+    }
+
+    #[inline]
+    pub(crate) fn report_progress(&self) {
+        self.receipts.iter().for_each(|receipts| receipts.reach(self.applied_state()));
     }
 
     #[inline]
     fn receipts_of(&self, id: RequestId) -> Option<&dyn Receipts> {
-        // A standby may have the ID of a member of its primary.
-        self.receipts.as_deref().filter(|_| id.may_be_of(self.options.own) && !self.is_standby())
+        self.receipts.as_deref().filter(|_| id.may_be_of(self.options.own))
+    }
+
+    /// Reports an entry that has no header, and so no user.
+    pub(crate) fn report_action(&self, id: RequestId, action: impl FnOnce() -> Action) {
+        // The entries that bootstrap a cluster have no ID.
+        if let Some(receipts) = self.receipts_of(id).filter(|_| id.0 != 0) {
+            receipts.take(Receipt { id, action: Some(Box::new(action())), ..Receipt::default() });
+        }
+    }
+
+    /// Adds to the receipt of the current entry, if it has one.
+    pub(crate) fn note_action(&mut self, action: impl FnOnce() -> Option<Action>) {
+        if let Some(receipt) = &mut self.receipt {
+            receipt.action = action().map(Box::new);
+        }
     }
 
     /// Reports a put that is no part of a transaction.
@@ -89,8 +164,7 @@ impl Applier {
 
     #[inline]
     pub(crate) fn open_receipt(&mut self, id: RequestId, kind: RequestKind, request: &InternalRaftRequest) {
-        use RequestKind::{DeleteRange, LeaseGrant, LeaseRevoke, Txn};
-        if matches!(kind, DeleteRange | Txn | LeaseGrant | LeaseRevoke) && self.receipts_of(id).is_some() {
+        if kind != RequestKind::Put && self.receipts_of(id).is_some() {
             let user = request.header.as_ref().map(|header| header.username.clone()).unwrap_or_default();
             let is_expiry = Revocation::of(request) == Some(Revocation::Expired);
             self.receipt = Some(Receipt { id, user, is_expiry, ..Receipt::default() });
@@ -101,9 +175,9 @@ impl Applier {
     pub(crate) fn close_receipt(&mut self) {
         let Some(receipts) = &self.receipts else { return };
         let Some(mut receipt) = self.receipt.take() else { return };
-        let has_changed_keys = !receipt.put.named.is_empty() || !receipt.deleted.named.is_empty();
+        let has_changed_keys = receipt.put.count() + receipt.deleted.count() > 0;
         receipt.revision = has_changed_keys.then(|| self.store.revision());
-        if has_changed_keys || receipt.lease.is_some() {
+        if has_changed_keys || receipt.lease.is_some() || receipt.action.is_some() {
             receipts.take(receipt);
         }
     }

@@ -68,6 +68,9 @@ impl Applier {
     pub(crate) fn take_step(&mut self, id: RequestId, step: Step) -> crate::Result<Option<Reply>> {
         if let Some(promotion) = step.promotion {
             let result = self.promote(promotion).map(|()| self.answer(Vec::new()));
+            if result.is_ok() {
+                self.report_action(id, || crate::Action::StandbyPromotion);
+            }
             return Ok(Some(Reply { id, result }));
         }
         let record = self.record();
@@ -87,7 +90,10 @@ impl Applier {
         }
         let own_ttl = std::mem::replace(&mut self.options.min_lease_ttl, step.min_lease_ttl);
         self.has_waiting_client = false;
+        // The primary has recorded its entry, and a standby may have the ID of the member that proposed it.
+        let receipts = self.receipts.take();
         let applied = self.apply_of_primary(&entry, position.index);
+        self.receipts = receipts;
         self.options.min_lease_ttl = own_ttl;
         match applied {
             // The entry has changed nothing. A fatal error would leave a standby that cannot even be promoted.

@@ -1,8 +1,10 @@
 //! What the threads of a member share: the level, the sink, and the receipts on their way to their requests.
 
 use crate::fields::Fields;
+use crate::filter::Filter;
+use crate::long_line::LongLine;
 use crate::put_claims::PutClaims;
-use apply::{Receipt, Receipts};
+use apply::{Applied, Receipt, Receipts};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use types::RequestId;
@@ -16,28 +18,53 @@ pub enum Level {
     All,
 }
 
-/// Takes the fields of one line, each after a comma, and adds the time and the braces. It must not wait.
-pub type Sink = Box<dyn Fn(&str) + Send + Sync>;
+/// What goes into the log. Fields are JSON, each after a comma.
+pub enum Line<'a> {
+    /// The fields of one line.
+    Short(&'a str),
+    /// One or more lines.
+    Long(LongLine),
+    /// The fields of an `AuditGap`, which must not be dropped.
+    Gap(&'a str),
+}
+
+/// Adds the time and the braces, and writes the line. It must not wait.
+pub type Sink = Box<dyn Fn(Line<'_>) + Send + Sync>;
 
 /// The audit log of one process.
 pub struct Auditor {
     pub(crate) level: Level,
+    pub(crate) filter: Filter,
     sink: Sink,
+    /// See [`Auditor::applied`].
+    applied: Mutex<Option<Applied>>,
     /// The proposals of the open records.
     claims: Mutex<BTreeMap<RequestId, Option<Box<Receipt>>>>,
     pub(crate) puts: PutClaims,
 }
 
 impl Auditor {
-    /// Writes the lines of `level` to `sink`.
-    pub fn new(level: Level, sink: Sink) -> Self {
-        Self { level, sink, claims: Mutex::default(), puts: PutClaims::new() }
+    /// Writes the lines of `level` that pass `filter` to `sink`.
+    pub fn new(level: Level, filter: Filter, sink: Sink) -> Self {
+        Self {
+            level,
+            filter,
+            sink,
+            applied: Mutex::default(),
+            claims: Mutex::default(),
+            puts: PutClaims::new(),
+        }
+    }
+
+    /// How far the member's changes are accounted for. The next process passes it to [`Receipts::reach`] before its boot.
+    pub fn applied(&self) -> Option<Applied> {
+        *self.applied.lock()
     }
 
     /// Writes the receipts of the requests that are still open, before the process exits.
     pub fn flush(&self) {
         let claims = std::mem::take(&mut *self.claims.lock());
-        claims.values().flatten().for_each(|receipt| self.write_unclaimed(receipt));
+        claims.into_values().flatten().for_each(|receipt| self.write_unclaimed(*receipt));
     }
 
     pub(crate) fn claim(&self, id: RequestId) {
@@ -56,20 +83,39 @@ impl Auditor {
         claims.remove(&id)?
     }
 
-    pub(crate) fn write(&self, fields: &Fields) {
-        (self.sink)(fields.as_str());
+    /// For a line with at most one range and one key.
+    #[inline]
+    pub(crate) fn write_short(&self, fields: &Fields) {
+        (self.sink)(Line::Short(fields.as_str()));
     }
 
-    fn write_unclaimed(&self, receipt: &Receipt) {
-        let mut fields = Fields::for_line();
-        if receipt.is_expiry {
-            fields.word("method", "LeaseExpired").word("result", "ok");
-        } else {
-            fields.nonempty("user", &receipt.user).word("method", "Applied").word("result", "applied");
-            fields.ids("proposals", &[receipt.id]);
+    /// Writes `fields` with the revision and the keys of `receipt`.
+    pub(crate) fn write(&self, mut fields: Fields, receipt: Option<Receipt>) {
+        let Receipt { revision, put, deleted, .. } = receipt.unwrap_or_default();
+        if let Some(revision) = revision {
+            fields.plain("revision", revision);
         }
-        fields.lease(receipt.lease.map_or(0, |lease| lease.0)).changes(receipt);
-        self.write(&fields);
+        let mut line = LongLine { fields, put, deleted };
+        match line.shorten() {
+            Some(fields) => (self.sink)(Line::Short(fields)),
+            None => (self.sink)(Line::Long(line)),
+        }
+    }
+
+    /// An `Applied` line is never filtered: it may be the outcome of an `unknown` one.
+    pub(crate) fn write_unclaimed(&self, receipt: Receipt) {
+        let mut fields = Fields::for_line();
+        if !receipt.is_expiry {
+            fields.nonempty("user", &receipt.user).word("method", "Applied");
+            receipt.action.iter().for_each(|action| crate::action::describe(action, &mut fields));
+            fields.word("result", "applied").ids("proposals", &[receipt.id]);
+        } else if self.filter.excludes_line("", None, &fields, Some(&receipt)) {
+            return;
+        } else {
+            fields.word("method", "LeaseExpired").word("result", "ok");
+        }
+        fields.lease(receipt.lease.map_or(0, |lease| lease.0));
+        self.write(fields, Some(receipt));
     }
 }
 
@@ -83,6 +129,20 @@ impl Receipts for Auditor {
             *slot = Some(Box::new(receipt));
             return;
         }
-        self.write_unclaimed(&receipt);
+        self.write_unclaimed(receipt);
+    }
+
+    fn resume(&self, applied: Applied) {
+        let before = self.applied.lock().replace(applied);
+        if let Some(before) = before.filter(|before| before.index < applied.index) {
+            let mut fields = Fields::for_line();
+            fields.plain("after_revision", before.revision).plain("up_to_revision", applied.revision);
+            fields.word("error", "the member has caught up by a snapshot, or has run without this log");
+            (self.sink)(Line::Gap(fields.as_str()));
+        }
+    }
+
+    fn reach(&self, applied: Applied) {
+        *self.applied.lock() = Some(applied);
     }
 }

@@ -1,31 +1,64 @@
 //! The JSON of a line. Whatever bytes a client sends, they stay inside one string of bounded length.
 
-use apply::{ChangedKeys, Receipt};
+use crate::filter::Filter;
 use std::fmt::{Display, Write as _};
 use std::net::{IpAddr, SocketAddr};
 use types::RequestId;
 
 const TEXT_BYTES_MAX: usize = 4096;
+/// Of a text with its escapes. It keeps a line with the longest texts below journald's limit of 48 KiB.
+const JSON_BYTES_MAX: usize = 6 << 10;
 /// Enough for the line of a put.
 const LINE_BYTES: usize = 384;
 
 /// Fields of a JSON object, each after a comma.
 #[derive(Default)]
-pub(crate) struct Fields(String);
+pub(crate) struct Fields {
+    json: String,
+    /// The keys and range ends of the request, if a filter needs them.
+    ranges: Option<Vec<[Vec<u8>; 2]>>,
+}
 
 impl Fields {
     pub fn for_line() -> Self {
-        Self(String::with_capacity(LINE_BYTES))
+        Self { json: String::with_capacity(LINE_BYTES), ranges: None }
+    }
+
+    /// Keeps the ranges that are added from now on, if `filter` depends on them.
+    pub fn note_ranges_for(&mut self, filter: &Filter) -> &mut Self {
+        self.ranges = (!filter.prefixes.is_empty()).then(Vec::new);
+        self
+    }
+
+    #[inline]
+    pub fn note_range(&mut self, key: &[u8], end: &[u8]) -> &mut Self {
+        self.ranges.iter_mut().for_each(|ranges| ranges.push([key.to_vec(), end.to_vec()]));
+        self
+    }
+
+    pub fn noted_ranges(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.ranges.iter().flatten().map(|[key, end]| (&**key, &**end))
+    }
+
+    pub fn append(&mut self, other: &Self) -> &mut Self {
+        other.noted_ranges().for_each(|(key, end)| _ = self.note_range(key, end));
+        self.raw(&other.json)
+    }
+
+    pub fn clear(&mut self) -> &mut Self {
+        self.ranges = None;
+        self.json.clear();
+        self
     }
 
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.json
     }
 
     /// Appends JSON as it is.
     #[inline]
     pub fn raw(&mut self, json: &str) -> &mut Self {
-        self.0.push_str(json);
+        self.json.push_str(json);
         self
     }
 
@@ -41,7 +74,7 @@ impl Fields {
 
     /// For a value that displays as JSON, such as a number.
     pub fn plain(&mut self, name: &'static str, value: impl Display) -> &mut Self {
-        let _infallible = write!(self.name(name).0, "{value}");
+        let _infallible = write!(self.name(name).json, "{value}");
         self
     }
 
@@ -53,7 +86,7 @@ impl Fields {
             start -= 1;
             (digits[start], number) = ((number % 10) as u8, number / 10);
         }
-        self.0.extend(digits[start..].iter().map(|digit| char::from(b'0' | digit & 0xf)));
+        self.json.extend(digits[start..].iter().map(|digit| char::from(b'0' | digit & 0xf)));
         self
     }
 
@@ -71,7 +104,7 @@ impl Fields {
         self.raw(":").digits(address.port().into()).raw("\"")
     }
 
-    /// As [`Fields::changes`], for a put.
+    /// What a put has changed.
     pub fn put(&mut self, revision: i64, key: &[u8]) -> &mut Self {
         self.name("revision").digits(revision.cast_unsigned()).name("put").raw("[").string(key).raw("]")
     }
@@ -105,26 +138,16 @@ impl Fields {
     }
 
     pub fn ids(&mut self, name: &'static str, ids: &[RequestId]) -> &mut Self {
-        self.list(name, &Vec::from_iter(ids.iter().map(|id| format!("{:x}", id.0))))
+        self.list(name, ids.iter().map(|id| format!("{:x}", id.0)))
     }
 
     pub fn peer_urls(&mut self, urls: &[String]) -> &mut Self {
-        self.text("peer_urls", &*gostd::redact_urls(&urls.join(",")))
+        self.text("peer_urls", &*gostd::redact::text(&urls.join(",")))
     }
 
-    pub fn changes(&mut self, receipt: &Receipt) -> &mut Self {
-        let Some(revision) = receipt.revision else { return self };
-        self.plain("revision", revision);
-        self.keys("put", "put_omitted", &receipt.put).keys("deleted", "deleted_omitted", &receipt.deleted)
-    }
-
-    fn keys(&mut self, name: &'static str, omitted: &'static str, keys: &ChangedKeys) -> &mut Self {
-        self.list(name, &keys.named);
-        if keys.omitted > 0 { self.plain(omitted, keys.omitted) } else { self }
-    }
-
-    fn list(&mut self, name: &'static str, items: &[impl AsRef<[u8]>]) -> &mut Self {
-        let Some((first, rest)) = items.split_first() else { return self };
+    pub fn list(&mut self, name: &'static str, items: impl IntoIterator<Item: AsRef<[u8]>>) -> &mut Self {
+        let mut rest = items.into_iter();
+        let Some(first) = rest.next() else { return self };
         self.name(name).raw("[").string(first.as_ref());
         for item in rest {
             self.raw(",").string(item.as_ref());
@@ -133,7 +156,7 @@ impl Fields {
     }
 
     /// In the decoded string, `\x` always begins an escape: `\xff` is a byte that is not UTF-8, and `\x...` stands for the rest of a long text.
-    fn string(&mut self, bytes: &[u8]) -> &mut Self {
+    pub fn string(&mut self, bytes: &[u8]) -> &mut Self {
         let shown = &bytes[..bytes.len().min(TEXT_BYTES_MAX)];
         self.raw("\"");
         // Without an early exit, the compiler checks many bytes at once.
@@ -145,25 +168,31 @@ impl Fields {
         {
             return self.raw(text).raw("\"");
         }
-        for chunk in shown.utf8_chunks() {
-            self.escape(chunk.valid());
-            for byte in chunk.invalid() {
-                let _infallible = write!(self.0, "\\\\x{byte:02x}");
+        let limit = self.json.len() + JSON_BYTES_MAX;
+        let is_whole = shown.utf8_chunks().all(|chunk| {
+            self.escape(chunk.valid(), limit) && {
+                chunk.invalid().iter().for_each(|byte| _ = write!(self.json, "\\\\x{byte:02x}"));
+                self.json.len() <= limit
             }
-        }
-        self.raw(if shown.len() < bytes.len() { "\\\\x...\"" } else { "\"" })
+        });
+        self.raw(if is_whole && shown.len() == bytes.len() { "\"" } else { "\\\\x...\"" })
     }
 
-    fn escape(&mut self, text: &str) {
+    /// Returns false if the line has reached `limit` before the end of `text`.
+    fn escape(&mut self, text: &str, limit: usize) -> bool {
         for (at, character) in text.char_indices() {
+            if self.json.len() >= limit {
+                return false;
+            }
             match character {
-                '"' => self.0.push_str("\\\""),
-                '\\' if text[at + 1..].starts_with('x') => self.0.push_str("\\\\x5c"),
-                '\\' => self.0.push_str("\\\\"),
-                _ if alters_display(character) => _ = write!(self.0, "\\u{:04x}", u32::from(character)),
-                _ => self.0.push(character),
+                '"' => self.json.push_str("\\\""),
+                '\\' if text[at + 1..].starts_with('x') => self.json.push_str("\\\\x5c"),
+                '\\' => self.json.push_str("\\\\"),
+                _ if alters_display(character) => _ = write!(self.json, "\\u{:04x}", u32::from(character)),
+                _ => self.json.push(character),
             }
         }
+        true
     }
 }
 

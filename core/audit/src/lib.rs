@@ -3,10 +3,14 @@
 //! Layer: core, above `service`. The shell opens a [`Record`] for each request and tells it what happens. The record writes its
 //! line when it is dropped, so also after a cancellation. What a write has changed comes from apply, as an [`apply::Receipt`].
 //!
-//! Invariant: each receipt is in the line of its request, or has one of its own if no request waits for it.
+//! Invariant: each receipt is in the line of its request, or has one of its own if no request waits for it, unless the
+//! [`Filter`] excludes it. Entries that the member skips lie in a gap.
 
+mod action;
 mod auditor;
 mod fields;
+mod filter;
+mod long_line;
 mod methods;
 mod outcome;
 mod put_claims;
@@ -15,6 +19,8 @@ mod record;
 #[cfg(test)]
 mod tests;
 
-pub use auditor::{Auditor, Level, Sink};
+pub use auditor::{Auditor, Level, Line, Sink};
+pub use filter::Filter;
+pub use long_line::LongLine;
 pub use methods::Method;
 pub use record::{PutRecord, Record, Sender};

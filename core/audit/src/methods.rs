@@ -13,6 +13,9 @@ use proto::v3lockpb::{LockRequest, UnlockRequest};
 use std::rc::Rc;
 use std::sync::Arc;
 
+const KEY_SERVICES: [&str; 5] =
+    ["etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease", "v3lockpb.Lock", "v3electionpb.Election"];
+
 /// Decides at which level a request is logged, and what its failure means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Class {
@@ -53,6 +56,8 @@ pub struct Method {
     pub(crate) describe: Describe,
     /// Whether its response begins with etcd's `ResponseHeader`.
     pub(crate) has_header: bool,
+    /// Whether it is about keys or leases, so that the filter applies.
+    pub(crate) is_filtered: bool,
 }
 
 impl Method {
@@ -61,9 +66,10 @@ impl Method {
         let (service, name) = split(path);
         let known = classify(service, name);
         let has_header = known.is_some() && service.contains("pb.");
+        let is_filtered = has_header && name != "Compact" && KEY_SERVICES.contains(&service);
         let name = if has_header { name.to_owned() } else { format!("{service}/{name}") };
         let (class, describe) = known.unwrap_or((Class::Administration, nothing));
-        Rc::new(Self { auditor: auditor.clone(), name, class, describe, has_header })
+        Rc::new(Self { auditor: auditor.clone(), name, class, describe, has_header, is_filtered })
     }
 
     /// An HTTP request that becomes no RPC.
@@ -76,6 +82,7 @@ impl Method {
             class,
             describe: nothing,
             has_header: false,
+            is_filtered: false,
         })
     }
 
@@ -199,19 +206,21 @@ fn cluster(name: &str) -> Option<(Class, Describe)> {
 fn auth(name: &str) -> Option<(Class, Describe)> {
     use Class::{Login, Read, Write};
     // These requests begin with the name. Decoding them as the shortest of them skips the password.
-    let user: Describe = shows!(|it: AuthUserGetRequest, out| out.text("name", it.name));
+    let user: Describe = shows!(|it: AuthUserGetRequest, out, rpc| user_name(&it.name, out, rpc));
     let role: Describe = shows!(|it: AuthRoleGetRequest, out| out.text("role", it.role));
     Some(match name {
         "AuthStatus" | "UserList" | "RoleList" => (Read, nothing),
         "UserGet" => (Read, user),
         "RoleGet" => (Read, role),
-        "Authenticate" => (Login, shows!(|it: AuthUserGetRequest, out, rpc| login(&it.name, out, rpc))),
+        "Authenticate" => (Login, user),
         "AuthEnable" | "AuthDisable" => (Write, nothing),
         "UserAdd" | "UserDelete" | "UserChangePassword" => (Write, user),
         "RoleAdd" | "RoleDelete" => (Write, role),
         "UserGrantRole" | "UserRevokeRole" => (
             Write,
-            shows!(|it: AuthUserGrantRoleRequest, out| out.text("name", it.user).text("role", it.role)),
+            shows!(
+                |it: AuthUserGrantRoleRequest, out, rpc| user_name(&it.user, out, rpc).text("role", it.role)
+            ),
         ),
         "RoleGrantPermission" => (
             Write,
@@ -231,12 +240,9 @@ fn auth(name: &str) -> Option<(Class, Describe)> {
     })
 }
 
-/// etcdctl sends all of `--user NAME:PASSWORD` as the name if it also has `--password`.
-fn login(name: &str, out: &mut Fields, rpc: &Exchange) {
-    match name.split_once(':').filter(|_| rpc.response.is_none()) {
-        Some((name, _)) => out.text("name", format!("{name}:***")),
-        None => out.text("name", name),
-    };
+/// A name that the member has not accepted may be all of `NAME:PASSWORD`.
+fn user_name<'a>(name: &str, out: &'a mut Fields, rpc: &Exchange) -> &'a mut Fields {
+    out.text("name", &*if rpc.response.is_some() { name.into() } else { gostd::redact::user(name) })
 }
 
 /// A `CampaignRequest` is a `LockRequest` with a value, and a `ProclaimRequest` a `ResignRequest` with one.
@@ -247,7 +253,7 @@ fn queue(name: &str) -> Option<(Class, Describe)> {
             Queue,
             shows!(|it: LockRequest, out, rpc| {
                 rpc.lease = it.lease;
-                out.text("name", it.name)
+                out.note_range(&it.name, &[]).text("name", it.name)
             }),
         ),
         "Unlock" => {
@@ -255,7 +261,9 @@ fn queue(name: &str) -> Option<(Class, Describe)> {
         }
         "Proclaim" => (Write, shows!(|it: ResignRequest, out| leader("put", it, out))),
         "Resign" => (Write, shows!(|it: ResignRequest, out| leader("delete", it, out))),
-        "Leader" | "Observe" => (Read, shows!(|it: LeaderRequest, out| out.text("name", it.name))),
+        "Leader" | "Observe" => {
+            (Read, shows!(|it: LeaderRequest, out| out.note_range(&it.name, &[]).text("name", it.name)))
+        }
         _ => return None,
     })
 }

@@ -90,7 +90,7 @@ impl End {
         };
         if self.is_ok() {
             "ok"
-        } else if class == Class::Write && progress == Progress::Applied {
+        } else if matches!(class, Class::Write | Class::Administration) && progress == Progress::Applied {
             "applied"
         } else if self.is_denial(user) {
             "denied"

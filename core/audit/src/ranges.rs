@@ -42,6 +42,7 @@ impl<'a> Ranges<'a> {
 
     /// `revision` is 0 unless the operation reads history.
     pub fn add(&mut self, op: &'static str, key: &[u8], end: &[u8], lease: i64, revision: i64) {
+        self.fields.note_range(key, end);
         let is_needed = self.lists_all_writes && matches!(op, "put" | "delete");
         if self.fields.as_str().len() > LINE_BYTES_MAX && !is_needed {
             self.omitted += 1;

@@ -10,7 +10,7 @@ use crate::methods::{Class, Exchange, Method};
 use crate::outcome::{End, Progress, User};
 use crate::ranges::Ranges;
 use admission::Account;
-use apply::Receipt;
+use apply::{Action, Receipt};
 use bytes::Bytes;
 use prost::Message;
 use proto::etcdserverpb::{AuthUserGetRequest, CompactionResponse, WatchCreateRequest};
@@ -103,7 +103,7 @@ impl Record {
     /// The one request of a stream. The stream may last, so only its description is kept.
     pub fn set_request(&mut self, request: &impl Message) {
         self.exchange.request = request.encode_to_vec().into();
-        (self.method.describe)(&mut self.exchange, &mut self.subject);
+        (self.method.describe)(&mut self.exchange, self.subject.note_ranges_for(&self.method.auditor.filter));
         self.exchange.request = Bytes::new();
     }
 
@@ -189,7 +189,9 @@ impl Record {
     pub fn waits(&mut self) {
         let mut receipts = Vec::new();
         self.proposals.retain(|id| self.method.auditor.collect(*id).map(|it| receipts.push(it)).is_none());
-        receipts.into_iter().for_each(|receipt| self.write_step(&receipt));
+        for receipt in receipts {
+            self.keep_own(receipt).into_iter().for_each(|receipt| self.write_step(*receipt));
+        }
         if !self.has_line && self.exchange.class != Class::Watch && self.is_wanted(&End::Ok) {
             self.write_pending(None);
         }
@@ -236,7 +238,10 @@ impl Record {
     fn begin_line(&mut self) -> Fields {
         let (mut fields, Sender { via, address, common_name }) = (Fields::for_line(), &self.sender);
         fields.sender(&self.user.name, common_name.as_deref(), *address, via);
-        fields.text("method", &self.method.name).raw(self.subject.as_str());
+        fields
+            .note_ranges_for(&self.method.auditor.filter)
+            .text("method", &self.method.name)
+            .append(&self.subject);
         let granted = self.exchange.lease;
         if self.has_request {
             (self.method.describe)(&mut self.exchange, &mut fields);
@@ -256,21 +261,42 @@ impl Record {
         self.exchange.lease = receipt.lease.map_or(self.exchange.lease, |lease| lease.0);
     }
 
+    /// Returns `receipt`, unless it is that of a side effect, which gets its own line: the NOSPACE alarm of a rejected write, or
+    /// the directories that a rejected v2 request has created.
+    fn keep_own(&self, receipt: Box<Receipt>) -> Option<Box<Receipt>> {
+        let is_side_effect = match receipt.action.as_deref() {
+            Some(Action::AlarmRaised(_) | Action::AlarmDisarmed(_)) => self.method.name != "Alarm",
+            Some(Action::V2 { .. }) => matches!(self.end, End::Http(400..500, _)),
+            _ => false,
+        };
+        if !is_side_effect {
+            return Some(receipt);
+        }
+        self.method.auditor.write_unclaimed(*receipt);
+        None
+    }
+
     /// Takes a receipt that is not the request's last. A line has at most one revision.
-    fn write_step(&mut self, receipt: &Receipt) {
-        self.note_lease(receipt);
+    fn write_step(&mut self, receipt: Receipt) {
+        self.note_lease(&receipt);
         if receipt.revision.is_some() {
             self.write_pending(Some(receipt));
         }
     }
 
-    fn write_pending(&mut self, receipt: Option<&Receipt>) {
+    fn write_pending(&mut self, receipt: Option<Receipt>) {
         let mut fields = self.begin_line();
         fields.word("result", "pending");
-        if let Some(receipt) = receipt {
-            fields.changes(receipt);
+        self.write(fields, &End::Ok, receipt);
+    }
+
+    /// Writes a line, unless the filter excludes it.
+    fn write(&self, fields: Fields, end: &End, receipt: Option<Receipt>) {
+        let (auditor, cn) = (&self.method.auditor, self.sender.common_name.as_deref());
+        let may_exclude = self.method.is_filtered && end.is_ok();
+        if !(may_exclude && auditor.filter.excludes_line(&self.user.name, cn, &fields, receipt.as_ref())) {
+            auditor.write(fields, receipt);
         }
-        self.method.auditor.write(&fields);
     }
 
     fn write_watcher(&mut self, request: &WatchCreateRequest, result: Result<i64, &service::Error>) {
@@ -288,14 +314,14 @@ impl Record {
             if let Ok(revision) = result {
                 fields.plain("at_revision", revision);
             }
-            self.method.auditor.write(&fields);
+            self.write(fields, &end, None);
         }
     }
 
     fn push_result(&self, fields: &mut Fields, end: &End, progress: Progress) {
         fields.word("result", end.result(self.exchange.class, &self.user, progress));
         match end {
-            End::Error(_, message) => fields.text("error", &*gostd::redact_urls(message)),
+            End::Error(_, message) => fields.text("error", &*gostd::redact::text(message)),
             End::Http(status, _) => fields.plain("status", status),
             End::Ok | End::Cancelled => fields,
         };
@@ -310,12 +336,13 @@ impl Record {
                 self.proposals.push(id);
                 continue;
             };
+            let Some(receipt) = self.keep_own(receipt) else { continue };
             progress = Progress::Applied;
             self.note_lease(&receipt);
             if receipt.revision.is_some()
                 && let Some(earlier) = last.replace(receipt)
             {
-                self.write_step(&earlier);
+                self.write_step(*earlier);
             }
         }
         (progress, last)
@@ -347,13 +374,13 @@ impl Drop for Record {
         if self.end.is_open() {
             fields.ids("proposals", &self.proposals);
         }
-        if let Some(receipt) = receipt {
-            fields.changes(&receipt);
-        } else if let Some((revision, key)) = self.applied_put.as_deref() {
+        if let Some((revision, key)) = self.applied_put.as_deref() {
             fields.put(*revision, key);
-        } else if let Some(revision) = self.at_revision.or_else(|| self.revision_of_response()) {
+        } else if receipt.is_none()
+            && let Some(revision) = self.at_revision.or_else(|| self.revision_of_response())
+        {
             fields.plain("at_revision", revision);
         }
-        self.method.auditor.write(&fields);
+        self.write(fields, &self.end, receipt.map(|receipt| *receipt));
     }
 }

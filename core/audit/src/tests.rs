@@ -1,6 +1,9 @@
 //! Lines for ends of a request that are hard to stage on a server.
 
-use crate::{Auditor, Level, Method, PutRecord, Record, Sender};
+mod filter;
+mod outcomes;
+
+use crate::{Auditor, Filter, Level, Line, Method, PutRecord, Record, Sender};
 use api::error;
 use apply::{Receipt, Receipts};
 use parking_lot::Mutex;
@@ -16,10 +19,24 @@ struct Log(Arc<Auditor>, Arc<Mutex<Vec<String>>>);
 
 impl Log {
     fn new(level: Level) -> Self {
+        Self::filtered(level, Filter::default())
+    }
+
+    fn filtered(level: Level, filter: Filter) -> Self {
         let lines = Arc::new(Mutex::new(Vec::new()));
         let shared = lines.clone();
-        let sink = move |fields: &str| shared.lock().push(format!("{{{}}}", &fields[1..]));
-        Self(Arc::new(Auditor::new(level, Box::new(sink))), lines)
+        let push = move |fields: &str| shared.lock().push(format!("{{{}}}", &fields[1..]));
+        let sink = move |line: Line<'_>| match line {
+            Line::Short(fields) | Line::Gap(fields) => push(fields),
+            Line::Long(line) => line.split(&mut |part| push(part)),
+        };
+        Self(Arc::new(Auditor::new(level, filter, Box::new(sink))), lines)
+    }
+
+    /// The items of this list in the lines since the last call.
+    fn take_items(&self, list: &str) -> Vec<Value> {
+        let lines = self.take(&[list]);
+        lines.as_array().unwrap().iter().filter_map(|line| line[0].as_array()).flatten().cloned().collect()
     }
 
     fn begin(&self, path: &str, request: &impl Message) -> Record {
@@ -119,10 +136,11 @@ fn a_huge_transaction_has_a_bounded_line_that_says_so() {
     let op = RequestOp { request: Some(Request::RequestPut(put(&[0; 10_000]))) };
     let log = Log::new(Level::Writes);
     drop(log.begin("KV/Txn", &TxnRequest { success: vec![op; 100], ..Default::default() }));
-    assert!(log.1.lock()[0].len() < 100_000);
-    let line = &log.take(&["ranges", "ranges_omitted"])[0];
-    assert_eq!(line[0].as_array().unwrap().len() as u64 + line[1].as_u64().unwrap(), 100);
-    assert!(line[0][0]["key"].as_str().unwrap().ends_with("\\x..."));
+    assert!(log.1.lock().iter().map(String::len).sum::<usize>() < 100_000);
+    let last: Value = serde_json::from_str(log.1.lock().last().unwrap()).unwrap();
+    let ranges = log.take_items("ranges");
+    assert_eq!(ranges.len() as u64 + last["ranges_omitted"].as_u64().unwrap(), 100);
+    assert!(ranges[0]["key"].as_str().unwrap().ends_with("\\x..."));
 }
 
 #[test]
@@ -206,5 +224,42 @@ fn padding_hides_no_write_of_a_transaction() {
     let success = [vec![op(&[b'k'; 1000]); 100], vec![op(b"victim")]].concat();
     let log = Log::new(Level::Writes);
     log.begin("KV/Txn", &TxnRequest { success, ..Default::default() }).proposes(RequestId(1));
-    assert_eq!(log.take(&["ranges"])[0][0][100]["key"], "victim");
+    assert_eq!(log.take_items("ranges")[100]["key"], "victim");
+}
+
+#[test]
+fn the_parts_of_a_long_line_have_every_key_and_fit_the_journal() {
+    let keys = Vec::from_iter((0..3000).map(|number| format!("\"}}],\"ranges\":[{{{number}\\")));
+    let delete = |key: &[u8], end: &[u8]| RequestOp {
+        request: Some(Request::RequestDeleteRange(DeleteRangeRequest {
+            key: key.to_vec().into(),
+            range_end: end.to_vec().into(),
+            prev_kv: false,
+        })),
+    };
+    let mut success = Vec::from_iter(keys.iter().map(|key| delete(key.as_bytes(), b"")));
+    success.push(delete(&[0; 5000], &[0xff; 5000]));
+    let log = Log::new(Level::Writes);
+    let mut record = log.begin("KV/Txn", &TxnRequest { success, ..Default::default() });
+    record.set_user(&"\n".repeat(5000));
+    record.proposes(RequestId(1));
+    let mut receipt = Receipt { id: RequestId(1), revision: Some(7), ..Receipt::default() };
+    receipt.put.push(b"p");
+    keys.iter().for_each(|key| receipt.deleted.push(key.as_bytes()));
+    log.0.take(receipt);
+    record.failed(4, "\n".repeat(5000).into());
+    drop(record);
+
+    assert!(log.1.lock().iter().all(|line| line.len() < 40 << 10));
+    let lines = log.take(&["part", "more", "revision", "ranges", "put", "deleted"]);
+    let lines = lines.as_array().unwrap();
+    for (number, line) in (1..).zip(lines) {
+        assert_eq!(
+            line.as_array().unwrap()[..3],
+            [json!(number), json!((number < lines.len()).then_some(true)), json!(7)]
+        );
+    }
+    let items = |at: usize| lines.iter().filter_map(move |line| line[at].as_array()).flatten();
+    assert_eq!(json!(Vec::from_iter(items(3).map(|range| &range["key"]))[..3000]), json!(keys));
+    assert_eq!(json!([Vec::from_iter(items(4)), Vec::from_iter(items(5))]), json!([["p"], keys]));
 }

@@ -172,7 +172,7 @@ pub(crate) fn assemble(
     member.stats.log = log_stats;
     member.stats.disk = disk.in_flight();
     member.stats.debugging.snapshot_saves = disk.snapshot_saves();
-    let audit = audit.map(|audit| audit.start(&mut member)).transpose()?;
+    let audit = audit.map(|audit| audit.start(&mut member, &info)).transpose()?;
     let member = Arc::new(member);
     halt_on_panic(&member);
     let net = start_threads(&options, &member)?;

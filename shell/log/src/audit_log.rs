@@ -1,16 +1,18 @@
-//! The queue of the audit log, and the thread that writes it. No caller waits for the disk, and every line is either written or
-//! counted in an `AuditGap` line.
+//! The queue of the audit log. No caller waits for the disk, and every line is either written or lies in an `AuditGap`.
 
 use crate::audit_file::AuditFile;
+use crate::audit_writer::Writer;
 use crate::clock::Clock;
 use crate::json::push_string;
 use parking_lot::{Condvar, Mutex};
-use std::io;
+use std::fmt::Write as _;
 use std::time::Duration;
 use time::OffsetDateTime;
 
 /// About 30,000 lines of puts.
 const QUEUE_BYTES_MAX: usize = 8 << 20;
+/// For the keys of long lines. They have their own limit, so that a mass deletion does not displace the lines of other requests.
+const LONG_BYTES_MAX: usize = 64 << 20;
 /// What a buffer keeps of its memory after a backlog.
 const KEPT_BYTES: usize = 1 << 20;
 /// The writer pauses after a write, so that a busy member writes many lines at once. At a low rate no line waits for long.
@@ -33,12 +35,26 @@ pub struct AuditCounts {
     pub queued: u64,
 }
 
+/// How a process has left the audit log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AuditEnd {
+    /// Each of its lines is durable, was read from the pipe, or lies in a recorded gap.
+    Complete,
+    /// Lines may be missing.
+    Incomplete,
+}
+
+/// Passes the fields of each part of a long line to its argument.
+pub type AuditParts = Box<dyn FnOnce(&mut dyn FnMut(&str)) + Send>;
+
 /// The audit log of one member.
 pub struct AuditLog {
     /// The JSON between a line's time and its own fields.
     member: String,
     /// The line `AuditStart`.
     start: String,
+    /// The fields that state the filter; empty without one.
+    filter: String,
     state: Mutex<State>,
     filled: Condvar,
     ended: Condvar,
@@ -49,26 +65,48 @@ struct State {
     batch: Batch,
     times: Times,
     counts: AuditCounts,
+    /// The number of the last line.
+    seq: u64,
     is_closed: bool,
-    has_ended: bool,
+    end: Option<AuditEnd>,
 }
 
 #[derive(Default)]
-struct Batch {
-    text: String,
-    lines: u64,
-    began_ns: u64,
-    /// The lines that did not fit. They follow all of `text`.
-    overflow: Option<Gap>,
+pub(crate) struct Batch {
+    pub text: String,
+    pub long: Vec<Long>,
+    long_bytes: usize,
+    /// Those of `text`, and one for each of `long`.
+    pub lines: u64,
+    pub began_ns: u64,
+    /// `AuditGap` lines, which are never dropped.
+    pub gaps: String,
+    /// The lines that did not fit.
+    pub overflow: Option<Dropped>,
     /// The log is closed, and whether the member has shut down gracefully.
     closed: Option<bool>,
 }
 
+pub(crate) struct Long {
+    /// Its place in the batch's text.
+    pub at: usize,
+    /// What each part begins with.
+    pub start: String,
+    pub parts: AuditParts,
+}
+
 /// Lost lines that the file does not mention yet.
-struct Gap {
-    lines: u64,
-    since_ns: u64,
-    error: String,
+pub(crate) struct Dropped {
+    pub lines: u64,
+    pub since_ns: u64,
+    pub error: String,
+}
+
+/// The field `time` of a line that is queued at `ns`.
+pub(crate) fn time_of(ns: u64) -> String {
+    let mut time = String::new();
+    Times::default().push(&mut time, ns);
+    time
 }
 
 /// Formats times. Only the microseconds change from line to line.
@@ -95,51 +133,91 @@ impl Times {
 }
 
 impl AuditLog {
-    /// The log of the member with this `name`. Lines wait until [`AuditLog::write_to`] runs.
-    pub fn new(name: &str, level: &str) -> Self {
+    /// The log of the member with this `name`. `filter` has the JSON fields that state its filter, if any. Lines wait until
+    /// [`AuditLog::write_to`] runs.
+    pub fn new(name: &str, level: &str, filter: String) -> Self {
         let mut member = "\",\"member\":".to_owned();
         push_string(&mut member, name);
+        let start = format!(",\"seq\":0,\"method\":\"AuditStart\",\"level\":\"{level}\"{filter}");
         let log = Self {
             member,
             start: String::new(),
+            filter,
             state: Mutex::default(),
             filled: Condvar::new(),
             ended: Condvar::new(),
         };
-        Self { start: log.own_line(&format!(",\"method\":\"AuditStart\",\"level\":\"{level}\"")), ..log }
+        Self { start: log.own_line(&start), ..log }
     }
 
-    fn own_line(&self, fields: &str) -> String {
-        let mut line = String::new();
-        self.push_line(&mut line, &mut Times::default(), os::clock::wall_ns(), fields);
-        line
+    pub(crate) fn own_line(&self, fields: &str) -> String {
+        format!("{{\"time\":\"{}{}{fields}}}\n", time_of(os::clock::wall_ns()), self.member)
+    }
+
+    pub(crate) fn gap_line(&self, fields: &str) -> String {
+        self.own_line(&format!(",\"method\":\"AuditGap\"{fields}"))
+    }
+
+    /// The line that tells a reader that the log is filtered.
+    pub(crate) fn filter_line(&self) -> Option<String> {
+        (!self.filter.is_empty())
+            .then(|| self.own_line(&format!(",\"method\":\"AuditFilter\"{}", self.filter)))
     }
 
     /// Queues a line of these JSON `fields`, each after a comma, or counts it if the queue is full.
     pub fn push(&self, fields: &str) {
-        let mut state = self.state.lock();
-        let (State { batch, times, counts, .. }, now) = (&mut *state, os::clock::wall_ns());
-        if batch.text.len() >= QUEUE_BYTES_MAX {
-            let gap = || Gap { lines: 0, since_ns: now, error: "the output is too slow".into() };
-            batch.overflow.get_or_insert_with(gap).lines += 1;
+        let state = &mut *self.state.lock();
+        if let Some(now) = self.admit(state, state.batch.text.len() < QUEUE_BYTES_MAX) {
+            let text = &mut state.batch.text;
+            self.begin_line(text, &mut state.times, now, state.seq);
+            text.push_str(fields);
+            text.push_str("}\n");
+        }
+    }
+
+    /// As [`AuditLog::push`], for a line that the writer formats. `parts` holds `size_bytes` of memory.
+    pub fn push_long(&self, size_bytes: usize, parts: AuditParts) {
+        let state = &mut *self.state.lock();
+        if let Some(now) = self.admit(state, state.batch.long_bytes < LONG_BYTES_MAX) {
+            let mut start = String::new();
+            self.begin_line(&mut start, &mut state.times, now, state.seq);
+            state.batch.long.push(Long { at: state.batch.text.len(), start, parts });
+            state.batch.long_bytes += size_bytes;
+        }
+    }
+
+    /// Queues an `AuditGap` with these fields.
+    pub fn push_gap(&self, fields: &str) {
+        let line = self.gap_line(fields);
+        self.state.lock().batch.gaps.push_str(&line);
+        self.filled.notify_one();
+    }
+
+    /// Numbers and counts a line. Returns its time, unless it is dropped.
+    #[inline]
+    fn admit(&self, State { batch, counts, seq, .. }: &mut State, fits: bool) -> Option<u64> {
+        let now = os::clock::wall_ns();
+        *seq += 1;
+        if !fits {
+            let first = || Dropped { lines: 0, since_ns: now, error: "the output is too slow".into() };
+            batch.overflow.get_or_insert_with(first).lines += 1;
             counts.dropped += 1;
-            return;
+            return None;
         }
         if batch.lines == 0 {
             batch.began_ns = now;
             self.filled.notify_one();
         }
-        self.push_line(&mut batch.text, times, now, fields);
         batch.lines += 1;
         counts.queued += 1;
+        Some(now)
     }
 
-    fn push_line(&self, out: &mut String, times: &mut Times, now: u64, fields: &str) {
+    fn begin_line(&self, out: &mut String, times: &mut Times, now: u64, seq: u64) {
         out.push_str("{\"time\":\"");
         times.push(out, now);
         out.push_str(&self.member);
-        out.push_str(fields);
-        out.push_str("}\n");
+        let _infallible = write!(out, ",\"seq\":{seq}");
     }
 
     /// For the metrics.
@@ -147,120 +225,53 @@ impl AuditLog {
         self.state.lock().counts
     }
 
-    /// Ends [`AuditLog::write_to`], and returns whether that has happened after a brief wait. If `is_complete`, the last line is `AuditStop`.
-    pub fn close(&self, is_complete: bool) -> bool {
+    /// Ends [`AuditLog::write_to`], and returns its result unless it still hangs after a brief wait. If `is_graceful`, the last
+    /// line is `AuditStop`.
+    pub fn close(&self, is_graceful: bool) -> Option<AuditEnd> {
         let mut state = self.state.lock();
         if !std::mem::replace(&mut state.is_closed, true) {
-            state.batch.closed = Some(is_complete);
+            state.batch.closed = Some(is_graceful);
             self.filled.notify_one();
-            self.ended.wait_while_for(&mut state, |state| !state.has_ended, CLOSE_TIMEOUT);
+            self.ended.wait_while_for(&mut state, |state| state.end.is_none(), CLOSE_TIMEOUT);
             let AuditCounts { dropped, queued, .. } = state.counts;
-            if dropped > 0 || !state.has_ended {
+            if dropped > 0 || state.end.is_none() {
                 tracing::warn!(dropped, unwritten = queued, "the audit log lacks lines of this process");
             }
         }
-        state.has_ended
+        state.end
     }
 
-    /// Writes the lines until the log is closed.
-    pub fn write_to(&self, file: AuditFile) {
+    /// Writes the lines until the log is closed. `previous` is how the member's previous process has left the log.
+    pub fn write_to(&self, file: AuditFile, previous: AuditEnd) {
         let (mut writer, mut batch) =
-            (Writer { log: self, file, start: self.start.as_bytes(), gap: None }, Batch::default());
-        writer.write(&mut batch);
-        while batch.closed.is_none() {
+            (Writer::new(self, file, self.start.clone(), previous), Batch::default());
+        loop {
+            let (written, dropped) = writer.write(&mut batch);
+            let mut state = self.state.lock();
+            state.counts.queued -= batch.lines;
+            state.counts.written += written;
+            state.counts.dropped += dropped;
+            drop(state);
+            if batch.closed.is_some() {
+                break;
+            }
             std::thread::sleep(PAUSE_MAX.min(PAUSE_PER_LINE * batch.lines as u32));
-            batch = self.take(batch.text);
-            writer.write(&mut batch);
+            batch = self.take(batch.text, writer.sync_due_in().unwrap_or(IDLE_INTERVAL));
         }
-        // These lines may use the member's reserve. Without `AuditStop`, a reader knows that lines may be missing.
-        if writer.write_start_and_gap().is_ok() && batch.closed == Some(true) {
-            let _shown_by_its_absence = writer.write_own(",\"method\":\"AuditStop\"");
-        }
-        self.state.lock().has_ended = true;
+        let stop_seq = (batch.closed == Some(true)).then(|| self.state.lock().seq + 1);
+        let end = writer.finish(stop_seq);
+        self.state.lock().end = Some(end);
         self.ended.notify_all();
     }
 
-    /// Waits briefly for lines, and leaves the buffer `text` for the next ones.
-    fn take(&self, mut text: String) -> Batch {
+    /// Waits for lines for at most `timeout`, and leaves the buffer `text` for the next ones.
+    fn take(&self, mut text: String, timeout: Duration) -> Batch {
         text.clear();
         text.shrink_to(KEPT_BYTES);
         let mut state = self.state.lock();
-        if state.batch.lines == 0 && state.batch.closed.is_none() {
-            self.filled.wait_for(&mut state, IDLE_INTERVAL);
+        if state.batch.lines == 0 && state.batch.gaps.is_empty() && state.batch.closed.is_none() {
+            self.filled.wait_for(&mut state, timeout);
         }
         std::mem::replace(&mut state.batch, Batch { text, ..Batch::default() })
-    }
-}
-
-struct Writer<'a> {
-    log: &'a AuditLog,
-    file: AuditFile,
-    /// Empty once it is written. It is never dropped, because it may be the only sign of the last process's gap.
-    start: &'a [u8],
-    gap: Option<Gap>,
-}
-
-impl Writer<'_> {
-    fn write(&mut self, batch: &mut Batch) {
-        if self.file.follow_path() {
-            tracing::warn!("another process has deleted or truncated the audit log");
-            let _also_in_the_server_log = self.write_own(",\"method\":\"AuditDeleted\"");
-        }
-        let mut rest = batch.text.as_bytes();
-        let result = self.append(&mut rest);
-        let lost = rest.split_inclusive(|byte| *byte == b'\n').count() as u64;
-        if let (1.., Err(error)) = (lost, result) {
-            self.add(Gap { lines: lost, since_ns: batch.began_ns, error: error.to_string() });
-        }
-        batch.overflow.take().into_iter().for_each(|gap| self.add(gap));
-        let counts = &mut self.log.state.lock().counts;
-        counts.queued -= batch.lines;
-        counts.written += batch.lines - lost;
-        counts.dropped += lost;
-    }
-
-    /// No line follows a gap before the gap is recorded.
-    fn append(&mut self, lines: &mut &[u8]) -> io::Result<()> {
-        self.file.admit(lines.len())?;
-        self.write_start_and_gap()?;
-        while !lines.is_empty() {
-            self.file.append_some(lines)?;
-        }
-        Ok(())
-    }
-
-    fn add(&mut self, new: Gap) {
-        static FAILURES: crate::Sampler = crate::Sampler::new();
-        match &mut self.gap {
-            Some(gap) => gap.lines += new.lines,
-            None => {
-                if FAILURES.admits() {
-                    tracing::error!(
-                        error = new.error,
-                        "dropping audit lines; check the space and speed of --audit-log"
-                    );
-                }
-                self.gap = Some(new);
-            }
-        }
-    }
-
-    /// Writes what must precede the next line.
-    fn write_start_and_gap(&mut self) -> io::Result<()> {
-        if !self.start.is_empty() {
-            self.file.append_some(&mut self.start)?;
-        }
-        let Some(Gap { lines, since_ns, error }) = &self.gap else { return Ok(()) };
-        let mut fields = format!(",\"method\":\"AuditGap\",\"dropped\":{lines},\"since\":\"");
-        Times::default().push(&mut fields, *since_ns);
-        fields.push_str("\",\"error\":");
-        push_string(&mut fields, error);
-        self.write_own(&fields)?;
-        self.gap = None;
-        Ok(())
-    }
-
-    fn write_own(&mut self, fields: &str) -> io::Result<()> {
-        self.file.append_some(&mut self.log.own_line(fields).as_bytes())
     }
 }

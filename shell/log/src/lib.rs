@@ -17,6 +17,9 @@
 
 mod audit_file;
 mod audit_log;
+mod audit_tail;
+mod audit_writer;
+mod blocking;
 mod clock;
 mod encode;
 mod journal;
@@ -36,7 +39,7 @@ use std::sync::Arc;
 use tracing_subscriber::layer::SubscriberExt as _;
 
 pub use audit_file::AuditFile;
-pub use audit_log::{AuditCounts, AuditLog};
+pub use audit_log::{AuditCounts, AuditEnd, AuditLog, AuditParts};
 pub use clock::{Clock, timestamp};
 pub use encode::Style;
 pub use json::Json;

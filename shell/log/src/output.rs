@@ -2,11 +2,13 @@
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};
+use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use gostd::arg;
 
+use crate::blocking::Blocking;
 use crate::clock::Clock;
 use crate::journal::{Journal, SOCKET};
 use crate::rotation::{RotatingFile, Rotation};
@@ -30,8 +32,8 @@ pub(crate) fn open(options: &Options, clock: Clock) -> Result<Vec<Output>, Error
 
 fn open_one(place: &str, rotation: Option<Rotation>, clock: Clock) -> Result<Output, Error> {
     match place {
-        "stderr" => Ok(Box::new(io::stderr())),
-        "stdout" => Ok(Box::new(io::stdout())),
+        "stderr" => Ok(Box::new(Standard(|| io::stderr().lock()))),
+        "stdout" => Ok(Box::new(Standard(|| io::stdout().lock()))),
         "systemd/journal" => Journal::open(Path::new(SOCKET)).map(boxed).map_err(Error::Journal),
         path => {
             let file = file_path(path);
@@ -41,6 +43,20 @@ fn open_one(place: &str, rotation: Option<Rotation>, clock: Clock) -> Result<Out
             };
             opened.map_err(|source| Error::Open { path: path.to_owned(), source })
         }
+    }
+}
+
+/// Locks a standard stream until whole lines are written, because the audit log may share it.
+struct Standard<W>(fn() -> W);
+
+impl<W: Write + AsFd> Write for Standard<W> {
+    fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
+        let mut stream = Blocking(self.0());
+        stream.write_all(lines).and_then(|()| stream.flush()).map(|()| lines.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

@@ -60,14 +60,8 @@ impl RotatingFile {
         self.put_aside_as(&self.clock.name_part(Duration::ZERO))
     }
 
-    /// Rotates if `bytes` more would not fit. The name is later than all others even if the clock has gone back, or the newest
-    /// lines would be deleted first.
-    pub fn make_room(&mut self, bytes: u64) -> io::Result<()> {
-        // Another process may have truncated the file.
-        let size = self.file.metadata()?.len();
-        if size == 0 || size + bytes <= self.rotation.bytes_max {
-            return Ok(());
-        }
+    /// Rotates. The name is later than all others even if the clock has gone back, or the newest lines would be deleted first.
+    pub fn rotate(&mut self) -> io::Result<()> {
         let format =
             format_description!("[year]-[month]-[day]T[hour]-[minute]-[second].[subsecond digits:3]");
         let newest =
@@ -76,6 +70,10 @@ impl RotatingFile {
         // A cleanup that is still running would not count this file.
         self.keeper.take().map(JoinHandle::join);
         self.put_aside_as(&self.clock.name_part(Duration::ZERO).max(next.unwrap_or_default()))
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
     }
 
     pub fn file(&self) -> &File {

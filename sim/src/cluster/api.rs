@@ -199,6 +199,9 @@ impl Cluster {
             if host.audit_log.verify(service::Host::settings(&**host).id)? > 0 {
                 world.reach("audited revisions");
             }
+            for other in world.hosts.borrow().values() {
+                host.audit_log.verify_with(&other.audit_log, service::Host::settings(&**host).id)?;
+            }
         }
         world.invariants.borrow().verify_retryable(&self.checker)?;
         (self.clients, self.world) = (world.history.take(), None);

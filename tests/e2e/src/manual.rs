@@ -71,6 +71,8 @@ fn run_page(name: &str) {
     command.env("PATH", format!("{}:{}", ours("").display(), std::env::var("PATH").expect("PATH is set")));
     let outcome = programs.run_command(&mut command);
 
+    // jq exits with 0 if only its last input has no error.
+    assert!(!outcome.stderr.contains("jq: error"), "{name}.md:\n{}", outcome.stderr);
     let mut rest = outcome.stdout.as_str();
     for Example { commands, output: shown } in examples {
         let Some((output, later)) = rest.split_once(END_OF_BLOCK) else {

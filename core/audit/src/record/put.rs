@@ -58,10 +58,14 @@ impl PutRecord {
         let (Some(revision), End::Ok) = (revision, &self.end) else {
             return self.finish_in_full(account, request, revision, presumed());
         };
+        let cn = account.common_name().map(|name| &**name);
+        if auditor.filter.excludes(&self.user, cn, std::iter::once((&*request.key, &[][..]))) {
+            return;
+        }
         let mut fields = Fields::for_line();
-        fields.sender(&self.user, account.common_name().map(|name| &**name), account.address(), via(account));
+        fields.sender(&self.user, cn, account.address(), via(account));
         Ranges::of(fields.word("method", "Put")).put(request);
-        auditor.write(fields.word("result", "ok").put(revision, &request.key));
+        auditor.write_short(fields.word("result", "ok").put(revision, &request.key));
     }
 
     #[cold]

@@ -114,6 +114,20 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     Flag::new(
         Section::Own,
+        "audit-exclude-prefixes",
+        Kind::List,
+        "",
+        "Leave successful requests out of the audit log if all their keys have one of these comma-separated prefixes.",
+    ),
+    Flag::new(
+        Section::Own,
+        "audit-exclude-users",
+        Kind::List,
+        "",
+        "Leave these comma-separated users' successful requests for keys and leases out of the audit log. With --audit-exclude-prefixes, both must match.",
+    ),
+    Flag::new(
+        Section::Own,
         "audit-log-max-bytes",
         Kind::Uint,
         "104857600",

@@ -1,8 +1,13 @@
 //! `--audit-log`: its flags, and the life of its thread.
 
-use audit::{Auditor, Level};
+mod completion;
+
+use apply::Receipts as _;
+use audit::{Auditor, Filter, Level, Line};
+use completion::Completion;
 use config::Config;
-use log::{AuditFile, AuditLog, Rotation};
+use log::{AuditEnd, AuditFile, AuditLog, Rotation};
+use parking_lot::Mutex;
 use shared::Member;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -11,11 +16,13 @@ use std::time::Duration;
 
 /// How long the start waits for each check of the path. The writer reports a later failure as dropped lines.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+const FILTER_FLAGS: [&str; 2] = ["audit-exclude-prefixes", "audit-exclude-users"];
 
 #[derive(Clone)]
 pub(crate) struct AuditFlags {
     pub path: PathBuf,
     level: Level,
+    filter: Filter,
     rotation: Rotation,
 }
 
@@ -23,13 +30,18 @@ impl AuditFlags {
     pub fn of(config: &Config) -> Result<Option<Self>, String> {
         let flags = &config.settings;
         let level = if flags.text("audit-level") == "all" { Level::All } else { Level::Writes };
+        let [prefixes, users] = FILTER_FLAGS.map(|flag| flags.list(flag));
         if flags.text("audit-log").is_empty() {
-            return if level == Level::All {
-                Err("--audit-level needs --audit-log".into())
-            } else {
-                Ok(None)
-            };
+            let filter = FILTER_FLAGS.into_iter().find(|flag| !flags.list(flag).is_empty());
+            let flag = filter.or((level == Level::All).then_some("audit-level"));
+            return flag.map_or(Ok(None), |flag| Err(format!("--{flag} needs --audit-log")));
         }
+        // An empty prefix would exclude every key, and an empty user every request without one.
+        if let Some(flag) = FILTER_FLAGS.iter().find(|flag| flags.list(flag).iter().any(String::is_empty)) {
+            return Err(format!("--{flag} has an empty item; remove the extra comma"));
+        }
+        let prefixes = prefixes.iter().map(|prefix| gostd::arg::to_bytes(prefix)).collect();
+        let filter = Filter { prefixes, users: users.to_vec() };
         let bytes_max = match flags.uint("audit-log-max-bytes") {
             0 => u64::MAX,
             bytes => bytes,
@@ -41,31 +53,45 @@ impl AuditFlags {
         if !AuditFile::is_standard_stream(&path) {
             check_path(&path, config)?;
         }
-        Ok(Some(Self { path, level, rotation }))
+        Ok(Some(Self { path, level, filter, rotation }))
     }
 
-    /// Opens the file. A wrong path is an error, but a full, failing or hung disk does not keep the member from starting.
+    /// Opens the file. A wrong or read-only path is an error, but a full, failing or hung disk does not keep the member from starting.
     pub fn open(&self, boot: &node::BootConfig) -> Result<OpenedAudit, String> {
         let data_dirs = Vec::from_iter([boot.data_dir.clone()].into_iter().chain(boot.wal_dir.clone()));
         let check_space = move |path: &Path, bytes| objects::check_reserve(path, &data_dirs, bytes);
         let new_file = || AuditFile::new(self.path.clone(), self.rotation, Box::new(check_space.clone()));
-        let (mut probe, path) = (new_file(), self.path.clone());
-        let checked =
-            unless_hung(move || probe.try_open().err().filter(|error| !is_fault_of_disk(error, &path)));
+        let mut probe = new_file();
+        let checked = unless_hung(move || probe.try_open().err().filter(|error| !is_fault_of_disk(error)));
         if checked.is_none() {
             tracing::warn!("the volume of --audit-log does not respond; starting, and queueing its lines");
         }
         if let Some(error) = checked.flatten() {
             let (path, cause) = (self.path.display(), os::words(&error));
-            return Err(format!(
-                "cannot open --audit-log {path}: {cause}; name a file that the member's user can write"
-            ));
+            let remedy = if error.kind() == ErrorKind::ReadOnlyFilesystem {
+                "mount it read-write; under systemd, add its directory to ReadWritePaths="
+            } else {
+                "name a file that the member's user can write"
+            };
+            return Err(format!("cannot open --audit-log {path}: {cause}; {remedy}"));
         }
         let level = if self.level == Level::All { "all" } else { "writes" };
-        let log = Arc::new(AuditLog::new(&boot.name, level));
+        let log = Arc::new(AuditLog::new(&boot.name, level, self.filter.describe()));
         let sink = log.clone();
-        let auditor = Arc::new(Auditor::new(self.level, Box::new(move |fields| sink.push(fields))));
-        Ok(OpenedAudit { auditor, log, file: new_file() })
+        let auditor =
+            Arc::new(Auditor::new(self.level, self.filter.clone(), Box::new(move |line| queue(&sink, line))));
+        let completion = Completion::of(&boot.data_dir);
+        let completed = completion.read();
+        completed.into_iter().for_each(|applied| auditor.reach(applied));
+        Ok(OpenedAudit { auditor, log, file: new_file(), completion, was_completed: completed.is_some() })
+    }
+}
+
+fn queue(log: &AuditLog, line: Line<'_>) {
+    match line {
+        Line::Short(fields) => log.push(fields),
+        Line::Long(line) => log.push_long(line.size_bytes(), Box::new(move |write| line.split(write))),
+        Line::Gap(fields) => log.push_gap(fields),
     }
 }
 
@@ -76,15 +102,12 @@ fn unless_hung<T: Send + 'static>(check: impl FnOnce() -> T + Send + 'static) ->
     result.recv_timeout(CHECK_TIMEOUT).ok()
 }
 
-fn is_fault_of_disk(error: &io::Error, path: &Path) -> bool {
-    // A file system turns read-only after I/O errors.
-    let was_writable = error.kind() == ErrorKind::ReadOnlyFilesystem && path.exists();
-    was_writable
-        || matches!(
-            error.kind(),
-            ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::StaleNetworkFileHandle
-        )
-        || rustix::io::Errno::from_io_error(error) == Some(rustix::io::Errno::IO)
+/// Not EROFS: a sandbox causes it more often than a failed disk, and it never ends by itself.
+fn is_fault_of_disk(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::StaleNetworkFileHandle
+    ) || rustix::io::Errno::from_io_error(error) == Some(rustix::io::Errno::IO)
 }
 
 /// The audit log is appended to, renamed and deleted, so it must be no other file of the member.
@@ -120,15 +143,20 @@ pub(crate) struct OpenedAudit {
     pub auditor: Arc<Auditor>,
     log: Arc<AuditLog>,
     file: AuditFile,
+    completion: Completion,
+    was_completed: bool,
 }
 
 impl OpenedAudit {
-    pub fn start(self, member: &mut Member) -> io::Result<RunningAudit> {
-        let Self { auditor, log, file } = self;
+    pub fn start(self, member: &mut Member, boot: &node::BootInfo) -> io::Result<RunningAudit> {
+        let Self { auditor, log, file, completion, was_completed } = self;
+        completion.remove()?;
+        let previous =
+            if was_completed || !boot.is_restart { AuditEnd::Complete } else { AuditEnd::Incomplete };
         member.audit = Some((auditor.clone(), log.clone()));
         let written = log.clone();
-        unwind::spawn_thread("audit", move || written.write_to(file))?;
-        Ok(RunningAudit { auditor, log })
+        unwind::spawn_thread("audit", move || written.write_to(file, previous))?;
+        Ok(RunningAudit { auditor, log, completion: Mutex::new(Some(completion)) })
     }
 }
 
@@ -136,13 +164,22 @@ impl OpenedAudit {
 pub(crate) struct RunningAudit {
     auditor: Arc<Auditor>,
     log: Arc<AuditLog>,
+    /// Taken by the first [`RunningAudit::finish`]. Later, the data directory may belong to another member.
+    completion: Mutex<Option<Completion>>,
 }
 
 impl RunningAudit {
-    /// Writes the last lines, and returns whether the thread has ended. They are complete if the member has closed its client connections first.
-    pub fn finish(&self, is_complete: bool) -> bool {
+    /// Writes the last lines, and returns whether the thread has ended. `is_graceful` if the member has closed its client connections first.
+    pub fn finish(&self, is_graceful: bool) -> bool {
         self.auditor.flush();
-        self.log.close(is_complete)
+        let end = self.log.close(is_graceful);
+        if let Some(completion) = self.completion.lock().take()
+            && let (Some(AuditEnd::Complete), Some(applied)) = (end, self.auditor.applied())
+            && let Err(error) = completion.write(applied)
+        {
+            tracing::warn!(%error, "failed to mark the audit log as complete; the next start records a gap");
+        }
+        end.is_some()
     }
 }
 

@@ -1,9 +1,10 @@
 //! The audit log of one process, compared with the replies of its member.
 
-use audit::{Auditor, Level, Method, PutRecord};
+use audit::{Auditor, Filter, Level, Line, Method, PutRecord};
 use parking_lot::Mutex;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use types::{MemberId, RequestId};
 
@@ -12,6 +13,34 @@ use types::{MemberId, RequestId};
 struct Lines {
     revisions: BTreeSet<i64>,
     last_result: String,
+    /// The revisions that the member has skipped.
+    gaps: Vec<RangeInclusive<i64>>,
+    /// The proposals of auth and membership changes whose line says `unknown`.
+    unknown: BTreeSet<RequestId>,
+    /// The proposals of `Applied` lines.
+    applied: BTreeSet<RequestId>,
+}
+
+impl Lines {
+    fn add(&mut self, line: &str) {
+        self.revisions.extend(number(line, "\"revision\":"));
+        field(line, "\"result\":\"").unwrap_or_default().clone_into(&mut self.last_result);
+        let method = field(line, "\"method\":\"").unwrap_or_default();
+        let proposal =
+            field(line, "\"proposals\":[\"").and_then(|id| u64::from_str_radix(id, 16).ok()).map(RequestId);
+        if method == "Applied" {
+            self.applied.extend(proposal);
+        } else if self.last_result == "unknown"
+            && ["User", "Role", "Member"].iter().any(|it| method.starts_with(it))
+        {
+            self.unknown.extend(proposal);
+        }
+    }
+
+    fn add_gap(&mut self, line: &str) {
+        let bounds = number(line, "\"after_revision\":").zip(number(line, "\"up_to_revision\":"));
+        self.gaps.extend(bounds.map(|(after, last)| after + 1..=last));
+    }
 }
 
 /// As in the server, a put has a record of its own kind.
@@ -38,10 +67,18 @@ pub struct AuditLog {
     created: RefCell<Vec<(i64, RequestId)>>,
     /// The proposals of writes whose line says that they had no effect.
     void: RefCell<BTreeSet<RequestId>>,
+    /// The proposals of all writes of this process.
+    proposed: RefCell<BTreeSet<RequestId>>,
+    /// The proposals that apply has accepted.
+    accepted: RefCell<BTreeSet<RequestId>>,
 }
 
 fn field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     line.split_once(name)?.1.split([',', '"']).next()
+}
+
+fn number(line: &str, name: &str) -> Option<i64> {
+    field(line, name)?.parse().ok()
 }
 
 /// At the level `writes`, every denial has a line, and so do writes, administration, logins and snapshots.
@@ -77,18 +114,20 @@ impl Default for AuditLog {
     fn default() -> Self {
         let lines = Arc::new(Mutex::new(Lines::default()));
         let written = lines.clone();
-        let sink = move |line: &str| {
-            let mut lines = written.lock();
-            lines.revisions.extend(field(line, "\"revision\":").and_then(|it| it.parse::<i64>().ok()));
-            field(line, "\"result\":\"").unwrap_or_default().clone_into(&mut lines.last_result);
+        let sink = move |line: Line<'_>| match line {
+            Line::Short(line) => written.lock().add(line),
+            Line::Long(line) => line.split(&mut |part| written.lock().add(part)),
+            Line::Gap(line) => written.lock().add_gap(line),
         };
-        let auditor = Arc::new(Auditor::new(Level::Writes, Box::new(sink)));
+        let auditor = Arc::new(Auditor::new(Level::Writes, Filter::default(), Box::new(sink)));
         Self {
             auditor,
             lines,
             replied: Cell::default(),
             created: RefCell::default(),
             void: RefCell::default(),
+            proposed: RefCell::default(),
+            accepted: RefCell::default(),
         }
     }
 }
@@ -126,6 +165,7 @@ impl AuditLog {
             Record::Other(record) => drop(record),
         }
         let line = std::mem::take(&mut self.lines.lock().last_result);
+        self.proposed.borrow_mut().extend(proposed);
         if matches!(&*line, "failed" | "denied" | "cancelled") {
             self.void.borrow_mut().extend(proposed);
         }
@@ -134,6 +174,7 @@ impl AuditLog {
 
     /// Apply replies to every request, also of other members. The first reply with a revision is that of its creator.
     pub fn see(&self, reply: &node::Reply) {
+        self.accepted.borrow_mut().extend(reply.result.is_ok().then_some(reply.id));
         let Ok(apply::Answer { revision: revision @ 1.., .. }) = reply.result else { return };
         if self.replied.get() == Some(revision - 1) {
             self.created.borrow_mut().push((revision, reply.id));
@@ -144,6 +185,25 @@ impl AuditLog {
     /// A snapshot or a repair skips entries.
     pub fn skips(&self) {
         self.replied.take();
+    }
+
+    /// Checks the writes of this process that `other` has seen applied: each that this member has got past has a line or lies in a gap.
+    pub fn verify_with(&self, other: &Self, member: MemberId) -> Result<(), String> {
+        let (lines, proposed) = (self.lines.lock(), self.proposed.borrow());
+        let reached = self.auditor.applied().map_or(0, |applied| applied.revision);
+        for (revision, _) in other
+            .created
+            .borrow()
+            .iter()
+            .filter(|(revision, id)| *revision <= reached && proposed.contains(id))
+        {
+            if !lines.revisions.contains(revision) && !lines.gaps.iter().any(|gap| gap.contains(revision)) {
+                return Err(format!(
+                    "the audit log of {member} has neither a line nor a gap for revision {revision}"
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the number of revisions that the log of `member` had to explain.
@@ -158,6 +218,11 @@ impl AuditLog {
                 _ => continue,
             };
             return Err(format!("the audit log of {member} {wrong} revision {revision}"));
+        }
+        if let Some(id) =
+            lines.unknown.intersection(&self.accepted.borrow()).find(|id| !lines.applied.contains(id))
+        {
+            return Err(format!("the audit log of {member} leaves the applied change {:x} unknown", id.0));
         }
         Ok(created.iter().filter(|(_, id)| id.may_be_of(member)).count())
     }

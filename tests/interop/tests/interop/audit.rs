@@ -1,6 +1,8 @@
 //! The audit log of real members: every way in, random scripts, and outputs that fail.
 
+mod changes;
 mod outputs;
+mod restarts;
 mod script;
 
 use crate::monitoring::send;
@@ -20,6 +22,11 @@ fn parse(text: &str) -> Vec<Value> {
 
 fn read(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_default()
+}
+
+/// The whole lines of a log that is still being written.
+fn lines_of(path: &Path) -> Vec<Value> {
+    parse(read(path).rsplit_once('\n').unwrap_or_default().0)
 }
 
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
@@ -217,9 +224,7 @@ fn a_lock_that_is_given_up_has_all_its_lines_while_other_clients_wait() {
     let log = place.path().join("audit.log");
     let _server = place.start(&ours("etcd"), &["--audit-log", log.to_str().unwrap(), "--network-threads=1"]);
     let expect = |fields: Value| {
-        until(&fields.to_string(), || {
-            count(&parse(read(&log).rsplit_once('\n').unwrap_or_default().0), &fields) == 1
-        });
+        until(&fields.to_string(), || count(&lines_of(&log), &fields) == 1);
     };
     let [_holder, first, _second] = [(2, "ok"), (3, "pending"), (4, "pending")].map(|(revision, result)| {
         let mut stream = std::net::TcpStream::connect(place.endpoint()).unwrap();

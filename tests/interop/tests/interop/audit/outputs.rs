@@ -5,11 +5,13 @@ use crate::monitoring::{get, send};
 use interop::{Place, Programs, Server, ours, skip};
 use serde_json::{Value, json};
 use std::fs;
+use std::io::Read as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// Puts a key of `3 * size` zeros, whose line has about `36 * size` bytes.
-fn put(place: &Place, times: usize, size: usize) {
+/// Puts a key of `3 * size` zeros, whose line has about `36 * size` bytes, up to 12 KiB.
+pub(super) fn put(place: &Place, times: usize, size: usize) {
     for _ in 0..times {
         let body = json!({"key": "AAAA".repeat(size)}).to_string();
         assert_eq!(send(&place.endpoint(), "POST /v3/kv/put", &[], &body).status, "200");
@@ -23,7 +25,7 @@ fn metric(place: &Place, name: &str) -> usize {
         .expect(name)
 }
 
-fn settle(place: &Place) {
+pub(super) fn settle(place: &Place) {
     until("the queue is empty", || metric(place, "queued_lines") == 0);
 }
 
@@ -48,13 +50,13 @@ fn a_pipe_without_a_reader_costs_only_counted_lines() {
     let pipe = place.path().join("pipe");
     programs.run_command(Command::new("mkfifo").arg(&pipe)).expect_success();
     let server = place.start(&ours("etcd"), &["--audit-log", pipe.to_str().unwrap(), "--unsafe-no-fsync"]);
-    put(&place, 250, 1300);
+    put(&place, 750, 340);
     let (dropped, reader) = (metric(&place, "dropped_lines_total"), std::thread::spawn(move || read(&pipe)));
     settle(&place);
     put(&place, 1, 1);
     server.stop();
     assert!(dropped > 0);
-    assert_eq!(account(&parse(&reader.join().unwrap())), (251, dropped));
+    assert_eq!(account(&parse(&reader.join().unwrap())), (751, dropped));
 }
 
 #[test]
@@ -158,6 +160,8 @@ fn a_wrong_path_or_size_is_rejected_before_any_data_is_written() {
         (&["--audit-log=/dev/null/audit.log"], "cannot open --audit-log"),
         (&["--audit-log=stdout", "--audit-log-max-bytes=100"], "bytes from 65536 up"),
         (&["--audit-level=all"], "needs --audit-log"),
+        (&["--audit-exclude-users=node"], "needs --audit-log"),
+        (&["--audit-log=stdout", "--audit-exclude-prefixes=/a/,"], "has an empty item"),
     ] {
         let outcome = programs.run_command(&mut place.command(&ours("etcd"), flags));
         assert!(outcome.code() != 0 && outcome.stderr.contains(error), "{outcome:?}");
@@ -182,4 +186,121 @@ fn a_start_is_recorded_before_the_gap_that_follows_it() {
         ["AuditStart", "AuditGap", "AuditStop"]
     );
     assert_eq!(account(&lines), (3, 3));
+}
+
+#[test]
+fn a_fifo_keeps_its_lines_for_the_next_reader() {
+    let Some(programs) = Programs::find(&["etcd"]) else { return };
+    let place = Place::new("audit-fifo");
+    let pipe = place.path().join("pipe");
+    programs.run_command(Command::new("mkfifo").arg(&pipe)).expect_success();
+    let flags = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
+    let hung = fs::File::options().read(true).custom_flags(flags).open(&pipe).unwrap();
+    let server = place.start(&ours("etcd"), &["--audit-log", pipe.to_str().unwrap(), "--unsafe-no-fsync"]);
+    put(&place, 20, 1);
+    settle(&place);
+    drop(hung);
+    put(&place, 20, 1);
+    let reader = std::thread::spawn(move || read(&pipe));
+    settle(&place);
+    server.stop();
+    assert_eq!(account(&parse(&reader.join().unwrap())), (40, 0));
+}
+
+#[test]
+fn a_non_blocking_pipe_that_the_server_log_shares_loses_and_tears_no_line() {
+    let Some(_) = Programs::find(&["etcd"]) else { return };
+    let place = Place::new("audit-non-blocking");
+    let (mut reader, writer) = std::io::pipe().unwrap();
+    rustix::io::ioctl_fionbio(&writer, true).unwrap();
+    let flags = ["--audit-log=stdout", "--unsafe-no-fsync", "--log-level=debug"];
+    let mut etcd = place
+        .command(&ours("etcd"), &flags)
+        .stdout(writer.try_clone().unwrap())
+        .stderr(writer)
+        .spawn()
+        .unwrap();
+    let reading = std::panic::catch_unwind(|| {
+        until("it serves", || std::net::TcpStream::connect(place.endpoint()).is_ok());
+        put(&place, 40, 200);
+        let reading = std::thread::spawn(move || {
+            let mut text = String::new();
+            reader.read_to_string(&mut text).map(|_| text)
+        });
+        settle(&place);
+        reading
+    });
+    rustix::process::kill_process(rustix::process::Pid::from_child(&etcd), rustix::process::Signal::TERM)
+        .unwrap();
+    etcd.wait().unwrap();
+    let mut lines = parse(&reading.unwrap().join().unwrap().unwrap());
+    lines.retain(|line| line["seq"].is_u64());
+    assert_eq!(account(&lines), (40, 0));
+}
+
+#[test]
+fn lines_go_to_the_renamed_file_until_the_new_one_can_be_opened() {
+    let Some(_) = Programs::find(&["etcd"]) else { return };
+    let place = Place::new("audit-logrotate");
+    let [log, old] = ["audit.log", "audit.log.1"].map(|name| place.path().join(name));
+    let server =
+        place.start(&ours("etcd"), &["--audit-log", log.to_str().unwrap(), "--audit-log-max-bytes=0"]);
+    put(&place, 1, 1);
+    settle(&place);
+    // Unlike a file of another user, a directory stops root too.
+    fs::create_dir(&old).unwrap();
+    rustix::fs::renameat_with(
+        rustix::fs::CWD,
+        &log,
+        rustix::fs::CWD,
+        &old,
+        rustix::fs::RenameFlags::EXCHANGE,
+    )
+    .unwrap();
+    put(&place, 2, 1);
+    settle(&place);
+    fs::remove_dir(&log).unwrap();
+    put(&place, 1, 1);
+    server.stop();
+    assert_eq!(account(&parse(&read(&old))), (3, 0));
+    assert_eq!(account(&parse(&(read(&old) + &read(&log)))), (4, 0));
+}
+
+#[test]
+fn a_member_does_not_start_with_a_log_on_a_read_only_mount() {
+    let Some(programs) = Programs::find(&["etcd"]) else { return };
+    if !Command::new("unshare").args(["-rm", "true"]).status().is_ok_and(|it| it.success()) {
+        return skip("user namespaces are needed");
+    }
+    let place = Place::new("audit-read-only");
+    let volume = place.path().join("volume");
+    let etcd = place.command(&ours("etcd"), &["--audit-log", volume.join("audit.log").to_str().unwrap()]);
+    let script = "mkdir $0 && mount -t tmpfs none $0 && touch $0/audit.log && mount -o remount,bind,ro $0 && exec \"$@\"";
+    let mut command = Command::new("unshare");
+    command.args(["-rm", "sh", "-c", script]).arg(&volume).arg(etcd.get_program()).args(etcd.get_args());
+    let outcome = programs.run_command(&mut command);
+    assert!(outcome.code() != 0 && outcome.stderr.contains("ReadWritePaths="), "{outcome:?}");
+}
+
+#[test]
+fn every_file_of_a_filtered_log_begins_with_the_filter() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let place = Place::new("audit-filter");
+    let dir = place.path().join("logs");
+    let log = format!("--audit-log={}/audit.log", dir.display());
+    let server = place
+        .start(&ours("etcd"), &[&log, "--audit-log-max-bytes=65536", "--audit-exclude-prefixes=/a/,/b/"]);
+    put(&place, 20, 200);
+    for command in ["put /a/1 v", "put /b/1 v", "del --prefix /a/", "put /c v", "del --prefix /"] {
+        let endpoint = format!("--endpoints={}", place.endpoint());
+        programs.run("etcdctl", &Vec::from_iter(command.split(' ').chain([&*endpoint]))).expect_success();
+    }
+    server.stop();
+    let files = Vec::from_iter(fs::read_dir(&dir).unwrap().map(|file| parse(&read(&file.unwrap().path()))));
+    assert!(
+        files.len() > 1 && files.iter().all(|lines| lines[0]["exclude_prefixes"] == json!(["/a/", "/b/"]))
+    );
+    let lines = files.concat();
+    assert_eq!([22, 23, 24, 25].map(|revision| count(&lines, &json!({"revision": revision}))), [0, 0, 0, 1]);
+    assert_eq!(count(&lines, &json!({"deleted": ["/b/1", "/c"]})), 1);
 }
