@@ -10,16 +10,21 @@ fn a_lock_is_given_back_though_a_signal_came_while_its_command_ran() {
     let place = Place::new("lock-command");
     let server = place.start(&ours("etcd"), &[]);
     let endpoint = place.endpoint();
-    for signal in [Signal::INT, Signal::TERM] {
-        let end = place.path().join(format!("end-{}", signal.as_raw()));
+    let runs_on = &["--stop-on-loss=false"][..];
+    for (signal, flags, code) in
+        [(Signal::INT, runs_on, 0), (Signal::TERM, runs_on, 0), (Signal::TERM, &[], 255)]
+    {
+        let end = place.path().join(format!("end-{}-{code}", signal.as_raw()));
         let script = format!("echo started; until [ -e '{}' ]; do sleep 0.02; done", end.display());
         let mut command = Command::new(programs.path("etcdctl"));
-        command.args(["--endpoints", &endpoint, "lock", "l", "--", "sh", "-c", &script]);
+        command.args(["--endpoints", &endpoint, "lock", "l"]).args(flags).args(["--", "sh", "-c", &script]);
         let mut lock = Server::spawn(command, place.path());
         lock.wait_for("started");
         lock.signal(signal);
-        std::fs::write(&end, "").expect("a file can be made");
-        assert_eq!(lock.wait().code(), Some(0), "{}", lock.log());
+        if flags == runs_on {
+            std::fs::write(&end, "").expect("a file can be made");
+        }
+        assert_eq!(lock.wait().code(), Some(code), "{}", lock.log());
         let left = programs.run("etcdctl", &["--endpoints", &endpoint, "get", "l/", "--prefix"]);
         assert_eq!(left.expect_success(), "", "the key of the lock is gone");
     }
