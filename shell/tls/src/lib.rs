@@ -38,6 +38,7 @@ mod parameters;
 mod pem;
 mod private_key;
 mod reloading;
+mod revocable;
 mod revoked;
 pub mod self_signed;
 mod server;
@@ -62,8 +63,9 @@ pub use files::Identity;
 pub use handshaker::Handshaker;
 pub use parameters::Parameters;
 pub use pem::first_pem_block;
+pub use revocable::Revocable;
 pub use revoked::{Crl, KeyDigest};
-pub use server::{Accepted, ClientAuthentication, Role, Server, ServerOptions, ServerStream};
+pub use server::{Accepted, ClientAuthentication, Role, Server, ServerOptions};
 pub use validity::{Loaded, Presented, Validity};
 pub use x509::path::check_new_chain;
 #[doc(hidden)]

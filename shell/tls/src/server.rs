@@ -23,6 +23,7 @@ use crate::hello::{self, Hello};
 use crate::origin;
 use crate::parameters::Parameters;
 use crate::reloading::{Load, Reloading};
+use crate::revocable::Revocable;
 use crate::revoked::Revoked;
 use crate::sni;
 use crate::validity::{Loaded, Validity};
@@ -30,7 +31,7 @@ use crate::verify::Verifier;
 use crate::x509::path::TrustStore;
 
 /// An encrypted stream of an accepted one.
-pub type ServerStream<IO> = tokio_rustls::server::TlsStream<IO>;
+pub(crate) type ServerStream<IO> = tokio_rustls::server::TlsStream<IO>;
 
 /// Who connects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +90,7 @@ pub struct Server {
 #[derive(Debug)]
 pub struct Accepted<IO> {
     /// Reads and writes.
-    pub stream: ServerStream<IO>,
+    pub stream: Revocable<IO>,
     /// What the client and we agreed to speak, if it named anything.
     pub protocol: Option<Protocol>,
     /// The common name of the client's certificate, which was verified. `None` without a certificate or such a name.
@@ -197,7 +198,7 @@ impl Server {
             None => None,
         };
         let Some([first, ..]) = connection.peer_certificates() else {
-            return Ok(Accepted { stream, protocol, common_name: None });
+            return Ok(Accepted { stream: Revocable::new(stream, None), protocol, common_name: None });
         };
         // It was read before, or the handshake had failed.
         let certificate = Certificate::read(first)
@@ -209,7 +210,9 @@ impl Server {
             let (addresses, dns_names) = (certificate.addresses(), certificate.dns_names());
             return Err(Box::new(Rejected { server_name, addresses, dns_names, reason, has_left: false }));
         }
-        Ok(Accepted { stream, protocol, common_name })
+        // Raft's thread must not look at files.
+        let crl = self.revoked.clone().filter(|_| self.role == Role::Clients);
+        Ok(Accepted { stream: Revocable::new(stream, crl), protocol, common_name })
     }
 
     /// Peers' handshakes share a thread with Raft (contract C12). Those of clients can be too many for a thread switch each.

@@ -110,6 +110,21 @@ fn revoked_certificates_are_refused_on_every_listener() {
             assert_eq!(answer.status.success(), is_served, "{}: {answer:?}", listener.endpoint());
         }
     }
+
+    // A connection that is open ends too.
+    let mut command = Command::new(programs.path("etcdctl"));
+    command
+        .args(["--endpoints", &endpoint, "watch", "", "--prefix", "--rev=1"])
+        .args(identity(&authority, Some(&good)));
+    let mut watch = Server::spawn(command, http.path());
+    watch.wait_for("PUT");
+    authority.revoke(&[2, 3]);
+    let writer = identity(&authority, Some(&shown));
+    crate::hanging_disk::wait_until("the watcher's connection is closed", || {
+        assert!(can_put(&programs, "etcdctl", &endpoint, &writer, PATIENCE));
+        member.log().contains("closed a client connection")
+    });
+    watch.kill();
 }
 
 /// CVE-2026-73500: etcd waited for them for ever.
