@@ -31,7 +31,7 @@ pub(super) enum Revoked {
     /// One that has lost its permission.
     Watcher { stream: StreamId, watch_id: i64, refusal: Refusal },
     /// All of a stream whose password has changed. It must end with [`login_ended`].
-    Login(StreamId),
+    Login { stream: StreamId, watch_ids: Vec<i64> },
 }
 
 /// The error of a stream whose token has ended. On this code clients log in again, and resume their watchers if they can.
@@ -97,8 +97,7 @@ impl AuthorizedHub {
             let present = auth.password_fingerprint(user).filter(|_| auth.is_enabled());
             if present.is_some() && present != *password_fingerprint {
                 for stream in std::mem::take(logged_in) {
-                    cancel_all(&mut self.hub, stream);
-                    revoked.push(Revoked::Login(stream));
+                    revoked.push(Revoked::Login { stream, watch_ids: cancel_all(&mut self.hub, stream) });
                 }
             }
             if auth.still_permits(user, reliance) {
@@ -188,8 +187,9 @@ impl AuthorizedHub {
         self.hub.cancel(stream, watch_id)
     }
 
-    pub fn cancel_all(&mut self, stream: StreamId) {
-        cancel_all(&mut self.hub, stream);
+    /// Returns the IDs of the watchers.
+    pub fn cancel_all(&mut self, stream: StreamId) -> Vec<i64> {
+        cancel_all(&mut self.hub, stream)
     }
 
     /// Whether a client's token has been good for a watcher of `stream`.
@@ -230,10 +230,12 @@ impl AuthorizedHub {
     }
 }
 
-fn cancel_all(hub: &mut Hub, stream: StreamId) {
-    for watch_id in Vec::from_iter(hub.ranges(stream).map(|(watch_id, _)| watch_id)) {
-        hub.cancel(stream, watch_id);
+fn cancel_all(hub: &mut Hub, stream: StreamId) -> Vec<i64> {
+    let watch_ids = Vec::from_iter(hub.ranges(stream).map(|(watch_id, _)| watch_id));
+    for watch_id in &watch_ids {
+        hub.cancel(stream, *watch_id);
     }
+    watch_ids
 }
 
 /// A watcher outlives the expiry of its token, so the user's present permissions count.

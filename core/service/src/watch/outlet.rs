@@ -130,6 +130,12 @@ impl<R: Responses> Outlet<R> {
         });
     }
 
+    /// Ends the stream, whose token is no longer good. The hub has removed these watchers.
+    pub fn end_login(&self, watch_ids: &[i64]) {
+        watch_ids.iter().for_each(|watch_id| self.forget(*watch_id));
+        self.fail(super::authorized::login_ended());
+    }
+
     /// Drops the unsent messages and the memory of a watcher that the hub has removed.
     pub fn forget(&self, watch_id: i64) {
         self.queue.borrow_mut().retain(|(_, message)| message.watch_id != watch_id);

@@ -1,6 +1,6 @@
 //! The Watch RPC: one stream that carries many watchers.
 
-use super::authorized::{Reader, Rejection, login_ended};
+use super::authorized::{Reader, Rejection};
 use super::long::LongResponse;
 use super::outlet::{Client, Outlet};
 use super::stream::Stream;
@@ -128,8 +128,7 @@ async fn handle<H: WatchHost>(stream: &Stream<H>, caller: &Caller<H>, request: W
             responses.send(match create(stream, caller, request).await {
                 Ok((watch_id, revision)) => WatchResponse { created: true, ..response(watch_id, revision) },
                 Err(NotCreated::LoginEnded) => {
-                    stream.with_hub(|hub| hub.cancel_all(stream.id));
-                    return stream.outlet.fail(login_ended());
+                    return stream.outlet.end_login(&stream.with_hub(|hub| hub.cancel_all(stream.id)));
                 }
                 Err(NotCreated::Cancelled(cancel_reason)) => {
                     let revision = stream.with_hub(|hub| hub.revision());

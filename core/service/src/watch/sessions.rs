@@ -1,6 +1,6 @@
 //! The watch streams of one thread.
 
-use super::authorized::{AuthorizedHub, Revoked, login_ended};
+use super::authorized::{AuthorizedHub, Revoked};
 use super::outlet::Outlet;
 use super::{Activity, Responses, WatchHost, delivery};
 use crate::Error;
@@ -153,7 +153,7 @@ impl<R: Responses> Sessions<R> {
                 Revoked::Watcher { stream, watch_id, refusal } => {
                     outlets[&stream].revoke(watch_id, refusal.into(), host.header().at(revision));
                 }
-                Revoked::Login(stream) => outlets[&stream].fail(login_ended()),
+                Revoked::Login { stream, watch_ids } => outlets[&stream].end_login(&watch_ids),
             }
         }
     }
