@@ -82,7 +82,9 @@ func (t *table) try(servers *pair, who identity) {
 			if theirs.isRefused {
 				t.refused++
 			}
-			if ours.text != theirs.text {
+			// Go etcd takes the JWT of a deleted user, or from before a new password, for RPCs without keys (docs/compat.md).
+			hasEnded := who.gone != nil && ours.text == "InvalidArgument: etcdserver: revision of auth store is old"
+			if ours.text != theirs.text && !hasEnded {
 				t.differences++
 				fmt.Printf("==== %s as %s by %s\n-- ours: %s\n-- Go:   %s\n", call, who.name, way.name, ours.text, theirs.text)
 			}
