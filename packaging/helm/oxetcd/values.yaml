@@ -44,6 +44,9 @@ audit:
   level: writes
   # stdout, for the cluster's log collector, or a file on a volume of extraVolumeMounts. A shared volume needs $(POD_NAME) in the path.
   path: stdout
+  # Successful requests for these key prefixes, or by these users, get no line. With both lists, both must match.
+  excludePrefixes: []
+  excludeUsers: []
 
 auth:
   # A Secret with root's password. Setting it enables auth.

@@ -23,6 +23,12 @@
 {{- if .enabled }}
 --audit-log={{ .path | default "stdout" }}
 --audit-level={{ .level | default "writes" }}
+{{- with .excludePrefixes }}
+--audit-exclude-prefixes={{ join "," . }}
+{{- end }}
+{{- with .excludeUsers }}
+--audit-exclude-users={{ join "," . }}
+{{- end }}
 {{- end }}
 {{- end }}
 

@@ -62,9 +62,9 @@ const STATEFUL_SET: &str = "{name: ETCD_STATEFUL_SET, value: \"etcd\"}";
 
 pub const RENDERED: &[Rendered] = &[
     Rendered {
-        values: "audit.enabled=true,audit.level=all",
-        has: &["--audit-log=stdout", "--audit-level=all"],
-        lacks: &[],
+        values: "audit.enabled=true,audit.level=all,audit.excludePrefixes={/a/,/b/}",
+        has: &["--audit-log=stdout", "--audit-level=all", "--audit-exclude-prefixes=/a/,/b/"],
+        lacks: &["--audit-exclude-users"],
     },
     Rendered { values: "audit=null", has: &[], lacks: &["--audit"] },
     // What `--reuse-values` makes of a release of chart 0.3.0.
