@@ -252,7 +252,7 @@ fn an_image_has_nothing_of_replaced_values_however_it_is_cut() {
     };
     let whole = read(1 << 20);
     assert!(has(&content(&disk), b'l'));
-    assert_eq!([b'o', b'l', b'd'].map(|byte| has(&whole, byte)), [false, false, true]);
+    assert_eq!(b"old".map(|byte| has(&whole, byte)), [false, false, true]);
     for piece_bytes in [100, PAGE, 3 * PAGE + 1] {
         assert!(read(piece_bytes) == whole, "{piece_bytes}");
     }
