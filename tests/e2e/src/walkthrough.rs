@@ -97,12 +97,14 @@ fn tour(etcdctl: &str) {
         "compares:\nsuccess requests (get, put, del):\nfailure requests (get, put, del):\nSUCCESS\n\n1\n";
     check(&["txn", "--interactive"], typed, answered);
     check(&["get", "user1"], "", "");
-    if etcdctl == "etcdctl" {
-        // An empty `--endpoints=` means the default; Go's etcdctl rejects it.
-        let snapshot = scratch.path().join("my.db").display().to_string();
-        let saved = programs.run(etcdctl, &["--endpoints=", "snapshot", "save", &snapshot]);
-        assert!(saved.expect_success().contains(&format!("Snapshot saved at {snapshot}\n")));
-    }
+    let snapshot = scratch.path().join("my.db").display().to_string();
+    let save = |endpoints| programs.run(etcdctl, &[endpoints, "snapshot", "save", &snapshot]);
+    assert_ne!(save("--endpoints=").code(), 0, "an unset variable chooses no member");
+    assert!(
+        save("--endpoints=127.0.0.1:2379")
+            .expect_success()
+            .contains(&format!("Snapshot saved at {snapshot}\n"))
+    );
     server.stop();
 }
 

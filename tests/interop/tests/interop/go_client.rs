@@ -6,7 +6,8 @@ use std::path::Path;
 
 fn transcript(programs: &Programs, server: &Path, question: &str) -> String {
     let place = Place::new("transcript");
-    let server = place.start(server, &[]);
+    // That is the default of Go etcd.
+    let server = place.start(server, &["--cors=*"]);
     let output = programs.probe(&[question, "--endpoint", &place.endpoint(), "--peer", &place.peer()]);
     server.stop();
     output

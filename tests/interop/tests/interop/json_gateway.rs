@@ -58,7 +58,7 @@ impl Member {
         let place = Place::new(&format!("json-{name}-{program}-at-{version}"));
         let hold: &[&str] =
             if (program, version) == ("etcd", "3.5") { &["--hold-cluster-version=3.5"] } else { &[] };
-        let server = place.start(&programs.path(program), &[hold, &["--bcrypt-cost=4"]].concat());
+        let server = place.start(&programs.path(program), &[hold, &["--bcrypt-cost=4", "--cors=*"]].concat());
         curl::poll(&format!("{}/version", place.endpoint()), &format!("\"etcdcluster\":\"{version}.0\""));
         Member { _server: server, place }
     }

@@ -365,7 +365,7 @@ fn names_that_are_not_listed_are_refused_as_in_go() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7"]) else { return };
     let answers = [ours("etcd"), programs.path("etcd-3.7")].map(|server| {
         let place = Place::new("hosts");
-        let server = place.start(&server, &["--host-whitelist=good,::1"]);
+        let server = place.start(&server, &["--host-whitelist=good,::1", "--cors=*"]);
         let mut answers = Vec::new();
         for host in ["good", "good:1", "bad", "localhost", "127.0.0.1", "[::1]:5", "[::1]", "GOOD", ""] {
             let host_line = format!("Host: {host}");

@@ -8,7 +8,7 @@ fn twins(programs: &Programs, name: &str) -> [(Server, Place); 2] {
     let places = ["etcd", "etcd-3.5"].map(|program| (program, Place::new(&format!("{name}-{program}"))));
     let (client, peer) = (places[0].1.endpoint(), places[0].1.peer());
     let flags = format!(
-        "--enable-v2 --unsafe-no-fsync --snapshot-count=2500 --advertise-client-urls=http://{client} \
+        "--enable-v2 --cors=* --unsafe-no-fsync --snapshot-count=2500 --advertise-client-urls=http://{client} \
          --initial-advertise-peer-urls=http://{peer} --initial-cluster=m1=http://{peer}"
     );
     places.map(|(program, place)| {
