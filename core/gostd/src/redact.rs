@@ -39,13 +39,29 @@ pub fn value<'a>(name: &str, value: &'a str) -> Cow<'a, str> {
     match Place::of(name) {
         _ if value.is_empty() => value.into(),
         Some(Place::Secret) => MASK.into(),
-        Some(Place::PasswordFile) if !value.starts_with(['/', '.']) => MASK.into(),
+        Some(Place::PasswordFile) => secret_file(value),
+        Some(Place::TokenOptions) => Vec::from_iter(value.split(',').map(token_option)).join(",").into(),
         Some(Place::User) => user(value),
         Some(Place::Address) if !value.contains("://") => match value.rsplit_once('@') {
             Some((credentials, host)) => format!("{}@{host}", user(credentials)).into(),
             None => text(value),
         },
         _ => text(value),
+    }
+}
+
+/// Masks the path of a file that holds a secret, unless it begins with `/` or `.`: it may be the secret itself.
+pub fn secret_file(path: &str) -> Cow<'_, str> {
+    if path.starts_with(['/', '.']) { text(path) } else { MASK.into() }
+}
+
+/// Masks one option of `--auth-token`. An unknown one may hold the secret of an HMAC.
+pub fn token_option(option: &str) -> Cow<'_, str> {
+    match option.split_once('=') {
+        Some(("sign-method" | "ttl" | "pub-key", _)) => text(option),
+        Some(("priv-key", path)) => format!("priv-key={}", secret_file(path)).into(),
+        None if matches!(option, "" | "jwt" | "simple") => option.into(),
+        _ => MASK.into(),
     }
 }
 
@@ -101,8 +117,9 @@ pub fn takes_secret(name: &str) -> bool {
 /// What a flag may hold.
 enum Place {
     Secret,
-    /// A path, or by mistake the password. Only a path that begins with `/` or `.` is shown.
+    /// A path, or by mistake the password.
     PasswordFile,
+    TokenOptions,
     User,
     /// A URL whose scheme is optional.
     Address,
@@ -112,6 +129,7 @@ impl Place {
     fn of(name: &str) -> Option<Self> {
         match name {
             "no-password" => None,
+            "auth-token" => Some(Self::TokenOptions),
             "auth-jwt-token" | "discovery-auth-token" | "authorization" | "token" => Some(Self::Secret),
             // A mistaken value may hold the credentials of a cloud in any form.
             "backup-url" | "backup-recipients" | "initial-restore-url" | "standby-url" => Some(Self::Secret),

@@ -28,14 +28,17 @@ pub enum OptionsError {
 
 pub(crate) fn read(options: &str) -> Result<Tokens, OptionsError> {
     let options = split(options).map_err(|option| {
-        tracing::error!(option, "invalid token option");
+        tracing::error!(option = &*gostd::redact::token_option(option), "invalid token option");
         OptionsError::Invalid
     })?;
     let unknown: Vec<_> = options.keys().filter(|name| !KNOWN.contains(name)).collect();
     let value = |name| options.get(name).copied().unwrap_or_default();
     let file = |name| match value(name) {
         "" => Ok(Vec::new()),
-        path => std::fs::read(gostd::arg::to_path(path)).map_err(|error| format!("open {path}: {error}")),
+        path => std::fs::read(gostd::arg::to_path(path)).map_err(|error| {
+            let shown = if name == "priv-key" { gostd::redact::secret_file(path) } else { path.into() };
+            format!("open {shown} ({name}): {error}")
+        }),
     };
     let files_and_more = || {
         let lifetime = match value("ttl") {

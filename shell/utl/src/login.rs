@@ -7,7 +7,7 @@ use client::Credentials;
 /// is for a password that is missing. Without a name or without a password it is nobody.
 ///
 /// # Errors
-/// Those of `ask`.
+/// Those of `ask`, and an empty password together with a certificate, whose user would act in place of the named one.
 pub fn credentials(
     flags: &Flags,
     prefix: &str,
@@ -23,5 +23,10 @@ pub fn credentials(
         None if password.is_empty() => (user, ask()?),
         _ => (user, password),
     };
+    if !name.is_empty() && password.is_empty() && flags.is_given(&format!("{prefix}cert")) {
+        return Err(Failure::arguments(format!(
+            "the password of --{prefix}user is empty; give one, or omit --{prefix}user to act as the user of the certificate"
+        )));
+    }
     Ok((!name.is_empty() && !password.is_empty()).then(|| Credentials::password(name, password)))
 }

@@ -35,6 +35,13 @@ impl BackupFlags {
             return Ok(None);
         }
         let target = objects::Target::parse(url).map_err(|error| format!("--backup-url: {error}"))?;
+        let recipients = config.settings.get("backup-recipients");
+        if recipients.origin == config::Origin::CommandLine && recipients.text.trim().is_empty() {
+            return Err(
+                "--backup-recipients is empty; give a public key, or omit the flag for a backup in plaintext"
+                    .into(),
+            );
+        }
         let duration = |name: &str| nanoseconds(config.settings.duration(name).as_duration());
         let takeover = config.settings.text("initial-restore-take-over-once");
         let settings = archive::Settings {

@@ -64,6 +64,8 @@ const PLACES_OF_PASSWORDS: &str = "
     etcd ---discovery-user=u:$S
     ETCD_PASSWORD=$S ETCD_DISCOVERY_USER=u:$S ETCD_DISCOVERY_PASSWORD=$S etcd --heartbeat-interval=0
     etcd! --root-password-file=$S
+    etcd! --auth-token=jwt,sign-method=HS256,priv-key=$S
+    etcd! --auth-token jwt,sign-method=HS256,secret=$S
     etcd! --backup-url=s3://id:$S@bucket/prefix
     etcd gateway start --listen-addr=nowhere --endpoints=http://u:$S@$E
     etcd grpc-proxy start --listen-addr=127.0.0.1:0 --endpoints=ftp://u:$S@$E";

@@ -18,11 +18,11 @@ fn an_encrypted_archive_hides_values_keeps_older_history_and_opens_with_age() {
     let endpoint = place.endpoint();
     let [old, new] = ["old.key", "new.key"].map(|name| place.path().join(name).display().to_string());
     let write = |key: Option<&str>, value: &str| {
-        let public = key.map_or_else(String::new, |key| {
+        let flag = key.map(|key| {
             keygen(&["-o", key]);
-            keygen(&["-y", key])
+            format!("--backup-recipients={}", keygen(&["-y", key]))
         });
-        let mut server = archive.start(&place, &[&format!("--backup-recipients={public}")]);
+        let mut server = archive.start(&place, flag.as_deref().as_slice());
         server.wait_for("archived a base snapshot");
         ask(&programs, &endpoint, &["put", value, value]);
         archived(&endpoint);
@@ -30,6 +30,8 @@ fn an_encrypted_archive_hides_values_keeps_older_history_and_opens_with_age() {
         server.stop();
         content
     };
+    let unset = programs.run_command(&mut archive.command(&place, &["--backup-recipients="]));
+    assert!(unset.code() != 0 && unset.stderr.contains("--backup-recipients is empty"), "{unset:?}");
     let plain = write(None, "plain");
     let unencrypted = [archive.files("db"), archive.files("log")].concat();
     let (middle, newest) = (write(Some(&old), "hunter2"), write(Some(&new), "hunter3"));
