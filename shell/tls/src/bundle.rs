@@ -2,11 +2,11 @@
 
 use crate::Validity;
 
-/// The names in `trusted` of the CAs above a trusted CA that has issued one of `leaves`. Each admits the certificates of all
+/// The names in `trusted` of the CAs above a CA that has issued one of `leaves`. Each admits the certificates of all
 /// its other intermediates. A CA that has issued one of `leaves` itself is left out. `cas` link the names; no signature is checked.
 pub fn cas_above_issuer<'a>(trusted: &'a [String], leaves: &[&Validity], cas: &[&Validity]) -> Vec<&'a str> {
     let is_issuer = |name: &String| leaves.iter().any(|leaf| leaf.issuer == *name);
-    let mut reached: Vec<_> = trusted.iter().filter(|name| is_issuer(name)).collect();
+    let mut reached: Vec<_> = leaves.iter().map(|leaf| &leaf.issuer).collect();
     while let Some(ca) =
         cas.iter().find(|ca| reached.contains(&&ca.subject) && !reached.contains(&&ca.issuer))
     {
@@ -20,7 +20,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_cas_above_a_trusted_issuer_count() {
+    fn only_cas_above_an_issuer_count() {
         let certificate = |subject: &str, issuer: &str| {
             let mut it = Validity::default();
             (it.subject, it.issuer) = (subject.into(), issuer.into());
@@ -30,7 +30,7 @@ mod tests {
         let cas = links.map(|(subject, issuer)| certificate(subject, issuer));
         for (trusted, issuers, expected) in [
             ("etcd", "etcd", ""),
-            ("root", "etcd", ""),
+            ("root", "etcd", "root"),
             ("etcd own", "etcd", ""),
             ("root own etcd", "etcd", "root"),
             ("etcd mid root", "etcd", "mid root"),

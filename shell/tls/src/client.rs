@@ -20,6 +20,7 @@ use crate::error_text::of_handshake;
 use crate::files::Identity;
 use crate::parameters::Parameters;
 use crate::reloading::{Load, Reloading};
+use crate::revoked::Revoked;
 use crate::validity::{Loaded, RecordingResolver, Validity};
 use crate::verify::{AnyServer, Verifier};
 use crate::x509::path::TrustStore;
@@ -60,6 +61,7 @@ pub struct ClientOptions {
 pub struct Client {
     config: Arc<Reloading<Configs>>,
     server_name: Option<String>,
+    revoked: Option<Arc<Reloading<Revoked>>>,
 }
 
 struct Configs {
@@ -79,7 +81,7 @@ impl Client {
             paths.push(path.clone());
         }
         let config = Arc::new(Reloading::new(paths, move |load| config(&options, load))?);
-        Ok(Client { config, server_name: None })
+        Ok(Client { config, server_name: None, revoked: None })
     }
 
     /// Reloads the files that have changed, as a handshake would, and describes them.
@@ -91,6 +93,12 @@ impl Client {
     #[must_use]
     pub fn with_server_name(self, name: &str) -> Client {
         Client { server_name: (!name.is_empty()).then(|| name.to_owned()), ..self }
+    }
+
+    /// Rejects the certificates that `server` rejects as revoked. Go etcd dials a revoked member, and so keeps replicating to it.
+    #[must_use]
+    pub fn with_crl_of(self, server: Option<&crate::Server>) -> Client {
+        Client { revoked: server.and_then(crate::Server::crl), ..self }
     }
 
     /// One that verifies servers by the authorities of the system and shows nothing. It is made once for the process.
@@ -144,7 +152,14 @@ impl Client {
         // rustls cannot send a name such as `etcd.1`. Given an address, it sends no SNI.
         let name = name.unwrap_or_else(|_| Ipv4Addr::UNSPECIFIED.into());
         let connected = TlsConnector::from(config).connect(name, io).await;
-        connected.map_err(|error| of_handshake(&error))
+        let stream = connected.map_err(|error| of_handshake(&error))?;
+        if let Some(revoked) = &self.revoked {
+            let revoked = revoked.off_thread(Reloading::newest).await.map_err(io::Error::other)?;
+            if let Some(serial) = revoked.find(stream.get_ref().1.peer_certificates().unwrap_or_default()) {
+                return Err(io::Error::other(format!("transport: certificate serial {serial} revoked")));
+            }
+        }
+        Ok(stream)
     }
 }
 

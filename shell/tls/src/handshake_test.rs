@@ -143,6 +143,25 @@ fn a_certificate_that_is_trusted_by_itself_vouches_for_nobody() {
 }
 
 #[test]
+fn a_member_does_not_dial_a_peer_that_it_would_reject_as_revoked() {
+    let authority = Authority::new("ca");
+    let own = Server::new(ServerOptions {
+        client_authentication: ClientAuthentication::File(authority.file()),
+        revoked: Some(authority.revoke(&[3])),
+        ..server_options(authority.sign("own", "own", &["localhost"], 1))
+    });
+    let client = Client::new(client(&authority, None)).unwrap().with_crl_of(Some(&own.unwrap()));
+    for (serial, expected) in [(2, Ok(())), (3, Err("transport: certificate serial 03 revoked".to_owned()))] {
+        let peer =
+            Server::new(server_options(authority.sign("peer", "peer", &["localhost"], serial))).unwrap();
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let (dialed, _accepted) =
+            block_on(async { tokio::join!(client.connect(near, "localhost"), peer.accept(far, None)) });
+        assert_eq!(dialed.map(drop).map_err(|error| error.to_string()), expected);
+    }
+}
+
+#[test]
 fn keys_on_the_curve_p_521_serve_and_are_verified() {
     let authority = Authority::with_keys("ca", &rcgen::PKCS_ECDSA_P521_SHA512);
     let identity = authority.sign("server", "server", &["localhost"], 1);

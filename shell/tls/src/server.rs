@@ -143,6 +143,10 @@ impl Server {
         self.config.loaded(|configs| configs.certificate.clone())
     }
 
+    pub(crate) fn crl(&self) -> Option<Arc<Reloading<Revoked>>> {
+        self.revoked.clone()
+    }
+
     /// The server for metrics listeners, with the same files.
     pub fn for_metrics(&self) -> Server {
         let checks_address = self.checks_address || self.metrics_check_address;

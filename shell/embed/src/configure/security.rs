@@ -48,6 +48,7 @@ impl Security {
             clients = clients.map(tls::Server::with_address_check_for_metrics);
         }
         let security = Self { clients: clients.map(Arc::new), peers: server(of_peers)?.map(Arc::new) };
+        let to_peers = to_peers.map(|client| client.with_crl_of(security.peers.as_deref()));
         Ok((security, to_peers.map(Arc::new)))
     }
 }

@@ -9,7 +9,7 @@ use super::pem::PemFile;
 use super::text::{bad_file, is_printable, path_word, word};
 use super::transaction::{self, PUBLIC, Transaction};
 use super::{CA, DAYS, DAYS_DEFAULT, DIR, PEER_CA, SAN, days};
-use cli::{Arguments, Command, Failure, Flag, Flags, Invocation, Kind, note};
+use cli::{Arguments, Command, Failure, Flag, Flags, Invocation, Kind, note, warning};
 
 pub(super) const COMMAND: Command = Command {
     name: "issue",
@@ -68,6 +68,11 @@ fn plan_member(transaction: &mut Transaction, flags: &Flags) -> Result<String, F
     let home = transaction.root.join(&member.name);
     layout::check_unused(&home)?;
     let (client, peer) = (issuer(&cas[0], &files, flags)?, issuer(&cas[cas.len() - 1], &files, flags)?);
+    if cas.len() == 1 {
+        warning(
+            "one CA signs for both ports, so every user's certificate can connect as a peer; give --peer-ca, or set --peer-cert-allowed-cn",
+        );
+    }
     layout::add_member(transaction, &mut ledger, member, [&client, &peer])?;
     ledger.save(transaction);
 

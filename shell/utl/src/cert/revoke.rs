@@ -181,5 +181,5 @@ const UNRECORDED: &str = "The record lacks those that etcdutl 0.5.0 or another t
     oxetcd after 0.5.0 rejects them if they have a revoked key; Go etcd does not. Pass any copies to `etcdutl cert revoke`. \
     Only a new CA ends them all: see `etcdutl cert rotate`";
 const NEXT_STEPS: &str = "Copy the files to all members. A CRL counts only if etcd.yaml, --client-crl-file or --peer-crl-file names it.\n\
-    The open connections of a revoked member stay until you remove it. Go etcd keeps those of clients too, until it restarts.\n\
+    A revoked member can keep replicating until you remove it. Go etcd keeps a revoked client's connections until it restarts.\n\
     `etcdutl cert renew --new-keys` with the holder's directory gives it a new key.\n";

@@ -41,6 +41,16 @@ fn plan(transaction: &mut Transaction) -> Result<String, Failure> {
             trimmed.remove(ca);
             report += &format!("Removed \"{}\" from {}\n", ca.subject(), shown(&bundle.path));
         }
+        // A bundle may have had the root alone.
+        let leaves = Vec::from_iter(leaves_for(bundle, &files));
+        let issuers = files.iter().flat_map(PemFile::certificates);
+        let issuers = issuers.filter(|ca| ca.is_ca() && leaves.iter().any(|leaf| leaf.is_issued_by(ca)));
+        for ca in issuers.filter(|ca| !ca.is_self_signed() && is_generated(bundle)) {
+            if !trimmed.trusts(ca) {
+                trimmed.push(ca);
+                report += &format!("Added \"{}\" to {}\n", ca.subject(), shown(&bundle.path));
+            }
+        }
         transaction.write(bundle.path.clone(), trimmed.text(), PUBLIC);
     }
     Ok(if report.is_empty() {
@@ -65,7 +75,9 @@ pub(super) fn warn_of_wide_bundles(root: &Path, files: &[PemFile]) {
 /// Each bundle that trusts too much, with the CAs to remove.
 fn wide_bundles(files: &[PemFile]) -> Vec<(&PemFile, Vec<&Certificate>)> {
     let is_ca_file = |file: &PemFile| file.certificates().any(|ca| !keys::holders(file, &[], ca).is_empty());
-    let bundles = files.iter().filter(|file| file.leaf().is_none() && file.certificates().count() > 1);
+    // Another file with a single CA may be the root's own.
+    let is_bundle = |file: &&PemFile| is_generated(file) || file.certificates().count() > 1;
+    let bundles = files.iter().filter(|file| file.leaf().is_none()).filter(is_bundle);
     // kubeadm uses the CA's own file as the bundle. With generated bundles, its root only adds constraints.
     let has_generated = files.iter().any(|file| is_generated(file) && !is_ca_file(file));
     let bundles = bundles.filter(|file| !(has_generated && is_ca_file(file)));
@@ -76,18 +88,25 @@ fn is_generated(bundle: &PemFile) -> bool {
     PORTS.iter().any(|port| bundle.path.ends_with(port.bundle))
 }
 
-fn excess<'a>(bundle: &'a PemFile, files: &[PemFile]) -> Vec<&'a Certificate> {
-    // The root may be the issuing CA of the other port.
+/// The certificates that `bundle` is to admit. The root may be the issuing CA of the other port.
+fn leaves_for<'a>(bundle: &PemFile, files: &'a [PemFile]) -> impl Iterator<Item = &'a Certificate> {
     let peer = &PORTS[1];
-    let is_for_bundle = |file: &&PemFile| {
+    let is_for_bundle = move |file: &&PemFile| {
         !is_generated(bundle) || file.path.ends_with(peer.certificate) == bundle.path.ends_with(peer.bundle)
     };
-    let leaves: Vec<_> =
-        files.iter().filter(is_for_bundle).filter_map(PemFile::leaf).filter_map(names).collect();
+    files.iter().filter(is_for_bundle).filter_map(PemFile::leaf)
+}
+
+fn excess<'a>(bundle: &'a PemFile, files: &[PemFile]) -> Vec<&'a Certificate> {
+    let leaves: Vec<_> = leaves_for(bundle, files).filter_map(names).collect();
     let cas: Vec<_> =
         files.iter().flat_map(PemFile::certificates).filter(|it| it.is_ca()).filter_map(names).collect();
     let trusted: Vec<_> = bundle.certificates().filter_map(names).map(|ca| ca.subject).collect();
     let above = tls::cas_above_issuer(&trusted, &Vec::from_iter(&leaves), &Vec::from_iter(&cas));
+    // Only a generated bundle gets the issuing CA in place of its root.
+    if !is_generated(bundle) && !leaves.iter().any(|leaf| trusted.contains(&leaf.issuer)) {
+        return Vec::new();
+    }
 
     // Where the CAs in between are missing, only the file's name shows that a root was appended to the issuing CA.
     let is_used =

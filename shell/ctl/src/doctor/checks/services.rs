@@ -222,7 +222,9 @@ fn backup(member: &Member) -> Option<Finding> {
         Some(_) => (
             "backup-failing",
             "fails",
-            format!("Check the address, credentials and free space of its --backup-url. {log}"),
+            format!(
+                "Check the address, credentials and free space of its --backup-url, and that it has the --backup-recipients of an encrypted backup. {log}"
+            ),
         ),
         None if lag > LAG_SECONDS_MAX && !is_lag_hidden => (
             "backup-behind",

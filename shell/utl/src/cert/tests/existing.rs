@@ -19,6 +19,9 @@ fn bundles_trust_only_the_issuing_ca_and_trim_repairs_earlier_ones() {
     pki.shell("cat mid.crt root.crt own.crt >>pki/m/client-ca.crt; cat root.crt >>pki/users/u/client-ca.crt");
     pki.run("cert trim --dir @/pki/m");
     pki.shell("cat issuing own.crt | cmp - pki/m/client-ca.crt; cp issuing pki/m/client-ca.crt");
+    pki.shell("cp root.crt pki/m/peer-ca.crt");
+    pki.run("cert trim --dir @/pki/m");
+    pki.shell("cmp issuing pki/m/peer-ca.crt");
     // Only the root is left of the CAs above.
     pki.shell("cd pki/users/u; openssl x509 -in client.crt -out leaf; mv leaf client.crt");
     pki.run("cert trim --dir @/pki/users");
