@@ -154,7 +154,7 @@ fn a_member_does_not_dial_a_peer_that_it_would_reject_as_revoked() {
     for (serial, expected) in [(2, Ok(())), (3, Err("transport: certificate serial 03 revoked".to_owned()))] {
         let peer =
             Server::new(server_options(authority.sign("peer", "peer", &["localhost"], serial))).unwrap();
-        let (near, far) = tokio::io::duplex(1 << 16);
+        let (near, far) = duplex(1 << 16);
         let (dialed, _accepted) =
             block_on(async { tokio::join!(client.connect(near, "localhost"), peer.accept(far, None)) });
         assert_eq!(dialed.map(drop).map_err(|error| error.to_string()), expected);
