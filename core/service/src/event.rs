@@ -67,8 +67,6 @@ pub enum Event<'a> {
     FileHashed(Duration),
     /// The duration of hashing the history.
     HistoryHashed(Duration),
-    /// A snapshot is sent although the compaction at this revision has not finished.
-    SnapshotDuringCompaction(i64),
     /// A request carried an invalid token.
     InvalidToken,
     /// A wrong password was given for this user.

@@ -158,20 +158,20 @@ pub async fn defragment_backend(host: &impl Host) -> Result<()> {
 
 /// The view whose backend file is sent as a snapshot: it holds everything applied before the request (contract C8).
 ///
-/// It first waits for a compaction in progress, because the file still has the values that this removes.
-pub async fn snapshot(caller: &Caller<impl Host>) -> Result<Arc<View>> {
+/// It first waits for a compaction in progress, however long, because the file still has the values that this removes.
+/// Meanwhile it calls `on_wait` every few seconds, so that the client can be told that the member is working.
+pub async fn snapshot(caller: &Caller<impl Host>, mut on_wait: impl FnMut(&View)) -> Result<Arc<View>> {
     caller.permit_administration().await?;
-    let (compacted, began) = (caller.view()?.state.store.compact_revision(), caller.now());
+    let (compacted, mut told_at) = (caller.view()?.state.store.compact_revision(), caller.now());
     loop {
         read::flush(caller.host()).await?;
         let view = caller.view()?;
         if compacted <= finished_compaction(&view)? {
             return Ok(view);
         }
-        // A backup must not fail for it.
-        if caller.since(began) >= COMPACTION_WAIT_MAX {
-            caller.record(Event::SnapshotDuringCompaction(compacted));
-            return Ok(view);
+        if caller.since(told_at) >= WAIT_NOTICE_INTERVAL {
+            on_wait(&view);
+            told_at = caller.now();
         }
         drop(view);
         caller.sleep(COMPACTION_POLL).await;
@@ -187,7 +187,7 @@ fn finished_compaction(view: &View) -> Result<i64> {
 }
 
 /// Well below the 45 s after which `etcdctl snapshot save` gives up.
-const COMPACTION_WAIT_MAX: Duration = Duration::from_secs(20);
+const WAIT_NOTICE_INTERVAL: Duration = Duration::from_secs(5);
 const COMPACTION_POLL: Duration = Duration::from_millis(50);
 
 /// Lists, raises or disarms alarms.

@@ -43,10 +43,6 @@ pub(crate) fn record(local: &Local, event: Event<'_>) {
         Event::Promotion(failure) => stats.count_promotion(failure.map(reason_of)),
         Event::FileHashed(took) => stats.file_hashes.observe(nanoseconds(took)),
         Event::HistoryHashed(took) => stats.history_hashes.observe(nanoseconds(took)),
-        Event::SnapshotDuringCompaction(revision) => tracing::warn!(
-            "compact-revision" = revision,
-            "sending a snapshot during a long compaction; it still has some of the compacted values"
-        ),
         // `request_log` logs it, with the token's fingerprint.
         Event::InvalidToken => {}
         Event::WrongPassword(user) => log_wrong_password(user),

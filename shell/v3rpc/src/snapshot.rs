@@ -11,6 +11,7 @@ use aws_lc_rs::digest::{Context, Digest, SHA256};
 use bolt::Image;
 use bytes::Bytes;
 use grpc::{Code, Replies, Requests, Status};
+use node::View;
 use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use shared::stats::nanoseconds;
 use std::time::Duration;
@@ -28,8 +29,10 @@ pub(crate) async fn snapshot(
         return Err(Status::new(Code::Internal, "a snapshot without a request"));
     }
     let _memory = caller.reserve(SNAPSHOT_BYTES).await.map_err(status)?;
-    let view = service::maintenance::snapshot(&caller).await.map_err(status)?;
-    let version = view.state.storage_version.map(|version| version.to_string()).unwrap_or_default();
+    let view = service::maintenance::snapshot(&caller, |view| send_empty_chunk(&replies, view))
+        .await
+        .map_err(status)?;
+    let version = storage_version(&view);
     let root = view.state.store.data().file().root.clone();
     crate::audited::note(|record| record.set_revision(view.state.store.revision()));
     let image = root.image();
@@ -76,6 +79,19 @@ pub(crate) async fn snapshot(
     );
     let blob = Bytes::copy_from_slice(digest.as_ref());
     replies.send(SnapshotResponse { remaining_bytes: 0, blob, version, header: None })
+}
+
+/// Keeps a client from taking the wait for a compaction for a stall. Go's client reads the version from the first message,
+/// and others may stop at one without remaining bytes.
+fn send_empty_chunk(replies: &Replies, view: &View) {
+    tracing::info!("a snapshot waits for the compaction in progress");
+    let (remaining_bytes, version) = (view.state.store.data().file().size_bytes(), storage_version(view));
+    // If the client has left, the first chunk of the file fails too.
+    let _sent = replies.send(SnapshotResponse { remaining_bytes, blob: Bytes::new(), version, header: None });
+}
+
+fn storage_version(view: &View) -> String {
+    view.state.storage_version.map(|version| version.to_string()).unwrap_or_default()
 }
 
 /// Reports corruption as INTERNAL. Other reads use UNAVAILABLE, which Go's client retries endlessly on a snapshot

@@ -174,7 +174,7 @@ impl Episode<'_> {
                     auth::role_add(caller, pb::AuthRoleAddRequest { name: "own".into() }).await.map(drop)
                 }
                 ("Compact", _) => kv::compact(caller, &pb::CompactionRequest::default()).await.map(drop),
-                ("Snapshot", _) => service::maintenance::snapshot(caller).await.map(drop),
+                ("Snapshot", _) => service::maintenance::snapshot(caller, |_| {}).await.map(drop),
                 ("UserList", _) => auth::user_list(caller, pb::AuthUserListRequest {}).await.map(drop),
                 ("LeaseRevoke", _) => lease::revoke(caller, pb::LeaseRevokeRequest { id }).await.map(drop),
                 ("LeaseKeepAlive", _) => {

@@ -109,5 +109,5 @@ async fn stream(caller: &Caller<SimHost>, request: pb::RangeRequest) -> Result<(
 }
 
 async fn snapshot(caller: &Caller<SimHost>, (): ()) -> Result<()> {
-    maintenance::snapshot(caller).await.map(drop)
+    maintenance::snapshot(caller, |_| {}).await.map(drop)
 }

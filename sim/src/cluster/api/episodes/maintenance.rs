@@ -21,7 +21,7 @@ pub async fn read_backend(root: &mut Client, host: &Rc<SimHost>) -> Result<()> {
         let applied = caller.view()?.state.applied.0;
         let view = match method {
             "Hash" => maintenance::hash(caller, pb::HashRequest {}).await.and_then(|_| caller.view())?,
-            _ => maintenance::snapshot(caller).await?,
+            _ => maintenance::snapshot(caller, |_| {}).await?,
         };
         match crate::audit::consistent_index(&view.state.store.data().file().root) {
             Ok(index) if index < applied => Err(wrong(

@@ -2,7 +2,7 @@
 
 use super::fixture::{Archive, PROGRAMS, archived, revision};
 use crate::clusters::ask;
-use interop::{Place, Programs};
+use interop::{Place, Programs, ours};
 use std::path::Path;
 
 fn has_secret(path: &Path) -> bool {
@@ -50,4 +50,24 @@ fn snapshots_bases_and_exports_have_no_compacted_value() {
     for copy in [saved, exported, copied.join("member/snap/db"), later.files("db").remove(0)] {
         assert!(!has_secret(&copy), "{}", copy.display());
     }
+}
+
+/// The compaction lasts long enough for the member to send an empty chunk, which Go's client must take too.
+#[test]
+fn a_snapshot_waits_for_a_slow_compaction() {
+    let Some(programs) = Programs::find(&[PROGRAMS, &["etcd-3.7"]].concat()) else { return };
+    let place = Place::new("slow-compaction");
+    let run = |words: &[&str]| ask(&programs, &place.endpoint(), words);
+    let mut server =
+        place.start(&ours("etcd"), &["--compaction-batch-limit=1", "--compaction-sleep-interval=1s"]);
+    for _ in 0..9 {
+        run(&["put", "secret", "classified"]);
+    }
+    run(&["put", "secret", "public"]);
+    run(&["compaction", &revision(&place.endpoint()).to_string()]);
+    let saved = place.path().join("saved.db");
+    let words = ["--endpoints", &place.endpoint(), "snapshot", "save", &saved.display().to_string()];
+    programs.run("etcdctl-3.7", &words).expect_success();
+    assert!(!has_secret(&saved));
+    server.wait_for("a snapshot waits for the compaction in progress");
 }
