@@ -99,7 +99,7 @@ pub use {bytes, http, http_body_util, hyper, prost};
 pub mod server {
     pub use embed::{
         Address, Builder, CorruptionChecks, Discovery, Ended, Etcd, Extensions, JoinError, Options, Running,
-        Security, StartError, disable_huge_pages, options_from, read_config_file, start,
+        Security, StartError, V2Api, disable_huge_pages, options_from, read_config_file, start,
     };
     pub use node::{BootError, BootInfo};
     pub use unwind::{spawn_blocking, spawn_local, spawn_thread};
@@ -143,7 +143,10 @@ pub mod components {
         pub use ::mvcc::ViewBudget;
     }
     pub mod node {
-        pub use ::node::{BootConfig, BootError, BootInfo, HistoryKept, Joining, Policy, Retention, Timing};
+        pub use ::node::{
+            BootConfig, BootError, BootInfo, CatchUpLimits, HistoryKept, Joining, Retention, ScrubPace,
+            Timing,
+        };
     }
     pub mod rafthttp {
         pub use ::rafthttp::{Dialing, PeerTimeouts};

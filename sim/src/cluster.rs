@@ -261,7 +261,7 @@ impl Cluster {
     /// The time left for slow hashes of starting members that have installed a snapshot after `since`. That replaces the state which they
     /// were comparing, so their rounds begin again. A wait adds this once, at its end.
     fn restarted_rounds_ns(&self, since: u64) -> u64 {
-        let starting = self.nodes.iter().filter(|node| node.standing == node::Standing::Starting);
+        let starting = self.nodes.iter().filter(|node| node.standing.is_starting());
         let restarted_at = starting.map(|node| node.restarted_at).max().filter(|at| *at > since);
         restarted_at.map_or(0, |at| (at + self.plan.features.hash_rounds_ns()).saturating_sub(self.now))
     }
@@ -428,13 +428,15 @@ impl Cluster {
                     node.joining.is_none() && node.member().is_some_and(|it| it.raft().is_blank());
                 self.begin_recovery(place)
             }
-            End::Halted(reason) if node.has_faults && is_one_line(reason) => {
+            End::Halted(error) if node.has_faults && is_one_line(&error.to_string()) => {
                 self.summary.halts += 1;
                 self.crash(place);
                 Ok(())
             }
             // Its next start shows whether it had a reason.
-            End::Halted(reason) if is_sole && node.is_damaged && reason.contains("--from-wal") => {
+            End::Halted(node::Fatal::Boot(node::BootError::Unrepairable {
+                wal_reaches_back: true, ..
+            })) if is_sole && node.is_damaged => {
                 self.kill(place, Some(0));
                 Ok(())
             }

@@ -58,9 +58,9 @@ pub trait Workload {
 /// Why work on a disk ended early.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stop {
-    /// The program gave up; its last words, one line.
+    /// The program gave up with this message of one line, and if a file operation has failed, with that kind of error.
     #[error("halted: {0}")]
-    Halted(String),
+    Halted(String, Option<vfs::ErrorKind>),
     /// It did something that it must never do, whatever the disk does.
     #[error("wrong: {0}")]
     Wrong(String),
@@ -68,7 +68,13 @@ pub enum Stop {
 
 impl From<String> for Stop {
     fn from(reason: String) -> Self {
-        Self::Halted(reason)
+        Self::Halted(reason, None)
+    }
+}
+
+impl From<&node::Fatal> for Stop {
+    fn from(error: &node::Fatal) -> Self {
+        Self::Halted(error.to_string(), error.disk_error().map(|error| error.kind))
     }
 }
 

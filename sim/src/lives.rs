@@ -63,12 +63,12 @@ impl Fate {
         }
     }
 
-    /// Whether the disk has failed by now, so that the member may halt with this `reason`.
-    fn has_struck(self, disk: &MemDisk, reason: &str) -> bool {
+    /// Whether the disk has failed by now, so that the member may halt after an error of this `kind`.
+    fn has_struck(self, disk: &MemDisk, kind: Option<ErrorKind>) -> bool {
         match self {
             Self::Stop | Self::Crash(_) => false,
             Self::PowerLossAt { op, .. } | Self::Failure { op, .. } => disk.op_count() >= op,
-            Self::FullDisk { .. } => reason.contains("no space left on device"),
+            Self::FullDisk { .. } => kind == Some(ErrorKind::NoSpace),
         }
     }
 
@@ -205,7 +205,7 @@ impl Lives {
         *self.counts.entry("lives with a quota").or_default() += u64::from(self.shape.has_quota());
         match outcome {
             Ok(()) => {}
-            Err(Stop::Halted(reason)) if fate.has_struck(&self.disk, &reason) && is_one_line(&reason) => {
+            Err(Stop::Halted(reason, kind)) if fate.has_struck(&self.disk, kind) && is_one_line(&reason) => {
                 self.summary.halts += 1
             }
             Err(stop) => return Err(format!("with {fate:?} the member {stop}")),

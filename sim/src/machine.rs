@@ -2,19 +2,19 @@
 //!
 //! The loop plays the part of the threads of a real member: it performs what the member asks for and hands the results
 //! back. How long that takes is drawn from a seed, so that syncs of the log and of the backend end in any order, the
-//! writer's news come late, and requests arrive in between. Nothing here waits: time jumps to what is due next.
+//! writer's events arrive late, and requests arrive in between. Nothing here waits: time jumps to what is due next.
 
 mod bounds;
 mod index_file;
 mod scrub;
 
 pub(crate) use index_file::index_policy;
+use node::Submission;
 
 use backend::{Event, Writer, WriterStep};
 use node::{
-    Action, BackendEvent, BootConfig, BootError, BootInfo, Completion, Event as MemberEvent, Features,
-    HashRequest, HistoryEvent, Input, Member, OutgoingSnapshot, Output, Reply, Runtime, RuntimeEvent,
-    Scrubber, Standing, View, WalTurn,
+    BackendEvent, BootConfig, BootError, BootInfo, Event as MemberEvent, Fatal, HashRequest, HistoryEvent,
+    Input, Links, Member, OutgoingSnapshot, Output, Reply, Runtime, Scrubber, Standing, View, WalTurn,
 };
 use proto::raftpb::Message;
 use std::collections::{BTreeMap, VecDeque};
@@ -89,11 +89,11 @@ pub struct Driving {
 pub enum Seen {
     /// Readers look at this from here on.
     View(Box<View>),
-    /// Answers.
+    /// The responses to requests.
     Replies(Vec<Reply>),
     /// These linearizable reads may look at the newest view.
     ReadsReady(Vec<RequestId>),
-    /// Clients may come.
+    /// The member may open its client URLs.
     Ready,
     /// Messages for other members.
     Sent(Vec<Message>),
@@ -111,16 +111,18 @@ pub enum Seen {
 }
 
 /// How a member ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub enum End {
-    /// As it was told to.
+    /// It has shut down on request.
     Stopped,
     /// It was removed from its cluster.
     Removed,
     /// Its runtime has to recover: install a snapshot, repair the backend or write a fence.
     Restarts,
-    /// By itself; why.
-    Halted(String),
+    /// A fatal error has ended it.
+    Halted(Fatal),
+    /// Its directory is fenced, for this reason.
+    Fenced(String),
 }
 
 impl End {
@@ -128,25 +130,21 @@ impl End {
         match end {
             node::End::Stopped => Self::Stopped,
             node::End::Removed => Self::Removed,
-            node::End::Failed(reason) => Self::Halted(reason),
-            end => Self::Halted(format!("{end:?}")),
+            node::End::Failed(error) => Self::Halted(error),
+            node::End::Fenced(reason) => Self::Fenced(reason),
+            node::End::StillFenced(error) => Self::Fenced(error.to_string()),
         }
     }
 }
 
 /// Starts a process on `disk`.
-pub(crate) fn open(
-    disk: &MemDisk,
-    config: BootConfig,
-    mut features: Features,
-) -> Result<Runtime, node::start::Unbootable> {
+pub(crate) fn open(disk: &MemDisk, config: BootConfig, links: Links) -> Result<Runtime, BootError> {
     disk.map_pages();
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    features.runs_wal_turns = true;
-    drive(disk, Job::new(async move |cx| Runtime::start(&cx, shared, config, features).await))
+    drive(disk, Job::new(async move |cx| Runtime::start(&cx, shared, config, links).await))
 }
 
-/// Performs [`Action::Recover`].
+/// Performs [`Output::Recover`].
 pub(crate) fn recover(disk: &MemDisk, mut runtime: Runtime, now: u64, wall_ms: u64) -> Runtime {
     let job = Job::new(async move |cx| {
         runtime.recover(&cx, now, wall_ms).await;
@@ -165,7 +163,7 @@ enum Due {
     WriterSynced(Begun),
     WriterRested,
     News(Event),
-    WriterFailed(String),
+    WriterFailed(backend::Error),
     Wake,
     Continue,
     Scrub,
@@ -178,7 +176,7 @@ pub(crate) struct Observed {
     /// It has begun a local snapshot.
     pub has_snapshot: bool,
     pub hash_requests: Vec<HashRequest>,
-    /// The senders of [`Action::AskSender`].
+    /// The senders of [`Output::AskSender`].
     pub inquiries: Vec<types::MemberId>,
     pub history: Vec<HistoryEvent>,
     /// The databases that it has kept at the install of a snapshot.
@@ -217,8 +215,8 @@ pub struct Machine {
     newest_file: Option<backend::NewestFile>,
     runtime: Runtime,
     pub(crate) observed: Observed,
-    /// Until the cluster takes them.
-    pub(crate) notes: Vec<node::Note>,
+    /// The events about snapshots and auto-compaction, until the cluster takes them.
+    pub(crate) notes: Vec<MemberEvent>,
     writer_syncs: bool,
     is_stopping: bool,
     /// See [`Machine::slow_wal`].
@@ -238,38 +236,38 @@ impl Machine {
     /// # Errors
     /// As [`node::boot()`].
     pub fn boot(disk: &MemDisk, config: BootConfig, driving: Driving) -> Result<(Self, BootInfo), BootError> {
-        let features = Features {
+        let config = BootConfig {
             index_file: Some(index_policy()),
             // A sole voter then holds no proposal back, and the model learns each one's index as it is made.
             batch_interval: Some(std::time::Duration::from_millis(3)),
-            ..Features::default()
+            ..config
         };
-        let mut runtime = open(disk, config, features)?;
+        let mut runtime = open(disk, config, Links::default())?;
         if let Some((cause, _)) = runtime.obstacle() {
             return Err(cause.clone());
         }
-        let Some(Action::Booted(writer, info)) = runtime.poll(0) else {
-            panic!("a boot is the first action")
-        };
-        Ok((Self::drive(disk, runtime, (*writer, &info), driving, 0), info))
+        let writer = runtime.take_writer().expect("without an obstacle a member boots");
+        let info = runtime.info().clone();
+        Ok((Self::drive(disk, runtime, writer, driving, 0), info))
     }
 
-    /// Drives the member that `runtime` has `booted` at `now`.
+    /// Drives the member that `runtime` has booted at `now`.
     pub(crate) fn drive(
         disk: &MemDisk,
         runtime: Runtime,
-        booted: (Writer, &BootInfo),
+        writer: Writer,
         driving: Driving,
         now: u64,
     ) -> Self {
-        let (writer, corrected) = (booted.0, &booted.1.corrected_members);
+        let corrected = &runtime.info().corrected_members;
         assert!(corrected.is_empty(), "the database has wrong records of members {corrected:?}");
-        let (member, features) = (runtime.member().expect("it has booted"), runtime.features());
+        let member = runtime.member().expect("it has booted");
+        let config = runtime.config();
         let mut machine = Self {
             disk: disk.clone(),
-            scrubber: features.scrub.map(|pace| member.scrubber(pace, now)),
+            scrubber: config.scrub.map(|pace| member.scrubber(pace, now)),
             newest_file: writer.newest_file(),
-            index_writer: features.index_file.map(|policy| member.index_writer(policy)),
+            index_writer: config.index_file.map(|policy| member.index_writer(policy)),
             writer,
             runtime,
             observed: Observed::default(),
@@ -292,10 +290,6 @@ impl Machine {
     /// Stops the writer and the scrub, as a driver does before a recovery.
     pub(crate) fn into_runtime(self) -> Runtime {
         self.runtime
-    }
-
-    pub(crate) fn complete(&mut self, completion: Completion) {
-        self.on_raft_thread(|runtime| runtime.complete(completion));
     }
 
     /// Does what the server does on its Raft thread, which must not wait for the disk (contract C12).
@@ -356,7 +350,7 @@ impl Machine {
     pub fn propose(&mut self, request: &Request) -> (RequestId, Option<LogIndex>) {
         let id = self.request_id();
         let before = self.last_index();
-        self.runtime.handle(Input::Propose { id, data: request.encode(id) });
+        self.runtime.handle(Input::Request(id, Submission::Propose(request.encode(id))));
         let after = self.last_index();
         (id, (after > before).then_some(after))
     }
@@ -364,7 +358,7 @@ impl Machine {
     /// Asks for a linearizable read.
     pub fn read_index(&mut self) -> RequestId {
         let id = self.request_id();
-        self.runtime.handle(Input::ReadIndex(id));
+        self.runtime.handle(Input::Request(id, Submission::ReadIndex));
         id
     }
 
@@ -424,18 +418,18 @@ impl Machine {
         while self.seen.is_empty() && self.end.is_none() {
             let (before, op) = (self.last_index(), self.disk.op_count());
             let now = self.now;
-            let action = self.on_raft_thread(|runtime| runtime.poll(now));
+            let output = self.on_raft_thread(|runtime| runtime.poll(now));
             self.observe_events();
             let last = self.last_index();
             if last > before {
                 self.seen.push_back(Seen::OwnEntries { first: before.next(), last, op });
             }
-            let Some(action) = action else {
+            let Some(output) = output else {
                 self.assert_no_lost_wake_up();
                 self.assert_bounded_queues();
                 break;
             };
-            let seen = self.act(action);
+            let seen = self.take(output);
             self.seen.extend(seen);
         }
         self.seen.pop_front()
@@ -457,11 +451,10 @@ impl Machine {
         while let Some(event) = self.runtime.poll_event() {
             crate::modes::trace(self.now, || format!("logs {event:?}"));
             match event {
-                RuntimeEvent::Member(event) => self.observed.note(event),
-                RuntimeEvent::Condition(node::Condition::Unverified) => {
-                    self.observed.counts.push("members that serve unverified")
-                }
-                _ => {}
+                MemberEvent::SnapshotSaved(_)
+                | MemberEvent::AutoCompactionStarted(_)
+                | MemberEvent::AutoCompactionEnded { .. } => self.notes.push(event),
+                event => self.observed.note(event),
             }
         }
     }
@@ -489,7 +482,7 @@ impl Machine {
                 self.tell(Input::Backend(BackendEvent(event)));
                 self.write_index();
             }
-            Due::WriterFailed(reason) => self.complete(Completion::WriterFailed(reason)),
+            Due::WriterFailed(error) => self.tell(Input::WriterFailed(error)),
             Due::Wake | Due::Continue => self.runtime.handle(Input::Wake),
             Due::Scrub => self.scrub(),
         }
@@ -508,9 +501,9 @@ impl Machine {
             self.seen = std::iter::from_fn(|| self.poll()).collect();
         }
         turn.resume(result);
-        self.complete(Completion::WalTurn(turn));
+        self.tell(Input::WalTurn(turn));
         if is_in_doubt && self.end.is_none() {
-            let Some(Action::End(node::End::Failed(reason))) = self.runtime.poll(self.now) else {
+            let Some(Output::End(node::End::Failed(reason))) = self.runtime.poll(self.now) else {
                 panic!("a member whose WAL is in doubt stops at once");
             };
             self.end = Some(End::Halted(reason));
@@ -549,20 +542,6 @@ impl Machine {
         }
     }
 
-    fn act(&mut self, action: Action) -> Option<Seen> {
-        match action {
-            Action::Output(output) => return self.take(output),
-            Action::Wal(turn) => self.queue_turn(turn),
-            Action::Standing(standing) => self.observed.standing = Some(standing),
-            Action::CompareHashes(request) => self.observed.hash_requests.push(request),
-            Action::AskSender(sender) => self.observed.inquiries.push(sender),
-            Action::Recover(_) => self.end = Some(End::Restarts),
-            Action::End(end) => self.end = Some(End::of(end)),
-            _ => panic!("a member boots only in a recovery"),
-        }
-        None
-    }
-
     fn take(&mut self, output: Output) -> Option<Seen> {
         match output {
             Output::Backend(task) => {
@@ -575,7 +554,17 @@ impl Machine {
             Output::Ready => return Some(Seen::Ready),
             Output::Send(messages) => return Some(Seen::Sent(messages)),
             Output::SendSnapshot(snapshot) => return Some(Seen::SentSnapshot(snapshot)),
-            Output::Note(note) => self.notes.push(note),
+            Output::Wal(turn) => self.queue_turn(turn),
+            Output::Standing(standing) => {
+                if standing.condition() == node::Condition::Unverified {
+                    self.observed.counts.push("members that serve unverified");
+                }
+                self.observed.standing = Some(standing);
+            }
+            Output::CompareHashes(request) => self.observed.hash_requests.push(request),
+            Output::AskSender(sender) => self.observed.inquiries.push(sender),
+            Output::Recover(_) => self.end = Some(End::Restarts),
+            Output::End(end) => self.end = Some(End::of(end)),
             Output::WakeAt(at) => {
                 let late = self.draw(|pace| pace.wake);
                 self.push(at.max(self.now) + late, Due::Wake);
@@ -583,9 +572,6 @@ impl Machine {
             Output::Continue => {
                 let late = self.draw(|pace| pace.wake);
                 self.push(self.now + late, Due::Continue);
-            }
-            Output::PerformLog(_) | Output::Restart | Output::Halt(_) | Output::Stopped | Output::Removed => {
-                panic!("the runtime turns these into actions");
             }
         }
         None
@@ -603,7 +589,7 @@ impl Machine {
                 let pending = self.disk.begin(&effect);
                 self.push(self.now + sync_ns, Due::LogSynced(turn, pending));
             }
-            None => self.complete(Completion::WalTurn(turn)),
+            None => self.tell(Input::WalTurn(turn)),
         }
     }
 
@@ -645,7 +631,7 @@ impl Machine {
                     let at = self.news_at.max(self.now + self.draw(|pace| pace.news));
                     // Whatever happens until then happens to a writer that does nothing any more.
                     self.writer_syncs = true;
-                    return self.push(at, Due::WriterFailed(error.to_string()));
+                    return self.push(at, Due::WriterFailed(error));
                 }
             }
         }

@@ -73,7 +73,7 @@ impl Start<'_> {
     pub fn boot(&self, disk: &MemDisk) -> Result<Started> {
         let driving = Driving { pace: self.shape.pace, rng: self.rng("pace") };
         let booted = Machine::boot(disk, self.shape.config(self.life), driving);
-        let (mut machine, info) = booted.map_err(|error| Stop::Halted(error.to_string()))?;
+        let (mut machine, info) = booted.map_err(|error| Stop::from(&node::Fatal::Boot(error)))?;
         // Contract C3: what a boot builds on survives a power loss.
         let (left, last) =
             (disk.crash(Damage::LoseAll, &mut Prng::new(0)), machine.member().raft().durable_index());
@@ -128,8 +128,9 @@ fn go_on(machine: &mut Machine) -> Result<()> {
     let goes_on = machine.step();
     match machine.end() {
         Some(End::Restarts) => wrong("a sole voter has received a snapshot"),
+        Some(End::Fenced(reason)) => wrong(format!("a sole voter is fenced: {reason}")),
         Some(End::Removed) => wrong("the last voter was removed"),
-        Some(End::Halted(reason)) => Err(Stop::Halted(reason.clone())),
+        Some(End::Halted(error)) => Err(error.into()),
         Some(End::Stopped) => wrong("the member has stopped without being asked to"),
         None if goes_on => Ok(()),
         None => wrong("the member waits for something that will not happen"),
@@ -290,7 +291,7 @@ impl<'a> Session<'a> {
             self.take(seen)?;
         }
         match self.machine.end() {
-            Some(End::Halted(reason)) => Err(Stop::Halted(reason.clone())),
+            Some(End::Halted(error)) => Err(error.into()),
             Some(End::Stopped) if !self.is_stopping => wrong("the member has stopped without being asked to"),
             _ => Ok(has_seen),
         }

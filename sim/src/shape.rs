@@ -123,30 +123,23 @@ impl Shape {
 
     /// The configuration of start number `life`.
     pub fn config(&self, life: u64) -> BootConfig {
+        self.config_with(BootConfig::default(), life)
+    }
+
+    /// [`Shape::config`], with `flags` for all that the shape leaves open.
+    pub(crate) fn config_with(&self, flags: BootConfig, life: u64) -> BootConfig {
         BootConfig {
             data_dir: PathBuf::from(DATA_DIR),
-            wal_dir: None,
-            name: "default".into(),
-            initial_cluster: vec![("default".into(), vec!["http://localhost:2380".into()])],
-            token: "etcd-cluster".into(),
-            client_urls: vec!["http://localhost:2379".into()],
-            hold: None,
             quota_bytes: self.flags.quota_bytes,
-            catch_up_entries: 5000,
-            joining: None,
-            forces_new_cluster: false,
-            timing: node::Timing::default(),
             snapshot_count: self.flags.snapshot_count,
             retention: self.flags.retention,
             limits: self.flags.limits,
             compaction_batch_limit: self.flags.compaction_batch_limit,
             defragmentation: self.flags.defragmentation,
-            min_lease_ttl: 2,
-            max_learners: 1,
-            policy: node::Policy::default(),
             segment_size_bytes: self.flags.segment_size_bytes,
             // Starts are a minute apart, so that request identities differ.
             now_ms: FIRST_START_MS + life * 60_000,
+            ..flags
         }
     }
 }

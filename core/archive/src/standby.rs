@@ -14,7 +14,7 @@ use crate::format::cipher::Identities;
 use crate::format::name::{Link, Point, TimelineName};
 use crate::restore::{Cause, Error, Recovery, Report};
 use crate::store::Store;
-use node::Completion;
+use node::Input;
 use node::standby::{Position, Record, Standby};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ pub trait FollowerHost {
     /// The newest view.
     fn view(&self) -> Option<Arc<node::View>>;
     /// Queues work for the runtime.
-    fn complete(&self, completion: Completion);
+    fn submit(&self, input: Input);
     /// Reports an event to the operator.
     fn record(&self, event: FollowerEvent);
 }

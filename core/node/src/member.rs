@@ -5,11 +5,8 @@
 pub(crate) mod applying;
 pub(crate) mod carry_over;
 pub(crate) mod durability;
-pub(crate) mod event;
-pub(crate) mod features;
 pub(crate) mod integrity;
 pub(crate) mod internal;
-pub(crate) mod io;
 pub(crate) mod leadership;
 pub(crate) mod outbox;
 pub(crate) mod peer_message;
@@ -21,6 +18,10 @@ mod routing;
 pub(crate) mod supervisor;
 pub(crate) mod timers;
 
+use crate::config::{BootConfig, Links};
+use crate::error::Fatal;
+use crate::event::Event;
+use crate::io::{Failure, Input, Output};
 use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::applying::commit_age::CommitAge;
 use crate::member::carry_over::CarryOver;
@@ -29,10 +30,8 @@ use crate::member::durability::log_retention::LogRetention;
 use crate::member::durability::persistence::Persistence;
 use crate::member::durability::transfer::Transfers;
 use crate::member::durability::wal_turn::WalTurn;
-use crate::member::event::Event;
-use crate::member::features::Features;
 use crate::member::integrity::catch_up::CatchUp;
-use crate::member::integrity::history::{HashRequest, HashResults, History};
+use crate::member::integrity::history::{HashRequest, History};
 use crate::member::integrity::lost_log::{Loss, LostLog};
 use crate::member::integrity::scrub::{ScrubPace, Scrubber};
 use crate::member::internal::alarms::OrphanedAlarms;
@@ -40,7 +39,6 @@ use crate::member::internal::auto_maintenance::AutoMaintenance;
 use crate::member::internal::internal_proposals::InternalProposals;
 use crate::member::internal::leases::PrimaryLessor;
 use crate::member::internal::standby::Following;
-use crate::member::io::{Failure, Input, Output, Settings};
 use crate::member::leadership::arbiter;
 use crate::member::leadership::failover::FastFailover;
 use crate::member::leadership::priority::LeaderPriority;
@@ -64,8 +62,6 @@ use types::{LogIndex, MemberId, RequestId, RequestIds};
 
 /// Bytes proposed and not yet applied at which proposals are rejected (contract C7).
 pub(crate) const UNAPPLIED_BYTES_MAX: u64 = 256 << 20;
-/// The lowest value to which a small memory limit can reduce the limit on uncommitted bytes.
-const UNCOMMITTED_BYTES_MIN: u64 = 16 << 20;
 
 /// A running member: the state machine that joins Raft, the WAL stage and the apply stage.
 ///
@@ -96,54 +92,77 @@ pub struct Member {
     lost_log: Option<LostLog>,
     /// [`Output::Ready`] has been queued.
     has_told_ready: bool,
-    /// The final output, which says why the member ends, has been returned.
-    has_told_ending: bool,
+}
+
+/// The state machines that boot has restored.
+pub(crate) struct Stages {
+    pub raft: Raft,
+    pub log: LogStage,
+    pub apply: ApplyStage,
+    pub orphaned_alarms: OrphanedAlarms,
+    pub history: History,
 }
 
 impl Member {
-    pub(crate) fn new(
-        settings: Settings,
-        ids: RequestIds,
-        mut raft: Raft,
-        log: LogStage,
-        apply: ApplyStage,
-        orphaned_alarms: OrphanedAlarms,
-        history: History,
-    ) -> Self {
+    pub(crate) fn new(config: &BootConfig, links: &Links, own: MemberId, stages: Stages) -> Self {
+        let Stages { mut raft, log, mut apply, orphaned_alarms, history } = stages;
         raft.enable_pipelining();
-        let mut internal = InternalProposals::new(&settings.policy);
+        if let Some(receipts) = links.receipts.clone() {
+            apply.applier_mut().report_to(receipts);
+        }
+        if let Some((responses, _)) = &links.offload {
+            apply.defer_responses(responses.clone());
+        }
+        let mut replica = Replica::new(config.clone(), own, raft, apply);
+        if let Some(bytes_max) = config.raft_cache_bytes_max {
+            replica.resize_raft_cache(bytes_max);
+        }
+        let mut internal = InternalProposals::new(config);
         internal.orphaned_alarms = orphaned_alarms;
+        let persistence = Persistence::new(log);
+        let disk = persistence.disk();
+        let files = persistence.files();
+        let mut write_batch = WriteBatch::new(config.batch_interval.is_some());
+        let mut reads = Reads::default();
+        write_batch.batcher.configure(config);
+        reads.batcher.configure(config);
         Self {
             commit_age: std::sync::OnceLock::new(),
-            ticker: Ticker::new(&settings.timing),
+            ticker: Ticker::new(&config.timing),
             internal,
-            replica: Replica::new(settings, ids, raft, apply),
-            persistence: Persistence::new(log),
-            write_batch: WriteBatch::new(),
+            persistence,
+            write_batch,
             proposals: Proposals::default(),
             changes: ConfChanges::default(),
-            maintenance: None,
-            reads: Reads::default(),
+            maintenance: config
+                .auto_maintenance
+                .then(|| AutoMaintenance::new(disk.clone(), files.snap_dir.clone(), &replica)),
+            reads,
             catch_up: CatchUp::default(),
             history,
-            lookahead: None,
+            lookahead: links.offload.as_ref().map(|(_, reads)| Lookahead::new(reads.clone())),
             primary_lessor: PrimaryLessor::default(),
             transfers: Transfers::default(),
-            retention: None,
             publisher: Publisher::default(),
             failover: FastFailover::default(),
-            slow_disk: SlowDisk::default(),
-            priority: None,
+            slow_disk: SlowDisk::new(config.slow_disk_transfer),
+            priority: (config.leader_priority != 0).then(|| {
+                let path = files.snap_dir.with_file_name(vfs::PrivateFile::LeaderPriority.name());
+                LeaderPriority::new(config.leader_priority, disk.clone(), path)
+            }),
+            retention: config.catch_up.map(|limits| LogRetention::new(limits, disk, files, &replica)),
             following: Following::default(),
             lost_log: None,
             has_told_ready: false,
-            has_told_ending: false,
+            replica,
         }
     }
 
     /// Makes the member recover its Raft log before it votes. Call it before the first input.
     pub(crate) fn recover_from(&mut self, loss: Loss) {
-        self.lost_log = Some(LostLog::begin(&mut self.replica, loss));
+        let mut lost_log = LostLog::begin(&mut self.replica, loss);
+        lost_log.add_entropy(self.replica.config.entropy);
+        self.lost_log = Some(lost_log);
     }
 
     /// While it recovers a lost Raft log: the cluster's members, which its own state may not list yet.
@@ -164,76 +183,13 @@ impl Member {
         self.replica.apply.last_snapshot() > LogIndex(0)
     }
 
-    /// Applies the settings that differ from the default.
-    pub fn enable(&mut self, features: &Features) {
-        self.lost_log.iter_mut().for_each(|lost_log| lost_log.add_entropy(features.entropy));
-        self.persistence.lends_turns = features.runs_wal_turns;
-        self.failover.is_disabled |= !features.fast_failover;
-        self.slow_disk.is_disabled |= !features.slow_disk_transfer;
-        self.history.leaves_state_to_alarm |= features.has_corruption_checks;
-        if let Some(receipts) = features.receipts.clone() {
-            self.replica.apply.applier_mut().report_to(receipts);
-        }
-        if features.reports_applied {
-            self.replica.apply.applied_events.get_or_insert_default();
-        }
-        if features.auto_maintenance {
-            let (disk, dir) = (self.persistence.disk(), self.persistence.files().snap_dir.clone());
-            self.maintenance = Some(AutoMaintenance::new(disk, dir, &self.replica));
-        }
-        if features.leader_priority != 0 {
-            let path = self.persistence.files().snap_dir.with_file_name("leader-priority");
-            self.priority =
-                Some(LeaderPriority::new(features.leader_priority, self.persistence.disk(), path));
-        }
-        self.retention = features.catch_up.map(|limits| {
-            LogRetention::new(limits, self.persistence.disk(), self.persistence.files(), &self.replica)
-        });
-        let given_ns = features.batch_interval.map(|it| u64::try_from(it.as_nanos()).unwrap_or(u64::MAX));
-        for batcher in [&mut self.write_batch.batcher, &mut self.reads.batcher] {
-            batcher.interval_ns =
-                given_ns.unwrap_or(batcher.interval_ns).min(self.replica.settings.timing.tick_ns);
-        }
-        self.write_batch.is_fixed |= given_ns.is_some();
-        if let Some(bytes_max) = features.raft_cache_bytes_max {
-            self.resize_raft_cache(bytes_max);
-        }
-        if let Some((responses, reads)) = features.offload.clone() {
-            self.replica.apply.defer_responses(responses);
-            self.lookahead = Some(Lookahead::new(reads));
-        }
-    }
-
-    /// See [`Features::raft_cache_bytes_max`].
-    pub(crate) fn resize_raft_cache(&mut self, bytes_max: u64) {
-        let Replica { apply, raft, settings, .. } = &mut self.replica;
-        apply.wal_budget.limit_replay(bytes_max.saturating_mul(4));
-        // An entry outlives its client's timeout and memory reservation, so uncommitted entries need their own limit.
-        let uncommitted = bytes_max.saturating_mul(8).clamp(UNCOMMITTED_BYTES_MIN, UNAPPLIED_BYTES_MAX);
-        raft.set_memory_limits(bytes_max.min(raft::Config::new(settings.own).cache_bytes_max), uncommitted);
-    }
-
-    pub(crate) fn limit_buffer(&mut self, limits: backend::Limits) {
-        self.replica.settings.limits = limits;
-        self.replica.apply.limit_buffer(limits);
-    }
-
     /// Whether it has applied all that was committed before this boot.
     pub fn has_caught_up(&self) -> bool {
         self.catch_up.reached(&self.replica).is_some()
     }
 
-    /// Tells the member that its driver performs [`HashRequest`]s.
-    pub(crate) fn compare_histories(&mut self) {
-        self.history.can_hash = true;
-    }
-
     pub(crate) fn take_hash_request(&mut self) -> Option<HashRequest> {
         self.history.take_request()
-    }
-
-    pub(crate) fn take_hash_results(&mut self, results: HashResults) {
-        self.history.take_results(results);
     }
 
     /// Takes the WAL's next turn. Call it when [`Member::poll_output`] returns `None`.
@@ -241,39 +197,34 @@ impl Member {
         if self.replica.is_over() { None } else { self.persistence.lend_turn() }
     }
 
-    pub(crate) fn take_wal_turn(&mut self, turn: WalTurn) {
-        self.replica.outbox.input_arrived();
-        self.persistence.returned(&mut self.replica, &mut self.transfers, turn);
-    }
-
     pub(crate) fn supervisor(&self) -> &Supervisor {
         &self.replica.supervisor
     }
 
     /// Takes an input. Several inputs may be handed over before the outputs are polled: they become one batch.
-    pub fn handle(&mut self, input: Input) {
-        let replica = &mut self.replica;
-        if replica.is_over() {
+    pub(crate) fn handle(&mut self, input: Input) {
+        // A turn holds the WAL's locks, so even a member that has ended keeps it.
+        if self.replica.is_over() && !matches!(input, Input::WalTurn(_)) {
             return;
         }
-        replica.outbox.input_arrived();
+        self.replica.outbox.input_arrived();
         if matches!(input, Input::Stop) {
-            self.write_batch.take_all().into_iter().for_each(|proposal| self.route(proposal));
+            self.release_write_batch();
         }
         if let Some(input) = self.write_batch.hold(&self.replica, input) {
             self.route(input);
         }
     }
 
-    /// See [`crate::Completion::Withdrawn`].
-    pub fn withdraw(&mut self, id: RequestId) {
-        self.proposals.withdraw(id);
-        self.handle(Input::Wake);
+    fn release_write_batch(&mut self) {
+        for proposal in self.write_batch.take_all() {
+            self.route(proposal);
+        }
     }
 
-    /// Works until nothing more can be done without an input, then returns the outputs one by one. `now` is in
-    /// nanoseconds of the caller's monotonic clock.
-    pub fn poll_output(&mut self, now: u64) -> Option<Output> {
+    /// Works until nothing more can be done without an input, then returns the outputs one by one. Once there are none, the
+    /// supervisor tells whether the member has ended.
+    pub(crate) fn poll_output(&mut self, now: u64) -> Option<Output> {
         if let Some(message) = self.history.compared_snapshot(&mut self.replica) {
             self.handle(Input::Snapshot(Box::new(message)));
             self.history.forget_snapshot();
@@ -286,29 +237,15 @@ impl Member {
         if self.supervisor().state().ending() == Some(Ending::Fenced) {
             self.publisher.fenced(&mut self.replica);
         }
-        self.replica.outbox.pop().or_else(|| self.last_output())
+        self.replica.outbox.pop()
     }
 
     fn has_output(&self) -> bool {
         !self.replica.outbox.is_empty() || self.persistence.offers_turn()
     }
 
-    /// Returns the final output once, after the supervisor has ended the member.
-    fn last_output(&mut self) -> Option<Output> {
-        let ending = self.supervisor().state().ending().filter(|_| !self.has_told_ending)?;
-        self.has_told_ending = true;
-        self.lessor().demote();
-        Some(match ending {
-            Ending::InstallSnapshot | Ending::InstallBase | Ending::Repair => Output::Restart,
-            Ending::Stopped => Output::Stopped,
-            Ending::Removed => Output::Removed,
-            Ending::Fenced | Ending::Failed => Output::Halt(self.supervisor().failure().to_owned()),
-        })
-    }
-
-    /// Takes an event for the server log; call it after [`Member::poll_output`] until it returns `None`. Polling is optional:
-    /// only the newest events are kept.
-    pub fn poll_event(&mut self) -> Option<Event> {
+    /// Takes an event for the server log. Only the newest are kept.
+    pub(crate) fn poll_event(&mut self) -> Option<Event> {
         let Replica { raft, apply, events, .. } = &mut self.replica;
         raft.poll_event()
             .map(Event::Raft)
@@ -338,7 +275,7 @@ impl Member {
         self.reads.is_asking()
     }
 
-    /// The corruption found in the backend. The member then ends with [`Output::Restart`], and needs a [`crate::Repair`]
+    /// The corruption found in the backend. The member then ends and needs a [`crate::Repair`]
     /// before its next boot.
     pub fn corruption(&self) -> Option<&bolt::Error> {
         match self.supervisor().defect() {
@@ -348,7 +285,7 @@ impl Member {
     }
 
     pub(crate) fn id(&self) -> MemberId {
-        self.replica.settings.own
+        self.replica.own
     }
 
     /// The background scrub of this boot's files. Send [`Input::Wake`] when it finds corruption.
@@ -447,7 +384,7 @@ impl Member {
             }
             self.finish_pass(now);
             shutdown::leave_if_removed(&mut self.replica, now);
-            let has_news = self.persistence.advance(&mut self.replica, &mut self.transfers, now) || has_news;
+            let has_news = self.persistence.advance(&mut self.replica, now) || has_news;
             if self.following.ends_for_base(&self.replica, self.persistence.is_idle()) {
                 self.replica.supervisor.report(Evidence::BaseReady);
             }
@@ -459,9 +396,8 @@ impl Member {
 
     /// Reports a corrupt backend to the supervisor. Any thread may have set the corruption mark.
     fn quarantine_if_corrupt(&mut self) {
-        let Some(cause) = self.applier().file().root.corruption().cloned() else { return };
-        if self.replica.supervisor.report(Evidence::BackendUnusable(Defect::Corrupt(cause.clone()))) {
-            self.replica.events.push(Event::BackendCorrupt(cause));
+        if let Some(cause) = self.applier().file().root.corruption().cloned() {
+            self.replica.supervisor.report(Evidence::BackendUnusable(Defect::Corrupt(cause)));
         }
     }
 
@@ -482,13 +418,13 @@ impl Member {
     /// Runs only Raft and the WAL, until a quarantined member can end.
     fn wind_down(&mut self, now: u64) {
         self.lessor().demote();
-        self.write_batch.take_all().into_iter().for_each(|proposal| self.route(proposal));
+        self.release_write_batch();
         shutdown::hand_over(&mut self.replica, now);
         self.proposals.propose_parked(&mut self.replica, now);
         loop {
             self.replica.raft.flush();
             self.take_from_raft(now);
-            if !self.persistence.advance(&mut self.replica, &mut self.transfers, now) {
+            if !self.persistence.advance(&mut self.replica, now) {
                 break;
             }
         }
@@ -567,7 +503,7 @@ impl Member {
         }
     }
 
-    fn run_apply(&mut self, now: u64) -> Result<(), String> {
+    fn run_apply(&mut self, now: u64) -> Result<(), Fatal> {
         let replica = &mut self.replica;
         // The backend has had its last commit.
         if replica.supervisor.state() >= State::Closing {
@@ -577,12 +513,12 @@ impl Member {
         if replica.outbox.holds_messages() {
             return Ok(());
         }
-        let mut replies = replica.apply.run(now).map_err(|error| error.to_string())?;
+        let mut replies = replica.apply.run(now)?;
         self.internal.take_own_reply(replica, now, &mut replies);
         replica.outbox.reply(replies);
         for change in replica.apply.take_changes() {
-            replica.raft.apply_conf_change(&change).map_err(|error| error.to_string())?;
-            let is_own = change.id.is_some_and(|id| RequestId(id).may_be_of(replica.settings.own));
+            replica.raft.apply_conf_change(&change)?;
+            let is_own = change.id.is_some_and(|id| RequestId(id).may_be_of(replica.own));
             if is_own && change.node_id != 0 {
                 let (kind, member) = (change.r#type(), MemberId(change.node_id));
                 replica.events.push(Event::ConfChangeApplied { kind, member });

@@ -2,9 +2,9 @@
 
 use crate::read::submit_tracked;
 use crate::wait::timeout;
-use crate::{Event, Host, Result, Submission};
+use crate::{Event, Host, Result};
 use api::error;
-use node::View;
+use node::{Submission, View};
 use proto::etcdserverpb::RangeRequest;
 use std::cell::Cell;
 use std::pin::pin;

@@ -8,14 +8,14 @@ use api::{Header, error};
 use apply::Answer;
 use bytes::Bytes;
 use lease::Lessor;
+use membership::Member;
 use membership::address::Link;
-use membership::{Change, Member};
-use node::{Failure, PeerHash, View};
+use node::{Failure, PeerHash, Submission, View};
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use types::{ClusterId, LeaseId, MemberId, RequestId};
+use types::{ClusterId, MemberId, RequestId};
 
 /// A member's identity and the limits of its requests.
 #[derive(Clone, Debug)]
@@ -51,23 +51,6 @@ pub enum TokenKind {
     Jwt,
     /// Logins fail; client certificates work.
     None,
-}
-
-/// Work for the [`node::Member`], which replies once. Each is the [`node::Input`] of the same name.
-#[derive(Clone, Debug)]
-pub enum Submission {
-    /// An encoded entry.
-    Propose(Bytes),
-    /// A membership change.
-    ProposeChange(Box<Change>),
-    /// A read index; the reply is empty.
-    ReadIndex,
-    /// The keys attached to a lease.
-    LeaseKeys(LeaseId),
-    /// A backend commit of everything applied.
-    Flush,
-    /// A defragmentation.
-    Defragment,
 }
 
 /// Monotonic time.
@@ -141,7 +124,7 @@ pub trait Host: Clock + Authenticator + Sized + 'static {
         submission: Submission,
     ) -> impl Future<Output = std::result::Result<Answer, Failure>>;
 
-    /// Passes [`node::Completion::Withdrawn`] to the member.
+    /// Passes [`node::Input::Withdrawn`] to the member.
     fn withdraw(&self, _id: RequestId) {}
 
     /// Whether the transport has a connection to `peer`.

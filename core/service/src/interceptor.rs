@@ -21,12 +21,12 @@ pub fn admit(host: &impl Host, method: &str) -> Result<()> {
     if FOR_LEARNERS.contains(&method) { Ok(()) } else { reject_learner(host) }
 }
 
-/// Checks that a member in `standing` serves `method` (contract C31).
+/// Checks that a member serves `method` although it may be suspended (contract C31).
 ///
 /// # Errors
 /// [`suspended`].
-pub fn admit_in(standing: node::Standing, method: &str) -> Result<()> {
-    if standing == node::Standing::Suspended && !WHILE_SUSPENDED.contains(&method) {
+pub fn admit_in(is_suspended: bool, method: &str) -> Result<()> {
+    if is_suspended && !WHILE_SUSPENDED.contains(&method) {
         return Err(suspended());
     }
     Ok(())

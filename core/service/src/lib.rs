@@ -54,4 +54,4 @@ pub use caller::Caller;
 pub use credentials::{Credentials, Login};
 pub use error::{Error, Result};
 pub use event::{Detail, Event};
-pub use host::{Authenticator, Clock, Host, Settings, Submission, TokenKind};
+pub use host::{Authenticator, Clock, Host, Settings, TokenKind};

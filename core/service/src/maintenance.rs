@@ -1,14 +1,13 @@
 //! Maintenance: Status, Hash, HashKV, Alarm, Defragment, Snapshot, MoveLeader.
 
 use crate::read::{self, Restarts};
-use crate::scan;
-use crate::{Caller, Event, Host, Result, Submission};
+use crate::{Caller, Event, Host, Result, scan};
 use admission::Account;
 use api::{Command, error};
 use apply::{Alarm, Answer};
 use backend::CompactionHash;
 use mvcc::{FileHashRead, HashAnswer, HashRead};
-use node::View;
+use node::{Submission, View};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{
     AlarmRequest, AlarmType, DefragmentRequest, DefragmentResponse, DowngradeInfo, HashKvRequest,

@@ -1,11 +1,11 @@
 //! Writes: quota admission, proposals and membership changes, and what a client is told when their outcome is unknown.
 
 use crate::wait::{timeout, unless};
-use crate::{Error, Event, Host, Result, Submission, seal};
+use crate::{Error, Event, Host, Result, seal};
 use api::{Command, Identity, error};
 use apply::{Alarm, Answer};
 use membership::Change;
-use node::{Failure, View};
+use node::{Failure, Submission, View};
 use prost::Message;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType};

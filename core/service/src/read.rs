@@ -1,11 +1,11 @@
 //! Reads: which view they may use, and for how long.
 
 use crate::wait::timeout;
-use crate::{Event, Host, Result, Submission};
+use crate::{Event, Host, Result};
 use admission::Account;
 use api::error;
 use apply::{Answer, Refusal};
-use node::{Failure, View};
+use node::{Failure, Submission, View};
 use std::cell::Cell;
 use std::pin::pin;
 use std::sync::Arc;

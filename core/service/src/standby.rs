@@ -2,10 +2,11 @@
 
 mod promotion;
 
+use node::Submission;
 pub use promotion::{Wish, decide, promote};
 
 use crate::wait::timeout;
-use crate::{Caller, Error, Host, Result, Submission, propose, seal};
+use crate::{Caller, Error, Host, Result, propose, seal};
 use api::{Code, error};
 use node::Failure;
 use node::standby::{Promotion, Standby, Status};

@@ -2,11 +2,11 @@
 
 use crate::standby::{self, refusal};
 use crate::wait::{all, timeout};
-use crate::{Caller, Host, Result, Submission, propose, read};
+use crate::{Caller, Host, Result, propose, read};
 use api::{Command, Identity, error};
 use apply::seal;
-use node::View;
 use node::standby::{Primary, Promotion, State, Status};
+use node::{Submission, View};
 use proto::etcdserverpb::AlarmRequest;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use switchover::{Report, Request};

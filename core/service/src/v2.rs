@@ -3,9 +3,10 @@
 mod capability;
 
 pub use capability::{Capabilities, Probe, Report};
+use node::Submission;
 
 use crate::wait::{all, timeout};
-use crate::{Error, Host, Result, Submission, propose, read};
+use crate::{Error, Host, Result, propose, read};
 use api::{Code, error};
 use apply::v2::{ALIGN, Outcome, Shared};
 use membership::{Change, Member};

@@ -96,10 +96,6 @@ pub trait File: Send + Sync {
     }
 }
 
-/// If the device fails under a member's [`View`], the process exits. Before that it writes the offset, in decimal, to the file of
-/// this name in the same directory.
-pub const UNREADABLE_PAGE_FILE: &str = "db.unreadable";
-
 /// Reads of a file's pages without a system call each: mapped in production, shared buffers in memory.
 pub trait View: Send + Sync {
     /// The `len` bytes at `offset`, or `None` if they reach beyond the end of the file.

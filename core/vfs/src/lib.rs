@@ -18,13 +18,15 @@ mod job;
 pub mod mem;
 mod name;
 pub mod pacing;
+mod private_file;
 mod rewrite;
 mod workers;
 
 pub use aside::Aside;
-pub use disk::{Disk, File, LockKind, OpenMode, Page, UNREADABLE_PAGE_FILE, View};
+pub use disk::{Disk, File, LockKind, OpenMode, Page, View};
 pub use error::{Error, ErrorKind, Result};
 pub use job::{Cx, Effect, Job, Step, drive};
 pub use name::FileName;
+pub use private_file::PrivateFile;
 pub use rewrite::rewrite;
 pub use workers::Workers;

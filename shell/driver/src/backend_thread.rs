@@ -5,8 +5,8 @@ use crate::report::backend_log::BackendLog;
 use backend::{Event, NewestFile, Task, Writer, WriterStep};
 use os::pacing::Pacer;
 use parking_lot::{Condvar, Mutex};
+use shared::Member;
 use shared::stats::{BackendStats, DebuggingStats, Stats, nanoseconds};
-use shared::{Member, ToNode};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -103,7 +103,7 @@ pub(crate) fn spawn(
                     times.ended(&event);
                     member.stats.debugging.pinned_states.set(writer.pinned_states().unwrap_or(1) as u64);
                     member.stats.debugging.free_disk_bytes.set(disk.free_bytes(&snap_dir).unwrap_or(0));
-                    member.proposer.push(ToNode::Backend(node::BackendEvent(event)));
+                    member.proposer.push(node::Input::Backend(node::BackendEvent(event)));
                     // Take new tasks after each event, so that commits run between compaction batches even without a pause.
                     queue.wait(Some(Duration::ZERO), &mut writer, &mut times)
                 }
@@ -117,7 +117,7 @@ pub(crate) fn spawn(
                     runs
                 }
                 WriterStep::Failed(error) => {
-                    member.proposer.complete(node::Completion::WriterFailed(error.to_string()));
+                    member.proposer.push(node::Input::WriterFailed(error));
                     false
                 }
             };

@@ -94,7 +94,7 @@ fn compaction_bytes(member: &Weak<Member>) -> u64 {
 /// Counts the bytes of proposals and of entries from peers, and wakes the heap threads. They take memory that no client has reserved.
 pub(crate) fn note_received(input: &node::Input) {
     let bytes = match input {
-        node::Input::Propose { data, .. } => data.len(),
+        node::Input::Request(_, node::Submission::Propose(data)) => data.len(),
         node::Input::Message(message) => {
             message.entries.iter().flat_map(|entry| &entry.data).map(|data| data.len()).sum()
         }

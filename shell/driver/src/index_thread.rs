@@ -3,7 +3,7 @@
 use crate::backend_thread::BackendQueue;
 use crate::timed_thread::TimedThread;
 use bolt::{IndexStep, IndexWriter};
-use node::Completion;
+use node::Input;
 use shared::Member;
 use std::io;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub(crate) fn spawn(
                 Ok(_) if worked_at.is_some_and(|at: Instant| at.elapsed() < IDLE_PAUSE) => ACTIVE_PAUSE,
                 Ok(_) => IDLE_PAUSE,
                 Err(_) if file.is_backend_corrupt() => {
-                    return member.proposer.complete(Completion::CorruptionFound);
+                    return member.proposer.push(Input::Wake);
                 }
                 Err(error) => {
                     tracing::warn!(%error, "failed to update the index file; a restart will read more of the backend");

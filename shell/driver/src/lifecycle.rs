@@ -6,8 +6,7 @@ use crate::report::backend_log::BackendLog;
 use crate::timed_thread::TimedThread;
 use crate::{index_thread, scrub_thread};
 use backend::Writer;
-use node::start::Unbootable;
-use node::{BootConfig, Features, Runtime};
+use node::{BootConfig, BootError, Links, Runtime};
 use shared::Memory;
 use std::io;
 use std::sync::Arc;
@@ -16,11 +15,10 @@ use std::time::Duration;
 use vfs::{Disk, Job};
 
 /// Opens the data directory at the start of the process.
-pub fn open(config: BootConfig, features: Features, disk: Arc<dyn Disk>) -> Result<Runtime, Unbootable> {
+pub fn open(config: BootConfig, links: Links, disk: Arc<dyn Disk>) -> Result<Runtime, BootError> {
     let shared = disk.clone();
-    let open = async move |cx: vfs::Cx| {
-        Runtime::start(&cx.with_workers(os::workers()), shared, config, features).await
-    };
+    let open =
+        async move |cx: vfs::Cx| Runtime::start(&cx.with_workers(os::workers()), shared, config, links).await;
     let _task = os::progress::Task::of_this_thread();
     crate::heap_thread::while_purging(|| vfs::drive(&*disk, Job::new(open)))
 }
@@ -51,18 +49,20 @@ impl Workers {
         let (node, member) = (runtime.member().expect("it has just booted"), &driver.member);
         let WorkerSettings { disk, compaction_pause } = &driver.workers;
         member.replace_memory(Memory::of(node));
-        member.backup.iter().for_each(|feed| feed.booted(node));
+        if let Some(feed) = &member.backup {
+            feed.booted(node);
+        }
         os::purge_heap();
-        let features = runtime.features();
-        let scrub = features.scrub.map(|pace| {
+        let config = runtime.config();
+        let scrub = config.scrub.map(|pace| {
             let mut scrubber = node.scrubber(pace, os::clock::monotonic_ns());
-            if features.scrub_follows_size {
+            if config.scrub_follows_size {
                 scrubber.follow_size();
             }
             scrub_thread::spawn(scrubber, member.clone(), disk.clone())
         });
         let queue = Arc::new(BackendQueue::default());
-        let index = features
+        let index = config
             .index_file
             .map(|policy| index_thread::spawn(node.index_writer(policy), queue.clone(), member.clone()));
         let background = [scrub.transpose()?, index.transpose()?];
@@ -79,7 +79,7 @@ impl Workers {
         Ok(Self { _background: background, writer: WriterThread { queue, thread: Some(thread) } })
     }
 
-    pub fn backend(&self) -> &BackendQueue {
+    pub fn backend(&self) -> &Arc<BackendQueue> {
         &self.writer.queue
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::peers::transport;
 use futures_util::future::join_all;
-use node::Completion;
+use node::Input;
 use shared::Member;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use types::MemberId;
 /// The pause before a sender that has not responded is asked again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Performs [`node::Action::AskSender`]. Call it on the Raft thread.
+/// Performs [`node::Output::AskSender`]. Call it on the Raft thread.
 pub(crate) fn spawn(member: &Arc<Member>, sender: MemberId) {
     let member = member.clone();
     unwind::spawn_local(async move {
@@ -27,8 +27,6 @@ pub(crate) fn spawn(member: &Arc<Member>, sender: MemberId) {
             );
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
-        member
-            .proposer
-            .complete(Completion::MemberList { sender, members: list.map(|(_, members)| members) });
+        member.proposer.push(Input::MemberList { sender, members: list.map(|(_, members)| members) });
     });
 }

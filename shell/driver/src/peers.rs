@@ -1,11 +1,8 @@
 //! The peer transport and the peer port, on the Raft thread.
 
-use grpc::{
-    HttpConnection, HttpRequest, HttpResponse, Listener, LocalFuture, Mailbox, NetPool, Server, Services,
-    mailbox,
-};
+use grpc::{HttpConnection, HttpRequest, HttpResponse, Listener, LocalFuture, NetPool, Server, Services};
 use node::{Input, View};
-use rafthttp::{PeerReleases, Settings, ToPeers, Transport, lowest_release};
+use rafthttp::{PeerReleases, Settings, Transport, lowest_release};
 use shared::{Member, ToNode};
 use std::cell::RefCell;
 use std::num::NonZeroUsize;
@@ -53,38 +50,31 @@ pub struct PeerSettings {
 /// Responds to the requests on the peer port that are not Raft's.
 pub type PeerApi = fn(HttpRequest, Rc<HttpConnection>, Rc<Local>) -> LocalFuture<HttpResponse>;
 
-/// The Raft thread, and the mailbox of its peer transport.
+/// The Raft thread, with the peer transport.
 pub struct Peers {
     pub pool: NetPool,
-    pub orders: Mailbox<ToPeers>,
 }
 
 impl Peers {
     /// Starts the thread.
     pub fn start(settings: PeerSettings, member: Arc<Member>) -> Result<Self, grpc::Error> {
         let pool = NetPool::start(NonZeroUsize::MIN, "raft")?;
-        let (orders, mut received) = mailbox::<ToPeers>();
         let PeerSettings { transport, hold, snapshot_bytes_per_second, index_file, pods } = settings;
         let hold = hold.and_then(|version| version.to_string().try_into().ok());
         pool.run_on(0, move || {
             PODS.set(pods);
             HOLD.set(hold);
             let queue = member.clone();
-            let deliver = move |input, permit| queue.proposer.push(ToNode::FromPeers(input, permit));
+            let deliver = move |input, permit| queue.proposer.push(ToNode::Input(input, permit));
             let transport = Transport::new(transport, Box::new(deliver));
             transport.limit_snapshots(snapshot_bytes_per_second);
             transport.index_snapshots(index_file);
             unwind::spawn_local(transport.expire_transfers());
             TRANSPORT.set(Some(transport.clone()));
             unwind::spawn_local(v3rpc::usage::sample_vitals(member.clone()));
-            unwind::spawn_local(watch_releases(transport.clone(), member));
-            unwind::spawn_local(async move {
-                while let Some(batch) = received.next_batch().await {
-                    batch.into_iter().for_each(|order| transport.obey(order));
-                }
-            });
+            unwind::spawn_local(watch_releases(transport, member));
         });
-        Ok(Self { pool, orders })
+        Ok(Self { pool })
     }
 
     /// Serves peer requests on `listeners`; `local` is the thread's access to the member.
@@ -169,7 +159,7 @@ async fn watch_releases(transport: Rc<Transport>, member: Arc<Member>) {
         // If no peer responded, use the versions that peers have sent with their own requests.
         let lowest = lowest.or_else(|| transport.lowest_caller());
         if let Some(lowest) = lowest {
-            member.proposer.push(ToNode::FromPeers(Input::Releases { lowest, is_complete }, None));
+            member.proposer.push(Input::Releases { lowest, is_complete });
         }
         asked_at = Some(tokio::time::Instant::now());
     }

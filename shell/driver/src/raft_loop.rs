@@ -1,25 +1,22 @@
 //! The task that drives the member. It shares a thread with the peer sockets, and leaves the disk to the WAL thread (contract C12).
 
-use crate::Ended;
+use crate::backend_thread::BackendQueue;
 use crate::fail_points::{self, reach};
-use crate::lifecycle::{WorkerSettings, Workers};
-use crate::member_lists;
+use crate::lifecycle::WorkerSettings;
 use crate::peers::{self, transport};
-use crate::recovery::ended;
 use crate::report::apply_metrics::ApplyMetrics;
 use crate::report::changes::Changes;
-use crate::report::event_log;
 use crate::report::heartbeats::Heartbeats;
 use crate::report::leader_changes::LeaderChanges;
 use crate::report::node_log;
-use crate::report::runtime_log;
 use crate::wal_thread::WalQueue;
+use crate::{Ended, member_lists};
 use apply::Answer;
 use grpc::{Mailbox, Ticket};
 use membership::Cluster;
 use node::{
-    Action, BootConfig, BootError, Completion, Event, Failure, HashRequest, Input, Output, Reply, Runtime,
-    RuntimeEvent, SnapshotInstall, Standing, View,
+    BootConfig, BootError, End, Event, Failure, HashRequest, Input, Output, Recovery, Reply, Runtime,
+    SnapshotInstall, Standing, View,
 };
 use rafthttp::ToPeers;
 use shared::{Member, ToNode};
@@ -52,8 +49,6 @@ pub struct Driver {
     pub config: BootConfig,
     pub workers: WorkerSettings,
     pub member: Arc<Member>,
-    /// Sends to peers during a repair, which does not run on the Raft thread.
-    pub peers: Mailbox<ToPeers>,
     pub mailboxes: Vec<Mailbox<ToNet>>,
     pub notices: Sender<Notice>,
     pub hashes: Mailbox<HashRequest>,
@@ -61,10 +56,11 @@ pub struct Driver {
 
 pub(crate) struct RaftLoop {
     pub driver: Driver,
+    /// That of the current boot.
+    pub backend: Arc<BackendQueue>,
     /// The waiting handlers, by request ID.
     waiting: HashMap<RequestId, (usize, Ticket)>,
     taken: Vec<ToNode>,
-    completions: Vec<Completion>,
     changes: Changes,
     apply_metrics: ApplyMetrics,
     heartbeats: Heartbeats,
@@ -84,15 +80,15 @@ pub(crate) struct RaftLoop {
 pub(crate) enum Pause {
     Ended(Ended),
     /// The runtime has blocking work to do before its next boot, such as a snapshot install or a repair.
-    Recover,
+    Recover(Recovery),
 }
 
 impl RaftLoop {
     pub fn new(driver: Driver, cluster: &Cluster) -> Self {
         Self {
+            backend: Arc::default(),
             waiting: HashMap::new(),
             taken: Vec::new(),
-            completions: Vec::new(),
             changes: Changes::new(driver.member.id, driver.member.cluster, cluster),
             apply_metrics: ApplyMetrics::default(),
             heartbeats: Heartbeats::default(),
@@ -112,56 +108,32 @@ impl RaftLoop {
         self.refuse_all(&Failure::LeaderChanged);
         self.wake_at = None;
         self.apply_metrics.renew();
-        let proposer = &self.driver.member.proposer;
-        drop(proposer.take_if(|message| matches!(message, ToNode::Backend(_))));
-        proposer.take_completions(&mut self.completions);
-        self.completions.drain(..).for_each(|completion| runtime.complete(completion));
+        // The queue has the writer's newest file.
+        self.backend = Arc::default();
+        for input in self.take_results() {
+            runtime.handle(input);
+        }
     }
 
-    pub fn set_standing(&mut self, standing: Standing) {
-        self.unshown.take_if(|_| matches!(standing, Standing::Repairing | Standing::Suspended));
-        self.driver.member.set_standing(standing);
+    /// Takes the results of the current boot's work out of the queue.
+    pub fn take_results(&self) -> Vec<Input> {
+        let is_result =
+            |message: &ToNode| matches!(message, ToNode::Input(input, _) if input.is_of_one_boot());
+        let input_of = |message| if let ToNode::Input(input, _) = message { Some(input) } else { None };
+        self.driver.member.proposer.take_if(is_result).into_iter().filter_map(input_of).collect()
     }
 
-    /// Drives one boot of the member.
-    pub async fn run(
-        &mut self,
-        runtime: &mut Runtime,
-        workers: &Workers,
-        wal: &WalQueue,
-    ) -> Result<Pause, String> {
+    /// Drives the runtime until it has blocking work to do, or ends. Fails if another thread has failed.
+    pub async fn run(&mut self, runtime: &mut Runtime, wal: &WalQueue) -> Result<Pause, String> {
         let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
         loop {
             self.take_messages(runtime)?;
             let mut began = Instant::now();
             let mut polled_at = began;
-            while let Some(action) = runtime.poll(os::clock::monotonic_ns()) {
+            while let Some(output) = runtime.poll(os::clock::monotonic_ns()) {
                 self.log_events(runtime, began);
-                match action {
-                    Action::Output(Output::Backend(task)) => workers.backend().push(task),
-                    Action::Output(output) => self.perform(output, runtime, &mut began).await?,
-                    Action::Wal(turn) => {
-                        self.show_view();
-                        let is_alone = node_of(runtime).raft().progress().len() == 1;
-                        if wal.submit(turn, is_alone) {
-                            // The fsync ran inline. Collect the requests that arrived meanwhile for the next batch.
-                            run_other_tasks().await;
-                            self.take_messages(runtime)?;
-                            began = Instant::now();
-                        }
-                    }
-                    Action::Standing(standing) => self.set_standing(standing),
-                    // The receiving thread is gone only if the member is stopping.
-                    Action::CompareHashes(request) => drop(self.driver.hashes.push(request)),
-                    Action::AskSender(sender) => member_lists::spawn(&self.driver.member, sender),
-                    Action::Recover(recovery) => {
-                        if recovery == node::Recovery::Fence {
-                            self.show_view();
-                        }
-                        return Ok(Pause::Recover);
-                    }
-                    Action::End(end) => return Ok(Pause::Ended(ended(end))),
-                    Action::Booted(..) => unreachable!("a member boots on the WAL thread"),
+                if let Some(pause) = self.perform(output, runtime, wal, &mut began).await? {
+                    return Ok(pause);
                 }
                 if began > polled_at + BUSY_MAX {
                     tokio::task::yield_now().await;
@@ -172,9 +144,14 @@ impl RaftLoop {
             }
             self.show_view();
             self.log_events(runtime, began);
-            let last_index = node_of(runtime).raft().status().last.0;
-            self.driver.member.stats.last_index.store(last_index, std::sync::atomic::Ordering::Relaxed);
-            self.sleep(timer.as_mut(), node_of(runtime).is_asking_for_reads()).await;
+            if let Some(node) = runtime.member() {
+                self.driver
+                    .member
+                    .stats
+                    .last_index
+                    .store(node.status().last.0, std::sync::atomic::Ordering::Relaxed);
+            }
+            self.sleep(timer.as_mut(), runtime.member().is_some_and(node::Member::is_asking_for_reads)).await;
         }
     }
 
@@ -183,29 +160,28 @@ impl RaftLoop {
         &mut self,
         output: Output,
         runtime: &mut Runtime,
+        wal: &WalQueue,
         began: &mut Instant,
-    ) -> Result<(), String> {
+    ) -> Result<Option<Pause>, String> {
         match output {
+            Output::Wal(turn) => {
+                self.show_view();
+                let is_alone = runtime.member().is_some_and(|node| node.raft().progress().len() == 1);
+                if wal.submit(turn, is_alone) {
+                    // The fsync ran inline. Collect the requests that arrived meanwhile for the next batch.
+                    run_other_tasks().await;
+                    self.take_messages(runtime)?;
+                    *began = Instant::now();
+                }
+            }
+            Output::Backend(task) => self.backend.push(task),
             Output::Publish(view) => {
-                self.changes.look(&view.state);
-                let (member, now) = (&self.driver.member, Instant::now());
-                self.apply_metrics.look(&view, now - *began, node_of(runtime), member);
-                if let Some(feed) = &member.backup {
-                    feed.record(node_of(runtime), os::clock::monotonic_ns(), os::clock::wall_ns());
-                }
-                *began = now;
-                // Once it has caught up, new entries bring a member no closer to readiness.
-                if !node_of(runtime).has_caught_up()
-                    && member.view().is_some_and(|shown| shown.state.applied < view.state.applied)
-                {
-                    os::progress::advance();
-                }
-                if view.state.cluster.is_removed(member.id) {
-                    drop(self.driver.notices.send(Notice::Leaving));
+                if let Some(node) = runtime.member_mut() {
+                    self.observe(&view, node, began);
                 }
                 self.publish(view);
-                if let Some(standby) = &self.driver.member.standby {
-                    standby.published(node_of(runtime));
+                if let Some((standby, node)) = self.driver.member.standby.as_ref().zip(runtime.member()) {
+                    standby.published(node);
                 }
             }
             Output::Replies(replies) => self.deliver(replies),
@@ -223,15 +199,14 @@ impl RaftLoop {
                 reach("raftBeforeSave");
             }
             Output::SendSnapshot(snapshot) => transport().obey(ToPeers::Snapshot(snapshot)),
-            Output::Note(note) => event_log::write(note, self.driver.config.policy.auto_compaction),
-            // The caller that started the member may have gone away.
-            Output::Ready => drop(self.driver.notices.send(Notice::Ready)),
+            // The receiving thread is gone only if the member is stopping.
+            Output::CompareHashes(request) => drop(self.driver.hashes.push(request)),
+            Output::AskSender(sender) => member_lists::spawn(&self.driver.member, sender),
+            Output::Standing(standing) => self.set_standing(standing),
+            Output::Ready => self.notify(Notice::Ready),
             Output::WakeAt(at) => self.wake_at = Some(at),
             Output::Continue => {
-                let (applier, shown) = (node_of(runtime).applier(), self.driver.member.view());
-                if applier.is_amid_entry()
-                    || shown.is_some_and(|view| view.state.applied < applier.applied().0)
-                {
+                if runtime.member().is_some_and(|node| self.is_amid_apply(node)) {
                     self.apply_metrics.paused(began.elapsed());
                 }
                 // Yield between two steps of long work, and handle the peers' messages before Raft ticks (contract C13).
@@ -241,42 +216,97 @@ impl RaftLoop {
                 runtime.handle(Input::Wake);
                 *began = Instant::now();
             }
-            Output::PerformLog(_)
-            | Output::Backend(_)
-            | Output::Restart
-            | Output::Halt(_)
-            | Output::Stopped
-            | Output::Removed => {
-                unreachable!("these are actions of their own")
+            Output::Recover(recovery) => {
+                if recovery == Recovery::Fence {
+                    self.show_view();
+                }
+                return Ok(Some(Pause::Recover(recovery)));
+            }
+            Output::End(end) => return Ok(Some(Pause::Ended(self.ended(end)))),
+        }
+        Ok(None)
+    }
+
+    /// Updates the metrics, the server log and the backup for a view that is about to be published.
+    fn observe(&mut self, view: &View, node: &mut node::Member, began: &mut Instant) {
+        self.changes.look(&view.state);
+        let member = &self.driver.member;
+        let now = Instant::now();
+        self.apply_metrics.look(view, now - *began, node, member);
+        if let Some(feed) = &member.backup {
+            feed.record(node, os::clock::monotonic_ns(), os::clock::wall_ns());
+        }
+        *began = now;
+        // Once it has caught up, new entries bring a member no closer to readiness.
+        if !node.has_caught_up()
+            && member.view().is_some_and(|shown| shown.state.applied < view.state.applied)
+        {
+            os::progress::advance();
+        }
+        if view.state.cluster.is_removed(member.id) {
+            self.notify(Notice::Leaving);
+        }
+    }
+
+    fn is_amid_apply(&self, node: &node::Member) -> bool {
+        let applier = node.applier();
+        applier.is_amid_entry()
+            || self.driver.member.view().is_some_and(|view| view.state.applied < applier.applied().0)
+    }
+
+    fn set_standing(&mut self, standing: Standing) {
+        if standing.is_corrupt() || standing.is_suspended() {
+            self.unshown = None;
+        }
+        let member = &self.driver.member;
+        let condition = standing.condition();
+        if condition != member.condition() {
+            tracing::info!(
+                "local-member-id" = %member.id,
+                state = condition.name(),
+                reason = condition.reason(),
+                "member state changed"
+            );
+        }
+        member.set_standing(standing);
+    }
+
+    fn ended(&self, end: End) -> Ended {
+        match end {
+            End::Stopped => Ended::Stopped,
+            End::Removed => Ended::Removed,
+            End::Fenced(reason) => Ended::Failed(reason),
+            End::Failed(error) => Ended::Failed(error.to_string()),
+            End::StillFenced(error) => {
+                let reason = error.to_string();
+                self.notify(Notice::Fence(Err(error)));
+                Ended::Failed(reason)
             }
         }
-        Ok(())
+    }
+
+    fn notify(&self, notice: Notice) {
+        // The caller that started the member may have gone away.
+        let _ = self.driver.notices.send(notice);
     }
 
     /// Logs the runtime's pending events. `began` is the start of the pass that produced them.
     pub fn log_events(&mut self, runtime: &mut Runtime, began: Instant) {
         while let Some(event) = runtime.poll_event() {
-            let Driver { member, config, notices, .. } = &self.driver;
-            match event {
-                RuntimeEvent::Member(event) => {
-                    if let Event::SnapshotReceived(install) = event {
-                        self.install = install;
-                    }
-                    if let Event::Raft(event) = &event
-                        && let Some(leader) = event.new_leader()
+            let Driver { member, config, .. } = &self.driver;
+            match &event {
+                Event::SnapshotReceived(install) => self.install = *install,
+                Event::FenceLifted => self.notify(Notice::Fence(Ok(()))),
+                Event::Raft(event) => {
+                    if let Some(leader) = event.new_leader()
                         && !self.leader_changes.record(leader, event.term, &member.stats.member)
                     {
                         continue;
                     }
-                    node_log::write(event, began.elapsed(), member, config);
                 }
-                event => {
-                    if matches!(event, RuntimeEvent::FenceLifted) {
-                        drop(notices.send(Notice::Fence(Ok(()))));
-                    }
-                    runtime_log::write(&event, member);
-                }
+                _ => {}
             }
+            node_log::write(event, began.elapsed(), member, config);
         }
     }
 
@@ -328,77 +358,52 @@ impl RaftLoop {
 
     /// Passes the queued inputs to the runtime without waiting. Fails if another thread has failed.
     fn take_messages(&mut self, runtime: &mut Runtime) -> Result<(), String> {
-        peers::tell_releases(node_of(runtime));
-        self.take_inputs(Duration::ZERO, runtime).map_or(Ok(()), Err)
+        if let Some(node) = runtime.member_mut() {
+            peers::tell_releases(node);
+        }
+        let mut taken = std::mem::take(&mut self.taken);
+        self.driver.member.proposer.take_all(&mut taken);
+        let mut outcome = Ok(());
+        for message in taken.extract_if(.., |it| matches!(it, ToNode::Input(input, _) if input.is_urgent())) {
+            outcome = outcome.and(self.take_message(message, runtime));
+        }
+        for message in taken.drain(..) {
+            outcome = outcome.and(self.take_message(message, runtime));
+        }
+        self.taken = taken;
+        outcome
     }
 
-    /// Passes the queued inputs to the runtime, after waiting up to `timeout` if there are none. Returns the panic or fatal
-    /// error of another thread, if one was queued.
-    pub fn take_inputs(&mut self, timeout: Duration, runtime: &mut Runtime) -> Option<String> {
-        let Self { driver, waiting, taken, completions, shows_views, .. } = self;
-        driver.member.proposer.wait(Some(timeout), false, taken);
-        driver.member.proposer.take_completions(completions);
-        for completion in completions.drain(..) {
-            if matches!(&completion, Completion::WalTurn(turn) if turn.has_synced()) {
-                reach("raftAfterSave");
-                reach("raftBeforeAdvance");
+    fn take_message(&mut self, message: ToNode, runtime: &mut Runtime) -> Result<(), String> {
+        let input = match message {
+            ToNode::Request { thread, ticket, id, submission } => {
+                self.waiting.insert(id, (thread, ticket));
+                Input::Request(id, submission)
             }
-            runtime.complete(completion);
+            ToNode::Input(input, _permit) if fail_points::loses(&input) => return Ok(()),
+            ToNode::Input(input, _permit) => input,
+            ToNode::ShowViews { thread, is_shown } => {
+                self.shows_views[thread] = is_shown;
+                if let Some(view) = self.driver.member.view().filter(|_| is_shown) {
+                    // A network thread is gone only if the member is stopping.
+                    let _ = self.driver.mailboxes[thread].push(ToNet::View(view));
+                }
+                return Ok(());
+            }
+            ToNode::ThreadFailed(reason) => return Err(reason),
+        };
+        if matches!(&input, Input::WalTurn(turn) if turn.has_synced()) {
+            reach("raftAfterSave");
+            reach("raftBeforeAdvance");
         }
-        let mut failure = None;
-        for message in taken.drain(..) {
-            let input = match message {
-                ToNode::Propose { thread, ticket, id, data } => {
-                    waiting.insert(id, (thread, ticket));
-                    Input::Propose { id, data }
-                }
-                ToNode::Change { thread, ticket, id, change } => {
-                    waiting.insert(id, (thread, ticket));
-                    Input::ProposeChange { id, change }
-                }
-                ToNode::ReadIndex { thread, ticket, id } => {
-                    waiting.insert(id, (thread, ticket));
-                    Input::ReadIndex(id)
-                }
-                ToNode::ShowViews { thread, is_shown } => {
-                    shows_views[thread] = is_shown;
-                    if let Some(view) = driver.member.view().filter(|_| is_shown) {
-                        // A network thread is gone only if the member is stopping.
-                        let _ = driver.mailboxes[thread].push(ToNet::View(view));
-                    }
-                    continue;
-                }
-                ToNode::LeaseKeys { thread, ticket, id, lease } => {
-                    waiting.insert(id, (thread, ticket));
-                    Input::LeaseKeys { id, lease }
-                }
-                ToNode::Flush { thread, ticket, id } => {
-                    waiting.insert(id, (thread, ticket));
-                    Input::Flush(id)
-                }
-                ToNode::Defragment { thread, ticket, id } => {
-                    waiting.insert(id, (thread, ticket));
-                    Input::Defragment(id)
-                }
-                ToNode::FromPeers(input, _taken) if fail_points::loses(&input) => continue,
-                ToNode::FromPeers(input, _taken) => input,
-                ToNode::TransferLeader(to) => Input::TransferLeader(to),
-                ToNode::Backend(event) => Input::Backend(event),
-                ToNode::BackendFailed(reason) => {
-                    failure.get_or_insert(reason);
-                    continue;
-                }
-                ToNode::Stop => Input::Stop,
-            };
-            super::heap_thread::note_received(&input);
-            runtime.handle(input);
-        }
-        failure
+        super::heap_thread::note_received(&input);
+        runtime.handle(input);
+        Ok(())
     }
 
     /// Completes waiting handlers: one batch and one wake-up for each network thread (contract C12). The pending view goes
     /// first, so watchers get it before the responses are sent (contract C5).
-    pub fn deliver(&mut self, replies: Vec<Reply>) {
+    fn deliver(&mut self, replies: Vec<Reply>) {
         let view = self.unshown.take();
         let first = |shows: &bool| view.clone().filter(|_| *shows).map(ToNet::View).into_iter().collect();
         let mut batches: Vec<Vec<ToNet>> = self.shows_views.iter().map(first).collect();
@@ -420,11 +425,10 @@ impl RaftLoop {
 
     /// Fails the queued writes: their clients may have timed out, and retried on other members.
     pub fn refuse_queued(&mut self) {
-        let is_change = |message: &ToNode| matches!(message, ToNode::Propose { .. } | ToNode::Change { .. });
-        for message in self.driver.member.proposer.take_if(is_change) {
-            if let ToNode::Propose { thread, ticket, id, .. } | ToNode::Change { thread, ticket, id, .. } =
-                message
-            {
+        let is_write =
+            |message: &ToNode| matches!(message, ToNode::Request { submission, .. } if submission.is_write());
+        for message in self.driver.member.proposer.take_if(is_write) {
+            if let ToNode::Request { thread, ticket, id, .. } = message {
                 self.waiting.insert(id, (thread, ticket));
             }
         }
@@ -436,10 +440,6 @@ impl RaftLoop {
         let ids: Vec<RequestId> = self.waiting.keys().copied().collect();
         self.deliver(ids.into_iter().map(|id| Reply { id, result: Err(why.clone()) }).collect());
     }
-}
-
-fn node_of(runtime: &mut Runtime) -> &mut node::Member {
-    runtime.member_mut().expect("the Raft thread has the runtime only while it has a member")
 }
 
 /// How long a backlog may keep the sockets from being polled.

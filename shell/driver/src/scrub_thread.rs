@@ -1,7 +1,7 @@
 //! The low-priority thread that drives the background scrub.
 
 use crate::timed_thread::TimedThread;
-use node::{Completion, ScrubProgress, Scrubber};
+use node::{Input, ScrubProgress, Scrubber};
 use os::clock::{monotonic_ns, wall_ms};
 use shared::Member;
 use shared::stats::ScrubStats;
@@ -37,7 +37,7 @@ fn report(progress: Option<ScrubProgress>, stats: &ScrubStats, member: &Member) 
         stats.completed_at.set(wall_ms() / 1000);
     }
     if progress.has_found_corruption {
-        member.proposer.complete(Completion::CorruptionFound);
+        member.proposer.push(Input::Wake);
     }
     if let Some(error) = progress.error {
         tracing::warn!(error, "failed to scrub; retrying at the next pass");

@@ -1,13 +1,12 @@
 //! The thread that owns the member and does what would block Raft: the WAL's I/O, snapshot installs, repairs and the final close.
 //!
-//! It lends each boot of the member to the Raft thread, and runs its WAL turns until it gets it back.
+//! It lends the runtime to the Raft thread, and runs its WAL turns until it gets it back.
 
-use crate::Ended;
 use crate::lifecycle::Workers;
 use crate::raft_loop::{Driver, Notice, Pause, RaftLoop};
-use crate::recovery;
+use crate::{Ended, recovery};
 use grpc::{Mailbox, NetPool, Received, mailbox};
-use node::{Completion, Failure, Runtime, WalTurn};
+use node::{Failure, Input, Runtime, WalTurn};
 use shared::Member;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -43,17 +42,22 @@ pub fn spawn(driver: Driver, runtime: Runtime, raft: &NetPool) -> std::io::Resul
 
 fn supervise(driver: Driver, runtime: Runtime, loans: &Mailbox<Loan>) -> Ended {
     let cluster = runtime.member().map(|member| member.applier().cluster().clone());
-    let (mut raft_loop, mut runtime) = (RaftLoop::new(driver, &cluster.unwrap_or_default()), runtime);
+    let raft_loop = RaftLoop::new(driver, &cluster.unwrap_or_default());
+    let mut driven = Driven { raft_loop, workers: None, runtime, pause: None };
     let ended = loop {
-        let boot = match recovery::until_booted(&mut raft_loop, runtime) {
-            Ok((runtime, workers)) => lend(Boot { raft_loop, workers, runtime, pause: None }, loans),
-            Err(ended) => break ended,
-        };
+        if let Err(error) = driven.start_workers() {
+            break Ended::Failed(format!("cannot start a thread: {error}"));
+        }
+        driven = lend(driven, loans);
         // Join the backend's writer before a recovery replaces its file or the runtime closes it (contract C6).
-        drop(boot.workers);
-        (raft_loop, runtime) = (boot.raft_loop, boot.runtime);
-        match boot.pause {
-            Some(Pause::Recover) => raft_loop.forget_boot(&mut runtime),
+        let had_member = driven.workers.take().is_some();
+        match driven.pause.take() {
+            Some(Pause::Recover(recovery)) => {
+                if had_member {
+                    driven.raft_loop.forget_boot(&mut driven.runtime);
+                }
+                driven.runtime = recovery::perform(recovery, &mut driven.raft_loop, driven.runtime);
+            }
             Some(Pause::Ended(ended)) => break ended,
             None => {
                 let panic = Scope::current().failure();
@@ -62,54 +66,66 @@ fn supervise(driver: Driver, runtime: Runtime, loans: &Mailbox<Loan>) -> Ended {
         }
     };
     // The last turn may still be queued, with the WAL's locks.
-    raft_loop.driver.member.proposer.take_completions(&mut Vec::new());
-    raft_loop.refuse_all(&Failure::Stopped);
+    driven.raft_loop.take_results();
+    driven.raft_loop.refuse_all(&Failure::Stopped);
     ended
 }
 
-/// Lends `boot` to the Raft thread, and runs its WAL turns until it comes back. The turns and the return share one queue, so
+/// Lends `driven` to the Raft thread, and runs its WAL turns until it comes back. The turns and the return share one queue, so
 /// no turn is in flight when this returns.
-fn lend(boot: Boot, loans: &Mailbox<Loan>) -> Boot {
-    let Driver { member, workers, .. } = &boot.raft_loop.driver;
+fn lend(driven: Driven, loans: &Mailbox<Loan>) -> Driven {
+    let Driver { member, workers, .. } = &driven.raft_loop.driver;
     let disk = Arc::new(WalDisk { disk: workers.disk.clone(), member: member.clone(), is_fast: true.into() });
     let (jobs, mut received) = mailbox();
     // If that thread is gone the loan is dropped, which returns it.
-    drop(loans.push(Loan { boot: Some(Box::new(boot)), queue: WalQueue { jobs, disk: disk.clone() } }));
+    drop(loans.push(Loan { driven: Some(Box::new(driven)), queue: WalQueue { jobs, disk: disk.clone() } }));
     loop {
         let Received::Batch(jobs) = received.wait(None) else { unreachable!("a loan is always returned") };
         for job in jobs {
             match job {
                 Job::Run(turn) => disk.run(turn),
-                Job::TakeBack(boot) => return *boot,
+                Job::TakeBack(driven) => return *driven,
             }
         }
     }
 }
 
-/// A member from one boot to its `pause`.
-struct Boot {
+/// What goes between the two threads: the runtime, its loop, and why that has paused.
+struct Driven {
     raft_loop: RaftLoop,
     /// Declared before `runtime`, so that the backend's writer stops while the WAL is still locked.
-    workers: Workers,
+    workers: Option<Workers>,
     runtime: Runtime,
     pause: Option<Pause>,
 }
 
+impl Driven {
+    /// Starts the threads of a member that has just booted, if there is one.
+    fn start_workers(&mut self) -> std::io::Result<()> {
+        let Some(writer) = self.runtime.take_writer() else { return Ok(()) };
+        self.raft_loop.log_events(&mut self.runtime, Instant::now());
+        tracing::info!("current-rev" = self.runtime.info().revision, "kvstore restored");
+        let workers = self.workers.insert(Workers::start(&self.raft_loop.driver, &self.runtime, writer)?);
+        self.raft_loop.backend = workers.backend().clone();
+        Ok(())
+    }
+}
+
 enum Job {
     Run(WalTurn),
-    TakeBack(Box<Boot>),
+    TakeBack(Box<Driven>),
 }
 
 /// Returns the member to the WAL thread when dropped, also if the Raft thread is stopped.
 struct Loan {
-    boot: Option<Box<Boot>>,
+    driven: Option<Box<Driven>>,
     queue: WalQueue,
 }
 
 impl Loan {
     async fn run(mut self) {
-        let Some(Boot { raft_loop, workers, runtime, pause }) = self.boot.as_deref_mut() else { return };
-        let (scope, mut run) = (Scope::current(), pin!(raft_loop.run(runtime, workers, &self.queue)));
+        let Some(Driven { raft_loop, runtime, pause, .. }) = self.driven.as_deref_mut() else { return };
+        let (scope, mut run) = (Scope::current(), pin!(raft_loop.run(runtime, &self.queue)));
         // Caught here, so that a panic is on record before the member is returned.
         let result = poll_fn(|cx| {
             scope.catch(|| run.as_mut().poll(cx)).unwrap_or_else(|panic| Poll::Ready(Err(panic)))
@@ -121,7 +137,7 @@ impl Loan {
 impl Drop for Loan {
     fn drop(&mut self) {
         // It fails only after a panic of the WAL thread.
-        drop(self.boot.take().map(|boot| self.queue.jobs.push(Job::TakeBack(boot))));
+        drop(self.driven.take().map(|driven| self.queue.jobs.push(Job::TakeBack(driven))));
     }
 }
 
@@ -166,7 +182,9 @@ impl WalDisk {
             fsync_took = is_fsync.then_some(took);
             turn.resume(result);
         }
-        self.member.proposer.complete(Completion::WalTurn(turn));
-        fsync_took.into_iter().for_each(os::pacing::record_wal_fsync);
+        self.member.proposer.push(Input::WalTurn(turn));
+        if let Some(took) = fsync_took {
+            os::pacing::record_wal_fsync(took);
+        }
     }
 }

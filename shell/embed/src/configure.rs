@@ -1,5 +1,6 @@
 //! From flags to validated options.
 
+pub(crate) mod boot;
 pub(crate) mod data_dir;
 pub(crate) mod descriptors;
 pub mod dry_run;
@@ -7,4 +8,3 @@ pub(crate) mod from_config;
 pub(crate) mod options;
 pub(crate) mod overload;
 pub(crate) mod security;
-pub(crate) mod settings;

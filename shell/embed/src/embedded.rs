@@ -1,8 +1,8 @@
 //! A member embedded in an application, which can add its own HTTP handlers and gRPC services.
 
 use crate::configure::from_config::options;
-use crate::configure::settings::Settings;
-use crate::running::{Running, StartError, start};
+use crate::error::StartError;
+use crate::running::{Running, start};
 use config::{Action, Config};
 use driver::Ended;
 use etcdhttp::Pages;
@@ -33,18 +33,13 @@ pub struct Builder {
 /// Adds methods to the services of each network thread.
 type Extension = Arc<dyn Fn(&mut Services) + Send + Sync>;
 
-/// Additions to etcd: the application's gRPC services, and the settings of oxetcd-only flags.
+/// The gRPC services that an application adds with [`Builder::services`].
 #[derive(Clone, Default)]
 pub struct Extensions {
     services: Vec<Extension>,
-    pub(crate) settings: Settings,
 }
 
 impl Extensions {
-    pub(crate) fn of(config: &Config) -> Result<Self, String> {
-        Ok(Self { settings: Settings::of(config)?, ..Self::default() })
-    }
-
     pub(crate) fn register(&self, services: &mut Services) {
         self.services.iter().for_each(|extension| extension(services));
     }
@@ -69,11 +64,7 @@ impl Builder {
                 for notice in notices.iter().filter(|notice| notice.level >= config::Level::Warn) {
                     tracing::warn!("{}", notice.message);
                 }
-                Ok(Self {
-                    extensions: Extensions::of(&config).map_err(StartError::Flags)?,
-                    config,
-                    pages: Pages::default(),
-                })
+                Ok(Self { config, pages: Pages::default(), extensions: Extensions::default() })
             }
             Ok((Action::PrintHelp | Action::PrintVersion, _)) => {
                 Err(StartError::Flags("--help and --version start no member".to_owned()))

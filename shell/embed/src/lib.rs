@@ -11,6 +11,7 @@
 mod bootstrap;
 mod configure;
 mod embedded;
+mod error;
 mod program;
 mod running;
 mod startup_log;
@@ -22,13 +23,14 @@ pub use bootstrap::founders::discovery::Discovery;
 pub use bootstrap::peers::joining::JoinError;
 pub use configure::dry_run;
 pub use configure::from_config::options as options_from;
-pub use configure::options::{Address, Options};
+pub use configure::options::{Address, Options, V2Api};
 pub use configure::security::Security;
 pub use driver::Ended;
 pub use embedded::{Builder, Etcd, Extensions};
+pub use error::StartError;
 pub use os::memory::disable_huge_pages;
 pub use program::{read_config_file, run as run_program};
-pub use running::{Running, StartError, start};
+pub use running::{Running, start};
 pub use tasks::corruption::CorruptionChecks;
 #[doc(hidden)]
 pub use tasks::self_check::{examined_settings, files_read_at_start};

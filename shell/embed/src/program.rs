@@ -5,11 +5,11 @@ use crate::bootstrap::directory::removal;
 use crate::bootstrap::starter::NotStarted;
 use crate::configure::data_dir;
 use crate::configure::from_config::options;
-use crate::running::{Running, StartError};
+use crate::error::StartError;
+use crate::running::Running;
 use crate::v2_proxy;
 use config::{Action, Build, Config, Field, Notice};
-use driver::Ended;
-use driver::fail_points;
+use driver::{Ended, fail_points};
 use log::{Log, Value};
 use os::signals::{Signal, Signals};
 use std::io::{Read as _, Write as _};
@@ -217,7 +217,7 @@ fn begin(
         tracing::debug!("heap profiling is unavailable");
     }
     options.site.compiler = build.compiler;
-    options.extensions.settings.waits_for_peers = true;
+    options.waits_for_peers = true;
     let running = match start_when_unlocked(&options) {
         Ok(running) => Arc::new(running),
         Err(NotStarted { is_discovery_full: true, .. }) if v2_proxy::is_fallback(config) => {

@@ -16,13 +16,13 @@ use tokio::runtime::{Builder, LocalOptions};
 
 /// The StatefulSet of which this member is a pod.
 #[derive(Clone)]
-pub(crate) struct StatefulSet {
-    pub pods: Pods,
+pub struct StatefulSet {
+    pub(crate) pods: Pods,
     token_dir: PathBuf,
 }
 
 impl StatefulSet {
-    pub fn of(config: &Config) -> Result<Option<Self>, String> {
+    pub(crate) fn of(config: &Config) -> Result<Option<Self>, String> {
         let (flags, name) = (&config.settings, config.settings.text("stateful-set"));
         if name.is_empty() {
             return Ok(None);
@@ -44,12 +44,12 @@ impl StatefulSet {
     }
 
     /// See [`Pods::claim`].
-    pub fn claim(&self) -> Claim {
+    pub(crate) fn claim(&self) -> Claim {
         self.pods.claim(api::namespace(&self.token_dir).ok().as_deref())
     }
 
     /// Whether the StatefulSet is known to have this pod. It blocks.
-    pub fn has_this_pod(&self) -> bool {
+    pub(crate) fn has_this_pod(&self) -> bool {
         let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default());
         runtime.is_ok_and(|runtime| runtime.block_on(self.read()).is_ok_and(|spec| spec.has(self.pods.own())))
     }

@@ -3,7 +3,7 @@
 use crate::bootstrap::founders::srv_discovery;
 use crate::configure::security::ProxySecurity;
 use crate::configure::{descriptors, from_config};
-use crate::running::{bind, http_only};
+use crate::running::listeners::{bind, http_only};
 use config::Config;
 use grpc::{NetPool, Services};
 use std::cell::RefCell;

@@ -1,13 +1,12 @@
 //! The listeners for clients and for metrics.
 
-use crate::dashboard;
 use crate::health::{Checkup, health};
 use crate::profiles::{profiles, traces};
-use crate::prometheus;
 use crate::query::Query;
 use crate::reply::{not_get, version};
 use crate::site::Site;
 use crate::vars::vars;
+use crate::{dashboard, prometheus};
 use grpc::HttpConnection;
 use http::Method;
 use net::{HttpRequest, HttpResponse, normalize_path, text_error};
@@ -70,10 +69,7 @@ async fn route(
         audited::note(audit::Record::discard);
         let cluster_version = local.member().view().and_then(|view| view.state.cluster.version());
         gateway::handle(request, connection, cluster_version).await
-    } else if site.v2.is_some()
-        && v2http::serves(path)
-        && local.member().standing() == node::Standing::Suspended
-    {
+    } else if site.v2.is_some() && v2http::serves(path) && local.member().is_suspended() {
         text_error(503, crate::health::SUSPENDED)
     } else if site.v2.is_some() && v2http::serves(path) && local.member().is_standby() {
         text_error(503, "this member is a standby, and serves the v2 API only after its promotion")

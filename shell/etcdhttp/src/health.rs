@@ -45,7 +45,7 @@ async fn look(query: &Query<'_>, local: &Local) -> Result<(), String> {
         // The serializable form is the liveness probe of etcd 3.5.
         return during_repair(local, asks_this_member);
     }
-    if !asks_this_member && local.member().standing() == Standing::Suspended {
+    if !asks_this_member && local.member().is_suspended() {
         return Err(SUSPENDED.to_owned());
     }
     if local.member().is_standby() {
@@ -181,15 +181,15 @@ impl Check {
 async fn read(local: &Local, kind: ReadKind) -> Result<(), String> {
     check_disk(local)?;
     let standing = || matches!(kind, ReadKind::Linearizable).then(|| local.member().standing());
-    if standing() == Some(Standing::Suspended) {
+    if standing().is_some_and(Standing::is_suspended) {
         return Err(SUSPENDED.to_owned());
     }
-    let condition = local.member().condition();
-    if standing().is_some() && matches!(condition, Condition::Recovering | Condition::Fenced) {
+    if let Some(condition @ (Condition::Recovering | Condition::Fenced)) = standing().map(Standing::condition)
+    {
         return Err(condition.reason().to_owned());
     }
     local.try_read(kind).await.map_err(|status| status.message.into_owned())?;
-    if standing() == Some(Standing::Starting) {
+    if standing().is_some_and(Standing::is_starting) {
         return Err(Condition::Starting.reason().to_owned());
     }
     Ok(())

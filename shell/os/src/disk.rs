@@ -2,23 +2,21 @@
 
 use crate::deferred_close::{self, drop_aside, free_aside, is_unlinked};
 use crate::errno::error;
-use crate::lock;
 use crate::map::MappedView;
 use crate::page_tail::PageTail;
 use crate::path_check::PathCheck;
-use crate::unnamed;
 use crate::write_back::{Unsynced, begin_write_back, write_back};
 use crate::zeros_ahead::{ZERO_PAGE, ZerosAhead};
+use crate::{lock, unnamed};
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, Mode, OFlags, StatVfs};
 use rustix::io::{Errno, retry_on_intr};
-use std::fs;
-use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt as _};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::{fs, io};
 use vfs::{Disk, Error, ErrorKind, File, FileName, LockKind, OpenMode, Result, View};
 
 /// Files and directories of the operating system.
@@ -67,7 +65,7 @@ impl RealDisk {
         Self { checks_paths: true, ..self }
     }
 
-    /// The same disk, where a mapped page that cannot be read leaves a [`vfs::UNREADABLE_PAGE_FILE`] before the process exits.
+    /// The same disk, where a mapped page that cannot be read leaves a [`vfs::PrivateFile::UnreadablePage`] before the process exits.
     pub fn with_unreadable_page_notes(self) -> Self {
         Self { notes_unreadable_pages: true, ..self }
     }

@@ -64,7 +64,7 @@ pub(crate) fn register(path: &Path, is_noted: bool, start: usize, len: usize) ->
         cell.store(*byte, Ordering::Relaxed);
     }
     slot.path_len.store(shown.len(), Ordering::Relaxed);
-    let note = path.with_file_name(vfs::UNREADABLE_PAGE_FILE);
+    let note = path.with_file_name(vfs::PrivateFile::UnreadablePage.name());
     let note = Some(note.as_os_str().as_bytes()).filter(|note| is_noted && note.len() < NOTE_PATH_LEN_MAX);
     for (cell, byte) in slot.note_path.iter().zip(note.unwrap_or_default().iter().chain(&[0])) {
         cell.store(*byte, Ordering::Relaxed);

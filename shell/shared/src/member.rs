@@ -109,12 +109,10 @@ pub struct Member {
     started_at: u64,
     leader_changed_at: AtomicU64,
     view: ArcSwapOption<View>,
-    /// Its [`Standing`], for the checks of each request.
-    is_starting: AtomicBool,
+    standing: Mutex<Standing>,
+    /// [`Standing::is_suspended`], which each request checks.
     is_suspended: AtomicBool,
     was_quarantined: AtomicBool,
-    /// The supervisor's state, for reporting only. No request depends on it.
-    condition: Mutex<Condition>,
     leader_changed: Notify,
     /// Notified of each view that has a handover.
     handover_published: Notify,
@@ -156,10 +154,9 @@ impl Member {
             started_at: memory.1(),
             leader_changed_at: AtomicU64::new(memory.1()),
             view: ArcSwapOption::empty(),
-            is_starting: AtomicBool::new(false),
+            standing: Mutex::default(),
             is_suspended: AtomicBool::new(false),
             was_quarantined: AtomicBool::new(false),
-            condition: Mutex::default(),
             leader_changed: Notify::new(),
             handover_published: Notify::new(),
             ids: Mutex::new(ids),
@@ -238,37 +235,30 @@ impl Member {
         }
     }
 
-    /// Records whether the member may serve clients, as the runtime has decided.
+    /// Takes [`node::Output::Standing`].
     pub fn set_standing(&self, standing: Standing) {
-        self.is_starting.store(standing == Standing::Starting, Ordering::SeqCst);
-        self.is_suspended.store(standing == Standing::Suspended, Ordering::SeqCst);
-        match standing {
-            Standing::Repairing => self.quarantine(),
-            _ => self.leader_changed.notify_waiters(),
-        }
-    }
-
-    /// Whether it serves clients, and if not, why.
-    pub fn standing(&self) -> Standing {
-        if self.is_repairing() {
-            Standing::Repairing
-        } else if self.is_suspended.load(Ordering::SeqCst) {
-            Standing::Suspended
-        } else if self.is_starting.load(Ordering::SeqCst) {
-            Standing::Starting
+        let before = std::mem::replace(&mut *self.standing.lock(), standing);
+        self.is_suspended.store(standing.is_suspended(), Ordering::SeqCst);
+        if standing.is_corrupt() && !before.is_corrupt() {
+            self.quarantine();
         } else {
-            Standing::Serving
+            self.leader_changed.notify_waiters();
         }
     }
 
-    /// The state of its supervisor, as last reported.
-    pub fn condition(&self) -> Condition {
-        *self.condition.lock()
+    /// Its state, as the runtime has last published it.
+    pub fn standing(&self) -> Standing {
+        *self.standing.lock()
     }
 
-    /// Takes [`node::RuntimeEvent::Condition`].
-    pub fn set_condition(&self, condition: Condition) {
-        *self.condition.lock() = condition;
+    /// What it does, for the operator.
+    pub fn condition(&self) -> Condition {
+        self.standing().condition()
+    }
+
+    /// Whether no quorum agrees with its history.
+    pub fn is_suspended(&self) -> bool {
+        self.is_suspended.load(Ordering::SeqCst)
     }
 
     /// Counts a corrupt backend, and serves nothing until the next [`Member::publish`].
@@ -284,7 +274,7 @@ impl Member {
     pub async fn quarantined(&self) {
         loop {
             self.leader_changed.notified().await;
-            if matches!(self.standing(), Standing::Repairing | Standing::Suspended) {
+            if self.is_repairing() || self.is_suspended() {
                 return;
             }
         }

@@ -3,12 +3,11 @@
 use crate::caller::Caller;
 use crate::local::{Local, ToNet};
 use apply::Answer;
-use backend::{Limits as BufferLimits, Task, WriterStep};
+use backend::{Limits as BufferLimits, Task};
 use grpc::Ticket;
-use node::{BackendEvent, BootConfig, Booted, Failure, Input, Output, Retention, boot};
+use node::{BootConfig, Failure, InlineDriver, Input, Links, Output};
 use service::Credentials;
-use shared::{Limits, Member, Memory, ToNode};
-use shared::{LoginSettings, Logins};
+use shared::{Limits, LoginSettings, Logins, Member, Memory, ToNode};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::PathBuf;
@@ -19,7 +18,6 @@ use std::task::Poll;
 use std::time::Duration;
 use types::{RequestId, RequestIds};
 use vfs::mem::MemDisk;
-use vfs::{Disk, Job, drive};
 
 /// How long a proposal may take.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
@@ -41,11 +39,9 @@ pub(crate) struct Harness {
     /// Deletes of compactions are put off.
     pub holds_compactions: bool,
     pub disk: MemDisk,
-    node: node::Member,
-    writer: backend::Writer,
+    node: InlineDriver,
     waiting: BTreeMap<RequestId, Ticket>,
     held: Vec<Task>,
-    taken: Vec<ToNode>,
 }
 
 impl Harness {
@@ -59,32 +55,15 @@ impl Harness {
         let disk = MemDisk::new();
         let config = BootConfig {
             data_dir: PathBuf::from("/data"),
-            wal_dir: None,
-            name: "default".into(),
-            initial_cluster: vec![("default".into(), vec!["http://localhost:2380".into()])],
-            token: "etcd-cluster".into(),
-            client_urls: vec!["http://localhost:2379".into()],
-            hold: None,
             quota_bytes,
-            catch_up_entries: 5000,
-            joining: None,
-            forces_new_cluster: false,
-            timing: node::Timing::default(),
-            snapshot_count: 10_000,
-            retention: Retention { wals: 5, snapshots: 5 },
-            limits: BufferLimits::default(),
-            compaction_batch_limit: 1000,
-            defragmentation: backend::Defragmentation::default(),
-            min_lease_ttl: 2,
-            max_learners: 1,
-            policy: node::Policy::default(),
             segment_size_bytes: 1 << 20,
             now_ms: 1_700_000_000_000,
+            ..BootConfig::default()
         };
-        let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-        let job =
-            Job::new(move |cx| async move { boot(&cx, shared, &config, node::Newcomer::Plain, false).await });
-        let Booted { member: mut node, writer, info } = drive(&disk, job).unwrap();
+        let overload = service::overload::Overload::new(clients, &BufferLimits::default());
+        let links = Links { offload: Some(overload.offload()), ..Links::default() };
+        let node = InlineDriver::start(Arc::new(disk.clone()), config, links).unwrap();
+        let info = node.runtime().info();
         let limits = Limits {
             request_bytes_max: 1 << 20,
             txn_ops_max: 128,
@@ -106,18 +85,15 @@ impl Harness {
             Logins::new(LoginSettings { cost: auth::COST_MIN, ..LoginSettings::default() }, [7; 32]),
             (Memory::of(&node), virtual_ns),
         );
-        member.overload = service::overload::Overload::new(clients, &BufferLimits::default());
-        node.enable(&node::Features { offload: Some(member.overload.offload()), ..Default::default() });
+        member.overload = overload;
         let member = Arc::new(member);
         let mut harness = Self {
             caller: Caller::new(&Rc::new(Local::new(member, 0)), Credentials::None),
             holds_compactions: false,
             disk,
             node,
-            writer,
             waiting: BTreeMap::new(),
             held: Vec::new(),
-            taken: Vec::new(),
         };
         while harness.pump() {}
         harness
@@ -154,11 +130,8 @@ impl Harness {
     /// Fails the queued proposals and reads, as a snapshot install or the end of the member does.
     pub fn fail_queued(&self, failure: &Failure) {
         for message in self.caller.member().proposer.take_if(|_| true) {
-            let (ToNode::Propose { ticket, .. }
-            | ToNode::Change { ticket, .. }
-            | ToNode::ReadIndex { ticket, .. }) = message
-            else {
-                panic!("{message:?} is neither");
+            let ToNode::Request { ticket, .. } = message else {
+                panic!("{message:?} is no request");
             };
             self.caller.deliver(ToNet::Completed(ticket, Err(failure.clone())));
         }
@@ -172,100 +145,55 @@ impl Harness {
     /// Lets the deletes begin that were put off.
     pub fn release_compactions(&mut self) {
         self.holds_compactions = false;
-        std::mem::take(&mut self.held).into_iter().for_each(|task| self.writer.submit(task));
+        for task in self.held.drain(..) {
+            self.node.writer().submit(task);
+        }
     }
 
     /// Does whatever the member can do now; whether there was anything.
     fn pump(&mut self) -> bool {
         let mut did_something = false;
-        self.caller.member().proposer.wait(Some(Duration::ZERO), false, &mut self.taken);
-        for message in std::mem::take(&mut self.taken) {
+        for message in self.caller.member().proposer.take_if(|_| true) {
             did_something = true;
             match message {
-                ToNode::Propose { ticket, id, data, .. } => {
+                ToNode::Request { ticket, id, submission, .. } => {
                     self.waiting.insert(id, ticket);
-                    self.node.handle(Input::Propose { id, data });
+                    self.node.handle(Input::Request(id, submission));
                 }
-                ToNode::Change { ticket, id, change, .. } => {
-                    self.waiting.insert(id, ticket);
-                    self.node.handle(Input::ProposeChange { id, change });
-                }
-                ToNode::ReadIndex { ticket, id, .. } => {
-                    self.waiting.insert(id, ticket);
-                    self.node.handle(Input::ReadIndex(id));
-                }
+                ToNode::Input(input, _) => self.node.handle(input),
                 // Each view is shown.
                 ToNode::ShowViews { .. } => {}
-                ToNode::LeaseKeys { ticket, id, lease, .. } => {
-                    self.waiting.insert(id, ticket);
-                    self.node.handle(Input::LeaseKeys { id, lease });
-                }
-                ToNode::Flush { ticket, id, .. } => {
-                    self.waiting.insert(id, ticket);
-                    self.node.handle(Input::Flush(id));
-                }
-                ToNode::Defragment { ticket, id, .. } => {
-                    self.waiting.insert(id, ticket);
-                    self.node.handle(Input::Defragment(id));
-                }
-                other => panic!("handlers do not send {other:?}"),
+                ToNode::ThreadFailed(reason) => panic!("{reason}"),
             }
         }
-        while let Some(output) = self.node.poll_output(virtual_ns()) {
+        while let Some(output) = self.node.poll(virtual_ns()) {
             did_something = true;
             match output {
-                Output::PerformLog(target) => {
-                    let result = target.perform(&self.disk);
-                    self.node.handle(Input::LogPerformed(result));
-                }
                 Output::Backend(task @ Task::Compact(_)) if self.holds_compactions => self.held.push(task),
-                Output::Backend(task) => self.writer.submit(task),
-                Output::Publish(view) => {
-                    self.caller.member().publish(view);
-                    self.caller
-                        .member()
-                        .view()
-                        .into_iter()
-                        .for_each(|view| self.caller.deliver(ToNet::View(view)));
-                }
+                Output::Publish(view) => self.caller.deliver(ToNet::View(self.caller.member().publish(view))),
                 Output::Replies(replies) => {
                     for reply in replies {
                         self.complete(reply.id, reply.result);
                     }
                 }
                 Output::ReadsReady(ids) => {
-                    ids.into_iter().for_each(|id| self.complete(id, Ok(Answer::default())))
+                    for id in ids {
+                        self.complete(id, Ok(Answer::default()));
+                    }
                 }
+                Output::Standing(standing) => self.caller.member().set_standing(standing),
                 Output::Continue => self.node.handle(Input::Wake),
-                Output::Halt(reason) => panic!("the member stops: {reason}"),
-                // A learner, if there is one, does not answer.
-                Output::Send(_) => {}
-                Output::SendSnapshot(_) | Output::Restart | Output::Removed => panic!("there is nobody else"),
-                Output::Note(_) | Output::Ready | Output::WakeAt(_) | Output::Stopped => {}
+                Output::End(_) | Output::Recover(_) => panic!("the member ends: {output:?}"),
+                // A learner, if there is one, does not respond.
+                output => drop(self.node.perform(output, virtual_ns())),
             }
         }
-        did_something | self.run_writer()
+        did_something | self.node.write_backend()
     }
 
     fn complete(&self, id: RequestId, result: Result<Answer, Failure>) {
         if let Some(ticket) = self.waiting.get(&id) {
             self.caller.deliver(ToNet::Completed(*ticket, result));
-        }
-    }
-
-    fn run_writer(&mut self) -> bool {
-        let mut resume = Ok(());
-        loop {
-            match self.writer.step(std::mem::replace(&mut resume, Ok(()))) {
-                WriterStep::Perform(target) => resume = target.perform(&self.disk),
-                WriterStep::Event(event) => {
-                    self.node.handle(Input::Backend(BackendEvent(event)));
-                    return true;
-                }
-                WriterStep::Pause => {}
-                WriterStep::Idle => return false,
-                WriterStep::Failed(error) => panic!("the backend fails: {error}"),
-            }
         }
     }
 }

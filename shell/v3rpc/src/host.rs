@@ -11,11 +11,10 @@ use bytes::Bytes;
 use http::header::AUTHORIZATION;
 use http::{HeaderValue, Method, Request};
 use lease::Lessor;
-use node::{Failure, PeerHash, View};
+use node::{Failure, PeerHash, Submission, View};
 use service::peer::{PeerError, PeerRequest, PeerResponse};
-use service::{Authenticator, Clock, Error, Event, Host, Login, Settings, Submission};
-use shared::ToNode;
-use shared::TokenKind;
+use service::{Authenticator, Clock, Error, Event, Host, Login, Settings};
+use shared::{ToNode, TokenKind};
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -48,7 +47,7 @@ impl Host for Local {
         let view = self.member().view()?;
         if view.state.store.data().file().root.corruption().is_some() {
             // Wake the Raft thread: on an idle sole member no tick would notice the corruption.
-            self.member().proposer.complete(node::Completion::CorruptionFound);
+            self.member().proposer.push(node::Input::Wake);
             return None;
         }
         Some(view)
@@ -72,23 +71,16 @@ impl Host for Local {
     }
 
     fn submit(&self, id: RequestId, submission: Submission) -> impl Future<Output = Result<Answer, Failure>> {
-        if matches!(submission, Submission::Propose(_) | Submission::ProposeChange(_)) {
+        if submission.is_write() {
             audited::note(|record| record.proposes(id));
         }
-        let (thread, (ticket, waiting)) = (self.thread(), self.waiters.register());
-        self.member().proposer.push(match submission {
-            Submission::Propose(data) => ToNode::Propose { thread, ticket, id, data },
-            Submission::ProposeChange(change) => ToNode::Change { thread, ticket, id, change },
-            Submission::ReadIndex => ToNode::ReadIndex { thread, ticket, id },
-            Submission::LeaseKeys(lease) => ToNode::LeaseKeys { thread, ticket, id, lease },
-            Submission::Flush => ToNode::Flush { thread, ticket, id },
-            Submission::Defragment => ToNode::Defragment { thread, ticket, id },
-        });
+        let (ticket, waiting) = self.waiters.register();
+        self.member().proposer.push(ToNode::Request { thread: self.thread(), ticket, id, submission });
         waiting
     }
 
     fn withdraw(&self, id: RequestId) {
-        self.member().proposer.complete(node::Completion::Withdrawn(id));
+        self.member().proposer.push(node::Input::Withdrawn(id));
     }
 
     fn is_connected(&self, peer: MemberId) -> bool {
@@ -100,7 +92,7 @@ impl Host for Local {
     }
 
     fn transfer_leader(&self, to: MemberId) {
-        self.member().proposer.push(ToNode::TransferLeader(to));
+        self.member().proposer.push(node::Input::TransferLeader(to));
     }
 
     fn has_v2_data(&self) -> bool {
@@ -203,7 +195,7 @@ impl Host for Local {
     }
 
     fn is_suspended(&self) -> bool {
-        self.member().standing() == node::Standing::Suspended
+        self.member().is_suspended()
     }
 
     fn usable_disk_bytes(&self) -> Option<u64> {

@@ -10,7 +10,7 @@ use shared::stats::CallKind;
 /// # Errors
 /// The member is a learner, a standby or suspended and does not serve the method, or `client-api-version` is not UTF-8.
 pub(crate) fn pass(context: &Context, local: &Local, kind: CallKind, method: &str) -> Result<(), Status> {
-    service::interceptor::admit_in(local.member().standing(), method).map_err(status)?;
+    service::interceptor::admit_in(local.member().is_suspended(), method).map_err(status)?;
     service::interceptor::admit(local, method).map_err(status)?;
     let first = |name: &str| context.header(name).map(|value| value.as_bytes());
     let version = first("client-api-version").map(str::from_utf8).transpose();

@@ -31,7 +31,7 @@ fn malformed(error: serde_json::Error) -> Status {
 
 async fn switch_over(request: Bytes, caller: Caller) -> Result<Bytes, Status> {
     // A member that no quorum agrees with may lack a seal that the cluster has, or the reverse.
-    service::interceptor::admit_in(caller.member().standing(), "Switchover").map_err(status)?;
+    service::interceptor::admit_in(caller.member().is_suspended(), "Switchover").map_err(status)?;
     let request = serde_json::from_slice(&request).map_err(malformed)?;
     let report = Box::pin(service::switchover::serve(&caller, request)).await.map_err(status)?;
     serde_json::to_vec(&report).map(Bytes::from).map_err(|error| status(service::Error::internal(error)))

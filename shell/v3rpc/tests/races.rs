@@ -8,7 +8,7 @@ use apply::ReadTxn;
 use backend::{Event, Task, WriterStep};
 use bytes::Bytes;
 use mvcc::{Error, HashRead, RangeRead};
-use node::{BackendEvent, BootConfig, Booted, Input, Output, Retention, boot};
+use node::{BackendEvent, BootConfig, InlineDriver, Input, Output, Submission};
 use prost::Message;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
@@ -28,7 +28,6 @@ use std::time::Duration;
 use stdx::prng::Prng;
 use types::{RequestIds, Revision};
 use vfs::mem::MemDisk;
-use vfs::{Disk, Job, drive};
 
 /// One change, as the file keeps it.
 struct Record {
@@ -136,8 +135,7 @@ impl History {
 
 /// The member's thread: proposes in batches, as a sync makes them, and shows what was applied.
 fn run_member(
-    mut node: node::Member,
-    disk: &MemDisk,
+    mut node: InlineDriver,
     member: &Member,
     history: &History,
     (tasks, events): (Sender<Task>, Receiver<Event>),
@@ -152,17 +150,13 @@ fn run_member(
             let id = ids.next_id();
             let header = Some(RequestHeader { id: id.0, ..RequestHeader::default() });
             let data = InternalRaftRequest { header, ..request.clone() }.encode_to_vec();
-            node.handle(Input::Propose { id, data: data.into() });
+            node.handle(Input::Request(id, Submission::Propose(data.into())));
         }
         while let Ok(event) = events.try_recv() {
             node.handle(Input::Backend(BackendEvent(event)));
         }
-        while let Some(output) = node.poll_output(rng.below(1 << 40)) {
+        while let Some(output) = node.poll(rng.below(1 << 40)) {
             match output {
-                Output::PerformLog(target) => {
-                    let result = target.perform(disk);
-                    node.handle(Input::LogPerformed(result));
-                }
                 Output::Backend(task) => tasks.send(task).unwrap(),
                 Output::Publish(view) => drop(member.publish(view)),
                 Output::Replies(replies) => {
@@ -170,16 +164,8 @@ fn run_member(
                     replies.into_iter().for_each(|reply| drop(reply.result.unwrap()));
                 }
                 Output::Continue => node.handle(Input::Wake),
-                Output::Halt(reason) => panic!("the member stops: {reason}"),
-                Output::ReadsReady(_)
-                | Output::Note(_)
-                | Output::Ready
-                | Output::Send(_)
-                | Output::SendSnapshot(_)
-                | Output::Restart
-                | Output::Removed
-                | Output::WakeAt(_)
-                | Output::Stopped => {}
+                Output::End(_) | Output::Recover(_) => panic!("the member ends: {output:?}"),
+                output => drop(node.perform(output, 0)),
             }
         }
     }
@@ -337,38 +323,21 @@ impl Reader<'_> {
 fn config() -> BootConfig {
     BootConfig {
         data_dir: PathBuf::from("/data"),
-        wal_dir: None,
-        name: "default".into(),
-        initial_cluster: vec![("default".into(), vec!["http://localhost:2380".into()])],
-        token: "etcd-cluster".into(),
-        client_urls: vec!["http://localhost:2379".into()],
-        hold: None,
-        quota_bytes: 0,
-        catch_up_entries: 5000,
-        joining: None,
-        forces_new_cluster: false,
-        timing: node::Timing::default(),
-        snapshot_count: 10_000,
-        retention: Retention { wals: 5, snapshots: 5 },
         // Small, so that records move from buffer to file all the time.
         limits: backend::Limits { operations: 30, ..backend::Limits::default() },
         compaction_batch_limit: 20,
-        defragmentation: backend::Defragmentation::default(),
-        min_lease_ttl: 2,
-        max_learners: 1,
-        policy: node::Policy::default(),
         segment_size_bytes: 1 << 20,
         now_ms: 1_700_000_000_000,
+        ..BootConfig::default()
     }
 }
 
 #[test]
 fn readers_on_other_threads_find_whole_revisions() {
     let disk = MemDisk::new();
-    let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let job =
-        Job::new(move |cx| async move { boot(&cx, shared, &config(), node::Newcomer::Plain, false).await });
-    let Booted { member: mut node, writer, info } = drive(&disk, job).unwrap();
+    let mut node = InlineDriver::start(Arc::new(disk.clone()), config(), node::Links::default()).unwrap();
+    let info = node.runtime().info().clone();
+    let writer = node.take_writer();
     let limits = Limits {
         request_bytes_max: 1 << 20,
         txn_ops_max: 128,
@@ -390,12 +359,11 @@ fn readers_on_other_threads_find_whole_revisions() {
         Logins::new(LoginSettings::default(), [0; 32]),
         (Memory::of(&node), || 0),
     );
-    while let Some(output) = node.poll_output(0) {
+    while let Some(output) = node.poll(0) {
         match output {
-            Output::PerformLog(target) => node.handle(Input::LogPerformed(target.perform(&disk))),
             Output::Publish(view) => drop(member.publish(view)),
             Output::Backend(_) => panic!("nothing is due at the start"),
-            _ => {}
+            output => drop(node.perform(output, 0)),
         }
     }
     let history = History::new(1);
@@ -426,7 +394,7 @@ fn readers_on_other_threads_find_whole_revisions() {
                 }
             }
             let _over = Over(is_over);
-            run_member(node, disk, member, history, (to_writer, events));
+            run_member(node, member, history, (to_writer, events));
         });
     });
     assert_eq!(turns.lock().unwrap().len(), READERS as usize);

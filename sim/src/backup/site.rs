@@ -8,7 +8,7 @@ use crate::machine::{Driving, Machine, Pace};
 use crate::request::{encode, put_of};
 use crate::shape::{DATA_DIR, Shape};
 use archive::{Event, Status, TimelineName};
-use node::{Input, View};
+use node::{Input, Submission, View};
 use proto::etcdserverpb::{
     AuthRoleAddRequest, CompactionRequest, DeleteRangeRequest, InternalRaftRequest, LeaseGrantRequest,
     LeaseRevokeRequest, PutRequest,
@@ -306,7 +306,7 @@ impl Site {
         let Process { machine, view, writers } =
             self.process.as_mut().expect("only a running cluster gets requests");
         let id = machine.request_id();
-        machine.tell(Input::Propose { id, data: encode(id, request) });
+        machine.tell(Input::Request(id, Submission::Propose(encode(id, request))));
         *view = drive(machine).ok_or("a request is not applied")?;
         for writer in writers {
             writer.feed.record(machine.member(), now, self.clock.wall_us(now) * 1000);

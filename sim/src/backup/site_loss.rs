@@ -9,7 +9,7 @@ use crate::cluster::rot::Counts;
 use crate::request::encode;
 use apply::Refusal;
 use node::standby::{Primary, State};
-use node::{Failure, Input};
+use node::{Failure, Input, Submission};
 use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest, PutRequest};
 use service::standby::Wish;
 use types::REVISIONS_ADDED;
@@ -203,7 +203,7 @@ impl Sites {
     }
 
     fn expect_rejection(&mut self, request: InternalRaftRequest, refusal: Refusal) -> Result<(), String> {
-        let input = |id| Input::Propose { id, data: encode(id, request) };
+        let input = |id| Input::Request(id, Submission::Propose(encode(id, request)));
         let outcome = self.second.ask(self.world.now, &self.world.sites[0], input);
         match self.second.unless_crashed(outcome)? {
             Some(Err(Failure::Refused(found))) if found == refusal => Ok(()),

@@ -10,7 +10,7 @@ use crate::machine::{self, End, Machine, Pace, Seen};
 use crate::shape::{DATA_DIR, Shape};
 use archive::{Follower, FollowerEvent, FollowerHost, FollowerSettings};
 use node::standby::{Standby, Status};
-use node::{Completion, Failure, Features, Input, Runtime, View};
+use node::{Failure, Input, Links, Runtime, Submission, View};
 use service::standby::Wish;
 use std::cell::RefCell;
 use std::path::Path;
@@ -29,7 +29,7 @@ struct Process {
 struct Host {
     now: u64,
     view: Option<Arc<View>>,
-    completions: RefCell<Vec<Completion>>,
+    inputs: RefCell<Vec<Input>>,
 }
 
 impl FollowerHost for Host {
@@ -41,8 +41,8 @@ impl FollowerHost for Host {
         self.view.clone()
     }
 
-    fn complete(&self, completion: Completion) {
-        self.completions.borrow_mut().push(completion);
+    fn submit(&self, input: Input) {
+        self.inputs.borrow_mut().push(input);
     }
 
     fn record(&self, _: FollowerEvent) {}
@@ -94,25 +94,30 @@ impl Second {
             let Process { machine, follower, view, .. } = self.process.as_mut().expect("it runs");
             let host = Host { now, view: view.clone(), ..Host::default() };
             follower.as_mut().ok_or("the standby does not get ready")?.step(&host);
-            let completions = host.completions.take();
-            if completions.is_empty() {
+            let inputs = host.inputs.take();
+            if inputs.is_empty() {
                 return Ok(());
             }
-            completions.into_iter().for_each(|completion| machine.complete(completion));
+            inputs.into_iter().for_each(|input| machine.tell(input));
         }
     }
 
     fn boot(&mut self, now: u64) -> Result<(), Stop> {
-        let (mut shape, mut features) = (Shape::small(), Features::default());
+        let mut shape = Shape::small();
         shape.flags.segment_size_bytes = 16 << 10;
         let mut config = shape.config(10_001 + self.volume.power_losses);
         // It must neither compact by itself, nor raise an alarm, nor grant leases for its own minimum.
-        (config.quota_bytes, config.min_lease_ttl) = (1, 5);
-        config.policy.auto_compaction = Some(node::HistoryKept::Revisions(1));
+        config.quota_bytes = 1;
+        config.min_lease_ttl = 5;
+        config.auto_compaction = Some(node::HistoryKept::Revisions(1));
         let shared = Arc::new(Standby::new(1, self.volume.rng.next_u64(), 0));
-        (features.standby, features.auto_maintenance) = (Some(shared.clone()), true);
-        features.index_file = Some(machine::index_policy());
-        let runtime = machine::open(&self.volume.disk, config, features)?;
+        config.auto_maintenance = true;
+        config.index_file = Some(machine::index_policy());
+        let runtime = machine::open(
+            &self.volume.disk,
+            config,
+            Links { standby: Some(shared.clone()), ..Links::default() },
+        )?;
         let machine = self.booted(runtime, now)?;
         self.process = Some(Process { machine, shared, follower: None, view: None });
         Ok(())
@@ -207,10 +212,13 @@ impl Second {
                     Err(refusal) => return Ok(Err(refusal)),
                 };
             promotion.source = 1;
-            let entry = |id| Input::Propose { id, data: apply::standby::promotion_entry(id, promotion) };
+            let entry =
+                |id| Input::Request(id, Submission::Propose(apply::standby::promotion_entry(id, promotion)));
             self.ask(now, primary, entry)?.map_err(|failure| format!("{failure:?}"))?;
         }
-        Ok(self.ask(now, primary, Input::Flush)?.map_err(|failure| format!("{failure:?}")))
+        Ok(self
+            .ask(now, primary, |id| Input::Request(id, Submission::Flush))?
+            .map_err(|failure| format!("{failure:?}")))
     }
 
     /// Waits for the reply to a request.

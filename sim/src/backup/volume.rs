@@ -1,7 +1,7 @@
 //! The disk of a standby, which loses power at any operation, and the member's boots on it.
 
 use crate::machine::{Driving, Machine, Pace, recover};
-use node::{Action, BootInfo, Runtime};
+use node::{BootInfo, Output, Runtime};
 use stdx::prng::Prng;
 use vfs::mem::{Damage, MemDisk};
 
@@ -57,14 +57,14 @@ impl Volume {
     /// Also after the member has ended to install a base.
     pub fn boot(&mut self, mut runtime: Runtime, pace: Pace, now: u64) -> Result<(Machine, BootInfo), Stop> {
         loop {
+            if let Some(writer) = runtime.take_writer() {
+                let driving = Driving { pace, rng: Prng::new(self.rng.next_u64()) };
+                let info = runtime.info().clone();
+                return Ok((Machine::drive(&self.disk, runtime, writer, driving, now), info));
+            }
             match runtime.poll(now).ok_or("it does not boot")? {
-                Action::Recover(_) => runtime = recover(&self.disk, runtime, now, now / 1_000_000),
-                Action::Booted(writer, info) => {
-                    let driving = Driving { pace, rng: Prng::new(self.rng.next_u64()) };
-                    let machine = Machine::drive(&self.disk, runtime, (*writer, &info), driving, now);
-                    return Ok((machine, BootInfo::clone(&info)));
-                }
-                Action::End(end) => return Err(format!("{end:?}").into()),
+                Output::Recover(_) => runtime = recover(&self.disk, runtime, now, now / 1_000_000),
+                Output::End(end) => return Err(format!("{end:?}").into()),
                 _ => {}
             }
         }

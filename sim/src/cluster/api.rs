@@ -115,8 +115,7 @@ impl Cluster {
             let (mut buffer, shift) = (self.shape.flags.limits, world.below(4));
             buffer.bytes_soft = buffer.bytes_soft << shift >> 2;
             buffer.bytes_hard = buffer.bytes_hard << shift >> 2;
-            machine
-                .complete(node::Completion::Resized { buffer, raft_cache_bytes_max: 1 << world.below(28) });
+            machine.tell(node::Input::Resized { buffer, raft_cache_bytes_max: 1 << world.below(28) });
             world.reach("changed memory limit");
         }
     }

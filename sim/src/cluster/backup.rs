@@ -12,7 +12,7 @@ pub(super) use crate::backup::writer::Writer as Backup;
 use crate::backup::writer::{Host, no_op};
 use crate::shape::pick;
 use archive::{Event, Segment, Takeover, Target, Timeline};
-use node::Input;
+use node::{Input, Submission};
 use proto::raftpb::Entry;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -163,9 +163,9 @@ impl Cluster {
             // A corrupt backend has no state to show.
             archive.states.extend(State::of_member(machine.member(), &view).map(|state| (index, state)));
         }
-        let flush = host.wants_flush.get().then(|| Input::Flush(machine.request_id()));
+        let flush = host.wants_flush.get().then(|| Input::Request(machine.request_id(), Submission::Flush));
         let id = host.wants_no_op.get().then(|| machine.request_id());
-        let no_op = id.map(|id| Input::Propose { id, data: crate::request::encode(id, no_op()) });
+        let no_op = id.map(|id| Input::Request(id, Submission::Propose(crate::request::encode(id, no_op()))));
         let name = &self.nodes[place].name;
         events.iter().for_each(|event| self.trace(|| format!("backup of {name}: {event:?}")));
         checked.map_err(|what| format!("{name} {what}"))?;

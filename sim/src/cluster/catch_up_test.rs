@@ -2,7 +2,7 @@
 
 use super::script::{idle, run, scripted, steady};
 use super::{Cluster, SECOND_NS};
-use node::Standing;
+use node::Condition;
 use types::LogIndex;
 
 /// Three members under load, whose database has grown for a while, and the places of the leader and the followers.
@@ -107,16 +107,19 @@ fn without_its_digest_a_member_waits_for_the_long_hash_that_links_its_history() 
     vfs::Disk::remove_file(&cluster.nodes[away].disk, "/data/member/history".as_ref()).unwrap();
     cluster.plan.features.hash_ns = 120 * SECOND_NS;
     let state = |cluster: &Cluster| {
-        (cluster.nodes[away].standing, cluster.counts.get("digests adopted").copied().unwrap_or(0))
+        (
+            cluster.nodes[away].standing.condition(),
+            cluster.counts.get("digests adopted").copied().unwrap_or(0),
+        )
     };
     let (_, links) = state(&cluster);
     cluster.nodes[away].starts_at = Some(cluster.now);
     idle(&mut cluster, 10);
-    assert_eq!(state(&cluster), (Standing::Starting, links));
+    assert_eq!(state(&cluster), (Condition::Starting, links));
     run(&mut cluster, 100);
-    assert_eq!(state(&cluster), (Standing::Starting, links));
+    assert_eq!(state(&cluster), (Condition::Starting, links));
     run(&mut cluster, 20);
-    assert_eq!(state(&cluster), (Standing::Serving, links + 1));
+    assert_eq!(state(&cluster), (Condition::Serving, links + 1));
     assert_eq!(cluster.counts["slow hashes"], 1, "no member has taken a peer for Go etcd");
 }
 
@@ -152,7 +155,7 @@ fn the_kept_log_gives_way_when_the_disk_fills_up_at_once() {
         leave_free(&disk, if defragments { file.in_use_bytes } else { 0 });
         if defragments {
             cluster.clients.have_stopped = true;
-            cluster.tell(leader, node::Input::Defragment(id)).unwrap();
+            cluster.tell(leader, node::Input::Request(id, node::Submission::Defragment)).unwrap();
         }
         cluster.run_for(SECOND_NS / 4).unwrap();
         assert!(segments() < kept && cluster.leader() == Some(leader), "{kept}");

@@ -6,7 +6,7 @@ use super::retention::{Kept, Revisions};
 use super::sim_node::SimNode;
 use super::{Cluster, Text};
 use membership::Change;
-use node::{Input, Reply};
+use node::{Input, Reply, Submission};
 use proto::raftpb::{Message, MessageType, Snapshot, SnapshotMetadata};
 use std::collections::BTreeMap;
 use types::{LogIndex, MemberId, RequestId};
@@ -50,7 +50,7 @@ impl Cluster {
         let boot = boot_of(&mut self.conduct.boots, place, node);
         match input {
             Input::Message(message) => boot.elections.receive(node, message, now),
-            Input::ProposeChange { id, change } if node.batch_at != Some(now) => {
+            Input::Request(id, Submission::ProposeChange(change)) if node.batch_at != Some(now) => {
                 boot.forbidden = Forbidden::of(node, &self.checker.ledger, *id, change, now);
                 if let Change::Remove(gone) = **change
                     && gone != node.id

@@ -4,7 +4,7 @@ use crate::audit::consistent_index_on;
 use crate::cluster::{Cluster, SECOND_NS, Text, faults};
 use crate::machine::{Driving, Pace};
 use membership::{Change, Member};
-use node::Input;
+use node::{Input, Submission};
 use raft::Role;
 use stdx::prng::Prng;
 use types::MemberId;
@@ -48,8 +48,8 @@ impl Cluster {
                 (node.joining.is_some() || node.has_lost_wal) && node.published_at.is_none_or(|at| kept < at);
             let may_be_removed = self.is_removed(node.id) || node.seen.applied < node.seen.commit;
             match alone.start(self.now, &self.shape, driving) {
-                Err(reason) if is_new && reason.contains("not yet replicated its own addition") => continue,
-                Err(reason) if may_be_removed && reason.contains("has been removed") => continue,
+                Err(reason) if is_new && reason.is_for(node::ForceObstacle::NotAdded) => continue,
+                Err(reason) if may_be_removed && reason.is_for(node::ForceObstacle::Removed) => continue,
                 started => started?,
             }
             let Some(machine) = &mut alone.machine else { continue };
@@ -125,7 +125,7 @@ impl Cluster {
         let peer_urls = vec!["http://added:2380".into()];
         let learner = Member { id: MemberId(u64::MAX), peer_urls, is_learner: true, ..Member::default() };
         let id = machine.request_id();
-        machine.tell(Input::ProposeChange { id, change: Box::new(Change::Add(learner)) });
+        machine.tell(Input::Request(id, Submission::ProposeChange(Box::new(Change::Add(learner)))));
         machine.run_until(self.now + 4 * SECOND_NS);
         if machine.member().applier().cluster().members().len() == 1 {
             return Ok(());
@@ -133,7 +133,7 @@ impl Cluster {
         let mut again = copy.copy_on(copy.disk.kill());
         again.forces_new_cluster = true;
         match again.start(self.now, &self.shape, driving()) {
-            Err(reason) if reason.contains("would split it") => Ok(()),
+            Err(reason) if reason.is_for(node::ForceObstacle::Repeated) => Ok(()),
             started => Err(format!("a leftover --force-new-cluster is not rejected: {started:?}").into()),
         }
     }

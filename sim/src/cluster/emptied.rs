@@ -81,8 +81,7 @@ impl Cluster {
         let (cluster, members) = (self.cluster_id(), self.listed().cloned().collect());
         let node = &mut self.nodes[place];
         node.end(MemDisk::new(), Some(self.now + pause_ns));
-        (node.joining, node.features.returns_to) =
-            (Some(Joining { cluster, member: node.id }), Some(members));
+        (node.joining, node.returns_to) = (Some(Joining { cluster, member: node.id }), Some(members));
         (node.stopped_at, node.has_lost_wal, node.is_damaged) = Default::default();
         (node.has_lost_log, node.promised) = (true, Promised::after_loss(self.now));
         self.clients.node_ended(place, self.now);

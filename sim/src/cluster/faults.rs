@@ -5,7 +5,7 @@ use super::{Cluster, Plan, SECOND_NS, Text};
 use crate::machine::{Delay, Pace};
 use crate::request::Request;
 use crate::shape::pick;
-use node::Input;
+use node::{Input, Submission};
 use proto::etcdserverpb::CompactionRequest;
 use proto::raftpb::{EntryType, Message, MessageType};
 use stdx::prng::Prng;
@@ -290,7 +290,8 @@ impl Cluster {
     }
 
     fn keep_up(&mut self, place: usize) -> Result<(), Text> {
-        let input = if self.rng.chance(2, 3) { Input::Defragment } else { Input::Flush };
+        let submission = if self.rng.chance(2, 3) { Submission::Defragment } else { Submission::Flush };
+        let input = |id| Input::Request(id, submission);
         self.request(place, input)
     }
 
@@ -305,7 +306,7 @@ impl Cluster {
     fn compact(&mut self, place: usize) -> Result<(), Text> {
         let revision = self.clients.floor() - pick(&mut self.rng, &[0, 1, 5, 30]);
         let request = Request::Compact(CompactionRequest { revision, physical: false });
-        self.request(place, |id| Input::Propose { id, data: request.encode(id) })
+        self.request(place, |id| Input::Request(id, Submission::Propose(request.encode(id))))
     }
 
     pub(super) fn transfer_leadership(&mut self) -> Result<(), Text> {

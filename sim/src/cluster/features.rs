@@ -2,7 +2,7 @@
 
 use super::SECOND_NS;
 use crate::shape::pick;
-use node::{Features, ScrubPace};
+use node::{BootConfig, ScrubPace};
 use std::time::Duration;
 use stdx::prng::Prng;
 
@@ -124,8 +124,8 @@ impl Drawn {
         if self.auto_compaction { 14 * self.hash_ns } else { 0 }
     }
 
-    pub fn of_node(&self) -> Features {
-        Features {
+    pub fn of_node(&self) -> BootConfig {
+        BootConfig {
             fast_failover: self.fast_failover,
             slow_disk_transfer: self.slow_disk_transfer,
             auto_maintenance: self.auto_maintenance,
@@ -142,7 +142,7 @@ impl Drawn {
                 database_bytes_min: 0,
                 free_bytes_min: 0,
             }),
-            ..Features::default()
+            ..BootConfig::default()
         }
     }
 }

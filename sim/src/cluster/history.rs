@@ -21,7 +21,6 @@ use crate::request::Request;
 use crate::shape::pick;
 use crate::state::range;
 use bytes::Bytes;
-use node::Standing;
 use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, RangeRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use stdx::prng::Prng;
@@ -245,7 +244,7 @@ impl Cluster {
             let is_told = self.nodes.iter().filter(|it| it.is_up()).any(|it| {
                 let is_named =
                     self.rolled_back.as_ref().is_some_and(|oracle| oracle.differing.contains(&it.id));
-                it.standing == Standing::Suspended || it.is_silent && is_named
+                it.standing.is_suspended() || it.is_silent && is_named
             });
             // A restart makes it forget the difference, so that it follows its leader as Go etcd would.
             if let Some(place) = self.oracle().wary_go.take_if(|_| !is_told && !has_restarted_go) {
@@ -287,7 +286,7 @@ impl Cluster {
         let differs = !oracle.states.knows(view)
             || peer.raft().term_of(index) != Some(term)
             || hash_at(view, revision) != hash_at(right, revision);
-        let awaits_alarm = self.plan.features.has_corruption_checks && node.standing == Standing::Suspended;
+        let awaits_alarm = self.plan.features.has_corruption_checks && node.standing.is_suspended();
         differs && (node.is_silent || awaits_alarm) && oracle.differing.contains(&node.id)
     }
 

@@ -6,12 +6,11 @@
 //! takes all its keys along in one revision; and no renewal succeeds when it is gone.
 
 use crate::cluster::sim_node::SimNode;
-use crate::cluster::users;
-use crate::cluster::{Cluster, ELECTION_NS, SECOND_NS, Text};
+use crate::cluster::{Cluster, ELECTION_NS, SECOND_NS, Text, users};
 use crate::state::{range, records};
 use bytes::Bytes;
 use lease::Renewal;
-use node::{Input, Reply, View};
+use node::{Input, Reply, Submission, View};
 use prost::Message;
 use proto::etcdserverpb::{
     DeleteRangeRequest, InternalRaftRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
@@ -234,7 +233,7 @@ impl Cluster {
         };
         let id = machine.request_id();
         self.holders.holders[number].grants.extend(request.lease_grant.map(|grant| ((place, id), grant.id)));
-        self.tell(place, Input::Propose { id, data: crate::request::encode(id, request) })
+        self.tell(place, Input::Request(id, Submission::Propose(crate::request::encode(id, request))))
     }
 
     /// Renews a lease if the member at `place` takes itself for the leader. Several may.
@@ -249,7 +248,7 @@ impl Cluster {
             Renewal::NotPrimary => {
                 // A round of reads shows whether it leads; then it is asked again.
                 self.holders.holders[number].next_at = self.now + PAUSE_NS / 10;
-                self.request(place, Input::ReadIndex)?;
+                self.request(place, |id| Input::Request(id, Submission::ReadIndex))?;
             }
             // A lease that has ended here lives on if this leader cannot commit.
             Renewal::Ended => {}

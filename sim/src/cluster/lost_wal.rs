@@ -4,8 +4,8 @@ use super::rejoin::{LOSSES, Loss, inflict};
 use super::{Cluster, SECOND_NS, Text};
 use crate::machine;
 use membership::Member;
-use node::start::{Awaited, MemberList, Question, Reason, Start, Unbootable, Verdict};
-use node::{Completion, Features};
+use node::start::{Awaited, MemberList, Question, Reason, Start, Verdict};
+use node::{BootConfig, BootError, Input, Links};
 use types::MemberId;
 use vfs::mem::MemDisk;
 
@@ -61,7 +61,7 @@ impl Cluster {
                 Verdict::Recover => {
                     let ((joining, members), node) =
                         (start.earlier_place().expect("it is the evidence"), &mut self.nodes[place]);
-                    (node.joining, node.features.returns_to) = (Some(joining), Some(members.to_vec()));
+                    (node.joining, node.returns_to) = (Some(joining), Some(members.to_vec()));
                     return Ok(true);
                 }
                 // This is the manual's remedy.
@@ -118,16 +118,16 @@ impl Cluster {
         members.iter().filter(|member| !member.is_learner).map(|member| member.id).eq([self.nodes[place].id])
     }
 
-    /// Performs [`node::Action::AskSender`].
+    /// Performs [`node::Output::AskSender`].
     pub(super) fn fetch_member_lists(&mut self, place: usize, sender: MemberId) -> Result<(), Text> {
         let members =
             self.member_lists(place).find(|(peer, _)| self.nodes[*peer].id == sender).map(|it| it.1);
-        let (node, completion) = (&mut self.nodes[place], Completion::MemberList { sender, members });
-        if let Some(runtime) = &mut node.recovering {
-            runtime.complete(completion);
+        let input = Input::MemberList { sender, members };
+        if let Some(runtime) = &mut self.nodes[place].recovering {
+            runtime.handle(input);
             return Ok(());
         }
-        self.drive(place, |machine| machine.complete(completion))
+        self.drive(place, |machine| machine.tell(input))
     }
 
     /// The places that respond to the member at `place`, with the members of their views.
@@ -143,8 +143,10 @@ impl Cluster {
     }
 
     /// Boots a copy of `disk`.
-    pub(super) fn rejection_of(&self, place: usize, disk: &MemDisk) -> Option<Unbootable> {
-        machine::open(&disk.kill(), self.nodes[place].config(&self.shape), Features::default()).err()
+    pub(super) fn rejection_of(&self, place: usize, disk: &MemDisk) -> Option<BootError> {
+        let config =
+            BootConfig { auto_rejoin: false, index_file: None, ..self.nodes[place].config(&self.shape) };
+        machine::open(&disk.kill(), config, Links::default()).err()
     }
 }
 

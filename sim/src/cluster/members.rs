@@ -7,7 +7,7 @@ use super::{Cluster, SECOND_NS, Text};
 use crate::excuses::{self, Excuse};
 use crate::shape::pick;
 use membership::{Change, Member};
-use node::{Failure, Input, Joining, Reply};
+use node::{Failure, Input, Joining, Reply, Submission};
 use types::{MemberId, RequestId};
 
 /// Nodes at most, the removed ones included.
@@ -65,7 +65,7 @@ impl Cluster {
             return Ok(());
         }
         self.trace(|| format!("{} is asked for {change:?}", self.nodes[place].name));
-        self.tell(place, Input::ProposeChange { id, change: Box::new(change) })
+        self.tell(place, Input::Request(id, Submission::ProposeChange(Box::new(change))))
     }
 
     /// Takes the response to a change; false if it is one to something else.
@@ -165,7 +165,7 @@ impl Cluster {
     /// A member that was added. It may have run before for all it knows, so it must abstain like one that has.
     pub(super) fn newcomer(&self, name: &str, joining: Joining) -> SimNode {
         let mut node = SimNode::new(name, &[], Some(joining)).with_plan(&self.plan);
-        node.features.returns_to = Some(self.listed().cloned().collect());
+        node.returns_to = Some(self.listed().cloned().collect());
         node.promised = Promised::after_loss(self.now);
         node
     }

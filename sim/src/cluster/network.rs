@@ -306,7 +306,7 @@ impl Cluster {
             let (own, cluster) = (node.id, machine.member().applier().cluster());
             let mut others: Vec<MemberId> = cluster.members().map(|member| member.id).collect();
             // The transport of an emptied member has the list that a peer gave it.
-            if let Some(members) = node.features.returns_to.as_ref().filter(|_| machine.is_recovering()) {
+            if let Some(members) = node.returns_to.as_ref().filter(|_| machine.is_recovering()) {
                 others = members.iter().map(|member| member.id).collect();
             }
             others.retain(|id| *id != own);

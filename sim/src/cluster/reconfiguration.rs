@@ -30,7 +30,7 @@ impl Forbidden {
             id == node.id || node.connected.iter().any(|(peer, since)| *peer == id && since + span_ns <= now)
         };
         let stable = || voters().filter(|id| is_connected_for(*id, STABLE_NS));
-        let (is_strict, count) = (node.policy.checks_reconfiguration, voters().count());
+        let (is_strict, count) = (node.flags.checks_reconfiguration, voters().count());
         let reason = match *change {
             Change::Promote(learner) if status.role == raft::Role::Leader => {
                 let own = member.raft().progress().iter().find(|it| it.id == node.id.0)?.matched;

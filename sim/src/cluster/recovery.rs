@@ -2,7 +2,7 @@
 
 use super::{Cluster, Text};
 use crate::machine::{End, Machine, recover};
-use node::{Action, Output, Recovery, RepairSource, Runtime, RuntimeEvent};
+use node::{Event, Output, Recovery, RepairSource, Runtime};
 
 impl Cluster {
     /// The member has ended, and its runtime has blocking work to do.
@@ -22,10 +22,10 @@ impl Cluster {
         let now = self.now;
         let Some(mut runtime) = self.nodes[place].recovering.take() else { return Ok(()) };
         self.nodes[place].recovers_at.take_if(|at| *at <= now);
-        while let Some(action) = runtime.poll(now) {
+        while let Some(output) = runtime.poll(now) {
             self.count_events(place, &mut runtime)?;
-            match action {
-                Action::Recover(kind) => {
+            match output {
+                Output::Recover(kind) => {
                     self.summary.installs += u64::from(kind == Recovery::Install);
                     let node = &mut self.nodes[place];
                     if kind == Recovery::Repair {
@@ -33,19 +33,20 @@ impl Cluster {
                         (node.is_damaged, node.stopped_at.0) = (node.is_damaged || node.has_faults, 0);
                     }
                     *runtime = recover(&node.disk, *runtime, now, node.wall_ms(&self.shape, now));
+                    if let Some(writer) = runtime.take_writer() {
+                        self.count_events(place, &mut runtime)?;
+                        let driving = self.driving();
+                        let node = &mut self.nodes[place];
+                        node.machine = Some(Machine::drive(&node.disk, *runtime, writer, driving, now));
+                        node.recovers_at = None;
+                        return self.poll(place);
+                    }
                 }
-                Action::Booted(writer, info) => {
-                    let driving = self.driving();
-                    let node = &mut self.nodes[place];
-                    node.machine = Some(Machine::drive(&node.disk, *runtime, (*writer, &info), driving, now));
-                    node.recovers_at = None;
-                    return self.poll(place);
-                }
-                Action::Standing(standing) => self.nodes[place].standing = standing,
-                Action::Output(Output::Send(messages)) => self.send_all(place, messages)?,
-                Action::Output(Output::WakeAt(at)) => self.nodes[place].recovers_at = Some(at),
-                Action::Output(Output::Replies(_)) => {}
-                Action::End(end) => return self.end_recovery(place, end),
+                Output::Standing(standing) => self.nodes[place].standing = standing,
+                Output::Send(messages) => self.send_all(place, messages)?,
+                Output::WakeAt(at) => self.nodes[place].recovers_at = Some(at),
+                Output::Replies(_) => {}
+                Output::End(end) => return self.end_recovery(place, end),
                 _ => return Err("a runtime without a member asks for a member's work".to_owned().into()),
             }
         }
@@ -59,7 +60,7 @@ impl Cluster {
             self.trace(|| format!("logs {event:?}"));
             let node = &mut self.nodes[place];
             let what = match event {
-                RuntimeEvent::Repaired { source, .. } => {
+                Event::Repaired { source, .. } => {
                     // The repair is durable: from here on a boot must succeed, even after a power loss.
                     node.is_damaged = false;
                     match source {
@@ -69,25 +70,23 @@ impl Cluster {
                         _ => "repairs of padding",
                     }
                 }
-                RuntimeEvent::FounderReset(_) => {
+                Event::FounderReset(_) => {
                     node.start_over();
                     "founders that start over"
                 }
-                RuntimeEvent::FenceLifted => {
+                Event::FenceLifted => {
                     node.is_fenced = false;
                     "fences lifted"
                 }
-                RuntimeEvent::Member(node::Event::DatabaseKept { path, .. }) => {
+                Event::DatabaseKept { path, .. } => {
                     self.take_kept_database(place, &path)?;
                     continue;
                 }
-                RuntimeEvent::Member(node::Event::SnapshotBackendRecovered { .. }) => {
+                Event::SnapshotBackendRecovered { .. } => {
                     has_installed = true;
                     continue;
                 }
-                RuntimeEvent::Member(node::Event::IndexFileUsed(used))
-                    if has_installed && used.skipped_bytes > 0 =>
-                {
+                Event::IndexFileUsed(used) if has_installed && used.skipped_bytes > 0 => {
                     "snapshots installed unread"
                 }
                 _ => continue,

@@ -11,7 +11,7 @@ use membership::replace::{Observation, Replacement, Step, awaits_first_start};
 use membership::{Change, Member};
 use node::Joining;
 use node::lost_wal::{self, Fence};
-use node::start::{Flag, Question, Start, Unbootable, Verdict};
+use node::start::{Directory, Flag, Question, Start, Verdict};
 use proto::etcdserverpb as pb;
 use std::path::Path;
 use stdx::prng::Prng;
@@ -144,7 +144,7 @@ impl Cluster {
 
     fn retire(&mut self, place: usize, disk: MemDisk) -> Result<(), Text> {
         self.nodes[place].end(disk, None);
-        (self.nodes[place].has_lost_log, self.nodes[place].features.returns_to) = (true, None);
+        (self.nodes[place].has_lost_log, self.nodes[place].returns_to) = (true, None);
         self.clients.node_ended(place, self.now);
         self.rejoining.push((place, false));
         self.check_barred(place)
@@ -166,7 +166,9 @@ impl Cluster {
         let driving = Driving { pace: Pace::steady(), rng: Prng::new(1) };
         let is_new = awaits_first_start(&self.peer_urls_of(place), &[self.listed().cloned().collect()]);
         match Machine::boot(&self.nodes[place].disk.kill(), self.shape.config(1), driving) {
-            Err(error) if error.is_lost_wal() => Ok(()),
+            Err(error) if matches!(Directory::after(&error), Directory::WalLost | Directory::Fenced) => {
+                Ok(())
+            }
             Err(error) => Err(text(error)),
             Ok((_, info)) if !info.is_restart && is_new != Some(true) => Ok(()),
             Ok(_) => Err(text("a member starts under its old ID")),
@@ -189,10 +191,13 @@ impl Cluster {
             start.look(&node.disk, &config);
             if start.verdict() == Verdict::Serve {
                 // The leader that has fenced it would uphold the fence.
-                let upheld = |runtime: node::Runtime| Some(Unbootable::upheld(runtime.obstacle()?.0.clone()));
-                let rejection =
-                    crate::machine::open(&node.disk.kill(), config.clone(), node.features.clone())
-                        .map_or_else(Some, upheld);
+                let upheld = |runtime: node::Runtime| Some(runtime.obstacle()?.0.clone().upheld());
+                let rejection = crate::machine::open(
+                    &node.disk.kill(),
+                    node::BootConfig { returns_to: node.returns_to.clone(), ..config.clone() },
+                    node.links.clone(),
+                )
+                .map_or_else(Some, upheld);
                 start.take_rejection(&node.disk, &config, rejection.ok_or(text("it boots"))?);
             }
             assert_eq!(start.verdict(), Verdict::Ask(Question::Statuses), "{start:?}");
@@ -253,7 +258,7 @@ impl Cluster {
     pub(super) fn bootstrap_stale_founder(&mut self) -> Result<(), Text> {
         let founders = &self.nodes[..self.plan.members as usize];
         let is_stale = |node: &SimNode| {
-            node.is_gone && !node.is_up() && node.joining.is_none() && node.features.auto_rejoin
+            node.is_gone && !node.is_up() && node.joining.is_none() && node.flags.auto_rejoin
         };
         let place = founders.iter().position(is_stale).filter(|_| founders.iter().any(|node| !node.is_gone));
         let Some(place) = place else { return Ok(()) };

@@ -4,7 +4,7 @@
 use super::SECOND_NS;
 use super::sim_node::{SimNode, snap_dir};
 use crate::shape::DATA_DIR;
-use node::{HistoryKept, Note, Retention};
+use node::{Event, HistoryKept, Retention};
 use std::collections::BTreeMap;
 use std::path::Path;
 use types::LogIndex;
@@ -56,17 +56,17 @@ impl Kept {
     pub fn take(
         &mut self,
         node: &SimNode,
-        note: &Note,
+        note: &Event,
         (files, revisions): (Retention, &Revisions),
         now: u64,
     ) -> Result<(), String> {
-        if let Note::SnapshotSaved(index) = *note {
+        if let Event::SnapshotSaved(index) = *note {
             self.last_snapshot = Some((index, None));
         }
         match *note {
-            Note::CompactionBegins(revision) => {
+            Event::AutoCompactionStarted(revision) => {
                 (self.compaction, self.rests) = ((revision, true), None);
-                if !node.policy.auto_compaction.is_some_and(|kept| revisions.may_compact(revision, kept, now))
+                if !node.flags.auto_compaction.is_some_and(|kept| revisions.may_compact(revision, kept, now))
                 {
                     return Err(format!(
                         "{} compacts at revision {revision}, which keeps too little",
@@ -74,13 +74,13 @@ impl Kept {
                     ));
                 }
             }
-            Note::CompactionEnded { .. } => self.compaction.1 = false,
+            Event::AutoCompactionEnded { .. } => self.compaction.1 = false,
             // A failing disk may keep a file, and a full or corrupt one may lose a segment.
-            Note::SnapshotSaved(_) if node.has_faults || node.is_damaged => self.oldest_segment = None,
-            Note::SnapshotSaved(index) => {
+            Event::SnapshotSaved(_) if node.has_faults || node.is_damaged => self.oldest_segment = None,
+            Event::SnapshotSaved(index) => {
                 self.check_files(node, index, files).map_err(|what| format!("{} keeps {what}", node.name))?;
             }
-            Note::Compacted(..) => {}
+            _ => {}
         }
         Ok(())
     }
@@ -148,7 +148,7 @@ impl Kept {
 
     /// A leader compacts once per period, if there is anything new. Call it after each step of the member.
     pub fn look(&mut self, node: &SimNode, now: u64) -> Result<(), String> {
-        let (Some(HistoryKept::Period(period)), Some(member)) = (node.policy.auto_compaction, node.member())
+        let (Some(HistoryKept::Period(period)), Some(member)) = (node.flags.auto_compaction, node.member())
         else {
             return Ok(());
         };

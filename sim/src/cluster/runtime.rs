@@ -6,7 +6,7 @@ use super::{Cluster, Text};
 use crate::machine::Machine;
 use crate::shape::DATA_DIR;
 use mvcc::HashAnswer;
-use node::{Completion, HashRequest, HistoryEvent, PeerHash, Standing, View};
+use node::{HashRequest, HistoryEvent, Input, PeerHash, View};
 use proto::raftpb::{Message, MessageType};
 use std::path::Path;
 use vfs::Disk;
@@ -24,7 +24,7 @@ impl Cluster {
         if observed.counts.contains(&"members that serve unverified") && !node.may_be_unverified {
             return Err(format!("{} serves unverified before any comparison has ended", node.name).into());
         }
-        if node.standing == Standing::Repairing {
+        if node.standing.is_corrupt() {
             node.view = None;
             self.host(place).inspect(|host| host.quarantine());
         }
@@ -115,7 +115,7 @@ impl Cluster {
         if self.plan.features.hash_ns > 0 {
             self.count("slow hashes");
         }
-        self.drive(place, |machine| machine.complete(Completion::Hashes(results)))
+        self.drive(place, |machine| machine.tell(Input::Hashes(results)))
     }
 
     /// Whether `message` is one of oxetcd's own, and its sender or receiver plays Go etcd.

@@ -7,7 +7,7 @@ use crate::cluster::watchers::Watcher;
 use crate::machine::{self, Driving, Machine};
 use crate::shape::{DATA_DIR, Shape};
 use node::start::Directory;
-use node::{Action, BootConfig, Features, Joining, Runtime, Standing, Timing, View};
+use node::{BootConfig, BootError, ForceObstacle, Joining, Links, Runtime, Standing, Timing, View};
 use std::collections::BTreeSet;
 use std::path::Path;
 use types::{LogIndex, MemberId, Term};
@@ -27,6 +27,33 @@ pub struct Progress {
     pub voters: Vec<MemberId>,
 }
 
+/// A member that has rejected its directory.
+#[derive(Debug, thiserror::Error)]
+#[error("{name} does not start: {error}")]
+pub struct NotStarted {
+    name: String,
+    error: BootError,
+}
+
+impl NotStarted {
+    /// Whether this is why `--force-new-cluster` has not acted.
+    pub fn is_for(&self, obstacle: ForceObstacle) -> bool {
+        matches!(self.error, BootError::NotForced { obstacle: found, .. } if found == obstacle)
+    }
+}
+
+impl From<NotStarted> for String {
+    fn from(error: NotStarted) -> Self {
+        error.to_string()
+    }
+}
+
+impl From<NotStarted> for super::Text {
+    fn from(error: NotStarted) -> Self {
+        error.to_string().into()
+    }
+}
+
 /// A place in the cluster.
 #[derive(Default)]
 pub struct SimNode {
@@ -44,7 +71,11 @@ pub struct SimNode {
     pub recovering: Option<Box<Runtime>>,
     /// When that wants to be polled.
     pub recovers_at: Option<u64>,
-    pub features: Features,
+    /// Its own flags, on top of those of the shape.
+    pub flags: BootConfig,
+    pub links: Links,
+    /// See [`BootConfig::returns_to`].
+    pub returns_to: Option<Vec<membership::Member>>,
     /// Until the host of an API run takes it.
     pub overload: std::cell::Cell<Option<service::overload::Overload>>,
     pub standing: Standing,
@@ -110,7 +141,6 @@ pub struct SimNode {
     pub catch_up_entries: u64,
     /// So that members do not take their snapshots in step.
     pub extra_snapshot_count: u64,
-    pub policy: node::Policy,
 }
 
 impl SimNode {
@@ -150,7 +180,7 @@ impl SimNode {
 
     /// Whether a client gets responses from it.
     pub fn serves(&self) -> bool {
-        self.machine.is_some() && self.view.is_some() && self.standing == Standing::Serving
+        self.machine.is_some() && self.view.is_some() && self.standing.is_serving()
     }
 
     /// The size of its backend, while it runs.
@@ -215,11 +245,11 @@ impl SimNode {
             forces_new_cluster: self.forces_new_cluster,
             timing: self.timing,
             max_learners: LEARNERS_MAX,
-            policy: self.policy.clone(),
             min_lease_ttl: 1,
             catch_up_entries: self.catch_up_entries,
             snapshot_count: shape.flags.snapshot_count + self.extra_snapshot_count,
-            ..shape.config(self.life)
+            entropy: self.life,
+            ..shape.config_with(self.flags.clone(), self.life)
         }
     }
 
@@ -227,33 +257,33 @@ impl SimNode {
     pub fn copy_on(&self, disk: MemDisk) -> Self {
         let mut copy = Self::new(&self.name, &self.founders, self.joining);
         (copy.disk, copy.life) = (disk, self.life);
-        (copy.features.returns_to, copy.features.index_file) =
-            (self.features.returns_to.clone(), self.features.index_file);
+        copy.returns_to.clone_from(&self.returns_to);
+        copy.flags.index_file = self.flags.index_file;
         copy
     }
 
     /// Starts the member at time `now`.
-    pub fn start(&mut self, now: u64, shape: &Shape, driving: Driving) -> Result<(), String> {
+    pub fn start(&mut self, now: u64, shape: &Shape, driving: Driving) -> Result<(), NotStarted> {
         self.life += 1;
-        self.had_auto_rejoin |= self.features.auto_rejoin;
-        self.features.entropy = self.life;
+        self.had_auto_rejoin |= self.flags.auto_rejoin;
         // A recovery must not hide a WAL that the member itself has spoilt.
         let needs_wal = || {
             self.has_lost_wal
                 || !wal::exists(&self.disk.kill(), &Path::new(DATA_DIR).join("member/wal")).unwrap_or(true)
         };
-        let mut features = self.features.clone();
+        let mut config = self.config(shape);
         if self.is_silent {
-            (features.slow_disk_transfer, features.leader_priority) = (false, 0);
+            config.slow_disk_transfer = false;
+            config.leader_priority = 0;
         }
-        features.returns_to.take_if(|_| self.joining.is_none() || !needs_wal());
+        config.returns_to = self.returns_to.clone().filter(|_| self.joining.is_some() && needs_wal());
         // A crash can come between keeping the old database and installing a snapshot's. A repair then completes the install.
         let files = self.disk.kill().list(&snap_dir()).unwrap_or_default();
         self.is_damaged |= files.iter().any(|name| name.ends_with(".snap.db"))
             && files.iter().all(|name| name != "db")
             && !needs_wal();
-        let runtime = machine::open(&self.disk, self.config(shape), features);
-        let rejected = runtime.as_ref().err().map(|rejection| rejection.directory);
+        let runtime = machine::open(&self.disk, config, self.links.clone());
+        let rejected = runtime.as_ref().err().map(Directory::after);
         if rejected == Some(Directory::Removed) {
             (self.is_gone, self.starts_at) = (true, None);
             return Ok(());
@@ -263,17 +293,17 @@ impl SimNode {
             self.starts_at = None;
             return Ok(());
         }
-        let mut runtime = runtime.map_err(|error| format!("{} does not start: {error}", self.name))?;
+        let mut runtime = runtime.map_err(|error| NotStarted { name: self.name.clone(), error })?;
         match runtime.obstacle() {
-            Some((cause, _)) if cause.is_backend_corrupt() && self.is_damaged || self.is_fenced => {
+            Some((cause, _))
+                if Directory::after(cause) == Directory::BackendLost && self.is_damaged || self.is_fenced =>
+            {
                 (self.recovering, self.recovers_at) = (Some(Box::new(runtime)), Some(now));
             }
-            Some((cause, _)) => return Err(format!("{} does not start: {cause}", self.name)),
+            Some((cause, _)) => return Err(NotStarted { name: self.name.clone(), error: cause.clone() }),
             None => {
-                let Some(Action::Booted(writer, info)) = runtime.poll(now) else {
-                    panic!("a boot is the first action")
-                };
-                self.machine = Some(Machine::drive(&self.disk, runtime, (*writer, &info), driving, now));
+                let writer = runtime.take_writer().expect("without an obstacle a member boots");
+                self.machine = Some(Machine::drive(&self.disk, runtime, writer, driving, now));
             }
         }
         self.seen = Progress::default();
@@ -285,15 +315,15 @@ impl SimNode {
     /// With the flags that all members of the cluster have.
     pub fn with_plan(mut self, plan: &Plan) -> Self {
         self.catch_up_entries = plan.snapshots.1;
-        self.features = plan.features.of_node();
+        self.flags = plan.features.of_node();
         let place = self.founders.iter().position(|(name, _)| *name == self.name);
         self.extra_snapshot_count = if plan.damages_disks() && place == Some(0) { 9 } else { 0 };
-        self.features.leader_priority =
+        self.flags.leader_priority =
             place.and_then(|it| plan.features.priorities.get(it).copied()).unwrap_or(0);
         (self.timing, self.is_silent) = (plan.timing, plan.features.all_are_silent);
         let period = node::HistoryKept::Period(std::time::Duration::from_secs(5));
-        self.policy.auto_compaction = plan.features.auto_compaction.then_some(period);
-        self.policy.checks_reconfiguration = plan.checks_reconfiguration;
+        self.flags.auto_compaction = plan.features.auto_compaction.then_some(period);
+        self.flags.checks_reconfiguration = plan.checks_reconfiguration;
         self
     }
 
@@ -333,7 +363,7 @@ impl SimNode {
 
     /// Ends the process without a word; `disk` is what it leaves.
     pub fn end(&mut self, disk: MemDisk, starts_at: Option<u64>) {
-        (self.recovering, self.recovers_at, self.standing) = (None, None, Standing::Starting);
+        (self.recovering, self.recovers_at, self.standing) = (None, None, Standing::default());
         (self.machine, self.view, self.shown, self.watcher, self.backup) = Default::default();
         self.has_had_faults |= self.has_faults;
         (self.has_faults, self.is_stopping, self.may_be_unverified) = (false, false, false);

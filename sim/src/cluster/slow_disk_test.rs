@@ -96,7 +96,9 @@ fn membership_changes_in_a_row_pass_a_slow_leader() {
     for (url, wait_ns) in [("http://first:2380", 20 * MS), ("http://second:2380", SECOND_NS)] {
         let (member, peer_urls) = (cluster.nodes[follower].id, vec![url.to_owned()]);
         let change = Box::new(membership::Change::Update { id: member, peer_urls });
-        cluster.request(follower, |id| node::Input::ProposeChange { id, change }).unwrap();
+        cluster
+            .request(follower, |id| node::Input::Request(id, node::Submission::ProposeChange(change)))
+            .unwrap();
         cluster.run_for(wait_ns).unwrap();
         let view = cluster.nodes[follower].view.as_ref().unwrap();
         assert_eq!(view.state.cluster.member(member).unwrap().peer_urls, [url]);

@@ -4,7 +4,7 @@ use super::clients::Clients;
 use super::{Cluster, SECOND_NS, Text};
 use crate::machine::{Delay, Pace};
 use crate::request::Request;
-use node::Input;
+use node::{Input, Submission};
 use proto::etcdserverpb::CompactionRequest;
 use std::cell::Cell;
 
@@ -77,6 +77,6 @@ impl Cluster {
     /// Nobody waits for it.
     pub(super) fn propose_at_leader(&mut self, request: &Request) -> Result<(), Text> {
         let Some(place) = self.leader() else { return Ok(()) };
-        self.request(place, |id| Input::Propose { id, data: request.encode(id) })
+        self.request(place, |id| Input::Request(id, Submission::Propose(request.encode(id))))
     }
 }

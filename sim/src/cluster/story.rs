@@ -95,7 +95,7 @@ impl Cluster {
         if self.fault_at.is_none() && self.leader().is_none() && self.voters().len() == 1 {
             // The last voter may have missed the commit of a removal. This is the manual's remedy.
             for node in self.nodes.iter_mut().filter(|node| node.is_gone && !node.is_up()) {
-                (node.starts_at, node.features.auto_rejoin) = (Some(self.now), false);
+                (node.starts_at, node.flags.auto_rejoin) = (Some(self.now), false);
             }
         }
         self.tend_rot()?;

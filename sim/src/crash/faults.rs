@@ -98,7 +98,7 @@ fn fail<W: Workload>(workload: &W, op: &Op, point: FaultPoint, report: &mut Repo
     match &outcome {
         // Stopping is right, and so is going on if nothing needed the operation; the check tells.
         Ok(()) => {}
-        Err(Stop::Halted(reason)) if is_one_line(reason) => {}
+        Err(Stop::Halted(reason, _)) if is_one_line(reason) => {}
         Err(stop) => return Err(format!("the run ended with {stop:?}")),
     }
     let requests = history.at(disk.op_count());

@@ -1,7 +1,7 @@
 //! The writer of the index file, which takes a step after each event and each pause of the backend.
 
 use super::Machine;
-use node::Completion;
+use node::Input;
 
 /// For any size, and in steps so small that commits, compactions and crashes come between them.
 pub(crate) fn index_policy() -> bolt::IndexPolicy {
@@ -14,7 +14,7 @@ pub(crate) fn index_policy() -> bolt::IndexPolicy {
 
 impl Machine {
     pub(crate) fn index_policy(&self) -> Option<bolt::IndexPolicy> {
-        self.runtime.features().index_file
+        self.runtime.config().index_file
     }
 
     pub(super) fn write_index(&mut self) {
@@ -23,7 +23,7 @@ impl Machine {
             && file.is_backend_corrupt()
         {
             self.observed.counts.push(Self::SCRUB_FINDINGS);
-            self.complete(Completion::CorruptionFound);
+            self.tell(Input::Wake);
         }
     }
 }

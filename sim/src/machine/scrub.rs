@@ -1,7 +1,7 @@
 //! The background scrub, as its thread runs it in the server.
 
 use super::{Due, Machine};
-use node::Completion;
+use node::Input;
 
 /// The least time between two steps, as in the server.
 const PAUSE_NS: u64 = 1_000_000;
@@ -15,7 +15,7 @@ impl Machine {
             self.observed.counts.extend(step.has_completed_pass.then_some("scrub passes"));
             if step.has_found_corruption {
                 self.observed.counts.push(Self::SCRUB_FINDINGS);
-                self.complete(Completion::CorruptionFound);
+                self.tell(Input::Wake);
             }
         }
         self.schedule_scrub();

@@ -3,7 +3,7 @@
 use super::{Result, Session, wrong};
 use crate::audit::{audit, consistent_index_on};
 use crate::crash::Stop;
-use node::{Failure, Input, Reply};
+use node::{Failure, Input, Reply, Submission};
 use stdx::prng::Prng;
 use types::LogIndex;
 use vfs::mem::Damage;
@@ -29,8 +29,8 @@ impl Session<'_> {
     pub(super) fn ask_chore(&mut self, client: usize, chore: Chore) {
         let id = self.machine.request_id();
         self.machine.tell(match chore {
-            Chore::Flush => Input::Flush(id),
-            Chore::Defragment => Input::Defragment(id),
+            Chore::Flush => Input::Request(id, Submission::Flush),
+            Chore::Defragment => Input::Request(id, Submission::Defragment),
         });
         self.chores.insert(id, AskedChore { client, chore, acknowledged: self.acknowledged });
     }

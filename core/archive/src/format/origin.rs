@@ -56,7 +56,7 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
-    const FILE: &str = "backup-origin";
+    const FILE: &str = vfs::PrivateFile::BackupOrigin.name();
 
     /// A standby that was promoted `at` a state of the primary is as good as restored from there.
     pub fn of_promotion(at: &node::standby::Position) -> Option<Self> {
@@ -84,7 +84,7 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
-    const FILE: &str = "backup-claim";
+    const FILE: &str = vfs::PrivateFile::BackupClaim.name();
 
     pub fn load(home: Home<'_>) -> Option<Self> {
         let [standing, target, advertised, listed] = home.load(Self::FILE)?;

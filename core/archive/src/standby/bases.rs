@@ -13,7 +13,7 @@ use crate::timelines::history::History;
 use crate::timelines::select::{self, Target};
 use bytes::Bytes;
 use node::standby::{Base, Standby, prepare_base};
-use node::{Completion, ReplayError};
+use node::{Input, ReplayError};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The longest pause before a base is read again.
@@ -145,7 +145,7 @@ impl Follower {
         (self.window, self.stopped_at) = (Some(Window::new(timeline.name, host.now())), None);
         (self.look_at, self.survey_at) = (0, 0);
         self.standby.report(|source| source.bases += 1);
-        host.complete(Completion::Base(Box::new(prepared)));
+        host.submit(Input::Base(Box::new(prepared)));
     }
 
     /// `None` if the base is of another history.

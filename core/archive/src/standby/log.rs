@@ -7,7 +7,7 @@ use crate::format::note::Note;
 use crate::format::segment::Segment;
 use crate::restore::{Error, Recovery};
 use apply::standby::Source;
-use node::Completion;
+use node::Input;
 use node::standby::Record;
 use types::Version;
 
@@ -77,7 +77,7 @@ impl Follower {
         let progress = (at.index, host.now() + RESEND_NS);
         self.sent = Some(Sent { until: batch.end.index, stops: record.stops, progress, is_base: false });
         let entries = apply::standby::wrap(batch.sources, unmarked.filter(|_| record.awaits_marker));
-        host.complete(Completion::PrimaryEntries(entries));
+        host.submit(Input::PrimaryEntries(entries));
         Ok(true)
     }
 }

@@ -3,8 +3,8 @@
 use crate::standby::{Second, pair};
 use crate::world::{Fault, SECOND, World};
 use archive::{Archiver, Event, Feed, Host, Target};
-use node::Input;
 use node::standby::Promotion;
+use node::{Input, Submission};
 use proto::etcdserverpb::{DeleteRangeRequest, InternalRaftRequest, LeaseGrantRequest};
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ impl Host for Promoted {
         true
     }
     fn flush(&self) -> bool {
-        self.0.borrow_mut().submit(Input::Flush);
+        self.0.borrow_mut().submit(|id| Input::Request(id, Submission::Flush));
         true
     }
     fn raise_rollback_alarm(&self) -> bool {
@@ -43,7 +43,8 @@ impl Host for Promoted {
 /// Promotes it, and archives to the store of `target` before the backend has committed that.
 fn promote_and_archive(mut second: Second, revisions_added: u64, target: &World) -> Second {
     let promotion = Promotion { revisions_added, ..Promotion::default() };
-    second.submit(|id| Input::Propose { id, data: apply::standby::promotion_entry(id, promotion) });
+    second
+        .submit(|id| Input::Request(id, Submission::Propose(apply::standby::promotion_entry(id, promotion))));
     let (mut settings, feed) = (target.settings.clone(), Arc::<Feed>::default());
     settings.member = second.host.view.as_ref().unwrap().leader.unwrap();
     settings.cluster = types::ClusterId(77 + second.revision().cast_unsigned());

@@ -3,21 +3,19 @@
 use crate::common;
 use crate::world::{Content, SECOND, World, content};
 use archive::{Follower, FollowerEvent, FollowerHost, FollowerSettings, Link, Segment, SegmentName, Target};
-use backend::WriterStep;
 use node::standby::{Primary, Standby, State, Status};
-use node::{Action, BackendEvent, Completion, Features, Input, Output, Runtime, View};
+use node::{InlineDriver, Input, Links, Output, Submission, View};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest};
 use std::cell::RefCell;
 use std::sync::Arc;
 use vfs::mem::MemDisk;
-use vfs::{Job, drive};
 
 #[derive(Default)]
 pub struct Host {
     pub now: u64,
     pub view: Option<Arc<View>>,
-    completions: RefCell<Vec<Completion>>,
+    inputs: RefCell<Vec<Input>>,
 }
 
 impl FollowerHost for Host {
@@ -27,16 +25,15 @@ impl FollowerHost for Host {
     fn view(&self) -> Option<Arc<View>> {
         self.view.clone()
     }
-    fn complete(&self, completion: Completion) {
-        self.completions.borrow_mut().push(completion);
+    fn submit(&self, input: Input) {
+        self.inputs.borrow_mut().push(input);
     }
     fn record(&self, _: FollowerEvent) {}
 }
 
 pub struct Second {
     pub disk: MemDisk,
-    runtime: Option<Runtime>,
-    writer: Option<backend::Writer>,
+    member: InlineDriver,
     standby: Arc<Standby>,
     follower: Follower,
     pub host: Host,
@@ -50,22 +47,13 @@ fn follower(world: &World, disk: &MemDisk, standby: &Arc<Standby>) -> Follower {
 impl Second {
     /// A standby that has all of the archive so far.
     pub fn of(world: &World) -> Self {
-        let (disk, standby, mut features) =
-            (MemDisk::new(), Arc::new(Standby::new(1, 2, 0)), Features::default());
-        features.standby = Some(standby.clone());
-        let (shared, config) =
-            (Arc::new(disk.clone()), node::BootConfig { min_lease_ttl: 9, ..common::config() });
-        let runtime =
-            drive(&disk, Job::new(async move |cx| Runtime::start(&cx, shared, config, features).await));
+        let disk = MemDisk::new();
+        let standby = Arc::new(Standby::new(1, 2, 0));
+        let config = node::BootConfig { min_lease_ttl: 9, ..common::config() };
+        let links = Links { standby: Some(standby.clone()), ..Links::default() };
+        let member = InlineDriver::start(Arc::new(disk.clone()), config, links).unwrap();
         let follower = follower(world, &disk, &standby);
-        let mut second = Self {
-            disk,
-            runtime: Some(runtime.unwrap()),
-            writer: None,
-            standby,
-            follower,
-            host: Host::default(),
-        };
+        let mut second = Self { disk, member, standby, follower, host: Host::default() };
         second.pass(2);
         assert_eq!(second.status().state, State::Following);
         second
@@ -91,56 +79,30 @@ impl Second {
     }
 
     pub fn member(&self) -> &node::Member {
-        self.runtime.as_ref().unwrap().member().unwrap()
+        &self.member
     }
 
     pub fn submit(&mut self, input: impl FnOnce(types::RequestId) -> Input) {
         let id = types::RequestId(self.host.view.as_ref().unwrap().commit.0 + 1);
-        self.runtime.as_mut().unwrap().handle(input(id));
+        self.member.handle(input(id));
         self.run();
     }
 
     fn run(&mut self) {
-        let (mut runtime, now) = (self.runtime.take().unwrap(), self.host.now);
-        self.host.completions.take().into_iter().for_each(|completion| runtime.complete(completion));
-        runtime.handle(Input::Wake);
-        while let Some(action) = runtime.poll(now) {
-            match action {
-                Action::Booted(writer, _) => self.writer = Some(*writer),
-                Action::Recover(_) => {
-                    self.writer = None;
-                    let job = Job::new(async move |cx| {
-                        runtime.recover(&cx, now, 0).await;
-                        runtime
-                    });
-                    runtime = drive(&self.disk, job);
-                }
-                Action::Output(Output::PerformLog(it)) => {
-                    runtime.complete(Completion::Wal(it.perform(&self.disk)))
-                }
-                Action::Output(Output::Backend(task)) => self.write(task, &mut runtime),
-                Action::Output(Output::Publish(view)) => {
-                    self.host.view = Some(view.into());
-                    self.standby.published(runtime.member().unwrap());
-                }
-                Action::Output(Output::Continue) => runtime.handle(Input::Wake),
-                Action::End(end) => panic!("the standby ends: {end:?}"),
-                _ => {}
-            }
+        for input in self.host.inputs.take() {
+            self.member.handle(input);
         }
-        self.runtime = Some(runtime);
-    }
-
-    fn write(&mut self, task: backend::Task, runtime: &mut Runtime) {
-        let (writer, mut result) = (self.writer.as_mut().unwrap(), Ok(()));
-        writer.submit(task);
-        loop {
-            match writer.step(std::mem::replace(&mut result, Ok(()))) {
-                WriterStep::Perform(effect) => result = effect.perform(&self.disk),
-                WriterStep::Event(event) => runtime.handle(Input::Backend(BackendEvent(event))),
-                WriterStep::Pause => {}
-                WriterStep::Idle => return,
-                WriterStep::Failed(error) => panic!("{error}"),
+        self.member.handle(Input::Wake);
+        while let Some(output) = self.member.step(self.host.now) {
+            while self.member.write_backend() {}
+            match output {
+                Some(Output::Publish(view)) => {
+                    self.host.view = Some(view.into());
+                    self.standby.published(&self.member);
+                }
+                Some(Output::Continue) => self.member.handle(Input::Wake),
+                Some(Output::End(end)) => panic!("the standby ends: {end:?}"),
+                _ => {}
             }
         }
     }
@@ -271,7 +233,7 @@ fn a_restart_between_the_note_of_a_handover_and_its_upload_does_not_end_the_back
     world.propose(InternalRaftRequest { alarm, ..Default::default() });
     let machine = world.node.machine.get_mut();
     let id = machine.member.request_ids().next_id();
-    machine.member.handle(Input::Propose { id, data: apply::seal::handover_entry(id, 1, 2) });
+    machine.member.handle(Input::Request(id, Submission::Propose(apply::seal::handover_entry(id, 1, 2))));
     machine.reply_to(id).result.unwrap();
     world.applied();
     // A follower notes the handover at once, and leaves the upload to the leader for a while.

@@ -233,7 +233,7 @@ impl Host for Node {
     fn flush(&self) -> bool {
         let mut machine = self.machine.borrow_mut();
         let id = machine.member.request_ids().next_id();
-        machine.member.handle(node::Input::Flush(id));
+        machine.member.handle(node::Input::Request(id, node::Submission::Flush));
         machine.reply_to(id).result.is_ok()
     }
     fn raise_rollback_alarm(&self) -> bool {

@@ -1,8 +1,8 @@
 //! In-memory state that a member keeps across boots within one process (decision 7).
 
+use crate::config::BootConfig;
 use crate::member::internal::auto_compaction::AutoCompaction;
 use crate::member::internal::internal_proposals::InternalProposals;
-use crate::member::io::Policy;
 use crate::member::replica::Replica;
 use crate::member::requests::publisher::Publisher;
 use auth::Tokens;
@@ -27,11 +27,11 @@ pub struct CarryOver {
 }
 
 impl CarryOver {
-    pub(crate) fn first(ids: RequestIds, policy: &Policy) -> Self {
+    pub(crate) fn first(ids: RequestIds, config: &BootConfig) -> Self {
         Self {
             ids,
-            auto_compaction: InternalProposals::new(policy).auto_compaction,
-            tokens: Arc::new(Tokens::new(policy.token_life_ns)),
+            auto_compaction: InternalProposals::new(config).auto_compaction,
+            tokens: Arc::new(Tokens::new(config.token_life_ns)),
             auth_revision: 0,
             v2: Arc::default(),
             shown: LogIndex(0),

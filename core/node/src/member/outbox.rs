@@ -1,6 +1,6 @@
 //! Outputs that the driver has not polled yet.
 
-use crate::member::io::{Failure, Output, Reply};
+use crate::io::{Failure, Output, Reply};
 use std::collections::VecDeque;
 use types::RequestId;
 

@@ -1,7 +1,7 @@
 //! What a member knows about its connected peers from their announcements. Go etcd announces nothing.
 
+use crate::io::Output;
 use crate::member::integrity::lost_log::{LostLog, voters_in};
-use crate::member::io::Output;
 use crate::member::peer_message::{PeerMessage, PeerStatus};
 use crate::member::replica::Replica;
 use crate::member::timers::Timer;
@@ -151,7 +151,7 @@ impl Peers {
 impl Replica {
     /// Ages what the peers have announced, and announces this member's status if that is due.
     pub fn exchange_status(&mut self, lost_log: Option<&LostLog>, now: u64) {
-        let election_ns = self.settings.timing.election_ns();
+        let election_ns = self.config.timing.election_ns();
         for peer in self.peers.0.values_mut() {
             peer.status.age(now, SILENT_ELECTIONS * election_ns);
             peer.priority.age(now, SILENT_ELECTIONS * election_ns);
@@ -166,7 +166,7 @@ impl Replica {
 
     /// Sends `message` to every connected peer.
     pub fn announce(&mut self, message: &PeerMessage) {
-        let own = self.settings.own;
+        let own = self.own;
         let messages: Vec<_> = self.connections.iter().map(|(to, _)| message.encode(own, *to)).collect();
         if !messages.is_empty() {
             self.outbox.push(Output::Send(messages));
@@ -175,7 +175,7 @@ impl Replica {
 
     /// Sends `message` to one peer.
     pub fn tell(&mut self, to: MemberId, message: &PeerMessage) {
-        self.outbox.push(Output::Send(vec![message.encode(self.settings.own, to)]));
+        self.outbox.push(Output::Send(vec![message.encode(self.own, to)]));
     }
 }
 

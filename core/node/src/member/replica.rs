@@ -1,11 +1,14 @@
 //! The state that all parts of a member share: Raft, the state machine, the supervisor and the timers.
 
+use crate::config::BootConfig;
+use crate::error::Fatal;
+use crate::event::Events;
+use crate::io::Failure;
+use crate::member::UNAPPLIED_BYTES_MAX;
 use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::durability::log::LogTask;
-use crate::member::event::Events;
 use crate::member::integrity::history::task::Compared;
 use crate::member::internal::marker_guard::MarkerGuard;
-use crate::member::io::{Failure, Settings};
 use crate::member::leadership::ack_times::AckTimes;
 use crate::member::leadership::handover::Handover;
 use crate::member::outbox::Outbox;
@@ -22,10 +25,13 @@ use types::{LogIndex, MemberId, RequestId, RequestIds, Voters};
 
 /// Entries committed and not applied at which proposals are rejected, as in etcd.
 const BACKLOG_ENTRIES_MAX: u64 = 5000;
+/// The lowest value to which a small memory limit can reduce the limit on uncommitted bytes.
+const UNCOMMITTED_BYTES_MIN: u64 = 16 << 20;
 
 /// Invariant: consistent index ≤ applied index ≤ commit index ≤ last index.
 pub(crate) struct Replica {
-    pub settings: Settings,
+    pub config: BootConfig,
+    pub own: MemberId,
     pub ids: RequestIds,
     pub raft: Raft,
     pub apply: ApplyStage,
@@ -48,19 +54,19 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    pub fn new(settings: Settings, ids: RequestIds, raft: Raft, apply: ApplyStage) -> Self {
-        let (outbox, connections) = (Outbox::default(), Vec::new());
+    pub fn new(config: BootConfig, own: MemberId, raft: Raft, apply: ApplyStage) -> Self {
         Self {
-            has_booted_removed: apply.applier().cluster().is_removed(settings.own),
-            settings,
-            ids,
+            has_booted_removed: apply.applier().cluster().is_removed(own),
+            ids: RequestIds::new(own, config.now_ms),
+            config,
+            own,
             raft,
             apply,
-            outbox,
+            outbox: Outbox::default(),
             log_tasks: Vec::new(),
             compared_snapshot: None,
             events: Events::default(),
-            connections,
+            connections: Vec::new(),
             peers: Peers::default(),
             ack_times: AckTimes::default(),
             handover: Handover::default(),
@@ -84,8 +90,16 @@ impl Replica {
     }
 
     /// Stops the member with a fatal error.
-    pub fn halt(&mut self, reason: String) {
-        self.supervisor.report(Evidence::Failed(reason));
+    pub fn halt(&mut self, error: impl Into<Fatal>) {
+        self.supervisor.report(Evidence::Failed(error.into()));
+    }
+
+    /// See [`BootConfig::raft_cache_bytes_max`].
+    pub fn resize_raft_cache(&mut self, bytes_max: u64) {
+        self.apply.wal_budget.limit_replay(bytes_max.saturating_mul(4));
+        // An entry outlives its client's timeout and memory reservation, so uncommitted entries need their own limit.
+        let uncommitted = bytes_max.saturating_mul(8).clamp(UNCOMMITTED_BYTES_MIN, UNAPPLIED_BYTES_MAX);
+        self.raft.set_memory_limits(bytes_max.min(raft::Config::new(self.own).cache_bytes_max), uncommitted);
     }
 
     pub fn applied(&self) -> LogIndex {
@@ -99,7 +113,7 @@ impl Replica {
     /// The voters of the applied membership. Those that are known to recover a lost Raft log abstain, including this member.
     pub fn voters(&self) -> Voters {
         self.cluster().voter_set().abstaining(|id| {
-            if id == self.settings.own {
+            if id == self.own {
                 self.supervisor.state().is_recovering()
             } else {
                 self.peers.is_recovering(id)
@@ -148,7 +162,7 @@ impl Replica {
             Err(error @ raft::Error::BrokenLog(_)) => {
                 self.supervisor.report(Evidence::Barred(bar, error.to_string()));
             }
-            Err(error) if error.is_fatal() => self.halt(error.to_string()),
+            Err(error) if error.is_fatal() => self.halt(error),
             _ => {}
         }
     }

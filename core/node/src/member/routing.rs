@@ -1,13 +1,14 @@
 //! Routes each input to the part of the member that handles it.
 
+use crate::event::Event;
+use crate::io::{BackendEvent, Failure, Input, Reply, Submission};
 use crate::member::Member;
-use crate::member::io::{BackendEvent, Failure, Input, Note, Output, Reply};
 use crate::member::leadership::arbiter;
 use crate::member::peer_message::PeerMessage;
 use crate::member::supervisor::{Evidence, State};
 use crate::member::timers::Timer;
 use proto::raftpb::{Message, MessageType};
-use types::MemberId;
+use types::{MemberId, RequestId};
 
 impl Member {
     /// Passes a finding of the runtime to the supervisor.
@@ -19,26 +20,15 @@ impl Member {
         let replica = &mut self.replica;
         let is_cut_off = matches!(replica.supervisor.state(), State::Isolated(_) | State::Ended(_));
         match input {
-            Input::Wake => {}
-            Input::Message(_) | Input::Snapshot(_) | Input::Propose { .. } if is_cut_off => {}
+            // The runtime turns a member list into the message that has waited for it.
+            Input::Wake | Input::MemberList { .. } => {}
+            Input::Message(_) | Input::Snapshot(_) | Input::Request(_, Submission::Propose(_))
+                if is_cut_off => {}
             // A snapshot without its database would leave a gap between the backend and the Raft log.
             Input::Message(message) if message.r#type() == MessageType::MsgSnap => {}
             Input::Message(message) | Input::Snapshot(message) => self.take_message(*message),
-            Input::ProposeChange { id, .. } if replica.apply.applier().is_standby() => {
-                replica.outbox.fail(id, Failure::Refused(auth::Refusal::Denied.into()));
-            }
-            Input::Propose { id, data } => self.proposals.propose(replica, id, data),
-            Input::ProposeChange { id, change } => self.changes.take_change(replica, id, *change),
-            Input::ReadIndex(id) => self.reads.push(id),
-            Input::LeaseKeys { id, lease } => {
-                let result = replica.apply.lease_keys(lease).map_err(Failure::Refused);
-                replica.outbox.reply([Reply { id, result }]);
-            }
-            Input::Flush(id) | Input::Defragment(id) if replica.is_stopping() => {
-                replica.outbox.fail(id, Failure::Stopped);
-            }
-            Input::Flush(id) => replica.outbox.reply(replica.apply.flush(id)),
-            Input::Defragment(id) => replica.apply.defragment_on_request(id),
+            Input::Request(id, submission) => self.take_request(id, submission),
+            Input::Withdrawn(id) => self.proposals.withdraw(id),
             Input::Connections(connections) => {
                 replica.peers.connections_changed(&connections);
                 replica.connections = connections;
@@ -62,10 +52,10 @@ impl Member {
             }
             Input::TransferLeader(to) => arbiter::obey_operator(replica, to),
             Input::Releases { lowest, is_complete } => self.internal.releases = Some((lowest, is_complete)),
-            Input::LogPerformed(result) => self.persistence.performed(replica, &mut self.transfers, result),
+            Input::WalTurn(turn) => self.persistence.returned(replica, &mut self.transfers, turn),
             Input::Backend(BackendEvent(event)) => {
                 if let backend::Event::Compacted { revision, hash, .. } = &event {
-                    replica.outbox.push(Output::Note(Note::Compacted(*revision, *hash)));
+                    replica.events.push(Event::Compacted(*revision, *hash));
                 }
                 if let Some(maintenance) = &mut self.maintenance {
                     maintenance.backend_event(&event);
@@ -73,7 +63,44 @@ impl Member {
                 replica.outbox.reply(replica.apply.backend_event(event));
                 self.publisher.backend_changed();
             }
-            Input::Stop => drop(replica.supervisor.report(Evidence::StopRequested)),
+            Input::WriterFailed(error) => {
+                // Corruption fails the writer too, but leads to a repair instead of an exit.
+                if self.corruption().is_none() {
+                    self.replica.halt(error);
+                }
+            }
+            Input::Hashes(results) => self.history.take_results(results),
+            Input::PrimaryEntries(entries) => self.following.take_entries(entries),
+            Input::Base(base) => self.following.base = Some(base),
+            Input::Resized { buffer, raft_cache_bytes_max } => {
+                replica.config.limits = buffer;
+                replica.apply.limit_buffer(buffer);
+                replica.resize_raft_cache(raft_cache_bytes_max);
+            }
+            Input::Stop => {
+                replica.supervisor.report(Evidence::StopRequested);
+            }
+        }
+    }
+
+    fn take_request(&mut self, id: RequestId, submission: Submission) {
+        let replica = &mut self.replica;
+        match submission {
+            Submission::Propose(data) => self.proposals.propose(replica, id, data),
+            Submission::ProposeChange(_) if replica.apply.applier().is_standby() => {
+                replica.outbox.fail(id, Failure::Refused(auth::Refusal::Denied.into()));
+            }
+            Submission::ProposeChange(change) => self.changes.take_change(replica, id, *change),
+            Submission::ReadIndex => self.reads.push(id),
+            Submission::LeaseKeys(lease) => {
+                let result = replica.apply.lease_keys(lease).map_err(Failure::Refused);
+                replica.outbox.reply([Reply { id, result }]);
+            }
+            Submission::Flush | Submission::Defragment if replica.is_stopping() => {
+                replica.outbox.fail(id, Failure::Stopped);
+            }
+            Submission::Flush => replica.outbox.reply(replica.apply.flush(id)),
+            Submission::Defragment => replica.apply.defragment_on_request(id),
         }
     }
 

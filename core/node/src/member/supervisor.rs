@@ -10,8 +10,9 @@ pub(crate) mod shutdown;
 mod tests;
 
 pub(crate) use bar::{Bar, LostEntry};
-pub use condition::Condition;
+pub use condition::{Condition, Standing};
 
+use crate::error::Fatal;
 use types::LogIndex;
 
 /// The state of a member during one boot.
@@ -92,8 +93,7 @@ pub(crate) enum Evidence {
     Removed,
     /// It must not vote with this data directory; with the line for the operator.
     Barred(Bar, String),
-    /// An I/O error or another fatal error, with a one-line reason.
-    Failed(String),
+    Failed(Fatal),
 }
 
 /// Why a backend must be replaced.
@@ -205,15 +205,15 @@ impl State {
 pub(crate) struct Supervisor {
     state: State,
     defect: Option<Defect>,
-    bar: Option<Bar>,
-    /// Why it is fenced or has failed.
-    failure: String,
+    /// Why it is fenced, with the line for the operator.
+    bar: Option<(Bar, String)>,
+    failure: Option<Fatal>,
 }
 
 impl Supervisor {
     pub fn new(has_lost_log: bool) -> Self {
         let state = if has_lost_log { State::Recovering } else { State::Starting };
-        Self { state, defect: None, bar: None, failure: String::new() }
+        Self { state, defect: None, bar: None, failure: None }
     }
 
     pub fn state(&self) -> State {
@@ -228,8 +228,8 @@ impl Supervisor {
         }
         match evidence {
             Evidence::BackendUnusable(defect) => self.defect = Some(defect),
-            Evidence::Barred(bar, line) => (self.bar, self.failure) = (Some(bar), line),
-            Evidence::Failed(line) => self.failure = line,
+            Evidence::Barred(bar, line) => self.bar = Some((bar, line)),
+            Evidence::Failed(error) => self.failure = Some(error),
             _ => {}
         }
         true
@@ -239,11 +239,11 @@ impl Supervisor {
         self.defect.as_ref()
     }
 
-    pub fn bar(&self) -> Option<&Bar> {
+    pub fn bar(&self) -> Option<&(Bar, String)> {
         self.bar.as_ref()
     }
 
-    pub fn failure(&self) -> &str {
-        &self.failure
+    pub fn failure(&self) -> Option<&Fatal> {
+        self.failure.as_ref()
     }
 }

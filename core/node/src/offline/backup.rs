@@ -3,12 +3,13 @@
 //! The copy has new IDs and one member, so starting it cannot disturb the old cluster. As with `--force-new-cluster`, all
 //! entries of the WAL count, since the commit index on disk may lag behind acknowledged writes.
 
+use crate::error::BootError;
 use crate::offline::from_snapshot::{Additions, RestoreConfig, RestoreError, fill};
 use crate::offline::survey::{read_existing_log, read_file};
 use crate::offline::unfinished::{self, Builder};
 use crate::recovery::boot::force_new_cluster::DEFAULT_PEER_URL;
+use crate::recovery::boot::load_cluster;
 use crate::recovery::boot::v2_recovery::Recovery;
-use crate::recovery::boot::{BootError, load_cluster};
 use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;
 use apply::Payload;

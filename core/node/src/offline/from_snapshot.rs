@@ -5,10 +5,11 @@
 //!
 //! Source: `docs/internals/formats/backend.md 11`. `docs/compat.md` lists the differences from Go's `etcdutl`.
 
+use crate::error::BootError;
 use crate::member::internal::alarms::FIRST_TERM;
 use crate::offline::unfinished::{Builder, Unfinished};
+use crate::recovery::boot::create::{Identity, create_buckets};
 use crate::recovery::boot::inspect::unsupported_version;
-use crate::recovery::boot::{BootError, Identity, create_buckets};
 use crate::recovery::database::checksums::checksums_path;
 use crate::recovery::database::foreign_database::{membership_changes, open};
 use crate::recovery::database::restore::Scan;

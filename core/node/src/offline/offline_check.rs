@@ -1,12 +1,12 @@
 //! `etcdutl verify`: checks a stopped data directory or a snapshot file, and changes nothing.
 
+use crate::error::BootError;
+use crate::recovery::boot::log_content::{LogContent, read_log};
 use crate::recovery::boot::v2_recovery::Recovery;
-use crate::recovery::boot::{BootError, LogContent, read_log};
 use crate::recovery::database::restore::Scan;
 use crate::recovery::database::verify_database::verify_and_scan;
 use crate::recovery::paths::Paths;
 use crate::recovery::repair;
-use crate::recovery::start::{Directory, Unbootable};
 use crate::recovery::wal_loss::skew::Skew;
 use crate::recovery::wal_loss::{foreign_wal, lost_wal, short_wal};
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
@@ -163,7 +163,7 @@ pub fn data_dir(disk: &dyn Disk, dir: &Path, wal_dir: Option<&Path>, progress: P
     }
     checks.extend(pairing);
     if let Err(fenced) = lost_wal::check(disk, &paths) {
-        let detail = format!("the member is fenced: {}", fenced.error.reason());
+        let detail = format!("the member is fenced: {}", fenced.reason());
         checks.push(Check::new(&paths.member, Verdict::Partial, detail));
     }
     checks
@@ -217,10 +217,10 @@ fn belong_together(
     let (consistent, index) = (scan.consistent(), log.snapshot.index);
     match resolved {
         // No peer can replace the WAL of a sole member, and the error names its own remedy.
-        Err(Unbootable { directory: Directory::Rejected, error: error @ BootError::Inconsistent { .. } }) => {
+        Err(error @ BootError::Inconsistent { .. }) => {
             Some(Check::new(&paths.wal, Verdict::Corrupt, error.reason()))
         }
-        Err(rejection) => Some(Check::corrupt(&paths.wal, rejection.error.reason(), REPLACE)),
+        Err(error) => Some(Check::corrupt(&paths.wal, error.reason(), REPLACE)),
         Ok(_) if consistent.0 < index => {
             let detail =
                 format!("consistent index {consistent} is older than the WAL's snapshot index {index}");

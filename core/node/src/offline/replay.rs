@@ -4,13 +4,12 @@ mod inspect;
 
 pub use inspect::Contents;
 
+use crate::config::BootConfig;
+use crate::event::Events;
 use crate::member::applying::apply_stage::ApplyStage;
-use crate::member::event::Events;
-use crate::member::io::{Policy, Settings, Timing};
 use crate::recovery::database::restore::Scan;
 use apply::{Applier, Quota};
 use backend::{Bucket, Writer, WriterStep};
-use lease::Lessor;
 use membership::PeerRelease;
 use proto::raftpb::Entry;
 use std::path::Path;
@@ -92,7 +91,7 @@ impl Replay {
         };
         let mut applier = Applier::new(options, scan.into_state(auth, cluster, Term(0), &db));
         applier.ignore_unknown_members();
-        let mut stage = ApplyStage::new(applier, settings(), index, Lessor::new(false));
+        let mut stage = ApplyStage::new(applier, config(), MemberId(0), index);
         interrupted.into_iter().for_each(|revision| stage.resume_compaction(revision));
         Ok(Self { stage, writer: Writer::new(disk.clone(), db), disk })
     }
@@ -159,18 +158,7 @@ impl Replay {
     }
 }
 
-pub(crate) fn settings() -> Settings {
-    Settings {
-        own: MemberId(0),
-        name: String::new(),
-        client_urls: Vec::new(),
-        hold: None,
-        timing: Timing::default(),
-        snapshot_count: u64::MAX,
-        catch_up_entries: 0,
-        limits: backend::Limits::default(),
-        compaction_batch_limit: 10_000,
-        defragmentation: backend::Defragmentation::default(),
-        policy: Policy::default(),
-    }
+/// The settings of an apply stage without a member, which takes no snapshot.
+pub(crate) fn config() -> BootConfig {
+    BootConfig { snapshot_count: u64::MAX, compaction_batch_limit: 10_000, ..BootConfig::default() }
 }

@@ -7,8 +7,8 @@ mod from_wal;
 
 pub use from_wal::{FromWal, MemberSettings};
 
+use crate::error::BootError;
 use crate::offline::offline_check::Progress;
-use crate::recovery::boot::BootError;
 use crate::recovery::database::checksums;
 use crate::recovery::database::restore::Scan;
 use crate::recovery::database::verify_database::{check_content, verify_database};

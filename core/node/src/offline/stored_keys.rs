@@ -2,7 +2,7 @@
 
 use crate::offline::offline_check::{Progress, Verdict, digest};
 use crate::recovery::boot::inspect::unsupported_version;
-use crate::recovery::boot::{LogContent, read_log};
+use crate::recovery::boot::log_content::{LogContent, read_log};
 use crate::recovery::database::checksums::checksums_path;
 use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;

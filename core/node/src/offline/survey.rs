@@ -1,20 +1,18 @@
 //! What a data directory says for a [preflight](crate::offline::preflight); nothing is changed.
 
+use crate::error::BootError;
 use crate::offline::preflight::{ClientAccess, ClusterFacts, Finding, Grade, MemberFacts, Survey, Topology};
 use crate::offline::unfinished;
 use crate::recovery::boot::inspect::{BootLimits, check};
-use crate::recovery::boot::v2_keys;
+use crate::recovery::boot::log_content::{LogContent, read_log};
 use crate::recovery::boot::v2_recovery::Recovery;
-use crate::recovery::boot::{
-    BootError, LogContent, check_backend_file, load_cluster, open_to_read, read_log,
-};
+use crate::recovery::boot::{check_backend_file, load_cluster, open_to_read, v2_keys};
 use crate::recovery::database::checksums;
 use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;
-use crate::recovery::wal_loss::foreign_wal;
 use crate::recovery::wal_loss::loss_record::LossRecord;
-use crate::recovery::wal_loss::lost_wal;
 use crate::recovery::wal_loss::skew::Skew;
+use crate::recovery::wal_loss::{foreign_wal, lost_wal};
 use apply::{Payload, decode_payload};
 use backend::Bucket;
 use bolt::Root;

@@ -6,9 +6,9 @@
 //!
 //! `member` must never exist without the mark, so it is prepared as `member.unfinished`, and removed under that name.
 
+use crate::error::BootError;
 use crate::member::internal::alarms::FIRST_TERM;
 use crate::offline::from_snapshot::RestoreError;
-use crate::recovery::boot::BootError;
 use crate::recovery::paths::{Paths, make_dirs, missing_dirs};
 use proto::walpb;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,6 @@
 //! The layout of a data directory, and the creation of its directories.
 
-use crate::recovery::boot::BootError;
-use crate::recovery::start::{Directory, Unbootable};
+use crate::error::BootError;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use vfs::{Cx, Disk};
@@ -33,13 +32,22 @@ impl Paths {
         BootError::Inconsistent { path: self.data.clone(), reason: reason.into() }
     }
 
-    pub fn bad_backend(&self, reason: impl std::fmt::Display) -> Unbootable {
-        self.inconsistent(format!("{BAD_BACKEND}{reason}")).showing(Directory::BackendLost)
+    pub fn bad_backend(&self, reason: impl std::fmt::Display) -> BootError {
+        BootError::BadBackend { path: self.data.clone(), reason: reason.to_string() }
     }
 
-    /// What a directory with data and without a WAL shows.
-    pub fn without_wal(&self) -> Directory {
-        if self.wal == self.default_wal() { Directory::WalLost } else { Directory::WalDirEmpty }
+    pub fn short_wal(&self, reason: String) -> BootError {
+        BootError::ShortWal { path: self.data.clone(), reason }
+    }
+
+    /// The error of a directory with data and without a WAL.
+    pub fn without_wal(&self, reason: String) -> BootError {
+        let path = self.data.clone();
+        if self.wal == self.default_wal() {
+            BootError::NoWal { path, reason }
+        } else {
+            BootError::WalDirEmpty { path, reason }
+        }
     }
 
     /// Where the WAL is without `--wal-dir`.
@@ -117,5 +125,3 @@ fn parent(path: &Path) -> &Path {
 }
 
 const DIR_MODE: u32 = 0o700;
-/// Begins the text of an error about a corrupt backend.
-pub(crate) const BAD_BACKEND: &str = "unusable backend: ";

@@ -1,6 +1,8 @@
 //! Reads the IDs and the member list of a data directory without booting it.
 
-use crate::recovery::boot::{BootConfig, open_to_read, read_log};
+use crate::config::BootConfig;
+use crate::recovery::boot::log_content::read_log;
+use crate::recovery::boot::open_to_read;
 use crate::recovery::database::restore::Scan;
 use crate::recovery::database::unreadable;
 use crate::recovery::paths::Paths;
@@ -35,7 +37,7 @@ pub fn member_id(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path>) -> Op
 
 /// The file by which a driver notes that a peer has reported the member's removal.
 pub fn removal_note(data_dir: &Path) -> PathBuf {
-    Paths::new(data_dir, None).member.join("removed")
+    vfs::PrivateFile::Removed.path(data_dir)
 }
 
 /// The ID of the member at the peer URLs `urls`, among the recorded `members`. `None` if the backend or the WAL may be another

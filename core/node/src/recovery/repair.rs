@@ -12,11 +12,14 @@ mod sources;
 
 pub use event::RepairEvent;
 
+use crate::config::BootConfig;
+use crate::error::BootError;
+use crate::io::Input;
 use crate::member::carry_over::CarryOver;
 use crate::member::integrity::history::snapshot::checkpoint_of;
-use crate::member::io::Input;
 use crate::member::supervisor::Bar;
-use crate::recovery::boot::{BootConfig, BootError, BootInfo, LogContent, read_log};
+use crate::recovery::boot::BootInfo;
+use crate::recovery::boot::log_content::{LogContent, read_log};
 use crate::recovery::database::remains::Remains;
 use crate::recovery::paths::{Paths, make_dirs};
 use crate::recovery::wal_loss::foreign_wal;
@@ -190,7 +193,7 @@ impl Repair {
 
     /// For [`crate::renew`] after this repair, if the process has not booted the member before.
     pub fn first_carry_over(&self) -> CarryOver {
-        CarryOver::first(RequestIds::new(self.log.own(), self.config.now_ms), &self.config.policy)
+        CarryOver::first(RequestIds::new(self.log.own(), self.config.now_ms), &self.config)
     }
 
     /// Takes an input from the peer transport, or [`Input::Wake`]; others are ignored.
@@ -250,7 +253,7 @@ impl Repair {
     /// Rebuilds the backend from the WAL. Returns false if the disk is full. A failed attempt removes its temporary file.
     async fn rebuild(&mut self, cx: &Cx, now: u64) -> Result<bool, BootError> {
         let end = (LogIndex(self.log.snapshot.index), Term(self.log.snapshot.term));
-        let flags = (self.config.settings(self.log.own()), self.config.apply_options(self.log.own(), end));
+        let flags = (self.config.clone(), self.config.apply_options(self.log.own(), end));
         let is_forced = self.config.forces_new_cluster;
         let result = match rebuild::run(cx, &self.disk, &self.paths, &self.log, flags, is_forced).await {
             // The first error is the one to report.
@@ -387,7 +390,16 @@ pub(crate) fn impossible(
     obstacle: &str,
 ) -> BootError {
     let remedy = remedy(disk, paths, log);
-    paths.inconsistent(format!("{}; it cannot be repaired: {obstacle}. Remedy: {remedy}", cause.reason()))
+    let reason = format!("{}; it cannot be repaired: {obstacle}. Remedy: {remedy}", cause.reason());
+    BootError::Unrepairable {
+        path: paths.data.clone(),
+        wal_reaches_back: wal_reaches_back(disk, paths, log),
+        reason,
+    }
+}
+
+fn wal_reaches_back(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> bool {
+    matches!(rebuild::history(disk, paths, &log.snapshot), Ok(Some(_)))
 }
 
 /// The commands that continue from a backend that is not repaired.
@@ -397,7 +409,7 @@ pub(crate) fn remedy(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> String
     if Remains::open(disk, paths).is_some_and(|it| it.applied().is_some()) {
         ways.push(format!("run `{salvage}`, which lists the affected keys and can keep the database's data"));
     }
-    if matches!(rebuild::history(disk, paths, &log.snapshot), Ok(Some(_))) {
+    if wal_reaches_back(disk, paths, log) {
         ways.push(format!(
             "run `{salvage} --from-wal --accept-data-loss`, which keeps only what the WAL has"
         ));

@@ -8,18 +8,18 @@ mod table;
 mod testimony;
 #[cfg(test)]
 mod tests;
-mod unbootable;
 
 pub(crate) use evidence::Peers;
 pub use evidence::{Directory, Flag};
 pub(crate) use table::decide;
 pub use table::{Awaited, Question, Reason, Verdict};
 pub use testimony::MemberList;
-pub use unbootable::Unbootable;
 
+use crate::config::{BootConfig, Joining};
+use crate::error::BootError;
 use crate::member::integrity::lost_log::voters_in;
+use crate::recovery::boot::create::Identity;
 use crate::recovery::boot::membership_repair::members_in_wal;
-use crate::recovery::boot::{BootConfig, BootError, Identity, Joining};
 use crate::recovery::paths::Paths;
 use crate::recovery::recorded;
 use crate::recovery::wal_loss::loss_record;
@@ -162,10 +162,10 @@ impl Start {
     }
 
     /// Takes boot's rejection of the directory.
-    pub fn take_rejection(&mut self, disk: &dyn Disk, config: &BootConfig, rejection: Unbootable) {
+    pub fn take_rejection(&mut self, disk: &dyn Disk, config: &BootConfig, rejection: BootError) {
         self.fence = Fence::read(disk, &config.data_dir).ok().flatten();
         let is_restored = |fence| lost_wal::is_restored(disk, &config.data_dir, fence);
-        self.directory = match rejection.directory {
+        self.directory = match Directory::after(&rejection) {
             // A disk that spoils the new files too must not make the member start over forever.
             _ if matches!(self.verdict(), Verdict::Recover | Verdict::Replace) => Directory::Rejected,
             // The runtime has already tried what the table has for these.
@@ -175,8 +175,7 @@ impl Start {
             }
             directory => directory,
         };
-        (self.rejection, self.own, self.is_rejoining, self.is_moved) =
-            (Some(rejection.error), None, false, false);
+        (self.rejection, self.own, self.is_rejoining, self.is_moved) = (Some(rejection), None, false, false);
         self.ask_again();
     }
 

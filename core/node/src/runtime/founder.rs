@@ -2,10 +2,15 @@
 //! with an empty Raft log (decision 31).
 
 use super::recover::paths;
-use super::{End, Runtime, RuntimeEvent, State};
+use super::{Runtime, State};
+use crate::config::{BootConfig, Joining};
+use crate::error::{BootError, Fatal};
+use crate::event::Event;
+use crate::io::End;
 use crate::member::Member;
 use crate::member::supervisor::{Bar, Evidence};
-use crate::recovery::boot::{BootConfig, BootError, Joining, Newcomer, read_log, renew};
+use crate::recovery::boot::log_content::read_log;
+use crate::recovery::boot::renew;
 use crate::recovery::wal_loss::foreign_wal::is_client_write;
 use crate::recovery::wal_loss::lost_wal::{self, Fence, SOLE_VOTER_REMEDY};
 use proto::raftpb::{Message, MessageType};
@@ -107,19 +112,18 @@ impl Runtime {
             lost_wal::set_aside(cx, &*self.disk, &self.config.data_dir, self.config.wal_dir.as_deref())
                 .await?;
         self.has_started_over = true;
-        self.events.push_back(RuntimeEvent::FounderReset(aside.filter(|_| !had_nothing)));
+        self.events.push_back(Event::FounderReset(aside.filter(|_| !had_nothing)));
         let joining = Some(Joining { cluster: self.info.cluster, member: self.info.member });
-        let config = BootConfig { joining, ..self.config.clone() };
-        let booted = renew(cx, self.disk.clone(), config, carry_over, Newcomer::Returning(&members)).await?;
+        let config = BootConfig { joining, returns_to: Some(members), ..self.config.clone() };
+        let booted = renew(cx, self.disk.clone(), config, &self.links, carry_over).await?;
         // Bootstrap entries are not worth keeping, and a failure to remove them does no harm.
         for aside in lost_wal::aside_directories(&*self.disk, &paths(&self.config)) {
             if had_nothing && !earlier.contains(&aside) {
                 let _ = self.disk.remove_dir_all(&aside);
             }
         }
-        if std::mem::take(&mut self.was_ready) && self.features.is_archived {
-            let reason = "the backup has begun with the history that was set aside; restart the member, and it recovers";
-            self.end(End::Failed(reason.to_owned()));
+        if std::mem::take(&mut self.was_ready) && self.config.is_archived {
+            self.end(End::Failed(Fatal::ArchivedOtherHistory));
             return Ok(());
         }
         self.begin(booted, false)

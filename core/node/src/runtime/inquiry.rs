@@ -1,9 +1,9 @@
 //! A recovering member withholds a vote request from Raft until its sender has shown its member list. That list tells whether the two
 //! are the only voters (decision 27).
 
-use super::{Action, Runtime, State};
+use super::{Runtime, State};
+use crate::io::{Input, Output};
 use crate::member::integrity::lost_log::{past_in, voters_in};
-use crate::member::io::Input;
 use membership::Member;
 use proto::raftpb::Message;
 use raft::{LogRecovery, SendersList};
@@ -33,7 +33,7 @@ impl Runtime {
         };
         match self.inquiries.entry(MemberId(request.from)) {
             Entry::Vacant(vacant) => {
-                self.actions.push_back(Action::AskSender(*vacant.key()));
+                self.outputs.push_back(Output::AskSender(*vacant.key()));
                 vacant.insert(Inquiry { cause: request, later: None });
             }
             Entry::Occupied(inquiry) => inquiry.into_mut().later = Some(request),
@@ -55,6 +55,8 @@ impl Runtime {
             }
             member.handle(Input::Message(request));
         }
-        later.into_iter().for_each(|request| self.handle(Input::Message(request)));
+        if let Some(request) = later {
+            self.handle(Input::Message(request));
+        }
     }
 }

@@ -1,14 +1,17 @@
 //! The blocking steps between two boots.
 
-use super::{End, Next, RepairSource, Repairing, Runtime, RuntimeEvent, State};
+use super::{Next, Repairing, Runtime, State};
+use crate::config::BootConfig;
+use crate::error::BootError;
+use crate::event::{Event, RepairSource};
+use crate::io::{End, Input, Output};
 use crate::member::carry_over::CarryOver;
-use crate::member::io::{Input, Output};
-use crate::recovery::boot::{BootConfig, BootError, Newcomer, open_again, renew};
+use crate::recovery::boot::{open_again, renew};
 use crate::recovery::database::index_file;
 use crate::recovery::fence::fence_review::Outcome;
 use crate::recovery::paths::Paths;
 use crate::recovery::repair::{Repair, RepairEvent, RepairStep};
-use crate::recovery::start::{Directory, Unbootable};
+use crate::recovery::start::Directory;
 use crate::recovery::wal_loss::loss_record::LossRecord;
 use crate::recovery::wal_loss::lost_wal::{self, Fence, Finding};
 use std::time::Duration;
@@ -19,12 +22,12 @@ pub(super) fn paths(config: &BootConfig) -> Paths {
 }
 
 impl Runtime {
-    /// Performs [`Action::Recover`](super::Action::Recover). `now` is as for [`Runtime::poll`], and `wall_ms` as
+    /// Performs [`Output::Recover`]. `now` is as for [`Runtime::poll`], and `wall_ms` as
     /// [`BootConfig::now_ms`]. A failure comes out as [`End::Failed`].
     pub async fn recover(&mut self, cx: &Cx, now: u64, wall_ms: u64) {
         self.config.now_ms = wall_ms;
         if let Err(error) = self.step(cx, now).await {
-            self.end(End::Failed(error.to_string()));
+            self.end(End::Failed(error.into()));
         }
     }
 
@@ -41,7 +44,7 @@ impl Runtime {
             }
             State::Closing(member, Next::PeersState(index)) => {
                 let carry_over = member.into_carry_over();
-                self.events.push_back(RuntimeEvent::TakesPeersState(index));
+                self.events.push_back(Event::TakesPeersState(index));
                 let cause = paths(&self.config)
                     .refused(format!("only a peer's state tells how entry {index} was applied"));
                 let config = BootConfig { forces_new_cluster: false, ..self.config.clone() };
@@ -56,7 +59,7 @@ impl Runtime {
                 let written =
                     lost_wal::fence_for(cx, &*self.disk, dir, &fence, &Finding::new(bar, member.raft()))
                         .await;
-                self.events.extend(written.err().map(RuntimeEvent::FenceNotWritten));
+                self.events.extend(written.err().map(Event::FenceNotWritten));
                 self.end(end);
             }
             State::Repairing(repairing) => self.step_repair(cx, repairing, now).await?,
@@ -70,26 +73,26 @@ impl Runtime {
                     record.write(cx, &*self.disk, &paths(&self.config)).await?;
                 }
                 lost_wal::unfence(cx, &*self.disk, &self.config.data_dir).await?;
-                self.events.push_back(RuntimeEvent::FenceLifted);
+                self.events.push_back(Event::FenceLifted);
                 self.boot_again(cx, carry_over).await?;
             }
-            state @ (State::Running(_) | State::Ended) => self.state = state,
+            state @ (State::Running(_) | State::Closing(_, Next::Exit) | State::Ended) => self.state = state,
         }
         Ok(())
     }
 
     /// Boots from the received snapshot. That reads the old backend too, and may be the first to find either corrupt.
     async fn install(&mut self, cx: &Cx, carry_over: CarryOver) -> Result<(), BootError> {
-        match open_again(cx, self.disk.clone(), self.config.clone(), false, Newcomer::Plain).await {
+        match open_again(cx, self.disk.clone(), self.config.clone(), &self.links, false).await {
             Ok(mut booted) => {
                 booted.member.inherit(carry_over);
                 self.begin(booted, false)
             }
-            Err(Unbootable { directory: Directory::BackendLost, error }) => {
+            Err(error) if Directory::after(&error) == Directory::BackendLost => {
                 self.withdraw(&error);
                 self.open_repair(cx, carry_over, error).await
             }
-            Err(rejection) => Err(rejection.into()),
+            Err(error) => Err(error),
         }
     }
 
@@ -109,7 +112,7 @@ impl Runtime {
 
     async fn boot_again(&mut self, cx: &Cx, carry_over: CarryOver) -> Result<(), BootError> {
         let is_first = carry_over.is_first;
-        let booted = renew(cx, self.disk.clone(), self.config.clone(), carry_over, Newcomer::Plain).await?;
+        let booted = renew(cx, self.disk.clone(), self.config.clone(), &self.links, carry_over).await?;
         self.begin(booted, is_first)
     }
 
@@ -154,7 +157,7 @@ impl Runtime {
                 if matches!(event, RepairEvent::PagesRewritten { .. }) {
                     own_source = RepairSource::Checksums;
                 }
-                self.events.push_back(RuntimeEvent::Repair(event));
+                self.events.push_back(Event::Repair(event));
             }
             match step? {
                 RepairStep::Send(messages) if messages.is_empty() => {}
@@ -166,7 +169,9 @@ impl Runtime {
                     self.boot_again(cx, carry_over).await?;
                     let took = Duration::from_nanos(now - began_at);
                     let source = from.map_or(own_source, RepairSource::Peer);
-                    self.events.extend(is_corrupt.then_some(RuntimeEvent::Repaired { source, took }));
+                    if is_corrupt {
+                        self.events.push_back(Event::Repaired { source, took });
+                    }
                     return Ok(());
                 }
             }

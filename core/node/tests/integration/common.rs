@@ -2,46 +2,27 @@
 
 #![allow(dead_code, reason = "the fuzz targets use only a part")]
 
-use backend::WriterStep;
 use bytes::Bytes;
 use membership::Change;
 use node::{
-    BackendEvent, BootConfig, BootError, Booted, Failure, Input, Member, Note, Output, Reply, Retention,
-    View, boot,
+    BootConfig, BootError, Booted, End, Event, Failure, InlineDriver, Input, Links, Output, Reply,
+    Submission, View, boot,
 };
 use prost::Message as _;
 use proto::etcdserverpb::{CompactionRequest, InternalRaftRequest, PutRequest, RangeRequest, RequestHeader};
-use proto::raftpb::{Message, MessageType};
+use proto::raftpb::MessageType;
 use std::path::PathBuf;
 use std::sync::Arc;
 use types::{MemberId, RequestId};
 use vfs::mem::MemDisk;
-use vfs::{Disk, Job, drive};
+use vfs::{Disk, Job};
 
 pub fn config() -> BootConfig {
     BootConfig {
         data_dir: PathBuf::from("/data"),
-        wal_dir: None,
-        name: "default".into(),
-        initial_cluster: vec![("default".into(), vec!["http://localhost:2380".into()])],
-        token: "etcd-cluster".into(),
-        client_urls: vec!["http://localhost:2379".into()],
-        hold: None,
-        quota_bytes: 0,
-        catch_up_entries: 5000,
-        joining: None,
-        forces_new_cluster: false,
-        timing: node::Timing::default(),
-        snapshot_count: 10_000,
-        retention: Retention { wals: 5, snapshots: 5 },
-        limits: backend::Limits::default(),
-        compaction_batch_limit: 1000,
-        defragmentation: backend::Defragmentation::default(),
-        min_lease_ttl: 2,
-        max_learners: 1,
-        policy: node::Policy::default(),
         segment_size_bytes: 1 << 20,
         now_ms: 1_700_000_000_000,
+        ..BootConfig::default()
     }
 }
 
@@ -63,14 +44,12 @@ pub fn put_entry(id: RequestId, key: &str, value: &str) -> Bytes {
 /// A member with its writer, driven in one loop with a clock of its own.
 pub struct Machine {
     pub disk: MemDisk,
-    pub member: Member,
-    pub writer: backend::Writer,
+    pub member: InlineDriver,
     now: u64,
     pub view: Option<Box<View>>,
     replies: Vec<Reply>,
     is_ready: bool,
-    /// What the member told about itself.
-    pub notes: Vec<Note>,
+    notes: Vec<Event>,
     /// The database file takes nothing for the time being.
     pub is_writer_stalled: bool,
     /// Puts that are still to come, one during each sync of the log.
@@ -89,14 +68,16 @@ pub struct Machine {
 
 impl Machine {
     pub fn boot(disk: MemDisk, config: BootConfig) -> Result<Self, BootError> {
-        let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-        let job = boot_job(shared, config);
-        let Booted { member, writer, info } = drive(&disk, job)?;
+        Self::boot_with(disk, config, Links::default())
+    }
+
+    pub fn boot_with(disk: MemDisk, config: BootConfig, links: Links) -> Result<Self, BootError> {
+        let member = InlineDriver::start(Arc::new(disk.clone()), config, links)?;
+        let info = member.runtime().info();
         assert!(info.corrected_members.is_empty(), "{:?}", info.corrected_members);
         let mut machine = Self {
             disk,
             member,
-            writer,
             now: 0,
             view: None,
             replies: Vec::new(),
@@ -119,73 +100,83 @@ impl Machine {
     pub fn run(&mut self) {
         loop {
             let mut did_something = false;
-            while let Some(output) = self.member.poll_output(self.now) {
+            while let Some(output) = self.member.poll(self.now) {
                 did_something = true;
-                match output {
-                    Output::PerformLog(target) => {
-                        self.now += self.sync_ns;
-                        if self.puts_left > 0 {
-                            self.puts_left -= 1;
-                            let id = self.member.request_ids().next_id();
-                            self.member.handle(Input::Propose { id, data: put_entry(id, "load", "v") });
-                        }
-                        let result = target.perform(&self.disk);
-                        self.member.handle(Input::LogPerformed(result));
-                    }
-                    Output::Backend(task) => self.writer.submit(task),
-                    Output::Publish(view) => {
-                        self.seen.iter_mut().for_each(|seen| seen.push(view.state.clone()));
-                        self.view = Some(view);
-                    }
-                    Output::Replies(replies) => self.replies.extend(replies),
-                    Output::Ready => self.is_ready = true,
-                    Output::Halt(reason) => panic!("the member stops: {reason}"),
-                    Output::Send(messages) => {
-                        let is_heartbeat = |message: &Message| message.r#type() == MessageType::MsgHeartbeat;
-                        self.heartbeats_at.extend(messages.iter().any(is_heartbeat).then_some(self.now));
-                    }
-                    Output::SendSnapshot(snapshot) => {
-                        self.snapshots_for.push(MemberId(snapshot.message.to));
-                    }
-                    Output::Restart | Output::Removed => panic!("there is nobody who could ask for it"),
-                    Output::Continue => {
-                        self.pauses += 1;
-                        if !self.is_writer_stalled {
-                            self.run_writer();
-                        }
-                        self.member.handle(Input::Wake);
-                    }
-                    Output::Note(note) => self.notes.push(note),
-                    Output::ReadsReady(_) | Output::WakeAt(_) | Output::Stopped => {}
-                }
+                self.take(output);
             }
-            did_something |= !self.is_writer_stalled && self.run_writer();
+            did_something |= !self.is_writer_stalled && self.member.write_backend();
             if !did_something {
                 return;
             }
         }
     }
 
-    fn run_writer(&mut self) -> bool {
-        let mut resume = Ok(());
-        loop {
-            match self.writer.step(std::mem::replace(&mut resume, Ok(()))) {
-                WriterStep::Perform(target) => resume = target.perform(&self.disk),
-                WriterStep::Event(event) => {
-                    self.member.handle(Input::Backend(BackendEvent(event)));
-                    return true;
+    fn take(&mut self, output: Output) {
+        match output {
+            Output::Wal(mut turn) => {
+                turn.run(&self.disk);
+                if turn.has_synced() {
+                    self.pass_during_fsync();
                 }
-                WriterStep::Pause => {}
-                WriterStep::Idle => return false,
-                WriterStep::Failed(error) => panic!("the backend fails: {error}"),
+                self.member.handle(Input::WalTurn(turn));
+            }
+            Output::Publish(view) => {
+                if let Some(seen) = &mut self.seen {
+                    seen.push(view.state.clone());
+                }
+                self.view = Some(view);
+            }
+            Output::Replies(replies) => self.replies.extend(replies),
+            Output::Ready => self.is_ready = true,
+            Output::Send(messages) => {
+                if messages.iter().any(|message| message.r#type() == MessageType::MsgHeartbeat) {
+                    self.heartbeats_at.push(self.now);
+                }
+            }
+            Output::SendSnapshot(snapshot) => self.snapshots_for.push(MemberId(snapshot.message.to)),
+            Output::Continue => {
+                self.pauses += 1;
+                if !self.is_writer_stalled {
+                    self.member.write_backend();
+                }
+                self.member.handle(Input::Wake);
+            }
+            Output::End(End::Stopped) => {}
+            Output::End(_) | Output::Recover(_) => panic!("the member ends: {output:?}"),
+            output => {
+                self.member.perform(output, self.now);
             }
         }
+    }
+
+    fn pass_during_fsync(&mut self) {
+        self.now += self.sync_ns;
+        if self.puts_left > 0 {
+            self.puts_left -= 1;
+            let id = self.member.request_ids().next_id();
+            self.member.handle(Input::Request(id, Submission::Propose(put_entry(id, "load", "v"))));
+        }
+    }
+
+    /// The events about snapshots and compactions so far. Other events are dropped.
+    pub fn notes(&mut self) -> &[Event] {
+        let is_note = |event: &Event| {
+            matches!(
+                event,
+                Event::SnapshotSaved(_)
+                    | Event::Compacted(..)
+                    | Event::AutoCompactionStarted(_)
+                    | Event::AutoCompactionEnded { .. }
+            )
+        };
+        self.notes.extend(std::iter::from_fn(|| self.member.poll_event()).filter(is_note));
+        &self.notes
     }
 
     /// Changes the membership.
     pub fn change(&mut self, change: Change) -> Result<(), Failure> {
         let id = self.member.request_ids().next_id();
-        self.member.handle(Input::ProposeChange { id, change: Box::new(change) });
+        self.member.handle(Input::Request(id, Submission::ProposeChange(Box::new(change))));
         self.run();
         self.take_reply(id).expect("a reply came").result.map(drop)
     }
@@ -199,7 +190,7 @@ impl Machine {
         let id = self.member.request_ids().next_id();
         let header = Some(RequestHeader { id: id.0, ..RequestHeader::default() });
         let data = InternalRaftRequest { header, ..request }.encode_to_vec();
-        self.member.handle(Input::Propose { id, data: data.into() });
+        self.member.handle(Input::Request(id, Submission::Propose(data.into())));
         self.reply_to(id)
     }
 
@@ -266,5 +257,5 @@ impl Machine {
 
 /// The boot of an ordinary member.
 pub fn boot_job(disk: Arc<dyn Disk>, config: BootConfig) -> Job<Result<Booted, BootError>> {
-    Job::new(async move |cx| Ok(boot(&cx, disk, &config, node::Newcomer::Plain, false).await?))
+    Job::new(async move |cx| boot(&cx, disk, &config, &Links::default()).await)
 }

@@ -1,6 +1,6 @@
 //! etcd's log lines and metrics for each [`node::Event`].
 
-use crate::report::{auth_log, maintenance_log};
+use crate::report::{auth_log, compaction_log, maintenance_log, repair_log};
 use apply::Refusal;
 use log::Sampler;
 use membership::{Change, StrictRefusal};
@@ -20,12 +20,14 @@ static FAILED_REQUESTS: Sampler = Sampler::new();
 
 /// Logs or counts `event`. `took` is the duration of the pass that produced it.
 pub(crate) fn write(event: Event, took: Duration, member: &Member, config: &BootConfig) {
-    let Some(event) = maintenance_log::write(event, member) else { return };
+    let event = maintenance_log::write(event, member)
+        .and_then(|event| compaction_log::write(event, config.auto_compaction))
+        .and_then(|event| repair_log::write(event, member));
+    let Some(event) = event else { return };
     let (own, stats) = (member.id, &member.stats.debugging);
     match event {
         Event::Raft(event) if event.is_warning() => warn!(target: "logger:raft", "{event}"),
         Event::Raft(event) => info!(target: "logger:raft", "{event}"),
-        Event::History(event) => super::runtime_log::history(&event, member),
         Event::Auth(event) => auth_log::write(event),
         Event::Applied(entry) => log_applied(&entry),
         Event::ApplyFailed { .. } if !FAILED_REQUESTS.admits() => {}

@@ -5,18 +5,18 @@ pub(crate) mod srv_discovery;
 pub(crate) mod url_discovery;
 
 use crate::bootstrap::starter::NotStarted;
-use crate::running::open_archives;
+use crate::running::assemble::open_archives;
 use crate::{Options, StartError};
 
 pub(crate) fn uses_discovery(options: &Options) -> bool {
-    options.discovery.is_some() || options.extensions.settings.url_discovery.is_some()
+    options.discovery.is_some() || options.url_discovery.is_some()
 }
 
 /// Replaces the initial cluster with the result of discovery, if that is configured and has not run yet.
 pub(crate) fn discover(options: &mut Options) -> Result<(), NotStarted> {
     if uses_discovery(options) {
         // A member can register only once, so a wrong flag must fail the start before that.
-        open_archives(&mut options.clone()).map_err(StartError::Flags)?;
+        open_archives(options).map_err(StartError::Flags)?;
     }
     if let Some(discovery) = options.discovery.take() {
         options.boot.initial_cluster = discovery.find(&options.boot.name, &options.advertise_peer_urls)?;

@@ -20,7 +20,7 @@ use types::MemberId;
 
 /// The flags of a member that has `--auto-rejoin`.
 #[derive(Clone)]
-pub(crate) struct Rejoin(Arc<Config>);
+pub struct Rejoin(Arc<Config>);
 
 /// The outcome of one attempt to replace the member.
 pub(crate) enum Attempt {
@@ -31,7 +31,7 @@ pub(crate) enum Attempt {
 }
 
 impl Rejoin {
-    pub fn of(config: &Config, set: Option<&StatefulSet>) -> Result<Option<Self>, String> {
+    pub(crate) fn of(config: &Config, set: Option<&StatefulSet>) -> Result<Option<Self>, String> {
         let (flags, rejoin) = (&config.settings, Self(Arc::new(config.clone())));
         let survivor = flags.text("auto-rejoin-survivor");
         if !flags.bool("auto-rejoin") {
@@ -56,10 +56,10 @@ impl Rejoin {
     }
 
     /// These flags as evidence for the start.
-    pub fn flags(&self, options: &Options) -> Result<Vec<Flag>, StartError> {
+    pub(crate) fn flags(&self, options: &Options) -> Result<Vec<Flag>, StartError> {
         // Load the credentials now, so that a wrong path fails this start and not the recovery from a disk failure.
         self.client_config().map_err(StartError::Flags)?;
-        let (config, is_pod) = (&self.0, options.extensions.settings.stateful_set.is_some());
+        let (config, is_pod) = (&self.0, options.stateful_set.is_some());
         if !is_pod && Others::listed(options).is_empty() {
             tracing::warn!("--auto-rejoin cannot replace this member: --initial-cluster names no other");
             return Ok(Vec::new());
@@ -77,14 +77,14 @@ impl Rejoin {
     }
 
     /// This member's peer URLs among the `known` members. `--initial-cluster` may have other host names for the advertised addresses.
-    pub fn own_urls(&self, options: &Options, known: &[Member]) -> Vec<String> {
+    pub(crate) fn own_urls(&self, options: &Options, known: &[Member]) -> Vec<String> {
         let listed =
             self.listed(&self.0.name).filter(|urls| known.iter().any(|member| member.peer_urls == *urls));
         listed.unwrap_or_else(|| options.advertise_peer_urls.clone())
     }
 
     /// Tries to obtain an ID other than the `fenced` one from the `peers`.
-    pub fn replace(
+    pub(crate) fn replace(
         &self,
         options: &Options,
         fenced: Option<MemberId>,
@@ -97,8 +97,7 @@ impl Rejoin {
             options.boot.wal_dir.as_deref(),
         )?;
         let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
-        let (urls, is_pod) =
-            (&self.own_urls(options, known), options.extensions.settings.stateful_set.is_some());
+        let (urls, is_pod) = (&self.own_urls(options, known), options.stateful_set.is_some());
         let attempt = if !is_own_cluster(options, urls, known)? {
             Err(RejoinError::OtherCluster)
         } else if is_pod
@@ -125,7 +124,7 @@ impl Rejoin {
 
 /// Whether the `known` members belong to the cluster that this member, with the peer URLs `urls`, is configured for.
 fn is_own_cluster(options: &Options, urls: &[String], known: &[Member]) -> Result<bool, StartError> {
-    let set = options.extensions.settings.stateful_set.as_ref();
+    let set = options.stateful_set.as_ref();
     // The scheme must match too: a sole member has to correct its peer URL before a second member joins.
     let is_pod = |member: &Member| set.is_some_and(|set| set.pods.has_url_of(member));
     Ok(known.is_empty()

@@ -8,7 +8,7 @@ use crate::bootstrap::peers::others::Others;
 use crate::bootstrap::peers::own_url::OwnUrl;
 use crate::bootstrap::peers::waiting::WaitingServer;
 use crate::bootstrap::replace::{Attempt, Rejoin, survivor};
-use crate::running::assemble;
+use crate::running::assemble::assemble;
 use crate::{JoinError, Options, Running, StartError};
 use membership::bootstrap::{Peer, member_lists};
 use node::BootConfig;
@@ -125,13 +125,7 @@ impl<'a> Starter<'a> {
             Verdict::FoundAlone => founders::found_alone(&mut self.options).map(|()| None)?,
             Verdict::Restore => {
                 self.announce()?.set_reason("restoring a backup");
-                self.options
-                    .extensions
-                    .settings
-                    .restore
-                    .as_ref()
-                    .expect("the flag is set")
-                    .run(&self.options)?;
+                self.options.restore.as_ref().expect("the flag is set").run(&self.options)?;
                 None
             }
             Verdict::ContinueAlone => {
@@ -193,8 +187,7 @@ impl<'a> Starter<'a> {
 
     /// Returns without an answer if the target fails: that does not show that it holds no backup.
     fn ask_archive(&mut self) -> Result<(), StartError> {
-        let flags =
-            self.options.extensions.settings.backup.as_ref().expect("the flag has raised the question");
+        let flags = self.options.backup.as_ref().expect("the flag has raised the question");
         let backup =
             flags.open(&self.options.boot, &self.options.advertise_peer_urls).map_err(StartError::Flags)?;
         let error = match archive::has_backup(&*backup.store) {
@@ -207,7 +200,7 @@ impl<'a> Starter<'a> {
             }
         };
         let remedy = "fix the target, or start once without --backup-url to found a new cluster";
-        if !self.options.extensions.settings.waits_for_peers {
+        if !self.options.waits_for_peers {
             return Err(StartError::Failed(format!("{error}; {remedy}")));
         }
         if self.serve_probes()?.set_reason(&error) {
@@ -228,7 +221,7 @@ impl<'a> Starter<'a> {
             founders::discover(&mut self.options)?;
             self.options.boot.initial_cluster.clone()
         } else {
-            self.options.extensions.settings.listed.clone()
+            self.options.listed.clone()
         };
         let config = BootConfig { initial_cluster, ..self.options.boot.clone() };
         let urls = self.start.urls_to_ask(&RealDisk::new(), &config, &self.options.advertise_peer_urls);
@@ -330,7 +323,7 @@ impl<'a> Starter<'a> {
     }
 
     fn rejoin(&self) -> &Rejoin {
-        self.options.extensions.settings.rejoin.as_ref().expect("the verdict needs the flag")
+        self.options.rejoin.as_ref().expect("the verdict needs the flag")
     }
 
     fn explain(&self, reason: Reason) -> StartError {
@@ -365,7 +358,7 @@ impl<'a> Starter<'a> {
                 "for several members, --initial-restore-url needs --initial-cluster and --auto-rejoin".into(),
             ),
             // A program that embeds the member gets the error of the boot, which it may match on.
-            Reason::Unbootable if self.start.is_unlisted() && self.options.extensions.settings.waits_for_peers => {
+            Reason::Unbootable if self.start.is_unlisted() && self.options.waits_for_peers => {
                 StartError::Failed(
                     "this member's WAL is unusable, and its peers do not list the member, so it was probably permanently removed. To add \
                      it again, move its data directory away and keep it, run `etcdctl member add`, and start it with the settings that \
@@ -385,17 +378,17 @@ fn may_have_grown(options: &Options) -> bool {
 }
 
 fn flags(options: &Options) -> Result<Vec<Flag>, StartError> {
-    let (settings, boot) = (&options.extensions.settings, &options.boot);
+    let boot = &options.boot;
     let flags = [
         boot.forces_new_cluster.then_some(Flag::Force),
         options.joins_existing.then_some(Flag::Existing),
         (boot.initial_cluster.len() <= 1 && !founders::uses_discovery(options)).then_some(Flag::Sole),
-        settings.standby.is_some().then_some(Flag::Standby),
-        settings.restore.is_some().then_some(Flag::Backup),
-        settings.backup.is_some().then_some(Flag::Archives),
-        (!settings.waits_for_peers).then_some(Flag::Embedded),
+        options.standby.is_some().then_some(Flag::Standby),
+        options.restore.is_some().then_some(Flag::Backup),
+        options.backup.is_some().then_some(Flag::Archives),
+        (!options.waits_for_peers).then_some(Flag::Embedded),
     ];
-    let rejoin = settings.rejoin.as_ref().filter(|_| !boot.forces_new_cluster);
+    let rejoin = options.rejoin.as_ref().filter(|_| !boot.forces_new_cluster);
     let of_rejoin = rejoin.map(|rejoin| rejoin.flags(options)).transpose()?;
     Ok(flags.into_iter().flatten().chain(of_rejoin.unwrap_or_default()).collect())
 }

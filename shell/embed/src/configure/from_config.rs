@@ -1,15 +1,21 @@
 //! From the flags to what [`crate::start`] needs.
 
+use crate::bootstrap::directory::restore::Restore;
 use crate::bootstrap::founders::discovery::Discovery;
-use crate::configure::options::{Address, Options};
+use crate::bootstrap::replace::Rejoin;
+use crate::configure::boot::boot_config;
+use crate::configure::options::{Address, Options, V2Api};
+use crate::configure::overload::ClientLimits;
 use crate::configure::security::Security;
 use crate::embedded::Extensions;
+use crate::stateful_set::StatefulSet;
+use crate::tasks::audit_log::AuditFlags;
+use crate::tasks::backup::BackupFlags;
 use crate::tasks::corruption::CorruptionChecks;
+use crate::tasks::standby::StandbyFlags;
 use config::{ClusterState, Config, Scheme, Url};
 use etcdhttp::{Cors, Feature, Hosts, SiteSettings};
 use gostd::arg::to_path;
-use node::{BootConfig, HistoryKept, Retention, Timing};
-use os::RealDisk;
 use shared::{LoginSettings, TokenKind};
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroUsize;
@@ -22,8 +28,13 @@ use std::time::Duration;
 /// # Errors
 /// A message for the operator, for example about an invalid listen URL, an unusable TLS file or an inconsistent initial cluster.
 pub fn options(config: &Config) -> Result<Options, String> {
-    let boot = boot_config(config)?;
+    let mut boot = boot_config(config)?;
     let (security, to_peers) = Security::new(config)?;
+    let stateful_set = StatefulSet::of(config)?;
+    let rejoin = Rejoin::of(config, stateful_set.as_ref())?;
+    boot.auto_rejoin = rejoin.is_some();
+    let listed = membership::InitialCluster::parse(&config.initial_cluster());
+    let listed = listed.iter().flat_map(membership::InitialCluster::iter);
     let count = |value: u64| usize::try_from(value).unwrap_or(usize::MAX);
     let advertise_peer_urls = config.initial_advertise_peer_urls.iter().map(|url| url.as_str().to_owned());
     Ok(Options {
@@ -61,7 +72,7 @@ pub fn options(config: &Config) -> Result<Options, String> {
         logins: logins(config)?,
         site: site(config),
         times_calls: config.settings.text("metrics") == "extensive",
-        extensions: Extensions::of(config)?,
+        extensions: Extensions::default(),
         keepalive: keepalive(config),
         ping_interval_min: config.settings.duration("grpc-keepalive-min-time").as_duration(),
         concurrent_streams_max: u32::try_from(config.settings.uint("max-concurrent-streams"))
@@ -78,7 +89,32 @@ pub fn options(config: &Config) -> Result<Options, String> {
         net_threads: net_threads(config),
         never_sync: config.unsafe_no_fsync,
         locks_pages: config.settings.bool("memory-mlock"),
+        listed: listed.map(|(name, urls)| (name.to_owned(), urls.to_vec())).collect(),
+        rejoin,
+        stateful_set,
+        waits_for_peers: false,
+        restore: Restore::of(config)?,
+        root_password: crate::tasks::root_user::password(config)?,
+        backup: BackupFlags::of(config)?,
+        standby: StandbyFlags::of(config)?,
+        audit: AuditFlags::of(config)?,
+        url_discovery: v2discovery::Discovery::of(config),
+        client_limits: ClientLimits::of(config)?,
+        read_at_start: crate::files_read_at_start(config),
+        examined: crate::examined_settings(config),
+        snapshot_bytes_per_second: config.settings.uint("snapshot-bytes-per-second"),
+        enables_dashboard: config.settings.bool("enable-dashboard"),
+        v2: v2_api(config),
     })
+}
+
+fn v2_api(config: &Config) -> V2Api {
+    let prefix = to_path(config.settings.text("experimental-enable-v2v3")).into_os_string();
+    match config.settings.bool("enable-v2") {
+        false => V2Api::Off,
+        true if prefix.is_empty() => V2Api::V2Store,
+        true => V2Api::V3Store(prefix.into_encoded_bytes()),
+    }
 }
 
 /// The source address for peer connections with the gate `SetMemberLocalAddr`: the first advertised IP that is not loopback.
@@ -233,7 +269,7 @@ fn corruption_checks(config: &Config) -> CorruptionChecks {
     }
 }
 
-fn quota_flag(config: &Config) -> i64 {
+pub(super) fn quota_flag(config: &Config) -> i64 {
     match config.quota {
         config::Quota::Default => 0,
         config::Quota::Bytes(bytes) => i64::try_from(bytes).unwrap_or(i64::MAX),
@@ -256,93 +292,6 @@ fn net_threads(config: &Config) -> NonZeroUsize {
         threads => threads as usize,
     };
     NonZeroUsize::new(threads).unwrap_or(NonZeroUsize::MIN)
-}
-
-fn boot_config(config: &Config) -> Result<BootConfig, String> {
-    let data_dir = config.data_path();
-    let wal_dir = config.wal_dir.as_deref().map(to_path);
-    let log_dir = wal_dir.clone().unwrap_or_else(|| data_dir.join("member").join("wal"));
-    // A member that has begun to set its WAL aside needs the flags to find its peers.
-    let has_data = wal::exists(&RealDisk::new(), &log_dir).map_err(|error| error.to_string())?
-        && !node::lost_wal::is_moving(&RealDisk::new(), &data_dir);
-    let texts = |urls: &[Url]| urls.iter().map(|url| url.as_str().to_owned()).collect::<Vec<_>>();
-    // Member and cluster IDs derive from the token, which for URL discovery is the whole URL.
-    let discovery_token = config.discovery_url().unwrap_or(config.settings.text("discovery-token"));
-    let initial_cluster = if has_data {
-        Vec::new()
-    } else if !discovery_token.is_empty() {
-        config.check_bootstrap().map_err(|error| error.to_string())?;
-        vec![(config.name.clone(), texts(&config.initial_advertise_peer_urls))]
-    } else if !config.settings.text("discovery-srv").is_empty() {
-        let cluster = crate::bootstrap::founders::srv_discovery::find(config)?;
-        let addresses = dial::blocking::await_hosts(&config.founder(&cluster).hosts_to_resolve());
-        let members = config.members_of(&cluster, &addresses).map_err(|error| error.to_string())?;
-        members.iter().map(|(name, urls)| (name.clone(), texts(urls))).collect()
-    } else if config.joins_unlisted() {
-        let mut members =
-            config::parse_members(&config.initial_cluster()).map_err(|error| error.to_string())?;
-        members.insert(config.name.clone(), config.initial_advertise_peer_urls.clone());
-        members.iter().map(|(name, urls)| (name.clone(), texts(urls))).collect()
-    } else {
-        let addresses = dial::blocking::await_hosts(&config.hosts_to_resolve());
-        let members = config.initial_members(&addresses).map_err(|error| error.to_string())?;
-        members.iter().map(|(name, urls)| (name.clone(), texts(urls))).collect()
-    };
-    let heartbeat = u64::try_from(config.heartbeat_interval.as_millis()).unwrap_or(u64::MAX);
-    let min_ttl_ms = (config.election_ticks().saturating_mul(3) / 2).saturating_mul(heartbeat);
-    let count = |value: u64| usize::try_from(value).unwrap_or(usize::MAX);
-    Ok(BootConfig {
-        data_dir,
-        wal_dir,
-        name: config.name.clone(),
-        initial_cluster,
-        token: if discovery_token.is_empty() { &config.initial_cluster_token } else { discovery_token }
-            .to_owned(),
-        client_urls: texts(&config.advertise_client_urls),
-        hold: config.hold_cluster_version,
-        quota_bytes: quota_flag(config),
-        catch_up_entries: config.snapshot_catchup_entries,
-        joining: None,
-        forces_new_cluster: config.settings.bool("force-new-cluster"),
-        timing: Timing {
-            tick_ns: u64::try_from(config.heartbeat_interval.as_nanos()).unwrap_or(u64::MAX),
-            election_ticks: config.election_ticks(),
-            has_pre_vote: config.settings.bool("pre-vote"),
-            skips_first_wait: config.initial_election_tick_advance,
-        },
-        snapshot_count: config.snapshot_count,
-        retention: Retention { wals: count(config.max_wals), snapshots: count(config.max_snapshots) },
-        limits: backend::Limits {
-            interval_ns: u64::try_from(config.backend_batch_interval.as_nanos()).unwrap_or(u64::MAX),
-            operations: count(config.backend_batch_limit),
-            ..crate::configure::overload::ClientLimits::of(config)?.buffer_limits()
-        },
-        compaction_batch_limit: count(config.compaction_batch_limit),
-        defragmentation: backend::Defragmentation::default(),
-        // One and a half election timeouts in whole ticks, rounded up to whole seconds.
-        min_lease_ttl: i64::try_from(min_ttl_ms.div_ceil(1000)).unwrap_or(i64::MAX),
-        max_learners: count(u64::try_from(config.settings.int("max-learners")).unwrap_or(0)),
-        policy: node::Policy {
-            checkpoints_leases: config.settings.gates().is_on("LeaseCheckpoint"),
-            checks_reconfiguration: config.strict_reconfig_check,
-            token_life_ns: token_life_ns(config),
-            auto_compaction: match config.auto_compaction() {
-                config::AutoCompaction::Off => None,
-                config::AutoCompaction::Period(period) => Some(HistoryKept::Period(period)),
-                config::AutoCompaction::Revisions(count) => Some(HistoryKept::Revisions(count)),
-            },
-        },
-        segment_size_bytes: wal::DEFAULT_SEGMENT_SIZE_BYTES,
-        now_ms: os::clock::wall_ms(),
-    })
-}
-
-/// The TTL of simple tokens. Zero means the default, as in etcd.
-fn token_life_ns(config: &Config) -> u64 {
-    match config.settings.uint("auth-token-ttl") {
-        0 => node::Policy::default().token_life_ns,
-        seconds => seconds.saturating_mul(1_000_000_000),
-    }
 }
 
 pub(crate) fn addresses(urls: &[Url]) -> Result<Vec<Address>, String> {

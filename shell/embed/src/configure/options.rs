@@ -1,9 +1,16 @@
 //! What a member is started with.
 
+use crate::bootstrap::directory::restore::Restore;
 use crate::bootstrap::founders::discovery::Discovery;
+use crate::bootstrap::replace::Rejoin;
+use crate::configure::overload::ClientLimits;
 use crate::configure::security::Security;
 use crate::embedded::Extensions;
+use crate::stateful_set::StatefulSet;
+use crate::tasks::audit_log::AuditFlags;
+use crate::tasks::backup::BackupFlags;
 use crate::tasks::corruption::CorruptionChecks;
+use crate::tasks::standby::StandbyFlags;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -39,7 +46,7 @@ impl Address {
 }
 
 /// Everything that [`crate::start`] needs, checked by the caller.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Options {
     /// The data directory, the member's name and initial cluster, and the Raft and storage settings.
     pub boot: node::BootConfig,
@@ -69,7 +76,7 @@ pub struct Options {
     pub logins: shared::LoginSettings,
     /// The HTTP settings of the client listeners: CORS, allowed hosts, the gRPC gateway, debug pages and custom handlers.
     pub site: etcdhttp::SiteSettings,
-    /// Further gRPC services, and oxetcd-only flags.
+    /// The application's gRPC services.
     pub extensions: Extensions,
     /// How long a client may be silent before it is pinged (`--grpc-keepalive-interval`), and the timeout of that ping
     /// (`--grpc-keepalive-timeout`). `None` disables pings.
@@ -94,4 +101,61 @@ pub struct Options {
     pub never_sync: bool,
     /// Whether backend pages are locked in memory once they have been read (`--memory-mlock`).
     pub locks_pages: bool,
+    /// The names and peer URLs in `--initial-cluster`, if it parses. `BootConfig` has them only for an empty directory.
+    pub listed: Vec<(String, Vec<String>)>,
+    /// `--auto-rejoin`.
+    pub rejoin: Option<Rejoin>,
+    /// `--stateful-set`.
+    pub stateful_set: Option<StatefulSet>,
+    /// Whether the member may wait for its peers before it starts. A program that embeds several starts them one by one.
+    pub waits_for_peers: bool,
+    /// `--initial-restore-url` and its companions.
+    pub restore: Option<Restore>,
+    /// `--root-password-file`.
+    pub root_password: Option<client::PasswordFile>,
+    /// `--backup-url` and its companions.
+    pub backup: Option<BackupFlags>,
+    /// `--standby-url` and its companions.
+    pub standby: Option<StandbyFlags>,
+    /// `--audit-log` and its companions.
+    pub audit: Option<AuditFlags>,
+    /// `--discovery`.
+    pub url_discovery: Option<v2discovery::Discovery>,
+    /// `--memory-budget-bytes`, `--max-leases` and `--client-rate-limits`.
+    pub client_limits: ClientLimits,
+    /// `--snapshot-bytes-per-second`.
+    pub snapshot_bytes_per_second: u64,
+    /// `--enable-dashboard`.
+    pub enables_dashboard: bool,
+    /// What serves the v2 API.
+    pub v2: V2Api,
+    /// The files that are read only at the start, by flag. `etcdctl doctor` reports a later change.
+    pub read_at_start: Vec<(&'static str, String)>,
+    /// The settings that `etcdctl doctor` judges, by name.
+    pub examined: Vec<(&'static str, String)>,
+}
+
+impl std::fmt::Debug for Options {
+    /// Leaves out the settings that may hold credentials.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Options")
+            .field("boot", &self.boot)
+            .field("advertise_peer_urls", &self.advertise_peer_urls)
+            .field("client_addresses", &self.client_addresses)
+            .field("peer_addresses", &self.peer_addresses)
+            .field("limits", &self.limits)
+            .finish_non_exhaustive()
+    }
+}
+
+/// What serves the v2 API.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub enum V2Api {
+    /// Nothing.
+    #[default]
+    Off,
+    /// `--enable-v2`.
+    V2Store,
+    /// The same with this prefix in `--experimental-enable-v2v3`.
+    V3Store(Vec<u8>),
 }

@@ -7,9 +7,9 @@ use shared::Member;
 
 /// The memory budget, lease limit and rate limits of clients. `None` means no limit.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ClientLimits {
+pub struct ClientLimits {
     /// The memory limit that the defaults derive from.
-    pub memory_bytes: u64,
+    pub(crate) memory_bytes: u64,
     /// `--memory-budget-bytes` and `--max-leases`: 0 is the default, and a negative value `None`.
     budget_flag: Option<u64>,
     leases_flag: Option<u64>,
@@ -18,7 +18,7 @@ pub(crate) struct ClientLimits {
 }
 
 impl ClientLimits {
-    pub fn of(config: &Config) -> Result<Self, String> {
+    pub(crate) fn of(config: &Config) -> Result<Self, String> {
         let settings = &config.settings;
         let needed = BUDGET_BYTES_MIN.max(config.max_request_bytes.saturating_mul(BUDGET_PER_REQUEST_BYTE));
         let budget_flag = u64::try_from(settings.int("memory-budget-bytes")).ok();
@@ -54,7 +54,7 @@ impl ClientLimits {
         }
     }
 
-    pub fn start(&self, buffer: &backend::Limits) -> Overload {
+    pub(crate) fn start(&self, buffer: &backend::Limits) -> Overload {
         let clients = Clients::new(self.budget_bytes(), self.rates.clone(), self.leases_max());
         let clients = if self.budget_flag == Some(0) { clients.with_larger_intake() } else { clients };
         self.log(clients.budget());
@@ -62,7 +62,7 @@ impl ClientLimits {
     }
 
     /// Applies a new memory limit to the budget and buffers that derive from it. `buffer` has the limits that the member booted with.
-    pub fn resize(&mut self, memory_bytes: u64, member: &Member, buffer: backend::Limits) {
+    pub(crate) fn resize(&mut self, memory_bytes: u64, member: &Member, buffer: backend::Limits) {
         tracing::info!(
             "from-bytes" = self.memory_bytes,
             "to-bytes" = memory_bytes,
@@ -74,7 +74,7 @@ impl ClientLimits {
             let backend::Limits { bytes_soft, bytes_hard, .. } = self.buffer_limits();
             let buffer = backend::Limits { bytes_soft, bytes_hard, ..buffer };
             let raft_cache_bytes_max = self.raft_cache_bytes_max().expect("there is a budget");
-            member.proposer.complete(node::Completion::Resized { buffer, raft_cache_bytes_max });
+            member.proposer.push(node::Input::Resized { buffer, raft_cache_bytes_max });
             member.overload.set_buffer(&buffer);
             clients.set_leases_max(self.leases_max());
             clients.budget().resize(bytes);
@@ -105,7 +105,7 @@ impl ClientLimits {
     }
 
     /// Returns the write buffer's limits. They are a small part of the budget, because a commit holds the buffer again as pages.
-    pub fn buffer_limits(&self) -> backend::Limits {
+    pub(crate) fn buffer_limits(&self) -> backend::Limits {
         let default = backend::Limits::default();
         let part =
             self.budget_bytes().and_then(|bytes| usize::try_from(bytes / 16).ok()).unwrap_or(usize::MAX);
@@ -113,7 +113,7 @@ impl ClientLimits {
         backend::Limits { bytes_hard, bytes_soft: default.bytes_soft.min(bytes_hard / 2), ..default }
     }
 
-    pub fn raft_cache_bytes_max(&self) -> Option<u64> {
+    pub(crate) fn raft_cache_bytes_max(&self) -> Option<u64> {
         self.budget_bytes().map(|bytes| bytes / 16)
     }
 }

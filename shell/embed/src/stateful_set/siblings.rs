@@ -17,7 +17,7 @@ pub(crate) struct Search {
 
 impl StatefulSet {
     /// Queries the API server and DNS for the other pods, and blocks meanwhile. `listed` are the other members of `--initial-cluster`.
-    pub fn search(&self, listed: &[(String, Vec<String>)]) -> io::Result<Search> {
+    pub(crate) fn search(&self, listed: &[(String, Vec<String>)]) -> io::Result<Search> {
         let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
         let (spec, absent) = runtime.block_on(async { tokio::join!(self.read(), self.absent()) });
         let siblings = self.pods.siblings(spec.clone().ok(), listed, absent.as_deref().unwrap_or_default());

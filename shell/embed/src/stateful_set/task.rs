@@ -3,11 +3,11 @@
 use super::StatefulSet;
 use super::api::Api;
 use crate::bootstrap::peers::joining::HttpPeers;
-use crate::running::local;
+use crate::running::local::local;
 use grpc::{Mailbox, MailboxReceiver, NetPool, mailbox};
 use membership::stateful_set::Spec;
 use service::stateful_set::{Kubernetes, Pod, Report, Unreadable};
-use shared::{Member, PodStatus, ToNode};
+use shared::{Member, PodStatus};
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
@@ -166,7 +166,7 @@ impl Kubernetes for Shell {
             }
             Report::OwnRemoval => {
                 tracing::warn!("the other pods no longer list this member");
-                self.member.proposer.push(ToNode::FromPeers(node::Input::Removed, None));
+                self.member.proposer.push(node::Input::Removed);
             }
             Report::Rivals(ordinals) => self.show(|status| {
                 let rivals = self.names(&ordinals);

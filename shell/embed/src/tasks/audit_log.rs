@@ -19,15 +19,15 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 const FILTER_FLAGS: [&str; 2] = ["audit-exclude-prefixes", "audit-exclude-users"];
 
 #[derive(Clone)]
-pub(crate) struct AuditFlags {
-    pub path: PathBuf,
+pub struct AuditFlags {
+    pub(crate) path: PathBuf,
     level: Level,
     filter: Filter,
     rotation: Rotation,
 }
 
 impl AuditFlags {
-    pub fn of(config: &Config) -> Result<Option<Self>, String> {
+    pub(crate) fn of(config: &Config) -> Result<Option<Self>, String> {
         let flags = &config.settings;
         let level = if flags.text("audit-level") == "all" { Level::All } else { Level::Writes };
         let [prefixes, users] = FILTER_FLAGS.map(|flag| flags.list(flag));
@@ -57,7 +57,7 @@ impl AuditFlags {
     }
 
     /// Opens the file. A wrong or read-only path is an error, but a full, failing or hung disk does not keep the member from starting.
-    pub fn open(&self, boot: &node::BootConfig) -> Result<OpenedAudit, String> {
+    pub(crate) fn open(&self, boot: &node::BootConfig) -> Result<OpenedAudit, String> {
         let data_dirs = Vec::from_iter([boot.data_dir.clone()].into_iter().chain(boot.wal_dir.clone()));
         let check_space = move |path: &Path, bytes| objects::check_reserve(path, &data_dirs, bytes);
         let new_file = || AuditFile::new(self.path.clone(), self.rotation, Box::new(check_space.clone()));

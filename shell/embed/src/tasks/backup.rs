@@ -22,14 +22,14 @@ const ROLLBACK_CHECK_WAIT: Duration = Duration::from_secs(1);
 
 /// The checked `--backup-*` flags.
 #[derive(Clone)]
-pub(crate) struct BackupFlags {
+pub struct BackupFlags {
     target: objects::Target,
     settings: archive::Settings,
 }
 
 impl BackupFlags {
     /// `None` without `--backup-url`.
-    pub fn of(config: &config::Config) -> Result<Option<Self>, String> {
+    pub(crate) fn of(config: &config::Config) -> Result<Option<Self>, String> {
         let url = config.settings.text("backup-url");
         if url.is_empty() {
             return Ok(None);
@@ -63,7 +63,7 @@ impl BackupFlags {
     }
 
     /// Opens the target, which needs no network.
-    pub fn open(&self, boot: &node::BootConfig, peer_urls: &[String]) -> Result<OpenedBackup, String> {
+    pub(crate) fn open(&self, boot: &node::BootConfig, peer_urls: &[String]) -> Result<OpenedBackup, String> {
         let dirs: Vec<_> =
             [Some(&boot.data_dir), boot.wal_dir.as_ref()].into_iter().flatten().cloned().collect();
         let store =

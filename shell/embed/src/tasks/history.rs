@@ -1,7 +1,7 @@
 //! Fetches the hashes by which the runtime compares this member's keys with its peers'.
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use node::{Completion, HashRequest, HashResults, PeerHash};
+use node::{HashRequest, HashResults, Input, PeerHash};
 use service::Host;
 use std::pin::pin;
 use std::rc::Rc;
@@ -38,7 +38,7 @@ pub(crate) async fn serve(local: Rc<Local>, mut requests: grpc::MailboxReceiver<
                     fetching.await
                 }
             };
-            local.member().proposer.complete(Completion::Hashes(results));
+            local.member().proposer.push(Input::Hashes(results));
         }
     }
 }

@@ -83,18 +83,13 @@ const USES: [&str; 3] = ["client", "peer", "peer_client"];
 impl Checker {
     /// Makes the first check.
     pub fn new(options: &Options, member: &Arc<Member>) -> Self {
-        let mut settings = options.extensions.settings.examined.clone();
+        let mut settings = options.examined.clone();
         if let TokenKind::Jwt(tokens) = &options.logins.tokens {
             settings.extend(tokens.public_fingerprint().map(|it| ("jwt-public-key", it)));
         }
         let data_dir = &options.boot.data_dir;
         let wal_dir = options.boot.wal_dir.clone().unwrap_or_else(|| data_dir.join("member/wal"));
-        let files = options
-            .extensions
-            .settings
-            .read_at_start
-            .iter()
-            .map(|(flag, file)| (*flag, gostd::arg::to_path(file)));
+        let files = options.read_at_start.iter().map(|(flag, file)| (*flag, gostd::arg::to_path(file)));
         let checker = Self {
             read_at_start: files.map(|(flag, path)| (flag, path.clone(), content_hash(&path))).collect(),
             member: member.clone(),

@@ -13,7 +13,7 @@ const PAUSES: [Duration; 2] = [Duration::from_millis(2), Duration::from_millis(2
 
 /// The checked `--standby-*` flags.
 #[derive(Clone)]
-pub(crate) struct StandbyFlags {
+pub struct StandbyFlags {
     target: objects::Target,
     settings: FollowerSettings,
     lag_ns_max: u64,
@@ -22,7 +22,7 @@ pub(crate) struct StandbyFlags {
 
 impl StandbyFlags {
     /// `None` without `--standby-url`.
-    pub fn of(config: &config::Config) -> Result<Option<Self>, String> {
+    pub(crate) fn of(config: &config::Config) -> Result<Option<Self>, String> {
         let (flags, url) = (&config.settings, config.settings.text("standby-url"));
         if url.is_empty() {
             let given = ["standby-identity", "standby-timeline"]
@@ -55,7 +55,7 @@ impl StandbyFlags {
     }
 
     /// Opens the target, which needs no network.
-    pub fn open(&self, boot: &node::BootConfig) -> Result<OpenedStandby, String> {
+    pub(crate) fn open(&self, boot: &node::BootConfig) -> Result<OpenedStandby, String> {
         let store = self.target.open().map_err(|error| format!("--standby-url: {error}"))?;
         let (mut flags, mut nonce) = (self.clone(), [0; 8]);
         flags.settings.snap_dir = boot.data_dir.join("member/snap");
@@ -123,9 +123,9 @@ impl FollowerHost for Host {
         self.0.upgrade()?.view()
     }
 
-    fn complete(&self, completion: node::Completion) {
+    fn submit(&self, input: node::Input) {
         if let Some(member) = self.0.upgrade() {
-            member.proposer.complete(completion);
+            member.proposer.push(input);
         }
     }
 

@@ -7,13 +7,12 @@ use std::path::Path;
 use std::rc::Rc;
 use v3rpc::Local;
 
-/// Go etcd ignores other files in `member`.
-const PEERS_FILE: &str = "member/v2-peers";
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
 /// Starts the tasks on this thread; `serves` is `--enable-v2`.
 pub(crate) fn spawn(local: Rc<Local>, data_dir: &Path, serves: bool) {
-    let (path, mut text) = (data_dir.join(PEERS_FILE), String::new());
+    let path = vfs::PrivateFile::V2Peers.path(data_dir);
+    let mut text = String::new();
     // Without the file, peers are unknown until they respond.
     if File::open(&path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_string(&mut text)).is_ok() {
         local.capabilities().load(&text);

@@ -1,6 +1,7 @@
 //! The tasks that need a writable member: creating the root user, and the continuous backup. A standby starts them on promotion.
 
-use crate::running::{StartError, local};
+use crate::error::StartError;
+use crate::running::local::local;
 use crate::tasks::backup::{Backup, OpenedBackup};
 use crate::tasks::root_user;
 use grpc::{Mailbox, NetPool, mailbox};
@@ -68,7 +69,7 @@ impl Writers {
             if super::standby::await_promotion(&standby)
                 && let Err(error) = self.begin()
             {
-                member.proposer.push(ToNode::BackendFailed(error.to_string()));
+                member.proposer.push(ToNode::ThreadFailed(error.to_string()));
             }
         };
         Ok(unwind::spawn_thread("promotion", wait).map(drop)?)

@@ -102,7 +102,7 @@ fn consensus(page: &mut Page, sources: &Sources<'_>) {
         "oxetcd_history_suspended",
         "Whether the member serves nothing because no quorum agrees with its history.",
     )
-    .value(u64::from(sources.member.standing() == node::Standing::Suspended));
+    .value(u64::from(sources.member.is_suspended()));
     let is_sealed = sources.member.view().is_some_and(|view| service::seal::reason(&view).is_some());
     page.gauge("oxetcd_sealed", "Whether a switchover has sealed the member's cluster.")
         .value(u64::from(is_sealed && !sources.member.is_standby()));

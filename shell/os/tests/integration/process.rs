@@ -42,7 +42,7 @@ fn a_page_that_cannot_be_read_ends_the_process_with_file_and_offset() {
     let child = start("a_page_that_cannot_be_read_ends_the_process_with_file_and_offset");
     let cut = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("cut-{}/db", child.id()));
     let output = child.wait_with_output().unwrap();
-    let note = std::fs::read_to_string(cut.with_file_name(vfs::UNREADABLE_PAGE_FILE));
+    let note = std::fs::read_to_string(cut.with_file_name(vfs::PrivateFile::UnreadablePage.name()));
     drop(std::fs::remove_dir_all(cut.parent().unwrap()));
     assert_eq!(note.unwrap(), "8207");
     let text = String::from_utf8(output.stderr).unwrap();

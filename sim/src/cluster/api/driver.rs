@@ -5,7 +5,7 @@ use super::world::Phase;
 use crate::cluster::{Cluster, Text};
 use crate::excuses::SHORT_RAFT_LOG;
 use crate::machine::Seen;
-use node::{Completion, Input};
+use node::{Input, Submission};
 use std::rc::Rc;
 
 /// Members differ by a factor of up to 16, so that a follower can be ahead of its leader.
@@ -20,13 +20,13 @@ impl Cluster {
     pub(in crate::cluster) fn limit_clients(&mut self, place: usize) {
         let Some(world) = &self.world else { return };
         if world.ages && self.plan.uses_api {
-            super::episodes::policy_for_aging(&mut self.nodes[place].policy);
+            super::episodes::set_flags_for_aging(&mut self.nodes[place].flags);
         }
         let overload = service::overload::Overload::new(world.limits.clients(), &self.shape.flags.limits);
-        self.nodes[place].features.offload = Some(overload.offload());
+        self.nodes[place].links.offload = Some(overload.offload());
         self.nodes[place].overload.set(Some(overload));
         let audit_log = super::audit_log::AuditLog::default();
-        self.nodes[place].features.receipts = Some(audit_log.auditor.clone());
+        self.nodes[place].links.receipts = Some(audit_log.auditor.clone());
         world.audit_logs.borrow_mut().insert(place, audit_log);
     }
 
@@ -108,14 +108,15 @@ impl Cluster {
                 if self.stateful_set.is_some() {
                     host.note_acknowledgements(machine.member());
                 }
-                host.withdrawn.take().into_iter().for_each(|id| machine.complete(Completion::Withdrawn(id)));
+                host.withdrawn.take().into_iter().for_each(|id| machine.tell(Input::Withdrawn(id)));
             }
             if let Some(machine) = node.awake(self.now)
                 && !host.queue.borrow().is_empty()
             {
                 machine.pass_to(self.now);
                 for input in host.queue.take() {
-                    if let Input::Propose { id, .. } | Input::ProposeChange { id, .. } = input
+                    if let Input::Request(id, Submission::Propose(_))
+                    | Input::Request(id, Submission::ProposeChange(_)) = input
                         && machine.member().status().leader.is_none()
                     {
                         host.parked.borrow_mut().insert(id);

@@ -19,7 +19,7 @@ use super::client::Client;
 use super::executor::Boxed;
 use super::host::SimHost;
 use crate::cluster::clients::EPISODE_PREFIX;
-pub use aging::{age, policy_for_aging};
+pub use aging::{age, set_flags_for_aging};
 use api::{ApiError, Code, error};
 pub use maintenance::{checked_status, read_backend};
 use proto::etcdserverpb::PutRequest;

@@ -12,10 +12,10 @@ use auth::Tokens;
 use bytes::Bytes;
 use lease::Lessor;
 use membership::address::Link;
-use node::{Failure, Input, PeerHash, View};
+use node::{Failure, Input, PeerHash, Submission, View};
 use service::peer::{PeerError, PeerRequest, PeerResponse};
 use service::switchover::Support;
-use service::{Authenticator, Clock, Error, Event, Host, Login, Result, Settings, Submission};
+use service::{Authenticator, Clock, Error, Event, Host, Login, Result, Settings};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -184,7 +184,7 @@ impl SimHost {
 
     /// Some clients never log in again, so a snapshot that has no change of the auth store must not end a token.
     fn check_tokens_are_kept(&self, view: &View) {
-        let life_ns = node::Policy::default().token_life_ns;
+        let life_ns = node::BootConfig::default().token_life_ns;
         for (prefix, (accepted_at, revision)) in self.app_tokens.take() {
             let is_valid = view.state.auth.revision() == revision && self.now() < accepted_at + life_ns;
             if is_valid && self.token_user(&prefix).is_none() {
@@ -321,20 +321,13 @@ impl Host for SimHost {
         if matches!(submission, Submission::Propose(_)) && self.backlogged_until.get() > self.now() {
             return Err(Failure::TooManyRequests);
         }
-        if matches!(submission, Submission::Propose(_) | Submission::ProposeChange(_))
+        if submission.is_write()
             && let Some(rpc) = self.world.rpcs.borrow_mut().get_mut(&self.world.executor.current())
         {
             rpc.proposed.push(id);
             rpc.record.proposes(id);
         }
-        self.queue.borrow_mut().push(match submission {
-            Submission::Propose(data) => Input::Propose { id, data },
-            Submission::ProposeChange(change) => Input::ProposeChange { id, change },
-            Submission::ReadIndex => Input::ReadIndex(id),
-            Submission::LeaseKeys(lease) => Input::LeaseKeys { id, lease },
-            Submission::Flush => Input::Flush(id),
-            Submission::Defragment => Input::Defragment(id),
-        });
+        self.queue.borrow_mut().push(Input::Request(id, submission));
         self.replies.borrow_mut().insert(id, None);
         let _awaited = Awaited { host: self, id };
         let reply = self.until(|| self.replies.borrow_mut().get_mut(&id)?.take()).await;

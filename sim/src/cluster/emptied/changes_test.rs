@@ -3,7 +3,7 @@
 use crate::cluster::script::{new_learner, run, scripted, voter_and_learner};
 use crate::cluster::{Cluster, SECOND_NS};
 use membership::Change;
-use node::Input;
+use node::{Input, Submission};
 use types::MemberId;
 
 /// A calm cluster whose first member leads. It plays Go etcd if `is_go`.
@@ -17,7 +17,7 @@ fn calm(members: u64, is_go: bool) -> Cluster {
 }
 
 fn change(cluster: &mut Cluster, change: Change) {
-    cluster.request(0, |id| Input::ProposeChange { id, change: Box::new(change) }).unwrap();
+    cluster.request(0, |id| Input::Request(id, Submission::ProposeChange(Box::new(change)))).unwrap();
     cluster.run_for(SECOND_NS / 4).unwrap();
     cluster.follow_membership();
 }
@@ -138,7 +138,7 @@ fn an_outdated_member_list_is_no_proof_of_a_lost_quorum() {
         for place in [3, 4] {
             cluster.empty(place, 0);
             // Without a leader, only the member that lost its disk later can tell.
-            let list = cluster.nodes[place].features.returns_to.as_mut().unwrap();
+            let list = cluster.nodes[place].returns_to.as_mut().unwrap();
             list.retain(|member| member.id != missing || !has_leader && place == 4);
         }
         assert_recovers(cluster, 5);

@@ -1,7 +1,6 @@
 use super::*;
 use crate::cluster::script::{calm, run as run_for};
 use crate::sweep::{assert_occurred, ci_sweep_with};
-use node::Standing;
 
 /// A calm cluster of three whose followers have been emptied, and its leader.
 fn with_emptied(followers: usize) -> (Cluster, usize) {
@@ -36,7 +35,7 @@ fn an_emptied_member_completes_no_quorum_until_the_third_is_back() {
     let committed = cluster.checker.last_committed();
     run_for(&mut cluster, 28);
     assert_eq!(cluster.checker.last_committed(), committed);
-    assert_eq!(cluster.nodes[emptied].standing, Standing::Starting);
+    assert!(cluster.nodes[emptied].standing.is_starting());
     run_for(&mut cluster, 10);
     assert!(cluster.nodes.iter().all(|node| node.serves()));
 }

@@ -5,7 +5,6 @@ use crate::cluster::{Cluster, SECOND_NS, Text};
 use crate::shape::{DATA_DIR, pick};
 use backend::Bucket;
 use bytes::Bytes;
-use node::Standing;
 use prost::Message as _;
 use proto::mvccpb::KeyValue;
 use std::path::Path;
@@ -49,7 +48,7 @@ impl Cluster {
         let span_ns = 30 * SECOND_NS + self.plan.features.hash_retry_ns();
         self.wait_for(span_ns, "a member with a foreign database comes to no verdict", |it| {
             let node = &it.nodes[place];
-            let is_suspended = node.is_up() && node.standing == Standing::Suspended;
+            let is_suspended = node.is_up() && node.standing.is_suspended();
             (node.is_fenced || node.serves() || is_suspended && it.plan.features.has_corruption_checks)
                 && it.nodes.iter().filter(|node| node.serves()).count() > voters.len() / 2
         })

@@ -66,9 +66,9 @@ fn a_follower_needs_one_equal_hash_however_many_lineages_there_are() {
     let revision = it.nodes[it.leader().unwrap()].view.as_ref().unwrap().state.store.revision() - 1;
     propose(&mut it, &Request::Compact(CompactionRequest { revision, physical: false }), 1);
     run(&mut it, 32);
-    assert_eq!(it.nodes[4].standing, node::Standing::Starting);
+    assert!(it.nodes[4].standing.is_starting());
     run(&mut it, 10);
-    assert_eq!(it.nodes[4].standing, node::Standing::Serving);
+    assert!(it.nodes[4].standing.is_serving());
 }
 
 #[test]

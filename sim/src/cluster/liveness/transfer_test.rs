@@ -4,7 +4,7 @@ use super::scene::*;
 use super::*;
 use crate::cluster::script::swap_to_go;
 use crate::request::encode;
-use node::Input;
+use node::{Input, Submission};
 use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest};
 
 const SLOW_NS: u64 = 1300 * MS;
@@ -143,7 +143,10 @@ fn leases_expire_between_transfers_that_fail() {
     scene.cluster.kill((scene.first + 1) % 3, None);
     let lease_grant = Some(LeaseGrantRequest { id: 1 << 40, ttl: 2 });
     let grant = InternalRaftRequest { lease_grant, ..InternalRaftRequest::default() };
-    scene.cluster.request(scene.first, |id| Input::Propose { id, data: encode(id, grant) }).unwrap();
+    scene
+        .cluster
+        .request(scene.first, |id| Input::Request(id, Submission::Propose(encode(id, grant))))
+        .unwrap();
     scene.load(450 * MS);
     assert!(scene.machine(0).member().applier().leases().iter().count() > 0);
     for _ in 0..4000 {

@@ -109,7 +109,7 @@ impl Cluster {
     /// A member with peers goes on to recover from them. A sole one exits, and its operator finds the `whole` WAL.
     fn expect_lost_wal(&mut self, place: usize, whole: MemDisk, what: &str) -> Result<(), Text> {
         let rejection = self.rejection_of(place, &self.nodes[place].disk);
-        if rejection.is_none_or(|rejection| rejection.directory != Directory::WalLost) {
+        if rejection.is_none_or(|rejection| Directory::after(&rejection) != Directory::WalLost) {
             return Err(format!("{} does not notice {what}", self.nodes[place].name).into());
         }
         if self.nodes.len() == 1 {
@@ -145,7 +145,7 @@ impl Cluster {
             }
             return self.salvage(place);
         }
-        if rejection.directory == Directory::WalLost {
+        if Directory::after(&rejection) == Directory::WalLost {
             self.count("recoveries for lack of proof");
             self.note_lost_wal(place);
         }

@@ -1,13 +1,14 @@
 //! The apply stage: applies committed entries, and schedules backend commits, compactions and snapshots.
 
+use crate::config::BootConfig;
+use crate::event::{Event, Events};
+use crate::io::{Failure, Reply};
 use crate::member::applying::compactions::Compactions;
 use crate::member::applying::growth::{Growth, Sizes, Wait};
 use crate::member::durability::wal_budget::WalBudget;
-use crate::member::event::{Event, Events};
 use crate::member::integrity::history::digest::{Digest, Lineage, Point, access_of, stamp_of};
 use crate::member::integrity::history::file::Checkpoint;
 use crate::member::internal::alarms::FIRST_TERM;
-use crate::member::io::{Failure, Reply, Settings};
 use crate::member::queues::Queues;
 use apply::{Answer, Applier, Effect, Refusal, TokensOf};
 use auth::Tokens;
@@ -16,7 +17,7 @@ use lease::Lessor;
 use proto::raftpb::{self, ConfChange, ConfState, Entry, EntryType, SnapshotMetadata};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use types::{LeaseId, LogIndex, RequestId, Term};
+use types::{LeaseId, LogIndex, MemberId, RequestId, Term};
 
 /// A snapshot that waits for the backend to hold its state durably.
 struct PendingSnapshot {
@@ -56,7 +57,8 @@ struct Defragmentations {
 /// Feeds committed entries to the `Applier`, and produces the tasks of the backend writer.
 pub struct ApplyStage {
     applier: Applier,
-    settings: Settings,
+    config: BootConfig,
+    own: MemberId,
     waiting: VecDeque<Entry>,
     tasks: Vec<Task>,
     commits_in_flight: usize,
@@ -102,23 +104,23 @@ const LEASE_KEYS_FIELD: u32 = 5;
 
 impl ApplyStage {
     pub fn limit_buffer(&mut self, limits: backend::Limits) {
-        self.settings.limits = limits;
+        self.config.limits = limits;
     }
 
-    /// The stage over `applier`; the newest snapshot in the WAL is at `last_snapshot`. `lessor` knows no lease yet.
-    pub fn new(applier: Applier, settings: Settings, last_snapshot: LogIndex, lessor: Lessor) -> Self {
-        let lessor = lessor.with_keys(applier.leases().attached().clone());
+    /// The stage over `applier`; the newest snapshot in the WAL is at `last_snapshot`.
+    pub fn new(applier: Applier, config: BootConfig, own: MemberId, last_snapshot: LogIndex) -> Self {
+        let lessor = Lessor::new(config.checkpoints_leases).with_keys(applier.leases().attached().clone());
         for lease in applier.leases().iter() {
             // As in etcd, whose members may have had other timing flags before.
             let ttl = lease.ttl.max(applier.min_lease_ttl());
             lessor.grant(LeaseId(lease.id), ttl, lease.remaining_ttl, 0);
         }
-        let tokens = Arc::new(Tokens::new(settings.policy.token_life_ns));
+        let tokens = Arc::new(Tokens::new(config.token_life_ns));
         let ((LogIndex(index), Term(term)), revision) = (applier.applied(), applier.revision());
         Self {
             digest: Digest::new(Lineage::default(), Point { index, term, revision, ..Point::default() }),
             applier,
-            settings,
+            own,
             waiting: VecDeque::new(),
             tasks: Vec::new(),
             commits_in_flight: 0,
@@ -139,7 +141,8 @@ impl ApplyStage {
             tokens,
             drops_v2_keys: false,
             events: Events::default(),
-            applied_events: None,
+            applied_events: config.reports_applied.then(Events::default),
+            config,
             unfinished: None,
             costliest: None,
             lease_keys: BTreeMap::new(),
@@ -216,7 +219,7 @@ impl ApplyStage {
     }
 
     fn other_voters(&self) -> usize {
-        self.applier.cluster().voter_set().without(self.settings.own).len()
+        self.applier.cluster().voter_set().without(self.own).len()
     }
 
     /// Commits the removal of another voter at once, and holds its reply until then, as etcd does. The WAL fsyncs no commit
@@ -281,7 +284,7 @@ impl ApplyStage {
     }
 
     fn is_buffer_full(&self) -> bool {
-        self.applier.buffered_bytes() >= self.settings.limits.bytes_hard as u64 || self.borrows_much()
+        self.applier.buffered_bytes() >= self.config.limits.bytes_hard as u64 || self.borrows_much()
     }
 
     fn growth_wait(&self) -> Option<Wait> {
@@ -308,7 +311,7 @@ impl ApplyStage {
 
     /// Whether the index must not change until a commit is done, because that could copy too much of it.
     fn borrows_much(&self) -> bool {
-        self.applier.borrowed_bytes() >= self.settings.limits.bytes_hard
+        self.applier.borrowed_bytes() >= self.config.limits.bytes_hard
     }
 
     /// Starts a backend commit or a snapshot if one is due.
@@ -332,14 +335,14 @@ impl ApplyStage {
     pub fn wake_at(&self) -> Option<u64> {
         // A commit in progress needs no timer: its completion wakes the stage.
         let cut_at = self.dirty_since.filter(|_| self.commits_in_flight == 0);
-        let cut_at = cut_at.map(|since| since + self.settings.limits.interval_ns);
+        let cut_at = cut_at.map(|since| since + self.config.limits.interval_ns);
         cut_at.into_iter().chain(self.compactions.wake_at()).min()
     }
 
     /// Does a bounded part of a compaction's index work; true while more is left (contract C9).
     pub fn step_compaction(&mut self, now: u64) -> bool {
         self.begin_next_compaction();
-        let limits = (self.borrows_much(), self.settings.compaction_batch_limit);
+        let limits = (self.borrows_much(), self.config.compaction_batch_limit);
         if let Some(task) = self.compactions.step(&mut self.applier, &mut self.events, limits, now) {
             self.tasks.push(Task::Compact(task));
             self.start_defragmentation();
@@ -399,7 +402,7 @@ impl ApplyStage {
             {
                 growth.reserve_room_for_copy(Sizes::of(&self.applier));
             }
-            self.tasks.push(Task::Defragment(self.settings.defragmentation));
+            self.tasks.push(Task::Defragment(self.config.defragmentation));
             self.maintenance_begins();
         }
     }
@@ -553,7 +556,7 @@ impl ApplyStage {
         Queues {
             committed_bytes: self.waiting.iter().rev().skip(1).map(bytes).sum(),
             buffered_bytes: self.applier.buffered_bytes(),
-            buffered_bytes_max: self.settings.limits.bytes_hard as u64,
+            buffered_bytes_max: self.config.limits.bytes_hard as u64,
             commits: self.commits_in_flight,
             waiting_requests: self.barriers.len() + in_progress.len() + waiting.len(),
             maintenance_tasks: self.tasks.iter().filter(|task| !matches!(task, Task::Commit(_))).count(),
@@ -638,7 +641,7 @@ impl ApplyStage {
 
     fn cut_if_due(&mut self, now: u64) {
         let Some(since) = self.dirty_since else { return };
-        let limits = &self.settings.limits;
+        let limits = &self.config.limits;
         let is_old = now >= since + limits.interval_ns;
         let is_large = self.applier.buffered_operations() >= limits.operations
             || self.applier.buffered_bytes() >= limits.bytes_soft as u64;
@@ -657,7 +660,7 @@ impl ApplyStage {
         if self.has_hurried {
             self.applier.hurry_maintenance();
         }
-        self.applier.set_stamp(stamp_of(self.settings.own, self.digest.anchor));
+        self.applier.set_stamp(stamp_of(self.own, self.digest.anchor));
         let frozen = self.applier.freeze();
         self.dirty_since = None;
         self.commits_in_flight += 1;
@@ -666,7 +669,7 @@ impl ApplyStage {
 
     fn snapshot_if_due(&mut self, now: u64) {
         let (index, term) = self.applier.applied();
-        let has_reached_count = index.0 - self.last_snapshot.0 > self.settings.snapshot_count;
+        let has_reached_count = index.0 - self.last_snapshot.0 > self.config.snapshot_count;
         let is_due = has_reached_count
             || self.wal_budget.needs_snapshot(now)
             || self.is_snapshot_requested
@@ -699,7 +702,7 @@ impl ApplyStage {
         let conf_state: ConfState = cluster.conf_state();
         let snapshot = raftpb::Snapshot {
             // Limit the v2 event history: its 1,000 events may be far larger than the keys, and saving makes several copies.
-            data: Some(self.applier.v2_store().to_json_within(self.settings.limits.bytes_hard).into()),
+            data: Some(self.applier.v2_store().to_json_within(self.config.limits.bytes_hard).into()),
             metadata: SnapshotMetadata { conf_state, index: index.0, term: term.0 },
         };
         (snapshot, Checkpoint::of(&self.digest))

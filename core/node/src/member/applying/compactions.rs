@@ -3,7 +3,7 @@
 //! One runs at a time: first in the key index, then in the backend. Of those accepted meanwhile only the newest runs, because
 //! it deletes all that the others would. A member that replays a day of compactions therefore holds one keep set.
 
-use crate::member::event::{Event, Events};
+use crate::event::{Event, Events};
 use apply::Applier;
 use backend::{Compaction, CompactionHash};
 use mvcc::IndexCompaction;

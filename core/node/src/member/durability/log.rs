@@ -1,5 +1,6 @@
 //! The WAL stage: appends one batch at a time, saves local snapshots (contract C2), and purges old files.
 
+use crate::error::WalError;
 use crate::member::durability::reclaiming_disk::{Expendable, ReclaimingDisk};
 use crate::member::durability::small_file::SmallFile;
 use crate::member::durability::wal_repair::{Finding, LogFiles};
@@ -79,7 +80,7 @@ pub(crate) enum LogEvent {
 }
 
 /// The end of a job. After an error the WAL's state on disk is unknown, and the member must stop.
-pub(super) type Done = (Box<Wal>, Result<LogEvent, String>);
+pub(super) type Done = (Box<Wal>, Result<LogEvent, WalError>);
 
 /// Runs WAL tasks one at a time. Invariant: `wal` is `None` exactly while a job owns it.
 pub struct LogStage {
@@ -157,7 +158,7 @@ impl LogStage {
     }
 
     /// Takes the WAL back from a job that has ended.
-    pub(super) fn finish(&mut self, (wal, result): Done) -> Result<LogEvent, String> {
+    pub(super) fn finish(&mut self, (wal, result): Done) -> Result<LogEvent, WalError> {
         *self.files.synced.lock() = wal.synced();
         self.wal = Some(wal);
         if let Ok(LogEvent::SnapshotSaved { metadata, set_aside, .. }) = &result {
@@ -190,11 +191,11 @@ impl LogStage {
                     }),
                     entries => entries,
                 };
-                (wal, entries.map(LogEvent::Read).map_err(|error| error.to_string()))
+                (wal, entries.map(LogEvent::Read).map_err(WalError::from))
             }),
             LogTask::Leave(corrupt) => Job::new(move |cx| async move {
                 let left = wal.leave(&cx, corrupt).await;
-                (wal, left.map(|()| LogEvent::Unawaited).map_err(|error| error.to_string()))
+                (wal, left.map(|()| LogEvent::Unawaited).map_err(WalError::from))
             }),
             LogTask::EndRecovery(path) => Job::new(move |cx| async move {
                 let mut removed = disk.remove_file(&path).or_else(|error| match error.kind {
@@ -204,7 +205,7 @@ impl LogStage {
                 if let (Ok(()), Some(dir)) = (&removed, path.parent()) {
                     removed = cx.sync_dir(dir).await;
                 }
-                (wal, removed.map(|()| LogEvent::Recovered).map_err(|error| error.to_string()))
+                (wal, removed.map(|()| LogEvent::Recovered).map_err(WalError::from))
             }),
             LogTask::Overwrite(file) => Job::new(move |_| async move {
                 let _ = file.write();
@@ -219,7 +220,7 @@ impl LogStage {
                 if closed.is_ok() {
                     closed = wal.sync(&cx).await;
                 }
-                (wal, closed.map(|()| LogEvent::Closed).map_err(|error| error.to_string()))
+                (wal, closed.map(|()| LogEvent::Closed).map_err(WalError::from))
             }),
             LogTask::Snapshot { hard_state, snapshot, until } => Job::new(move |cx| async move {
                 let dir = SnapDir { disk: &*disk, files: &files, retention };
@@ -237,15 +238,15 @@ async fn save_batch(
     snap_dir: &Path,
     wal: &mut Wal,
     persist: raft::Persist,
-) -> Result<LogEvent, String> {
+) -> Result<LogEvent, WalError> {
     let raft::Persist { hard_state, snapshot, entries, completion, .. } = persist;
     if let Some(snapshot) = &snapshot {
         // The received database is on disk already. The WAL record is the commit point: boot installs the database only if it finds that
         // record.
-        snap::save(cx, disk, snap_dir, snapshot).await.map_err(|error| error.to_string())?;
+        snap::save(cx, disk, snap_dir, snapshot).await?;
     }
     let record = snapshot.as_ref().map(record_of);
-    append(cx, wal, record.as_ref(), &entries, hard_state).await.map_err(|error| error.to_string())?;
+    append(cx, wal, record.as_ref(), &entries, hard_state).await?;
     Ok(LogEvent::Persisted(completion))
 }
 
@@ -292,7 +293,7 @@ async fn save_snapshot(
     snapshot: &raftpb::Snapshot,
     until: LogIndex,
     corrupt: Option<SegmentName>,
-) -> Result<LogEvent, String> {
+) -> Result<LogEvent, WalError> {
     let SnapDir { disk, files, retention } = *dir;
     let (path, record) = (&files.snap_dir, record_of(snapshot));
     let (name, previous) = (name_of(&record), files.snapshot.lock().take());
@@ -306,14 +307,14 @@ async fn save_snapshot(
             let member = path.parent().unwrap_or(path);
             let _ = vfs::Aside::new(member).keep(cx, disk, &path.join(name.to_string())).await;
         }
-        snap::save(cx, disk, path, snapshot).await.map_err(|error| error.to_string())?;
+        snap::save(cx, disk, path, snapshot).await?;
     }
     *files.snapshot.lock() = Some(name);
     let saved = wal.save_snapshot(cx, Some(hard_state), &record).await;
-    saved.map_err(|error| error.to_string())?;
+    saved?;
     let mut set_aside = None;
     if let Some(corrupt) = corrupt
-        && wal.release_corrupt(cx, corrupt, &record).await.map_err(|error| error.to_string())?
+        && wal.release_corrupt(cx, corrupt, &record).await?
     {
         set_aside = wal.set_aside(cx, corrupt, retention.wals == 0).await.is_ok().then_some(corrupt);
     }

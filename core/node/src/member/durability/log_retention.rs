@@ -3,8 +3,8 @@
 //! A leader knows how far each member is. A follower keeps the log for the peers that it is not connected to, because it may be
 //! the leader when they return.
 
+use crate::event::Event;
 use crate::member::durability::wal_repair::LogFiles;
-use crate::member::event::Event;
 use crate::member::replica::Replica;
 use raft::Role;
 use std::collections::{BTreeMap, VecDeque};
@@ -138,7 +138,7 @@ impl LogRetention {
 
     /// Returns the last entry that no member needs.
     fn review(&mut self, replica: &mut Replica, now: u64) -> LogIndex {
-        let (own, is_leader) = (replica.settings.own, replica.raft.status().role == Role::Leader);
+        let (own, is_leader) = (replica.own, replica.raft.status().role == Role::Leader);
         let mut former = std::mem::take(&mut self.peers);
         let others: Vec<_> = replica.raft.progress().iter().map(|it| (MemberId(it.id), it.matched)).collect();
         for (member, matched) in others.into_iter().filter(|(member, _)| *member != own) {

@@ -1,12 +1,12 @@
 //! Between Raft and the WAL: one batch at a time, and one fsync in flight (contract C3).
 
+use crate::error::Fatal;
+use crate::event::{Event, SnapshotInstall};
 use crate::member::durability::log::{LogEvent, LogStage, LogTask};
 use crate::member::durability::transfer::Transfers;
 use crate::member::durability::wal_repair::{LogFiles, WalRepair};
 use crate::member::durability::wal_turn::{TurnEnd, WalTurn};
-use crate::member::event::{Event, SnapshotInstall};
 use crate::member::integrity::lost_log;
-use crate::member::io::{Note, Output};
 use crate::member::leadership::ticker::WalLoad;
 use crate::member::replica::Replica;
 use crate::member::supervisor::Evidence;
@@ -14,13 +14,12 @@ use prost::Message as _;
 use proto::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, Snapshot};
 use std::sync::Arc;
 use types::LogIndex;
-use vfs::Effect;
 
 /// After an fsync, reads of the WAL go before the next batch for half as long as it took, and at most this long.
 const READS_FIRST_NS_MAX: u64 = 100_000_000;
 
-/// Where the job of the stage is.
-enum Turn {
+/// How far the job of the stage has come.
+enum Progress {
     /// There is none.
     Idle,
     /// Its next turn has not begun.
@@ -29,8 +28,6 @@ enum Turn {
     Offered(WalTurn),
     /// The driver runs it.
     Lent,
-    /// It has run here up to an effect, which the driver is to perform or, once that is `None`, performs.
-    Waits(WalTurn, Option<Effect>),
     /// The member has ended. The job keeps the WAL's locks until the member is dropped.
     Abandoned { _turn: WalTurn },
 }
@@ -39,10 +36,8 @@ enum Turn {
 pub(crate) struct Persistence {
     stage: LogStage,
     repair: WalRepair,
-    turn: Turn,
-    /// See [`crate::Features::runs_wal_turns`].
-    pub lends_turns: bool,
-    /// When the turn or effect in flight was handed over.
+    turn: Progress,
+    /// When the turn in flight was handed over.
     began_at: Option<u64>,
     /// When the fsync that has finished since the last pass was handed to the driver.
     last_began_at: Option<u64>,
@@ -57,8 +52,7 @@ impl Persistence {
         Self {
             stage,
             repair: WalRepair::default(),
-            turn: Turn::Idle,
-            lends_turns: false,
+            turn: Progress::Idle,
             began_at: None,
             last_began_at: None,
             last_fsync_ns: 0,
@@ -83,7 +77,7 @@ impl Persistence {
         self.stage.is_idle()
     }
 
-    /// How long the turn or effect in flight has taken.
+    /// How long the turn in flight has taken.
     pub fn waited_ns(&self, now: u64) -> u64 {
         self.began_at.map_or(0, |at| now.saturating_sub(at))
     }
@@ -134,7 +128,7 @@ impl Persistence {
         }
         if saves_removal {
             // The write precedes the messages of this pass, which announce the commit. It survives a kill without an fsync.
-            has_news |= self.write_before_sending(replica, transfers);
+            self.write_before_sending(replica);
         }
         // Queued after the batch, so that constant writes do not starve a lagging follower.
         self.take_read(replica) || has_news
@@ -146,40 +140,22 @@ impl Persistence {
         true
     }
 
-    fn write_before_sending(&mut self, replica: &mut Replica, transfers: &mut Transfers) -> bool {
-        if !self.lends_turns {
-            return self.run_here(replica, transfers);
-        }
+    fn write_before_sending(&mut self, replica: &mut Replica) {
         if let Some(mut turn) = self.next_turn() {
             turn.only_write();
-            self.turn = Turn::Due(turn);
+            self.turn = Progress::Due(turn);
             replica.outbox.hold_messages();
-        }
-        false
-    }
-
-    /// Takes the result of [`Output::PerformLog`].
-    pub fn performed(&mut self, replica: &mut Replica, transfers: &mut Transfers, result: vfs::Result<()>) {
-        match std::mem::replace(&mut self.turn, Turn::Idle) {
-            Turn::Waits(mut turn, None) => {
-                turn.resume(result);
-                self.end_turn(replica, transfers, turn);
-            }
-            other => self.turn = other,
-        }
-        if !self.lends_turns && !replica.outbox.has_yielded() {
-            self.run_here(replica, transfers);
         }
     }
 
     /// Whether [`Persistence::lend_turn`] has one.
     pub fn offers_turn(&self) -> bool {
-        matches!(self.turn, Turn::Offered(_))
+        matches!(self.turn, Progress::Offered(_))
     }
 
     pub fn lend_turn(&mut self) -> Option<WalTurn> {
-        match std::mem::replace(&mut self.turn, Turn::Lent) {
-            Turn::Offered(turn) => return Some(turn),
+        match std::mem::replace(&mut self.turn, Progress::Lent) {
+            Progress::Offered(turn) => return Some(turn),
             other => self.turn = other,
         }
         None
@@ -187,66 +163,40 @@ impl Persistence {
 
     /// Takes back the turn that the driver has run.
     pub fn returned(&mut self, replica: &mut Replica, transfers: &mut Transfers, turn: WalTurn) {
-        assert!(matches!(self.turn, Turn::Lent), "a turn returns to the boot that has lent it");
+        assert!(matches!(self.turn, Progress::Lent), "a turn returns to the boot that has lent it");
         if replica.is_over() {
-            self.turn = Turn::Abandoned { _turn: turn };
+            self.turn = Progress::Abandoned { _turn: turn };
             return;
         }
-        self.turn = Turn::Idle;
+        self.turn = Progress::Idle;
         self.end_turn(replica, transfers, turn);
         if !replica.is_over() {
             replica.outbox.release_messages();
         }
     }
 
-    /// Hands the driver its next turn or effect; returns whether Raft has news. That happens only here, at the end of a
-    /// pass, so that a leader sends heartbeats between the fsyncs of a snapshot.
-    pub fn advance(&mut self, replica: &mut Replica, transfers: &mut Transfers, now: u64) -> bool {
+    /// Offers the driver its next turn; returns whether Raft has news. That happens only here, at the end of a pass, so that
+    /// a leader sends heartbeats between the fsyncs of a snapshot.
+    pub fn advance(&mut self, replica: &mut Replica, now: u64) -> bool {
         self.take_tasks(replica);
-        let mut has_news = self.repair.advance(replica, &mut self.stage);
-        if !self.lends_turns {
-            has_news |= self.run_here(replica, transfers);
-        } else if !replica.is_over()
+        let has_news = self.repair.advance(replica, &mut self.stage);
+        if !replica.is_over()
             && let Some(turn) = self.next_turn()
         {
-            (self.turn, self.began_at) = (Turn::Offered(turn), Some(now));
-        }
-        if let Turn::Waits(_, effect) = &mut self.turn
-            && let Some(effect) = effect.take()
-        {
+            self.turn = Progress::Offered(turn);
             self.began_at = Some(now);
-            replica.outbox.push(Output::PerformLog(effect));
         }
         has_news
     }
 
     /// Takes the turn that can begin now.
     fn next_turn(&mut self) -> Option<WalTurn> {
-        match std::mem::replace(&mut self.turn, Turn::Idle) {
-            Turn::Idle => return self.stage.start(),
-            Turn::Due(turn) => return Some(turn),
+        match std::mem::replace(&mut self.turn, Progress::Idle) {
+            Progress::Idle => return self.stage.start(),
+            Progress::Due(turn) => return Some(turn),
             other => self.turn = other,
         }
         None
-    }
-
-    /// For a driver that performs only effects: works up to the next one. Returns whether Raft has news.
-    fn run_here(&mut self, replica: &mut Replica, transfers: &mut Transfers) -> bool {
-        let mut has_news = false;
-        while !replica.is_over()
-            && let Some(mut turn) = self.next_turn()
-        {
-            if let Some(effect) = turn.begin() {
-                self.turn = Turn::Waits(turn, Some(effect));
-                break;
-            }
-            self.end_turn(replica, transfers, turn);
-            if matches!(self.turn, Turn::Due(_)) {
-                break;
-            }
-            has_news = true;
-        }
-        has_news
     }
 
     fn end_turn(&mut self, replica: &mut Replica, transfers: &mut Transfers, turn: WalTurn) {
@@ -254,16 +204,10 @@ impl Persistence {
             self.last_began_at = Some(began_at);
         }
         match turn.end() {
-            TurnEnd::Unfinished(turn) => self.turn = Turn::Due(turn),
-            TurnEnd::Yielded(turn) => {
-                self.turn = Turn::Due(turn);
-                if !self.lends_turns {
-                    replica.outbox.yield_to_inputs();
-                }
-            }
+            TurnEnd::Unfinished(turn) => self.turn = Progress::Due(turn),
             TurnEnd::FsyncFailed(turn, error) => {
-                self.turn = Turn::Abandoned { _turn: turn };
-                replica.halt(format!("cannot fsync the WAL: {error}"));
+                self.turn = Progress::Abandoned { _turn: turn };
+                replica.halt(Fatal::WalFsync(error));
             }
             TurnEnd::Done(done) => match self.stage.finish(done) {
                 Ok(event) => {
@@ -272,7 +216,7 @@ impl Persistence {
                     }
                     take_event(replica, transfers, event);
                 }
-                Err(error) => replica.halt(format!("cannot write the WAL: {error}")),
+                Err(error) => replica.halt(Fatal::WalWrite(error)),
             },
         }
     }
@@ -289,11 +233,11 @@ fn take_event(replica: &mut Replica, transfers: &mut Transfers, event: LogEvent)
         LogEvent::Persisted(completion) => persisted(replica, transfers, completion),
         LogEvent::Read(entries) => {
             if let Err(error) = replica.raft.entries_read(&entries) {
-                replica.halt(error.to_string());
+                replica.halt(error);
             }
         }
         LogEvent::SnapshotSaved { metadata, until, .. } => {
-            replica.outbox.push(Output::Note(Note::SnapshotSaved(LogIndex(metadata.index))));
+            replica.events.push(Event::SnapshotSaved(LogIndex(metadata.index)));
             replica.raft.compact(Snapshot { data: None, metadata }, until);
         }
         LogEvent::Unawaited => {}
@@ -307,7 +251,7 @@ fn persisted(replica: &mut Replica, transfers: &mut Transfers, completion: raft:
     let snapshot = completion.snapshot();
     match replica.raft.persisted(completion) {
         Ok(messages) => transfers.send(replica, messages),
-        Err(error) => return replica.halt(error.to_string()),
+        Err(error) => return replica.halt(error),
     }
     if let Some(index) = snapshot {
         let term = replica.raft.term_of(index).unwrap_or_default();

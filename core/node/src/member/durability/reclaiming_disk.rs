@@ -74,7 +74,7 @@ impl Expendable {
 }
 
 /// In `member/`, like the checksum file.
-pub(crate) const INDEX_FILE_NAME: &str = "db.index";
+pub(crate) const INDEX_FILE_NAME: &str = vfs::PrivateFile::Index.name();
 
 /// A disk that removes expendable files and retries when a write finds it full. An fsync is never retried.
 pub(crate) struct ReclaimingDisk(pub Arc<Expendable>);

@@ -1,7 +1,7 @@
 //! Tracks the snapshots for peers: requested, in flight, delivered and failed.
 
 use crate::backoff::Backoff;
-use crate::member::io::{OutgoingSnapshot, Output};
+use crate::io::{OutgoingSnapshot, Output};
 use crate::member::replica::Replica;
 use apply::PrivateEntry;
 use bytes::Bytes;
@@ -102,7 +102,7 @@ impl Transfers {
             && replica.cluster().member(to).is_some()
             && replica.applied() >= index
         {
-            let (kind, from) = (MessageType::MsgSnap as i32, replica.settings.own.0);
+            let (kind, from) = (MessageType::MsgSnap as i32, replica.own.0);
             self.waiting.push(Message { r#type: kind, from, to: to.0, ..Message::default() });
         }
     }
@@ -193,7 +193,7 @@ impl Transfers {
         if !waiting.is_empty() {
             return LogIndex(0);
         }
-        let caught_up = LogIndex(index.0.saturating_sub(replica.settings.catch_up_entries))
+        let caught_up = LogIndex(index.0.saturating_sub(replica.config.catch_up_entries))
             .max(replica.apply.wal_budget.floor())
             .max(
                 replica

@@ -1,8 +1,8 @@
 //! Repair of a corrupt WAL segment or `.snap` file under a running member, whose state is still in memory: cut a new
 //! segment, take a snapshot that needs no older one, and only then set the corrupt files aside.
 
+use crate::event::Event;
 use crate::member::durability::log::LogStage;
-use crate::member::event::Event;
 use crate::member::replica::Replica;
 use parking_lot::Mutex;
 use snap::SnapshotName;

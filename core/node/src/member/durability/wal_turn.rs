@@ -1,18 +1,16 @@
 //! The part of a WAL job that a driver runs on another thread (contract C12).
 
 use crate::member::durability::log::Done;
-use parking_lot::Mutex;
 use vfs::{Effect, Job, Step};
 
 /// A WAL job, up to and including one fsync, rename or lock, with the reads and writes before and after it.
 ///
 /// The driver calls [`WalTurn::begin`], performs the effect if there is one, passes its result to [`WalTurn::resume`], and
-/// returns the turn in [`crate::Completion::WalTurn`]. Each of these steps may wait for the disk. The turn holds the WAL's
+/// returns the turn in [`crate::Input::WalTurn`]. Each of these steps may wait for the disk. The turn holds the WAL's
 /// files and their locks.
-// The mutex only keeps `Completion` `Sync`.
-pub struct WalTurn(Box<Mutex<Turn>>);
+pub struct WalTurn(Box<SteppedJob>);
 
-struct Turn {
+struct SteppedJob {
     job: Job<Done>,
     stop: Stop,
     /// The effect is left to the next turn.
@@ -36,10 +34,8 @@ enum Stop {
 
 /// How a turn has ended.
 pub(super) enum TurnEnd {
-    /// The job needs an effect.
+    /// The job needs an effect, or has yielded.
     Unfinished(WalTurn),
-    /// The job has yielded.
-    Yielded(WalTurn),
     /// The contents of the WAL are unknown, and the job must not go on.
     FsyncFailed(WalTurn, vfs::Error),
     Done(Done),
@@ -47,17 +43,17 @@ pub(super) enum TurnEnd {
 
 impl WalTurn {
     pub(super) fn new(job: Job<Done>) -> Self {
-        Self(Box::new(Mutex::new(Turn { job, stop: Stop::Ready, only_writes: false, has_synced: false })))
+        Self(Box::new(SteppedJob { job, stop: Stop::Ready, only_writes: false, has_synced: false }))
     }
 
     /// Makes the turn end before its effect.
     pub(super) fn only_write(&mut self) {
-        self.0.get_mut().only_writes = true;
+        self.0.only_writes = true;
     }
 
     /// Runs the job up to the effect that the driver is to perform; `None` if the turn is over without one.
     pub fn begin(&mut self) -> Option<Effect> {
-        let turn = self.0.get_mut();
+        let turn = &mut self.0;
         if matches!(turn.stop, Stop::Ready) {
             turn.step(Ok(()));
         }
@@ -80,7 +76,7 @@ impl WalTurn {
     /// # Panics
     /// Unless [`WalTurn::begin`] has returned an effect.
     pub fn resume(&mut self, result: vfs::Result<()>) {
-        let turn = self.0.get_mut();
+        let turn = &mut self.0;
         let Stop::Waits { is_fsync } = turn.stop else { panic!("a turn is resumed once, after its effect") };
         turn.has_synced = is_fsync;
         match result {
@@ -90,16 +86,26 @@ impl WalTurn {
         }
     }
 
+    /// Runs the whole turn on this thread.
+    pub fn run(&mut self, disk: &dyn vfs::Disk) {
+        if let Some(effect) = self.begin() {
+            let result = effect.perform(disk);
+            // The effect keeps the file open, and with it a lock that the job may take again.
+            drop(effect);
+            self.resume(result);
+        }
+    }
+
     /// Whether the turn has included an fsync.
     pub fn has_synced(&self) -> bool {
-        self.0.lock().has_synced
+        self.0.has_synced
     }
 
     pub(super) fn end(mut self) -> TurnEnd {
-        let turn = self.0.get_mut();
+        let turn = &mut self.0;
         turn.has_synced = false;
         match std::mem::replace(&mut turn.stop, Stop::Ready) {
-            Stop::Ready => TurnEnd::Yielded(self),
+            Stop::Ready => TurnEnd::Unfinished(self),
             Stop::Wants(effect) => {
                 turn.stop = Stop::Wants(effect);
                 TurnEnd::Unfinished(self)
@@ -111,7 +117,7 @@ impl WalTurn {
     }
 }
 
-impl Turn {
+impl SteppedJob {
     fn step(&mut self, resume: vfs::Result<()>) {
         self.stop = match self.job.step(resume) {
             Step::Perform(effect) => Stop::Wants(effect),

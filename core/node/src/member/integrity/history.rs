@@ -17,10 +17,10 @@ pub(crate) mod task;
 pub use difference::{Difference, HistoryEvent};
 pub use hashes::{HashRequest, HashResults};
 
+use crate::event::Event;
+use crate::io::Output;
 use crate::member::durability::log::LogTask;
-use crate::member::event::Event;
 use crate::member::integrity::catch_up::CatchUp;
-use crate::member::io::Output;
 use crate::member::leadership::arbiter::{self, Motive};
 use crate::member::peer_message::PeerMessage;
 use crate::member::replica::Replica;
@@ -53,10 +53,6 @@ enum Trust {
 
 /// The comparisons of one boot.
 pub(crate) struct History {
-    /// Whether the driver performs [`HashRequest`]s.
-    pub can_hash: bool,
-    /// etcd's periodic corruption checks are on: they need a member with a wrong state to keep running.
-    pub leaves_state_to_alarm: bool,
     file: HistoryFile,
     /// The lineage of the newest checkpoint that this member has written itself.
     saved: Option<Lineage>,
@@ -98,8 +94,6 @@ impl History {
         boot_last_index: u64,
     ) -> Self {
         Self {
-            can_hash: false,
-            leaves_state_to_alarm: false,
             file,
             saved,
             boot,
@@ -183,7 +177,7 @@ impl History {
         if now < self.check_at && self.recheck.is_none() || replica.is_stopping() {
             return;
         }
-        let timing = replica.settings.timing;
+        let timing = replica.config.timing;
         self.check_at = now + timing.tick_ns / 2;
         self.follow_members(replica);
         self.end_round(replica);
@@ -209,9 +203,9 @@ impl History {
 
     fn follow_members(&mut self, replica: &mut Replica) {
         let (cluster, now) = (replica.apply.applier().cluster(), self.now);
-        let lapse_ns = LAPSE_ELECTIONS * replica.settings.timing.election_ns();
+        let lapse_ns = LAPSE_ELECTIONS * replica.config.timing.election_ns();
         self.peers.retain(|id, _| cluster.member(*id).is_some());
-        for id in cluster.members().map(|member| member.id).filter(|id| *id != replica.settings.own) {
+        for id in cluster.members().map(|member| member.id).filter(|id| *id != replica.own) {
             let peer = self.peers.entry(id).or_default();
             let since = replica.connections.iter().find(|(other, _)| *other == id).map(|(_, since)| *since);
             let previous = std::mem::replace(&mut peer.connected_since, since);
@@ -230,7 +224,7 @@ impl History {
                 peer.forget();
             }
             if is_present {
-                let wait_ns = FIRST_REPORT_TICKS * replica.settings.timing.tick_ns;
+                let wait_ns = FIRST_REPORT_TICKS * replica.config.timing.tick_ns;
                 peer.first_report_by.get_or_insert(now + wait_ns);
             }
             peer.compare_pending(&replica.apply.digest);
@@ -250,7 +244,7 @@ impl History {
             None => self.trust != Trust::Pending,
         };
         Electorate {
-            own: replica.settings.own,
+            own: replica.own,
             voters: replica.voters(),
             is_led: status.leader.is_some_and(has_same_log)
                 && replica.raft.term_of(status.commit) == Some(status.term),
@@ -314,7 +308,7 @@ impl History {
             self.disputed_since = Some(self.now);
             return;
         };
-        let has_heard = self.now >= since + replica.settings.timing.election_ns() && self.round.is_none();
+        let has_heard = self.now >= since + replica.config.timing.election_ns() && self.round.is_none();
         if has_heard && replica.supervisor.report(Evidence::Disputed) {
             replica.events.push(Event::History(HistoryEvent::Suspended));
         }
@@ -322,7 +316,7 @@ impl History {
 
     /// A Go leader whose keys differ from the quorum's would send them to the next member that needs a snapshot.
     fn depose_differing_leader(&mut self, replica: &mut Replica) {
-        let (own, status, now) = (replica.settings.own, replica.raft.status(), self.now);
+        let (own, status, now) = (replica.own, replica.raft.status(), self.now);
         if status.leader.and_then(|id| self.peers.get(&id)?.difference()).is_none() {
             return;
         }
@@ -336,8 +330,8 @@ impl History {
         };
         let voters = replica.voters();
         let first = voters.iter().find(|id| voters.may_vote(*id) && is_candidate(*id));
-        if first == Some(own) && now >= self.deposes_at && !self.leaves_state_to_alarm {
-            self.deposes_at = now + replica.settings.timing.election_ns();
+        if first == Some(own) && now >= self.deposes_at && !replica.config.has_corruption_checks {
+            self.deposes_at = now + replica.config.timing.election_ns();
             arbiter::transfer(replica, Motive::LeaderDiffers);
         }
     }
@@ -346,9 +340,9 @@ impl History {
         let names: Vec<_> = by.iter().map(MemberId::to_string).collect();
         let finding =
             format!("its history differs from the quorum's (member {}): {difference}", names.join(", "));
-        if !difference.is_of_keys() || !self.leaves_state_to_alarm {
+        if !difference.is_of_keys() || !replica.config.has_corruption_checks {
             // The first words are etcd's.
-            let (own, remedy) = (replica.settings.own, Bar::DIVERGED_REMEDY);
+            let (own, remedy) = (replica.own, Bar::DIVERGED_REMEDY);
             let revision = replica.apply.applier().revision();
             // Go members report no revision.
             let theirs = by.iter().filter_map(|id| Some(self.peers.get(id)?.head()?.revision)).max();
@@ -421,13 +415,9 @@ impl History {
         round.is_inherited = point.revision <= inherited;
         if is_starting {
             round.request.is_thorough = true;
-            round.request.set_sufficient(replica.settings.own, leader, voters);
+            round.request.set_sufficient(replica.own, leader, voters);
         }
-        if self.can_hash {
-            self.request = Some(round.request.clone());
-        } else {
-            self.results = Some(round.request.results(None, Vec::new()));
-        }
+        self.request = Some(round.request.clone());
         self.round = Some(round);
     }
 
@@ -441,7 +431,7 @@ impl History {
             id == asked || peer.agrees_at(index) || is_adopted && has_lineage
         };
         replica.raft.status().leader.is_some_and(will_agree)
-            || replica.voters().is_quorum(|id| id == replica.settings.own || will_agree(id))
+            || replica.voters().is_quorum(|id| id == replica.own || will_agree(id))
     }
 
     /// The last revision that may stem from the Raft log which this member has booted with, or 0 if that is long past. The log's
@@ -483,7 +473,7 @@ impl History {
     }
 
     fn send_reports(&mut self, replica: &mut Replica) {
-        let (timing, now) = (replica.settings.timing, self.now);
+        let (timing, now) = (replica.config.timing, self.now);
         let is_urgent =
             self.caught_up.is_some() && self.trust == Trust::Pending || self.disputed_since.is_some();
         let mut due = Vec::new();
@@ -500,7 +490,7 @@ impl History {
             self.settled = [self.settled[1], head];
             let report =
                 PeerMessage::History(Report { asks_for: Some(head.index), ..self.report(replica, None) });
-            let messages = due.into_iter().map(|to| report.encode(replica.settings.own, to));
+            let messages = due.into_iter().map(|to| report.encode(replica.own, to));
             replica.outbox.push(Output::Send(messages.collect()));
         }
     }

@@ -2,8 +2,9 @@
 //!
 //! [`LogRecovery`] has the rules. This part adds the nonce, the retries, and what the operator is told.
 
+use crate::error::Fatal;
+use crate::event::Event;
 use crate::member::durability::log::LogTask;
-use crate::member::event::Event;
 use crate::member::internal::internal_proposals::InternalProposals;
 use crate::member::leadership::arbiter::{self, Motive};
 use crate::member::peer_message::PeerMessage;
@@ -107,12 +108,12 @@ impl LostLog {
         if !replica.supervisor.state().is_recovering() || self.is_ending {
             return None;
         }
-        let past = past_in(replica.cluster().member(replica.settings.own));
+        let past = past_in(replica.cluster().member(replica.own));
         self.is_ending = self.rules.conclude(&mut replica.raft, past);
         if self.is_ending || !self.rules.needs_entry(&replica.raft) {
             return self.is_ending.then(|| LogTask::EndRecovery(self.loss.path.clone()));
         }
-        let (status, election_ns) = (replica.raft.status(), replica.settings.timing.election_ns());
+        let (status, election_ns) = (replica.raft.status(), replica.config.timing.election_ns());
         if self.rules.is_leader_ahead() {
             self.ask_for_new_term(replica, now);
         } else if status.leader.is_some() {
@@ -128,7 +129,7 @@ impl LostLog {
             REMINDER_ELECTIONS * election_ns,
         ) {
             // This member's heartbeat responses keep a leader in office that can commit nothing.
-            let (own, listed) = (replica.settings.own, voters_in(&self.loss.members));
+            let (own, listed) = (replica.own, voters_in(&self.loss.members));
             // Raft knows no voter until the first entries have arrived.
             let voters = Some(replica.raft.voters()).filter(|it| !it.is_empty()).unwrap_or(&listed);
             let is_up = |id| id != own && replica.connected_since(id).is_some();
@@ -143,8 +144,8 @@ impl LostLog {
     /// Proposes the entry with the nonce, if that is due. A newcomer puts its name before it, as [`Past::Newcomer`] requires. So the
     /// member must first have applied its own addition, to know whether it is one.
     fn propose_entry(&self, replica: &mut Replica, internal: &InternalProposals, past: Past, now: u64) {
-        let is_listed = replica.cluster().member(replica.settings.own).is_some();
-        let retry_ns = RETRY_ELECTIONS * replica.settings.timing.election_ns();
+        let is_listed = replica.cluster().member(replica.own).is_some();
+        let retry_ns = RETRY_ELECTIONS * replica.config.timing.election_ns();
         if is_listed
             && (past == Past::Unknown || internal.knows_dialect(replica))
             && replica.timers.restart_if_due(Timer::RecoveryEntry, now, retry_ns)
@@ -166,7 +167,7 @@ impl LostLog {
         let connected = replica.connections.iter().map(|(id, _)| *id);
         let candidates: Vec<_> = connected.filter(is_candidate).collect();
         let pause_ns =
-            (RETRY_ELECTIONS * replica.settings.timing.election_ns()) << self.transfers.min(DOUBLINGS_MAX);
+            (RETRY_ELECTIONS * replica.config.timing.election_ns()) << self.transfers.min(DOUBLINGS_MAX);
         let is_sole_voter = voters_in(&self.loss.members).iter().eq([leader]);
         let has_means = is_sole_voter || !candidates.is_empty();
         if !has_means || !replica.timers.restart_if_due(Timer::RecoveryTransfer, now, pause_ns) {
@@ -194,17 +195,14 @@ impl LostLog {
         let has_changed = self.is_list_disputed || !applied.is_empty() && !applied.iter().eq(listed.iter());
         self.lost_peers.extend(listed.iter().filter(|id| peers.is_recovering(*id)));
         let has_run = |id| self.loss.members.iter().any(|it| it.id == id && !it.client_urls.is_empty());
-        let listed = listed
-            .abstaining(|id| (id == replica.settings.own || self.lost_peers.contains(&id)) && has_run(id));
+        let listed =
+            listed.abstaining(|id| (id == replica.own || self.lost_peers.contains(&id)) && has_run(id));
         let (voters, lost) = (listed.len(), listed.len() - listed.count(|_| true));
         let is_lost = !has_changed && lost > 0 && !LogRecovery::is_possible(&listed);
         self.quorum_lost_at = self.quorum_lost_at.or(Some(now)).filter(|_| is_lost);
-        let wait_ns = LOST_QUORUM_ELECTIONS * replica.settings.timing.election_ns();
+        let wait_ns = LOST_QUORUM_ELECTIONS * replica.config.timing.election_ns();
         if self.quorum_lost_at.is_some_and(|since| now >= since + wait_ns) {
-            replica.halt(format!(
-                "{lost} of {voters} voters have lost their data, so no quorum is left and acknowledged writes may be gone; \
-                 {LOST_QUORUM_REMEDY}"
-            ));
+            replica.halt(Fatal::QuorumLost { lost, voters });
         }
     }
 }

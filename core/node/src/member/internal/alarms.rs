@@ -4,7 +4,7 @@
 //! is merely unknown does not suffice: operators and etcd's tests raise alarms for ID 0 or a made-up one to block writes.
 //! The seal of a switchover is orphaned too if Go's `etcdutl` has restored it.
 
-use crate::member::event::Event;
+use crate::event::Event;
 use crate::member::replica::Replica;
 use apply::{Alarm, Payload};
 use proto::etcdserverpb::alarm_request::AlarmAction;
@@ -100,7 +100,7 @@ pub(crate) fn raise_if_over_quota(replica: &mut Replica) {
     if replica.apply.take_no_space_alarm() && !replica.apply.applier().has_no_space_alarm() {
         replica.events.push(Event::QuotaExceeded);
         // If it is lost, the next write that finds no space raises it again.
-        propose(replica, AlarmAction::Activate, no_space(replica.settings.own));
+        propose(replica, AlarmAction::Activate, no_space(replica.own));
     }
 }
 

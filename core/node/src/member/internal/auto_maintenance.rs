@@ -5,7 +5,7 @@
 mod defrag;
 mod disarm;
 
-use crate::member::event::Event;
+use crate::event::Event;
 use crate::member::internal::alarms;
 use crate::member::replica::Replica;
 use defrag::DefragSchedule;
@@ -43,7 +43,7 @@ impl Usage {
     fn of(replica: &Replica) -> Self {
         let (applier, leader) = (replica.apply.applier(), replica.raft.status().leader);
         let order = |id| (Some(id) == leader, id);
-        let earlier = replica.cluster().members().filter(|peer| order(peer.id) < order(replica.settings.own));
+        let earlier = replica.cluster().members().filter(|peer| order(peer.id) < order(replica.own));
         let size = applier.file().size_bytes();
         Self {
             size,
@@ -121,7 +121,7 @@ impl AutoMaintenance {
         }
         if self.defrag.is_due(&usage, now) {
             self.defragment(replica, &usage, now);
-        } else if self.disarm.is_due(&usage, now) && alarms::disarm(replica, replica.settings.own) {
+        } else if self.disarm.is_due(&usage, now) && alarms::disarm(replica, replica.own) {
             self.disarm.proposed(now);
             replica.events.push(Event::DisarmingOwnAlarm { size: usage.size });
         }

@@ -1,12 +1,13 @@
 //! What a member proposes by itself: its own attributes, alarms and release markers, and as leader the cluster's version,
 //! compactions and the ends of leases, which carry the term they were decided in (contract C15).
 
-use crate::member::event::Event;
+use crate::config::BootConfig;
+use crate::event::Event;
+use crate::io::{Failure, Reply};
 use crate::member::internal::alarms::{self, OrphanedAlarms};
 use crate::member::internal::auto_compaction::AutoCompaction;
 use crate::member::internal::leases::PrimaryLessor;
 use crate::member::internal::release_markers::ReleaseMarkers;
-use crate::member::io::{Failure, Note, Output, Policy, Reply};
 use crate::member::replica::Replica;
 use apply::Refusal;
 use bytes::Bytes;
@@ -65,8 +66,8 @@ pub(crate) struct InternalProposals {
 }
 
 impl InternalProposals {
-    pub fn new(policy: &Policy) -> Self {
-        Self { auto_compaction: policy.auto_compaction.map(AutoCompaction::new), ..Self::default() }
+    pub fn new(config: &BootConfig) -> Self {
+        Self { auto_compaction: config.auto_compaction.map(AutoCompaction::new), ..Self::default() }
     }
 
     /// When the own attributes are to be proposed again.
@@ -153,7 +154,7 @@ impl InternalProposals {
         let revision = replica.apply.applier().revision();
         let due = self.auto_compaction.as_mut().and_then(|auto| auto.look(now, revision, is_leader));
         let Some(revision) = due else { return };
-        replica.outbox.push(Output::Note(Note::CompactionBegins(revision)));
+        replica.events.push(Event::AutoCompactionStarted(revision));
         let own = OwnCompaction { id: replica.ids.next_id(), revision, began_at: now };
         let compaction = Some(CompactionRequest { revision, physical: false });
         let request = InternalRaftRequest { compaction, ..InternalRaftRequest::default() };
@@ -186,8 +187,8 @@ impl InternalProposals {
         if let Some(auto) = &mut self.auto_compaction {
             auto.finished(now, current, failure.is_none().then_some(revision));
         }
-        let note = Note::CompactionEnded { revision, took_ns: now - began_at, failure };
-        replica.outbox.push(Output::Note(note));
+        let took = Duration::from_nanos(now - began_at);
+        replica.events.push(Event::AutoCompactionEnded { revision, took, failure });
     }
 
     /// Whether everything is there that clients may ask for.
@@ -206,7 +207,7 @@ impl InternalProposals {
 
     /// How far all members let the cluster version rise, learners included.
     fn lowest_release(&self, replica: &Replica) -> Option<Version> {
-        let own = replica.settings.target_version();
+        let own = replica.config.target_version();
         match self.releases {
             _ if replica.is_alone() => Some(own),
             Some((lowest, true)) => Some(lowest.min(own)),
@@ -221,8 +222,8 @@ impl InternalProposals {
 
     /// The request that publishes the member's name and client URLs.
     pub fn encode_attributes(&self, replica: &mut Replica) -> Bytes {
-        let (id, own) = (replica.ids.next_id(), replica.settings.own);
-        let (name, client_urls) = (replica.settings.name.clone(), replica.settings.client_urls.clone());
+        let (id, own) = (replica.ids.next_id(), replica.own);
+        let (name, client_urls) = (replica.config.name.clone(), replica.config.client_urls.clone());
         if self.dialect(replica).proposes_v2_requests() {
             let request = V2Request::MemberAttributes { id: own, name, client_urls };
             return request.to_message(id).encode_to_vec().into();
@@ -294,7 +295,7 @@ impl InternalProposals {
 
     /// The forms to propose in: those of the version that the cluster is brought to, which no older one reads any more.
     fn dialect(&self, replica: &Replica) -> Dialect {
-        let answering = self.releases.map(|(lowest, _)| lowest.min(replica.settings.target_version()));
+        let answering = self.releases.map(|(lowest, _)| lowest.min(replica.config.target_version()));
         Dialect::new(self.target_version(replica).or(settled_version(replica)).or(answering))
     }
 
@@ -306,8 +307,8 @@ impl InternalProposals {
 
 /// Whether the cluster knows this member as it is configured.
 fn knows_itself(replica: &Replica) -> bool {
-    replica.cluster().member(replica.settings.own).is_some_and(|member| {
-        member.name == replica.settings.name && member.client_urls == replica.settings.client_urls
+    replica.cluster().member(replica.own).is_some_and(|member| {
+        member.name == replica.config.name && member.client_urls == replica.config.client_urls
     })
 }
 

@@ -31,7 +31,7 @@ impl PrimaryLessor {
         let term = leads.then_some(status.term);
         if term != self.term {
             if leads {
-                replica.apply.lessor().promote(now, replica.settings.timing.election_ns());
+                replica.apply.lessor().promote(now, replica.config.timing.election_ns());
             } else {
                 replica.apply.lessor().demote();
             }
@@ -51,7 +51,7 @@ impl PrimaryLessor {
     /// election timeout more: whatever is renewed here within an election timeout is covered.
     pub fn reads_confirmed(&mut self, replica: &Replica, begun_at: u64) {
         if self.term.is_some() && begun_at >= self.began_at {
-            self.confirm(replica, begun_at + replica.settings.timing.election_ns());
+            self.confirm(replica, begun_at + replica.config.timing.election_ns());
         }
     }
 

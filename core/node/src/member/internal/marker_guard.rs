@@ -3,7 +3,7 @@
 //! The search for a marker ends at a membership change, and after 32 MiB. So the leader appends a marker before either, unless
 //! it has applied all earlier entries, which shows that they have theirs, or no entry can depend on the peers' releases.
 
-use crate::member::io::Failure;
+use crate::io::Failure;
 use crate::member::replica::Replica;
 use apply::MarkerSpan;
 use membership::PeerRelease;
@@ -34,7 +34,7 @@ impl MarkerGuard {
 impl Replica {
     /// The release of each other member, as far as it is known.
     pub fn releases_of_members(&self) -> Vec<Option<PeerRelease>> {
-        let others = self.cluster().members().filter(|member| member.id != self.settings.own);
+        let others = self.cluster().members().filter(|member| member.id != self.own);
         others.map(|member| self.marker_guard.release_of(member.id)).collect()
     }
 

@@ -74,7 +74,7 @@ impl ReleaseMarkers {
     /// membership change is unapplied.
     fn decide_unmarked(&mut self, replica: &mut Replica, now: u64) {
         let entry = replica.apply.applier().awaits_marker().expect("it lacks one");
-        let (own, releases) = (replica.settings.own, &replica.marker_guard.releases);
+        let (own, releases) = (replica.own, &replica.marker_guard.releases);
         let connected = || replica.connections.iter().map(|(id, _)| *id);
         // An oxetcd peer that has applied the entry has the outcome in its state.
         if connected().any(|id| replica.peers.applied(id) >= Some(entry)) {

@@ -1,6 +1,7 @@
 //! A standby proposes the primary's entries to its own Raft log, as fast as it applies them.
 
 use crate::member::replica::Replica;
+use crate::standby::Base;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
@@ -10,8 +11,8 @@ const UNAPPLIED_MAX: u64 = 2048;
 #[derive(Debug, Default)]
 pub(crate) struct Following {
     queue: VecDeque<Bytes>,
-    /// A new base waits to replace the state.
-    pub has_base: bool,
+    /// A new base, which replaces the state once the member has ended.
+    pub base: Option<Box<Base>>,
 }
 
 impl Following {
@@ -24,7 +25,7 @@ impl Following {
         if self.queue.is_empty() {
             return;
         }
-        if !replica.apply.applier().is_standby() || replica.is_stopping() || self.has_base {
+        if !replica.apply.applier().is_standby() || replica.is_stopping() || self.base.is_some() {
             return self.queue.clear();
         }
         let unapplied = replica.raft.status().last.0 - replica.applied().0;
@@ -40,7 +41,9 @@ impl Following {
 
     /// Whether the member must end now for the new base. A promotion that is in the Raft log comes first.
     pub fn ends_for_base(&mut self, replica: &Replica, is_wal_idle: bool) -> bool {
-        self.has_base &= replica.apply.applier().is_standby() && !replica.is_stopping();
-        self.has_base && is_wal_idle && replica.raft.status().last == replica.applied()
+        if !replica.apply.applier().is_standby() || replica.is_stopping() {
+            self.base = None;
+        }
+        self.base.is_some() && is_wal_idle && replica.raft.status().last == replica.applied()
     }
 }

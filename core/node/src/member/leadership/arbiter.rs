@@ -4,7 +4,7 @@
 //! A member that the leader cannot reach serves no client. So a transfer that is optional needs a target that reaches every
 //! voter that the present leader reaches.
 
-use crate::member::io::Output;
+use crate::io::Output;
 use crate::member::leadership::handover;
 use crate::member::peers::Link;
 use crate::member::replica::Replica;
@@ -61,7 +61,7 @@ pub(crate) fn transfer(replica: &mut Replica, motive: Motive<'_>) -> Option<Memb
 
 /// The member that should lead instead, if any.
 pub(crate) fn target(replica: &Replica, motive: Motive<'_>) -> Option<MemberId> {
-    let (own, status) = (replica.settings.own, replica.raft.status());
+    let (own, status) = (replica.own, replica.raft.status());
     let leader = status.leader?;
     let to = match motive {
         Motive::Claim | Motive::LeaderDiffers => own,
@@ -103,7 +103,7 @@ pub(crate) fn follow_supervisor(replica: &mut Replica) {
 
 /// [`Motive::NeedsNewTerm`] for a sole voter, which has nobody to transfer to. A rejection from a later term makes it elect itself again.
 pub(crate) fn renew_term_of(replica: &mut Replica, leader: MemberId) {
-    let (from, term) = (replica.settings.own.0, replica.raft.status().term.0.saturating_add(1));
+    let (from, term) = (replica.own.0, replica.raft.status().term.0.saturating_add(1));
     let r#type = MessageType::MsgAppResp.into();
     let rejection = Message { r#type, from, to: leader.0, term, reject: true, ..Message::default() };
     replica.outbox.push(Output::Send(vec![rejection]));
@@ -133,7 +133,7 @@ pub(crate) fn leader_exited(replica: &mut Replica, has_turn: bool) {
 
 /// The worst link from `target` to a voter that the leader may reach.
 pub(crate) fn reach(replica: &Replica, target: MemberId) -> Link {
-    let (own, leader) = (replica.settings.own, replica.raft.status().leader);
+    let (own, leader) = (replica.own, replica.raft.status().leader);
     let link = |one, other| replica.peers.link(own, one, other);
     let is_served = |voter| leader.is_none_or(|leader| voter == leader || link(leader, voter) != Link::Down);
     // A member that is recovering has no member list yet.
@@ -192,7 +192,7 @@ pub(crate) fn others_might_commit(replica: &Replica, entry: LogIndex, is_hung: b
 /// A voter shows that its disk works by acknowledging `entry`. A missing acknowledgement says nothing if the leader cannot send
 /// the entry: it does not reach the voter, or its own disk `is_hung` and the voter first needs older entries or a snapshot from it.
 fn could_commit(replica: &Replica, follower: &Progress, entry: LogIndex, is_hung: bool, least: Link) -> bool {
-    let (own, from) = (replica.settings.own, MemberId(follower.id));
+    let (own, from) = (replica.own, MemberId(follower.id));
     let would_acknowledge = |voter: &Progress| {
         let id = MemberId(voter.id);
         let is_unreached = id != own && replica.connected_since(id).is_none();

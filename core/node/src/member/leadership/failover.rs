@@ -11,8 +11,6 @@ const ELECTIONS_MAX: usize = 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct FastFailover {
-    /// `--fast-failover=false`.
-    pub is_disabled: bool,
     lost: Option<LostLeader>,
 }
 
@@ -30,8 +28,11 @@ struct LostLeader {
 impl FastFailover {
     /// Takes the report that the process of `id` has exited. If that is the leader, its term is returned.
     pub fn process_ended(&mut self, replica: &mut Replica, id: MemberId) -> Option<Term> {
-        let settings = &replica.settings;
-        if self.is_disabled || !settings.timing.has_pre_vote || replica.ignores_peers() || id == settings.own
+        let config = &replica.config;
+        if !config.fast_failover
+            || !config.timing.has_pre_vote
+            || replica.ignores_peers()
+            || id == replica.own
         {
             return None;
         }
@@ -47,7 +48,7 @@ impl FastFailover {
             *lost = LostLeader { id, term: status.term, elections: lost.elections + 1, notifications: 0 };
         }
         lost.notifications += 1;
-        let (voters, own) = (replica.voters().without(id), replica.settings.own);
+        let (voters, own) = (replica.voters().without(id), replica.own);
         let turn = voters.iter().filter(|voter| voters.may_vote(*voter)).position(|voter| voter == own);
         let has_turn = turn.is_some_and(|turn| lost.notifications > STAGGER * (turn + lost.elections));
         arbiter::leader_exited(replica, has_turn && lost.elections < ELECTIONS_MAX);

@@ -66,7 +66,7 @@ pub(super) fn review_abort(replica: &mut Replica, now: u64) -> Option<MemberId> 
 
 /// How long a leader that stops waits for `to` to take over. Go etcd waits for a request timeout.
 pub(crate) fn leaving_timeout_ns(replica: &Replica, to: MemberId) -> u64 {
-    let timing = replica.settings.timing;
+    let timing = replica.config.timing;
     (PHASES * phase_ns(replica, to)).min(timing.leader_wait_ns()).max(timing.election_ns())
 }
 
@@ -79,7 +79,7 @@ pub(super) fn keeps_pace(replica: &Replica, id: MemberId) -> bool {
 /// Whether writes may wait for `id` to catch up: they do not time out by that, or they are about as slow anyway.
 pub(super) fn is_worth_waiting_for(replica: &Replica, id: MemberId) -> bool {
     let is_in_time =
-        ACKS_PER_PHASE * replica.ack_times.current_ns(id) <= replica.settings.timing.leader_wait_ns();
+        ACKS_PER_PHASE * replica.ack_times.current_ns(id) <= replica.config.timing.leader_wait_ns();
     replica.voters().may_vote(id) && (is_in_time || keeps_pace(replica, id))
 }
 

@@ -5,9 +5,9 @@
 
 mod hold;
 
+use crate::event::Event;
 use crate::member::durability::log::LogTask;
 use crate::member::durability::small_file::SmallFile;
-use crate::member::event::Event;
 use crate::member::leadership::arbiter::{self, LAG_ENTRIES_MAX, Motive};
 use crate::member::leadership::ticker::WalLoad;
 use crate::member::peer_message::PeerMessage;
@@ -54,7 +54,7 @@ pub(crate) struct LeaderPriority {
 }
 
 fn priority_of(replica: &Replica, own: i64, id: MemberId) -> i64 {
-    if id == replica.settings.own { own } else { replica.peers.priority(id) }
+    if id == replica.own { own } else { replica.peers.priority(id) }
 }
 
 impl LeaderPriority {
@@ -88,12 +88,7 @@ impl LeaderPriority {
                 self.saw_lag |= message.commit > last.saturating_add(LAG_ENTRIES_MAX);
             }
             MessageType::MsgTimeoutNow => {
-                self.holds.see_transfer(
-                    replica,
-                    self.own,
-                    replica.settings.own,
-                    message.term.saturating_add(1),
-                );
+                self.holds.see_transfer(replica, self.own, replica.own, message.term.saturating_add(1));
             }
             MessageType::MsgVote if message.context.as_deref() == Some(b"CampaignTransfer") => {
                 self.holds.see_transfer(replica, self.own, MemberId(message.from), message.term);
@@ -116,7 +111,7 @@ impl LeaderPriority {
         if now < self.check_at {
             return;
         }
-        let (status, timing) = (replica.raft.status(), replica.settings.timing);
+        let (status, timing) = (replica.raft.status(), replica.config.timing);
         let election_ns = timing.election_ns();
         self.check_at = now + timing.tick_ns;
         self.undo_bad_transfer(replica, now);
@@ -163,7 +158,7 @@ impl LeaderPriority {
     /// Two Go members do not tell whether they reach each other. If the one that was handed the leadership turns out to
     /// strand the other, this member takes it back, and waits as long as it ever does before it tries again.
     fn undo_bad_transfer(&mut self, replica: &mut Replica, now: u64) {
-        let watched_ns = WAIT_ELECTIONS * replica.settings.timing.election_ns();
+        let watched_ns = WAIT_ELECTIONS * replica.config.timing.election_ns();
         self.unchecked.take_if(|(_, at)| now >= *at + watched_ns);
         if std::mem::take(&mut self.saw_stranded_voter)
             && let Some(to) = arbiter::transfer(replica, Motive::Claim)
@@ -182,7 +177,7 @@ impl LeaderPriority {
         } else {
             self.strain.saturating_sub(1)
         };
-        let own = replica.settings.own;
+        let own = replica.own;
         replica.supervisor.state().serves()
             && status.leader.is_some()
             && replica.voters().may_vote(own)
@@ -192,7 +187,7 @@ impl LeaderPriority {
 
     /// Whether this member outranks the leader and every other candidate.
     fn outranks_all(&self, replica: &Replica, status: &Status) -> bool {
-        let (own, peers) = (replica.settings.own, &replica.peers);
+        let (own, peers) = (replica.own, &replica.peers);
         let rank = |id: MemberId| (priority_of(replica, self.own, id), std::cmp::Reverse(id));
         let mut rivals = replica.cluster().voters().map(|member| member.id).filter(|id| *id != own);
         rivals.all(|id| rank(id) < rank(own) || !peers.is_candidate(id))

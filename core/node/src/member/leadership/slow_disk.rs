@@ -3,7 +3,7 @@
 //! One entry at a time is timed twice: until it is committed, and until it is durable here. If all disks are slow, or the
 //! quorum needs this one, the two are close and nothing happens.
 
-use crate::member::event::Event;
+use crate::event::Event;
 use crate::member::leadership::arbiter::{self, Motive};
 use crate::member::replica::Replica;
 use proto::raftpb::{Message, MessageType};
@@ -27,7 +27,7 @@ const REQUEST_NS: u64 = 5_000_000_000;
 #[derive(Debug, Default)]
 pub(crate) struct SlowDisk {
     /// `--slow-disk-transfer=false`; a hung disk still ends the leadership, as in etcd.
-    pub is_disabled: bool,
+    is_disabled: bool,
     is_hung: bool,
     is_silent: bool,
     term: Term,
@@ -59,10 +59,14 @@ struct Unapplied {
 }
 
 impl SlowDisk {
+    /// `transfers` is `--slow-disk-transfer`.
+    pub fn new(transfers: bool) -> Self {
+        Self { is_disabled: !transfers, ..Self::default() }
+    }
+
     /// `fsync_ns` is the age of the fsync in flight.
     pub fn check(&mut self, replica: &mut Replica, fsync_ns: u64, now: u64) {
-        let (status, hung_ns) =
-            (replica.raft.status(), HUNG_ELECTIONS * replica.settings.timing.election_ns());
+        let (status, hung_ns) = (replica.raft.status(), HUNG_ELECTIONS * replica.config.timing.election_ns());
         (self.is_hung, self.is_silent) = (fsync_ns >= hung_ns, false);
         let leads_others = status.role == Role::Leader && !replica.raft.is_sole_voter();
         if !leads_others || std::mem::replace(&mut self.term, status.term) != status.term {

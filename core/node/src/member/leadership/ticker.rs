@@ -1,6 +1,6 @@
 //! Raft's ticks, made from the driver's clock (contract C13).
 
-use crate::member::io::Timing;
+use crate::config::Timing;
 use crate::member::leadership::arbiter;
 use crate::member::replica::Replica;
 use crate::member::timers::Timer;
@@ -37,7 +37,7 @@ impl Ticker {
     ///
     /// Election timeouts pause while the WAL is busy: a vote waits for its fsync, and must not time out by that alone.
     pub fn tick_if_due(&mut self, replica: &mut Replica, wal: WalLoad, is_leader_silent: bool, now: u64) {
-        let (status, timing) = (replica.raft.status(), replica.settings.timing);
+        let (status, timing) = (replica.raft.status(), replica.config.timing);
         if status.leader.is_some() {
             (self.may_advance, self.stretch) = (false, 1);
         }
@@ -49,8 +49,7 @@ impl Ticker {
         if !is_due {
             return;
         }
-        let is_reached =
-            |id| id == replica.settings.own || replica.connections.iter().any(|(peer, _)| *peer == id);
+        let is_reached = |id| id == replica.own || replica.connections.iter().any(|(peer, _)| *peer == id);
         replica.ack_times.tick(&replica.raft, is_reached, now);
         let is_paused = if status.role == Role::Leader { is_leader_silent } else { wal.is_busy };
         if is_paused {
@@ -83,7 +82,7 @@ impl Ticker {
         let is_leaderless = replica.raft.status().leader.is_none();
         let is_due = replica.connections.len() > 1 && is_leaderless && !replica.ignores_peers();
         if is_due && std::mem::take(&mut self.may_advance) {
-            (2..replica.settings.timing.election_ticks).for_each(|_| replica.raft.tick());
+            (2..replica.config.timing.election_ticks).for_each(|_| replica.raft.tick());
         }
     }
 }

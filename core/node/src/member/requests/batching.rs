@@ -105,6 +105,12 @@ impl Batcher {
         }
     }
 
+    /// Takes `--batch-interval`, if it is given, and limits the interval to one tick.
+    pub fn configure(&mut self, config: &crate::BootConfig) {
+        let given_ns = config.batch_interval.map(|it| u64::try_from(it.as_nanos()).unwrap_or(u64::MAX));
+        self.interval_ns = given_ns.unwrap_or(self.interval_ns).min(config.timing.tick_ns);
+    }
+
     pub fn count_request(&mut self, is_concurrent: bool) {
         self.window.requests += 1;
         self.window.concurrent += u64::from(is_concurrent);

@@ -1,8 +1,8 @@
 //! Validates membership changes, and proposes them one at a time.
 
-use crate::member::event::Event;
+use crate::event::Event;
+use crate::io::Failure;
 use crate::member::integrity::history::History;
-use crate::member::io::Failure;
 use crate::member::replica::Replica;
 use crate::member::requests::proposals::Proposals;
 use apply::Refusal;
@@ -55,7 +55,7 @@ impl ConfChanges {
         now: u64,
     ) {
         // Drop changes whose clients have left or timed out, and no longer expect them to take effect.
-        let age_max = replica.settings.timing.leader_wait_ns();
+        let age_max = replica.config.timing.leader_wait_ns();
         self.queue.retain_mut(|pending| {
             let is_old = pending.since.get_or_insert(now).saturating_add(age_max) <= now;
             let is_dropped = is_old || proposals.is_withdrawn(pending.id);
@@ -103,7 +103,7 @@ fn rejection(replica: &Replica, change: Change, failure: Failure) -> Event {
     let index = |id| LogIndex(match_index(replica, id).unwrap_or_default());
     match change {
         Change::Promote(id) if failure == Failure::LearnerNotReady => {
-            Event::LearnerNotReady { matched: index(id), leader: index(replica.settings.own) }
+            Event::LearnerNotReady { matched: index(id), leader: index(replica.own) }
         }
         _ => {
             let voters = voters_with_log(replica);
@@ -148,8 +148,8 @@ fn check_change(replica: &Replica, now: u64, change: &Change) -> Result<(), Fail
     {
         return Err(Failure::Refused(Refusal::TooManyLearners));
     }
-    let own = replica.settings.own;
-    if replica.settings.policy.checks_reconfiguration {
+    let own = replica.own;
+    if replica.config.checks_reconfiguration {
         let of = |connections: &[(MemberId, u64)]| connections.iter().map(|(id, _)| *id).collect();
         let is_stable = |since: u64| since.saturating_add(STABLE_NS) <= now;
         let stable = replica.connections.iter().copied().filter(|(_, since)| is_stable(*since));
@@ -167,7 +167,7 @@ fn check_change(replica: &Replica, now: u64, change: &Change) -> Result<(), Fail
 /// Whether the peer `id` needs a quorum of the others before it votes. One that has never run does, before it can say so.
 fn lacks_log(replica: &Replica, id: MemberId) -> bool {
     let is_unstarted = replica.cluster().member(id).is_some_and(|member| member.client_urls.is_empty());
-    id != replica.settings.own && (is_unstarted || replica.peers.is_recovering(id))
+    id != replica.own && (is_unstarted || replica.peers.is_recovering(id))
 }
 
 /// The voters, of which those abstain that [lack a Raft log](lacks_log).
@@ -215,6 +215,6 @@ fn check_learner(replica: &Replica, id: MemberId) -> Result<(), Failure> {
     }
     let matched = |id| match_index(replica, id).map(u128::from);
     let Some(learner) = matched(id) else { return Err(Failure::Refused(Refusal::MemberNotFound)) };
-    let leader = matched(replica.settings.own).unwrap_or_default();
+    let leader = matched(replica.own).unwrap_or_default();
     if learner * 10 < leader * 9 { Err(Failure::LearnerNotReady) } else { Ok(()) }
 }

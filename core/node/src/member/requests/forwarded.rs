@@ -1,6 +1,6 @@
 //! Proposals forwarded to the leader: after a fast failover those that were lost fail without waiting for their timeout.
 
-use crate::member::io::Failure;
+use crate::io::Failure;
 use crate::member::replica::Replica;
 use raft::Role;
 use std::collections::VecDeque;

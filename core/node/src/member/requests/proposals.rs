@@ -1,7 +1,7 @@
 //! Clients' proposals on their way into Raft. Without a leader they are parked until there is one or their client
 //! leaves, as in etcd.
 
-use crate::member::io::Failure;
+use crate::io::Failure;
 use crate::member::replica::Replica;
 use crate::member::requests::changes::step_forwarded;
 use crate::member::requests::forwarded::Forwarded;
@@ -69,7 +69,7 @@ impl Proposals {
         true
     }
 
-    /// See [`crate::Completion::Withdrawn`].
+    /// See [`crate::Input::Withdrawn`].
     pub fn withdraw(&mut self, id: RequestId) {
         self.withdrawn.insert(id);
     }
@@ -155,7 +155,7 @@ impl Proposals {
         }
         let leader = replica.raft.status().leader;
         let ends = replica.ignores_peers();
-        let has_nobody = ends && leader.is_none_or(|leader| leader == replica.settings.own);
+        let has_nobody = ends && leader.is_none_or(|leader| leader == replica.own);
         for mut proposal in std::mem::take(&mut self.queue) {
             let since = *proposal.since.get_or_insert(now);
             let (is_local, is_withdrawn) = (proposal.lost_to.is_none(), self.is_withdrawn(proposal.id));
@@ -176,7 +176,7 @@ impl Proposals {
             } else {
                 replica.propose_data(proposal.data.clone())
             };
-            let age_max = if is_local { replica.settings.timing.leader_wait_ns() } else { AGE_NS_MAX };
+            let age_max = if is_local { replica.config.timing.leader_wait_ns() } else { AGE_NS_MAX };
             if may_wait && outcome == Err(Failure::NoLeader) && since.saturating_add(age_max) > now {
                 self.queue.push_back(proposal);
                 continue;

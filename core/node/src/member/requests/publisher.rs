@@ -1,6 +1,6 @@
 //! When readers get a new view (contract C5).
 
-use crate::member::io::{Output, View};
+use crate::io::{Output, View};
 use crate::member::replica::Replica;
 use raft::Status;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ impl Publisher {
         }
         self.serves_alone = self.is_newest_view(replica, status) && !replica.is_over();
         let view = View {
-            is_learner: replica.cluster().member(replica.settings.own).is_some_and(|own| own.is_learner),
+            is_learner: replica.cluster().member(replica.own).is_some_and(|own| own.is_learner),
             state: replica.apply.publish(),
             term: status.term,
             leader: status.leader,

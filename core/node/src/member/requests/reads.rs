@@ -1,7 +1,7 @@
 //! Linearizable reads: all that wait share one ReadIndex round, which is retried until it gets a response.
 
-use crate::member::event::Event;
-use crate::member::io::Failure;
+use crate::event::Event;
+use crate::io::Failure;
 use crate::member::replica::Replica;
 use crate::member::requests::batching::Batcher;
 use bytes::Bytes;
@@ -31,7 +31,7 @@ impl Round {
     fn record_retry(&self, replica: &mut Replica, now: u64) {
         let id = self.contexts.last().map(|name| id_of(name)).unwrap_or_default();
         replica.events.push(Event::ReadIndexRetried { id, after: Duration::from_nanos(RETRY_NS) });
-        let timeout = ABANDON_AFTER_NS / 2 + 2 * replica.settings.timing.election_ns();
+        let timeout = ABANDON_AFTER_NS / 2 + 2 * replica.config.timing.election_ns();
         if (self.asked_at + 1..=now).contains(&(self.begun_at + timeout)) {
             replica.events.push(Event::ReadIndexTimedOut(Duration::from_nanos(timeout)));
         }
@@ -69,7 +69,7 @@ impl Reads {
 
     /// Fails the reads that will get no read index, and requests one for the others.
     pub fn request_index(&mut self, replica: &mut Replica, now: u64) {
-        for id in self.give_up(now, replica.settings.timing.election_ns()) {
+        for id in self.give_up(now, replica.config.timing.election_ns()) {
             replica.outbox.fail(id, Failure::NoLeader);
         }
         if let Some(leader) = replica.raft.status().leader

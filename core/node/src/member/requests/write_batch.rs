@@ -1,6 +1,6 @@
 //! Proposals that wait at a leader for its next round.
 
-use crate::member::io::Input;
+use crate::io::{Input, Submission};
 use crate::member::replica::Replica;
 use crate::member::requests::batching::{Batcher, Spacing};
 use proto::raftpb::MessageType;
@@ -12,7 +12,7 @@ use types::LogIndex;
 pub(crate) struct WriteBatch {
     pub batcher: Batcher,
     /// The operator has set the interval.
-    pub is_fixed: bool,
+    is_fixed: bool,
     held: Vec<Input>,
     /// The end of the Raft log at the last pass.
     last: LogIndex,
@@ -21,15 +21,15 @@ pub(crate) struct WriteBatch {
 }
 
 impl WriteBatch {
-    pub fn new() -> Self {
-        Self { batcher: Batcher::new(1), is_fixed: false, held: Vec::new(), last: LogIndex(0), timed: None }
+    pub fn new(is_fixed: bool) -> Self {
+        Self { batcher: Batcher::new(1), is_fixed, held: Vec::new(), last: LogIndex(0), timed: None }
     }
 
     /// Keeps `input` if it is a proposal that should wait; otherwise returns it.
     pub fn hold(&mut self, replica: &Replica, input: Input) -> Option<Input> {
         let is_proposal = match &input {
             Input::Message(message) => message.r#type() == MessageType::MsgProp,
-            input => matches!(input, Input::Propose { .. }),
+            input => matches!(input, Input::Request(_, Submission::Propose(_))),
         };
         if !is_proposal || self.is_fixed && replica.raft.is_sole_voter() {
             return Some(input);

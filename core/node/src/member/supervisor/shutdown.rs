@@ -1,7 +1,7 @@
 //! How a member leaves: a leader first transfers its leadership, and a removed member first lets the others learn of that.
 
 use super::{Evidence, State};
-use crate::member::event::Event;
+use crate::event::Event;
 use crate::member::leadership::arbiter::{self, Motive};
 use crate::member::leadership::handover;
 use crate::member::replica::Replica;
@@ -34,7 +34,7 @@ pub(crate) fn hand_over(replica: &mut Replica, now: u64) {
         return;
     };
     // The member stays until then, to forward the proposals that still arrive to the new leader.
-    if let Some(leader) = status.leader.filter(|leader| *leader != replica.settings.own) {
+    if let Some(leader) = status.leader.filter(|leader| *leader != replica.own) {
         let took = Duration::from_nanos(now.saturating_sub(replica.handover.leaving_since));
         finish(replica, Event::TransferFinished { leader, took });
     } else if deadline <= now {
@@ -51,7 +51,7 @@ fn finish(replica: &mut Replica, event: Event) {
 /// Ends a member a while after it has applied its own removal. If it is started again, it votes and acknowledges until a peer rejects
 /// it, as in etcd: only that shows that the peer knows of the removal.
 pub(crate) fn leave_if_removed(replica: &mut Replica, now: u64) {
-    let is_newly_removed = replica.cluster().is_removed(replica.settings.own) && !replica.has_booted_removed;
+    let is_newly_removed = replica.cluster().is_removed(replica.own) && !replica.has_booted_removed;
     if is_newly_removed && replica.timers.get(Timer::Leave).is_none() {
         replica.timers.set(Timer::Leave, now + LEAVE_NS);
         // A last voter leads as soon as it learns that the removal is committed. A transfer could overtake that news: in its new

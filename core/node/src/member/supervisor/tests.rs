@@ -1,6 +1,7 @@
 //! Every state with every kind of evidence.
 
 use super::*;
+use crate::error::Fatal;
 use std::collections::BTreeSet;
 
 fn all_evidence() -> Vec<Evidence> {
@@ -21,7 +22,7 @@ fn all_evidence() -> Vec<Evidence> {
             Evidence::SnapshotSaved => Evidence::BaseReady,
             Evidence::BaseReady => Evidence::Removed,
             Evidence::Removed => Evidence::Barred(Bar::LostEntries(None), String::new()),
-            Evidence::Barred(..) => Evidence::Failed(String::new()),
+            Evidence::Barred(..) => Evidence::Failed(Fatal::ArchivedOtherHistory),
             Evidence::Failed(_) => return None,
         })
     };

@@ -1,8 +1,8 @@
 //! `etcdutl salvage --from-wal`: replaces an unusable database with the state of the WAL, although that may lack writes.
 
-use crate::member::io::Settings;
+use crate::error::BootError;
 use crate::offline::offline_check::Progress;
-use crate::recovery::boot::{BootError, LogContent, read_log};
+use crate::recovery::boot::log_content::{LogContent, read_log};
 use crate::recovery::database::verify_database::verify_and_scan;
 use crate::recovery::database::{checksums, index_file};
 use crate::recovery::paths::{Paths, make_dirs};
@@ -100,12 +100,12 @@ impl FromWal {
             max_learners,
             log_end: (LogIndex(log.snapshot.index), Term(log.snapshot.term)),
         };
-        let settings = Settings { own: log.own(), ..crate::offline::replay::settings() };
         if has_peers {
             let finding = Finding { is_salvaged: true, ..Finding::default() };
             lost_wal::fence_for(cx, &**disk, &paths.data, &Fence::default(), &finding).await?;
         }
-        let rebuilt = rebuild::run(cx, disk, &paths, &log, (settings, options), true).await?;
+        let rebuilt =
+            rebuild::run(cx, disk, &paths, &log, (crate::offline::replay::config(), options), true).await?;
         index_file::forget(&**disk, &paths);
         // Boot would delete the `.snap` files that the WAL does not reach.
         let later = paths.snapshots(&**disk)?.into_iter().filter(|name| name.index.0 > log.snapshot.index);

@@ -6,7 +6,8 @@
 //! The file `member/forced` shows that the previous start had the flag too. A flag that was left on then removes no member: the
 //! others may still be a quorum, and would go on as a second cluster.
 
-use crate::recovery::boot::{BootError, LogContent};
+use crate::error::{BootError, ForceObstacle};
+use crate::recovery::boot::log_content::LogContent;
 use crate::recovery::paths::Paths;
 use apply::change_of;
 use membership::{Change, Cluster, Member};
@@ -29,12 +30,13 @@ pub(crate) fn check_is_deliberate(disk: &dyn Disk, paths: &Paths) -> Result<(), 
     if !disk.exists(&marker(paths))? {
         return Ok(());
     }
-    Err(paths.refused(format!(
+    let reason = format!(
         "its previous start also forced a new cluster, and the cluster now has other members, so --force-new-cluster would \
          split it; remove that flag. If the other members are lost for good, run `rm {}` or start once without the flag, and \
          then start with it again",
         marker(paths).display()
-    )))
+    );
+    Err(BootError::NotForced { path: paths.data.clone(), obstacle: ForceObstacle::Repeated, reason })
 }
 
 /// Durably notes that this start has the flag. It follows the forced entries, so that a crash before them can be retried.
@@ -54,7 +56,7 @@ pub fn forget_forcing(disk: &dyn Disk, data_dir: &Path) -> vfs::Result<()> {
 }
 
 fn marker(paths: &Paths) -> PathBuf {
-    paths.member.join("forced")
+    paths.member.join(vfs::PrivateFile::Forced.name())
 }
 
 /// Appends the removal of all other members to `log`, and returns the hard state and entries to write to the WAL.
@@ -62,11 +64,17 @@ fn marker(paths: &Paths) -> PathBuf {
 ///
 /// `cluster` is that of the backend, which has applied everything up to `consistent`.
 pub(crate) fn force_new_cluster(
+    paths: &Paths,
     log: &mut LogContent,
     cluster: &Cluster,
     consistent: u64,
     max_learners: usize,
-) -> Result<(HardState, Vec<Entry>), &'static str> {
+) -> Result<(HardState, Vec<Entry>), BootError> {
+    let not_forced = |obstacle, why| BootError::NotForced {
+        path: paths.data.clone(),
+        obstacle,
+        reason: format!("{why}; use --force-new-cluster on another member"),
+    };
     let own = log.own();
     let last = log.last_index();
     let mut cluster = cluster.clone();
@@ -81,9 +89,17 @@ pub(crate) fn force_new_cluster(
         let peer_urls = vec![DEFAULT_PEER_URL.to_owned()];
         changes.push(Change::Add(Member { id: own, peer_urls, ..Member::default() }));
     } else if cluster.is_removed(own) {
-        return Err("the member has been removed from its cluster");
-    } else if cluster.member(own).ok_or("the member has not yet replicated its own addition")?.is_learner {
-        changes.push(Change::Promote(own));
+        return Err(not_forced(ForceObstacle::Removed, "the member has been removed from its cluster"));
+    } else {
+        let Some(member) = cluster.member(own) else {
+            return Err(not_forced(
+                ForceObstacle::NotAdded,
+                "the member has not yet replicated its own addition",
+            ));
+        };
+        if member.is_learner {
+            changes.push(Change::Promote(own));
+        }
     }
     changes.extend(others.into_iter().map(Change::Remove));
     let term = log.hard_state.term;

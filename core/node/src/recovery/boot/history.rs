@@ -1,16 +1,16 @@
 //! Restores the history digest at boot. It comes from the history file and the WAL, or from the cluster's initial state; otherwise a new
 //! lineage begins.
 
+use crate::error::BootError;
 use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::integrity::history::History;
 use crate::member::integrity::history::digest::{Anchor, Digest, Lineage, Point, access_of, stamp_of};
 use crate::member::integrity::history::file::{Checkpoint, HistoryFile};
 use crate::member::integrity::history::report::Report;
 use crate::member::internal::alarms::FIRST_TERM;
-use crate::recovery::boot::LogContent;
+use crate::recovery::boot::log_content::LogContent;
 use crate::recovery::database::checksums;
 use crate::recovery::paths::Paths;
-use crate::recovery::start::Unbootable;
 use prost::Message as _;
 use std::sync::Arc;
 use stdx::fnv::fnv1a_64;
@@ -26,7 +26,7 @@ pub(crate) fn restore(
     log: &LogContent,
     stage: &mut ApplyStage,
     now_ms: u64,
-) -> Result<History, Unbootable> {
+) -> Result<History, BootError> {
     let head = stage.digest.head();
     // The wall clock may stand still or be set back; the log's end makes a repeat unlikely even then.
     let boot = [log.own().0, now_ms, head.index, log.entries.len() as u64].into_iter().fold(0, mix);

@@ -1,9 +1,11 @@
 //! The checks by which boot rejects a readable data directory that this release must not serve.
 
-use crate::recovery::boot::{BootConfig, BootError, LogContent, load_cluster};
+use crate::config::BootConfig;
+use crate::error::BootError;
+use crate::recovery::boot::load_cluster;
+use crate::recovery::boot::log_content::LogContent;
 use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;
-use crate::recovery::start::{Directory, Unbootable};
 use apply::Inspection;
 use backend::Bucket;
 use membership::Cluster;
@@ -35,7 +37,7 @@ pub(crate) fn check(
     scan: &Scan,
     cluster: &Cluster,
     log: &LogContent,
-) -> Result<(), Unbootable> {
+) -> Result<(), BootError> {
     if let Some(missing) =
         Bucket::ALL.into_iter().find(|bucket| root.bucket(bucket.name().as_bytes()).is_none())
     {
@@ -61,16 +63,17 @@ pub(crate) fn check(
     let voters: types::Voters = cluster.voters().map(|voter| voter.id).collect();
     let may_be_needed = voters.iter().any(|id| voters.is_sole(id)) && !demands.rejects_removed;
     if cluster.is_removed(log.own()) && !may_be_needed {
-        return Err(paths.refused(format!(
+        let reason = format!(
             "member {} was permanently removed from its cluster; {}. To rejoin, {}, then add the member again. To keep its \
              data, restore a new cluster from its member/snap/db (etcdutl snapshot restore --skip-hash-check)",
             log.own(),
             types::advice!(compare),
             types::advice!(move_away)
-        )).showing(Directory::Removed));
+        );
+        return Err(BootError::Removed { path: paths.data.clone(), reason });
     }
     check_log(paths, scan, log)?;
-    Ok(check_entries(demands, paths, scan, cluster, log)?)
+    check_entries(demands, paths, scan, cluster, log)
 }
 
 /// Why this release cannot serve the storage version in `scan`, or the `cluster` version.
@@ -92,7 +95,7 @@ pub(crate) fn check_meta_pages(
     db: &bolt::Db,
     scan: &Scan,
     log: &LogContent,
-) -> Result<(), Unbootable> {
+) -> Result<(), BootError> {
     let (consistent, snapshot) = (scan.consistent().0, log.snapshot.index);
     match db.invalid_meta().filter(|_| consistent < snapshot) {
         Some(page) => Err(paths.bad_backend(format!(
@@ -102,7 +105,7 @@ pub(crate) fn check_meta_pages(
     }
 }
 
-fn check_log(paths: &Paths, scan: &Scan, log: &LogContent) -> Result<(), Unbootable> {
+fn check_log(paths: &Paths, scan: &Scan, log: &LogContent) -> Result<(), BootError> {
     let consistent = scan.consistent().0;
     let snapshot = log.snapshot.index;
     if consistent < snapshot {

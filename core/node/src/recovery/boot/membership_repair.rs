@@ -9,7 +9,7 @@
 //! A member that trusted such records could elect itself without a quorum. From 3.7 on, Raft starts from the records and they are correct.
 
 use crate::member::internal::alarms::FIRST_TERM;
-use crate::recovery::boot::LogContent;
+use crate::recovery::boot::log_content::LogContent;
 use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;
 use apply::{Inspection, Payload};
@@ -130,7 +130,7 @@ fn replay<'a>(
 
 /// The members at the end of the WAL, for a directory whose backend cannot tell.
 pub(crate) fn members_in_wal(disk: &dyn Disk, paths: &Paths) -> Option<Vec<Member>> {
-    let log = crate::recovery::boot::read_log(disk, paths).ok()?;
+    let log = crate::recovery::boot::log_content::read_log(disk, paths).ok()?;
     let cluster = replay(&log, snapshot_file(disk, paths, &log).as_ref(), log.entries.iter(), None)?;
     Some(cluster.members().cloned().collect())
 }

@@ -1,6 +1,8 @@
 //! Opens the WAL for writing after it was read, which makes what was read durable (contract C3).
 
-use crate::recovery::boot::{BootConfig, BootError, LogContent};
+use crate::config::BootConfig;
+use crate::error::BootError;
+use crate::recovery::boot::log_content::LogContent;
 use crate::recovery::paths::Paths;
 use proto::raftpb::HardState;
 use proto::walpb;

@@ -1,9 +1,11 @@
 //! The data directory of a standby. It starts empty, and each base is installed like a snapshot from a leader.
 
+use crate::config::BootConfig;
+use crate::error::BootError;
+use crate::io::View;
 use crate::member::durability::log::record_of;
 use crate::member::integrity::history::snapshot::checkpoint_of;
-use crate::member::io::View;
-use crate::recovery::boot::{BootConfig, BootError, read_log};
+use crate::recovery::boot::log_content::read_log;
 use crate::recovery::database::foreign_database::{membership_changes, open};
 use crate::recovery::paths::Paths;
 use crate::standby::{Position, Record, Standby};

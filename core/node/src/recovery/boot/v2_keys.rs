@@ -1,7 +1,9 @@
 //! Finds keys of the v2 store in a data directory. They are in the newest `.snap` file and the WAL after it, never in the
 //! backend.
 
-use crate::recovery::boot::{BootError, Booted, LogContent, read_log};
+use crate::error::BootError;
+use crate::recovery::boot::Booted;
+use crate::recovery::boot::log_content::{LogContent, read_log};
 use crate::recovery::paths::Paths;
 use membership::V2Membership;
 use snap::SnapshotName;

@@ -1,7 +1,8 @@
 //! Rebuilds the v2 store from a `.snap` file and the WAL after it (contract C27).
 
+use crate::error::BootError;
+use crate::recovery::boot::log_content::LogContent;
 use crate::recovery::boot::v2_keys;
-use crate::recovery::boot::{BootError, LogContent};
 use crate::recovery::paths::Paths;
 use apply::v2::Replay;
 use membership::Cluster;

@@ -1,12 +1,12 @@
 //! The checksum file of a member's backend (contract C18).
 
-use crate::member::event::Event;
+use crate::event::Event;
 use crate::recovery::paths::Paths;
 use std::path::{Path, PathBuf};
 use vfs::Cx;
 
 /// In `member/`: Go etcd warns about unknown files in `snap/`, `wal/` and the data directory itself.
-const FILE_NAME: &str = "db.checksums";
+const FILE_NAME: &str = vfs::PrivateFile::Checksums.name();
 
 /// Where the checksum file of the database `db` belongs; `None` unless `db` is a member's `snap/db`.
 pub fn checksums_path(db: &Path) -> Option<PathBuf> {

@@ -1,12 +1,11 @@
 //! Opens the backend for writing: from the index file if that fits, otherwise by reading every page (contract C22).
 
-use crate::member::event::Event;
-use crate::recovery::boot::{BootConfig, BootError};
-use crate::recovery::database::checksums;
-use crate::recovery::database::index_file;
+use crate::config::BootConfig;
+use crate::error::BootError;
+use crate::event::Event;
 use crate::recovery::database::restore::Scan;
+use crate::recovery::database::{checksums, index_file};
 use crate::recovery::paths::Paths;
-use crate::recovery::start::Unbootable;
 use std::sync::Arc;
 use vfs::{Cx, Disk};
 
@@ -16,7 +15,7 @@ pub(crate) async fn open_indexed(
     disk: &Arc<dyn Disk>,
     config: &BootConfig,
     paths: &Paths,
-) -> Result<(bolt::Db, Scan, Option<Event>), Unbootable> {
+) -> Result<(bolt::Db, Scan, Option<Event>), BootError> {
     let index = index_file::path(paths);
     let has_index = disk.exists(&index).unwrap_or(false);
     if has_index {
@@ -37,7 +36,7 @@ pub(crate) async fn open_backend(
     disk: &Arc<dyn Disk>,
     config: &BootConfig,
     paths: &Paths,
-) -> Result<(bolt::Db, Scan), Unbootable> {
+) -> Result<(bolt::Db, Scan), BootError> {
     let mut scan = new_scan(cx, config);
     let (checksums, options) = (checksums::path(paths), bolt::Options::default());
     let opened = bolt::Db::open_checksummed(cx, disk, &paths.db, &checksums, options, &mut scan).await;

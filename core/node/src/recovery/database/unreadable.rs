@@ -1,10 +1,10 @@
 //! A page of the backend that the device cannot read: btrfs, ZFS and a bad sector give EIO instead of wrong bytes.
 //!
-//! A mapped read then raises SIGBUS, whose handler records the offset ([`vfs::UNREADABLE_PAGE_FILE`]) and exits.
+//! A mapped read then raises SIGBUS, whose handler records the offset ([`vfs::PrivateFile::UnreadablePage`]) and exits.
 //! The next boot reads that place with a system call, and if the error is still there the backend is repaired.
 
+use crate::error::BootError;
 use crate::recovery::paths::Paths;
-use crate::recovery::start::Unbootable;
 use crate::recovery::wal_loss::lost_wal::read_small;
 use vfs::{Disk, File, OpenMode};
 
@@ -12,8 +12,9 @@ use vfs::{Disk, File, OpenMode};
 const BLOCK_BYTES: u64 = 4096;
 
 /// Rejects the backend as corrupt if its meta pages or the noted page cannot be read.
-pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), Unbootable> {
-    let (file, note) = (disk.open(&paths.db, OpenMode::Read)?, paths.snap.join(vfs::UNREADABLE_PAGE_FILE));
+pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
+    let (file, note) =
+        (disk.open(&paths.db, OpenMode::Read)?, paths.snap.join(vfs::PrivateFile::UnreadablePage.name()));
     let noted = read_small(disk, &note)?;
     let suspects = match noted.as_deref().map(|text| str::from_utf8(text).ok()?.trim().parse::<u64>().ok()) {
         None => 0..0,

@@ -4,15 +4,17 @@
 
 mod rollback;
 
+use crate::config::{BootConfig, Timing};
+use crate::io::Input;
 use crate::member::integrity::history::digest::Digest;
 use crate::member::integrity::history::peer::Peer;
 use crate::member::integrity::history::report::Report;
 use crate::member::integrity::lost_log::voters_in;
-use crate::member::io::{Input, Timing};
 use crate::member::peer_message::PeerMessage;
 use crate::member::supervisor::Bar;
+use crate::recovery::boot::BootInfo;
 use crate::recovery::boot::history::digest_of_log;
-use crate::recovery::boot::{BootConfig, BootInfo, read_log};
+use crate::recovery::boot::log_content::read_log;
 use crate::recovery::paths::Paths;
 use crate::recovery::wal_loss::lost_wal::{Fence, Finding};
 use proto::raftpb::{Message, MessageType};

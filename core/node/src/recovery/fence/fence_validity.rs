@@ -3,7 +3,7 @@
 //! Go etcd and `etcdutl` ignore the file, so it outlives what an operator does with them.
 
 use crate::member::supervisor::Bar;
-use crate::recovery::boot::LogContent;
+use crate::recovery::boot::log_content::LogContent;
 use crate::recovery::repair::members_of;
 use crate::recovery::wal_loss::lost_wal::{Fence, Finding};
 

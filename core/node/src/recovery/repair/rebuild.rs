@@ -1,14 +1,15 @@
 //! Rebuilds the backend from a WAL that still holds every entry since the bootstrap.
 
+use crate::config::BootConfig;
+use crate::error::BootError;
 use crate::member::applying::apply_stage::ApplyStage;
-use crate::member::io::Settings;
-use crate::recovery::boot::{BootError, LogContent, create_buckets};
+use crate::recovery::boot::create::create_buckets;
+use crate::recovery::boot::log_content::LogContent;
 use crate::recovery::database::remains::Remains;
 use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;
 use apply::Applier;
 use backend::{Bucket, Writer, WriterStep};
-use lease::Lessor;
 use proto::raftpb::{ConfState, Entry, EntryType};
 use proto::walpb;
 use std::path::{Path, PathBuf};
@@ -70,7 +71,7 @@ pub(crate) async fn run(
     disk: &Arc<dyn Disk>,
     paths: &Paths,
     log: &LogContent,
-    flags: (Settings, apply::Options),
+    flags: (BootConfig, apply::Options),
     is_forced: bool,
 ) -> Result<PathBuf, BootError> {
     let [temporary, path] = ["db.tmp".into(), snap::database_name(LogIndex(log.snapshot.index))]
@@ -89,7 +90,7 @@ async fn write(
     disk: &Arc<dyn Disk>,
     paths: &Paths,
     log: &LogContent,
-    (settings, options): (Settings, apply::Options),
+    (config, options): (BootConfig, apply::Options),
     is_forced: bool,
     path: &Path,
 ) -> Result<(), BootError> {
@@ -101,9 +102,8 @@ async fn write(
     create_buckets(cx, &mut db, &mut scan).await?;
     let auth = scan.take_auth().expect("an empty auth store is valid");
     let restored = scan.into_state(auth, membership::Cluster::default(), Term(0), &db);
-    let lessor = Lessor::new(settings.policy.checkpoints_leases);
-    let settings = Settings { snapshot_count: u64::MAX, ..settings };
-    let mut stage = ApplyStage::new(Applier::new(options, restored), settings, LogIndex(0), lessor);
+    let config = BootConfig { snapshot_count: u64::MAX, ..config };
+    let mut stage = ApplyStage::new(Applier::new(options, restored), config, log.own(), LogIndex(0));
     let mut writer = Writer::new(disk.clone(), db);
     stage.take(entries);
     while stage.has_entries() || stage.has_maintenance() {

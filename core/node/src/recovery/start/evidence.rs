@@ -1,5 +1,7 @@
 //! The three kinds of evidence from which a start is decided.
 
+use crate::error::BootError;
+
 /// What the data directory holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Directory {
@@ -35,6 +37,25 @@ pub enum Directory {
     Rejected,
     /// Any of these, until the process knows that its peer URLs are not another's.
     Unclaimed,
+}
+
+impl Directory {
+    /// What boot's rejection shows about the directory.
+    pub fn after(rejection: &BootError) -> Self {
+        use wal::Error::{Corrupt, NoSegment, SnapshotMismatch};
+        match rejection {
+            BootError::Log(Corrupt { .. } | NoSegment { .. } | SnapshotMismatch { .. })
+            | BootError::NoWal { .. }
+            | BootError::ShortWal { .. } => Self::WalLost,
+            BootError::Backend(bolt::Error::Corrupt { .. } | bolt::Error::NotBolt { .. })
+            | BootError::BadBackend { .. } => Self::BackendLost,
+            BootError::WalDirEmpty { .. } => Self::WalDirEmpty,
+            BootError::Removed { .. } => Self::Removed,
+            BootError::Fenced { .. } => Self::Fenced,
+            BootError::FenceUpheld { .. } => Self::Upheld,
+            _ => Self::Rejected,
+        }
+    }
 }
 
 /// What the operator has asked for.

@@ -4,8 +4,9 @@
 //! consistent index, so replaying that WAL would undo it. Nothing is lost in these directories. The errors therefore lead
 //! neither to a repair nor to a rejoin.
 
+use crate::error::BootError;
 use crate::member::internal::alarms::FIRST_TERM;
-use crate::recovery::boot::{BootError, LogContent, read_log, read_log_at};
+use crate::recovery::boot::log_content::{LogContent, read_log, read_log_at};
 use crate::recovery::database::checksums;
 use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;

@@ -3,7 +3,7 @@
 //! Its lines are the member's ID, the term of its WAL when the file was written, and each member as JSON. Go etcd ignores it.
 
 use crate::member::integrity::lost_log::Loss;
-use crate::recovery::boot::LogContent;
+use crate::recovery::boot::log_content::LogContent;
 use crate::recovery::paths::Paths;
 use crate::recovery::wal_loss::lost_wal::read_small;
 use membership::Member;
@@ -21,7 +21,7 @@ pub(crate) struct LossRecord {
 }
 
 pub(crate) fn path(paths: &Paths) -> PathBuf {
-    paths.member.join("recovering")
+    paths.member.join(vfs::PrivateFile::Recovering.name())
 }
 
 impl LossRecord {

@@ -4,12 +4,12 @@
 //! A directory that is rolled back, or holds another history, is consistent in itself: only its peers can tell. The file
 //! `member/fenced` keeps their finding. Go etcd ignores the file.
 
+use crate::error::BootError;
 use crate::member::integrity::lost_log::voters_in;
 use crate::member::supervisor::{Bar, LostEntry};
-use crate::recovery::boot::{BootError, read_log};
+use crate::recovery::boot::log_content::read_log;
 use crate::recovery::fence::fence_validity::is_void;
 use crate::recovery::paths::{Paths, make_dirs};
-use crate::recovery::start::{Directory, Unbootable};
 use membership::Member;
 use std::path::{Path, PathBuf};
 use types::MemberId;
@@ -23,9 +23,9 @@ pub const REMEDY: &str = types::advice!(wal_unusable);
 /// The same for a sole voter that another cluster counts as its member.
 pub(crate) const SOLE_VOTER_REMEDY: &str = Bar::SOLE_VOTER_REMEDY;
 
-const FENCE: &str = "fenced";
+const FENCE: &str = vfs::PrivateFile::Fenced.name();
 /// The new name of a fence for a diverged history, once it was lifted because the peers had been restored too.
-const LIFTED: &str = "fenced.lifted";
+const LIFTED: &str = vfs::PrivateFile::FenceLifted.name();
 const MOVING: &str = "moving: files";
 const SALVAGED: &str = "salvaged: from the WAL";
 const FENCE_BYTES_MAX: usize = 1 << 16;
@@ -156,14 +156,14 @@ fn is_diverged(disk: &dyn Disk, paths: &Paths) -> bool {
 }
 
 /// Rejects a directory whose fence is not [void](is_void). Everything that votes with an existing WAL calls this first.
-pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), Unbootable> {
+pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
     let path = paths.member.join(FENCE);
     if let Some(fence) = Fence::read(disk, &paths.data)? {
         let finding = Finding::read(disk, paths);
         if read_log(disk, paths).is_ok_and(|log| is_void(&fence, &finding, &log)) {
             return Ok(());
         }
-        let directory = if finding.is_moving { Directory::WalLost } else { Directory::Fenced };
+        let is_moving = finding.is_moving;
         let remedy = if fence.is_of_sole_voter() {
             SOLE_VOTER_REMEDY
         } else if finding.is_salvaged {
@@ -192,9 +192,13 @@ pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), Unbootable> {
             }
             _ => "its WAL was lost or rolled back".to_owned(),
         };
-        return Err(paths
-            .refused(format!("{} records that {finding}; {remedy}", path.display()))
-            .showing(directory));
+        let reason = format!("{} records that {finding}; {remedy}", path.display());
+        let path = paths.data.clone();
+        return Err(if is_moving {
+            BootError::NoWal { path, reason }
+        } else {
+            BootError::Fenced { path, reason }
+        });
     }
     Ok(())
 }
@@ -379,8 +383,11 @@ mod tests {
         let (disk, paths) = (MemDisk::new(), Paths::new(Path::new("/d"), None));
         make_dirs(&disk, &paths.member).unwrap();
         disk.open(&paths.member.join(FENCE), OpenMode::Create { mode: 0o600 }).unwrap();
-        let error = check(&disk, &paths).unwrap_err().error;
-        assert!(error.is_lost_wal() && error.to_string().contains("without the reason"), "{error}");
+        let error = check(&disk, &paths).unwrap_err();
+        assert!(
+            matches!(error, BootError::Fenced { .. }) && error.to_string().contains("without the reason"),
+            "{error}"
+        );
         for advice in ["snapshot status", "away and keep it", "member replace", "--force-new-cluster"] {
             assert!(error.to_string().contains(advice), "{error}");
         }
@@ -413,7 +420,7 @@ mod tests {
                 for disk in [disk.kill(), disk.crash(Damage::LoseAll, &mut Prng::new(ops))] {
                     assert!(is_fenced(&disk) || [0, 3].contains(&left(&disk)), "{ops}");
                     let found = check(&disk, &Paths::new(Path::new("/d"), Some(wal_dir))).err();
-                    assert!(found.is_none_or(|found| found.directory == Directory::WalLost), "{ops}");
+                    assert!(found.is_none_or(|found| matches!(found, BootError::NoWal { .. })), "{ops}");
                     run(&disk).unwrap();
                     assert!(!is_fenced(&disk) && left(&disk) == 0, "{ops}");
                     let is_kept = |file: &PathBuf| {

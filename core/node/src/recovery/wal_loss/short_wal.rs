@@ -3,7 +3,7 @@
 //! A repair from a shorter WAL would lose them, and a member with peers would vote without entries that it has acknowledged. So
 //! without proof the WAL counts as lost.
 
-use crate::recovery::boot::LogContent;
+use crate::recovery::boot::log_content::LogContent;
 use crate::recovery::database::checksums;
 use crate::recovery::database::remains::Remains;
 use crate::recovery::paths::Paths;

@@ -5,12 +5,12 @@
 //! * If `wal/` was copied first, the backend is ahead of it. The lost end of the WAL may hold votes, and writes that the backend
 //!   lacks, so only `--force-new-cluster` continues. The WAL then gets a snapshot at the consistent index, as if a leader had sent one.
 
-use crate::recovery::boot::membership_repair;
+use crate::error::BootError;
+use crate::recovery::boot::log_content::{LogContent, read_log_at};
 use crate::recovery::boot::v2_recovery::Recovery;
-use crate::recovery::boot::{BootError, LogContent, load_cluster, read_log_at};
+use crate::recovery::boot::{load_cluster, membership_repair};
 use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;
-use crate::recovery::start::{Directory, Unbootable};
 use crate::recovery::wal_loss::lost_wal::{self, Fence, REMEDY};
 use membership::Cluster;
 use proto::raftpb::{HardState, Snapshot, SnapshotMetadata};
@@ -56,7 +56,7 @@ pub(crate) struct Gap {
 
 impl Skew<'_> {
     /// Changes `log`, in memory, so that it covers the consistent index where that is safe.
-    pub fn resolve(&self, log: &mut LogContent) -> Result<Resolved, Unbootable> {
+    pub fn resolve(&self, log: &mut LogContent) -> Result<Resolved, BootError> {
         if let Some(older) = self.read_from_older_snapshot(log)? {
             *log = older;
         }
@@ -80,12 +80,11 @@ impl Skew<'_> {
                 true => format!("use --force-new-cluster if this is the last member, or {REMEDY}"),
                 false => format!("or {REMEDY}"),
             };
-            let (index, directory) =
-                (self.scan.consistent(), if is_sole { Directory::Rejected } else { Directory::WalLost });
+            let index = self.scan.consistent();
             let reason = format!(
                 "backend consistent index {index} is ahead of the last WAL index {after}; check --wal-dir, {remedy}"
             );
-            return Err(self.paths.inconsistent(reason).showing(directory));
+            return Err(if is_sole { self.paths.inconsistent(reason) } else { self.paths.short_wal(reason) });
         }
         let gap = self.skip_to_backend(log, &cluster, after, has_other_voters)?;
         Ok(Resolved { cluster, corrections, gap: Some(gap) })

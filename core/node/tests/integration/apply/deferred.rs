@@ -1,11 +1,12 @@
 //! A response that apply leaves to the client's thread equals the one that it builds itself.
 
+use super::requests::held_at;
 use crate::apply::requests::*;
 use crate::common::Machine;
 use apply::{Answer, Deferred, DeferredResponses, Refusal};
 use bytes::Bytes;
 use mvcc::Budget;
-use node::Input;
+use node::{Input, Submission};
 use proto::etcdserverpb::request_op::Request::{
     self, RequestDeleteRange, RequestPut, RequestRange, RequestTxn,
 };
@@ -15,10 +16,9 @@ use stdx::prng::Prng;
 use vfs::mem::MemDisk;
 
 fn deferring() -> (Machine, Arc<DeferredResponses>) {
-    let (mut machine, responses) = (boot(MemDisk::new(), 7), Arc::<DeferredResponses>::default());
-    machine
-        .member
-        .enable(&node::Features { offload: Some((responses.clone(), Arc::default())), ..Default::default() });
+    let responses = Arc::<DeferredResponses>::default();
+    let links = node::Links { offload: Some((responses.clone(), Arc::default())), ..Default::default() };
+    let machine = Machine::boot_with(MemDisk::new(), held_at(7), links).unwrap();
     (machine, responses)
 }
 
@@ -29,7 +29,7 @@ fn ask(
 ) -> (Option<Answer>, Deferred) {
     let id = machine.member.request_ids().next_id();
     let claim = responses.claim(id);
-    machine.member.handle(Input::Propose { id, data: machine.encode(id.0, "", request).into() });
+    machine.member.handle(Input::Request(id, Submission::Propose(machine.encode(id.0, "", request).into())));
     (machine.reply_to(id).result.ok(), claim)
 }
 
@@ -127,12 +127,12 @@ fn overtaken() -> (Machine, Deferred) {
     let revision = machine.put("k", "later");
     machine.ask("", request!(compaction: CompactionRequest { revision, physical: false })).unwrap();
     machine.after_commit_interval();
-    assert!(!has_compacted(&machine));
+    assert!(!has_compacted(&mut machine));
     (machine, claim)
 }
 
-fn has_compacted(machine: &Machine) -> bool {
-    machine.notes.iter().any(|note| matches!(note, node::Note::Compacted(..)))
+fn has_compacted(machine: &mut Machine) -> bool {
+    machine.notes().iter().any(|note| matches!(note, node::Event::Compacted(..)))
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn a_compaction_goes_on_once_the_response_is_read() {
     let (mut machine, claim) = overtaken();
     assert!(finish(claim, 0, 100).unwrap().is_ok());
     machine.after_commit_interval();
-    assert!(has_compacted(&machine));
+    assert!(has_compacted(&mut machine));
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn a_response_that_is_never_read_fails_rather_than_stop_compactions() {
     let (mut machine, claim) = overtaken();
     machine.pass(31_000_000_000);
     machine.after_commit_interval();
-    assert!(has_compacted(&machine));
+    assert!(has_compacted(&mut machine));
     assert_eq!(finish(claim, 0, 100), Some(Err(Refusal::Compacted)));
 }
 
@@ -173,9 +173,10 @@ fn nothing_is_read_for_a_client_that_is_gone() {
     let id = machine.member.request_ids().next_id();
     drop(responses.claim(id));
     let delete = DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: true };
-    machine
-        .member
-        .handle(Input::Propose { id, data: machine.encode(id.0, "", request!(delete_range: delete)).into() });
+    machine.member.handle(Input::Request(
+        id,
+        Submission::Propose(machine.encode(id.0, "", request!(delete_range: delete)).into()),
+    ));
     assert!(machine.reply_to(id).result.unwrap().body.len() < 100);
     assert_eq!(machine.get("k"), None);
 }

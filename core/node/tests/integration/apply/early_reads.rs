@@ -1,10 +1,11 @@
 //! A linearizable read passes a long entry only if it then returns what it would after the entry.
 
+use super::requests::held_at;
 use crate::apply::requests::*;
 use crate::common::Machine;
 use apply::Outlook;
 use mvcc::RangeRead;
-use node::{EarlyReads, Input, Output};
+use node::{EarlyReads, Input, Output, Submission};
 use proto::etcdserverpb::request_op::Request::{RequestDeleteRange, RequestPut};
 use proto::etcdserverpb::*;
 use std::sync::Arc;
@@ -15,10 +16,9 @@ const LEASE: i64 = 7;
 
 /// Has `a`, `z`, and so many leased keys under `k` that deleting them takes several steps.
 fn filled() -> (Machine, Arc<EarlyReads>) {
-    let (mut machine, reads) = (boot(MemDisk::new(), 7), Arc::<EarlyReads>::default());
-    machine
-        .member
-        .enable(&node::Features { offload: Some((Arc::default(), reads.clone())), ..Default::default() });
+    let reads = Arc::<EarlyReads>::default();
+    let links = node::Links { offload: Some((Arc::default(), reads.clone())), ..Default::default() };
+    let mut machine = Machine::boot_with(MemDisk::new(), held_at(7), links).unwrap();
     machine.forwarded("", request!(lease_grant: LeaseGrantRequest { id: LEASE, ttl: 1000 }));
     let leased = (0..30_000).map(|number| PutRequest { lease: LEASE, ..put(&format!("k{number:05}")) });
     machine.forwarded("", request!(txn: txn(leased.chain([put("a"), put("z")]).map(RequestPut))));
@@ -29,13 +29,9 @@ fn filled() -> (Machine, Arc<EarlyReads>) {
 /// Runs the member until `is_done`, which is asked after each output.
 fn run_until(machine: &mut Machine, is_done: impl Fn(&Machine) -> bool) {
     while !is_done(machine) {
-        match machine.member.poll_output(machine.now()).expect("the member has work left") {
-            Output::PerformLog(effect) => {
-                machine.member.handle(Input::LogPerformed(effect.perform(&machine.disk)))
-            }
-            Output::Backend(task) => machine.writer.submit(task),
-            Output::Continue => machine.member.handle(Input::Wake),
-            _ => {}
+        if let Some(Output::Continue) = machine.member.step(machine.now()).expect("the member has work left")
+        {
+            machine.member.handle(Input::Wake);
         }
     }
 }
@@ -49,14 +45,16 @@ fn outlook_amid(
     let last = LogIndex(machine.member.status().last.0 + entries.len() as u64);
     for request in entries {
         let id = machine.member.request_ids().next_id();
-        machine.member.handle(Input::Propose { id, data: machine.encode(id.0, "", request).into() });
+        machine
+            .member
+            .handle(Input::Request(id, Submission::Propose(machine.encode(id.0, "", request).into())));
     }
     run_until(machine, |machine| {
         machine.member.applier().is_amid_entry() && machine.member.status().commit == last
     });
     let read = machine.member.request_ids().next_id();
     assert!(reads.outlook_for(read).is_none(), "only a confirmed read has an outlook");
-    machine.member.handle(Input::ReadIndex(read));
+    machine.member.handle(Input::Request(read, Submission::ReadIndex));
     run_until(machine, |machine| {
         reads.outlook_for(read).is_some() || !machine.member.applier().is_amid_entry()
     });

@@ -2,7 +2,7 @@
 
 use crate::apply::requests::*;
 use crate::common::Machine;
-use node::{Input, Output};
+use node::{Input, Submission};
 use prost::Message;
 use proto::etcdserverpb::compare::CompareResult;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -96,7 +96,7 @@ fn a_paused_transaction_sees_its_own_writes_and_readers_see_all_or_none() {
     // The commit of this flush ends amid the transaction, and publishes a view.
     let before = machine.put("other", "v");
     let flush = machine.member.request_ids().next_id();
-    machine.member.handle(Input::Flush(flush));
+    machine.member.handle(Input::Request(flush, Submission::Flush));
     machine.seen = Some(Vec::new());
     let read = || RequestRange(read_all());
     let request = txn([RequestPut(put("k")), read(), RequestDeleteRange(delete_all()), read()]);
@@ -125,13 +125,11 @@ fn a_flush_amid_an_entry_that_writes_nothing_completes() {
     machine.forwarded("", request!(txn: TxnRequest::default()));
     let [id, flush] = [(); 2].map(|()| machine.member.request_ids().next_id());
     let data = machine.encode(id.0, "", request!(txn: compare_all())).into();
-    machine.member.handle(Input::Propose { id, data });
+    machine.member.handle(Input::Request(id, Submission::Propose(data)));
     while !machine.member.applier().is_amid_entry() {
-        if let Output::PerformLog(effect) = machine.member.poll_output(machine.now()).unwrap() {
-            machine.member.handle(Input::LogPerformed(effect.perform(&machine.disk)));
-        }
+        machine.member.step(machine.now()).unwrap();
     }
-    machine.member.handle(Input::Flush(flush));
+    machine.member.handle(Input::Request(flush, Submission::Flush));
     machine.member.handle(Input::Wake);
     assert!(machine.reply_to(flush).result.is_ok());
 }

@@ -4,7 +4,7 @@ use crate::apply::requests::{boot, enable_auth, put, request};
 use crate::common::{Machine, config};
 use apply::Refusal;
 use membership::{Change, Member};
-use node::{BootConfig, Event, HistoryKept, Policy, RestoreConfig, Retention};
+use node::{BootConfig, Event, HistoryKept, RestoreConfig, Retention};
 use proto::etcdserverpb::AlarmType::{Corrupt, Nospace};
 use proto::etcdserverpb::alarm_request::AlarmAction::{self, Activate, Deactivate};
 use proto::etcdserverpb::*;
@@ -18,11 +18,9 @@ const QUOTA: u64 = 2 << 20;
 const PEER: u64 = 7;
 
 fn maintained(auto_compaction: Option<HistoryKept>) -> Machine {
-    let policy = Policy { auto_compaction, ..Policy::default() };
-    let config = BootConfig { quota_bytes: QUOTA as i64, policy, ..config() };
-    let mut machine = Machine::boot(MemDisk::new(), config).unwrap();
-    machine.member.enable(&node::Features { auto_maintenance: true, ..Default::default() });
-    machine
+    let config =
+        BootConfig { quota_bytes: QUOTA as i64, auto_compaction, auto_maintenance: true, ..config() };
+    Machine::boot(MemDisk::new(), config).unwrap()
 }
 
 impl Machine {

@@ -3,7 +3,7 @@
 use crate::apply::requests::*;
 use crate::common::{Machine, config, put_entry};
 use membership::PeerRelease;
-use node::{BootConfig, BootError, Input, Repair, RepairStep};
+use node::{BootConfig, BootError, Input, Repair, RepairStep, Submission};
 use prost::Message;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::*;
@@ -174,7 +174,7 @@ fn a_member_that_awaits_a_marker_can_stop() {
     machine.member.handle(Input::Stop);
     machine.run();
     let id = machine.member.request_ids().next_id();
-    machine.member.handle(Input::Flush(id));
+    machine.member.handle(Input::Request(id, Submission::Flush));
     machine.run();
     assert!(machine.take_reply(id).is_none(), "only a member that has stopped ignores it");
 }

@@ -3,7 +3,7 @@
 use crate::common::{Machine, config};
 use apply::{Answer, Refusal};
 use membership::{Change, Member, PeerRelease};
-use node::{BootConfig, Failure, Input};
+use node::{BootConfig, Failure, Input, Submission};
 use prost::Message;
 use proto::authpb::{Permission, permission};
 use proto::etcdserverpb::request_op::Request;
@@ -24,7 +24,11 @@ pub const DENIED: Refusal = Refusal::Auth(auth::Refusal::Denied);
 
 /// Boots a sole member at cluster version 3.`minor`.
 pub fn boot(disk: MemDisk, minor: u32) -> Machine {
-    Machine::boot(disk, BootConfig { hold: Some(Version::new(3, minor, 0)), ..config() }).unwrap()
+    Machine::boot(disk, held_at(minor)).unwrap()
+}
+
+pub fn held_at(minor: u32) -> BootConfig {
+    BootConfig { hold: Some(Version::new(3, minor, 0)), ..config() }
 }
 
 pub fn put(key: &str) -> PutRequest {
@@ -73,7 +77,7 @@ impl Machine {
     /// A client's request to this member.
     pub fn ask(&mut self, user: &str, request: InternalRaftRequest) -> Result<Answer, Refusal> {
         let id = self.member.request_ids().next_id();
-        self.member.handle(Input::Propose { id, data: self.encode(id.0, user, request).into() });
+        self.member.handle(Input::Request(id, Submission::Propose(self.encode(id.0, user, request).into())));
         self.reply_to(id).result.map_err(|failure| match failure {
             Failure::Refused(refusal) => refusal,
             other => panic!("{other:?}"),
@@ -112,7 +116,9 @@ impl Machine {
     pub fn append(&mut self, entries: Vec<Entry>) {
         let status = self.member.status();
         let (r#type, to) = (MessageType::MsgProp.into(), status.leader.unwrap().0);
-        let proposal = raftpb::Message { r#type, from: 7, to, entries, ..Default::default() };
+        // A lone founder takes any other sender for a member of an earlier cluster, and fences itself.
+        let from = if self.member.applier().cluster().members().len() > 1 { 7 } else { to };
+        let proposal = raftpb::Message { r#type, from, to, entries, ..Default::default() };
         self.member.handle(Input::Message(Box::new(proposal)));
         self.run();
     }

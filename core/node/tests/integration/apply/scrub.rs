@@ -67,7 +67,10 @@ fn corrupt_segments_and_snap_files_are_repaired_idle_and_under_writes() {
                     matches!(event, Event::WalCorrupt { .. } | Event::SnapFileCorrupt { .. })
                 };
                 assert_eq!(events.iter().filter(is_finding).count(), 1, "{events:?}");
-                assert!(matches!(events.last(), Some(Event::WalRepaired { .. })), "{events:?}");
+                assert!(
+                    matches!(events[..], [.., Event::WalRepaired { .. }, Event::SnapshotSaved(_)]),
+                    "{events:?}"
+                );
             }
             // A `.snap` file is set aside only if a new one takes its name.
             let kept = if extension == "wal" { 2 } else { usize::from(puts == 0) };

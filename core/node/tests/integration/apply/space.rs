@@ -2,7 +2,7 @@
 
 use crate::common::{Machine, compaction, config, put_entry};
 use bolt::{IndexPolicy, IndexStep};
-use node::{BootConfig, Input, Note};
+use node::{BootConfig, Event, Input, Submission};
 use proto::raftpb::Entry;
 use std::path::Path;
 use types::RequestId;
@@ -79,7 +79,9 @@ fn a_burst_beyond_the_quota_raises_the_alarm_before_the_file_is_much_larger() {
     machine.is_writer_stalled = true;
     let ids: Vec<_> = (0..200).map(|_| machine.member.request_ids().next_id()).collect();
     for id in &ids {
-        machine.member.handle(Input::Propose { id: *id, data: put_entry(*id, "k", &"v".repeat(50_000)) });
+        machine
+            .member
+            .handle(Input::Request(*id, Submission::Propose(put_entry(*id, "k", &"v".repeat(50_000)))));
     }
     machine.run();
     machine.is_writer_stalled = false;
@@ -116,7 +118,7 @@ fn writes_wait_rather_than_take_the_room_of_a_requested_defragmentation() {
         machine.leave_free(free);
         machine.is_writer_stalled = true;
         let id = machine.member.request_ids().next_id();
-        machine.member.handle(Input::Defragment(id));
+        machine.member.handle(Input::Request(id, Submission::Defragment));
         machine.append(puts(80, 80, 50_000).collect());
         let last = machine.member.status().last;
         assert_eq!(machine.member.applier().applied().0 == last, is_applied_at_once);
@@ -140,7 +142,7 @@ fn of_the_compactions_that_wait_only_the_newest_runs_and_leaves_the_same_records
         machine.after_commit_interval();
         let view = machine.view.take().unwrap();
         let records = view.state.store.data().file().root.check().unwrap().pairs;
-        let runs = machine.notes.iter().filter(|note| matches!(note, Note::Compacted(..))).count();
+        let runs = machine.notes().iter().filter(|note| matches!(note, Event::Compacted(..))).count();
         (runs, (records, *view.compaction_hashes.last().unwrap()))
     };
     let ((one_by_one, expected), (merged, found)) = (run(false), run(true));

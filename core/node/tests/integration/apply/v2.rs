@@ -1,7 +1,7 @@
 //! The v2 store survives through `.snap` files and the WAL alone.
 
 use crate::common::{Machine, config};
-use node::{BootConfig, Note};
+use node::{BootConfig, Event};
 use prost::Message;
 use v2store::{Request, Store};
 use vfs::Disk;
@@ -44,7 +44,7 @@ fn each_write_is_applied_once_wherever_snapshot_and_backend_stand() {
 fn requests_force_no_snapshots_at_cluster_version_3_7() {
     let mut machine = boot(MemDisk::new(), 1000);
     append(&mut machine, 5);
-    assert!(!machine.notes.iter().any(|note| matches!(note, Note::SnapshotSaved(_))));
+    assert!(!machine.notes().iter().any(|note| matches!(note, Event::SnapshotSaved(_))));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! A member's page checksums: at boot, in hashes and apply, and across defragmentation, snapshots and restores.
 
 use crate::common::{Machine, config};
+use node::start::Directory;
 use node::{BootConfig, BootError, verify_database, verify_received};
 use std::path::Path;
 use std::sync::Arc;
@@ -182,6 +183,9 @@ fn a_malformed_user_is_rejected_before_it_is_checksummed() {
     });
     drive(&disk, job);
     let before = disk.digest();
-    assert!(Machine::boot(disk.clone(), config()).is_err_and(|error| error.is_backend_corrupt()));
+    assert!(
+        Machine::boot(disk.clone(), config())
+            .is_err_and(|error| Directory::after(&error) == Directory::BackendLost)
+    );
     assert_eq!(disk.digest(), before);
 }

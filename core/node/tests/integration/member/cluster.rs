@@ -1,10 +1,8 @@
 //! A member of three, whose messages the test carries.
 
-use crate::common::boot_job;
-use crate::common::config;
-use backend::WriterStep;
+use crate::common::{boot_job, config};
 use membership::{Change, Member};
-use node::{BootConfig, Booted, Input, Output, Timing};
+use node::{BootConfig, End, InlineDriver, Input, Links, Output, Submission, Timing};
 use prost::Message as _;
 use proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
 use proto::raftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot, SnapshotMetadata};
@@ -13,14 +11,13 @@ use std::path::Path;
 use std::sync::Arc;
 use stdx::prng::Prng;
 use types::{LogIndex, MemberId, Version};
+use vfs::drive;
 use vfs::mem::{Damage, MemDisk};
-use vfs::{Disk, drive};
 
 /// A member, and the time at which it wants to be woken.
 struct One {
     disk: MemDisk,
-    member: node::Member,
-    writer: backend::Writer,
+    member: InlineDriver,
     now: u64,
     wake_at: Option<u64>,
     sent: Vec<Message>,
@@ -44,12 +41,10 @@ impl One {
     }
 
     fn boot_on(disk: MemDisk, config: BootConfig) -> Result<Self, node::BootError> {
-        let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-        let Booted { member, writer, .. } = drive(&disk, boot_job(shared, config))?;
+        let member = InlineDriver::start(Arc::new(disk.clone()), config, Links::default())?;
         let mut one = Self {
             disk,
             member,
-            writer,
             now: 0,
             wake_at: None,
             sent: Vec::new(),
@@ -60,6 +55,20 @@ impl One {
         Ok(one)
     }
 
+    /// Votes for the second member in term 2. A founder that hears of a leader without having voted takes itself for wiped.
+    fn having_voted(mut self) -> Self {
+        let index = self.member.status().last.0;
+        self.receive(Message {
+            r#type: MessageType::MsgVote as i32,
+            log_term: 1,
+            index,
+            commit: 0,
+            ..heartbeat()
+        });
+        self.sent.clear();
+        self
+    }
+
     fn receive(&mut self, message: Message) {
         self.member.handle(Input::Message(Box::new(message)));
         self.run();
@@ -67,33 +76,21 @@ impl One {
 
     /// The backend takes nothing until this is called.
     fn write_backend(&mut self) {
-        let mut resume = Ok(());
-        loop {
-            match self.writer.step(std::mem::replace(&mut resume, Ok(()))) {
-                WriterStep::Perform(effect) => resume = effect.perform(&self.disk),
-                WriterStep::Event(event) => self.member.handle(Input::Backend(node::BackendEvent(event))),
-                WriterStep::Pause => {}
-                WriterStep::Idle => return,
-                WriterStep::Failed(error) => panic!("{error}"),
-            }
+        while self.member.write_backend() {
             self.run();
         }
     }
 
     fn run(&mut self) {
-        while let Some(output) = self.member.poll_output(self.now) {
+        while let Some(output) = self.member.poll(self.now) {
             match output {
-                Output::PerformLog(effect) => {
-                    let result = effect.perform(&self.disk);
-                    self.member.handle(Input::LogPerformed(result));
-                }
-                Output::Backend(task) => self.writer.submit(task),
                 Output::Send(messages) => self.sent.extend(messages),
                 Output::WakeAt(at) => self.wake_at = Some(at),
-                Output::Halt(reason) => panic!("{reason}"),
                 Output::Replies(replies) => self.refused.extend(replies.iter().map(|reply| reply.id)),
-                Output::Removed => self.is_removed = true,
-                _ => {}
+                Output::End(End::Removed) => self.is_removed = true,
+                Output::End(End::Stopped) => {}
+                Output::End(_) | Output::Recover(_) => panic!("the member ends: {output:?}"),
+                output => drop(self.member.perform(output, self.now)),
             }
         }
     }
@@ -151,7 +148,7 @@ fn member_id(name: &str) -> MemberId {
 
 #[test]
 fn a_snapshot_that_comes_without_its_database_is_dropped() {
-    let mut one = One::boot();
+    let mut one = One::boot().having_voted();
     let metadata = SnapshotMetadata {
         conf_state: ConfState { voters: vec![member_id("default").0], ..ConfState::default() },
         index: 100,
@@ -172,7 +169,7 @@ fn a_snapshot_that_comes_without_its_database_is_dropped() {
 
 #[test]
 fn a_commit_index_that_came_alone_is_durable_with_the_next_entries() {
-    let mut one = One::boot();
+    let mut one = One::boot().having_voted();
     let entry = |index| Entry { term: 2, index, ..Entry::default() };
     for (prev, entries, commit) in
         [((1, 3), vec![entry(4)], 3), ((2, 4), vec![], 4), ((2, 4), vec![entry(5)], 4)]
@@ -196,7 +193,7 @@ fn a_member_far_behind_is_sent_entries_from_the_disk_while_new_ones_never_end() 
     let propose = |one: &mut One, value_bytes: usize| {
         let id = one.member.request_ids().next_id();
         let data = crate::common::put_entry(id, "k", &"v".repeat(value_bytes));
-        one.member.handle(Input::Propose { id, data });
+        one.member.handle(Input::Request(id, Submission::Propose(data)));
     };
     let acknowledge = |one: &mut One, from: MemberId, index: LogIndex| {
         let answer = Message { r#type: MessageType::MsgAppResp as i32, index: index.0, ..one.answer(from) };
@@ -213,11 +210,10 @@ fn a_member_far_behind_is_sent_entries_from_the_disk_while_new_ones_never_end() 
     acknowledge(&mut one, m3, first);
     propose(&mut one, 1);
     for _ in 0..100 {
-        match one.member.poll_output(one.now).expect("there is always more to do") {
-            Output::PerformLog(effect) => {
+        match one.member.poll(one.now).expect("there is always more to do") {
+            turn @ Output::Wal(_) => {
                 propose(&mut one, 1);
-                let result = effect.perform(&one.disk);
-                one.member.handle(Input::LogPerformed(result));
+                one.member.perform(turn, one.now);
             }
             Output::Send(messages) => {
                 let mut entries = messages.iter().filter(|message| message.to == m3.0);
@@ -236,13 +232,13 @@ fn others_learn_what_is_committed_before_it_is_applied_here() {
     let mut one = One::boot();
     one.win_election();
     let id = one.member.request_ids().next_id();
-    one.member.handle(Input::Propose { id, data: crate::common::put_entry(id, "k", "v") });
+    one.member.handle(Input::Request(id, Submission::Propose(crate::common::put_entry(id, "k", "v"))));
     one.run();
     let index = one.member.status().last;
     let answer =
         Message { r#type: MessageType::MsgAppResp as i32, index: index.0, ..one.answer(member_id("m2")) };
     one.member.handle(Input::Message(Box::new(answer)));
-    while let Some(output) = one.member.poll_output(one.now) {
+    while let Some(output) = one.member.poll(one.now) {
         if matches!(output, Output::Send(_)) {
             assert!(one.member.applier().applied().0 < index && one.member.status().commit == index);
             return;
@@ -293,14 +289,14 @@ fn a_change_that_nobody_waits_for_any_more_is_not_made() {
     let mut pending = || {
         let id = one.member.request_ids().next_id();
         let change = Change::Remove(member_id("m3"));
-        one.member.handle(Input::ProposeChange { id, change: Box::new(change) });
+        one.member.handle(Input::Request(id, Submission::ProposeChange(Box::new(change))));
         id
     };
     let wishes = [pending(), pending()];
     one.run();
     one.pass_to(6 * SECOND);
     assert!(!wishes.iter().any(|id| one.refused.contains(id)));
-    one.member.withdraw(wishes[1]);
+    one.member.handle(Input::Withdrawn(wishes[1]));
     one.run();
     assert_eq!(wishes.map(|id| one.refused.contains(&id)), [false, true]);
     one.pass_to(9 * SECOND);
@@ -313,7 +309,7 @@ fn a_sole_voter_with_a_learner_has_ticks() {
     let id = one.member.request_ids().next_id();
     let peer_urls = vec!["http://m2:2380".to_owned()];
     let learner = Member { id: MemberId(7), peer_urls, is_learner: true, ..Member::default() };
-    one.member.handle(Input::ProposeChange { id, change: Box::new(Change::Add(learner)) });
+    one.member.handle(Input::Request(id, Submission::ProposeChange(Box::new(Change::Add(learner)))));
     one.run();
     one.pass_to(2 * SECOND);
     let count = one.count(MessageType::MsgHeartbeat);
@@ -351,7 +347,7 @@ fn a_member_that_reaches_others_hardly_waits_for_its_first_election() {
 
 #[test]
 fn a_member_that_could_not_tell_its_attributes_keeps_standing_for_election() {
-    let mut one = One::boot();
+    let mut one = One::boot().having_voted();
     one.member.handle(Input::Message(Box::new(first_append())));
     one.run();
     assert_eq!(one.count(MessageType::MsgProp), 0, "in which form depends on the releases of the others");
@@ -367,7 +363,7 @@ fn a_member_that_could_not_tell_its_attributes_keeps_standing_for_election() {
 
 #[test]
 fn a_founder_publishes_its_attributes_only_after_an_entry_of_a_leader() {
-    let mut one = One::boot();
+    let mut one = One::boot().having_voted();
     one.member.handle(Input::Releases { lowest: types::ETCD_VERSION.level(), is_complete: false });
     for (message, proposals) in [(heartbeat(), 0), (first_append(), 1)] {
         one.member.handle(Input::Message(Box::new(message)));
@@ -397,7 +393,7 @@ fn heartbeat() -> Message {
 #[test]
 fn a_leader_whose_process_has_ended_is_followed_by_another_one_at_once() {
     let [own, m2, m3] = ["default", "m2", "m3"].map(member_id);
-    let mut one = One::boot();
+    let mut one = One::boot().having_voted();
     one.member.handle(Input::Message(Box::new(heartbeat())));
     one.run();
     one.sent.clear();
@@ -432,8 +428,8 @@ fn a_leader_whose_process_has_ended_is_followed_by_another_one_at_once() {
 
 #[test]
 fn without_fast_failover_a_member_waits_for_the_election_timeout() {
-    let mut one = One::boot();
-    one.member.enable(&node::Features { fast_failover: false, ..Default::default() });
+    let mut one = One::boot_by(BootConfig { fast_failover: false, ..config() }, &["default", "m2", "m3"])
+        .having_voted();
     one.member.handle(Input::Message(Box::new(heartbeat())));
     for _ in 0..10 {
         one.member.handle(Input::Gone(member_id("m2")));
@@ -447,7 +443,7 @@ fn without_fast_failover_a_member_waits_for_the_election_timeout() {
 #[test]
 fn what_a_leader_took_with_it_is_answered_when_the_next_one_leads() {
     let [m2, m3] = ["m2", "m3"].map(member_id);
-    let mut one = One::boot();
+    let mut one = One::boot().having_voted();
     one.member.handle(Input::Message(Box::new(heartbeat())));
     one.run();
     let mut propose = || {
@@ -455,7 +451,7 @@ fn what_a_leader_took_with_it_is_answered_when_the_next_one_leads() {
         let header = Some(RequestHeader { id: id.0, ..RequestHeader::default() });
         let data = InternalRaftRequest { header, ..InternalRaftRequest::default() }.encode_to_vec().into();
         (one.sent, one.refused) = (Vec::new(), Vec::new());
-        one.member.handle(Input::Propose { id, data });
+        one.member.handle(Input::Request(id, Submission::Propose(data)));
         one.run();
         id
     };
@@ -487,10 +483,10 @@ fn what_a_leader_took_with_it_is_answered_when_the_next_one_leads() {
 
 #[test]
 fn a_proposal_waits_for_a_leader() {
-    let mut one = One::boot();
+    let mut one = One::boot().having_voted();
     let propose = |one: &mut One| {
         let id = one.member.request_ids().next_id();
-        one.member.handle(Input::Propose { id, data: vec![1].into() });
+        one.member.handle(Input::Request(id, Submission::Propose(vec![1].into())));
         one.run();
         id
     };
@@ -507,7 +503,7 @@ fn a_proposal_waits_for_a_leader() {
 
 #[test]
 fn a_withdrawn_proposal_reaches_no_leader() {
-    let mut one = One::boot();
+    let mut one = One::boot().having_voted();
     let [parked, overtaken, undelivered, kept] = [(); 4].map(|()| one.member.request_ids().next_id());
     let entry = |id: types::RequestId| {
         let header = Some(RequestHeader { id: id.0, ..RequestHeader::default() });
@@ -523,18 +519,18 @@ fn a_withdrawn_proposal_reaches_no_leader() {
         )
     };
     for id in [parked, undelivered, kept] {
-        one.member.handle(Input::Propose { id, data: entry(id) });
+        one.member.handle(Input::Request(id, Submission::Propose(entry(id))));
     }
     one.run();
-    one.member.withdraw(parked);
-    one.member.withdraw(overtaken);
+    one.member.handle(Input::Withdrawn(parked));
+    one.member.handle(Input::Withdrawn(overtaken));
     one.member.handle(Input::Message(Box::new(heartbeat())));
-    one.member.handle(Input::Propose { id: overtaken, data: entry(overtaken) });
+    one.member.handle(Input::Request(overtaken, Submission::Propose(entry(overtaken))));
     let lost = forwarded(&mut one);
     assert_eq!(data_of(&lost), [entry(undelivered), entry(kept)]);
     assert!(one.refused.contains(&parked) && one.refused.contains(&overtaken));
 
-    one.member.withdraw(undelivered);
+    one.member.handle(Input::Withdrawn(undelivered));
     one.run();
     lost.into_iter().for_each(|message| one.member.handle(Input::Undelivered(Box::new(message))));
     one.member.handle(Input::Message(Box::new(Message { from: member_id("m3").0, term: 3, ..heartbeat() })));
@@ -543,10 +539,10 @@ fn a_withdrawn_proposal_reaches_no_leader() {
 
 #[test]
 fn a_proposal_that_did_not_reach_the_leader_goes_to_the_next_one() {
-    let mut one = One::boot();
+    let mut one = One::boot().having_voted();
     one.member.handle(Input::Message(Box::new(heartbeat())));
     let id = one.member.request_ids().next_id();
-    one.member.handle(Input::Propose { id, data: vec![1].into() });
+    one.member.handle(Input::Request(id, Submission::Propose(vec![1].into())));
     one.run();
     let lost = one.sent.iter().find(|message| message.r#type() == MessageType::MsgProp).unwrap().clone();
     one.sent.clear();
@@ -566,7 +562,7 @@ fn a_leader_that_cannot_hand_over_leads_nobody_any_more() {
     let m2 = member_id("m2");
     one.member.handle(Input::Connections(vec![(m2, 0)]));
     let read = one.member.request_ids().next_id();
-    one.member.handle(Input::ReadIndex(read));
+    one.member.handle(Input::Request(read, Submission::ReadIndex));
     one.member.handle(Input::Stop);
     one.run();
     // Whoever proposes to it now waits for the next leader, who does not come.
@@ -616,7 +612,7 @@ fn a_member_that_was_removed_ends() {
 
 /// The disk of a member that has applied its own removal, and has exited.
 fn removed_from(founders: &[&str]) -> MemDisk {
-    let mut one = One::boot_with(founders);
+    let mut one = One::boot_with(founders).having_voted();
     let change =
         one.member.applier().encode_change(&Change::Remove(member_id("default")), types::RequestId(0));
     let (index, data) = (founders.len() as u64, Some(change.encode_to_vec().into()));
@@ -666,7 +662,7 @@ fn history_report(from: &str, lineage: u8) -> Message {
 #[test]
 fn a_member_with_a_key_takes_no_snapshot_that_it_has_not_compared() {
     let installs = |has_key: bool| {
-        let mut one = One::boot();
+        let mut one = One::boot().having_voted();
         let put = has_key.then(|| proto::etcdserverpb::PutRequest { key: "k".into(), ..Default::default() });
         let request =
             InternalRaftRequest { header: Some(RequestHeader::default()), put, ..Default::default() };
@@ -695,7 +691,7 @@ fn a_founder_takes_no_snapshot_that_would_make_it_look_restored() {
 #[test]
 fn a_candidate_with_an_older_log_does_not_keep_a_member_with_a_stretched_timeout_from_campaigning() {
     let timing = Timing { has_pre_vote: false, ..Timing::default() };
-    let mut one = One::boot_by(BootConfig { timing, ..config() }, &["default", "m2", "m3"]);
+    let mut one = One::boot_by(BootConfig { timing, ..config() }, &["default", "m2", "m3"]).having_voted();
     let from_peer = |kind: MessageType, term| Message { r#type: kind as i32, term, commit: 0, ..heartbeat() };
     // A member without an entry from a leader would hold a pre-vote.
     let entries = vec![Entry { term: 2, index: 4, ..Entry::default() }];
@@ -726,7 +722,7 @@ fn a_leader_tells_a_member_that_it_ignores_of_the_conflict() {
 
 #[test]
 fn a_repair_request_tells_the_other_of_two_what_is_committed() {
-    let mut one = One::boot_with(&["default", "m2"]);
+    let mut one = One::boot_with(&["default", "m2"]).having_voted();
     let entries = vec![Entry { term: 2, index: 3, ..Entry::default() }];
     one.receive(Message {
         r#type: MessageType::MsgApp as i32,

@@ -2,7 +2,7 @@
 
 use crate::common::{Machine, config};
 use mvcc::KeyRange;
-use node::{Input, Output};
+use node::{Input, Output, Submission};
 use prost::Message;
 use proto::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, InternalRaftRequest, LeaseGrantRequest, LeaseRevokeRequest,
@@ -43,7 +43,7 @@ fn others_have_their_turn_and_see_all_of_it_or_nothing() {
         let before = machine.view.as_ref().unwrap().state.store.revision();
         // A commit that ends meanwhile has a view published.
         let flush = machine.member.request_ids().next_id();
-        machine.member.handle(Input::Flush(flush));
+        machine.member.handle(Input::Request(flush, Submission::Flush));
         (machine.pauses, machine.seen) = (0, Some(Vec::new()));
         let is_range = request.delete_range.is_some();
         let answer = machine.propose(request).result.unwrap();
@@ -71,18 +71,11 @@ fn a_member_that_stops_amid_one_ends_it_first() {
     let id = machine.member.request_ids().next_id();
     let header = Some(RequestHeader { id: id.0, ..Default::default() });
     let data = InternalRaftRequest { header, ..delete_all() }.encode_to_vec();
-    machine.member.handle(Input::Propose { id, data: data.into() });
-    loop {
-        match machine.member.poll_output(machine.now()).expect("it is not done at once") {
-            Output::PerformLog(target) => {
-                let result = target.perform(&machine.disk);
-                machine.member.handle(Input::LogPerformed(result));
-            }
-            Output::Backend(task) => machine.writer.submit(task),
-            Output::Continue => break,
-            _ => {}
-        }
-    }
+    machine.member.handle(Input::Request(id, Submission::Propose(data.into())));
+    while !matches!(
+        machine.member.next_output(machine.now()).expect("it is not done at once"),
+        Output::Continue
+    ) {}
     let machine = Machine::boot(machine.stop(), config()).unwrap();
     assert_eq!(keys(&machine.view.unwrap().state.store), 0);
 }

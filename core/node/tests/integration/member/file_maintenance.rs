@@ -2,7 +2,7 @@
 
 use crate::common::{Machine, compaction, config};
 use backend::{Bucket, META_CONSISTENT_INDEX, Task};
-use node::{Failure, Input, Output};
+use node::{Failure, Input, Output, Submission};
 use vfs::Disk;
 use vfs::mem::MemDisk;
 
@@ -22,7 +22,7 @@ fn a_flush_is_answered_when_the_view_shows_a_file_with_all_that_was_applied() {
     assert!(index_in_file(&machine) < applied);
     for _ in 0..2 {
         let id = machine.member.request_ids().next_id();
-        machine.member.handle(Input::Flush(id));
+        machine.member.handle(Input::Request(id, Submission::Flush));
         assert_eq!(machine.reply_to(id).result.unwrap().revision, 2);
         assert_eq!(index_in_file(&machine), applied);
     }
@@ -36,22 +36,22 @@ fn a_defragmentation_is_behind_the_compactions_that_were_accepted_before() {
         revision = machine.put(&format!("k{number}"), "v");
     }
     let id = machine.member.request_ids().next_id();
-    machine.member.handle(Input::Propose { id, data: compaction(id, revision) });
+    machine.member.handle(Input::Request(id, Submission::Propose(compaction(id, revision))));
     let (mut continues, mut tasks) = (0, Vec::new());
-    while let Some(output) = machine.member.poll_output(0) {
+    while let Some(output) = machine.member.poll(0) {
         match output {
-            Output::PerformLog(target) => {
-                let result = target.perform(&machine.disk);
-                machine.member.handle(Input::LogPerformed(result));
-            }
             Output::Backend(task) => tasks.push(task),
             Output::Continue => {
                 continues += 1;
                 // The first part of the index is done.
                 let id = machine.member.request_ids().next_id();
-                machine.member.handle(if continues == 1 { Input::Defragment(id) } else { Input::Wake });
+                machine.member.handle(if continues == 1 {
+                    Input::Request(id, Submission::Defragment)
+                } else {
+                    Input::Wake
+                });
             }
-            _ => {}
+            output => drop(machine.member.perform(output, 0)),
         }
     }
     assert!(continues > 1, "{continues}");
@@ -65,7 +65,7 @@ fn who_asks_while_the_file_is_made_anew_has_it_made_anew_again() {
         machine.put("k", "v");
     }
     let ids = [(); 3].map(|()| machine.member.request_ids().next_id());
-    ids.iter().for_each(|id| machine.member.handle(Input::Defragment(*id)));
+    ids.iter().for_each(|id| machine.member.handle(Input::Request(*id, Submission::Defragment)));
     ids.iter().for_each(|id| assert!(machine.reply_to(*id).result.is_ok()));
     assert_eq!(machine.get("k"), Some("v".to_owned()));
     assert_eq!(machine.disk.list("/data/member/snap".as_ref()).unwrap(), ["db"]);
@@ -76,8 +76,8 @@ fn a_member_that_stops_takes_no_such_request() {
     let mut machine = Machine::boot(MemDisk::new(), config()).unwrap();
     let ids = [(); 2].map(|()| machine.member.request_ids().next_id());
     machine.member.handle(Input::Stop);
-    machine.member.handle(Input::Flush(ids[0]));
-    machine.member.handle(Input::Defragment(ids[1]));
+    machine.member.handle(Input::Request(ids[0], Submission::Flush));
+    machine.member.handle(Input::Request(ids[1], Submission::Defragment));
     for id in ids {
         assert_eq!(machine.reply_to(id).result.unwrap_err(), Failure::Stopped);
     }

@@ -1,9 +1,9 @@
 //! Boots from the index file: the same state as from a walk, whatever has happened to the files.
 
-use crate::common::{Machine, config};
+use crate::common::{self, Machine};
 use backend::WriterStep;
 use bolt::{IndexPolicy, IndexStep, IndexWriter};
-use node::{Event, Input};
+use node::{Event, Input, Submission};
 use proto::etcdserverpb::{
     DeleteRangeRequest, InternalRaftRequest, LeaseGrantRequest, PutRequest, RangeRequest,
 };
@@ -11,6 +11,10 @@ use std::path::Path;
 use stdx::prng::Prng;
 use vfs::mem::{Damage, MemDisk};
 use vfs::{Disk, OpenMode};
+
+fn config() -> node::BootConfig {
+    node::BootConfig { index_file: Some(IndexPolicy::default()), ..common::config() }
+}
 
 const DB: &str = "/data/member/snap/db";
 const INDEX: &str = "/data/member/db.index";
@@ -85,7 +89,7 @@ fn state(machine: &mut Machine) -> String {
         stdx::fnv::fnv1a_64(&body)
     });
     let id = machine.member.request_ids().next_id();
-    machine.member.handle(Input::LeaseKeys { id, lease: types::LeaseId(LEASE) });
+    machine.member.handle(Input::Request(id, Submission::LeaseKeys(types::LeaseId(LEASE))));
     format!("{lists:?} {:?} {}", machine.reply_to(id).result, machine.member.applier().file().in_use_bytes)
 }
 
@@ -198,7 +202,7 @@ fn the_file_gives_way_to_a_full_disk_and_forgets_what_a_defragmentation_dropped(
     member.write(10);
     member.compact(6);
     let id = member.machine.member.request_ids().next_id();
-    member.machine.member.handle(Input::Defragment(id));
+    member.machine.member.handle(Input::Request(id, Submission::Defragment));
     member.machine.reply_to(id).result.unwrap();
     // Also if the old entries are few, and the process ends before it has pruned them.
     let (old, mut restarted) = (member.index(), Indexed::on(member.machine.disk.kill()));
@@ -240,7 +244,8 @@ fn a_file_that_outgrows_the_disk_is_not_written_again_and_again() {
 #[test]
 fn the_file_fits_the_database_at_every_step_of_a_defragmentation() {
     let mut member = Indexed::filled(400);
-    let Indexed { machine: Machine { writer, disk, .. }, writer: index, .. } = &mut member;
+    let Indexed { machine: Machine { member: driver, disk, .. }, writer: index, .. } = &mut member;
+    let writer = driver.writer();
     writer.submit(backend::Task::Defragment(backend::Defragmentation { step_bytes: 100_000 }));
     let mut resume = Ok(());
     loop {

@@ -1,7 +1,7 @@
 //! What a member does by itself, in virtual time.
 
 use crate::common::{Machine, config};
-use node::{BootConfig, HistoryKept, Note, Policy};
+use node::{BootConfig, Event, HistoryKept};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::membershippb::{ClusterVersionSetRequest, DowngradeInfoSetRequest};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use vfs::mem::MemDisk;
 const SECOND: u64 = 1_000_000_000;
 
 fn keeping(kept: HistoryKept) -> BootConfig {
-    BootConfig { policy: Policy { auto_compaction: Some(kept), ..Policy::default() }, ..config() }
+    BootConfig { auto_compaction: Some(kept), ..config() }
 }
 
 fn compact_revision(machine: &Machine) -> i64 {
@@ -30,19 +30,19 @@ fn history_older_than_the_period_goes_by_itself() {
     // One revision a second from 2 on; a second passes before the first sample of them.
     assert_eq!(compact_revision(&machine), 20);
     let begun: Vec<i64> = machine
-        .notes
+        .notes()
         .iter()
         .filter_map(|note| match note {
-            Note::CompactionBegins(revision) => Some(*revision),
-            Note::CompactionEnded { failure, .. } => {
+            Event::AutoCompactionStarted(revision) => Some(*revision),
+            Event::AutoCompactionEnded { failure, .. } => {
                 assert_eq!(*failure, None);
                 None
             }
-            Note::Compacted(..) | Note::SnapshotSaved(_) => None,
+            _ => None,
         })
         .collect();
     assert_eq!(begun, [1, 10, 20]);
-    assert_eq!(machine.notes.len(), 9, "each has its end, and that of its deletes");
+    assert_eq!(machine.notes().len(), 9, "each has its end, and that of its deletes");
 }
 
 #[test]
@@ -55,9 +55,9 @@ fn revisions_beyond_the_number_to_keep_go_by_themselves() {
     assert_eq!(compact_revision(&machine), -1);
     machine.pass(SECOND);
     assert_eq!(compact_revision(&machine), 51);
-    let count = machine.notes.len();
+    let count = machine.notes().len();
     machine.pass(300 * SECOND);
-    assert_eq!(machine.notes.len(), count, "nothing new, nothing to do");
+    assert_eq!(machine.notes().len(), count, "nothing new, nothing to do");
 }
 
 fn set_downgrade(machine: &mut Machine, target: &str) {

@@ -2,7 +2,7 @@
 
 use crate::common::{Machine, config};
 use membership::{Change, Member};
-use node::{BootConfig, Input, Note};
+use node::{BootConfig, Event, Input};
 use proto::raftpb::{Message, MessageType};
 use types::{LogIndex, MemberId};
 use vfs::mem::MemDisk;
@@ -33,7 +33,7 @@ fn a_leader_is_heard_between_the_syncs_of_a_snapshot() {
     let mut machine = leader(0);
     machine.sync_ns = 300 * MS;
     put(&mut machine, 30);
-    assert!(machine.notes.iter().any(|note| matches!(note, Note::SnapshotSaved(_))));
+    assert!(machine.notes().iter().any(|note| matches!(note, Event::SnapshotSaved(_))));
     let pauses = machine.heartbeats_at.windows(2).map(|pair| pair[1] - pair[0]);
     let longest = pauses.max().unwrap();
     assert!(longest <= 700 * MS, "nothing for {} ms", longest / MS);
@@ -48,8 +48,8 @@ fn the_log_is_kept_for_a_member_that_starts_on_a_snapshot() {
 
 fn send_snapshot(is_delivered: bool, starts: bool) {
     let mut machine = leader(30);
-    let known = machine.notes.iter().rev().find_map(|note| match note {
-        Note::SnapshotSaved(index) => Some(*index),
+    let known = machine.notes().iter().rev().find_map(|note| match note {
+        Event::SnapshotSaved(index) => Some(*index),
         _ => None,
     });
     let status = machine.member.status();

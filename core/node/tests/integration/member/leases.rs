@@ -4,7 +4,7 @@ use crate::common::{Machine, config};
 use apply::Refusal;
 use bolt::{Batch, Db};
 use lease::Renewal;
-use node::{BootConfig, Failure, Policy};
+use node::{BootConfig, Failure};
 use prost::Message;
 use proto::etcdserverpb::{
     InternalRaftRequest, LeaseCheckpoint, LeaseCheckpointRequest, LeaseGrantRequest, PutRequest,
@@ -91,8 +91,7 @@ fn leases_with_checkpoints_keep_their_age_over_a_restart() {
         let lease_checkpoint = Some(LeaseCheckpointRequest { checkpoints });
         InternalRaftRequest { lease_checkpoint, ..InternalRaftRequest::default() }
     };
-    let with_checkpoints =
-        BootConfig { policy: Policy { checkpoints_leases: true, ..Policy::default() }, ..config() };
+    let with_checkpoints = BootConfig { checkpoints_leases: true, ..config() };
     let mut machine = Machine::boot(MemDisk::new(), with_checkpoints.clone()).unwrap();
     for (id, ttl) in [(1, 1000), (2, 1000), (3, 200)] {
         grant(&mut machine, id, ttl);

@@ -3,7 +3,7 @@
 use crate::common::{Machine, config};
 use apply::Refusal;
 use membership::{Change, Member, StrictRefusal};
-use node::{BootConfig, Failure, Input, Policy};
+use node::{BootConfig, Failure, Input, Submission};
 use stdx::prng::Prng;
 use types::{MemberId, RequestId};
 use vfs::mem::{Damage, MemDisk};
@@ -52,8 +52,8 @@ fn learners_are_added_updated_and_removed_and_outlive_a_restart() {
 #[test]
 fn what_is_wrong_with_a_change_is_told() {
     for checks_reconfiguration in [true, false] {
-        let policy = Policy { checks_reconfiguration, ..Policy::default() };
-        let mut machine = Machine::boot(MemDisk::new(), BootConfig { policy, ..config() }).unwrap();
+        let mut machine =
+            Machine::boot(MemDisk::new(), BootConfig { checks_reconfiguration, ..config() }).unwrap();
         let own = own(&machine);
         let twin = Member { peer_urls: vec!["http://localhost:2380".into()], ..member(7, false) };
         assert_eq!(machine.change(Change::Add(twin)), Err(Failure::Refused(Refusal::PeerUrlsExist)));
@@ -83,7 +83,7 @@ fn changes_that_come_together_are_all_answered() {
         .map(|id| {
             let request = machine.member.request_ids().next_id();
             let change = Box::new(Change::Add(member(id, true)));
-            machine.member.handle(Input::ProposeChange { id: request, change });
+            machine.member.handle(Input::Request(request, Submission::ProposeChange(change)));
             request
         })
         .collect();

@@ -1,10 +1,10 @@
 //! Records of members that older releases of etcd have left wrong in the database.
 
-use crate::common::{Machine, boot_job, config};
+use crate::common::{Machine, config};
 use backend::{Bucket, META_CONF_STATE};
 use bolt::{Batch, Db, Options};
 use membership::{Change, Member};
-use node::{BootConfig, Booted, Input, Output, Policy};
+use node::BootConfig;
 use std::path::Path;
 use std::sync::Arc;
 use types::{MemberId, Version};
@@ -14,8 +14,12 @@ use vfs::{Disk, Job, drive};
 const DATABASE: &str = "/data/member/snap/db";
 
 fn held(level: u32, snapshot_count: u64) -> BootConfig {
-    let policy = Policy { checks_reconfiguration: false, ..Policy::default() };
-    BootConfig { hold: Some(Version::new(3, level, 0)), policy, snapshot_count, ..config() }
+    BootConfig {
+        hold: Some(Version::new(3, level, 0)),
+        checks_reconfiguration: false,
+        snapshot_count,
+        ..config()
+    }
 }
 
 fn member(id: u64, is_learner: bool) -> Member {
@@ -89,18 +93,13 @@ fn start_with_wrong_record(
     let facts = node::survey(&disk, Path::new("/data"), None).unwrap().facts;
     assert_eq!(facts.members.iter().map(|member| member.is_learner).collect::<Vec<_>>(), [is_learner, false]);
 
-    let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let job = boot_job(shared, config());
-    let Booted { mut member, info, writer } = drive(&disk, job).unwrap();
+    let mut member =
+        node::InlineDriver::start(Arc::new(disk.clone()), config(), node::Links::default()).unwrap();
+    let info = member.runtime().info();
     assert_eq!(info.corrected_members, if level == 5 { &["9", "a"][..] } else { &["9"] });
-    while let Some(output) = member.poll_output(0) {
-        if let Output::PerformLog(target) = output {
-            let result = target.perform(&disk);
-            member.handle(Input::LogPerformed(result));
-        }
-    }
+    while member.step(0).is_some() {}
     let leader = member.status().leader;
-    drop((member, writer));
+    drop(member);
     assert_eq!(records(&disk.kill()), right);
     leader
 }

@@ -3,7 +3,7 @@
 use crate::common::{Machine, config};
 use apply::ReadTxn;
 use bytes::Bytes;
-use node::{Failure, Input};
+use node::{Failure, Input, Submission};
 use prost::Message;
 use proto::etcdserverpb::compare::TargetUnion;
 use proto::etcdserverpb::request_op::Request;
@@ -158,7 +158,7 @@ fn a_range_beside_a_write_is_read_only_where_somebody_waits_for_it() {
     let lengths = [own, RequestId(own.0 ^ (1 << 60))].map(|id| {
         let header = Some(RequestHeader { id: id.0, ..RequestHeader::default() });
         let request = InternalRaftRequest { header, txn: txn.clone(), ..InternalRaftRequest::default() };
-        machine.member.handle(Input::Propose { id, data: request.encode_to_vec().into() });
+        machine.member.handle(Input::Request(id, Submission::Propose(request.encode_to_vec().into())));
         machine.reply_to(id).result.unwrap().body.len()
     });
     assert!(lengths[0] > 1000 && lengths[1] < 100, "{lengths:?}");

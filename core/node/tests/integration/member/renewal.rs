@@ -13,8 +13,8 @@ fn what_was_asked_of_the_start_is_not_asked_again_and_nobody_has_to_log_in() {
     machine.member.tokens().add("a1".to_owned(), "alice".to_owned(), 0);
     let drawn = machine.member.request_ids().next_id();
     machine.after_commit_interval();
-    let Machine { disk, member, writer, .. } = machine;
-    drop(writer);
+    let Machine { disk, member, .. } = machine;
+    let member = member.into_member();
     let v2 = member.applier().v2_shared().clone();
     let carry_over = member.into_carry_over();
 
@@ -25,10 +25,9 @@ fn what_was_asked_of_the_start_is_not_asked_again_and_nobody_has_to_log_in() {
     let started = Machine::boot(disk.kill(), demanding.clone());
     assert!(started.is_err_and(|error| error.to_string().contains("cannot be held")));
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let job =
-        Job::new(
-            move |cx| async move { renew(&cx, shared, demanding, carry_over, node::Newcomer::Plain).await },
-        );
+    let job = Job::new(move |cx| async move {
+        renew(&cx, shared, demanding, &node::Links::default(), carry_over).await
+    });
     let mut booted = drive(&disk, job).unwrap();
     assert!(Arc::ptr_eq(&v2, booted.member.applier().v2_shared()), "v2 watchers go on");
     assert!(booted.member.request_ids().next_id() > drawn);

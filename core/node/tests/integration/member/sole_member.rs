@@ -2,7 +2,7 @@
 
 use crate::common::{Machine, config, put_entry};
 use bolt::{Batch, Db};
-use node::{BootConfig, BootError, Failure, Input, Output, Retention};
+use node::{BootConfig, BootError, Failure, Input, Output, Retention, Submission};
 use std::path::Path;
 use std::sync::Arc;
 use stdx::prng::Prng;
@@ -63,20 +63,19 @@ fn after_a_failed_sync_of_the_log_a_member_does_nothing_but_halt() {
     let mut machine = Machine::boot(MemDisk::new(), config()).unwrap();
     machine.put("k", "v");
     let id = machine.member.request_ids().next_id();
-    machine.member.handle(Input::Propose { id, data: crate::common::compaction(id, 2) });
-    let effect = loop {
-        match machine.member.poll_output(0) {
-            Some(Output::PerformLog(effect)) => break effect,
-            Some(_) => {}
-            None => panic!("the log is synced"),
+    machine.member.handle(Input::Request(id, Submission::Propose(crate::common::compaction(id, 2))));
+    let mut turn = loop {
+        if let Output::Wal(turn) = machine.member.poll(0).expect("the log is synced") {
+            break turn;
         }
     };
-    let failure = vfs::Error::new("sync", effect.path(), vfs::ErrorKind::Other, "gone");
-    machine.member.handle(Input::LogPerformed(Err(failure)));
+    let effect = turn.begin().expect("the log is synced");
+    turn.resume(Err(vfs::Error::new("sync", effect.path(), vfs::ErrorKind::Other, "gone")));
+    machine.member.handle(Input::WalTurn(turn));
     // By now the buffer would be committed.
-    let output = machine.member.poll_output(10_000_000_000);
-    assert!(matches!(output, Some(Output::Halt(_))), "{output:?}");
-    assert!(machine.member.poll_output(20_000_000_000).is_none());
+    let output = machine.member.poll(10_000_000_000);
+    assert!(matches!(output, Some(Output::End(node::End::Failed(node::Fatal::WalFsync(_))))), "{output:?}");
+    assert!(machine.member.poll(20_000_000_000).is_none());
 }
 
 #[test]
@@ -198,7 +197,7 @@ fn a_record_of_a_revision_that_no_store_reaches_is_refused_and_nothing_is_touche
     };
     for revision in [Revision::MAIN_MAX + 1, i64::MAX] {
         let error = boot_with(revision).err().expect("it is refused");
-        assert!(matches!(error, BootError::Inconsistent { .. }), "{error}");
+        assert!(matches!(error, BootError::BadBackend { .. }), "{error}");
     }
     let mut machine = boot_with(Revision::MAIN_MAX - 1).expect("it is served");
     assert_eq!(machine.put("k", "newer"), Revision::MAIN_MAX);
@@ -212,16 +211,12 @@ fn the_index_part_of_a_compaction_gives_way_to_inputs() {
         revision = machine.put(&format!("k{number}"), "v");
     }
     let id = machine.member.request_ids().next_id();
-    machine.member.handle(Input::Propose { id, data: crate::common::compaction(id, revision) });
+    machine.member.handle(Input::Request(id, Submission::Propose(crate::common::compaction(id, revision))));
     let mut continues = 0;
     loop {
         let mut asked = false;
-        while let Some(output) = machine.member.poll_output(0) {
+        while let Some(output) = machine.member.next_output(0) {
             match output {
-                Output::PerformLog(target) => {
-                    let result = target.perform(&machine.disk);
-                    machine.member.handle(Input::LogPerformed(result));
-                }
                 Output::Continue => {
                     assert!(!asked, "one step between two inputs");
                     asked = true;
@@ -245,7 +240,7 @@ fn proposals_are_refused_while_too_much_waits_for_a_slow_database() {
     machine.is_writer_stalled = true;
     let propose = |machine: &mut Machine| {
         let id = machine.member.request_ids().next_id();
-        machine.member.handle(Input::Propose { id, data: put_entry(id, "k", "v") });
+        machine.member.handle(Input::Request(id, Submission::Propose(put_entry(id, "k", "v"))));
         machine.run();
         machine.take_reply(id).map(|reply| reply.result.map(|answer| answer.revision))
     };
@@ -275,7 +270,7 @@ fn a_busy_member_shares_fsyncs_and_responds_to_every_write_in_order() {
             machine.pass((began + pair * 1_000_000_000 / pairs).saturating_sub(machine.now()));
             for _ in 0..2 {
                 let id = machine.member.request_ids().next_id();
-                machine.member.handle(Input::Propose { id, data: put_entry(id, "key", "v") });
+                machine.member.handle(Input::Request(id, Submission::Propose(put_entry(id, "key", "v"))));
                 ids.push(id);
             }
             machine.run();

@@ -6,8 +6,8 @@ use crate::recovery::files::{
     value, write,
 };
 use node::salvage::{FromWal, MemberSettings, Salvage};
-use node::start::{Directory, Unbootable};
-use node::{BootError, Features, RepairEvent, RepairStep, Runtime, offline_check};
+use node::start::Directory;
+use node::{BootError, Links, RepairEvent, RepairStep, Runtime, offline_check};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stdx::prng::Prng;
@@ -163,7 +163,7 @@ fn a_corrupt_meta_page_is_not_taken_for_an_older_copy() {
     one_bit(&mut bytes, newest_txid);
     write(&disk, Path::new(DB), &bytes);
     let error = boot(&disk, config()).err().unwrap();
-    assert!(error.is_backend_corrupt(), "{error}");
+    assert!(Directory::after(&error) == Directory::BackendLost, "{error}");
     let (result, _) = step(&disk, open_repair(&disk, config()).unwrap(), 0);
     assert!(matches!(result, Ok(RepairStep::Repaired { from: None })));
     assert_eq!(count(&Machine::boot(disk, config()).unwrap()), 3);
@@ -180,9 +180,9 @@ fn with_short_wal(keys: usize) -> MemDisk {
     disk
 }
 
-fn start(disk: &MemDisk) -> Result<Runtime, Unbootable> {
+fn start(disk: &MemDisk) -> Result<Runtime, BootError> {
     let shared = Arc::new(disk.clone());
-    drive(disk, Job::new(async move |cx| Runtime::start(&cx, shared, config(), Features::default()).await))
+    drive(disk, Job::new(async move |cx| Runtime::start(&cx, shared, config(), Links::default()).await))
 }
 
 /// The start and the offline check both suggest a salvage of the database exactly if that works.
@@ -210,8 +210,8 @@ fn a_short_wal_does_not_replace_a_corrupt_database() {
         let disk = with_short_wal(keys);
         corrupt(&disk, 1, change);
         let before = disk.digest();
-        let Err(Unbootable { directory, error, .. }) = start(&disk) else { panic!("{keys} keys: it starts") };
-        assert_eq!((directory, disk.digest()), (Directory::WalLost, before));
+        let Err(error) = start(&disk) else { panic!("{keys} keys: it starts") };
+        assert_eq!((Directory::after(&error), disk.digest()), (Directory::WalLost, before));
         assert_advises_on_a_short_wal(&disk, &error);
     }
     let disk = with_short_wal(30);
@@ -235,7 +235,7 @@ fn salvage_from_wal(disk: &MemDisk) -> Result<(), BootError> {
 }
 
 fn repair(disk: &MemDisk) -> MemDisk {
-    drop(start(disk).map_err(|it| it.error).unwrap());
+    drop(start(disk).unwrap());
     let (result, _) = step(disk, open_repair(disk, config()).unwrap(), 0);
     assert!(matches!(result, Ok(RepairStep::Repaired { from: None })));
     disk.kill()
@@ -262,7 +262,7 @@ fn a_deleted_database_is_rebuilt_unless_the_wal_is_visibly_incomplete() {
         } else {
             write(&short, &path, &disk.content(&path).unwrap()[..8192]);
         }
-        assert_advises_on_a_short_wal(&short, &start(&short).err().expect("it is rejected").error);
+        assert_advises_on_a_short_wal(&short, &start(&short).err().expect("it is rejected"));
         assert_eq!(count(&Machine::boot(repair(&disk), config()).unwrap()), 30);
     }
 }
@@ -301,9 +301,9 @@ fn a_member_with_peers_does_not_vote_after_a_salvage_from_its_wal() {
     machine.change(membership::Change::Add(peer)).unwrap();
     let disk = machine.disk.kill();
     [DB, SUMS].into_iter().for_each(|path| disk.remove_file(Path::new(path)).unwrap());
-    assert_eq!(start(&disk).err().unwrap().directory, Directory::WalLost);
+    assert_eq!(Directory::after(&start(&disk).err().unwrap()), Directory::WalLost);
     salvage_from_wal(&disk).unwrap();
-    assert_eq!(start(&disk).err().unwrap().directory, Directory::Fenced);
+    assert_eq!(Directory::after(&start(&disk).err().unwrap()), Directory::Fenced);
     assert_eq!(count(&Machine::boot(disk, forced()).unwrap()), 3);
 }
 
@@ -334,7 +334,7 @@ fn a_database_that_was_copied_in_is_not_rebuilt_from_a_wal_that_lacks_its_data()
     assert_eq!(count(&machine), 30);
     let disk = machine.stop();
     corrupt(&disk, 20, many_bits);
-    let error = start(&disk).err().expect("it is rejected").error.to_string();
+    let error = start(&disk).err().expect("it is rejected").to_string();
     assert!(error.contains("not in the WAL") && error.contains(KEEP_DATABASE), "{error}");
 }
 
@@ -350,14 +350,12 @@ fn a_short_wal_does_not_replace_a_database_that_is_unreadable_or_missing() {
         let disk = with_short_wal(30);
         lose(&disk, disk.content(Path::new(DB)).unwrap());
         let before = disk.digest();
-        let Err(Unbootable { directory, error, .. }) = start(&disk) else {
-            panic!("loss {number}: it starts")
-        };
-        assert_eq!((directory, disk.digest()), (Directory::WalLost, before), "{error}");
+        let Err(error) = start(&disk) else { panic!("loss {number}: it starts") };
+        assert_eq!((Directory::after(&error), disk.digest()), (Directory::WalLost, before), "{error}");
         assert_advises_on_a_short_wal(&disk, &error);
         // A missing checksum file proves nothing.
         disk.remove_file(Path::new(SUMS)).unwrap();
-        assert_advises_on_a_short_wal(&disk, &start(&disk).err().expect("it is rejected").error);
+        assert_advises_on_a_short_wal(&disk, &start(&disk).err().expect("it is rejected"));
         salvage_from_wal(&disk).unwrap();
         assert_eq!(count(&Machine::boot(disk, config()).unwrap()), 1, "loss {number}");
     }
@@ -380,7 +378,7 @@ fn a_start_without_a_commit_leaves_the_watermark() {
         let applied = bolt::watermark(&disk, Path::new(SUMS));
         assert!(applied.index > 30);
         history(&disk);
-        drop(start(&disk).map_err(|it| it.error).unwrap());
+        drop(start(&disk).unwrap());
         assert_eq!(bolt::watermark(&disk, Path::new(SUMS)), applied, "history {number}");
     }
 }

@@ -1,6 +1,6 @@
 //! A fence holds for the WAL and the member list that it was written for, and for no others.
 
-use crate::common::{Machine, boot_job, config};
+use crate::common::{Machine, config};
 use crate::recovery::files::write;
 use membership::Member;
 use node::preflight::Grade;
@@ -43,7 +43,7 @@ fn boot_and_preflight_agree_on_whether_a_fence_still_holds() {
             assert_eq!(is_named, holds, "{case}: {findings:?}");
         }
         let booted = Machine::boot(disk.clone(), config());
-        assert_eq!(booted.as_ref().err().is_some_and(node::BootError::is_lost_wal), holds, "{case}");
+        assert_eq!(matches!(booted, Err(node::BootError::Fenced { .. })), holds, "{case}");
         assert_eq!((booted.is_ok(), disk.exists(Path::new(FENCE)).unwrap()), (!holds, holds), "{case}");
     }
 }
@@ -63,9 +63,8 @@ fn the_record_of_a_lost_log_holds_until_another_program_has_voted() {
             holds
         );
         let shared = std::sync::Arc::new(disk.clone());
-        let job = boot_job(shared, config());
-        let mut member = vfs::drive(&disk, job).unwrap().member;
-        member.poll_output(0);
+        let mut member = node::InlineDriver::start(shared, config(), node::Links::default()).unwrap();
+        member.poll(0);
         assert_eq!(
             (member.status().role == raft::Role::Follower, disk.exists(path).unwrap()),
             (holds, holds)

@@ -104,7 +104,11 @@ fn a_short_wal_makes_force_new_cluster_necessary() {
     check_serves(disk, flags(10_000, true));
     let disk = backup(10_000, WAL, SNAP, |machine| add(machine, false));
     let error = rejection(&disk, config());
-    assert!(error.is_lost_wal() && error.to_string().contains("--force-new-cluster"), "{error}");
+    assert!(
+        matches!(error, node::BootError::ShortWal { .. })
+            && error.to_string().contains("--force-new-cluster"),
+        "{error}"
+    );
     for advice in
         ["snapshot status", "away and keep it", "To keep the other members'", "To keep this member's"]
     {

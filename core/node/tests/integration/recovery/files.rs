@@ -1,6 +1,7 @@
 //! What an operator does to the files of a member.
 
 use crate::common::{Machine, boot_job, config};
+use node::start::Directory;
 use node::{BootConfig, BootError, Booted, Repair, RepairStep, RestoreConfig};
 use std::path::Path;
 use std::sync::Arc;
@@ -105,7 +106,7 @@ pub fn corrupt(disk: &MemDisk, number: usize, change: impl Fn(&mut [u8], usize))
 
 pub fn open_repair(disk: &MemDisk, config: BootConfig) -> Result<Box<Repair>, BootError> {
     let cause = rejection(disk, config.clone());
-    assert!(cause.is_backend_corrupt(), "{cause}");
+    assert!(Directory::after(&cause) == Directory::BackendLost, "{cause}");
     let shared = Arc::new(disk.clone());
     drive(disk, Job::new(async move |cx| Repair::open(&cx, shared, config, &cause).await)).map(Box::new)
 }

@@ -5,6 +5,7 @@ use crate::recovery::files::{
     DB, SNAP, WAL, boot, clone, copy, corrupt, count, image, open_repair, put, rejection, restore, write,
 };
 use node::offline_check::{self, Verdict};
+use node::start::Directory;
 use node::{BootConfig, BootError};
 use std::path::Path;
 use vfs::Disk;
@@ -42,7 +43,7 @@ fn check_rejected(disk: &MemDisk, config: &BootConfig) {
             matches!(error, BootError::Refused { .. }) && error.to_string().contains("--wal-dir"),
             "{error}"
         );
-        assert!(!error.is_lost_wal() && !error.is_backend_corrupt(), "{error}");
+        assert_eq!(Directory::after(&error), Directory::Rejected, "{error}");
     }
     let checks =
         offline_check::data_dir(disk, Path::new("/data"), config.wal_dir.as_deref(), &mut |_, _, _| {});

@@ -2,7 +2,7 @@
 
 use crate::common::{Machine, config};
 use crate::recovery::files::{SNAP, count, put, write};
-use node::{Action, Features, Runtime};
+use node::{Links, Output, Runtime};
 use std::path::Path;
 use std::sync::Arc;
 use vfs::mem::MemDisk;
@@ -12,15 +12,14 @@ use vfs::{Disk, ErrorKind, Job, drive};
 fn open_failing(disk: &MemDisk, op: u64) -> Option<Runtime> {
     (op..op + 2).for_each(|op| disk.fail_at(disk.op_count() + op, ErrorKind::Other));
     let shared = Arc::new(disk.clone());
-    drive(disk, Job::new(async move |cx| Runtime::start(&cx, shared, config(), Features::default()).await))
-        .ok()
+    drive(disk, Job::new(async move |cx| Runtime::start(&cx, shared, config(), Links::default()).await)).ok()
 }
 
 #[test]
 fn a_page_that_stays_unreadable_is_repaired_and_one_that_has_recovered_is_not() {
     let mut machine = Machine::boot(MemDisk::new(), config()).unwrap();
     put(&mut machine, 0..30);
-    let (stopped, note) = (machine.stop(), Path::new(SNAP).join(vfs::UNREADABLE_PAGE_FILE));
+    let (stopped, note) = (machine.stop(), Path::new(SNAP).join(vfs::PrivateFile::UnreadablePage.name()));
     write(&stopped, &note, b"12300");
     for offset in [0, 4096, 12288] {
         let wanted = format!("offset {offset} is unreadable");
@@ -31,7 +30,7 @@ fn a_page_that_stays_unreadable_is_repaired_and_one_that_has_recovered_is_not() 
             Some(stopped.kill()).and_then(|disk| Some((open_failing(&disk, op).filter(is_found)?, disk)))
         };
         let (mut runtime, disk) = (1..40).find_map(attempt).expect("boot reads that page");
-        while !matches!(runtime.poll(0), Some(Action::Recover(_))) {}
+        while !matches!(runtime.poll(0), Some(Output::Recover(_))) {}
         runtime = drive(
             &disk,
             Job::new(async move |cx| {

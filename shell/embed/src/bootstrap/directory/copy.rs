@@ -108,7 +108,7 @@ impl Suspect {
 /// Whether the volume belongs to another pod of the StatefulSet. The members would mistake this pod for that one, and a
 /// scale-down would remove the wrong member.
 fn is_of_other_pod(options: &Options, members: &[Member]) -> bool {
-    let (Some(set), boot) = (&options.extensions.settings.stateful_set, &options.boot) else { return false };
+    let (Some(set), boot) = (&options.stateful_set, &options.boot) else { return false };
     let id = node::recorded::member_id(&RealDisk::new(), &boot.data_dir, boot.wal_dir.as_deref());
     let own = members.iter().find(|member| Some(member.id) == id);
     own.and_then(|own| set.pods.ordinal_at(&own.peer_urls)).is_some_and(|ordinal| ordinal != set.pods.own())
@@ -134,7 +134,7 @@ fn observe(
     let (at_own, originals): (Vec<_>, Vec<_>) =
         runtime.block_on(join_all(urls_of(true).map(look_at))).into_iter().unzip();
     let (mut responder, mut lists) = (Responder::Itself, Vec::new());
-    let pods = options.extensions.settings.stateful_set.as_ref().map(|set| &set.pods);
+    let pods = options.stateful_set.as_ref().map(|set| &set.pods);
     let recorded: Vec<_> = urls_of(true).cloned().collect();
     // The host name of another pod leads here only while DNS has its old address.
     if !probe.was_reached() || pods.is_some_and(|pods| pods.is_other_pod(&recorded)) {
@@ -159,7 +159,7 @@ fn observe(
     lists.extend_from_slice(members);
     let is_renamed = members.iter().any(|it| it.id == id && !["", &options.boot.name].contains(&&*it.name));
     let lists_only_strangers = responder == Responder::Nobody
-        && copy::describes_a_cluster(options.extensions.settings.listed.len(), is_renamed)
+        && copy::describes_a_cluster(options.listed.len(), is_renamed)
         && !joining::lists_any(options, &lists)?;
     let advertised = &options.advertise_peer_urls;
     Ok(copy::judge(Observation {

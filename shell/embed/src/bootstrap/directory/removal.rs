@@ -40,7 +40,7 @@ pub(crate) fn forget(data_dir: &Path) -> io::Result<()> {
 pub(crate) fn idle(options: &Options, is_stopped: impl Fn() -> bool) -> Result<(), StartError> {
     let mut server = WaitingServer::for_probes(options)?;
     server.set_reason("this member was removed from the cluster; restart it to join again");
-    let (set, mut looked) = (&options.extensions.settings.stateful_set, Instant::now());
+    let (set, mut looked) = (&options.stateful_set, Instant::now());
     while !is_stopped() {
         if looked.elapsed() >= RETURN_AFTER {
             if set.as_ref().is_some_and(StatefulSet::has_this_pod) {

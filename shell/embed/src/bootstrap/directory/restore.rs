@@ -25,10 +25,10 @@ const OPTIONS: [&str; 6] =
 
 /// The URL and the options for `etcdutl backup restore`.
 #[derive(Clone)]
-pub(crate) struct Restore(Vec<OsString>);
+pub struct Restore(Vec<OsString>);
 
 impl Restore {
-    pub fn of(config: &Config) -> Result<Option<Self>, String> {
+    pub(crate) fn of(config: &Config) -> Result<Option<Self>, String> {
         let text = |name: &str| config.settings.text(&format!("initial-restore-{name}"));
         let given: Vec<_> = OPTIONS.into_iter().filter(|name| !text(name).is_empty()).collect();
         if text("url").is_empty() {
@@ -45,7 +45,7 @@ impl Restore {
     }
 
     /// Fills the empty data directory.
-    pub fn run(&self, options: &Options) -> Result<(), StartError> {
+    pub(crate) fn run(&self, options: &Options) -> Result<(), StartError> {
         let failed = |why: String| StartError::Failed(format!("cannot restore --initial-restore-url: {why}"));
         let (data_dir, member) = (&options.boot.data_dir, options.boot.data_dir.join("member"));
         if options.boot.wal_dir.is_some() {
@@ -178,7 +178,7 @@ impl Restore {
 /// it, it is emptied instead, and the start begins again.
 pub(crate) fn check_finished(options: &Options) -> Result<(), StartError> {
     let (disk, data_dir) = (RealDisk::new(), &options.boot.data_dir);
-    let restores = options.extensions.settings.restore.is_some() && !options.boot.forces_new_cluster;
+    let restores = options.restore.is_some() && !options.boot.forces_new_cluster;
     if !restores || !unfinished::is_left_by(&disk, data_dir, Builder::InitialRestore) {
         return Ok(unfinished::check(&disk, data_dir)?);
     }

@@ -5,7 +5,7 @@ use crate::{JoinError, Options, dry_run};
 
 /// Replaces the initial cluster of a new member that has a discovery URL.
 pub(crate) fn complete(options: &mut Options) -> Result<(), NotStarted> {
-    let Some(discovery) = options.extensions.settings.url_discovery.take() else {
+    let Some(discovery) = options.url_discovery.take() else {
         return Ok(());
     };
     let failed = |text| NotStarted::from(JoinError::Discovery(text));

@@ -80,7 +80,7 @@ pub(crate) fn member_lists(
 /// See [`join::lists_any`].
 pub(crate) fn lists_any(options: &Options, members: &[Member]) -> Result<bool, JoinError> {
     let (boot, client) = (&options.boot, Client::new(options.limits.dialing.clone()));
-    let initial_cluster = &options.extensions.settings.listed;
+    let initial_cluster = &options.listed;
     let flags = join::Flags { name: &boot.name, initial_cluster, token: &boot.token };
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
     Ok(runtime.block_on(join::lists_any(&HttpPeers { client, logs_failures: false }, &flags, members)))

@@ -24,7 +24,7 @@ impl<'a> Others<'a> {
 
     /// Returns the names and peer URLs of the other members in `--initial-cluster`.
     pub fn listed(options: &Options) -> Vec<(String, Vec<String>)> {
-        let all = options.extensions.settings.listed.iter();
+        let all = options.listed.iter();
         all.filter(|(name, _)| *name != options.boot.name).cloned().collect()
     }
 
@@ -37,7 +37,7 @@ impl<'a> Others<'a> {
     pub fn poll(&mut self, timeout: Duration) -> Result<(Vec<Peer>, Vec<String>), StartError> {
         self.find_siblings()?;
         let (mut peers, mut failures) = waiting::poll(self.options, &self.members, timeout)?;
-        if let Some(set) = &self.options.extensions.settings.stateful_set {
+        if let Some(set) = &self.options.stateful_set {
             for peer in peers.iter_mut().filter(|peer| set.pods.is_unrelated(&peer.urls, &peer.status)) {
                 peer.status = Status::Silent;
                 failures
@@ -71,7 +71,7 @@ impl<'a> Others<'a> {
     }
 
     fn find_siblings(&mut self) -> Result<(), StartError> {
-        let Some(set) = &self.options.extensions.settings.stateful_set else { return Ok(()) };
+        let Some(set) = &self.options.stateful_set else { return Ok(()) };
         if self.found.is_none_or(|found| found.elapsed() >= SIBLINGS_FOR) {
             self.search = set.search(&Self::listed(self.options))?;
             self.members = self.search.siblings.iter().map(|it| (it.name.clone(), it.urls.clone())).collect();

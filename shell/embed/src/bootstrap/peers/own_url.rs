@@ -24,16 +24,16 @@ pub(crate) struct OwnUrl {
 impl OwnUrl {
     /// `None` if the process can take no other's place. Its directory has the `recorded` members.
     pub fn of(options: &Options, recorded: &[Member]) -> Option<Self> {
-        let (settings, boot) = (&options.extensions.settings, &options.boot);
+        let boot = &options.boot;
         // Boot waits for a predecessor on the same directory, and the start then begins again.
         if boot.forces_new_cluster || locked::is_in_use(&boot.data_dir) {
             return None;
         }
-        let claim = settings.stateful_set.as_ref().map_or(Claim::Presumed, |set| set.claim());
+        let claim = options.stateful_set.as_ref().map_or(Claim::Presumed, |set| set.claim());
         // Unrelated sole members often advertise the same default URL. Go etcd's check covers the founders of a larger cluster.
         let has_peers = match recorded.len() {
-            0 if settings.stateful_set.is_some() || options.joins_existing => true,
-            0 => settings.rejoin.is_some() && settings.listed.len() > 1,
+            0 if options.stateful_set.is_some() || options.joins_existing => true,
+            0 => options.rejoin.is_some() && options.listed.len() > 1,
             count => count > 1,
         };
         if !has_peers && claim != Claim::Foreign {
@@ -44,8 +44,8 @@ impl OwnUrl {
         if let Some(own) = recorded.iter().find(|member| Some(member.id) == id && claim != Claim::Foreign) {
             // etcd ignores flags that have gone stale; the check for a copy examines those directories.
             urls.retain(|url| own.peer_urls.contains(url));
-        } else if let Some((_, listed)) = settings.listed.iter().find(|(name, _)| *name == boot.name)
-            && settings.stateful_set.is_none()
+        } else if let Some((_, listed)) = options.listed.iter().find(|(name, _)| *name == boot.name)
+            && options.stateful_set.is_none()
         {
             // These decide which member it joins as.
             urls.clone_from(listed);

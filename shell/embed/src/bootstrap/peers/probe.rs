@@ -1,7 +1,7 @@
 //! Detects whether a peer URL leads to this process.
 
 use crate::configure::descriptors;
-use crate::running::{bind, http_only};
+use crate::running::listeners::{bind, http_only};
 use crate::{Options, StartError};
 use grpc::{Listener, NetPool, Services, SocketFile, SocketOptions, text_error};
 use std::num::NonZeroUsize;

@@ -1,7 +1,7 @@
 //! A member that waits for its peers before it boots: it polls them, and tells them and its probes that it has no data.
 
 use crate::configure::descriptors;
-use crate::running::{bind, http_only};
+use crate::running::listeners::{bind, http_only};
 use crate::{Options, StartError};
 use futures_util::future::join_all;
 use grpc::{HttpRequest, HttpResponse, Listener, NetPool, Services, SocketFile, SocketOptions, text_error};
@@ -26,7 +26,7 @@ pub(crate) fn poll(
         let client = &rafthttp::Client::new(options.limits.dialing.clone());
         let ask = async |url: &String| {
             // Pods take over each other's addresses.
-            let is_pod = options.extensions.settings.stateful_set.is_some();
+            let is_pod = options.stateful_set.is_some();
             let status =
                 async { if is_pod { client.confirmed_status(url).await } else { client.status(url).await } };
             tokio::time::timeout(timeout, status).await.unwrap_or(Err(rafthttp::Error::Timeout))
@@ -66,7 +66,7 @@ impl WaitingServer {
         let peers = bind(&options.peer_addresses, options.security.peers.as_ref(), &budget.peers, socket)?;
         let tls = options.security.clients.as_ref().map(|tls| Arc::new(tls.for_metrics()));
         let monitoring = bind(&options.monitoring_addresses, tls.as_ref(), &budget.metrics, socket)?;
-        let listed = options.extensions.settings.listed.iter().filter(|(name, _)| *name == options.boot.name);
+        let listed = options.listed.iter().filter(|(name, _)| *name == options.boot.name);
         let urls = listed.flat_map(|(_, urls)| urls).chain(&options.advertise_peer_urls).cloned().collect();
         let server = Self {
             state: Arc::new(Mutex::new(State { urls, waiting, reason: "polling the other members".into() })),

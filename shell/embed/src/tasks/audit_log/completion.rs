@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use types::LogIndex;
 
-const NAME: &str = "audit-log-complete";
+const NAME: &str = vfs::PrivateFile::AuditLogComplete.name();
 
 pub(super) struct Completion {
     member_dir: PathBuf,

@@ -16,9 +16,9 @@ const TTL: i64 = 1000;
 const HALF_SECONDS: i64 = 153;
 
 /// The flags of the members in a run that ends with [`age`].
-pub fn policy_for_aging(policy: &mut node::Policy) {
-    policy.checkpoints_leases = true;
-    policy.auto_compaction = Some(node::HistoryKept::Revisions(KEPT_REVISIONS));
+pub fn set_flags_for_aging(flags: &mut node::BootConfig) {
+    flags.checkpoints_leases = true;
+    flags.auto_compaction = Some(node::HistoryKept::Revisions(KEPT_REVISIONS));
 }
 
 pub async fn age(world: Rc<World>) {

@@ -5,7 +5,7 @@ use crate::cluster::sim_node::SimNode;
 use crate::cluster::{SECOND_NS, Text};
 use membership::replace::{Observation, Replacement, Step};
 use membership::{Change, Member};
-use node::{Input, Joining};
+use node::{Input, Joining, Submission};
 use types::MemberId;
 
 impl Release {
@@ -18,7 +18,7 @@ impl Release {
     /// Sends `change` to the leader, if there is one, and does not wait for the outcome.
     pub fn request(&mut self, change: Change) -> Result<(), Text> {
         let Some(leader) = self.cluster.leader() else { return Ok(()) };
-        self.cluster.request(leader, |id| Input::ProposeChange { id, change: Box::new(change) })
+        self.cluster.request(leader, |id| Input::Request(id, Submission::ProposeChange(Box::new(change))))
     }
 
     /// Takes one step. Returns whether the pod's volume now belongs to a new learner.

@@ -6,7 +6,7 @@ use crate::cluster::api::executor::TaskId;
 use crate::cluster::api::host::SimHost;
 use membership::Change;
 use membership::stateful_set::Spec;
-use node::Input;
+use node::{Input, Submission};
 use service::stateful_set::{Kubernetes, Pod, Report, Unreadable};
 use service::wait::{timeout, unless};
 use service::{Clock, Host};
@@ -133,7 +133,7 @@ impl Process {
                 checked_under = host.leader();
             }
             for input in &host.queue.borrow()[queued..] {
-                if let Input::ProposeChange { change, .. } = input
+                if let Input::Request(_, Submission::ProposeChange(change)) = input
                     && let Change::Remove(id) = **change
                     && let Some(view) = host.published()
                 {

@@ -9,7 +9,7 @@ use crate::cluster::api::host::SimHost;
 use crate::cluster::sim_node::snap_dir;
 use archive::{Archiver, Feed, Follower, FollowerEvent, FollowerHost, FollowerSettings, Progress};
 use node::standby::Standby;
-use node::{Completion, View};
+use node::{Input, View};
 use parking_lot::Mutex;
 use service::wait::timeout;
 use service::{Host, read};
@@ -28,7 +28,7 @@ pub struct Process {
     pub standby: Option<Arc<Standby>>,
     pub view: Mutex<Option<Arc<View>>>,
     /// The follower's work for the member.
-    pub completions: Mutex<Vec<Completion>>,
+    pub inputs: Mutex<Vec<Input>>,
     /// By how much its wall clock is ahead.
     pub clock_error_ns: AtomicI64,
 }
@@ -143,8 +143,8 @@ impl FollowerHost for Process {
         self.view.lock().clone()
     }
 
-    fn complete(&self, completion: Completion) {
-        self.completions.lock().push(completion);
+    fn submit(&self, input: Input) {
+        self.inputs.lock().push(input);
     }
 
     fn record(&self, event: FollowerEvent) {

@@ -7,7 +7,7 @@ use crate::cluster::SECOND_NS;
 use crate::cluster::api::host::SimHost;
 use crate::machine::{self, End, Machine, Pace, Seen};
 use crate::shape::Shape;
-use node::Features;
+use node::Links;
 use service::overload::Overload;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -60,15 +60,16 @@ impl StandbyNode {
     /// After every event: the member takes what its request path and its follower have queued.
     pub fn serve(&mut self, now: u64) -> Result<(), String> {
         let Some((machine, host)) = &mut self.running else { return Ok(()) };
-        let (inputs, completions) =
-            (host.queue.take(), std::mem::take(&mut *host.process.completions.lock()));
-        if inputs.is_empty() && completions.is_empty() {
+        let mut inputs = host.queue.take();
+        inputs.append(&mut host.process.inputs.lock());
+        if inputs.is_empty() {
             // The follower uses the disk too.
             return self.conclude(Ok(()), now);
         }
         machine.pass_to(now);
-        inputs.into_iter().for_each(|input| machine.tell(input));
-        completions.into_iter().for_each(|completion| machine.complete(completion));
+        for input in inputs {
+            machine.tell(input);
+        }
         let outcome = self.poll(now);
         self.conclude(outcome, now)
     }
@@ -85,15 +86,15 @@ impl StandbyNode {
         let world = self.shared.world.clone();
         let standby = Arc::new(node::standby::Standby::new(1, self.volume.rng.next_u64(), 0));
         let overload = Overload::new(world.limits.clients(), &self.shape.flags.limits);
-        let mut features = Features::default();
-        (features.standby, features.offload) = (Some(standby.clone()), Some(overload.offload()));
+        let links =
+            Links { standby: Some(standby.clone()), offload: Some(overload.offload()), receipts: None };
         let config =
             node::BootConfig { min_lease_ttl: 1, ..self.shape.config(10_001 + self.volume.power_losses) };
         let mut pace = Pace::steady();
         if self.shared.scenario.has_faults && self.volume.rng.chance(1, 2) {
             (pace.log_sync.max_ns, pace.stall_one_in) = (SECOND_NS / 4, u64::MAX);
         }
-        let runtime = machine::open(&self.volume.disk, config, features)?;
+        let runtime = machine::open(&self.volume.disk, config, links)?;
         let (machine, info) = self.volume.boot(runtime, pace, now)?;
         standby.published(machine.member());
         let mut host = SimHost::new(&world, info.member, info.cluster, machine.member(), overload);

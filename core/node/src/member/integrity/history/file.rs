@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use types::{ClusterId, MemberId};
 use vfs::{Cx, Disk, OpenMode};
 
-const NAME: &str = "history";
+const NAME: &str = vfs::PrivateFile::History.name();
 const MAGIC: &[u8; 8] = b"oxhist\x00\x01";
 pub(super) const SLOT_BYTES: usize = 20 << 10;
 const RECEIVED_SLOT: usize = 2;

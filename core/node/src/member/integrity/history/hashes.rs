@@ -273,7 +273,7 @@ impl Round {
         is_serving: bool,
         now: u64,
     ) -> Vec<MemberId> {
-        let tick_ns = replica.settings.timing.tick_ns;
+        let tick_ns = replica.config.timing.tick_ns;
         let (took, Point { index, revision, .. }) = (now.saturating_sub(self.began_at), self.point);
         let (mut hopeless, logged) = (Vec::new(), if is_serving { FAILURES_LOGGED } else { FAILURES_MAX });
         if !is_serving && self.would_fail_with_any_peer(results, Extent::of(replica.apply.applier())) {

@@ -3,7 +3,7 @@
 use super::peer::{Challenge, Peer};
 use super::report::Report;
 use super::{Difference, History, HistoryEvent, Trust};
-use crate::member::event::Event;
+use crate::event::Event;
 use crate::member::peer_message::{PeerMessage, challenge_id};
 use crate::member::replica::Replica;
 use crate::member::supervisor::{Bar, Evidence};
@@ -19,7 +19,7 @@ impl History {
     pub fn screen(&mut self, replica: &mut Replica, message: &Message) -> bool {
         let id = MemberId(message.from);
         // A proposal or read may come back under this member's own ID.
-        if id == replica.settings.own {
+        if id == replica.own {
             return true;
         }
         if !self.knows(replica, id) {
@@ -52,7 +52,7 @@ impl History {
             MessageType::MsgSnap | MessageType::MsgApp => self.admits_snapshot(replica, message),
             // As leader it would send its state to members that do not know of the difference yet.
             MessageType::MsgVote | MessageType::MsgPreVote => {
-                difference.is_none_or(|it| it.is_of_keys() && self.leaves_state_to_alarm)
+                difference.is_none_or(|it| it.is_of_keys() && replica.config.has_corruption_checks)
             }
             // A read index is an entry of the leader's own term.
             MessageType::MsgReadIndexResp => {
@@ -118,13 +118,12 @@ impl History {
         // Those that have the entry are a quorum, unless one of them has lost it.
         let lacks_it = |id| {
             let report = self.peers.get(&id).and_then(|peer| peer.report.as_ref());
-            [replica.settings.own.0, message.from].contains(&id.0)
-                || report.is_some_and(|it| it.last_index < index.0)
+            [replica.own.0, message.from].contains(&id.0) || report.is_some_and(|it| it.last_index < index.0)
         };
         let is_news = Raft::helps_to_lead(message) && voters.is_quorum(lacks_it);
         if is_awaited && is_news && self.awaited.0 != index {
             // A single vote may merely be late.
-            self.awaited = (index, self.now + LOGGED_ELECTIONS * replica.settings.timing.election_ns());
+            self.awaited = (index, self.now + LOGGED_ELECTIONS * replica.config.timing.election_ns());
         } else if is_awaited && is_news && self.now >= self.awaited.1 {
             self.awaited.1 = u64::MAX;
             replica.events.push(Event::History(HistoryEvent::AwaitsEntry(peer, index)));
@@ -152,7 +151,7 @@ impl History {
 
     /// Whether `id` is another member. It then has an entry in `peers`.
     fn knows(&mut self, replica: &Replica, id: MemberId) -> bool {
-        let is_member = id != replica.settings.own && replica.cluster().member(id).is_some();
+        let is_member = id != replica.own && replica.cluster().member(id).is_some();
         if is_member {
             self.peers.entry(id).or_default();
         }
@@ -183,7 +182,7 @@ impl History {
         let relation = peer.relation;
         // A fenced member asks, and has no history to compare.
         if report.head.is_some() {
-            let conflict = report.conflict_with(replica.settings.own, self.boot);
+            let conflict = report.conflict_with(replica.own, self.boot);
             peer.take_report(&replica.apply.digest, report, conflict);
             peer.compare_compaction(replica.apply.compaction_hashes());
         }
@@ -200,7 +199,7 @@ impl History {
         let (peer, now) = (self.peers.entry(MemberId(message.from)).or_default(), self.now);
         let known = peer.challenge.filter(|challenge| challenge.term == message.term);
         if !is_from_leader(message)
-            || known.is_some_and(|challenge| now < challenge.sent_at + 2 * replica.settings.timing.tick_ns)
+            || known.is_some_and(|challenge| now < challenge.sent_at + 2 * replica.config.timing.tick_ns)
         {
             return;
         }
@@ -242,7 +241,7 @@ fn is_from_superseded_leader(raft: &Raft, message: &Message) -> bool {
 /// Whether the other voters are a quorum. One that recovers its Raft log confirms no read, but its responses keep a superseded
 /// leader in office. That leader must then learn the newer term from this member.
 fn can_meet_challenge(replica: &Replica) -> bool {
-    replica.voters().is_quorum(|id| id != replica.settings.own)
+    replica.voters().is_quorum(|id| id != replica.own)
 }
 
 /// Whether Raft may see a message from a sender that is not in the member list.

@@ -1,7 +1,7 @@
 //! A transfer against the priorities stands for a while: `move-leader`, or that of a slow disk.
 
 use super::priority_of;
-use crate::member::event::Event;
+use crate::event::Event;
 use crate::member::replica::Replica;
 use raft::Status;
 use std::time::Duration;
@@ -48,7 +48,7 @@ impl Holds {
     pub fn see_transfer(&mut self, replica: &Replica, own: i64, to: MemberId, term: u64) {
         let status = replica.raft.status();
         self.note_leader(&status);
-        let is_up = |id: &MemberId| *id == replica.settings.own || replica.connected_since(*id).is_some();
+        let is_up = |id: &MemberId| *id == replica.own || replica.connected_since(*id).is_some();
         let before = self.leaders.iter().flatten().find(|(known, _)| term.checked_sub(1) == Some(*known));
         let Some(from) = before.map(|(_, leader)| *leader).filter(is_up) else { return };
         let is_renewal = self.hold.is_some_and(|hold| hold.is_against(replica, own));
@@ -59,7 +59,7 @@ impl Holds {
     /// A hold ends early if its transfer was that of a leader that shut down, has failed, or was overtaken by an election.
     pub fn tick(&mut self, replica: &Replica, own: i64, status: &Status, now: u64) {
         self.note_leader(status);
-        let election_ns = replica.settings.timing.election_ns();
+        let election_ns = replica.config.timing.election_ns();
         self.hold.take_if(|hold| {
             let age = now - *hold.began_at.get_or_insert(now);
             let has_other_leader = status.leader.is_some_and(|leader| leader != hold.to);
@@ -74,7 +74,7 @@ impl Holds {
     pub fn postpones(&mut self, replica: &mut Replica, now: u64) -> bool {
         let Some(hold) = &mut self.hold else { return false };
         if !std::mem::replace(&mut hold.is_reported, true) {
-            let until = hold.began_at.unwrap_or(now) + HOLD_ELECTIONS * replica.settings.timing.election_ns();
+            let until = hold.began_at.unwrap_or(now) + HOLD_ELECTIONS * replica.config.timing.election_ns();
             replica
                 .events
                 .push(Event::PriorityTransferPostponed(Duration::from_nanos(until.saturating_sub(now))));

@@ -1,30 +1,29 @@
-//! etcd's log lines for each [`Note`]: local snapshots and auto-compaction.
+//! etcd's log lines for local snapshots and auto-compaction.
 
 use config::GoDuration;
-use node::{HistoryKept, Note};
-use std::time::Duration;
+use node::{Event, HistoryKept};
 
-/// Logs `note`. `kept` is the retention of auto-compaction, if that is enabled.
-pub(crate) fn write(note: Note, kept: Option<HistoryKept>) {
-    match (note, kept) {
-        (Note::SnapshotSaved(index), _) => {
+/// Logs `event`, or returns it if it is of another kind. `kept` is the retention of auto-compaction, if that is enabled.
+pub(crate) fn write(event: Event, kept: Option<HistoryKept>) -> Option<Event> {
+    match (event, kept) {
+        (Event::SnapshotSaved(index), _) => {
             tracing::info!("snapshot-index" = index.0, "saved snapshot to disk");
         }
         // The backend's thread logs it, with the sizes.
-        (Note::Compacted(..), _) => {}
-        (Note::CompactionBegins(revision), Some(HistoryKept::Period(period))) => {
+        (Event::Compacted(..), _) => {}
+        (Event::AutoCompactionStarted(revision), Some(HistoryKept::Period(period))) => {
             let period = GoDuration::from(period);
             tracing::info!(revision, "compact-period" = %period, "starting auto periodic compaction");
         }
-        (Note::CompactionBegins(revision), Some(HistoryKept::Revisions(kept))) => {
+        (Event::AutoCompactionStarted(revision), Some(HistoryKept::Revisions(kept))) => {
             tracing::info!(
                 revision,
                 "revision-compaction-retention" = kept,
                 "starting auto revision compaction"
             );
         }
-        (Note::CompactionEnded { revision, took_ns, failure: None }, Some(HistoryKept::Period(period))) => {
-            let (period, took) = (GoDuration::from(period), span(took_ns));
+        (Event::AutoCompactionEnded { revision, took, failure: None }, Some(HistoryKept::Period(period))) => {
+            let (period, took) = (GoDuration::from(period), GoDuration::from(took));
             tracing::info!(
                 revision,
                 "compact-period" = %period,
@@ -32,8 +31,11 @@ pub(crate) fn write(note: Note, kept: Option<HistoryKept>) {
                 "completed auto periodic compaction"
             );
         }
-        (Note::CompactionEnded { revision, took_ns, failure: None }, Some(HistoryKept::Revisions(kept))) => {
-            let took = span(took_ns);
+        (
+            Event::AutoCompactionEnded { revision, took, failure: None },
+            Some(HistoryKept::Revisions(kept)),
+        ) => {
+            let took = GoDuration::from(took);
             tracing::info!(
                 revision,
                 "revision-compaction-retention" = kept,
@@ -41,7 +43,7 @@ pub(crate) fn write(note: Note, kept: Option<HistoryKept>) {
                 "completed auto revision compaction"
             );
         }
-        (Note::CompactionEnded { revision, failure: Some(failure), .. }, Some(kept)) => {
+        (Event::AutoCompactionEnded { revision, failure: Some(failure), .. }, Some(kept)) => {
             let mode = if matches!(kept, HistoryKept::Period(_)) { "periodic" } else { "revision" };
             tracing::warn!(
                 revision,
@@ -50,10 +52,8 @@ pub(crate) fn write(note: Note, kept: Option<HistoryKept>) {
                 "failed auto {mode} compaction"
             );
         }
-        (Note::CompactionBegins(_) | Note::CompactionEnded { .. }, None) => {}
+        (Event::AutoCompactionStarted(_) | Event::AutoCompactionEnded { .. }, None) => {}
+        (event, _) => return Some(event),
     }
-}
-
-fn span(nanoseconds: u64) -> GoDuration {
-    GoDuration::from(Duration::from_nanos(nanoseconds))
+    None
 }

@@ -1,9 +1,12 @@
 //! What a member reports for the server log and metrics. No decision depends on an event, and a successful put or get
 //! records none by default.
 
+use crate::error::BootError;
+use crate::io::Failure;
 use crate::member::integrity::history::HistoryEvent;
-use crate::member::io::Failure;
+use crate::recovery::repair::RepairEvent;
 use apply::{AuthEvent, Refusal};
+use backend::CompactionHash;
 use membership::Change;
 use proto::raftpb::{ConfChangeType, Entry};
 use std::collections::VecDeque;
@@ -16,7 +19,7 @@ const EVENTS_MAX: usize = 1024;
 /// Failed requests are not recorded while this many events wait, so that they cannot displace a state change.
 const FAILURES_MAX: usize = 100;
 
-/// See [`crate::Member::poll_event`].
+/// See [`crate::Runtime::poll_event`].
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub enum Event {
@@ -107,14 +110,62 @@ pub enum Event {
     PriorityTransfer { to: MemberId, priority: i64 },
     /// Such a transfer waits for up to this long, because the last one went against the priorities.
     PriorityTransferPostponed(Duration),
-    /// The backend is corrupt: withdraw its view. See [`crate::Member::corruption`].
-    BackendCorrupt(bolt::Error),
     /// Another member leads.
     TransferFinished { leader: MemberId, took: Duration },
     /// No voter is connected, or none took over in time.
     TransferFailed { has_timed_out: bool },
-    /// An entry was applied; only with [`crate::Features::reports_applied`].
+    /// An entry was applied; only with [`crate::BootConfig::reports_applied`].
     Applied(Box<Entry>),
+    /// A snapshot of the state at this entry is in the WAL.
+    SnapshotSaved(LogIndex),
+    /// The backend has finished the compaction at this revision.
+    Compacted(i64, Option<CompactionHash>),
+    /// An auto-compaction at this revision has started.
+    AutoCompactionStarted(i64),
+    /// An auto-compaction has finished. If it has failed, it is tried again.
+    AutoCompactionEnded { revision: i64, took: Duration, failure: Option<Failure> },
+    /// The backend is corrupt or missing; its repair begins.
+    BackendUnusable(BootError),
+    /// An event of the backend's repair.
+    Repair(RepairEvent),
+    /// The member has booted on the repaired backend.
+    Repaired { source: RepairSource, took: Duration },
+    /// The v2 store starts empty, because no `.snap` file has it.
+    V2StoreEmptied,
+    /// The directory is fenced; the member asks its peers whether that finding still holds.
+    ReviewsFence,
+    /// The fence was lifted: its finding no longer holds, or the member can recover its Raft log.
+    FenceLifted,
+    /// The member was bootstrapped on an empty directory, but its cluster has run without it, so it recovers from its peers. Any
+    /// files with more than the bootstrap were set aside here.
+    FounderReset(Option<PathBuf>),
+    /// The member's WAL is missing, short or corrupt, and its files were set aside here.
+    FilesSetAside(PathBuf),
+    /// The Raft log does not tell how this entry was applied, so the member takes the state of a peer that has applied it.
+    TakesPeersState(LogIndex),
+    /// Writing the fence failed. The member must not be started on this directory again, but nothing prevents that.
+    FenceNotWritten(vfs::Error),
+}
+
+/// Where a repaired backend came from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RepairSource {
+    /// This peer's snapshot.
+    Peer(MemberId),
+    /// The member's own WAL.
+    Wal,
+    /// The backend itself, with changes outside its data undone.
+    Checksums,
+}
+
+impl std::fmt::Display for RepairSource {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Peer(peer) => write!(f, "member {peer}"),
+            Self::Wal => f.write_str("WAL"),
+            Self::Checksums => f.write_str("checksums"),
+        }
+    }
 }
 
 /// A snapshot from the leader, and the state that it replaces.

@@ -1,60 +1,59 @@
 //! Log lines and metrics for repairs, fences and the comparison of histories.
 
-use node::{HistoryEvent, RepairEvent, RuntimeEvent};
+use node::{Event, HistoryEvent, RepairEvent};
 use shared::Member;
 use tracing::{error, info, warn};
 
-pub(crate) fn write(event: &RuntimeEvent, member: &Member) {
-    match event {
+/// Logs `event`, or returns it if it is of another kind.
+pub(crate) fn write(event: Event, member: &Member) -> Option<Event> {
+    match &event {
+        Event::History(event) => history(event, member),
         // The error names file and page.
-        RuntimeEvent::BackendUnusable(error) => error!(%error, "detected backend corruption"),
-        RuntimeEvent::Repair(event) => repair(event),
-        RuntimeEvent::Repaired { source, took } => {
+        Event::BackendUnusable(error) => error!(%error, "detected backend corruption"),
+        Event::Repair(event) => repair(event),
+        Event::Repaired { source, took } => {
             member.stats.repair.repaired.add(1);
             info!(source = source.to_string(), ?took, "repaired the backend");
         }
-        RuntimeEvent::V2StoreEmptied => warn!(
+        Event::V2StoreEmptied => warn!(
             "the v2 store starts empty: the newest .snap file is unreadable, or came from a release without a v2 store; \
              if other members have v2 keys, replace this member, and keep its old data directory"
         ),
-        RuntimeEvent::ReviewsFence => {
+        Event::ReviewsFence => {
             warn!("the data directory is fenced; asking the peers whether the reason still holds")
         }
-        RuntimeEvent::FenceLifted => warn!(
+        Event::FenceLifted => warn!(
             "lifted the fence of the data directory: the peers no longer contradict it, or can send it what it has lost. If \
              they were rolled back too, their later writes are lost"
         ),
-        RuntimeEvent::FounderReset(None) => info!(
+        Event::FounderReset(None) => info!(
             "this member was bootstrapped on an empty directory, and its cluster has had a leader already; it votes once it \
              has the Raft log from a quorum of the others"
         ),
-        RuntimeEvent::FounderReset(Some(path)) => warn!(
+        Event::FounderReset(Some(path)) => warn!(
             path = %path.display(),
             "this member was bootstrapped on an empty directory, but its cluster exists already; set its files aside to \
              take the cluster's data"
         ),
-        RuntimeEvent::FilesSetAside(path) => warn!(
+        Event::FilesSetAside(path) => warn!(
             path = %path.display(),
             "recovering the unusable WAL from the other members; set this member's files aside. Keep them until you have \
              checked that the cluster has their data (etcdutl snapshot status on their snap/db)"
         ),
-        RuntimeEvent::TakesPeersState(index) => warn!(
+        Event::TakesPeersState(index) => warn!(
             index = index.0,
             "the outcome of this entry depends on the etcd release that applied it first; taking a snapshot from a peer \
              that has applied it"
         ),
-        RuntimeEvent::Condition(condition) => {
-            member.set_condition(*condition);
-            info!("local-member-id" = %member.id, state = condition.name(), reason = condition.reason(), "member state changed");
-        }
-        RuntimeEvent::FenceNotWritten(error) => {
+        Event::FenceNotWritten(error) => {
             error!(%error, "failed to fence the data directory; do not start the member on it again");
         }
-        _ => {}
+        _ => return Some(event),
     }
+    None
 }
 
-pub(crate) fn history(event: &HistoryEvent, member: &Member) {
+fn history(event: &HistoryEvent, member: &Member) {
     let own = member.id;
     match event {
         HistoryEvent::PeerDiffers(peer, difference) => {
