@@ -242,8 +242,8 @@ pub enum Failure {
     TooManyRequests,
     /// The member is stopping.
     Stopped,
-    /// The defragmentation failed for this reason, and left the file unchanged.
-    NotDefragmented(Arc<str>),
+    /// The defragmentation failed for this reason, and left the file unchanged. With the kind of error if a file operation failed.
+    NotDefragmented(Arc<str>, Option<vfs::ErrorKind>),
     /// Only the leader can serve the request.
     NotLeader,
     /// The learner to promote lacks too much of the Raft log.

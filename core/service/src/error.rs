@@ -79,7 +79,7 @@ impl From<Failure> for Error {
             Failure::LearnerNotReady => error::LEARNER_NOT_READY,
             Failure::Unsafe(StrictRefusal::NotEnoughStarted) => error::NOT_ENOUGH_STARTED,
             Failure::Unsafe(StrictRefusal::Unhealthy | StrictRefusal::Unrecoverable) => error::UNHEALTHY,
-            Failure::NotDefragmented(why) => return Self::new(Code::Unknown, why.to_string()),
+            Failure::NotDefragmented(why, _) => return Self::new(Code::Unknown, why.to_string()),
         })
     }
 }

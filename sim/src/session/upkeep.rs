@@ -6,6 +6,7 @@ use crate::crash::Stop;
 use node::{Failure, Input, Reply, Submission};
 use stdx::prng::Prng;
 use types::LogIndex;
+use vfs::ErrorKind;
 use vfs::mem::Damage;
 
 /// What a client asks the member to do with its file.
@@ -44,7 +45,11 @@ impl Session<'_> {
             (Chore::Defragment, Ok(_)) => audit(self.machine.disk())
                 .map_err(|what| Stop::Wrong(format!("after a defragmentation: {what}"))),
             (_, Err(Failure::Stopped)) if self.is_stopping => Ok(()),
-            (Chore::Defragment, Err(Failure::NotDefragmented(why))) if is_fault(&why) => Ok(()),
+            // The simulator injects these two kinds of error.
+            (
+                Chore::Defragment,
+                Err(Failure::NotDefragmented(_, Some(ErrorKind::Other | ErrorKind::NoSpace))),
+            ) => Ok(()),
             (_, result) => wrong(format!("{chore:?} is answered with {result:?}")),
         }
     }
@@ -63,11 +68,4 @@ impl Session<'_> {
              {acknowledged} was acknowledged before"
         ))
     }
-}
-
-/// Whether an error comes from a disk that was told to fail.
-fn is_fault(why: &str) -> bool {
-    ["injected fault", "no space left on device", "the machine has crashed"]
-        .iter()
-        .any(|fault| why.contains(fault))
 }

@@ -1,10 +1,9 @@
 //! A simulated client: picks a member, logs in, sends an RPC, and judges how it fails.
 
-use super::World;
-use super::audit_log;
 use super::executor::{Boxed, TaskId};
 use super::host::SimHost;
 use super::world::{Phase, Rpc};
+use super::{World, audit_log};
 use admission::Origin;
 use api::{ApiError, Code, error};
 use prost::Message;
@@ -253,7 +252,7 @@ async fn give_up(host: &SimHost, is_impatient: bool) {
 
 /// Whether a write that failed so may have been applied.
 pub fn is_outcome_unknown(error: &Error) -> bool {
-    error.code == Code::DeadlineExceeded || error.message.starts_with(error::TIMEOUT.text)
+    error.code == Code::DeadlineExceeded || error.server_error().is_some_and(types::ServerError::is_timeout)
 }
 
 /// Writes the audit line of an RPC whose future is dropped, as the server's handler does when its client leaves.

@@ -18,7 +18,7 @@ use service::wait::timeout;
 use service::{Caller, Clock, Credentials, Error, Result, auth, interceptor, kv, lease};
 use std::rc::Rc;
 use std::time::Duration;
-use types::LeaseId;
+use types::{LeaseId, ServerError};
 
 const KEYS: u64 = 8;
 /// Writers wait once so many puts are in flight.
@@ -30,7 +30,8 @@ const DEADLINE: Duration = Duration::from_secs(10);
 /// Whether a sealed primary or a standby has rejected the request.
 pub fn is_rejection(error: &Error) -> bool {
     error.code == Code::FailedPrecondition
-        && (error.message.contains("is sealed") || error.message.contains("is a standby"))
+        && (matches!(error.server_error(), Some(ServerError::Sealed | ServerError::HandedOver))
+            || *error == service::standby::rejection())
 }
 
 fn key_of(number: u64) -> Bytes {

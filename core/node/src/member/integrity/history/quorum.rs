@@ -2,6 +2,7 @@
 //!
 //! Say members 1 and 2 differ. If member 3 has the digest of 1, then 1 is clear and 2 is outvoted. If 3 is down, both are in dispute.
 //! If 3 is Go etcd, only its keys and Raft messages are known: they can clear a member, but never outvote one.
+//! `docs/internals/formats/history.md` 7 follows one case through these rules.
 
 use super::Difference;
 use super::digest::Lineage;
