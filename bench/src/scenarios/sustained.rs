@@ -86,10 +86,10 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
         profiling.join().map_err(|_| anyhow!("the profiling thread panicked"))??;
     }
 
-    traffic.history.lists.append(&mut lists.lists);
-    traffic.history.check(&loaded)?;
+    traffic.observations.lists.append(&mut lists.lists);
+    traffic.observations.check(&loaded)?;
     let must_expire = length > 2 * shared.clock.lease_ttl();
-    ensure!(traffic.history.expired() > 0 || !must_expire, "no lease expired");
+    ensure!(traffic.observations.expired() > 0 || !must_expire, "no lease expired");
     figures::add_figures(run, shared.clock, &traffic, &lists, &operations, &probes);
     figures::print_stalls(shared.clock, &traffic, &lists, &operations, &probes);
     Ok(())

@@ -1,6 +1,6 @@
 //! A running member keeps access to its files, or stops.
 
-use interop::{Place, Programs, Server, free_ports};
+use interop::{MemberSlot, Programs, Server, free_ports};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
@@ -25,13 +25,13 @@ fn connect(address: &str) -> TcpStream {
 fn a_member_stops_when_its_files_are_moved_or_replaced() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
     for (part, is_replaced) in [("member/wal", false), ("member/snap", false), ("member", true)] {
-        let place = Place::new("moved");
-        let mut member = place.start(&programs.path("etcd"), &[]);
-        let connection = connect(&place.endpoint());
+        let slot = MemberSlot::new("moved");
+        let mut member = slot.start(&programs.path("etcd"), &[]);
+        let connection = connect(&slot.endpoint());
         assert!(put(&connection));
-        let (path, copy) = (place.data().join(part), place.path().join("copy"));
+        let (path, copy) = (slot.data().join(part), slot.path().join("copy"));
         interop::copy(&path, &copy);
-        std::fs::rename(&path, place.path().join("aside")).expect("it can be moved");
+        std::fs::rename(&path, slot.path().join("aside")).expect("it can be moved");
         if is_replaced {
             std::fs::rename(&copy, &path).expect("it can be moved");
         }
@@ -47,19 +47,19 @@ fn a_member_stops_when_its_files_are_moved_or_replaced() {
 #[test]
 fn connections_leaked_on_every_listener_leave_descriptors_for_files() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("descriptors");
+    let slot = MemberSlot::new("descriptors");
     let [http, metrics] = free_ports().map(|port| format!("127.0.0.1:{port}"));
     let urls = [
         format!("--listen-client-http-urls=http://{http}"),
         format!("--listen-metrics-urls=http://{metrics}"),
     ];
-    let etcd = place.command(&programs.path("etcd"), &["--snapshot-count=5", &urls[0], &urls[1]]);
+    let etcd = slot.command(&programs.path("etcd"), &["--snapshot-count=5", &urls[0], &urls[1]]);
     let mut limited = Command::new("sh");
     limited.args(["-c", "ulimit -n 128 && exec \"$0\" \"$@\""]).arg(etcd.get_program()).args(etcd.get_args());
-    let mut member = Server::start(limited, place.path());
+    let mut member = Server::start(limited, slot.path());
     let writer = connect(&http);
     assert!(put(&writer));
-    let addresses = [&place.endpoint(), &http, &metrics, &place.peer()];
+    let addresses = [&slot.endpoint(), &http, &metrics, &slot.peer()];
     let leaked: Vec<_> = (0..70).flat_map(|_| addresses.map(|address| connect(address))).collect();
     member.wait_for("accept failed");
     // Each snapshot opens files.

@@ -1,6 +1,6 @@
 //! What production hosts do to a member: huge pages, memory limits that change, seccomp filters and start timeouts.
 
-use interop::{Place, Programs, Server, free_ports, ours, skip};
+use interop::{MemberSlot, Programs, Server, free_ports, ours, skip};
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
@@ -19,10 +19,10 @@ fn wrapped(wrapper: &[&str], command: &Command) -> Option<Command> {
 #[test]
 fn a_member_has_no_huge_pages_and_few_arenas() {
     let Some(_programs) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("huge-pages");
-    let mut command = place.command(&ours("etcd"), &[]);
+    let slot = MemberSlot::new("huge-pages");
+    let mut command = slot.command(&ours("etcd"), &[]);
     command.env("_RJEM_MALLOC_CONF", "confirm_conf:true");
-    let server = Server::start(command, place.path());
+    let server = Server::start(command, slot.path());
     let status = std::fs::read_to_string(format!("/proc/{}/status", server.id())).expect("it runs");
     assert!(!status.contains("THP_enabled:\t1"), "{status}");
     for option in ["narenas:8", "thp:never"] {
@@ -33,8 +33,8 @@ fn a_member_has_no_huge_pages_and_few_arenas() {
 #[test]
 fn a_member_and_a_proxy_follow_their_memory_limit() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let place = Place::new("memory-limit");
-    let cgroup = place.path().join("cgroup");
+    let slot = MemberSlot::new("memory-limit");
+    let cgroup = slot.path().join("cgroup");
     std::fs::create_dir_all(cgroup.join("memory")).expect("a directory can be made");
     let set_limit = |text: &str| {
         for file in ["memory.max", "memory/memory.limit_in_bytes"] {
@@ -44,12 +44,12 @@ fn a_member_and_a_proxy_follow_their_memory_limit() {
     let mount = format!("mount --bind '{}' /sys/fs/cgroup && exec \"$@\"", cgroup.display());
     let in_cgroup = |command: &Command| wrapped(&["unshare", "-rm", "sh", "-c", &mount, "-"], command);
     set_limit(&(128_u64 << 20).to_string());
-    let Some(member) = in_cgroup(&place.command(&ours("etcd"), &[])) else { return };
-    let mut member = Server::start(member, place.path());
+    let Some(member) = in_cgroup(&slot.command(&ours("etcd"), &[])) else { return };
+    let mut member = Server::start(member, slot.path());
     let (mut proxy, [port]) = (Command::new(ours("etcd")), free_ports());
-    proxy.args(["grpc-proxy", "start", "--endpoints", &place.endpoint(), "--listen-addr"]);
+    proxy.args(["grpc-proxy", "start", "--endpoints", &slot.endpoint(), "--listen-addr"]);
     proxy.arg(format!("127.0.0.1:{port}"));
-    let mut proxy = Server::spawn(in_cgroup(&proxy).expect("it has worked before"), place.path());
+    let mut proxy = Server::spawn(in_cgroup(&proxy).expect("it has worked before"), slot.path());
     let put = |endpoint: &str| {
         programs.run(
             "etcdctl",
@@ -63,32 +63,32 @@ fn a_member_and_a_proxy_follow_their_memory_limit() {
         let budget = format!("\"memory-budget-bytes\":{}", mib << 19);
         member.wait_for(&format!("{budget},\"max-leases\":{}", (mib << 19) / 384));
         proxy.wait_for(&budget);
-        put(&place.endpoint()).expect_success();
+        put(&slot.endpoint()).expect_success();
     }
     set_limit("4096");
     member.wait_for("the member is short of memory");
-    assert!(put(&place.endpoint()).stderr.contains("memory is full"));
+    assert!(put(&slot.endpoint()).stderr.contains("memory is full"));
     set_limit("max");
     member.wait_for("\"from-bytes\":4096");
-    put(&place.endpoint()).expect_success();
+    put(&slot.endpoint()).expect_success();
 }
 
 #[test]
 fn a_member_and_the_tools_run_under_the_strictest_usual_filter_of_systemd() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdutl"]) else { return };
-    let place = Place::new("seccomp");
+    let slot = MemberSlot::new("seccomp");
     let filter = ["python3", concat!(env!("CARGO_MANIFEST_DIR"), "/src/filtered.py")];
-    let backup = place.path().join("backup");
+    let backup = slot.path().join("backup");
     std::fs::create_dir(&backup).expect("a directory can be made");
     let flags = [&format!("--backup-url=file://{}", backup.display()), "--enable-pprof"];
-    let Some(command) = wrapped(&filter, &place.command(&ours("etcd"), &flags)) else { return };
-    let mut server = Server::start(command, place.path());
+    let Some(command) = wrapped(&filter, &slot.command(&ours("etcd"), &flags)) else { return };
+    let mut server = Server::start(command, slot.path());
     let run = |program: &str, arguments: &str| {
         let mut command = Command::new(programs.path(program));
         command.args(arguments.split(' '));
         let mut command = wrapped(&filter, &command).expect("it has worked before");
-        command.env("ETCDCTL_ENDPOINTS", place.endpoint()).env("ETCDCTL_COMMAND_TIMEOUT", "60s");
-        programs.run_command(command.current_dir(place.path())).expect_success();
+        command.env("ETCDCTL_ENDPOINTS", slot.endpoint()).env("ETCDCTL_COMMAND_TIMEOUT", "60s");
+        programs.run_command(command.current_dir(slot.path())).expect_success();
     };
     // After the defragmentation the value is in a file that may not be cached.
     let put = format!("put key {}", "v".repeat(20_000));
@@ -103,14 +103,14 @@ fn a_member_and_the_tools_run_under_the_strictest_usual_filter_of_systemd() {
 #[test]
 fn a_start_on_a_slow_disk_extends_the_timeout_of_systemd() {
     let Some(_programs) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("start-timeout");
-    let path = place.path().join("notify");
+    let slot = MemberSlot::new("start-timeout");
+    let path = slot.path().join("notify");
     let manager = UnixDatagram::bind(&path).expect("a socket can be bound");
     manager.set_read_timeout(Some(std::time::Duration::from_secs(120))).expect("it is not zero");
     let slow_disk = ["strace", "-Df", "-o/dev/null", "-einject=fsync,fdatasync:delay_enter=400000"];
-    let Some(mut command) = wrapped(&slow_disk, &place.command(&ours("etcd"), &[])) else { return };
+    let Some(mut command) = wrapped(&slow_disk, &slot.command(&ours("etcd"), &[])) else { return };
     command.env("NOTIFY_SOCKET", &path);
-    let _server = Server::spawn(command, place.path());
+    let _server = Server::spawn(command, slot.path());
     let receive = || {
         let mut message = [0; 64];
         let len = manager.recv(&mut message).expect("the member becomes ready");

@@ -1,24 +1,24 @@
 //! `etcdctl lock` with a command, and signals.
 
-use interop::{Place, Programs, Server, ours};
+use interop::{MemberSlot, Programs, Server, ours};
 use rustix::process::Signal;
 use std::process::Command;
 
 #[test]
 fn a_lock_is_given_back_though_a_signal_came_while_its_command_ran() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let place = Place::new("lock-command");
-    let server = place.start(&ours("etcd"), &[]);
-    let endpoint = place.endpoint();
+    let slot = MemberSlot::new("lock-command");
+    let server = slot.start(&ours("etcd"), &[]);
+    let endpoint = slot.endpoint();
     let runs_on = &["--stop-on-loss=false"][..];
     for (signal, flags, code) in
         [(Signal::INT, runs_on, 0), (Signal::TERM, runs_on, 0), (Signal::TERM, &[], 255)]
     {
-        let end = place.path().join(format!("end-{}-{code}", signal.as_raw()));
+        let end = slot.path().join(format!("end-{}-{code}", signal.as_raw()));
         let script = format!("echo started; until [ -e '{}' ]; do sleep 0.02; done", end.display());
         let mut command = Command::new(programs.path("etcdctl"));
         command.args(["--endpoints", &endpoint, "lock", "l"]).args(flags).args(["--", "sh", "-c", &script]);
-        let mut lock = Server::spawn(command, place.path());
+        let mut lock = Server::spawn(command, slot.path());
         lock.wait_for("started");
         lock.signal(signal);
         if flags == runs_on {

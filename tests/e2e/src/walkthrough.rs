@@ -3,7 +3,7 @@
 #[path = "../../../core/config/tests/integration/flags_of_3_5.rs"]
 mod flags_of_3_5;
 
-use interop::{Outcome, Place, Programs, Scratch, Server, ours, skip};
+use interop::{MemberSlot, Outcome, Programs, Scratch, Server, ours, skip};
 use rustix::process::Signal;
 use std::net::TcpListener;
 use std::os::unix::process::ExitStatusExt as _;
@@ -121,16 +121,16 @@ fn the_tour_works_with_our_etcdctl() {
 /// With one endpoint: watch, leases, lock, election, status, snapshot.
 fn second_tour(etcdctl: &str) {
     let Some(programs) = Programs::find(&["etcd", etcdctl, "etcdctl"]) else { return };
-    let place = Place::new("second-tour");
-    let server = place.start(&ours("etcd"), &[]);
-    let endpoints = format!("--endpoints={}", place.endpoint());
+    let slot = MemberSlot::new("second-tour");
+    let server = slot.start(&ours("etcd"), &[]);
+    let endpoints = format!("--endpoints={}", slot.endpoint());
     let run = |arguments: &[&str]| {
         programs.run(etcdctl, &[&[endpoints.as_str()], arguments].concat()).expect_success()
     };
     let begin = |arguments: &[&str]| {
         let mut command = Command::new(programs.path(etcdctl));
         command.arg(&endpoints).args(arguments);
-        Server::spawn(command, place.path())
+        Server::spawn(command, slot.path())
     };
 
     // A watcher says nothing until there is an event, so the first put is one that it may miss.
@@ -181,7 +181,7 @@ fn second_tour(etcdctl: &str) {
 
     assert!(run(&["--write-out=table", "endpoint", "status"]).contains("IS LEADER"));
     assert!(run(&["--write-out=table", "endpoint", "healt"]).contains("TOOK"));
-    let snapshot = place.path().join("my.db").display().to_string();
+    let snapshot = slot.path().join("my.db").display().to_string();
     assert!(run(&["snapshot", "save", &snapshot]).contains(&format!("Snapshot saved at {snapshot}\n")));
     // 3.7.1 has moved this to another program; ours does it still.
     let status = programs.run("etcdctl", &["--write-out=table", "snapshot", "status", &snapshot]);

@@ -1,6 +1,6 @@
 //! Several members that belong together, each with the program that runs it.
 
-use crate::place::Place;
+use crate::member_slot::MemberSlot;
 use crate::program::Programs;
 use crate::server::{READY, Server};
 use rustix::process::Signal;
@@ -9,16 +9,16 @@ use std::process::Command;
 
 /// Members m1, m2, … of one cluster; they are killed when the value is dropped.
 pub struct Cluster {
-    members: Vec<Member>,
+    members: Vec<NamedSlot>,
     /// How many there have been.
     named: usize,
     /// Flags of every start.
     flags: Vec<&'static str>,
 }
 
-struct Member {
+struct NamedSlot {
     name: String,
-    place: Place,
+    slot: MemberSlot,
     server: Option<Server>,
 }
 
@@ -28,13 +28,13 @@ impl Cluster {
     /// # Panics
     /// If one does not start.
     pub fn start(name: &str, programs: &[&Path], flags: &[&'static str]) -> Self {
-        let mut cluster = Self::with_places(name, programs.len(), flags);
+        let mut cluster = Self::with_slots(name, programs.len(), flags);
         cluster.begin(&programs.iter().map(|program| (*program, &[][..])).collect::<Vec<_>>());
         cluster
     }
 
-    /// Makes places for `count` members of a new cluster, which [`Cluster::begin`] starts.
-    pub fn with_places(name: &str, count: usize, flags: &[&'static str]) -> Self {
+    /// Makes slots for `count` members of a new cluster, which [`Cluster::begin`] starts.
+    pub fn with_slots(name: &str, count: usize, flags: &[&'static str]) -> Self {
         Self::on_hosts(name, &vec!["127.0.0.1"; count], flags)
     }
 
@@ -42,7 +42,7 @@ impl Cluster {
     pub fn on_hosts(name: &str, hosts: &[&str], flags: &[&'static str]) -> Self {
         let mut cluster = Self { members: Vec::new(), named: 0, flags: flags.to_vec() };
         for host in hosts {
-            cluster.add_place_on(name, host);
+            cluster.add_slot_on(name, host);
         }
         cluster
     }
@@ -60,7 +60,7 @@ impl Cluster {
                 &[extra, &["--initial-cluster-state=new"][..]].concat(),
             );
             let member = &mut self.members[index];
-            member.server = Some(Server::spawn(command, member.place.path()));
+            member.server = Some(Server::spawn(command, member.slot.path()));
         }
         let servers = self.members.iter_mut().filter_map(|member| member.server.as_mut());
         servers.for_each(|server| server.wait_for(READY));
@@ -83,7 +83,7 @@ impl Cluster {
 
     /// Where clients reach member `index`.
     pub fn endpoint(&self, index: usize) -> String {
-        self.members[index].place.endpoint()
+        self.members[index].slot.endpoint()
     }
 
     /// The same of all members, with commas between them.
@@ -93,12 +93,12 @@ impl Cluster {
 
     /// The peer URL of member `index`.
     pub fn peer_url(&self, index: usize) -> String {
-        format!("http://{}", self.members[index].place.peer())
+        format!("http://{}", self.members[index].slot.peer())
     }
 
     /// The data directory of member `index`.
     pub fn data(&self, index: usize) -> PathBuf {
-        self.members[index].place.data()
+        self.members[index].slot.data()
     }
 
     /// The server of member `index`.
@@ -109,15 +109,16 @@ impl Cluster {
         self.members[index].server.as_mut().expect("the member runs")
     }
 
-    /// Makes place for one more member; returns its index.
-    pub fn add_place(&mut self, name: &str) -> usize {
-        self.add_place_on(name, "127.0.0.1")
+    /// Makes a slot for one more member; returns its index.
+    pub fn add_slot(&mut self, name: &str) -> usize {
+        self.add_slot_on(name, "127.0.0.1")
     }
 
-    fn add_place_on(&mut self, name: &str, host: &str) -> usize {
+    fn add_slot_on(&mut self, name: &str, host: &str) -> usize {
         self.named += 1;
-        let (name, place) = (format!("m{}", self.named), Place::on(&format!("{name}-m{}", self.named), host));
-        self.members.push(Member { name, place, server: None });
+        let (name, slot) =
+            (format!("m{}", self.named), MemberSlot::on(&format!("{name}-m{}", self.named), host));
+        self.members.push(NamedSlot { name, slot, server: None });
         self.len() - 1
     }
 
@@ -133,7 +134,7 @@ impl Cluster {
     pub fn run(&mut self, index: usize, program: &Path, extra: &[&str]) {
         let command = self.command(index, program, extra);
         let member = &mut self.members[index];
-        member.server = Some(Server::start(command, member.place.path()));
+        member.server = Some(Server::start(command, member.slot.path()));
     }
 
     /// As [`Cluster::run`], with variables in its environment instead of flags.
@@ -153,14 +154,14 @@ impl Cluster {
         let mut command = self.command(index, program, &[]);
         command.envs(variables.iter().copied());
         let member = &mut self.members[index];
-        member.server = Some(Server::spawn(command, member.place.path()));
+        member.server = Some(Server::spawn(command, member.slot.path()));
     }
 
     /// As [`Cluster::spawn`], with `extra` flags instead of variables.
     pub fn spawn_with_flags(&mut self, index: usize, program: &Path, extra: &[&str]) {
         let command = self.command(index, program, extra);
         let member = &mut self.members[index];
-        member.server = Some(Server::spawn(command, member.place.path()));
+        member.server = Some(Server::spawn(command, member.slot.path()));
     }
 
     /// Ends member `index` in order.
@@ -205,7 +206,7 @@ impl Cluster {
     }
 
     fn command(&self, index: usize, program: &Path, extra: &[&str]) -> Command {
-        let mut command = self.members[index].place.command(program, &[]);
+        let mut command = self.members[index].slot.command(program, &[]);
         command.args([
             format!("--name={}", self.name(index)),
             format!("--initial-cluster={}", self.initial_cluster()),

@@ -65,7 +65,7 @@ pub(super) struct List {
 }
 
 #[derive(Default)]
-pub(super) struct History {
+pub(super) struct Observations {
     /// The acknowledged writes, with their revisions if those are known.
     pub(super) writes: BTreeMap<Change, Option<i64>>,
     /// By API server and resource, in order of arrival.
@@ -73,7 +73,7 @@ pub(super) struct History {
     pub(super) lists: Vec<List>,
 }
 
-impl History {
+impl Observations {
     pub(super) fn check(&self, loaded: &[Loaded]) -> anyhow::Result<()> {
         for (server, watchers) in self.events.iter().enumerate() {
             for (resource, events) in watchers.iter().enumerate() {
@@ -146,11 +146,12 @@ mod tests {
             mod_revision_sum,
         };
         let events = [event(0, 2, false, 3), event(1, 0, false, 4), event(1, 4, true, 5)];
-        let mut history = History { lists: vec![list(4, 2, 7), list(5, 1, 3)], ..History::default() };
-        history.writes.extend(events[..2].iter().map(|event| (event.change, Some(event.revision))));
-        history.events.iter_mut().for_each(|watchers| watchers[EVENTS] = events.to_vec());
-        edit(&mut history.events[2][EVENTS], &mut history.lists[0]);
-        history.check(&[(name(0), 2)]).map_or_else(|error| format!("{error:#}"), |()| "valid".to_owned())
+        let mut observations =
+            Observations { lists: vec![list(4, 2, 7), list(5, 1, 3)], ..Observations::default() };
+        observations.writes.extend(events[..2].iter().map(|event| (event.change, Some(event.revision))));
+        observations.events.iter_mut().for_each(|watchers| watchers[EVENTS] = events.to_vec());
+        edit(&mut observations.events[2][EVENTS], &mut observations.lists[0]);
+        observations.check(&[(name(0), 2)]).map_or_else(|error| format!("{error:#}"), |()| "valid".to_owned())
     }
 
     #[test]

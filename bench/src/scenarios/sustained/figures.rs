@@ -69,7 +69,7 @@ pub(super) fn add_figures(
     run.add("", "gets sent to etcd after a cache timeout", traffic.cache_timeouts as f64);
     run.add("", "elections", traffic.elections as f64);
     run.add("", "compactions held back", traffic.compactions.held_back as f64);
-    run.add("", "keys expired", traffic.history.expired() as f64);
+    run.add("", "keys expired", traffic.observations.expired() as f64);
     for (window, bounds) in windows(clock).zip(traffic.readings.windows(2)) {
         let values = curves(&traffic.writes, &traffic.events, bounds, |sample| window.contains(&sample.due));
         for (name, value) in CURVES.into_iter().zip(values) {

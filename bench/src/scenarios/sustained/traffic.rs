@@ -12,7 +12,7 @@ use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use tokio::time::sleep;
 
 use super::api_server::{Acknowledged, ApiServer};
-use super::check::{Change, Event, History};
+use super::check::{Change, Event, Observations};
 use super::clock::Sample;
 use super::compaction::{self, Compactions};
 use super::constants::{LEADER, MEMBERS};
@@ -26,7 +26,7 @@ use crate::harness::pace::Pace;
 
 #[derive(Default)]
 pub(super) struct Traffic {
-    pub(super) history: History,
+    pub(super) observations: Observations,
     pub(super) writes: Vec<Sample>,
     /// For each of `writes`, the member that it was first sent to.
     pub(super) write_members: Vec<usize>,
@@ -166,7 +166,7 @@ impl Driver<'_> {
     async fn apply(&self, change: Change) -> anyhow::Result<i64> {
         let server = self.writer(change.name);
         let revision = server.write(change).await.with_context(|| format!("write {change:?}"))?;
-        self.traffic.borrow_mut().history.writes.insert(change, revision);
+        self.traffic.borrow_mut().observations.writes.insert(change, revision);
         self.shared.revisions.written.fetch_max(revision.unwrap_or(0), Relaxed);
         self.written[change.name.resource].update(|newest| newest.max(revision.unwrap_or(0)));
         Ok(revision.unwrap_or(0))
@@ -200,7 +200,7 @@ impl Driver<'_> {
                 if let Some(&due) = self.due.borrow().get(&event.change) {
                     traffic.events.push(Sample { due, done: self.shared.clock.now() });
                 }
-                traffic.history.events[server][resource].push(event);
+                traffic.observations.events[server][resource].push(event);
             }
             let revision = self.servers[server].caches[resource].revision();
             self.shared.revisions.watched[server][resource].store(revision, Relaxed);
@@ -236,7 +236,7 @@ impl Driver<'_> {
         // Only a list can show that a watcher missed an expiry.
         let (list, _) =
             lists::list(&self.servers[LEADER].endpoints, Prefix::all(EVENTS), *clock, clock.now()).await?;
-        self.traffic.borrow_mut().history.lists.push(list);
+        self.traffic.borrow_mut().observations.lists.push(list);
         let began = Instant::now();
         for resource in 0..RESOURCES.len() {
             let name = workload.create(resource).object.name;

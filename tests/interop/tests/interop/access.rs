@@ -1,6 +1,6 @@
 //! Users, roles and permissions: who is let in, on our server and on Go's, and on both kinds of members in one cluster.
 
-use interop::{Authority, Certificate, Cluster, Place, Programs, ours};
+use interop::{Authority, Certificate, Cluster, MemberSlot, Programs, ours};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
@@ -11,7 +11,7 @@ const QUICK: &str = "--bcrypt-cost=4";
 
 /// Makes all calls as everybody on two new servers; what differs fails.
 fn compare(programs: &Programs, name: &str, server_flags: &[&str], flags: &[&str]) {
-    let (own, other) = (Place::new(&format!("{name}-ours")), Place::new(&format!("{name}-go")));
+    let (own, other) = (MemberSlot::new(&format!("{name}-ours")), MemberSlot::new(&format!("{name}-go")));
     let server_flags = [&[QUICK][..], server_flags].concat();
     let _servers =
         [own.start(&ours("etcd"), &server_flags), other.start(&programs.path("etcd-3.7"), &server_flags)];
@@ -29,8 +29,8 @@ fn everybody_may_do_what_he_may_do_on_gos_server() {
 #[test]
 fn bearers_of_web_tokens_may_do_what_they_may_do_on_gos_server() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "access"]) else { return };
-    let place = Place::new("access-jwt");
-    let key = place.path().join("key");
+    let slot = MemberSlot::new("access-jwt");
+    let key = slot.path().join("key");
     std::fs::write(&key, "a secret that both servers know").expect("a file can be written");
     let flag = format!("--auth-token=jwt,sign-method=HS256,priv-key={}", key.display());
     compare(&programs, "access-jwt", &[&flag], &["--only-grpc"]);
@@ -82,15 +82,15 @@ fn check_users(programs: &Programs, endpoint: &str) {
 fn directories_with_users_go_between_ours_and_gos() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
     for first in [programs.path("etcd-3.7"), ours("etcd")] {
-        let place = Place::new("users");
-        let server = place.start(&first, &[QUICK]);
-        make_users(&programs, &[place.endpoint()]);
-        check_users(&programs, &place.endpoint());
+        let slot = MemberSlot::new("users");
+        let server = slot.start(&first, &[QUICK]);
+        make_users(&programs, &[slot.endpoint()]);
+        check_users(&programs, &slot.endpoint());
         // With the users in the log first, then with them in the database.
         server.kill();
         for program in [ours("etcd"), programs.path("etcd-3.7"), ours("etcd")] {
-            let server = place.start(&program, &[QUICK]);
-            check_users(&programs, &place.endpoint());
+            let server = slot.start(&program, &[QUICK]);
+            check_users(&programs, &slot.endpoint());
             server.stop();
         }
     }
@@ -158,26 +158,26 @@ fn members_of_either_kind_know_the_same_users() {
 #[test]
 fn watchers_end_with_the_right_to_see() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7"]) else { return };
-    let place = Place::new("revoked");
-    let _server = place.start(&ours("etcd"), &[QUICK]);
-    make_users(&programs, &[place.endpoint()]);
+    let slot = MemberSlot::new("revoked");
+    let _server = slot.start(&ours("etcd"), &[QUICK]);
+    make_users(&programs, &[slot.endpoint()]);
     let watch = |key: &str| {
         let mut command = Command::new(programs.path("etcdctl-3.7"));
-        command.arg(format!("--endpoints={}", place.endpoint()));
+        command.arg(format!("--endpoints={}", slot.endpoint()));
         command.args(["--user=alice:newpw", "watch", "--rev=1", key]);
-        interop::Server::spawn(command, place.path())
+        interop::Server::spawn(command, slot.path())
     };
     let root = "--user=root:rootpw";
     for key in ["a", "b"] {
-        ask(&programs, &place.endpoint(), &[root, "put", key, "seen"]);
+        ask(&programs, &slot.endpoint(), &[root, "put", key, "seen"]);
     }
     let [mut lost, mut kept] = ["a", "b"].map(watch);
     lost.wait_for("seen");
     kept.wait_for("seen");
     let revoke = ["role", "revoke-permission", "keeper", "--prefix=true", "a"];
-    ask(&programs, &place.endpoint(), &[&[root], &revoke[..]].concat());
+    ask(&programs, &slot.endpoint(), &[&[root], &revoke[..]].concat());
     lost.wait_for("canceled by the server");
-    ask(&programs, &place.endpoint(), &[root, "put", "b", "again"]);
+    ask(&programs, &slot.endpoint(), &[root, "put", "b", "again"]);
     kept.wait_for("again");
 }
 
@@ -186,10 +186,10 @@ fn watchers_end_with_the_right_to_see() {
 fn secrets_stand_in_no_file_no_log_and_no_page() {
     const SECRETS: [&str; 3] = ["a-password-of-root", "another-of-alice", "a-wrong-one"];
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7"]) else { return };
-    let place = Place::new("secrets");
+    let slot = MemberSlot::new("secrets");
     let server =
-        place.start(&ours("etcd"), &[QUICK, "--log-level=debug", "--enable-pprof", "--snapshot-count=5"]);
-    let endpoint = format!("--endpoints={}", place.endpoint());
+        slot.start(&ours("etcd"), &[QUICK, "--log-level=debug", "--enable-pprof", "--snapshot-count=5"]);
+    let endpoint = format!("--endpoints={}", slot.endpoint());
     let [root, alice, wrong] = SECRETS;
     for command in [
         &["user", "add", &format!("root:{root}")][..],
@@ -213,7 +213,7 @@ fn secrets_stand_in_no_file_no_log_and_no_page() {
     programs.run_with_input("etcdctl-3.7", &passwd, &format!("{alice}\n")).expect_success();
     let get = |path: &str, body: &str| {
         let mut curl = Command::new("curl");
-        curl.args(["--silent", "--max-time", "10"]).arg(format!("http://{}{path}", place.endpoint()));
+        curl.args(["--silent", "--max-time", "10"]).arg(format!("http://{}{path}", slot.endpoint()));
         if !body.is_empty() {
             curl.args(["--data", body]);
         }
@@ -224,20 +224,20 @@ fn secrets_stand_in_no_file_no_log_and_no_page() {
     let token = token.expect("the answer has a token").0.to_owned();
     let (letters, _) = token.split_once('.').expect("a token has two parts");
     let pages = ["/metrics", "/debug/vars", "/debug/requests", "/debug/events", "/debug/pprof/cmdline"];
-    let mut places: Vec<(String, Vec<u8>)> =
+    let mut slots: Vec<(String, Vec<u8>)> =
         pages.iter().map(|page| ((*page).to_owned(), get(page, "").into_bytes())).collect();
-    places.push(("log".to_owned(), server.log().into_bytes()));
+    slots.push(("log".to_owned(), server.log().into_bytes()));
     server.stop();
-    let files = interop::contents(&place.data()).into_iter();
-    places.extend(files.map(|(path, (_, bytes))| (path.display().to_string(), bytes)));
-    for (name, bytes) in &places {
+    let files = interop::contents(&slot.data()).into_iter();
+    slots.extend(files.map(|(path, (_, bytes))| (path.display().to_string(), bytes)));
+    for (name, bytes) in &slots {
         for secret in SECRETS.iter().copied().chain([token.as_str()]) {
             let is_there = bytes.windows(secret.len()).any(|part| part == secret.as_bytes());
             assert!(!is_there, "{secret} stands in {name}");
         }
     }
     // What the other members need to know a token by is in the log of entries, and nowhere else.
-    let holders = places.iter().filter(|(_, bytes)| bytes.windows(16).any(|part| part == letters.as_bytes()));
+    let holders = slots.iter().filter(|(_, bytes)| bytes.windows(16).any(|part| part == letters.as_bytes()));
     assert!(holders.map(|(name, _)| name).all(|name| name.contains("wal")), "a token is known elsewhere");
 }
 
@@ -245,12 +245,12 @@ fn secrets_stand_in_no_file_no_log_and_no_page() {
 fn a_certificate_names_a_user_on_its_own_connection_only() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
     for server in ["etcd", "etcd-3.7"] {
-        let place = Place::new("certified");
-        let authority = Authority::new(place.path(), "certified");
+        let slot = MemberSlot::new("certified");
+        let authority = Authority::new(slot.path(), "certified");
         // The server's own certificate is that of an administrator: the gateway must not lend it out (CVE-2018-16886).
         let [shown, alice] =
             [("root", 1), ("alice", 2)].map(|(name, serial)| authority.sign(name, &["127.0.0.1"], serial));
-        let url = format!("https://{}", place.endpoint());
+        let url = format!("https://{}", slot.endpoint());
         let flags = [
             format!("--cert-file={}", shown.certificate),
             format!("--key-file={}", shown.key),
@@ -261,7 +261,7 @@ fn a_certificate_names_a_user_on_its_own_connection_only() {
             QUICK.to_owned(),
         ];
         let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-        let _server = place.start(&programs.path(server), &flags);
+        let _server = slot.start(&programs.path(server), &flags);
         let ask_as = |who: &Certificate, arguments: &[&str]| {
             let identity = [
                 format!("--endpoints={url}"),

@@ -2,7 +2,7 @@
 
 use crate::clusters::id_of;
 use crate::command_line::words;
-use interop::{Cluster, Outcome, Place, Programs, Relay, Scratch, Server, Traffic, ours, skip};
+use interop::{Cluster, MemberSlot, Outcome, Programs, Relay, Scratch, Server, Traffic, ours, skip};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::io::{Read, Write};
 use std::os::fd::OwnedFd;
@@ -142,11 +142,11 @@ fn members_are_selected_by_name_and_pruned_as_listed() {
 
 fn check_lost_quorum(server: &str, has_auth: bool) {
     let Some(programs) = Programs::find(&[server, "etcdctl"]) else { return };
-    let place = Place::new("lost-quorum");
-    let peer = format!("http://{}", place.peer().trim_start_matches("http://"));
+    let slot = MemberSlot::new("lost-quorum");
+    let peer = format!("http://{}", slot.peer().trim_start_matches("http://"));
     let _server =
-        place.start(&programs.path(server), &["--name=db1", &format!("--initial-cluster=db1={peer}")]);
-    let ctl = Ctl(&programs, place.endpoint());
+        slot.start(&programs.path(server), &["--name=db1", &format!("--initial-cluster=db1={peer}")]);
+    let ctl = Ctl(&programs, slot.endpoint());
     let user = if has_auth { "--user=root:secret" } else { "" };
     if has_auth {
         for line in ["user add root:secret", "auth enable"] {
@@ -196,9 +196,9 @@ fn removing_a_voter_that_the_quorum_needs_is_announced() {
 #[test]
 fn dropped_arguments_and_empty_prefixes_are_mentioned() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdutl"]) else { return };
-    let place = Place::new("dropped");
-    let _server = place.start(&ours("etcd"), &[]);
-    let ctl = Ctl(&programs, place.endpoint());
+    let slot = MemberSlot::new("dropped");
+    let _server = slot.start(&ours("etcd"), &[]);
+    let ctl = Ctl(&programs, slot.endpoint());
     for line in ["role add r", "put k v", "get a z", "del k --prefix", "member list", "lease", "version"] {
         ctl.quiet(line);
     }
@@ -253,17 +253,17 @@ fn dropped_arguments_and_empty_prefixes_are_mentioned() {
 #[test]
 fn a_lost_lock_stops_the_command_unless_it_may_run_on() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let place = Place::new("lost-lock");
-    let server = place.start(&ours("etcd"), &[]);
-    let ctl = Ctl(&programs, place.endpoint());
+    let slot = MemberSlot::new("lost-lock");
+    let server = slot.start(&ours("etcd"), &[]);
+    let ctl = Ctl(&programs, slot.endpoint());
     let spawn = |line: &str, ready: &str| {
         let mut command = ctl.command(line);
-        command.current_dir(place.path());
-        let mut running = Server::spawn(command, place.path());
+        command.current_dir(slot.path());
+        let mut running = Server::spawn(command, slot.path());
         running.wait_for(ready);
         running
     };
-    let read = |name: &str| std::fs::read_to_string(place.path().join(name)).expect("the command wrote it");
+    let read = |name: &str| std::fs::read_to_string(slot.path().join(name)).expect("the command wrote it");
     assert_eq!(ctl.quiet("lock kept --stop-on-loss echo done"), "done\n");
     ctl.check("lock kept -- sh -c 'exit 7'", 7, "Error: exit status 7");
 
@@ -279,7 +279,7 @@ fn a_lost_lock_stops_the_command_unless_it_may_run_on() {
     plain.wait_for("Warning: lost the lock \"a\": its key was deleted");
     holder.wait_for("Warning: lost the lock \"b\"");
     leader.wait_for("Warning: lost the leadership of \"c\"");
-    std::fs::write(place.path().join("end"), "").expect("a file can be made");
+    std::fs::write(slot.path().join("end"), "").expect("a file can be made");
     assert_eq!([plain.wait().code(), holder.stop().code(), leader.stop().code()], [Some(0); 3]);
     assert_eq!(loser.wait().code(), Some(1));
 
@@ -309,14 +309,14 @@ struct Blocked {
 }
 
 impl Blocked {
-    fn spawn(mut command: Command, place: &Place) -> Self {
+    fn spawn(mut command: Command, slot: &MemberSlot) -> Self {
         let (reader, mut writer) = UnixStream::pair().expect("a socket pair");
         writer.set_nonblocking(true).expect("the socket is open");
         while writer.write(&[0; 4096]).is_ok() {}
         writer.set_nonblocking(false).expect("the socket is open");
         reader.set_read_timeout(Some(Duration::from_secs(60))).expect("the socket is open");
         let stream = || OwnedFd::from(writer.try_clone().expect("a free descriptor"));
-        command.current_dir(place.path()).stdin(Stdio::null()).stdout(stream()).stderr(stream());
+        command.current_dir(slot.path()).stdin(Stdio::null()).stdout(stream()).stderr(stream());
         Self { child: command.spawn().expect("etcdctl starts"), reader }
     }
 
@@ -345,12 +345,12 @@ impl Drop for Blocked {
 #[test]
 fn blocked_output_stops_neither_renewals_nor_pings() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcd-3.7"]) else { return };
-    let place = Place::new("blocked-output");
+    let slot = MemberSlot::new("blocked-output");
     // This server closes a connection that does not respond to its pings.
     let pings = ["--grpc-keepalive-interval=1s", "--grpc-keepalive-timeout=4s"];
-    let _server = place.start(&programs.path("etcd-3.7"), &pings);
-    let ctl = Ctl(&programs, place.endpoint());
-    let spawn = |line: &str| Blocked::spawn(ctl.command(line), &place);
+    let _server = slot.start(&programs.path("etcd-3.7"), &pings);
+    let ctl = Ctl(&programs, slot.endpoint());
+    let spawn = |line: &str| Blocked::spawn(ctl.command(line), &slot);
     let grant =
         |ttl: u32| ctl.quiet(&format!("lease grant {ttl}")).split(' ').nth(1).expect("an ID").to_owned();
     let keys = || ctl.quiet("get held/ --prefix --keys-only").split_whitespace().count();
@@ -387,12 +387,12 @@ fn blocked_output_stops_neither_renewals_nor_pings() {
 #[test]
 fn blocked_output_does_not_keep_a_command_running_without_its_lock() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let place = Place::new("blocked-loss");
-    let _server = place.start(&ours("etcd"), &[]);
-    let ctl = Ctl(&programs, place.endpoint());
+    let slot = MemberSlot::new("blocked-loss");
+    let _server = slot.start(&ours("etcd"), &[]);
+    let ctl = Ctl(&programs, slot.endpoint());
     let line = "lock l --ttl=600 -- sh -c 'echo $$ >new; mv new pid; exec sleep 100'";
-    let mut lock = Blocked::spawn(ctl.command(line), &place);
-    let command = pid(&until("the command", || std::fs::read_to_string(place.path().join("pid")).ok()));
+    let mut lock = Blocked::spawn(ctl.command(line), &slot);
+    let command = pid(&until("the command", || std::fs::read_to_string(slot.path().join("pid")).ok()));
     ctl.quiet("del l/ --prefix");
     until("the command's exit", || test_kill_process(command).err());
     until("the revocation", || ctl.quiet("lease list").starts_with("found 0").then_some(()));
@@ -403,15 +403,15 @@ fn blocked_output_does_not_keep_a_command_running_without_its_lock() {
 #[test]
 fn a_killed_etcdctl_takes_its_command_with_it_and_one_that_exits_leaves_a_daemon() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let place = Place::new("killed-lock");
-    let _server = place.start(&ours("etcd"), &[]);
+    let slot = MemberSlot::new("killed-lock");
+    let _server = slot.start(&ours("etcd"), &[]);
     let spawn = |name: &str, script: &str| {
         let line = format!("lock {name} --ttl=600 -- sh -c '{script}'");
-        let mut command = Ctl(&programs, place.endpoint()).command(&line);
-        command.current_dir(place.path());
-        Server::spawn(command, place.path())
+        let mut command = Ctl(&programs, slot.endpoint()).command(&line);
+        command.current_dir(slot.path());
+        Server::spawn(command, slot.path())
     };
-    let read = |name: &str| std::fs::read_to_string(place.path().join(name)).expect("the command wrote it");
+    let read = |name: &str| std::fs::read_to_string(slot.path().join(name)).expect("the command wrote it");
     // A zombie has no executable.
     let runs = |name: &str| std::fs::read_link(format!("/proc/{}/exe", read(name).trim())).is_ok();
     assert_eq!(spawn("a", "setsid sleep 300 >/dev/null 2>&1 & echo $! >daemon").wait().code(), Some(0));
@@ -427,12 +427,12 @@ fn a_killed_etcdctl_takes_its_command_with_it_and_one_that_exits_leaves_a_daemon
     }
 
     // Ctrl-C signals the process group, and a shell's background processes ignore it.
-    let lock = Ctl(&programs, place.endpoint())
+    let lock = Ctl(&programs, slot.endpoint())
         .command("lock c -- sh -c '(echo started; exec sleep 300) & echo $! >background; echo noted; wait'");
     let mut command = Command::new("env");
     command.arg("--default-signal=INT").arg(lock.get_program()).args(lock.get_args());
-    command.current_dir(place.path()).process_group(0);
-    let mut holder = Server::spawn(command, place.path());
+    command.current_dir(slot.path()).process_group(0);
+    let mut holder = Server::spawn(command, slot.path());
     ["started", "noted"].into_iter().for_each(|text| holder.wait_for(text));
     rustix::process::kill_process_group(pid(&holder.id().to_string()), Signal::INT).expect("it runs");
     holder.wait();
@@ -443,14 +443,14 @@ fn a_killed_etcdctl_takes_its_command_with_it_and_one_that_exits_leaves_a_daemon
 #[test]
 fn a_failed_release_is_an_error_and_a_slow_one_is_not() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let place = Place::new("release");
-    let _server = place.start(&ours("etcd"), &[]);
-    let port = place.endpoint().rsplit(':').next().and_then(|port| port.parse().ok()).expect("a port");
+    let slot = MemberSlot::new("release");
+    let _server = slot.start(&ours("etcd"), &[]);
+    let port = slot.endpoint().rsplit(':').next().and_then(|port| port.parse().ok()).expect("a port");
     let (dead, slow) = (Relay::start(port), Relay::start(port));
     let spawn = |relay: &Relay, line: &str| {
         let mut command = Ctl(&programs, format!("127.0.0.1:{}", relay.port())).command(line);
-        command.current_dir(place.path());
-        let mut running = Server::spawn(command, place.path());
+        command.current_dir(slot.path());
+        let mut running = Server::spawn(command, slot.path());
         running.wait_for("ready");
         running
     };
@@ -469,22 +469,22 @@ fn a_failed_release_is_an_error_and_a_slow_one_is_not() {
     for holder in [&patient, &failing[2].0, &failing[3].0] {
         holder.signal(Signal::INT);
     }
-    std::fs::write(place.path().join("end"), "").expect("a file can be made");
+    std::fs::write(slot.path().join("end"), "").expect("a file can be made");
     for (mut holder, code, text) in failing {
         assert_eq!(holder.wait().code(), Some(code), "{}", holder.log());
         assert!(holder.log().contains(text), "{}", holder.log());
     }
     slow.stall(Traffic::None);
     assert_eq!(patient.wait().code(), Some(0), "{}", patient.log());
-    assert_eq!(Ctl(&programs, place.endpoint()).quiet("get slow/ --prefix"), "");
+    assert_eq!(Ctl(&programs, slot.endpoint()).quiet("get slow/ --prefix"), "");
 }
 
 #[test]
 fn signals_stop_the_command_before_the_lock_is_released() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let place = Place::new("stop-signals");
-    let _server = place.start(&ours("etcd"), &[]);
-    let ctl = Ctl(&programs, place.endpoint());
+    let slot = MemberSlot::new("stop-signals");
+    let _server = slot.start(&ours("etcd"), &[]);
+    let ctl = Ctl(&programs, slot.endpoint());
     let spawn = |signal_option: &str| {
         let get = format!("{} --endpoints={} get $ETCD_LOCK_KEY", ours("etcdctl").display(), ctl.1);
         let script = format!("trap \"{get}; exit 7\" TERM; sleep 100 & echo started; wait");
@@ -492,7 +492,7 @@ fn signals_stop_the_command_before_the_lock_is_released() {
         let mut command = Command::new("env");
         // Without a terminal.
         command.args([signal_option, "setsid"]).arg(lock.get_program()).args(lock.get_args());
-        let mut running = Server::spawn(command, place.path());
+        let mut running = Server::spawn(command, slot.path());
         running.wait_for("started");
         running
     };
@@ -512,14 +512,14 @@ fn signals_stop_the_command_before_the_lock_is_released() {
 #[test]
 fn a_graceful_shutdown_may_take_its_time_while_the_lock_is_held() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let place = Place::new("slow-shutdown");
-    let _server = place.start(&ours("etcd"), &[]);
-    let ctl = Ctl(&programs, place.endpoint());
+    let slot = MemberSlot::new("slow-shutdown");
+    let _server = slot.start(&ours("etcd"), &[]);
+    let ctl = Ctl(&programs, slot.endpoint());
     let script = "trap \"echo stopping\" TERM; echo started; until [ -e end ]; do sleep 0.05; done; exit 7";
     let [mut patient, mut lost, mut explicit] = ["patient", "lost", "explicit --stop-on-loss"].map(|name| {
         let mut command = ctl.command(&format!("lock {name} --ttl=600 -- sh -c '{script}'"));
-        command.current_dir(place.path());
-        let mut running = Server::spawn(command, place.path());
+        command.current_dir(slot.path());
+        let mut running = Server::spawn(command, slot.path());
         running.wait_for("started");
         running.signal(Signal::TERM);
         running.wait_for("stopping");
@@ -528,7 +528,7 @@ fn a_graceful_shutdown_may_take_its_time_while_the_lock_is_held() {
     ctl.quiet("del lost/ --prefix");
     assert_eq!([lost.wait().code(), explicit.wait().code()], [Some(1), Some(255)]);
     assert!(ctl.quiet("get patient/ --prefix").starts_with("patient/"));
-    std::fs::write(place.path().join("end"), "").expect("a file can be made");
+    std::fs::write(slot.path().join("end"), "").expect("a file can be made");
     assert_eq!(patient.wait().code(), Some(7));
 }
 
@@ -538,10 +538,10 @@ struct Init(Server);
 impl Init {
     const UNSHARE: [&str; 4] = ["--map-root-user", "--pid", "--fork", "--kill-child"];
 
-    fn spawn(command: &Command, place: &Place) -> Self {
+    fn spawn(command: &Command, slot: &MemberSlot) -> Self {
         let mut unshare = Command::new("unshare");
         unshare.args(Self::UNSHARE).arg(command.get_program()).args(command.get_args());
-        Self(Server::spawn(unshare, place.path()))
+        Self(Server::spawn(unshare, slot.path()))
     }
 
     /// Sends the signal once the program handles it, and returns the exit code.
@@ -566,18 +566,18 @@ fn signals_end_the_tools_as_pid_1() {
     if !Command::new("unshare").args(Init::UNSHARE).arg("true").output().is_ok_and(|it| it.status.success()) {
         return skip("user namespaces are needed");
     }
-    let place = Place::new("pid-1");
-    let _server = place.start(&ours("etcd"), &[]);
-    let ctl = Ctl(&programs, place.endpoint());
+    let slot = MemberSlot::new("pid-1");
+    let _server = slot.start(&ours("etcd"), &[]);
+    let ctl = Ctl(&programs, slot.endpoint());
     let granted = ctl.quiet("lease grant 600");
     let keep_alive = format!("lease keep-alive {}", granted.split(' ').nth(1).expect("an ID"));
-    let mirror = format!("make-mirror --prefix=x --dest-prefix=y {}", place.endpoint());
+    let mirror = format!("make-mirror --prefix=x --dest-prefix=y {}", slot.endpoint());
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let stuck = Ctl(&programs, silent.local_addr().expect("an address").to_string());
     // It waits for the lock on the server's file.
     let mut defrag = Command::new(ours("etcdutl"));
-    defrag.args(["defrag", "--timeout=0", "--data-dir"]).arg(place.data());
-    let save = format!("snapshot save {}/saved", place.path().display());
+    defrag.args(["defrag", "--timeout=0", "--data-dir"]).arg(slot.data());
+    let save = format!("snapshot save {}/saved", slot.path().display());
     let commands = [
         ctl.command("watch x"),
         ctl.command(&keep_alive),
@@ -586,21 +586,21 @@ fn signals_end_the_tools_as_pid_1() {
         defrag,
     ];
     for command in &commands {
-        assert_eq!(Init::spawn(command, &place).end_with(Signal::TERM), Some(143), "{command:?}");
+        assert_eq!(Init::spawn(command, &slot).end_with(Signal::TERM), Some(143), "{command:?}");
     }
 
     let keys =
         |prefix: &str| ctl.quiet(&format!("get {prefix} --prefix --keys-only")).split_whitespace().count();
     for signal in [Signal::TERM, Signal::INT] {
         let script = "trap \"exit 7\" TERM; sleep 300 & echo started; wait";
-        let mut running = Init::spawn(&ctl.command(&format!("lock l -- sh -c '{script}'")), &place);
+        let mut running = Init::spawn(&ctl.command(&format!("lock l -- sh -c '{script}'")), &slot);
         running.0.wait_for("started");
-        let waiting = Init::spawn(&ctl.command("lock l"), &place);
+        let waiting = Init::spawn(&ctl.command("lock l"), &slot);
         until("two keys", || (keys("l/") == 2).then_some(()));
         assert_eq!([waiting.end_with(signal), running.end_with(signal)], [Some(1), Some(7)]);
         assert_eq!(keys("l/"), 0, "both have revoked their leases");
     }
-    let perf = Init::spawn(&ctl.command("check perf --prefix=perf/ --user=any:one"), &place);
+    let perf = Init::spawn(&ctl.command("check perf --prefix=perf/ --user=any:one"), &slot);
     until("a key", || (keys("perf/") > 0).then_some(()));
     assert!(matches!(perf.end_with(Signal::TERM), Some(0 | 1)));
     assert_eq!(keys("perf/"), 0, "it has deleted its keys");
@@ -609,12 +609,12 @@ fn signals_end_the_tools_as_pid_1() {
 #[test]
 fn signals_keep_their_status_also_after_a_password_prompt() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let place = Place::new("prompted");
-    let _server = place.start(&ours("etcd"), &[]);
-    let ctl = Ctl(&programs, place.endpoint());
+    let slot = MemberSlot::new("prompted");
+    let _server = slot.start(&ours("etcd"), &[]);
+    let ctl = Ctl(&programs, slot.endpoint());
     ctl.quiet("put k v");
     for line in ["watch k --rev=1", "watch k --rev=1 --user=nobody"] {
-        let mut watch = Server::spawn(ctl.command(line), place.path());
+        let mut watch = Server::spawn(ctl.command(line), slot.path());
         watch.wait_for("PUT");
         assert_eq!(watch.stop().signal(), Some(Signal::TERM.as_raw()), "{line}");
     }

@@ -1,7 +1,7 @@
 //! Taking over from another installation: `member prune --check`, and `--initial-restore-url` with a snapshot file.
 
 use crate::command_line::words;
-use interop::{Cluster, Outcome, Place, Programs, S3Server, Server, free_ports, ours};
+use interop::{Cluster, MemberSlot, Outcome, Programs, S3Server, Server, free_ports, ours};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -48,7 +48,7 @@ fn the_check_needs_root_exactly_if_auth_is_enabled() {
 fn the_check_compares_the_members_and_changes_nothing() {
     let Some(programs) = Programs::find(&["etcd-3.5", "etcd-3.6"]) else { return };
     let (old, new) = (programs.path("etcd-3.5"), programs.path("etcd-3.6"));
-    let mut cluster = Cluster::with_places("check-members", 3, &[]);
+    let mut cluster = Cluster::with_slots("check-members", 3, &[]);
     let url = |index| format!("http://{}", cluster.endpoint(index).trim_start_matches("http://"));
     // One Service leads to the first member, and another is unreachable.
     let services = format!("{},http://127.0.0.1:{}", url(0), free_ports::<1>()[0]);
@@ -58,8 +58,8 @@ fn the_check_compares_the_members_and_changes_nothing() {
     check(&programs, &first, &all, &[]);
     let members = ctl(&programs, &first, "member list").expect_success();
 
-    let place = Place::new("check-alone");
-    let _alone = place.start(&old, &[]);
+    let slot = MemberSlot::new("check-alone");
+    let _alone = slot.start(&old, &[]);
     let wrong = format!(
         "--keep={}={},{}=http://127.0.0.1:1,absent=http://127.0.0.1:2",
         cluster.name(0),
@@ -67,7 +67,7 @@ fn the_check_compares_the_members_and_changes_nothing() {
         cluster.name(1)
     );
     let problems = ["member update", "member remove", "peer URL of absent", "is in cluster"];
-    check(&programs, &format!("{},{}", place.endpoint(), cluster.endpoints()), &wrong, &problems);
+    check(&programs, &format!("{},{}", slot.endpoint(), cluster.endpoints()), &wrong, &problems);
     assert_eq!(ctl(&programs, &first, "member list").expect_success(), members);
     assert_eq!(ctl(&programs, &first, &format!("member prune --check --if-available {all}")).code(), 128);
 
@@ -76,27 +76,27 @@ fn the_check_compares_the_members_and_changes_nothing() {
     check(&programs, &first, &format!("{all} --wait-timeout=0s"), &[&stopped]);
 }
 
-/// Saves a snapshot of `etcd` at revision 2, in which `k` is `saved`, and returns the stopped member's place.
-fn save(programs: &Programs, etcd: &Path, file: &str) -> Place {
-    let place = Place::new("snapshot-source");
-    let server = place.start(etcd, &[]);
-    for line in ["put k saved", &format!("snapshot save {}", place.path().join(file).display())] {
-        ctl(programs, &place.endpoint(), line).expect_success();
+/// Saves a snapshot of `etcd` at revision 2, in which `k` is `saved`, and returns the stopped member's slot.
+fn save(programs: &Programs, etcd: &Path, file: &str) -> MemberSlot {
+    let slot = MemberSlot::new("snapshot-source");
+    let server = slot.start(etcd, &[]);
+    for line in ["put k saved", &format!("snapshot save {}", slot.path().join(file).display())] {
+        ctl(programs, &slot.endpoint(), line).expect_success();
     }
     server.stop();
-    place
+    slot
 }
 
-fn restoring(place: &Place, url: &str, flags: &[&str], env: &[(String, String)]) -> Command {
-    let mut command = place.command(&ours("etcd"), flags);
+fn restoring(slot: &MemberSlot, url: &str, flags: &[&str], env: &[(String, String)]) -> Command {
+    let mut command = slot.command(&ours("etcd"), flags);
     command.arg(format!("--initial-restore-url={url}")).envs(env.iter().cloned());
     command
 }
 
 #[track_caller]
-fn assert_restores(programs: &Programs, place: &Place, command: Command, revision: u64) {
-    let _server = Server::start(command, place.path());
-    let found = ctl(programs, &place.endpoint(), "get k -w=fields").expect_success();
+fn assert_restores(programs: &Programs, slot: &MemberSlot, command: Command, revision: u64) {
+    let _server = Server::start(command, slot.path());
+    let found = ctl(programs, &slot.endpoint(), "get k -w=fields").expect_success();
     assert!(
         found.contains("\"saved\"") && found.contains(&format!("\"Revision\" : {revision}\n")),
         "{found}"
@@ -105,12 +105,12 @@ fn assert_restores(programs: &Programs, place: &Place, command: Command, revisio
 
 /// Returns the server's log.
 #[track_caller]
-fn assert_exits(place: &Place, command: Command, problem: &str) -> String {
-    let mut server = Server::spawn(command, place.path());
+fn assert_exits(slot: &MemberSlot, command: Command, problem: &str) -> String {
+    let mut server = Server::spawn(command, slot.path());
     assert_eq!(server.wait().code(), Some(1));
     let log = server.log();
     assert!(log.split_once("cannot restore").is_some_and(|(_, error)| error.contains(problem)), "{log}");
-    assert!(!place.data().join("member").exists());
+    assert!(!slot.data().join("member").exists());
     log
 }
 
@@ -118,7 +118,7 @@ fn assert_exits(place: &Place, command: Command, problem: &str) -> String {
 fn a_new_cluster_starts_from_a_snapshot_file_only_if_that_is_whole() {
     let Some(programs) = Programs::find(&["etcd-3.5"]) else { return };
     for etcd in [programs.path("etcd-3.5"), ours("etcd")] {
-        let (source, place) = (save(&programs, &etcd, "db-2026-01-31_14-05"), Place::new("from-file"));
+        let (source, slot) = (save(&programs, &etcd, "db-2026-01-31_14-05"), MemberSlot::new("from-file"));
         let url = |name: &str| format!("file://{}", source.path().join(name).display());
         let whole = fs::read(source.path().join("db-2026-01-31_14-05")).unwrap();
         let mut flipped = whole.clone();
@@ -131,27 +131,27 @@ fn a_new_cluster_starts_from_a_snapshot_file_only_if_that_is_whole() {
         ];
         for (content, problem) in bad {
             fs::write(source.path().join("bad.db"), content).unwrap();
-            assert_exits(&place, restoring(&place, &url("bad.db"), &[], &[]), problem);
+            assert_exits(&slot, restoring(&slot, &url("bad.db"), &[], &[]), problem);
         }
         for name in ["missing.db", ""] {
-            assert_exits(&place, restoring(&place, &url(name), &[], &[]), "not a snapshot file");
+            assert_exits(&slot, restoring(&slot, &url(name), &[], &[]), "not a snapshot file");
         }
         let good = url("db-2026-01-31_14-05");
         for (name, value) in [("to-revision", "2"), ("to-time", "1m ago"), ("timeline", "1")] {
             let flag = format!("--initial-restore-{name}");
-            assert_exits(&place, restoring(&place, &good, &[&flag, value], &[]), &format!("remove {flag},"));
+            assert_exits(&slot, restoring(&slot, &good, &[&flag, value], &[]), &format!("remove {flag},"));
         }
         let bump = ["--initial-restore-bump-revision=100"];
-        assert_restores(&programs, &place, restoring(&place, &good, &bump, &[]), 102);
+        assert_restores(&programs, &slot, restoring(&slot, &good, &bump, &[]), 102);
 
         // The command in the error restores a copy of the member's own file.
-        let (copy, place) =
-            (format!("file://{}/member/snap/db", source.data().display()), Place::new("from-db"));
-        let log = assert_exits(&place, restoring(&place, &copy, &bump, &[]), "has no SHA-256");
+        let (copy, slot) =
+            (format!("file://{}/member/snap/db", source.data().display()), MemberSlot::new("from-db"));
+        let log = assert_exits(&slot, restoring(&slot, &copy, &bump, &[]), "has no SHA-256");
         let remedy = log.split_once("`etcdutl ").unwrap().1.split_once('`').unwrap().0;
         let arguments = remedy.split(' ').map(|word| if word == "URL" { &copy } else { word });
         programs.run_command(Command::new(ours("etcdutl")).args(arguments)).expect_success();
-        assert_restores(&programs, &place, restoring(&place, &copy, &bump, &[]), 102);
+        assert_restores(&programs, &slot, restoring(&slot, &copy, &bump, &[]), 102);
     }
 }
 
@@ -166,15 +166,15 @@ fn a_new_cluster_starts_from_a_snapshot_in_a_bucket() {
     {
         store.create(name, content.len() as u64, &mut [Ok(content.to_vec().into())].into_iter()).unwrap();
     }
-    let place = Place::new("from-bucket");
-    assert_exits(&place, restoring(&place, &s3.url("daily/short.db"), &[], &env), "is truncated");
+    let slot = MemberSlot::new("from-bucket");
+    assert_exits(&slot, restoring(&slot, &s3.url("daily/short.db"), &[], &env), "is truncated");
     for name in ["daily/missing.db", "daily", ""] {
-        assert_exits(&place, restoring(&place, &s3.url(name), &[], &env), "holds no backup");
+        assert_exits(&slot, restoring(&slot, &s3.url(name), &[], &env), "holds no backup");
     }
     for name in ["top", "daily/snap.db"] {
-        let place = Place::new("from-bucket");
+        let slot = MemberSlot::new("from-bucket");
         let unbumped = ["--initial-restore-bump-revision=0"];
-        assert_restores(&programs, &place, restoring(&place, &s3.url(name), &unbumped, &env), 2);
+        assert_restores(&programs, &slot, restoring(&slot, &s3.url(name), &unbumped, &env), 2);
     }
 }
 

@@ -1,6 +1,6 @@
 //! `etcdutl analyze` on the files of Go etcd and oxetcd.
 
-use interop::{Outcome, Place, Programs, contents};
+use interop::{MemberSlot, Outcome, Programs, contents};
 use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -8,8 +8,8 @@ use std::path::Path;
 const FAST: &[&str] = &["--heartbeat-interval=10", "--election-timeout=100"];
 const VALUE: &str = "a-value-never-to-be-shown";
 
-fn ctl(programs: &Programs, place: &Place, arguments: &[&str]) -> String {
-    programs.run("etcdctl-3.7", &[&["--endpoints", &place.endpoint()], arguments].concat()).expect_success()
+fn ctl(programs: &Programs, slot: &MemberSlot, arguments: &[&str]) -> String {
+    programs.run("etcdctl-3.7", &[&["--endpoints", &slot.endpoint()], arguments].concat()).expect_success()
 }
 
 fn analyze(programs: &Programs, path: &Path, flags: &[&str]) -> Outcome {
@@ -29,27 +29,27 @@ fn every_release_s_database_and_snapshot_are_summed_up_by_prefix() {
         return;
     };
     for name in servers {
-        let place = Place::new(&format!("analyze-{name}"));
-        let server = place.start(&programs.path(name), FAST);
+        let slot = MemberSlot::new(&format!("analyze-{name}"));
+        let server = slot.start(&programs.path(name), FAST);
         let (pod, large) = ("/registry/pods/prod/web", VALUE.repeat(100));
         for (key, value) in
             [(pod, &*large), (pod, &large), (pod, &large), ("/gone/a", VALUE), ("\x1b[2J", "")]
         {
-            ctl(&programs, &place, &["put", key, value]);
+            ctl(&programs, &slot, &["put", key, value]);
         }
-        ctl(&programs, &place, &["del", "/gone/a"]);
-        ctl(&programs, &place, &["compaction", "--physical", "3"]);
-        let snapshot = place.path().join("snapshot");
-        ctl(&programs, &place, &["snapshot", "save", snapshot.to_str().unwrap()]);
+        ctl(&programs, &slot, &["del", "/gone/a"]);
+        ctl(&programs, &slot, &["compaction", "--physical", "3"]);
+        let snapshot = slot.path().join("snapshot");
+        ctl(&programs, &slot, &["snapshot", "save", snapshot.to_str().unwrap()]);
         server.stop();
         std::fs::set_permissions(&snapshot, std::fs::Permissions::from_mode(0o400)).unwrap();
 
-        let before = contents(&place.data());
+        let before = contents(&slot.data());
         let json = |path: &Path, flags: &[&str]| -> Value {
             serde_json::from_str(&analyze(&programs, path, &[flags, &["-w=json"]].concat()).expect_success())
                 .unwrap()
         };
-        for path in [&snapshot, &place.data(), &place.data().join("member/snap/db")] {
+        for path in [&snapshot, &slot.data(), &slot.data().join("member/snap/db")] {
             let found = json(path, &[]);
             let expected = json!([["/registry/pods/", 1, 2], ["/gone/", 0, 2], [r"\x1b[", 1, 1]]);
             assert_eq!(rows(&found), expected, "{name}");
@@ -71,14 +71,14 @@ fn every_release_s_database_and_snapshot_are_summed_up_by_prefix() {
             let text = analyze(&programs, &snapshot, &[format]).expect_success();
             assert!(text.contains("members") && !text.contains(VALUE) && !text.contains('\x1b'), "{text}");
         }
-        assert!(contents(&place.data()) == before);
+        assert!(contents(&slot.data()) == before);
     }
 }
 
 #[test]
 fn unusable_files_are_rejected_with_cause_and_remedy() {
     let Some(programs) = Programs::find(&["etcd", "etcdutl", "etcdctl-3.7"]) else { return };
-    let place = Place::new("analyze-errors");
+    let slot = MemberSlot::new("analyze-errors");
     let rejected = |path: &Path, cause: &str| {
         let outcome = analyze(&programs, path, &["--timeout=1ms"]);
         assert!(
@@ -86,12 +86,12 @@ fn unusable_files_are_rejected_with_cause_and_remedy() {
             "{outcome:?}"
         );
     };
-    let (server, file) = (place.start(&programs.path("etcd"), FAST), place.path().join("file"));
-    ctl(&programs, &place, &["put", "key-to-find", &VALUE.repeat(100)]);
-    ctl(&programs, &place, &["snapshot", "save", file.to_str().unwrap()]);
-    rejected(&place.data(), "in use by another process; stop the member");
+    let (server, file) = (slot.start(&programs.path("etcd"), FAST), slot.path().join("file"));
+    ctl(&programs, &slot, &["put", "key-to-find", &VALUE.repeat(100)]);
+    ctl(&programs, &slot, &["snapshot", "save", file.to_str().unwrap()]);
+    rejected(&slot.data(), "in use by another process; stop the member");
     server.stop();
-    rejected(&place.path().join("missing"), "no such file");
+    rejected(&slot.path().join("missing"), "no such file");
 
     let good = std::fs::read(&file).unwrap();
     let mut bad_record = good.clone();

@@ -6,7 +6,7 @@ mod restarts;
 mod script;
 
 use crate::monitoring::send;
-use interop::{Authority, Place, Programs, ours};
+use interop::{Authority, MemberSlot, Programs, ours};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
@@ -45,11 +45,11 @@ fn count(lines: &[Value], fields: &Value) -> usize {
 
 /// Sends one request of each kind, and returns the lines.
 fn every_way_in(programs: &Programs, level: &str) -> Vec<Value> {
-    let place = Place::new("audit-ways");
-    let (log, at) = (place.path().join("audit.log"), place.endpoint());
+    let slot = MemberSlot::new("audit-ways");
+    let (log, at) = (slot.path().join("audit.log"), slot.endpoint());
     let flag = format!("--audit-log={}", log.display());
     let server =
-        place.start(&ours("etcd"), &[&flag, level, "--enable-v2", "--enable-dashboard", "--bcrypt-cost=4"]);
+        slot.start(&ours("etcd"), &[&flag, level, "--enable-v2", "--enable-dashboard", "--bcrypt-cost=4"]);
     let form = "Content-Type: application/x-www-form-urlencoded";
     send(&at, "PUT /v2/keys/dir/a?value=hunter2", &[], "");
     send(&at, "PUT /v2/auth/users/root", &[], r#"{"user":"root","password":"hunter2"}"#);
@@ -58,7 +58,7 @@ fn every_way_in(programs: &Programs, level: &str) -> Vec<Value> {
     send(&at, "GET /v2/keys/dir", &["Authorization: Basic cm9vdDp3cm9uZw=="], "");
     send(&at, "POST /v2/keys/queue", &[form], "value=hunter2");
     send(&at, "POST /v3/election/campaign", &[], r#"{"name":"ZQ==","value":"aHVudGVyMg=="}"#);
-    let snapshot = format!("snapshot save {}", place.path().join("snapshot").display());
+    let snapshot = format!("snapshot save {}", slot.path().join("snapshot").display());
     for command in [
         "put k hunter2",
         "get k",
@@ -85,7 +85,7 @@ fn every_way_in(programs: &Programs, level: &str) -> Vec<Value> {
     send(&at, "POST /v3/kv/range", &["Authorization: hunter2.1"], r#"{"key":"aw=="}"#);
     send(&at, "POST /v3/lease/keepalive", &[], r#"{"ID":7}"#);
     send(&at, "GET /dashboard/report", &[], "");
-    send(&place.peer(), "POST /members/promote/7", &[], "");
+    send(&slot.peer(), "POST /members/promote/7", &[], "");
     assert!(!server.end_with(rustix::process::Signal::TERM).1.contains(SECRET));
     parse(&read(&log))
 }
@@ -145,15 +145,15 @@ fn every_way_in_has_its_line_and_no_secret() {
 #[test]
 fn a_certificate_is_named_without_auth_and_through_the_gateway() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let place = Place::new("audit-mtls");
-    let (ca, log) = (Authority::new(place.path(), "ca"), place.path().join("audit.log"));
-    let (own, url) = (ca.sign("apiserver", &["127.0.0.1"], 1), format!("https://{}", place.endpoint()));
+    let slot = MemberSlot::new("audit-mtls");
+    let (ca, log) = (Authority::new(slot.path(), "ca"), slot.path().join("audit.log"));
+    let (own, url) = (ca.sign("apiserver", &["127.0.0.1"], 1), format!("https://{}", slot.endpoint()));
     let flags = [
         ["--audit-log", log.to_str().unwrap(), "--listen-client-urls", &url],
         ["--cert-file", &own.certificate, "--key-file", &own.key],
         ["--trusted-ca-file", &ca.file(), "--enable-v2", "--experimental-enable-v2v3=/v2"],
     ];
-    let server = place.start(&ours("etcd"), flags.as_flattened());
+    let server = slot.start(&ours("etcd"), flags.as_flattened());
     let tls = ["--cacert", &ca.file(), "--cert", &own.certificate, "--key", &own.key];
     programs
         .run("etcdctl", &[&tls[..], &["--endpoints", &url, "put", "k", SECRET]].concat())
@@ -181,7 +181,7 @@ fn backup_log_tells_an_expiry_from_a_revocation_which_go_members_apply_alike() {
         return;
     };
     let mut cluster =
-        interop::Cluster::with_places("expiry", 3, &["--bcrypt-cost=4", "--election-timeout=3000"]);
+        interop::Cluster::with_slots("expiry", 3, &["--bcrypt-cost=4", "--election-timeout=3000"]);
     let archive = format!("file://{}", cluster.data(0).with_file_name("archive").display());
     let own = ["--backup-url", &archive, "--backup-max-lag=1s", "--hold-cluster-version=3.5"];
     cluster.begin(&[
@@ -220,14 +220,14 @@ fn backup_log_tells_an_expiry_from_a_revocation_which_go_members_apply_alike() {
 fn a_lock_that_is_given_up_has_all_its_lines_while_other_clients_wait() {
     use std::io::Write;
     let Some(_) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("audit-lock");
-    let log = place.path().join("audit.log");
-    let _server = place.start(&ours("etcd"), &["--audit-log", log.to_str().unwrap(), "--network-threads=1"]);
+    let slot = MemberSlot::new("audit-lock");
+    let log = slot.path().join("audit.log");
+    let _server = slot.start(&ours("etcd"), &["--audit-log", log.to_str().unwrap(), "--network-threads=1"]);
     let expect = |fields: Value| {
         until(&fields.to_string(), || count(&lines_of(&log), &fields) == 1);
     };
     let [_holder, first, _second] = [(2, "ok"), (3, "pending"), (4, "pending")].map(|(revision, result)| {
-        let mut stream = std::net::TcpStream::connect(place.endpoint()).unwrap();
+        let mut stream = std::net::TcpStream::connect(slot.endpoint()).unwrap();
         stream
             .write_all(b"POST /v3/lock/lock HTTP/1.0\r\nContent-Length: 15\r\n\r\n{\"name\":\"bA==\"}")
             .unwrap();

@@ -94,14 +94,14 @@ fn a_follower_of_go_etcd_disarms_the_alarm_of_a_removed_member() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.5", "etcd-3.6", "etcd-3.7"]) else { return };
     for go in ["etcd-3.5", "etcd-3.6", "etcd-3.7"] {
         let flags = ["--strict-reconfig-check=false", "--heartbeat-interval=30", "--unsafe-no-fsync"];
-        let mut cluster = Cluster::with_places("orphaned-alarm", 2, &flags);
+        let mut cluster = Cluster::with_slots("orphaned-alarm", 2, &flags);
         cluster.begin(&[
             (programs.path(go), &["--election-timeout=500"][..]),
             (ours("etcd"), &["--election-timeout=20000"][..]),
         ]);
         let leader = cluster.endpoint(0);
-        let place = cluster.add_place("orphaned-alarm");
-        let learner = json!({"peerURLs": [cluster.peer_url(place)], "isLearner": true});
+        let slot = cluster.add_slot("orphaned-alarm");
+        let learner = json!({"peerURLs": [cluster.peer_url(slot)], "isLearner": true});
         let id = post(&leader, "cluster/member/add", &learner)["member"]["ID"].clone();
         post(
             &leader,

@@ -1,7 +1,7 @@
 //! Looking after the backend file: hashed, made anew, and too full.
 
 use crate::hops::check_file;
-use interop::{Outcome, Place, Programs, ours};
+use interop::{MemberSlot, Outcome, Programs, ours};
 use std::path::Path;
 
 struct Client<'a> {
@@ -10,8 +10,8 @@ struct Client<'a> {
 }
 
 impl<'a> Client<'a> {
-    fn of(programs: &'a Programs, place: &Place) -> Self {
-        Self { programs, endpoint: format!("--endpoints={}", place.endpoint()) }
+    fn of(programs: &'a Programs, slot: &MemberSlot) -> Self {
+        Self { programs, endpoint: format!("--endpoints={}", slot.endpoint()) }
     }
 
     /// Go's etcdctl.
@@ -31,10 +31,10 @@ fn a_file_made_anew_is_small_and_opens_in_go() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7", "bbolt", "probe"]) else {
         return;
     };
-    let place = Place::new("defragment");
-    let server = place.start(&ours("etcd"), &[]);
-    let client = Client::of(&programs, &place);
-    let endpoint = place.endpoint();
+    let slot = MemberSlot::new("defragment");
+    let server = slot.start(&ours("etcd"), &[]);
+    let client = Client::of(&programs, &slot);
+    let endpoint = slot.endpoint();
     let value = "v".repeat(20_000);
     for number in 0..200 {
         client.ctl(&["put", &format!("large/{}", number % 3), &value]).expect_success();
@@ -53,15 +53,15 @@ fn a_file_made_anew_is_small_and_opens_in_go() {
     assert!(size(status.clone(), "dbSizeInUse") > size(status, "dbSize") / 2);
     assert_eq!(programs.probe(&["dump", "--endpoint", &endpoint]), before);
 
-    let file = place.data().join("member/snap/db");
+    let file = slot.data().join("member/snap/db");
     assert!(is_locked(&programs, &file), "Go's programs see that it is in use");
     client.ctl(&["put", "behind", "it"]).expect_success();
     server.kill();
-    check_file(&programs, &place, 0);
+    check_file(&programs, &slot, 0);
     let questions: &[&[&str]] = &[&["dump"], &["hashes"], &["file-hash"]];
-    let theirs = place.ask_on_copy(&programs, &programs.path("etcd-3.7"), questions);
+    let theirs = slot.ask_on_copy(&programs, &programs.path("etcd-3.7"), questions);
     assert!(theirs[0].contains("\"behind\""), "{}", theirs[0]);
-    assert_eq!(place.ask_on_copy(&programs, &ours("etcd"), questions), theirs);
+    assert_eq!(slot.ask_on_copy(&programs, &ours("etcd"), questions), theirs);
 }
 
 /// Whether bbolt's command, which waits for the lock a second, does not get it.
@@ -75,9 +75,9 @@ fn is_locked(programs: &Programs, file: &Path) -> bool {
 #[test]
 fn a_full_member_takes_writes_again_after_compaction_defragmentation_and_disarming() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7"]) else { return };
-    let place = Place::new("no-space");
-    let _server = place.start(&ours("etcd"), &["--quota-backend-bytes=4194304"]);
-    let client = Client::of(&programs, &place);
+    let slot = MemberSlot::new("no-space");
+    let _server = slot.start(&ours("etcd"), &["--quota-backend-bytes=4194304"]);
+    let client = Client::of(&programs, &slot);
     let value = "v".repeat(100_000);
     let no_space = "etcdserver: mvcc: database space exceeded";
     let refused = (0..100)

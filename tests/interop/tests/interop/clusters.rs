@@ -1,6 +1,6 @@
 //! Clusters of our members, and of ours beside Go's.
 
-use interop::{Cluster, Place, Programs, ours};
+use interop::{Cluster, MemberSlot, Programs, ours};
 use rustix::process::Signal;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
@@ -176,7 +176,7 @@ fn a_member_far_behind_gets_a_snapshot_from_a_leader_of_either_kind() {
         ("from-3.5", &oldest, &own, old_flags, &held),
     ] {
         let extra = |program: &PathBuf| if *program == own { own_flags } else { &[] };
-        let mut cluster = Cluster::with_places(name, 3, &flags);
+        let mut cluster = Cluster::with_slots(name, 3, &flags);
         cluster.begin(&[(leading, extra(leading)), (leading, extra(leading)), (behind, extra(behind))]);
         if cluster.leader(&programs) == 2 {
             let first = id_of(&programs, &cluster.endpoint(0), "m1");
@@ -199,16 +199,16 @@ fn a_snapshot_becomes_a_new_cluster_of_either_kind() {
         return;
     };
     let [own, theirs] = [ours("etcd"), programs.path("etcd-3.7")];
-    let place = Place::new("to-restore");
-    let server = place.start(&own, &[]);
-    programs.probe(&["fill", "--endpoint", &place.endpoint(), "--ops=300", "--compact"]);
-    let before = programs.probe(&["dump", "--endpoint", &place.endpoint()]);
-    let snapshot = place.path().join("backup.db").display().to_string();
-    let endpoint = format!("--endpoints={}", place.endpoint());
+    let slot = MemberSlot::new("to-restore");
+    let server = slot.start(&own, &[]);
+    programs.probe(&["fill", "--endpoint", &slot.endpoint(), "--ops=300", "--compact"]);
+    let before = programs.probe(&["dump", "--endpoint", &slot.endpoint()]);
+    let snapshot = slot.path().join("backup.db").display().to_string();
+    let endpoint = format!("--endpoints={}", slot.endpoint());
     programs.run("etcdctl", &[&endpoint, "snapshot", "save", &snapshot]).expect_success();
     server.stop();
     for (name, mix) in [("own", [&own, &own, &own]), ("mixed", [&own, &theirs, &theirs])] {
-        let mut cluster = Cluster::with_places(&format!("restored-{name}"), 3, &[]);
+        let mut cluster = Cluster::with_slots(&format!("restored-{name}"), 3, &[]);
         for index in 0..cluster.len() {
             let flags = [
                 format!("--name={}", cluster.name(index)),
@@ -246,7 +246,7 @@ fn members_are_added_promoted_and_removed() {
         if round > 0 {
             wait_for_stable_connections();
         }
-        let index = cluster.add_place("grown");
+        let index = cluster.add_slot("grown");
         let (first, url) = (cluster.endpoint(0), cluster.peer_url(index));
         let added = ask(
             &programs,
@@ -303,7 +303,7 @@ fn members_are_replaced_by_those_of_the_other_kind_and_back() {
 /// A learner catches up, becomes a voter, and the oldest member goes.
 fn add_then_remove(programs: &Programs, cluster: &mut Cluster, program: &Path, extra: &[&str]) {
     let endpoints = cluster.endpoints();
-    let index = cluster.add_place("replaced");
+    let index = cluster.add_slot("replaced");
     let (name, url) = (cluster.name(index).to_owned(), format!("--peer-urls={}", cluster.peer_url(index)));
     change(programs, &endpoints, &["add", &name, "--learner", &url]);
     cluster.run(index, program, extra);
@@ -316,7 +316,7 @@ fn add_then_remove(programs: &Programs, cluster: &mut Cluster, program: &Path, e
 fn remove_then_add(programs: &Programs, cluster: &mut Cluster, program: &Path, extra: &[&str]) {
     remove_oldest(programs, cluster);
     let endpoints = cluster.endpoints();
-    let index = cluster.add_place("replaced");
+    let index = cluster.add_slot("replaced");
     let (name, url) = (cluster.name(index).to_owned(), format!("--peer-urls={}", cluster.peer_url(index)));
     change(programs, &endpoints, &["add", &name, &url]);
     cluster.run(index, program, extra);
@@ -359,13 +359,13 @@ fn watches_of_gos_client_outlive_the_leader() {
     let leader = cluster.leader(&programs);
     let (survivor, all) = (cluster.endpoint((leader + 1) % 3), cluster.endpoints());
     // Each has its stream at any member.
-    let places: Vec<Place> = (0..8).map(|number| Place::new(&format!("watch-{number}"))).collect();
-    let watch = |place: &Place| {
+    let slots: Vec<MemberSlot> = (0..8).map(|number| MemberSlot::new(&format!("watch-{number}"))).collect();
+    let watch = |slot: &MemberSlot| {
         let mut command = Command::new(programs.path("etcdctl-3.7"));
         command.arg(format!("--endpoints={all}")).args(["watch", "k"]);
-        interop::Server::spawn(command, place.path())
+        interop::Server::spawn(command, slot.path())
     };
-    let mut watches: Vec<_> = places.iter().map(watch).collect();
+    let mut watches: Vec<_> = slots.iter().map(watch).collect();
     let mut number = 0;
     while !watches.iter().all(|watch| watch.log().contains("before")) {
         number += 1;
@@ -418,7 +418,7 @@ fn a_new_cluster_is_forced_once_and_not_again_by_a_snapshot() {
     cluster.run(0, &own, &[&["--force-new-cluster"][..], &keeps_little].concat());
     for name in ["second", "third"] {
         let endpoints = cluster.endpoints();
-        let index = cluster.add_place(name);
+        let index = cluster.add_slot(name);
         let url = format!("--peer-urls={}", cluster.peer_url(index));
         change(&programs, &endpoints, &["add", cluster.name(index), &url]);
         cluster.run(index, &own, &keeps_little);

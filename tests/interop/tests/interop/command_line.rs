@@ -1,6 +1,6 @@
 //! Our `etcdctl` and `etcdutl` beside the reference: the same words give the same output.
 
-use interop::{Outcome, Place, Programs, Scratch, ours};
+use interop::{MemberSlot, Outcome, Programs, Scratch, ours};
 use std::path::Path;
 
 /// Command lines of `etcdctl`; the file says how they are written and what is not compared.
@@ -162,9 +162,9 @@ fn compare(
 #[test]
 fn etcdctl_prints_what_the_reference_prints() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdctl-3.7", "probe"]) else { return };
-    let place = Place::new("etcdctl");
-    let server = place.start(&ours("etcd"), &[]);
-    let endpoint = place.endpoint();
+    let slot = MemberSlot::new("etcdctl");
+    let server = slot.start(&ours("etcd"), &[]);
+    let endpoint = slot.endpoint();
     let restock = || programs.probe(&["restock", "--endpoint", &endpoint]);
     let run = |program: &str, line: &Line<'_>| {
         restock();
@@ -180,9 +180,9 @@ fn etcdctl_prints_what_the_reference_prints() {
 #[test]
 fn etcdutl_prints_what_the_reference_prints() {
     let Some(programs) = Programs::find(&["etcd", "etcdutl", "etcdutl-3.7", "probe"]) else { return };
-    let place = Place::new("etcdutl");
-    let server = place.start(&ours("etcd"), &[]);
-    programs.probe(&["fill", "--endpoint", &place.endpoint(), "--seed", "5", "--compact"]);
+    let slot = MemberSlot::new("etcdutl");
+    let server = slot.start(&ours("etcd"), &[]);
+    programs.probe(&["fill", "--endpoint", &slot.endpoint(), "--seed", "5", "--compact"]);
     server.stop();
     // Each program works on a copy of the same name: a path is part of what is printed.
     let copy = Scratch::new("etcdutl-copy");
@@ -194,7 +194,7 @@ fn etcdutl_prints_what_the_reference_prints() {
         for path in [directory.clone(), new.clone(), new.with_extension("wal")] {
             let _missing = std::fs::remove_dir_all(path);
         }
-        lay_out(&place.data(), &directory);
+        lay_out(&slot.data(), &directory);
         let words: Vec<&str> = line.words.iter().map(String::as_str).collect();
         let outcome = programs.run_with_input(program, &words, &line.input);
         let mut files = vec![file.clone()];

@@ -1,6 +1,6 @@
 //! The configuration file: every key in the sources of the pinned Go releases, and the restrictions that only it can set.
 
-use interop::{Authority, Place, Programs, Server, free_ports};
+use interop::{Authority, MemberSlot, Programs, Server, free_ports};
 use serde_json::{Value, json};
 use std::process::Command;
 
@@ -107,8 +107,8 @@ fn every_key_of_gos_configuration_is_read() {
 /// Who of `a`, `a,b` (whose certificate is for another address) and `b` (revoked) is served on the client, metrics and
 /// peer port, with these lines in both `*-transport-security` and both `*TLSInfo`.
 fn admitted(programs: &Programs, server: &str, security: &str, tls_info: &str) -> [String; 3] {
-    let place = Place::new("config-file");
-    let ca = Authority::new(place.path(), "ca");
+    let slot = MemberSlot::new("config-file");
+    let ca = Authority::new(slot.path(), "ca");
     let shown = ca.sign("server", &["127.0.0.1"], 1);
     let callers = [("a", &["127.0.0.1", "a.test"][..], 2), ("a,b", &["127.0.0.9"], 3), ("b", &[], 4)]
         .map(|(name, hosts, serial)| (name, ca.sign(name, hosts, serial)));
@@ -126,10 +126,10 @@ fn admitted(programs: &Programs, server: &str, security: &str, tls_info: &str) -
          client-transport-security: {security}\npeer-transport-security: {security}\n\
          ClientTLSInfo: {{{tls_info}}}\nPeerTLSInfo: {{{tls_info}}}\ntls-max-version: TLS1.2\n"
     );
-    std::fs::write(place.path().join("etcd.yml"), text).expect("a file can be written");
+    std::fs::write(slot.path().join("etcd.yml"), text).expect("a file can be written");
     let mut command = Command::new(programs.path(server));
-    command.current_dir(place.path()).arg("--config-file=etcd.yml");
-    let _member = Server::start(command, place.path());
+    command.current_dir(slot.path()).arg("--config-file=etcd.yml");
+    let _member = Server::start(command, slot.path());
     urls.map(|url| {
         let served = callers.iter().filter(|(_, who)| {
             let mut curl = Command::new("curl");

@@ -1,7 +1,7 @@
 //! `/dashboard`, by curl and in Chromium.
 
 use crate::top::{VALUE, ctl, enable_auth, json_when};
-use interop::{Authority, Browser, Cluster, Place, Programs, free_ports, ours};
+use interop::{Authority, Browser, Cluster, MemberSlot, Programs, free_ports, ours};
 use serde_json::json;
 use std::process::Command;
 
@@ -30,10 +30,10 @@ fn log_in(browser: &mut Browser, user: &str, password: &str) {
 #[test]
 fn the_dashboard_needs_its_flag_and_is_locked_down() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("dashboard-http");
-    let server = place.start(&ours("etcd"), &[]);
+    let slot = MemberSlot::new("dashboard-http");
+    let server = slot.start(&ours("etcd"), &[]);
     for path in ["", "/report", "/trends", "/token", "/main.js"] {
-        assert_eq!(curl(&programs, &format!("http://{}/dashboard{path}", place.endpoint()), &[]).0, 404);
+        assert_eq!(curl(&programs, &format!("http://{}/dashboard{path}", slot.endpoint()), &[]).0, 404);
     }
     server.stop();
 
@@ -42,7 +42,7 @@ fn the_dashboard_needs_its_flag_and_is_locked_down() {
         format!("--listen-client-http-urls=http://127.0.0.1:{port}"),
         format!("http://127.0.0.1:{port}/dashboard"),
     );
-    let _server = place.start(&ours("etcd"), &["--enable-dashboard", "--host-whitelist=127.0.0.1", &listen]);
+    let _server = slot.start(&ours("etcd"), &["--enable-dashboard", "--host-whitelist=127.0.0.1", &listen]);
     for (path, flags, expected) in [
         ("", &[][..], 200),
         ("", &["--head"], 200),
@@ -66,11 +66,11 @@ fn the_dashboard_needs_its_flag_and_is_locked_down() {
 #[test]
 fn the_report_takes_a_token_or_a_certificate_of_root() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let place = Place::new("dashboard-tls");
-    let authority = Authority::new(place.path(), "dashboard");
+    let slot = MemberSlot::new("dashboard-tls");
+    let authority = Authority::new(slot.path(), "dashboard");
     let server = authority.sign("server", &["127.0.0.1"], 1);
     let [port] = free_ports();
-    let (plain, secure) = (format!("http://{}", place.endpoint()), format!("https://127.0.0.1:{port}"));
+    let (plain, secure) = (format!("http://{}", slot.endpoint()), format!("https://127.0.0.1:{port}"));
     let flags = [
         &format!("--listen-client-urls={plain},{secure}"),
         &format!("--cert-file={}", server.certificate),
@@ -80,7 +80,7 @@ fn the_report_takes_a_token_or_a_certificate_of_root() {
         "--enable-dashboard",
         "--bcrypt-cost=4",
     ];
-    let _server = place.start(&ours("etcd"), &flags);
+    let _server = slot.start(&ours("etcd"), &flags);
     enable_auth(&programs, &plain, "app");
     for (name, expected) in [("root", 200), ("app", 403), ("stranger", 403)] {
         let client = authority.sign(name, &[], 2);
@@ -109,7 +109,7 @@ fn the_report_takes_a_token_or_a_certificate_of_root() {
 fn the_page_shows_a_cluster_with_names_as_text() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
     let Some(mut browser) = Browser::start("dashboard") else { return };
-    let mut cluster = Cluster::with_places("dashboard", 3, &["--enable-dashboard"]);
+    let mut cluster = Cluster::with_slots("dashboard", 3, &["--enable-dashboard"]);
     let etcd = ours("etcd");
     cluster.begin(&[(&etcd, &[]), (&etcd, &[]), (&etcd, &["--advertise-client-urls=unix://m3:1"])]);
     let (own, other) = (format!("http://{}", cluster.endpoint(0)), format!("http://{}", cluster.endpoint(1)));
@@ -150,10 +150,10 @@ fn the_page_shows_a_cluster_with_names_as_text() {
 fn the_page_logs_root_in_without_the_gateway() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
     let Some(mut browser) = Browser::start("dashboard-auth") else { return };
-    let place = Place::new("dashboard-auth");
+    let slot = MemberSlot::new("dashboard-auth");
     let _server =
-        place.start(&ours("etcd"), &["--enable-dashboard", "--enable-grpc-gateway=false", "--bcrypt-cost=4"]);
-    let (endpoint, user) = (place.endpoint(), format!("{MARKUP}:ü%41"));
+        slot.start(&ours("etcd"), &["--enable-dashboard", "--enable-grpc-gateway=false", "--bcrypt-cost=4"]);
+    let (endpoint, user) = (slot.endpoint(), format!("{MARKUP}:ü%41"));
     enable_auth(&programs, &endpoint, &user);
 
     browser.open(&format!("http://{endpoint}/dashboard"));
@@ -196,7 +196,7 @@ fn the_page_logs_root_in_without_the_gateway() {
 fn the_page_opens_with_history_and_fits_alarms_of_a_mixed_cluster() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcd-3.7"]) else { return };
     let Some(mut browser) = Browser::start("dashboard-mixed") else { return };
-    let mut cluster = Cluster::with_places("dashboard-mixed", 3, &[]);
+    let mut cluster = Cluster::with_slots("dashboard-mixed", 3, &[]);
     let (etcd, go) = (ours("etcd"), programs.path("etcd-3.7"));
     cluster.begin(&[(&etcd, &["--enable-dashboard"]), (&etcd, &[]), (&go, &[])]);
     let own = format!("http://{}", cluster.endpoint(0));

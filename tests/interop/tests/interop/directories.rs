@@ -1,7 +1,7 @@
 //! Directories that older releases of Go etcd left behind.
 
 use crate::hops::check_file;
-use interop::{Place, Programs, ours};
+use interop::{MemberSlot, Programs, ours};
 
 /// A release and what this machine's reference of it is called.
 struct Release {
@@ -24,10 +24,10 @@ const SNAPSHOT_COUNTS: &[&str] = &["--snapshot-count=100000", "--snapshot-count=
 
 const STATE: &[&[&str]] = &[&["dump"], &["hashes"]];
 
-/// Lets a release of Go etcd fill the directory of `place`; returns what it held in the end.
-fn fill(programs: &Programs, place: &Place, release: &Release, snapshot_count: &str) -> String {
-    let server = place.start(&programs.path(release.etcd), &[snapshot_count]);
-    let endpoint = place.endpoint();
+/// Lets a release of Go etcd fill the directory of `slot`; returns what it held in the end.
+fn fill(programs: &Programs, slot: &MemberSlot, release: &Release, snapshot_count: &str) -> String {
+    let server = slot.start(&programs.path(release.etcd), &[snapshot_count]);
+    let endpoint = slot.endpoint();
     programs.probe(&["fill", "--endpoint", &endpoint, "--seed", "34", "--ops", "160", "--compact"]);
     let dump = programs.probe(&["dump", "--endpoint", &endpoint]);
     server.stop();
@@ -39,10 +39,10 @@ fn directories_of_every_release_open_here_with_equal_content_and_hashes() {
     for release in RELEASES {
         let Some(programs) = Programs::find(&["etcd", release.etcd, release.judge, "probe"]) else { return };
         for snapshot_count in SNAPSHOT_COUNTS {
-            let place = Place::new("directory");
-            let dump = fill(&programs, &place, release, snapshot_count);
-            let own = place.ask_on_copy(&programs, &ours("etcd"), STATE);
-            let judged = place.ask_on_copy(&programs, &programs.path(release.judge), STATE);
+            let slot = MemberSlot::new("directory");
+            let dump = fill(&programs, &slot, release, snapshot_count);
+            let own = slot.ask_on_copy(&programs, &ours("etcd"), STATE);
+            let judged = slot.ask_on_copy(&programs, &programs.path(release.judge), STATE);
             assert_eq!(own[0], dump, "{} {snapshot_count}: content", release.level);
             assert_eq!(own, judged, "{} {snapshot_count}: hashes", release.level);
         }
@@ -54,17 +54,17 @@ fn a_directory_whose_level_was_held_opens_in_its_own_release_again() {
     for release in RELEASES {
         let Some(programs) = Programs::find(&["etcd", release.etcd, "bbolt", "probe"]) else { return };
         for snapshot_count in SNAPSHOT_COUNTS {
-            let place = Place::new("held");
-            let dump = fill(&programs, &place, release, snapshot_count);
+            let slot = MemberSlot::new("held");
+            let dump = fill(&programs, &slot, release, snapshot_count);
             let hold = format!("--hold-cluster-version={}", release.level);
-            let endpoint = place.endpoint();
-            let server = place.start(&ours("etcd"), &[&hold, snapshot_count]);
+            let endpoint = slot.endpoint();
+            let server = slot.start(&ours("etcd"), &[&hold, snapshot_count]);
             assert_eq!(programs.probe(&["dump", "--endpoint", &endpoint]), dump, "{}", release.level);
             programs.probe(&["fill", "--endpoint", &endpoint, "--seed", "35", "--ops", "160", "--compact"]);
             let dump = programs.probe(&["dump", "--endpoint", &endpoint]);
             server.stop();
-            check_file(&programs, &place, 0);
-            let server = place.start(&programs.path(release.etcd), &[snapshot_count]);
+            check_file(&programs, &slot, 0);
+            let server = slot.start(&programs.path(release.etcd), &[snapshot_count]);
             assert_eq!(programs.probe(&["dump", "--endpoint", &endpoint]), dump, "{} again", release.level);
             server.stop();
         }
@@ -79,14 +79,14 @@ fn a_directory_that_ours_has_raised_opens_in_go_3_7() {
             return;
         };
         for snapshot_count in SNAPSHOT_COUNTS {
-            let place = Place::new("raised");
-            let dump = fill(&programs, &place, release, snapshot_count);
-            place.start(&ours("etcd"), &[snapshot_count]).stop();
-            check_file(&programs, &place, 0);
-            let go = place.ask_on_copy(&programs, &programs.path("etcd-3.7"), STATE);
+            let slot = MemberSlot::new("raised");
+            let dump = fill(&programs, &slot, release, snapshot_count);
+            slot.start(&ours("etcd"), &[snapshot_count]).stop();
+            check_file(&programs, &slot, 0);
+            let go = slot.ask_on_copy(&programs, &programs.path("etcd-3.7"), STATE);
             assert_eq!(go[0], dump, "{} {snapshot_count}: content", release.level);
             assert_eq!(
-                place.ask_on_copy(&programs, &ours("etcd"), STATE),
+                slot.ask_on_copy(&programs, &ours("etcd"), STATE),
                 go,
                 "{} {snapshot_count}",
                 release.level
@@ -98,14 +98,14 @@ fn a_directory_that_ours_has_raised_opens_in_go_3_7() {
 #[test]
 fn a_new_directory_of_ours_opens_in_go_3_7() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "bbolt", "probe"]) else { return };
-    let place = Place::new("new");
-    let server = place.start(&ours("etcd"), &[]);
-    let endpoint = place.endpoint();
+    let slot = MemberSlot::new("new");
+    let server = slot.start(&ours("etcd"), &[]);
+    let endpoint = slot.endpoint();
     programs.probe(&["fill", "--endpoint", &endpoint, "--seed", "7"]);
     let dump = programs.probe(&["dump", "--endpoint", &endpoint]);
     server.stop();
-    check_file(&programs, &place, 0);
-    let go = place.ask_on_copy(&programs, &programs.path("etcd-3.7"), STATE);
+    check_file(&programs, &slot, 0);
+    let go = slot.ask_on_copy(&programs, &programs.path("etcd-3.7"), STATE);
     assert_eq!(go[0], dump);
-    assert_eq!(place.ask_on_copy(&programs, &ours("etcd"), STATE), go);
+    assert_eq!(slot.ask_on_copy(&programs, &ours("etcd"), STATE), go);
 }

@@ -1,6 +1,6 @@
 //! Members and clients that find each other: through DNS, beside those of Go, and through another cluster.
 
-use interop::{Place, Programs, Scratch, Server, ours, skip};
+use interop::{MemberSlot, Programs, Scratch, Server, ours, skip};
 use std::process::Command;
 
 #[test]
@@ -33,7 +33,7 @@ fn members_and_clients_find_each_other_through_dns() {
 #[test]
 fn members_find_each_other_through_another_cluster() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdctl-3.7"]) else { return };
-    let service = Place::new("discovery");
+    let service = MemberSlot::new("discovery");
     let server = service.start(&ours("etcd"), &[]);
     let endpoint = format!("--endpoints={}", service.endpoint());
     for arguments in [
@@ -46,11 +46,11 @@ fn members_find_each_other_through_another_cluster() {
     }
     let find = format!("--discovery-endpoints={}", service.endpoint());
     let who = ["--discovery-user=root", "--discovery-password=secret", "--discovery-token=demo"];
-    let members = [("--name=a", Place::new("found-a")), ("--name=b", Place::new("found-b"))];
+    let members = [("--name=a", MemberSlot::new("found-a")), ("--name=b", MemberSlot::new("found-b"))];
     // Each waits for the other.
     let servers = std::thread::scope(|scope| {
-        let start = |(name, place): &(&str, Place)| {
-            place.start(&ours("etcd"), &[&[*name, "--initial-cluster=", &find], &who[..]].concat())
+        let start = |(name, slot): &(&str, MemberSlot)| {
+            slot.start(&ours("etcd"), &[&[*name, "--initial-cluster=", &find], &who[..]].concat())
         };
         let started = members.each_ref().map(|member| scope.spawn(move || start(member)));
         started.map(|server| server.join().expect("it starts"))

@@ -5,7 +5,7 @@
 mod latent;
 
 use crate::clusters::id_of;
-use interop::{Authority, Cluster, Place, Programs, Scratch, Server, free_ports, ours};
+use interop::{Authority, Cluster, MemberSlot, Programs, Scratch, Server, free_ports, ours};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::io::{Read, Write};
@@ -142,7 +142,7 @@ fn add_members_and_mix_up_endpoints(stage: &Stage) {
     stage.doctor(&format!("{first},{}", other.endpoint(0)), &[]).expect(3, &["several-clusters"]);
 
     let [closed] = free_ports();
-    cluster.add_place(&stage.name("grow"));
+    cluster.add_slot(&stage.name("grow"));
     let add = ["member", "add", "m2", "--learner", &format!("--peer-urls={}", cluster.peer_url(1))];
     stage.etcdctl(&first, &add);
     let report = stage.doctor(&format!("{first},http://user:{SECRET}@127.0.0.1:{closed}"), &[]);
@@ -175,7 +175,7 @@ fn add_members_and_mix_up_endpoints(stage: &Stage) {
 
 /// Three members, each with a relay in front of its peer URL.
 fn relayed_cluster(stage: &Stage, name: &str, probe_delay: Duration) -> (Cluster, Vec<Relay>) {
-    let mut cluster = Cluster::with_places(&stage.name(name), 3, &[]);
+    let mut cluster = Cluster::with_slots(&stage.name(name), 3, &[]);
     let relays: Vec<_> =
         (0..3).map(|index| Relay::start(vec![cluster.peer_url(index).replace("http://", "")])).collect();
     let initial: Vec<_> =
@@ -295,10 +295,10 @@ fn fill_the_quota(stage: &Stage) {
 }
 
 fn let_certificates_expire(stage: &Stage) {
-    let (place, [port]) = (Place::new(&stage.name("tls")), free_ports());
-    let clients = Authority::new(place.path(), "clients");
+    let (slot, [port]) = (MemberSlot::new(&stage.name("tls")), free_ports());
+    let clients = Authority::new(slot.path(), "clients");
     let (user, file) =
-        (clients.sign("user", &[], 1), |name: &str| place.path().join(name).display().to_string());
+        (clients.sign("user", &[], 1), |name: &str| slot.path().join(name).display().to_string());
     let issue = |name: &str, days_left: i64| {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is set");
         let mut params =
@@ -318,7 +318,7 @@ fn let_certificates_expire(stage: &Stage) {
     };
     issue("client", 300);
     issue("peer", 300);
-    let (url, peer) = (format!("https://{}", place.endpoint()), format!("https://127.0.0.1:{port}"));
+    let (url, peer) = (format!("https://{}", slot.endpoint()), format!("https://127.0.0.1:{port}"));
     let flags = format!(
         "--listen-client-urls={url} --advertise-client-urls={url} --cert-file=client.pem --key-file=client.key \
          --client-cert-auth --trusted-ca-file={ca} --listen-peer-urls={peer} --initial-advertise-peer-urls={peer} \
@@ -326,9 +326,9 @@ fn let_certificates_expire(stage: &Stage) {
          --peer-trusted-ca-file=peer.pem",
         ca = clients.file()
     );
-    let _server = place.start(&stage.etcd, &flags.split(' ').collect::<Vec<_>>());
+    let _server = slot.start(&stage.etcd, &flags.split(' ').collect::<Vec<_>>());
     let tls = ["--cacert", &file("client.pem"), "--cert", &user.certificate, "--key", &user.key];
-    stage.doctor(&place.endpoint(), &tls).expect_healthy().expect_passed("certificates");
+    stage.doctor(&slot.endpoint(), &tls).expect_healthy().expect_passed("certificates");
     stage.doctor(&url, &tls[..2]).expect(1, &["endpoint-unreachable"]).says("--cert and --key");
 
     issue("peer", 10);
@@ -408,7 +408,7 @@ fn mix_versions(stage: &Stage) {
 fn break_backup_and_standby(stage: &Stage) {
     let scratch = Scratch::new(&stage.name("archive"));
     let (archive, [primary, standby]) =
-        (scratch.path().join("a"), ["primary", "standby"].map(|it| Place::new(&stage.name(it))));
+        (scratch.path().join("a"), ["primary", "standby"].map(|it| MemberSlot::new(&stage.name(it))));
     let url = format!("file://{}", archive.display());
     let _standby = standby.start(&stage.etcd, &["--standby-url", &url]);
     stage
@@ -437,8 +437,8 @@ fn slow_down_the_disk(stage: &Stage) {
     if !Command::new("strace").args(["-o/dev/null", "true"]).status().is_ok_and(|status| status.success()) {
         return interop::skip("strace is needed");
     }
-    let place = Place::new(&stage.name("disk"));
-    let etcd = place.command(&stage.etcd, &[]);
+    let slot = MemberSlot::new(&stage.name("disk"));
+    let etcd = slot.command(&stage.etcd, &[]);
     // With -D the server, and not the tracer, is the child that the test kills.
     let mut command = Command::new("strace");
     command.args([
@@ -450,11 +450,11 @@ fn slow_down_the_disk(stage: &Stage) {
         "-einject=fdatasync:delay_exit=70000",
     ]);
     command.arg(etcd.get_program()).args(etcd.get_args());
-    let _server = Server::start(command, place.path());
+    let _server = Server::start(command, slot.path());
     for _ in 0..20 {
-        stage.etcdctl(&place.endpoint(), &["put", "k", "v"]);
+        stage.etcdctl(&slot.endpoint(), &["put", "k", "v"]);
     }
-    let report = stage.doctor(&place.endpoint(), &[]);
+    let report = stage.doctor(&slot.endpoint(), &[]);
     assert_eq!((report.code, report.codes()), (2, vec!["slow-disk"]), "{}", report.text);
 }
 
@@ -471,7 +471,7 @@ fn concurrently(scenarios: &[Scenario]) {
                 let thread = std::thread::Builder::new().name(format!("doctor on {server}"));
                 thread
                     .spawn_scoped(scope, move || {
-                        let _turn = Turn::take();
+                        let _permit = ScenarioPermit::take();
                         scenario(&stage);
                     })
                     .expect("a thread can be started");
@@ -481,23 +481,23 @@ fn concurrently(scenarios: &[Scenario]) {
 }
 
 /// The right to run a scenario. With all at once, `doctor` would get 3% of a CPU.
-struct Turn;
+struct ScenarioPermit;
 
-static FREE_TURNS: Mutex<usize> = Mutex::new(10);
-static TURN_ENDED: Condvar = Condvar::new();
+static FREE_PERMITS: Mutex<usize> = Mutex::new(10);
+static PERMIT_RETURNED: Condvar = Condvar::new();
 
-impl Turn {
+impl ScenarioPermit {
     fn take() -> Self {
-        let free = FREE_TURNS.lock().expect("nothing panics under the lock");
-        *TURN_ENDED.wait_while(free, |free| *free == 0).expect("nothing panics under the lock") -= 1;
+        let free = FREE_PERMITS.lock().expect("nothing panics under the lock");
+        *PERMIT_RETURNED.wait_while(free, |free| *free == 0).expect("nothing panics under the lock") -= 1;
         Self
     }
 }
 
-impl Drop for Turn {
+impl Drop for ScenarioPermit {
     fn drop(&mut self) {
-        *FREE_TURNS.lock().expect("nothing panics under the lock") += 1;
-        TURN_ENDED.notify_one();
+        *FREE_PERMITS.lock().expect("nothing panics under the lock") += 1;
+        PERMIT_RETURNED.notify_one();
     }
 }
 

@@ -1,7 +1,7 @@
 //! An unset shell variable never selects a default target, and never widens what a command acts on.
 
 use crate::command_line::words;
-use interop::{Outcome, Place, Programs, ours};
+use interop::{MemberSlot, Outcome, Programs, ours};
 use std::process::Command;
 
 /// `$E` is the address of a member. Each line is rejected before it connects or opens a file.
@@ -88,13 +88,13 @@ const HARMLESS: &str = "
     etcdutl snapshot restore saved --data-dir=restored --wal-dir= --initial-cluster-token=";
 
 /// `suffix` selects Go's tools.
-fn run(programs: &Programs, place: &Place, suffix: &str, line: &str) -> Outcome {
-    let words = words(&line.replace("$E", &place.endpoint()));
+fn run(programs: &Programs, slot: &MemberSlot, suffix: &str, line: &str) -> Outcome {
+    let words = words(&line.replace("$E", &slot.endpoint()));
     let (variables, words) = words.split_at(words.iter().take_while(|word| word.starts_with("ETCD")).count());
     let name = format!("{}{suffix}", words[0]);
     let mut command = Command::new(if suffix.is_empty() { ours(&name) } else { programs.path(&name) });
     command.args(&words[1..]).envs(variables.iter().filter_map(|word| word.split_once('=')));
-    programs.run_command(command.current_dir(place.path()))
+    programs.run_command(command.current_dir(slot.path()))
 }
 
 #[test]
@@ -102,11 +102,11 @@ fn an_empty_value_is_rejected_unless_it_is_harmless() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdutl", "etcdctl-3.7", "etcdutl-3.7"]) else {
         return;
     };
-    let place = Place::new("empty-values");
-    let _server = place.start(&ours("etcd"), &[]);
+    let slot = MemberSlot::new("empty-values");
+    let _server = slot.start(&ours("etcd"), &[]);
     let lines = |table: &'static str| table.trim().lines().map(str::trim);
     let check = |line: &str, code: i32, error: &str| {
-        let outcome = run(&programs, &place, "", line);
+        let outcome = run(&programs, &slot, "", line);
         assert!(outcome.code() == code && outcome.stderr.contains(error), "{line}: {outcome:?}");
     };
     lines(WITHOUT_ENDPOINTS).for_each(|line| check(line, 2, "Error: etcdclient: no available endpoints"));
@@ -118,11 +118,11 @@ fn an_empty_value_is_rejected_unless_it_is_harmless() {
     }
     lines(EMPTY_ARGUMENTS).for_each(|line| check(line, 128, "empty string is passed as the first argument"));
     for line in lines(REJECTED_BY_THE_COMMAND) {
-        let outcome = run(&programs, &place, "", line);
+        let outcome = run(&programs, &slot, "", line);
         assert!(outcome.code() != 0 && outcome.stderr.contains("Error: "), "{line}: {outcome:?}");
     }
     for suffix in ["", "-3.7"] {
-        lines(HARMLESS).for_each(|line| drop(run(&programs, &place, suffix, line).expect_success()));
-        std::fs::remove_dir_all(place.path().join("restored")).expect("it was restored");
+        lines(HARMLESS).for_each(|line| drop(run(&programs, &slot, suffix, line).expect_success()));
+        std::fs::remove_dir_all(slot.path().join("restored")).expect("it was restored");
     }
 }

@@ -1,6 +1,6 @@
 //! TLS between our programs and Go's, in both roles.
 
-use interop::{Authority, Certificate, Place, Programs, Server};
+use interop::{Authority, Certificate, MemberSlot, Programs, Server};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
@@ -27,11 +27,11 @@ fn can_put(programs: &Programs, client: &str, endpoint: &str, flags: &[String], 
     has_done
 }
 
-fn start(programs: &Programs, place: &Place, server: &str, flags: &[String]) -> Server {
-    let url = format!("https://{}", place.endpoint());
+fn start(programs: &Programs, slot: &MemberSlot, server: &str, flags: &[String]) -> Server {
+    let url = format!("https://{}", slot.endpoint());
     let urls = [format!("--listen-client-urls={url}"), format!("--advertise-client-urls={url}")];
     let flags: Vec<&str> = urls.iter().chain(flags).map(String::as_str).collect();
-    place.start(&programs.path(server), &flags)
+    slot.start(&programs.path(server), &flags)
 }
 
 /// Long enough for a machine that is busy.
@@ -45,8 +45,8 @@ fn certificates_decide_who_gets_in() {
     let pairs =
         [("etcd", "etcdctl-3.7"), ("etcd", "etcdctl"), ("etcd-3.7", "etcdctl-3.7"), ("etcd-3.7", "etcdctl")];
     for (server, client) in pairs {
-        let place = Place::new("certificates");
-        let (ours, other) = (Authority::new(place.path(), "ours"), Authority::new(place.path(), "other"));
+        let slot = MemberSlot::new("certificates");
+        let (ours, other) = (Authority::new(slot.path(), "ours"), Authority::new(slot.path(), "other"));
         let shown = ours.sign("server", &["127.0.0.1"], 1);
         let (root, guest) = (ours.sign("root", &[], 2), ours.sign("guest", &[], 3));
         let flags = [
@@ -56,8 +56,8 @@ fn certificates_decide_who_gets_in() {
             "--client-cert-auth".to_owned(),
             format!("--client-crl-file={}", ours.revoke(&[3])),
         ];
-        let member = start(&programs, &place, server, &flags);
-        let endpoint = format!("https://{}", place.endpoint());
+        let member = start(&programs, &slot, server, &flags);
+        let endpoint = format!("https://{}", slot.endpoint());
         let can_put = |flags: &[String], seconds| can_put(&programs, client, &endpoint, flags, seconds);
         let context = format!("{client} on {server}");
         assert!(can_put(&identity(&ours, Some(&root)), PATIENCE), "{context}\n{}", member.log());
@@ -83,8 +83,8 @@ fn certificates_decide_who_gets_in() {
 #[test]
 fn revoked_certificates_are_refused_on_every_listener() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let [place, http, metrics] = ["revoked", "revoked-http", "revoked-metrics"].map(Place::new);
-    let authority = Authority::new(place.path(), "ours");
+    let [slot, http, metrics] = ["revoked", "revoked-http", "revoked-metrics"].map(MemberSlot::new);
+    let authority = Authority::new(slot.path(), "ours");
     let shown = authority.sign("server", &["127.0.0.1"], 1);
     let (good, revoked) = (authority.sign("good", &[], 2), authority.sign("revoked", &[], 3));
     let flags = [
@@ -96,8 +96,8 @@ fn revoked_certificates_are_refused_on_every_listener() {
         format!("--listen-client-http-urls=https://{}", http.endpoint()),
         format!("--listen-metrics-urls=https://{}", metrics.endpoint()),
     ];
-    let member = start(&programs, &place, "etcd", &flags);
-    let endpoint = format!("https://{}", place.endpoint());
+    let member = start(&programs, &slot, "etcd", &flags);
+    let endpoint = format!("https://{}", slot.endpoint());
     for (who, is_served) in [(&good, true), (&revoked, false)] {
         let seconds = if is_served { PATIENCE } else { REFUSED };
         let flags = identity(&authority, Some(who));
@@ -144,19 +144,19 @@ fn silent_handshakes_take_little_memory_and_end() {
     // The server takes what it is allowed by itself.
     setrlimit(Resource::Nofile, Rlimit { current: allowed, maximum: allowed }).expect("it is allowed");
     let count = allowed.map_or(MANY, |allowed| MANY.min(allowed.saturating_sub(500)));
-    let place = Place::new("silent");
-    let authority = Authority::new(place.path(), "silent");
+    let slot = MemberSlot::new("silent");
+    let authority = Authority::new(slot.path(), "silent");
     let shown = authority.sign("server", &["127.0.0.1"], 1);
     let flags = [format!("--cert-file={}", shown.certificate), format!("--key-file={}", shown.key)];
-    let member = start(&programs, &place, "etcd", &flags);
-    let endpoint = format!("https://{}", place.endpoint());
+    let member = start(&programs, &slot, "etcd", &flags);
+    let endpoint = format!("https://{}", slot.endpoint());
     let put = || can_put(&programs, "etcdctl", &endpoint, &identity(&authority, None), PATIENCE);
     assert!(put());
     let before = member.resident_bytes();
     // A record of 512 bytes with the greeting of a client, of which half never comes.
     let greeting = [&b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"[..], &[7; 245]].concat();
     let connect = |number: u64| {
-        let mut connection = TcpStream::connect(place.endpoint()).expect("the server listens");
+        let mut connection = TcpStream::connect(slot.endpoint()).expect("the server listens");
         if number % 2 == 1 {
             connection.write_all(&greeting).expect("the connection is new");
         }
@@ -178,14 +178,14 @@ fn silent_handshakes_take_little_memory_and_end() {
 #[test]
 fn a_directory_with_automatic_certificates_serves_both_programs() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcd-3.7", "etcdctl-3.7"]) else { return };
-    let place = Place::new("auto-tls");
+    let slot = MemberSlot::new("auto-tls");
     let anybody = ["--insecure-skip-tls-verify".to_owned(), "--insecure-transport=false".to_owned()];
-    let endpoint = format!("https://{}", place.endpoint());
+    let endpoint = format!("https://{}", slot.endpoint());
     for server in ["etcd-3.7", "etcd", "etcd-3.7", "etcd"] {
         // The directory is Go's first, then ours and so on.
         let flags = ["--auto-tls", "--peer-auto-tls", "--hold-cluster-version=3.7"].map(str::to_owned);
         let flags = if server == "etcd" { &flags[..] } else { &flags[..2] };
-        let member = start(&programs, &place, server, flags);
+        let member = start(&programs, &slot, server, flags);
         for client in ["etcdctl", "etcdctl-3.7"] {
             assert!(can_put(&programs, client, &endpoint, &anybody, PATIENCE), "{client}: {}", member.log());
         }
@@ -204,17 +204,17 @@ struct Third {
 }
 
 /// Starts three members that verify each other.
-fn start_members(programs: &Programs, servers: [&str; 3], third: &Third) -> ([Place; 3], [Server; 3]) {
-    let places = ["one", "two", "three"].map(|name| Place::new(&format!("peers-{name}")));
-    let authority = Authority::new(places[0].path(), "peers");
+fn start_members(programs: &Programs, servers: [&str; 3], third: &Third) -> ([MemberSlot; 3], [Server; 3]) {
+    let slots = ["one", "two", "three"].map(|name| MemberSlot::new(&format!("peers-{name}")));
+    let authority = Authority::new(slots[0].path(), "peers");
     let member = authority.sign("member", &["127.0.0.1"], 1);
     let certificates = [&member, &member, &authority.sign(third.name, &[third.host], 2)];
-    let mut urls = places.each_ref().map(|place| format!("https://{}", place.peer()));
+    let mut urls = slots.each_ref().map(|slot| format!("https://{}", slot.peer()));
     urls[2] = urls[2].replace("127.0.0.1", third.host);
     let cluster = format!("--initial-cluster=m0={},m1={},m2={}", urls[0], urls[1], urls[2]);
     let start = |index: usize| {
-        let (place, url, Certificate { certificate, key }) =
-            (&places[index], &urls[index], certificates[index]);
+        let (slot, url, Certificate { certificate, key }) =
+            (&slots[index], &urls[index], certificates[index]);
         let flags = [
             format!("--name=m{index}"),
             format!("--listen-peer-urls={url}"),
@@ -228,20 +228,20 @@ fn start_members(programs: &Programs, servers: [&str; 3], third: &Third) -> ([Pl
         ];
         let mut flags: Vec<&str> = flags.iter().map(String::as_str).collect();
         flags.extend(if index == 2 { third.flags } else { third.others_flags });
-        Server::spawn(place.command(&programs.path(servers[index]), &flags), place.path())
+        Server::spawn(slot.command(&programs.path(servers[index]), &flags), slot.path())
     };
     let members = [start(0), start(1), start(2)];
-    (places, members)
+    (slots, members)
 }
 
 #[test]
 fn members_verify_each_other() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
     let third = Third { name: "third", host: "127.0.0.1", flags: &[], others_flags: &[] };
-    let (places, mut members) = start_members(&programs, ["etcd", "etcd-3.7", "etcd"], &third);
+    let (slots, mut members) = start_members(&programs, ["etcd", "etcd-3.7", "etcd"], &third);
     members.iter_mut().for_each(|member| member.wait_for("ready to serve client requests"));
-    for place in &places {
-        assert!(can_put(&programs, "etcdctl-3.7", &place.endpoint(), &[], PATIENCE));
+    for slot in &slots {
+        assert!(can_put(&programs, "etcdctl-3.7", &slot.endpoint(), &[], PATIENCE));
     }
 }
 
@@ -250,7 +250,7 @@ fn a_member_with_another_name_is_kept_out() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7"]) else { return };
     let third = Third { name: "stranger", host: "127.0.0.1", flags: &[], others_flags: &[] };
     for servers in [["etcd", "etcd", "etcd-3.7"], ["etcd-3.7", "etcd", "etcd"]] {
-        let (_places, [mut one, mut two, mut stranger]) = start_members(&programs, servers, &third);
+        let (_slots, [mut one, mut two, mut stranger]) = start_members(&programs, servers, &third);
         one.wait_for("ready to serve client requests");
         two.wait_for("ready to serve client requests");
         stranger.wait_for("remote error: tls: bad certificate");
@@ -266,7 +266,7 @@ fn a_member_that_the_others_refuse_can_lead_them() {
     let flags = &["--heartbeat-interval=20", "--election-timeout=200"];
     let others_flags = &["--election-timeout=10000", "--initial-election-tick-advance=false"];
     let third = Third { name: "third", host: "127.0.0.9", flags, others_flags };
-    let (_places, mut members) = start_members(&programs, ["etcd"; 3], &third);
+    let (_slots, mut members) = start_members(&programs, ["etcd"; 3], &third);
     members[0].wait_for("x509: certificate is valid for 127.0.0.9, not 127.0.0.1");
     members.iter_mut().for_each(|member| member.wait_for("ready to serve client requests"));
 }

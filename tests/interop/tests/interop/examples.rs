@@ -1,6 +1,6 @@
 //! The examples of the client library, each for a use that people have for etcd.
 
-use interop::{Place, Programs, ours};
+use interop::{MemberSlot, Programs, ours};
 
 #[test]
 fn every_example_prints_what_it_is_to_show() {
@@ -15,10 +15,10 @@ fn every_example_prints_what_it_is_to_show() {
     ];
     let names = examples.map(|(name, _)| format!("examples/{name}"));
     let Some(programs) = Programs::find(&names.each_ref().map(String::as_str)) else { return };
-    let place = Place::new("examples");
-    let server = place.start(&ours("etcd"), &[]);
+    let slot = MemberSlot::new("examples");
+    let server = slot.start(&ours("etcd"), &[]);
     for (name, (_, expected)) in names.iter().zip(examples) {
-        assert_eq!(programs.run(name, &[&place.endpoint()]).expect_success(), expected, "{name}");
+        assert_eq!(programs.run(name, &[&slot.endpoint()]).expect_success(), expected, "{name}");
     }
     server.stop();
 }

@@ -5,7 +5,7 @@
 
 use config::Kind;
 use gostd::arg::{escape, to_path};
-use interop::{Authority, Place, Programs, Server};
+use interop::{Authority, MemberSlot, Programs, Server};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -60,16 +60,16 @@ fn crash(mut process: Server, case: &str) -> Option<String> {
 /// Starts a server with one more argument and, if it comes up, sends it a request.
 fn try_server(
     programs: &Programs,
-    place: &Place,
+    slot: &MemberSlot,
     mut command: Command,
     ready: &str,
     arg: &str,
 ) -> Option<String> {
-    command.current_dir(place.path()).arg(to_path(arg));
-    let mut server = Server::spawn(command, place.path());
+    command.current_dir(slot.path()).arg(to_path(arg));
+    let mut server = Server::spawn(command, slot.path());
     if settle(&mut server, Some(ready), Duration::from_secs(1)) {
         programs
-            .run("etcdctl", &["--endpoints", &place.endpoint(), "--command-timeout=500ms", "put", "k", "v"]);
+            .run("etcdctl", &["--endpoints", &slot.endpoint(), "--command-timeout=500ms", "put", "k", "v"]);
     }
     crash(server, arg)
 }
@@ -91,15 +91,15 @@ fn no_flag_crashes_a_member() {
             if !is_valid || names_a_host(flag.name) || flag.class != config::Class::Honoured {
                 continue;
             }
-            let place = Place::new("extreme-member");
-            let collector = format!("--distributed-tracing-address={}", place.endpoint());
+            let slot = MemberSlot::new("extreme-member");
+            let collector = format!("--distributed-tracing-address={}", slot.endpoint());
             let mut flags = vec!["--unsafe-no-fsync", "--feature-gates=AllAlpha=true", &collector];
-            let tls = format!("--listen-peer-urls=https://{}", place.peer());
+            let tls = format!("--listen-peer-urls=https://{}", slot.peer());
             if flag.section == config::Section::Security {
                 flags.extend(["--peer-auto-tls", &tls]);
             }
-            let command = place.command(&programs.path("etcd"), &flags);
-            crashes.extend(try_server(&programs, &place, command, "serving client traffic", &arg));
+            let command = slot.command(&programs.path("etcd"), &flags);
+            crashes.extend(try_server(&programs, &slot, command, "serving client traffic", &arg));
         }
     }
     assert!(crashes.is_empty(), "{crashes}");
@@ -121,14 +121,14 @@ fn arguments(help: &str) -> Vec<String> {
 #[test]
 fn no_flag_crashes_a_proxy() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let member = Place::new("extreme-proxied");
+    let member = MemberSlot::new("extreme-proxied");
     let _server = member.start(&programs.path("etcd"), &["--unsafe-no-fsync"]);
     let mut crashes = String::new();
     for proxy in ["gateway", "grpc-proxy"] {
         let arguments = arguments(&programs.run("etcd", &[proxy, "start", "--help"]).expect_success());
         assert!(!arguments.is_empty());
         for arg in arguments {
-            let place = Place::new("extreme-proxy");
+            let slot = MemberSlot::new("extreme-proxy");
             let mut command = Command::new(programs.path("etcd"));
             command.args([
                 proxy,
@@ -136,18 +136,18 @@ fn no_flag_crashes_a_proxy() {
                 "--endpoints",
                 &member.endpoint(),
                 "--listen-addr",
-                &place.endpoint(),
+                &slot.endpoint(),
             ]);
             if proxy == "grpc-proxy" {
                 command.args([
                     "--resolver-prefix=p",
                     "--resolver-ttl=5",
                     "--advertise-client-url",
-                    &place.endpoint(),
+                    &slot.endpoint(),
                 ]);
                 command.args(arg.starts_with("--self-signed").then_some("--auto-tls"));
             }
-            crashes.extend(try_server(&programs, &place, command, "notifying init daemon", &arg));
+            crashes.extend(try_server(&programs, &slot, command, "notifying init daemon", &arg));
         }
     }
     assert!(crashes.is_empty(), "{crashes}");
@@ -165,29 +165,29 @@ fn commands(programs: &Programs, command: &[&str]) -> Vec<String> {
 #[test]
 fn no_flag_or_argument_crashes_a_tool() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdutl"]) else { return };
-    let place = Place::new("extreme-tools");
-    let server = place.start(&programs.path("etcd"), &["--unsafe-no-fsync"]);
+    let slot = MemberSlot::new("extreme-tools");
+    let server = slot.start(&programs.path("etcd"), &["--unsafe-no-fsync"]);
     let run = |line: &str, arg: &str, timeout| {
         let words: Vec<_> = line.split_whitespace().collect();
         let mut command = Command::new(programs.path(words[0]));
-        command.current_dir(place.path()).env("ETCDCTL_ENDPOINTS", place.endpoint());
+        command.current_dir(slot.path()).env("ETCDCTL_ENDPOINTS", slot.endpoint());
         command.args(&words[1..]).arg(to_path(arg));
-        let mut tool = Server::spawn(command, place.path());
+        let mut tool = Server::spawn(command, slot.path());
         // Some commands run until they are interrupted.
         settle(&mut tool, None, timeout);
         let crash = crash(tool, &format!("{line} {arg}"));
-        let _ = std::fs::remove_dir_all(place.path().join("new"));
+        let _ = std::fs::remove_dir_all(slot.path().join("new"));
         crash
     };
     let (short, long) = (Duration::from_millis(200), Duration::from_secs(60));
     let mut crashes = String::new();
     crashes.extend(run("etcdctl snapshot save", "db", long));
     crashes.extend(run("etcdutl snapshot restore --data-dir=old", "db", long));
-    assert!(place.path().join("old/member").exists());
+    assert!(slot.path().join("old/member").exists());
     for arg in arguments(&programs.run("etcdctl", &["options"]).expect_success()) {
         crashes.extend(run("etcdctl get k --password=p", &arg, short));
     }
-    let mirror = format!("--prefix=k --dest-prefix=m --dest-password=p {}", place.endpoint());
+    let mirror = format!("--prefix=k --dest-prefix=m --dest-password=p {}", slot.endpoint());
     let all = [commands(&programs, &["etcdctl"]), commands(&programs, &["etcdutl"])].concat();
     assert!(all.len() > 50, "{all:?}");
     for command in all {
@@ -219,42 +219,42 @@ fn no_flag_or_argument_crashes_a_tool() {
 #[test]
 fn a_member_restarts_from_a_latin_1_directory_despite_v2_leftovers() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("latin-1");
+    let slot = MemberSlot::new("latin-1");
     let name = to_path(&escape(b"caf\xe9"));
     for proxy in ["off", "on"] {
-        let mut command = place.command(&programs.path("etcd"), &["--data-dir"]);
+        let mut command = slot.command(&programs.path("etcd"), &["--data-dir"]);
         command.arg(&name).env(&name, &name).env("ETCD_PROXY", proxy).env("ETCD_DISCOVERY", "leftover");
-        Server::start(command, place.path()).kill();
+        Server::start(command, slot.path()).kill();
     }
-    assert!(place.path().join(name).join("member/snap/db").exists());
+    assert!(slot.path().join(name).join("member/snap/db").exists());
 }
 
 #[test]
 fn tls_and_jwt_files_are_found_in_a_latin_1_directory() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdutl"]) else { return };
-    let place = Place::new("latin-1-tls");
+    let slot = MemberSlot::new("latin-1-tls");
     let name = escape(b"caf\xe9");
-    let directory = place.path().join(to_path(&name));
+    let directory = slot.path().join(to_path(&name));
     std::fs::create_dir(&directory).unwrap();
-    let ca = Authority::new(place.path(), "ca");
+    let ca = Authority::new(slot.path(), "ca");
     let pair = ca.sign("server", &["127.0.0.1"], 1);
     for (from, to) in [(ca.file(), "ca"), (pair.certificate, "cert"), (pair.key, "key")] {
         std::fs::copy(from, directory.join(to)).unwrap();
     }
-    let url = format!("https://{}", place.endpoint());
+    let url = format!("https://{}", slot.endpoint());
     let args = |line: &str| -> Vec<_> {
         line.replace('@', &name).replace("URL", &url).split(' ').map(to_path).collect()
     };
     let run = |program, line| {
         let output =
-            Command::new(programs.path(program)).current_dir(place.path()).args(args(line)).output().unwrap();
+            Command::new(programs.path(program)).current_dir(slot.path()).args(args(line)).output().unwrap();
         assert!(output.status.success(), "{output:?}");
     };
-    let mut command = place.command(&programs.path("etcd"), &["--peer-auto-tls"]);
+    let mut command = slot.command(&programs.path("etcd"), &["--peer-auto-tls"]);
     command.args(args("--data-dir=@/data --listen-client-urls=URL --advertise-client-urls=URL"));
     command.args(args("--cert-file=@/cert --key-file=@/key --trusted-ca-file=@/ca"));
     command.args(args("--auth-token=jwt,sign-method=HS256,priv-key=@/key"));
-    let server = Server::start(command, place.path());
+    let server = Server::start(command, slot.path());
     run("etcdctl", "--endpoints=URL --cert=@/cert --key=@/key --cacert=@/ca put k v");
     server.stop();
     assert!(directory.join("data/fixtures/peer/cert.pem").exists());

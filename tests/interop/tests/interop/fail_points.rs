@@ -4,7 +4,7 @@ use crate::clusters::{Witness, ask, check_hashes, put_at_last};
 use crate::hanging_disk::wait_until;
 use crate::kill::{load_until, verify};
 use crate::monitoring::get;
-use interop::{Cluster, Place, Programs, Server, free_ports};
+use interop::{Cluster, MemberSlot, Programs, Server, free_ports};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -82,24 +82,24 @@ fn tell(address: &str, request: &str, body: &str, status: &str) -> String {
     answer.split_once("\r\n\r\n").map(|(_, body)| body.to_owned()).expect("an answer has a head")
 }
 
-fn start(programs: &Programs, place: &Place, address: &str) -> Server {
-    let mut command = place.command(&programs.path(PROGRAM), &["--snapshot-count=500"]);
+fn start(programs: &Programs, slot: &MemberSlot, address: &str) -> Server {
+    let mut command = slot.command(&programs.path(PROGRAM), &["--snapshot-count=500"]);
     command.env("GOFAIL_HTTP", address);
-    Server::start(command, place.path())
+    Server::start(command, slot.path())
 }
 
 #[test]
 fn a_member_that_ends_at_any_point_loses_nothing_acknowledged() {
     let Some(programs) = Programs::find(&[PROGRAM, "etcdctl-3.7", "probe"]) else { return };
-    let place = Place::new("failpoints");
+    let slot = MemberSlot::new("failpoints");
     let address = format!("127.0.0.1:{}", free_ports::<1>()[0]);
-    let endpoint = format!("--endpoints={}", place.endpoint());
+    let endpoint = format!("--endpoints={}", slot.endpoint());
     let mut known = BTreeMap::new();
     let points = UNDER_LOAD.iter().chain(&IN_COMPACTIONS).chain(&IN_DEFRAGMENTATIONS);
     for (round, point) in (1..).zip(points) {
-        let mut server = start(&programs, &place, &address);
-        verify(&programs, &place, &known, round);
-        load_until(&programs, &place, round, &mut known, || {
+        let mut server = start(&programs, &slot, &address);
+        verify(&programs, &slot, &known, round);
+        load_until(&programs, &slot, round, &mut known, || {
             tell(&address, &format!("PUT /{point}"), "panic", "204");
             // Each round has put eight keys at least.
             let revision = (8 * round).to_string();
@@ -115,8 +115,8 @@ fn a_member_that_ends_at_any_point_loses_nothing_acknowledged() {
             assert_eq!(server.wait().code(), ENDED, "{point}");
         });
     }
-    let server = start(&programs, &place, &address);
-    verify(&programs, &place, &known, u64::MAX);
+    let server = start(&programs, &slot, &address);
+    verify(&programs, &slot, &known, u64::MAX);
     for point in ERRORS {
         tell(&address, &format!("PUT /{point}"), "1*return(\"no space left\")", "204");
         let outcome = programs.run("etcdctl-3.7", &[&endpoint, "defrag"]);
@@ -178,16 +178,16 @@ fn a_cluster_whose_member_ends_at_any_point_loses_nothing() {
 #[test]
 fn a_local_snapshot_reaches_no_point_of_received_ones() {
     let Some(programs) = Programs::find(&[PROGRAM, "probe"]) else { return };
-    let place = Place::new("failpoints-local");
+    let slot = MemberSlot::new("failpoints-local");
     let address = format!("127.0.0.1:{}", free_ports::<1>()[0]);
-    let _server = start(&programs, &place, &address);
+    let _server = start(&programs, &slot, &address);
     let count = |point: &str| tell(&address, &format!("GET /{point}/count"), "", "200");
     for point in IN_SNAPSHOTS.iter().chain(&["raftBeforeWALSaveSnaphot"]) {
         tell(&address, &format!("PUT /{point}"), "off", "204");
     }
     // The first snapshot is complete when the second one has begun.
     while matches!(&*count("raftBeforeWALSaveSnaphot"), "0" | "1") {
-        programs.probe(&["fill", "--endpoint", &place.endpoint(), "--ops=600"]);
+        programs.probe(&["fill", "--endpoint", &slot.endpoint(), "--ops=600"]);
     }
     assert_eq!(IN_SNAPSHOTS.map(count), ["0"; 7]);
 }
@@ -225,23 +225,23 @@ fn a_sleep_on_the_request_path_delays_the_response() {
 #[test]
 fn a_member_whose_backend_commit_hangs_is_not_live() {
     let Some(programs) = Programs::find(&[PROGRAM, "etcdctl-3.7"]) else { return };
-    let place = Place::new("failpoints-livez");
+    let slot = MemberSlot::new("failpoints-livez");
     let address = format!("127.0.0.1:{}", free_ports::<1>()[0]);
-    let _server = start(&programs, &place, &address);
+    let _server = start(&programs, &slot, &address);
     tell(&address, "PUT /beforeCommit", "sleep(\"1h\")", "204");
-    assert_eq!(get(&place.endpoint(), "/livez").status, "200");
-    ask(&programs, &place.endpoint(), &["put", "k", "v"]);
-    wait_until("the liveness probe fails", || get(&place.endpoint(), "/livez").status == "503");
+    assert_eq!(get(&slot.endpoint(), "/livez").status, "200");
+    ask(&programs, &slot.endpoint(), &["put", "k", "v"]);
+    wait_until("the liveness probe fails", || get(&slot.endpoint(), "/livez").status == "503");
 }
 
 #[test]
 fn a_sleep_in_the_raft_loop_blocks_only_the_linearizable_reads_of_a_sole_voter() {
     let Some(programs) = Programs::find(&[PROGRAM, "etcdctl-3.7"]) else { return };
-    let place = Place::new("failpoints-reads");
+    let slot = MemberSlot::new("failpoints-reads");
     let address = format!("127.0.0.1:{}", free_ports::<1>()[0]);
-    let _server = start(&programs, &place, &address);
+    let _server = start(&programs, &slot, &address);
     tell(&address, "PUT /raftBeforeSave", "sleep(\"1h\")", "204");
-    let endpoint = format!("--endpoints={}", place.endpoint());
+    let endpoint = format!("--endpoints={}", slot.endpoint());
     let run = |words: &[&str]| {
         programs.run("etcdctl-3.7", &[&[&*endpoint, "--command-timeout=500ms"], words].concat())
     };
@@ -249,5 +249,5 @@ fn a_sleep_in_the_raft_loop_blocks_only_the_linearizable_reads_of_a_sole_voter()
         run(&["put", "k", "v"]);
     }
     assert_ne!(run(&["get", "k"]).code(), 0);
-    ask(&programs, &place.endpoint(), &["get", "k", "--consistency=s"]);
+    ask(&programs, &slot.endpoint(), &["get", "k", "--consistency=s"]);
 }

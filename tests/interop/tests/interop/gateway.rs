@@ -1,6 +1,6 @@
 //! `etcd gateway`, ours and Go's.
 
-use interop::{Place, Programs, Server};
+use interop::{MemberSlot, Programs, Server};
 use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -13,10 +13,10 @@ fn a_gateway_leads_to_whichever_member_is_there() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
     for gateway in ["etcd", "etcd-3.7"] {
         let (one, two, door) =
-            (Place::new("gateway-one"), Place::new("gateway-two"), Place::new("gateway-door"));
-        let start = |place: &Place| place.start(&programs.path("etcd-3.7"), &[]);
-        let ctl = |place: &Place, words: &[&str]| {
-            let endpoint = place.endpoint();
+            (MemberSlot::new("gateway-one"), MemberSlot::new("gateway-two"), MemberSlot::new("gateway-door"));
+        let start = |slot: &MemberSlot| slot.start(&programs.path("etcd-3.7"), &[]);
+        let ctl = |slot: &MemberSlot, words: &[&str]| {
+            let endpoint = slot.endpoint();
             let words = [&["--command-timeout=60s", "--endpoints", &endpoint], words].concat();
             programs.run("etcdctl-3.7", &words).expect_success()
         };

@@ -1,14 +1,14 @@
 //! The same calls to our server and to Go's: the answers must not differ.
 
 use crate::json_gateway::{usual_transcript, with_old_error_fields};
-use interop::{Place, Programs, ours};
+use interop::{MemberSlot, Programs, ours};
 use std::path::Path;
 
 fn transcript(programs: &Programs, server: &Path, question: &str) -> String {
-    let place = Place::new("transcript");
+    let slot = MemberSlot::new("transcript");
     // That is the default of Go etcd.
-    let server = place.start(server, &["--cors=*"]);
-    let output = programs.probe(&[question, "--endpoint", &place.endpoint(), "--peer", &place.peer()]);
+    let server = slot.start(server, &["--cors=*"]);
+    let output = programs.probe(&[question, "--endpoint", &slot.endpoint(), "--peer", &slot.peer()]);
     server.stop();
     output
 }

@@ -6,7 +6,7 @@ mod streams;
 
 use crate::command_line::{unescape, without_log, words};
 use crate::session::ask;
-use interop::{Place, Programs, Scratch, Server};
+use interop::{MemberSlot, Programs, Scratch, Server};
 use rustix::process::Signal;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -64,30 +64,28 @@ struct Proxy {
     proxy: Server,
 }
 
-/// A proxy of `program` at `door`, before a new member at `place`.
+/// A proxy of `program` at `door`, before a new member at `slot`.
 fn start(
     programs: &Programs,
     program: &str,
-    [place, door]: [&Place; 2],
+    [slot, door]: [&MemberSlot; 2],
     data: &Scratch,
     flags: &[&str],
 ) -> Proxy {
     let data = data.path().join(format!("{program}{}", flags.concat().replace('/', "")));
-    let member = Server::start(place.command_on(&programs.path("etcd-3.7"), &data, &[]), place.path());
-    Proxy { member, proxy: start_before(programs, program, [place, door], flags) }
+    let member = Server::start(slot.command_on(&programs.path("etcd-3.7"), &data, &[]), slot.path());
+    Proxy { member, proxy: start_before(programs, program, [slot, door], flags) }
 }
 
 /// Another proxy, before a member that runs.
-fn start_before(programs: &Programs, program: &str, [place, door]: [&Place; 2], flags: &[&str]) -> Server {
+fn start_before(
+    programs: &Programs,
+    program: &str,
+    [slot, door]: [&MemberSlot; 2],
+    flags: &[&str],
+) -> Server {
     let mut command = Command::new(programs.path(program));
-    command.args([
-        "grpc-proxy",
-        "start",
-        "--endpoints",
-        &place.endpoint(),
-        "--listen-addr",
-        &door.endpoint(),
-    ]);
+    command.args(["grpc-proxy", "start", "--endpoints", &slot.endpoint(), "--listen-addr", &door.endpoint()]);
     command.args(["--advertise-client-url", &door.endpoint()]).args(flags);
     let mut proxy = Server::spawn(command, door.path());
     proxy.wait_for("started gRPC proxy");
@@ -97,11 +95,11 @@ fn start_before(programs: &Programs, program: &str, [place, door]: [&Place; 2], 
 #[test]
 fn clients_are_answered_the_same_through_each_proxy() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
-    let (place, door, data) =
-        (Place::new("proxy-member"), Place::new("proxy-door"), Scratch::new("proxy-data"));
+    let (slot, door, data) =
+        (MemberSlot::new("proxy-member"), MemberSlot::new("proxy-door"), Scratch::new("proxy-data"));
     for flags in [&[][..], &["--namespace=ns/"]] {
         let run = |program: &str| {
-            let running = start(&programs, program, [&place, &door], &data, flags);
+            let running = start(&programs, program, [&slot, &door], &data, flags);
             let lines = SESSION.lines().filter(|line| !line.is_empty()).map(|line| {
                 let (line, input) = line.split_once(" <<< ").unwrap_or((line, ""));
                 let words = [vec!["--endpoints".to_owned(), door.endpoint()], words(line)].concat();
@@ -125,10 +123,10 @@ fn clients_are_answered_the_same_through_each_proxy() {
 #[test]
 fn watches_of_one_range_share_one_at_the_member() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
-    let (place, door, data) =
-        (Place::new("share-member"), Place::new("share-door"), Scratch::new("share-data"));
+    let (slot, door, data) =
+        (MemberSlot::new("share-member"), MemberSlot::new("share-door"), Scratch::new("share-data"));
     let flags = ["--enable-pprof", "--experimental-enable-grpc-logging"];
-    let mut running = start(&programs, "etcd", [&place, &door], &data, &flags);
+    let mut running = start(&programs, "etcd", [&slot, &door], &data, &flags);
     let ctl = |words: &[&str]| {
         programs.run("etcdctl-3.7", &[&["--endpoints", &door.endpoint()], words].concat()).expect_success()
     };
@@ -164,10 +162,10 @@ fn watches_of_one_range_share_one_at_the_member() {
 #[test]
 fn members_are_called_where_they_say_that_they_are() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
-    let (place, door, data) =
-        (Place::new("follow-member"), Place::new("follow-door"), Scratch::new("follow-data"));
+    let (slot, door, data) =
+        (MemberSlot::new("follow-member"), MemberSlot::new("follow-door"), Scratch::new("follow-data"));
     let mut running =
-        start(&programs, "etcd", [&place, &door], &data, &["--endpoints-auto-sync-interval=100ms"]);
+        start(&programs, "etcd", [&slot, &door], &data, &["--endpoints-auto-sync-interval=100ms"]);
     running.proxy.wait_for("updated endpoints from the member list");
     programs.run("etcdctl-3.7", &["--endpoints", &door.endpoint(), "put", "k", "v"]).expect_success();
     running.proxy.kill();
@@ -177,19 +175,19 @@ fn members_are_called_where_they_say_that_they_are() {
 #[test]
 fn proxies_own_what_they_have_read_and_give_it_up_to_each_other() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
-    let (place, door, data) =
-        (Place::new("lease-member"), Place::new("lease-door"), Scratch::new("lease-data"));
-    let other = Place::new("lease-other");
+    let (slot, door, data) =
+        (MemberSlot::new("lease-member"), MemberSlot::new("lease-door"), Scratch::new("lease-data"));
+    let other = MemberSlot::new("lease-other");
     let flags = ["--experimental-leasing-prefix=owned/"];
-    let running = start(&programs, "etcd", [&place, &door], &data, &flags);
-    let theirs = start_before(&programs, "etcd-3.7", [&place, &other], &flags);
-    let ctl = |door: &Place, words: &[&str]| {
+    let running = start(&programs, "etcd", [&slot, &door], &data, &flags);
+    let theirs = start_before(&programs, "etcd-3.7", [&slot, &other], &flags);
+    let ctl = |door: &MemberSlot, words: &[&str]| {
         programs.run("etcdctl-3.7", &[&["--endpoints", &door.endpoint()], words].concat()).expect_success()
     };
-    let owner = |door: &Place| {
+    let owner = |door: &MemberSlot| {
         let start = Instant::now();
         // A proxy owns nothing until it has a lease, nor what it has just given up.
-        while ctl(&place, &["get", "owned/k", "--print-value-only"]) != "\n" {
+        while ctl(&slot, &["get", "owned/k", "--print-value-only"]) != "\n" {
             ctl(door, &["get", "k"]);
             assert!(start.elapsed() < LIMIT, "the key that was read has no owner");
         }
@@ -218,8 +216,8 @@ fn proxies_own_what_they_have_read_and_give_it_up_to_each_other() {
 #[test]
 fn a_watch_that_is_being_created_does_not_stall_the_others() {
     let Some(programs) = Programs::find(&["etcd", "stalls"]) else { return };
-    let (place, door) = (Place::new("stalls-member"), Place::new("stalls-door"));
-    let _proxy = start_before(&programs, "etcd", [&place, &door], &[]);
-    let responses = programs.run("stalls", &["--member", &place.endpoint(), "--proxy", &door.endpoint()]);
+    let (slot, door) = (MemberSlot::new("stalls-member"), MemberSlot::new("stalls-door"));
+    let _proxy = start_before(&programs, "etcd", [&slot, &door], &[]);
+    let responses = programs.run("stalls", &["--member", &slot.endpoint(), "--proxy", &door.endpoint()]);
     assert_eq!(responses.expect_success(), "created: true events: 0\ncreated: false events: 1\n");
 }

@@ -52,7 +52,7 @@ fn a_leader_whose_disk_hangs_steps_aside_and_revokes_nothing() {
     }
     shell("ip link set lo up");
     let own = ours("etcd");
-    let mut cluster = Cluster::with_places("hanging-disk", 3, &[]);
+    let mut cluster = Cluster::with_slots("hanging-disk", 3, &[]);
     let disks: Vec<_> = (0..cluster.len()).filter_map(|index| Disk::mount(&cluster.data(index))).collect();
     if disks.len() < cluster.len() {
         return skip("only root can mount disks that hang");
@@ -102,7 +102,7 @@ fn a_member_alone_is_not_ready_while_its_disk_hangs() {
         return in_own_network("hanging_disk::a_member_alone_is_not_ready_while_its_disk_hangs");
     }
     shell("ip link set lo up");
-    let mut cluster = Cluster::with_places("hanging-alone", 1, &[]);
+    let mut cluster = Cluster::with_slots("hanging-alone", 1, &[]);
     let Some(disk) = Disk::mount(&cluster.data(0)) else {
         return skip("only root can mount disks that hang");
     };

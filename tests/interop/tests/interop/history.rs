@@ -276,7 +276,7 @@ fn a_learner_with_other_keys_says_so_and_is_not_promoted() {
     }
     fs::write(&path, bytes).unwrap();
     cluster.run(0, &etcd, &[]);
-    cluster.add_place("other-keys");
+    cluster.add_slot("other-keys");
     let urls = format!("--peer-urls={}", cluster.peer_url(1));
     ask(&programs, &voter, &["member", "add", "m2", "--learner", &urls]);
     cluster.run(1, &etcd, &[]);
@@ -345,7 +345,7 @@ fn a_restart_needs_no_hash_and_a_spell_under_go_raises_no_alarm() {
 fn a_go_member_that_is_compacting_an_empty_store_raises_no_alarm() {
     let Some(programs) = Programs::find(&PROGRAMS) else { return };
     let (go, etcd) = (programs.path("etcd-3.7"), ours("etcd"));
-    let mut cluster = Cluster::with_places("compacting", 3, &FLAGS);
+    let mut cluster = Cluster::with_slots("compacting", 3, &FLAGS);
     let slow = &["--compaction-batch-limit=1", "--compaction-sleep-interval=3s"][..];
     cluster.begin(&[(&go, slow), (&go, slow), (&etcd, &[])]);
     let endpoint = cluster.endpoint(2);

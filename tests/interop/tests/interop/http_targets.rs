@@ -1,7 +1,7 @@
 //! Unclean paths and raw bytes in request targets, on every kind of listener, compared with Go etcd.
 
 use crate::curl::{curl, expect, poll};
-use interop::{Place, Programs, Server};
+use interop::{MemberSlot, Programs, Server};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
@@ -52,8 +52,8 @@ const RAW: [&[u8]; 6] = [
 
 /// What a member and the proxies of `program` respond.
 fn transcript(programs: &Programs, program: &str, has_v2: bool) -> Vec<String> {
-    let [member, other, proxy] =
-        ["member", "other", "proxy"].map(|name| Place::new(&format!("targets-{program}-{has_v2}-{name}")));
+    let [member, other, proxy] = ["member", "other", "proxy"]
+        .map(|name| MemberSlot::new(&format!("targets-{program}-{has_v2}-{name}")));
     let path = programs.path(program);
     let metrics = format!("--listen-metrics-urls=http://{}", other.peer());
     let mut servers = vec![member.start(&path, &[&metrics, "--enable-v2"][..=usize::from(has_v2)])];
@@ -101,10 +101,10 @@ fn raw_json_in_a_query_passes_over_http2() {
     let Some(programs) = Programs::find(&["etcd"]) else {
         return;
     };
-    let place = Place::new("targets-h2");
-    let url = format!("https://{}", place.endpoint());
+    let slot = MemberSlot::new("targets-h2");
+    let url = format!("https://{}", slot.endpoint());
     let flags = ["--enable-v2", "--auto-tls", &format!("--listen-client-urls={url}")];
-    let _server = place.start(&programs.path("etcd"), &flags);
+    let _server = slot.start(&programs.path("etcd"), &flags);
     expect(&format!("-kg --http2 -XPUT --request-target /v2/keys/a#b?value=<é#> {url}"), r#""key":"/a#b""#);
     let key = format!("{url}/v2/keys/k");
     // All on one connection.

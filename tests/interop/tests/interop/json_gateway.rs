@@ -1,7 +1,7 @@
 //! The JSON gateway compared with those of Go etcd 3.5 and 3.7, at both cluster versions.
 
 use crate::curl;
-use interop::{Place, Programs, Server};
+use interop::{MemberSlot, Programs, Server};
 use serde_json::{Value, json};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -37,7 +37,7 @@ pub(crate) fn with_old_error_fields(text: &str, order: fn(&mut Value)) -> String
     lines.join("\n")
 }
 
-/// Repeats `probe` on new Go members until no deadline has the unusual error that [`Member::ask_go`] explains.
+/// Repeats `probe` on new Go members until no deadline has the unusual error that [`Gateway::ask_go`] explains.
 pub(crate) fn usual_transcript(probe: impl Fn() -> String) -> String {
     let is_usual = |section: &str| {
         !section.contains("[Grpc-Timeout: 200m]")
@@ -47,27 +47,27 @@ pub(crate) fn usual_transcript(probe: impl Fn() -> String) -> String {
     transcripts.find(|text| text.split("\n== ").all(is_usual)).expect("the gateway's timer fires first")
 }
 
-struct Member {
+struct Gateway {
     _server: Server,
-    place: Place,
+    slot: MemberSlot,
 }
 
-impl Member {
+impl Gateway {
     /// A new cluster of one `program`, once its version is `version`.
-    fn start(programs: &Programs, name: &str, program: &str, version: &str) -> Member {
-        let place = Place::new(&format!("json-{name}-{program}-at-{version}"));
+    fn start(programs: &Programs, name: &str, program: &str, version: &str) -> Gateway {
+        let slot = MemberSlot::new(&format!("json-{name}-{program}-at-{version}"));
         let hold: &[&str] =
             if (program, version) == ("etcd", "3.5") { &["--hold-cluster-version=3.5"] } else { &[] };
-        let server = place.start(&programs.path(program), &[hold, &["--bcrypt-cost=4", "--cors=*"]].concat());
-        curl::poll(&format!("{}/version", place.endpoint()), &format!("\"etcdcluster\":\"{version}.0\""));
-        Member { _server: server, place }
+        let server = slot.start(&programs.path(program), &[hold, &["--bcrypt-cost=4", "--cors=*"]].concat());
+        curl::poll(&format!("{}/version", slot.endpoint()), &format!("\"etcdcluster\":\"{version}.0\""));
+        Gateway { _server: server, slot }
     }
 
     /// Go etcd 3.5 and 3.7, then oxetcd at these two cluster versions.
-    fn start_all(name: &str) -> Option<[Member; 4]> {
+    fn start_all(name: &str) -> Option<[Gateway; 4]> {
         let programs = Programs::find(&["etcd", "etcd-3.5", "etcd-3.7"])?;
         let members = [("etcd-3.5", "3.5"), ("etcd-3.7", "3.7"), ("etcd", "3.5"), ("etcd", "3.7")];
-        Some(members.map(|(program, version)| Member::start(&programs, name, program, version)))
+        Some(members.map(|(program, version)| Gateway::start(&programs, name, program, version)))
     }
 
     /// The status, two headers and the body. `request` is a method and a path, then header lines. In `body`, `§` stands
@@ -77,7 +77,7 @@ impl Member {
         let body = body.split('§').map(str::as_bytes).collect::<Vec<_>>().join(&0xe4);
         // HTTP/1.0 has no chunks.
         let head = format!("{line} HTTP/1.0\r\n{headers}\r\nContent-Length: {}\r\n\r\n", body.len());
-        let mut connection = TcpStream::connect(self.place.endpoint()).expect("the port is bound");
+        let mut connection = TcpStream::connect(self.slot.endpoint()).expect("the port is bound");
         connection.set_read_timeout(Some(Duration::from_secs(60))).expect("a timeout can be set");
         connection.write_all(&[head.as_bytes(), &body].concat()).expect("the server reads the request");
         let mut response = String::new();
@@ -169,7 +169,7 @@ const VALUES: &str = r#"; ;null;nul;nullx;NULL;true;false;"true";{};{} x;{"key":
 
 #[test]
 fn a_request_that_either_go_release_parses_means_the_same() {
-    let Some(members) = Member::start_all("forms") else { return };
+    let Some(members) = Gateway::start_all("forms") else { return };
     for member in &members {
         for key in ["YQ==", "Yg==", "YQA=", "YWI=", "YWJj", "+/8="] {
             let response = member.ask("POST /v3/kv/put", &format!(r#"{{"key":"{key}","value":"{key}"}}"#));
@@ -253,7 +253,7 @@ const ERRORS: &[(&str, &str)] = &[
 
 #[test]
 fn errors_follow_the_cluster_version_and_keep_the_fields_of_3_5() {
-    let Some(members) = Member::start_all("errors") else { return };
+    let Some(members) = Gateway::start_all("errors") else { return };
     let mut differences = Vec::new();
     for (request, body) in ERRORS {
         let [old, new, at_old, at_new] = std::thread::scope(|scope| {
@@ -277,7 +277,7 @@ fn errors_follow_the_cluster_version_and_keep_the_fields_of_3_5() {
 
 #[test]
 fn loose_paths_and_stream_requests_of_3_5_work_at_every_cluster_version() {
-    let Some([old, _, at_old, at_new]) = Member::start_all("streams") else { return };
+    let Some([old, _, at_old, at_new]) = Gateway::start_all("streams") else { return };
     for (request, body) in [
         ("POST /v3/kv/range:", r#"{"key":"YQ=="}"#),
         ("POST /v3/lease/keepalive", r#"null{"ID":1,"ID":" 2"} null {"ID":3}"#),
@@ -307,8 +307,8 @@ const UNLIKE_3_5: &[&str] = &[
 fn routes_streams_and_websockets_respond_as_3_5_does_at_its_cluster_version() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.5", "probe"]) else { return };
     let transcript = |program| {
-        let member = Member::start(&programs, "routes", program, "3.5");
-        programs.probe(&["gateway", "--endpoint", &member.place.endpoint()])
+        let member = Gateway::start(&programs, "routes", program, "3.5");
+        programs.probe(&["gateway", "--endpoint", &member.slot.endpoint()])
     };
     let (theirs, own) = (usual_transcript(|| transcript("etcd-3.5")), transcript("etcd"));
     let [theirs, own] = [&theirs, &own].map(|text| text.split("\n== ").collect::<Vec<_>>());

@@ -1,6 +1,6 @@
 //! kill -9 under load, again and again: nothing that was acknowledged may be missing.
 
-use interop::{Place, Programs, ours};
+use interop::{MemberSlot, Programs, ours};
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Command, Stdio};
@@ -22,22 +22,22 @@ pub(crate) struct Written {
 #[test]
 fn a_hundred_kills_under_load_lose_nothing_acknowledged() {
     let Some(programs) = Programs::find(&["etcd", "probe"]) else { return };
-    let place = Place::new("kills");
+    let slot = MemberSlot::new("kills");
     let mut known = BTreeMap::new();
     let mut acknowledged_puts = 0;
     let mut choice = 1_u64;
     for round in 0..KILLS {
-        let server = place.start(&ours("etcd"), &["--snapshot-count=500"]);
-        verify(&programs, &place, &known, round);
+        let server = slot.start(&ours("etcd"), &["--snapshot-count=500"]);
+        verify(&programs, &slot, &known, round);
         choice = choice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         let pause = Duration::from_millis((choice >> 33) % LOAD_MS_MAX);
-        acknowledged_puts += load_until(&programs, &place, round + 1, &mut known, || {
+        acknowledged_puts += load_until(&programs, &slot, round + 1, &mut known, || {
             std::thread::sleep(pause); // the length of the load, not a wait for something
             server.kill();
         });
     }
-    let server = place.start(&ours("etcd"), &[]);
-    verify(&programs, &place, &known, KILLS);
+    let server = slot.start(&ours("etcd"), &[]);
+    verify(&programs, &slot, &known, KILLS);
     assert!(acknowledged_puts > KILLS, "only {acknowledged_puts} puts were acknowledged");
     server.stop();
 }
@@ -46,13 +46,13 @@ fn a_hundred_kills_under_load_lose_nothing_acknowledged() {
 /// round.
 pub(crate) fn load_until(
     programs: &Programs,
-    place: &Place,
+    slot: &MemberSlot,
     round: u64,
     known: &mut BTreeMap<String, Written>,
     end: impl FnOnce(),
 ) -> u64 {
     let mut command = Command::new(programs.path("probe"));
-    command.args(["load", "--endpoint", &place.endpoint(), "--round", &round.to_string()]);
+    command.args(["load", "--endpoint", &slot.endpoint(), "--round", &round.to_string()]);
     let mut loader =
         command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("the probe can be started");
     let mut output = BufReader::new(loader.stdout.take().expect("standard output is piped"));
@@ -80,8 +80,8 @@ pub(crate) fn load_until(
 }
 
 /// The key holds what was acknowledged last, or something sent later whose answer never came.
-pub(crate) fn verify(programs: &Programs, place: &Place, known: &BTreeMap<String, Written>, round: u64) {
-    let dump = programs.probe(&["dump", "--endpoint", &place.endpoint()]);
+pub(crate) fn verify(programs: &Programs, slot: &MemberSlot, known: &BTreeMap<String, Written>, round: u64) {
+    let dump = programs.probe(&["dump", "--endpoint", &slot.endpoint()]);
     let mut found = BTreeMap::new();
     for line in dump.lines().skip(1) {
         let fields: Vec<&str> = line.split(' ').collect();

@@ -1,15 +1,15 @@
 //! Answers of several MB to Go's client, which pings while it receives them, and as much for its watchers.
 
-use interop::{Place, Programs, Server, ours};
+use interop::{MemberSlot, Programs, Server, ours};
 use rustix::process::Signal;
 use std::process::Command;
 
 #[test]
 fn large_answer_reaches_a_new_client_over_one_connection() {
     let Some(programs) = Programs::find(&["etcd", "probe"]) else { return };
-    let place = Place::new("large-answers");
-    let server = place.start(&ours("etcd"), &[]);
-    let answers = programs.probe(&["large", "--endpoint", &place.endpoint()]);
+    let slot = MemberSlot::new("large-answers");
+    let server = slot.start(&ours("etcd"), &[]);
+    let answers = programs.probe(&["large", "--endpoint", &slot.endpoint()]);
     let (read, watched) = ("80 8000000 1\n".repeat(5), "80 8000000\n".repeat(2));
     assert_eq!(
         answers,
@@ -22,9 +22,9 @@ fn large_answer_reaches_a_new_client_over_one_connection() {
 #[test]
 fn a_watch_from_the_compacted_revision_gets_a_large_deletion() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7"]) else { return };
-    let place = Place::new("large-deletion");
-    let _server = place.start(&ours("etcd"), &[]);
-    let endpoint = format!("--endpoints={}", place.endpoint());
+    let slot = MemberSlot::new("large-deletion");
+    let _server = slot.start(&ours("etcd"), &[]);
+    let endpoint = format!("--endpoints={}", slot.endpoint());
     let ask = |words: &[&str], input: &str| {
         programs.run_with_input("etcdctl-3.7", &[&[&*endpoint], words].concat(), input).expect_success()
     };
@@ -37,7 +37,7 @@ fn a_watch_from_the_compacted_revision_gets_a_large_deletion() {
     ask(&["compaction", "--physical", "7"], "");
     let mut command = Command::new(programs.path("etcdctl-3.7"));
     command.args([&endpoint, "watch", "--prefix", "k", "--rev=7"]);
-    let mut watch = Server::spawn(command, place.path());
+    let mut watch = Server::spawn(command, slot.path());
     watch.wait_for("the end");
     assert_eq!(watch.end_with(Signal::KILL).1.matches("DELETE\n").count(), 5);
 }
@@ -51,10 +51,10 @@ fn anonymous_mib(server: &Server) -> u64 {
 /// Deletes 38 MB of keys that share no prefix with `command`, in which LEASE stands for their lease.
 fn assert_deletion_copies_no_keys(key_len: usize, command: &[&str]) {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let place = Place::new("deletion-memory");
+    let slot = MemberSlot::new("deletion-memory");
     let flags = ["--max-txn-ops=2000", "--snapshot-count=1", "--snapshot-catchup-entries=1"];
-    let server = place.start(&ours("etcd"), &flags);
-    let endpoint = format!("--endpoints={}", place.endpoint());
+    let server = slot.start(&ours("etcd"), &flags);
+    let endpoint = format!("--endpoints={}", slot.endpoint());
     let ask = |words: &[&str], input: &str| {
         let common = [&*endpoint, "--command-timeout=60s"];
         programs.run_with_input("etcdctl", &[&common, words].concat(), input).expect_success()
@@ -68,7 +68,7 @@ fn assert_deletion_copies_no_keys(key_len: usize, command: &[&str]) {
     }
     // A new process has no freed memory that would hide the growth.
     server.stop();
-    let server = place.start(&ours("etcd"), &flags);
+    let server = slot.start(&ours("etcd"), &flags);
     let (before, mut peak) = (anonymous_mib(&server), 0);
     let words: Vec<_> = command.iter().map(|word| if *word == "LEASE" { lease } else { word }).collect();
     std::thread::scope(|scope| {

@@ -105,7 +105,7 @@ fn a_go_follower_that_was_away_catches_up_from_the_log() {
     let Some(programs) = Programs::find(&PROGRAMS) else { return };
     let (own, go) = (ours("etcd"), programs.path("etcd-3.7"));
     let mut cluster =
-        Cluster::with_places("kept-log", 3, &["--snapshot-count=10", "--snapshot-catchup-entries=5"]);
+        Cluster::with_slots("kept-log", 3, &["--snapshot-count=10", "--snapshot-catchup-entries=5"]);
     let keeps = ["--catch-up-max-bytes=100000000"];
     cluster.begin(&[(&own, &keeps[..]), (&own, &keeps), (&go, &[])]);
     fill(&programs, &cluster.endpoint(0), 45);
@@ -128,9 +128,9 @@ fn a_go_follower_that_was_away_catches_up_from_the_log() {
 fn a_snapshot_resumes_after_its_receiver_was_killed_and_go_etcd_opens_it() {
     let Some(programs) = Programs::find(&PROGRAMS) else { return };
     let mut cluster =
-        Cluster::with_places("resume", 1, &["--snapshot-count=5", "--snapshot-catchup-entries=1"]);
+        Cluster::with_slots("resume", 1, &["--snapshot-count=5", "--snapshot-catchup-entries=1"]);
     cluster.begin(&[(ours("etcd"), &["--snapshot-bytes-per-second=8000000"][..])]);
-    let (leader, learner) = (cluster.endpoint(0), cluster.add_place("resume"));
+    let (leader, learner) = (cluster.endpoint(0), cluster.add_slot("resume"));
     fill(&programs, &leader, 40);
     let urls = format!("--peer-urls={}", cluster.peer_url(learner));
     ctl(&programs, &leader, &["member", "add", "m2", "--learner", &urls]).expect_success();

@@ -59,7 +59,7 @@ fn renewed_leases_outlive_leader_losses() {
     let losses: u32 = std::env::var(LOSSES).map_or(3, |text| text.parse().expect("it is a number"));
     let own = ours("etcd");
     let is_go = !programs.run("etcd", &["--version"]).expect_success().contains("oxetcd");
-    let mut cluster = Cluster::with_places("leader-losses", 3, &[]);
+    let mut cluster = Cluster::with_slots("leader-losses", 3, &[]);
     let disks: Vec<_> = (0..3).filter_map(|index| Disk::mount(&cluster.data(index))).collect();
     if disks.len() < 3 {
         return skip("only root can mount disks that hang");

@@ -1,6 +1,6 @@
 //! Starting with the flags that etcd's own tests pass, and ending by signals.
 
-use interop::{Cluster, Place, Programs, ours};
+use interop::{Cluster, MemberSlot, Programs, ours};
 use rustix::process::Signal;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -13,9 +13,9 @@ use std::time::Duration;
 #[test]
 fn the_peer_port_answers_over_tls() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7"]) else { return };
-    let place = Place::new("tls");
-    let peer = format!("https://{}", place.peer());
-    let command = place.command(
+    let slot = MemberSlot::new("tls");
+    let peer = format!("https://{}", slot.peer());
+    let command = slot.command(
         &ours("etcd"),
         &[
             &format!("--listen-peer-urls={peer}"),
@@ -25,11 +25,11 @@ fn the_peer_port_answers_over_tls() {
             "--feature-gates=StopGRPCServiceOnDefrag=true",
         ],
     );
-    let server = interop::Server::start(command, place.path());
+    let server = interop::Server::start(command, slot.path());
     let version = Command::new("curl").args(["--silent", "--insecure", &format!("{peer}/version")]).output();
     let version = String::from_utf8(version.expect("curl is installed").stdout).expect("an answer is text");
     assert!(version.starts_with("{\"etcdserver\":\"3.7.5\""), "{version}");
-    let endpoint = format!("--endpoints={}", place.endpoint());
+    let endpoint = format!("--endpoints={}", slot.endpoint());
     assert_eq!(programs.run("etcdctl-3.7", &[&endpoint, "put", "foo", "bar"]).expect_success(), "OK\n");
     let (_, log) = server.end_with(Signal::TERM);
     assert!(log.contains("feature gate has no effect yet"), "the feature gate is named:\n{log}");
@@ -38,21 +38,21 @@ fn the_peer_port_answers_over_tls() {
 #[test]
 fn a_configuration_file_starts_the_same_member_here_and_there() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
-    let place = Place::new("file");
-    let (client, peer) = (place.endpoint(), place.peer());
-    let file = place.path().join("etcd.yml");
+    let slot = MemberSlot::new("file");
+    let (client, peer) = (slot.endpoint(), slot.peer());
+    let file = slot.path().join("etcd.yml");
     let text = format!(
         "name: filed\ndata-dir: {}\nlisten-client-urls: http://{client}\nadvertise-client-urls: http://{client}\n\
          listen-peer-urls: http://{peer}\ninitial-advertise-peer-urls: http://{peer}\n\
          initial-cluster: filed=http://{peer}\ninitial-cluster-token: filed\nheartbeat-interval: 50\n\
          client-transport-security: {{auto-tls: false}}\nquota-backend-bytes: 1000000000\n",
-        place.data().display()
+        slot.data().display()
     );
     std::fs::write(&file, text).expect("a file can be written");
     let members = [ours("etcd"), programs.path("etcd-3.7")].map(|program| {
         let mut command = Command::new(program);
         command.arg("--config-file").arg(&file);
-        let server = interop::Server::start(command, place.path());
+        let server = interop::Server::start(command, slot.path());
         let endpoint = format!("--endpoints={client}");
         let listed = programs.run("etcdctl-3.7", &[&endpoint, "member", "list"]).expect_success();
         server.stop();
@@ -66,8 +66,8 @@ fn a_configuration_file_starts_the_same_member_here_and_there() {
 fn a_signal_stops_the_server_in_order_and_ends_it() {
     let Some(_) = Programs::find(&["etcd"]) else { return };
     for (signal, number) in [(Signal::TERM, 15), (Signal::INT, 2)] {
-        let place = Place::new("signal");
-        let server = place.start(&ours("etcd"), &[]);
+        let slot = MemberSlot::new("signal");
+        let server = slot.start(&ours("etcd"), &[]);
         let (status, log) = server.end_with(signal);
         assert_eq!(status.signal(), Some(number), "{status}");
         for line in ["received signal; shutting down", "closing etcd server", "closed etcd server"] {
@@ -80,9 +80,9 @@ fn a_signal_stops_the_server_in_order_and_ends_it() {
 #[test]
 fn a_repeated_signal_does_not_cut_the_shutdown_short() {
     let Some(_) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("second");
-    let mut server = place.start(&ours("etcd"), &[]);
-    let mut client = TcpStream::connect(place.endpoint()).expect("the client port is bound");
+    let slot = MemberSlot::new("second");
+    let mut server = slot.start(&ours("etcd"), &[]);
+    let mut client = TcpStream::connect(slot.endpoint()).expect("the client port is bound");
     // The preface of HTTP/2, empty settings, and the headers of a put whose body never comes.
     client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").expect("the preface is taken");
     let path = b"/etcdserverpb.KV/Put";
@@ -109,8 +109,8 @@ fn a_repeated_signal_does_not_cut_the_shutdown_short() {
 #[test]
 fn user_signals_are_ignored() {
     let Some(_) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("user-signals");
-    let server = place.start(&ours("etcd"), &[]);
+    let slot = MemberSlot::new("user-signals");
+    let server = slot.start(&ours("etcd"), &[]);
     server.signal(Signal::USR1);
     server.signal(Signal::USR2);
     assert_eq!(server.stop().signal(), Some(15));
@@ -122,10 +122,10 @@ fn flags_are_taken_as_etcd_takes_them() {
     let outcome = programs.run("etcd", &["--no-such-flag"]);
     assert_eq!(outcome.code(), 2, "{outcome:?}");
     assert!(outcome.stderr.contains("flag provided but not defined: -no-such-flag"), "{outcome:?}");
-    let place = Place::new("flags");
-    let client = format!("--listen-client-urls=http://{}", place.endpoint());
+    let slot = MemberSlot::new("flags");
+    let client = format!("--listen-client-urls=http://{}", slot.endpoint());
     // The last one wins.
-    let server = place.start(
+    let server = slot.start(
         &ours("etcd"),
         &["--listen-client-urls=http://127.0.0.1:1", &client, "--auth-token=simple", "-max-wals", "3"],
     );
@@ -136,10 +136,10 @@ fn flags_are_taken_as_etcd_takes_them() {
 #[test]
 fn a_removed_member_exits_as_a_success_for_systemd() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7"]) else { return };
-    let (own, place) = (ours("etcd"), Place::new("removed"));
+    let (own, slot) = (ours("etcd"), MemberSlot::new("removed"));
     let flags = ["--strict-reconfig-check=false"];
     let mut cluster = Cluster::start("removed", &[own.as_path(); 3], &flags);
-    let path = place.path().join("notify");
+    let path = slot.path().join("notify");
     let manager = UnixDatagram::bind(&path).unwrap();
     manager.set_nonblocking(true).unwrap();
     let endpoint = format!("--endpoints={}", cluster.endpoint(0));

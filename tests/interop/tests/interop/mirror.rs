@@ -1,18 +1,18 @@
 //! `etcdctl make-mirror`: one cluster follows another.
 
-use interop::{Place, Programs, Server, ours};
+use interop::{MemberSlot, Programs, Server, ours};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// How long the mirror may lag.
 const LIMIT: Duration = Duration::from_secs(60);
 
-fn ctl(programs: &Programs, place: &Place, words: &[&str]) -> String {
-    programs.run("etcdctl-3.7", &[&["--endpoints", &place.endpoint()], words].concat()).expect_success()
+fn ctl(programs: &Programs, slot: &MemberSlot, words: &[&str]) -> String {
+    programs.run("etcdctl-3.7", &[&["--endpoints", &slot.endpoint()], words].concat()).expect_success()
 }
 
 /// Waits until `mirror` has the keys of `source` below `x/`, with `y/` in its place.
-fn wait_until_equal(programs: &Programs, source: &Place, mirror: &Place) {
+fn wait_until_equal(programs: &Programs, source: &MemberSlot, mirror: &MemberSlot) {
     let wanted = ctl(programs, source, &["get", "x/", "--prefix"]).replace("x/", "y/");
     let start = Instant::now();
     loop {
@@ -28,7 +28,7 @@ fn wait_until_equal(programs: &Programs, source: &Place, mirror: &Place) {
 #[test]
 fn a_mirror_follows_and_outlives_the_death_of_both_servers() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcd-3.7", "etcdctl-3.7"]) else { return };
-    let (source, mirror) = (Place::new("mirror-source"), Place::new("mirror"));
+    let (source, mirror) = (MemberSlot::new("mirror-source"), MemberSlot::new("mirror"));
     let go = programs.path("etcd-3.7");
     let (mut source_server, mut mirror_server) = (source.start(&ours("etcd"), &[]), mirror.start(&go, &[]));
     let put = |key: &str, value: &str| ctl(&programs, &source, &["put", key, value]);
@@ -63,17 +63,17 @@ fn a_mirror_follows_and_outlives_the_death_of_both_servers() {
 #[test]
 fn a_mirror_logs_in_again_at_both_servers() {
     let Some(programs) = Programs::find(&["etcdctl", "etcd-3.7", "etcdctl-3.7"]) else { return };
-    let places = [Place::new("mirror-users-source"), Place::new("mirror-users")];
-    let start = || places.each_ref().map(|place| place.start(&programs.path("etcd-3.7"), &[]));
-    let ctl = |place: &Place, words: &[&str]| {
-        ctl(&programs, place, &[&["--user=root:secret", "--command-timeout=60s"], words].concat())
+    let slots = [MemberSlot::new("mirror-users-source"), MemberSlot::new("mirror-users")];
+    let start = || slots.each_ref().map(|slot| slot.start(&programs.path("etcd-3.7"), &[]));
+    let ctl = |slot: &MemberSlot, words: &[&str]| {
+        ctl(&programs, slot, &[&["--user=root:secret", "--command-timeout=60s"], words].concat())
     };
     let servers = start();
-    for place in &places {
-        ctl(place, &["user", "add", "root:secret"]);
-        ctl(place, &["auth", "enable"]);
+    for slot in &slots {
+        ctl(slot, &["user", "add", "root:secret"]);
+        ctl(slot, &["auth", "enable"]);
     }
-    let [source, mirror] = &places;
+    let [source, mirror] = &slots;
     let mut command = Command::new(programs.path("etcdctl"));
     command.args(["--endpoints", &source.endpoint(), "--user=root:secret"]);
     command.args(["make-mirror", &mirror.endpoint(), "--dest-user=root", "--dest-password=secret"]);

@@ -1,6 +1,6 @@
 //! What operators' tools ask over HTTP: metrics, health, and the listeners that serve them.
 
-use interop::{Place, Programs, ours};
+use interop::{MemberSlot, Programs, ours};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -150,9 +150,9 @@ const EQUAL: &[&str] = &[
 
 /// The page of a member that was asked the same as any other one.
 fn page_after_work(programs: &Programs, server: &Path) -> String {
-    let place = Place::new("metrics");
-    let server = place.start(server, &["--metrics=extensive"]);
-    let endpoint = place.endpoint();
+    let slot = MemberSlot::new("metrics");
+    let server = slot.start(server, &["--metrics=extensive"]);
+    let endpoint = slot.endpoint();
     for question in ["calls", "admin"] {
         programs.probe(&[question, "--endpoint", &endpoint]);
     }
@@ -220,8 +220,8 @@ fn every_metric_of_etcd_is_there_with_its_type_labels_and_buckets() {
 fn the_metrics_of_older_releases_are_there_and_count() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.5"]) else { return };
     let [(own, own_growth), (go, go_growth)] = [ours("etcd"), programs.path("etcd-3.5")].map(|program| {
-        let place = Place::new("older-metrics");
-        let (server, endpoint) = (place.start(&program, &["--enable-v2"]), place.endpoint());
+        let slot = MemberSlot::new("older-metrics");
+        let (server, endpoint) = (slot.start(&program, &["--enable-v2"]), slot.endpoint());
         let before = parse(&get(&endpoint, "/metrics").body);
         send(&endpoint, "POST /v3/kv/range", &[], r#"{"key":"YQ=="}"#);
         for request in [
@@ -270,11 +270,11 @@ fn the_metrics_of_older_releases_are_there_and_count() {
 #[test]
 fn a_stream_with_an_oversized_request_counts_as_failed() {
     let Some(_) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("stream-failure");
-    let server = place.start(&ours("etcd"), &["--max-request-bytes=1000"]);
+    let slot = MemberSlot::new("stream-failure");
+    let server = slot.start(&ours("etcd"), &["--max-request-bytes=1000"]);
     let request = format!(r#"{{"create_request":{{"key":"{}"}}}}"#, "AAAA".repeat(180_000));
-    send(&place.endpoint(), "POST /v3/watch", &[], &request);
-    let page = get(&place.endpoint(), "/metrics").body;
+    send(&slot.endpoint(), "POST /v3/watch", &[], &request);
+    let page = get(&slot.endpoint(), "/metrics").body;
     assert!(page.contains("etcd_network_server_stream_failures_total{API=\"watch\",Type=\"receive\"} 1\n"));
     server.stop();
 }
@@ -312,12 +312,12 @@ const QUERIED: &[(&str, &[&str])] = &[
 #[test]
 fn the_queries_of_dashboards_and_alerts_find_their_series() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let place = Place::new("dashboard");
+    let slot = MemberSlot::new("dashboard");
     // As Prometheus is often given it: a port for metrics alone, and histograms of calls for the alerts.
-    let [metrics, monitoring] = [Place::new("port").endpoint(), Place::new("port").endpoint()];
+    let [metrics, monitoring] = [MemberSlot::new("port").endpoint(), MemberSlot::new("port").endpoint()];
     let urls = format!("--listen-metrics-urls=http://{metrics},http://{monitoring}");
-    let server = place.start(&ours("etcd"), &["--metrics=extensive", &urls]);
-    let endpoint = format!("--endpoints={}", place.endpoint());
+    let server = slot.start(&ours("etcd"), &["--metrics=extensive", &urls]);
+    let endpoint = format!("--endpoints={}", slot.endpoint());
     for number in 0..100 {
         programs.run("etcdctl", &[&endpoint, "put", "key", &number.to_string()]).expect_success();
     }
@@ -344,16 +344,16 @@ fn the_queries_of_dashboards_and_alerts_find_their_series() {
 #[test]
 fn profiles_are_served_if_asked_for_and_only_then() {
     let Some(_) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("profiles");
-    let server = place.start(&ours("etcd"), &[]);
-    assert_eq!(get(&place.endpoint(), "/debug/pprof/").status, "404");
+    let slot = MemberSlot::new("profiles");
+    let server = slot.start(&ours("etcd"), &[]);
+    assert_eq!(get(&slot.endpoint(), "/debug/pprof/").status, "404");
     server.stop();
-    let server = place.start(&ours("etcd"), &["--enable-pprof"]);
-    let index = get(&place.endpoint(), "/debug/pprof/");
+    let server = slot.start(&ours("etcd"), &["--enable-pprof"]);
+    let index = get(&slot.endpoint(), "/debug/pprof/");
     assert!(index.body.contains("goroutine") && index.body.contains("profile"), "{}", index.body);
-    let threads = get(&place.endpoint(), "/debug/pprof/goroutine?debug=1").body;
+    let threads = get(&slot.endpoint(), "/debug/pprof/goroutine?debug=1").body;
     assert!(threads.contains("thread wal:\n") && threads.contains("driver::wal_thread::"), "{threads}");
-    let profile = get(&place.endpoint(), "/debug/pprof/profile?seconds=1");
+    let profile = get(&slot.endpoint(), "/debug/pprof/profile?seconds=1");
     assert_eq!(profile.status, "200");
     assert_eq!(profile.headers["Content-Disposition"], "attachment; filename=\"profile\"");
     assert!(profile.body.starts_with('\u{1f}'), "it is compressed");
@@ -364,12 +364,12 @@ fn profiles_are_served_if_asked_for_and_only_then() {
 fn names_that_are_not_listed_are_refused_as_in_go() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7"]) else { return };
     let answers = [ours("etcd"), programs.path("etcd-3.7")].map(|server| {
-        let place = Place::new("hosts");
-        let server = place.start(&server, &["--host-whitelist=good,::1", "--cors=*"]);
+        let slot = MemberSlot::new("hosts");
+        let server = slot.start(&server, &["--host-whitelist=good,::1", "--cors=*"]);
         let mut answers = Vec::new();
         for host in ["good", "good:1", "bad", "localhost", "127.0.0.1", "[::1]:5", "[::1]", "GOOD", ""] {
             let host_line = format!("Host: {host}");
-            let answer = request(connect(&place.endpoint()), "/version", &[&host_line]);
+            let answer = request(connect(&slot.endpoint()), "/version", &[&host_line]);
             let headers: Vec<_> = answer.headers.keys().filter(|name| *name != "Date").cloned().collect();
             let sentence = answer.body.lines().nth(1).map(str::to_owned);
             answers.push((host, answer.status, headers, sentence));
@@ -386,10 +386,10 @@ fn names_that_are_not_listed_are_refused_as_in_go() {
 fn http_has_ports_of_its_own_if_it_is_given_some() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
     let outcomes = [ours("etcd"), programs.path("etcd-3.7")].map(|server| {
-        let (place, http) = (Place::new("split"), Place::new("port").endpoint());
-        let server = place.start(&server, &[&format!("--listen-client-http-urls=http://{http}")]);
+        let (slot, http) = (MemberSlot::new("split"), MemberSlot::new("port").endpoint());
+        let server = slot.start(&server, &[&format!("--listen-client-http-urls=http://{http}")]);
         let health = get(&http, "/health").body;
-        let mut refused = connect(&place.endpoint());
+        let mut refused = connect(&slot.endpoint());
         refused.write_all(b"GET /health HTTP/1.0\r\n\r\n").expect("the port is open");
         let mut answer = Vec::new();
         // A reset is a refusal as well.
@@ -400,7 +400,7 @@ fn http_has_ports_of_its_own_if_it_is_given_some() {
             let arguments = [&endpoint, "--dial-timeout=1s", "--command-timeout=2s", "put", "a", "b"];
             programs.run("etcdctl-3.7", &arguments).status.success()
         };
-        let outcome = (health, is_http, put(&place.endpoint()), put(&http));
+        let outcome = (health, is_http, put(&slot.endpoint()), put(&http));
         server.stop();
         outcome
     });
@@ -413,13 +413,13 @@ fn http_has_ports_of_its_own_if_it_is_given_some() {
 fn clients_come_over_a_socket_file_too() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
     for server in [ours("etcd"), programs.path("etcd-3.7")] {
-        let place = Place::new("socket");
+        let slot = MemberSlot::new("socket");
         // As in etcd's own tests: the file is named like a host and lies in the working directory.
-        let (name, http) = ("localhost:4001", format!("http://{}", place.endpoint()));
+        let (name, http) = ("localhost:4001", format!("http://{}", slot.endpoint()));
         let urls = format!("--listen-client-urls=unix://{name},{http}");
-        let socket = place.path().join(name);
+        let socket = slot.path().join(name);
         for _ in 0..2 {
-            let server = place.start(&server, &[&urls]);
+            let server = slot.start(&server, &[&urls]);
             let connection = UnixStream::connect(&socket).expect("the socket is there");
             let health = request(connection, "/health", &["Host: localhost"]);
             assert_eq!(health.body, "{\"health\":\"true\",\"reason\":\"\"}");

@@ -1,14 +1,14 @@
 //! Client libraries of other people, in other languages.
 
-use interop::{Authority, Place, Programs, ours};
+use interop::{Authority, MemberSlot, Programs, ours};
 
 #[test]
 fn the_python_client_works() {
     let Some(programs) = Programs::find(&["etcd", "python"]) else { return };
-    let place = Place::new("python");
-    let server = place.start(&ours("etcd"), &[]);
+    let slot = MemberSlot::new("python");
+    let server = slot.start(&ours("etcd"), &[]);
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/python/tour.py");
-    assert_eq!(programs.run("python", &[script, &place.endpoint()]).expect_success(), "done\n");
+    assert_eq!(programs.run("python", &[script, &slot.endpoint()]).expect_success(), "done\n");
     server.stop();
 }
 
@@ -45,10 +45,10 @@ fn the_node_client_etcd3_logs_in_over_tls() {
 /// Runs a program behind whose arguments stand an endpoint, the certificate of an authority, a user and the password.
 fn log_in(name: &str, arguments: &[&str]) {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", name]) else { return };
-    let place = Place::new(name);
-    let authority = Authority::new(place.path(), name);
+    let slot = MemberSlot::new(name);
+    let authority = Authority::new(slot.path(), name);
     let shown = authority.sign("server", &["127.0.0.1", "localhost"], 1);
-    let url = format!("https://{}", place.endpoint());
+    let url = format!("https://{}", slot.endpoint());
     let flags = [
         format!("--cert-file={}", shown.certificate),
         format!("--key-file={}", shown.key),
@@ -56,7 +56,7 @@ fn log_in(name: &str, arguments: &[&str]) {
         format!("--advertise-client-urls={url}"),
         "--bcrypt-cost=4".to_owned(),
     ];
-    let server = place.start(&ours("etcd"), &flags.each_ref().map(String::as_str));
+    let server = slot.start(&ours("etcd"), &flags.each_ref().map(String::as_str));
     let identity = [format!("--endpoints={url}"), format!("--cacert={}", authority.file())];
     for command in
         [&["user", "add", "root:secret"][..], &["user", "grant-role", "root", "root"], &["auth", "enable"]]
@@ -65,7 +65,7 @@ fn log_in(name: &str, arguments: &[&str]) {
             .run("etcdctl", &[&identity.each_ref().map(String::as_str), command].concat())
             .expect_success();
     }
-    let credentials = [&place.endpoint(), &authority.file(), "root", "secret"];
+    let credentials = [&slot.endpoint(), &authority.file(), "root", "secret"];
     assert_eq!(programs.run(name, &[arguments, &credentials].concat()).expect_success(), "done\n");
     server.stop();
 }
@@ -73,8 +73,8 @@ fn log_in(name: &str, arguments: &[&str]) {
 /// Runs a program that needs an endpoint and says "done" when all is well.
 fn tour(name: &str) {
     let Some(programs) = Programs::find(&["etcd", name]) else { return };
-    let place = Place::new(name);
-    let server = place.start(&ours("etcd"), &[]);
-    assert_eq!(programs.run(name, &[&place.endpoint()]).expect_success(), "done\n");
+    let slot = MemberSlot::new(name);
+    let server = slot.start(&ours("etcd"), &[]);
+    assert_eq!(programs.run(name, &[&slot.endpoint()]).expect_success(), "done\n");
     server.stop();
 }

@@ -29,7 +29,7 @@ fn a_snapshot_counts_in_the_peer_bytes_as_in_go() {
     for program in [ours("etcd"), programs.path("etcd-3.7")] {
         let flags = ["--snapshot-count=5", "--snapshot-catchup-entries=1"];
         let mut cluster = Cluster::start("peer-bytes", &[&program], &flags);
-        let (leader, learner) = (cluster.endpoint(0), cluster.add_place("peer-bytes"));
+        let (leader, learner) = (cluster.endpoint(0), cluster.add_slot("peer-bytes"));
         let put = ["--endpoints", &leader, "put", "large"];
         programs.run_with_input("etcdctl", &put, &noise(1, VALUE_BYTES * 14 / 10)).expect_success();
         for _ in 0..15 {

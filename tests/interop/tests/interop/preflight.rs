@@ -1,7 +1,7 @@
 //! `etcdutl preflight`: says no when it is no, and yes with the steps for just this cluster.
 
 use crate::curl::curl;
-use interop::{Authority, Cluster, Outcome, Place, Programs, Release, Scratch, contents, ours};
+use interop::{Authority, Cluster, MemberSlot, Outcome, Programs, Release, Scratch, contents, ours};
 
 fn check(outcome: &Outcome, code: i32, texts: &[&str]) {
     assert_eq!(outcome.code(), code, "{outcome:?}");
@@ -30,9 +30,9 @@ fn a_cluster_is_told_whether_and_how_it_can_be_switched_over() {
 fn a_cluster_with_users_answers_whoever_logs_in() {
     let Some(programs) = Programs::find(&["etcd", "etcdutl", "etcd-3.7", "etcdctl-3.7"]) else { return };
     for program in [ours("etcd"), programs.path("etcd-3.7")] {
-        let place = Place::new("preflight-users");
-        let server = place.start(&program, &[]);
-        let endpoint = format!("--endpoints={}", place.endpoint());
+        let slot = MemberSlot::new("preflight-users");
+        let server = slot.start(&program, &[]);
+        let endpoint = format!("--endpoints={}", slot.endpoint());
         for words in [&["user", "add", "root:secret"][..], &["auth", "enable"]] {
             programs.run("etcdctl-3.7", &[&[endpoint.as_str()], words].concat()).expect_success();
         }
@@ -57,9 +57,9 @@ fn a_cluster_with_users_answers_whoever_logs_in() {
 fn a_request_has_a_warning_exactly_if_the_migration_makes_it_fail() {
     let Some(programs) = Programs::find(&["etcd", "etcdutl", "etcdctl-3.7"]) else { return };
     for release in Release::selected() {
-        let place = Place::new("preflight-clients");
+        let slot = MemberSlot::new("preflight-clients");
         let flags = ["--bcrypt-cost=4", "--heartbeat-interval=30", "--election-timeout=300"];
-        let (server, endpoint) = (place.start(&programs.path(&release.name), &flags), place.endpoint());
+        let (server, endpoint) = (slot.start(&programs.path(&release.name), &flags), slot.endpoint());
         let has_version = || !curl(&format!("{endpoint}/version")).contains("not_decided");
         crate::backup::fixture::wait_until("the cluster has a version", has_version);
         let preflight =
@@ -74,11 +74,11 @@ fn a_request_has_a_warning_exactly_if_the_migration_makes_it_fail() {
         assert!(live.contains("loses read permission"), "{live}");
         let served_by_go = served_requests(&endpoint);
         server.stop();
-        let stopped = preflight(&[&format!("--data-dir={}", place.data().display())]);
+        let stopped = preflight(&[&format!("--data-dir={}", slot.data().display())]);
         assert_eq!(stopped.contains("Patroni"), release.minor < 7, "{stopped}");
 
         let hold = format!("--hold-cluster-version=3.{}", release.minor);
-        let _server = place.start(&ours("etcd"), &[&hold]);
+        let _server = slot.start(&ours("etcd"), &[&hold]);
         for ((warning, before), (_, after)) in served_by_go.into_iter().zip(served_requests(&endpoint)) {
             assert!(!after, "oxetcd serves the request of {warning:?}");
             assert_eq!(live.contains(warning), before, "{release}: {warning:?} in {live}");
@@ -114,11 +114,11 @@ fn served_requests(endpoint: &str) -> [(&'static str, bool); 10] {
 #[test]
 fn a_member_without_space_is_not_exchanged() {
     let Some(programs) = Programs::find(&["etcd", "etcdutl", "etcdctl-3.7"]) else { return };
-    let place = Place::new("preflight-full");
-    let server = place.start(&ours("etcd"), &["--quota-backend-bytes=1"]);
-    let endpoint = format!("--endpoints={}", place.endpoint());
+    let slot = MemberSlot::new("preflight-full");
+    let server = slot.start(&ours("etcd"), &["--quota-backend-bytes=1"]);
+    let endpoint = format!("--endpoints={}", slot.endpoint());
     assert_ne!(programs.run("etcdctl-3.7", &[&endpoint, "put", "k", "v"]).code(), 0);
-    let data = format!("--data-dir={}", place.data().display());
+    let data = format!("--data-dir={}", slot.data().display());
     check(&programs.run("etcdutl", &["preflight", &endpoint]), 1, &["NO    alarm NOSPACE of m1"]);
     let in_use = programs.run("etcdutl", &["preflight", &data]);
     assert!(in_use.code() == 1 && in_use.stderr.contains("in use by another process"), "{in_use:?}");
@@ -136,21 +136,21 @@ fn v2_keys_in_the_wal_or_a_snapshot_are_reported_and_kept() {
         (&["set", "k", "v"], "--snapshot-count=1000", "the WAL has writes to the v2 store"),
         (&["set", "k", "v"], "--snapshot-count=1", "the snapshot has v2 keys"),
     ] {
-        let place = Place::new("preflight-v2");
-        let server = place.start(&programs.path("etcd-3.5"), &["--enable-v2", flag]);
-        let endpoint = format!("--endpoints=http://{}", place.endpoint());
+        let slot = MemberSlot::new("preflight-v2");
+        let server = slot.start(&programs.path("etcd-3.5"), &["--enable-v2", flag]);
+        let endpoint = format!("--endpoints=http://{}", slot.endpoint());
         let mut v2 = std::process::Command::new(programs.path("etcdctl-3.5"));
         programs.run_command(v2.env("ETCDCTL_API", "2").arg(&endpoint).args(request)).expect_success();
         programs.run("etcdctl-3.5", &[&endpoint, "put", "k", "v"]).expect_success();
         check(&programs.run("etcdutl", &["preflight", &endpoint]), 0, &["m1 enables the v2 API"]);
         server.stop();
-        let data = format!("--data-dir={}", place.data().display());
+        let data = format!("--data-dir={}", slot.data().display());
         check(&programs.run("etcdutl", &["preflight", &data]), 0, &[finding]);
         assert_eq!(
             programs.run("etcdutl", &["check", "v2store", &data]).code(),
             i32::from(request[0] == "set")
         );
-        let _server = place.start(&ours("etcd"), &["--enable-v2"]);
+        let _server = slot.start(&ours("etcd"), &["--enable-v2"]);
         let mut v2 = std::process::Command::new(programs.path("etcdctl-3.5"));
         let keys = programs.run_command(v2.env("ETCDCTL_API", "2").args([&endpoint, "ls"])).expect_success();
         assert_eq!(keys.contains("/k"), request[0] == "set", "{keys}");
@@ -167,7 +167,7 @@ fn an_approved_member_starts_and_rejoins() {
         let signed = ca.sign(name, &[host], 1);
         format!("--peer-cert-file={} --peer-key-file={}", signed.certificate, signed.key)
     };
-    let (go, mut cluster) = (programs.path("etcd-3.7"), Cluster::with_places("preflight-rejoin", 3, &[]));
+    let (go, mut cluster) = (programs.path("etcd-3.7"), Cluster::with_slots("preflight-rejoin", 3, &[]));
     let tls = format!(
         "{} --peer-trusted-ca-file={} --peer-client-cert-auth",
         pair(&ca, "peer", "127.0.0.1"),
@@ -184,7 +184,7 @@ fn an_approved_member_starts_and_rejoins() {
     });
     let words = flags.each_ref().map(|flags| flags.split(' ').collect::<Vec<_>>());
     cluster.begin(&words.each_ref().map(|words| (&go, &words[..])));
-    let stranger = Place::new("preflight-stranger");
+    let stranger = MemberSlot::new("preflight-stranger");
     stranger.start(&ours("etcd"), &[]).stop();
     let harmless = [
         &*pair(&ca, "renewed", "127.0.0.1"),

@@ -1,7 +1,7 @@
 //! The queries of the Grafana dashboard and of the alert rules, on a real Prometheus that scrapes three members.
 
 use crate::clusters::ask;
-use interop::{Cluster, Place, Programs, Server, ours};
+use interop::{Cluster, MemberSlot, Programs, Server, ours};
 use serde_json::{Value, json};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -10,15 +10,14 @@ const DASHBOARD: &str = include_str!("../../../../packaging/helm/oxetcd/files/da
 const ALERTS: &str = include_str!("../../../../packaging/helm/oxetcd/files/alerts.yaml");
 
 /// The only pod of a StatefulSet, and a file server in place of the API server.
-fn start_pod(place: &Place) -> [Server; 2] {
+fn start_pod(slot: &MemberSlot) -> [Server; 2] {
     // With data, it looks up no sibling.
-    place
-        .start(
-            &ours("etcd"),
-            &["--name=etcd-0", &format!("--initial-cluster=etcd-0=http://{}", place.peer())],
-        )
-        .stop();
-    let (api, [port]) = (place.path().join("api"), interop::free_ports());
+    slot.start(
+        &ours("etcd"),
+        &["--name=etcd-0", &format!("--initial-cluster=etcd-0=http://{}", slot.peer())],
+    )
+    .stop();
+    let (api, [port]) = (slot.path().join("api"), interop::free_ports());
     let sets = api.join("apis/apps/v1/namespaces/test/statefulsets");
     std::fs::create_dir_all(&sets).expect("the scratch directory is writable");
     let set = json!({"kind": "StatefulSet", "metadata": {}, "spec": {"replicas": 1}});
@@ -40,39 +39,39 @@ fn start_pod(place: &Place) -> [Server; 2] {
         "--initial-advertise-peer-urls=http://etcd-0.headless.test:2380",
         &format!("--stateful-set-token-dir={}", api.display()),
     ];
-    let mut pod = place.command(&ours("etcd"), &flags);
+    let mut pod = slot.command(&ours("etcd"), &flags);
     pod.env("KUBERNETES_SERVICE_HOST", "127.0.0.1").env("KUBERNETES_SERVICE_PORT", port.to_string());
-    [Server::spawn(openssl, &api), Server::start(pod, place.path())]
+    [Server::spawn(openssl, &api), Server::start(pod, slot.path())]
 }
 
 #[test]
 fn every_query_of_the_dashboard_and_every_metric_of_the_alerts_has_data() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7", "prometheus"]) else { return };
-    let (etcd, place, waiting) = (ours("etcd"), Place::new("prometheus"), Place::new("prometheus-waiting"));
-    let backup = format!("--backup-url=file://{}", place.path().join("archive").display());
-    let mut cluster = Cluster::with_places("prometheus", 3, &["--auto-maintenance"]);
+    let (etcd, slot, waiting) =
+        (ours("etcd"), MemberSlot::new("prometheus"), MemberSlot::new("prometheus-waiting"));
+    let backup = format!("--backup-url=file://{}", slot.path().join("archive").display());
+    let mut cluster = Cluster::with_slots("prometheus", 3, &["--auto-maintenance"]);
     cluster.begin(&[(&etcd, &[backup.as_str()][..]); 3]);
     let flags = [
         "--auto-rejoin",
-        &format!("--initial-cluster=m1=http://{},m2=http://{}", waiting.peer(), place.peer()),
+        &format!("--initial-cluster=m1=http://{},m2=http://{}", waiting.peer(), slot.peer()),
         &format!("--listen-metrics-urls=http://{}", waiting.endpoint()),
     ];
     let _without_data = Server::spawn(waiting.command(&etcd, &flags), waiting.path());
-    let second = Place::new("prometheus-standby");
+    let second = MemberSlot::new("prometheus-standby");
     let _standby = second.start(&etcd, &[&backup.replace("--backup-url", "--standby-url")]);
 
-    let pod = Place::new("prometheus-pod");
+    let pod = MemberSlot::new("prometheus-pod");
     let _pod_and_api = start_pod(&pod);
 
     let others = [waiting.endpoint(), second.endpoint(), pod.endpoint()];
     let targets = Vec::from_iter((0..3).map(|index| cluster.endpoint(index)).chain(others));
     let job = json!({"job_name": "etcd", "scrape_interval": "1s", "static_configs": [{"targets": targets}]});
-    std::fs::write(place.path().join("prometheus.yml"), json!({"scrape_configs": [job]}).to_string())
-        .unwrap();
+    std::fs::write(slot.path().join("prometheus.yml"), json!({"scrape_configs": [job]}).to_string()).unwrap();
     let mut command = Command::new(programs.path("prometheus"));
-    command.current_dir(place.path()).args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"]);
-    command.arg(format!("--web.listen-address={}", place.endpoint()));
-    let mut prometheus = Server::spawn(command, place.path());
+    command.current_dir(slot.path()).args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"]);
+    command.arg(format!("--web.listen-address={}", slot.endpoint()));
+    let mut prometheus = Server::spawn(command, slot.path());
     prometheus.wait_for("Server is ready to receive web requests");
 
     let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
@@ -99,7 +98,7 @@ fn every_query_of_the_dashboard_and_every_metric_of_the_alerts_has_data() {
                 "-s",
                 "--data-urlencode",
                 &format!("query={query}"),
-                &format!("{}/api/v1/query", place.endpoint()),
+                &format!("{}/api/v1/query", slot.endpoint()),
             ]);
             let response: Value =
                 serde_json::from_str(&programs.run_command(&mut curl).expect_success()).unwrap();

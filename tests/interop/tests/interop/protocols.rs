@@ -2,24 +2,24 @@
 
 use std::process::Command;
 
-use interop::{Authority, Certificate, Place, Programs, Server, free_ports};
+use interop::{Authority, Certificate, MemberSlot, Programs, Server, free_ports};
 
 const PROGRAMS: &[&str] = &["etcd", "etcd-3.7", "etcdctl-3.7", "protocols"];
 
 /// A member that requires client certificates.
 struct Site {
     _member: Server,
-    place: Place,
+    slot: MemberSlot,
     ca: String,
     pair: Certificate,
 }
 
 impl Site {
     fn start(programs: &Programs, program: &str, extra: &[&str]) -> Self {
-        let place = Place::new("protocols");
-        let ca = Authority::new(place.path(), "ca");
+        let slot = MemberSlot::new("protocols");
+        let ca = Authority::new(slot.path(), "ca");
         let pair = ca.sign("member", &["127.0.0.1"], 1);
-        let mut command = place.command(&programs.path(program), extra);
+        let mut command = slot.command(&programs.path(program), extra);
         command.args([
             "--cert-file",
             &pair.certificate,
@@ -29,9 +29,9 @@ impl Site {
             &ca.file(),
         ]);
         command.args(
-            ["listen", "advertise"].map(|flag| format!("--{flag}-client-urls=https://{}", place.endpoint())),
+            ["listen", "advertise"].map(|flag| format!("--{flag}-client-urls=https://{}", slot.endpoint())),
         );
-        Self { _member: Server::start(command, place.path()), place, ca: ca.file(), pair }
+        Self { _member: Server::start(command, slot.path()), slot, ca: ca.file(), pair }
     }
 
     fn probe(&self, programs: &Programs, kind: &str, address: &str) -> String {
@@ -58,9 +58,9 @@ fn every_listener_serves_what_gos_does() {
         let shared = Site::start(&programs, program, &[&format!("--listen-metrics-urls=https://{metrics}")]);
         let split = Site::start(&programs, program, &[&format!("--listen-client-http-urls=https://{http}")]);
         [
-            (&shared, shared.place.endpoint()),
+            (&shared, shared.slot.endpoint()),
             (&shared, metrics),
-            (&split, split.place.endpoint()),
+            (&split, split.slot.endpoint()),
             (&split, http),
         ]
         .map(|(site, address)| site.probe(&programs, "alpn", &address))
@@ -81,10 +81,10 @@ fn any_server_name_is_accepted() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     for (program, retries) in [("etcd", "7 retries\n"), ("etcd-3.7", "0 retries\n")] {
         let mut site = Site::start(&programs, program, &[]);
-        let address = site.place.endpoint();
+        let address = site.slot.endpoint();
         assert_eq!(site.probe(&programs, "sni", &address), retries);
         // With the name of the trusted CA, so that the client sends its certificate.
-        let elsewhere = Place::new("protocols-stranger");
+        let elsewhere = MemberSlot::new("protocols-stranger");
         site.pair = Authority::new(elsewhere.path(), "ca").sign("stranger", &[], 1);
         assert_eq!(
             programs.run("protocols", &["sni", &address, &site.pair.certificate, &site.pair.key]).code(),
@@ -101,7 +101,7 @@ fn haproxy_forwards_grpc_and_http() {
         return interop::skip("haproxy is not installed");
     };
     let site = Site::start(&programs, "etcd", &[]);
-    let (directory, ca, member) = (site.place.path(), &site.ca, site.place.endpoint());
+    let (directory, ca, member) = (site.slot.path(), &site.ca, site.slot.endpoint());
     let pair = [&site.pair.certificate, &site.pair.key].map(|path| std::fs::read(path).unwrap());
     std::fs::write(directory.join("pair.pem"), pair.concat()).unwrap();
     let fronts: [_; 3] = addresses();
@@ -145,12 +145,11 @@ fn haproxy_forwards_grpc_and_http() {
 #[test]
 fn the_grpc_proxy_serves_both_protocols() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (place, [listen, metrics]) = (Place::new("protocols-proxy"), addresses());
-    let _member = place.start(&programs.path("etcd"), &[]);
-    let Certificate { certificate, key } =
-        Authority::new(place.path(), "ca").sign("proxy", &["127.0.0.1"], 1);
+    let (slot, [listen, metrics]) = (MemberSlot::new("protocols-proxy"), addresses());
+    let _member = slot.start(&programs.path("etcd"), &[]);
+    let Certificate { certificate, key } = Authority::new(slot.path(), "ca").sign("proxy", &["127.0.0.1"], 1);
     let mut command = Command::new(programs.path("etcd"));
-    command.args(["grpc-proxy", "start", "--endpoints", &place.endpoint(), "--listen-addr", &listen]);
+    command.args(["grpc-proxy", "start", "--endpoints", &slot.endpoint(), "--listen-addr", &listen]);
     command.args([
         "--metrics-addr",
         &format!("https://{metrics}"),
@@ -159,7 +158,7 @@ fn the_grpc_proxy_serves_both_protocols() {
         "--key-file",
         &key,
     ]);
-    let mut proxy = Server::spawn(command, place.path());
+    let mut proxy = Server::spawn(command, slot.path());
     proxy.wait_for("started gRPC proxy");
     let probe =
         |address: &str| programs.run("protocols", &["alpn", address, &certificate, &key]).expect_success();
@@ -177,8 +176,8 @@ fn leftover_tls_flags_do_not_prevent_a_start_without_tls() {
         "--peer-trusted-ca-file=/dev/null",
     ];
     for program in ["etcd-3.7", "etcd"] {
-        let place = Place::new("protocols-leftovers");
-        let _member = place.start(&programs.path(program), &flags);
-        programs.run("etcdctl-3.7", &["--endpoints", &place.endpoint(), "get", "a"]).expect_success();
+        let slot = MemberSlot::new("protocols-leftovers");
+        let _member = slot.start(&programs.path(program), &flags);
+        programs.run("etcdctl-3.7", &["--endpoints", &slot.endpoint(), "get", "a"]).expect_success();
     }
 }

@@ -1,7 +1,7 @@
 //! The proxies in operation: signals in a container, metrics, and cached keys whose lease ends.
 
 use crate::monitoring::get;
-use interop::{Place, Programs, Server, skip};
+use interop::{MemberSlot, Programs, Server, skip};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
 use std::fs;
@@ -25,7 +25,7 @@ fn wait_until<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-fn proxy(programs: &Programs, program: &str, kind: &str, member: &Place, door: &Place) -> Command {
+fn proxy(programs: &Programs, program: &str, kind: &str, member: &MemberSlot, door: &MemberSlot) -> Command {
     let mut command = Command::new(programs.path(program));
     command.args([kind, "start", "--endpoints", &member.endpoint(), "--listen-addr", &door.endpoint()]);
     if kind == "grpc-proxy" {
@@ -34,14 +34,14 @@ fn proxy(programs: &Programs, program: &str, kind: &str, member: &Place, door: &
     command
 }
 
-fn start_grpc_proxy(programs: &Programs, program: &str, member: &Place, door: &Place) -> Server {
+fn start_grpc_proxy(programs: &Programs, program: &str, member: &MemberSlot, door: &MemberSlot) -> Server {
     let mut server = Server::spawn(proxy(programs, program, "grpc-proxy", member, door), door.path());
     server.wait_for(STARTED);
     server
 }
 
-fn ctl(programs: &Programs, place: &Place, line: &str) -> String {
-    let endpoint = place.endpoint();
+fn ctl(programs: &Programs, slot: &MemberSlot, line: &str) -> String {
+    let endpoint = slot.endpoint();
     let arguments: Vec<&str> = ["--endpoints", &endpoint].into_iter().chain(line.split(' ')).collect();
     programs.run("etcdctl-3.7", &arguments).expect_success()
 }
@@ -49,7 +49,7 @@ fn ctl(programs: &Programs, place: &Place, line: &str) -> String {
 /// Runs `command` as PID 1, sends it `signal` after `wait`, and expects the exit code `expected`.
 fn check_exits<T>(
     command: &Command,
-    door: &Place,
+    door: &MemberSlot,
     (signal, expected): (Signal, i32),
     wait: impl FnOnce(&mut Server) -> T,
 ) {
@@ -75,7 +75,7 @@ fn each_proxy_exits_on_a_signal_as_pid_1_also_while_it_starts() {
     if !probe.is_ok_and(|output| output.status.success()) {
         return skip("PID namespaces and a kernel that lists children are needed");
     }
-    let (member, door) = (Place::new("pid-1-member"), Place::new("pid-1-proxy"));
+    let (member, door) = (MemberSlot::new("pid-1-member"), MemberSlot::new("pid-1-proxy"));
     let _member = member.start(&programs.path("etcd"), FAST);
     let v2_proxy = |peer: String| {
         let _ = fs::remove_dir_all(door.data());
@@ -109,10 +109,10 @@ fn each_proxy_exits_on_a_signal_as_pid_1_also_while_it_starts() {
 #[test]
 fn the_grpc_proxy_has_the_process_and_rpc_series_of_go() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
-    let member = Place::new("proxy-metrics-member");
+    let member = MemberSlot::new("proxy-metrics-member");
     let _member = member.start(&programs.path("etcd"), FAST);
     let [ours, go] = ["etcd", "etcd-3.7"].map(|program| {
-        let door = Place::new("proxy-metrics");
+        let door = MemberSlot::new("proxy-metrics");
         let _proxy = start_grpc_proxy(&programs, program, &member, &door);
         for line in ["put k v", "put k w", "get k", "member list"] {
             ctl(&programs, &door, line);
@@ -135,13 +135,13 @@ fn the_grpc_proxy_has_the_process_and_rpc_series_of_go() {
 #[test]
 fn the_cache_has_no_trace_of_a_lease_that_has_ended() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7"]) else { return };
-    let (member, door) = (Place::new("proxy-lease-member"), Place::new("proxy-lease"));
+    let (member, door) = (MemberSlot::new("proxy-lease-member"), MemberSlot::new("proxy-lease"));
     let _member = member.start(&programs.path("etcd"), FAST);
     let _proxy = start_grpc_proxy(&programs, "etcd", &member, &door);
     ctl(&programs, &door, "put a lasting");
     let reads = ["b", "a z", "a z --keys-only", "a z --count-only", "a z --limit=1", "a z --max-mod-rev=2"];
     let read_all =
-        |place| reads.map(|read| ctl(&programs, place, &format!("get {read} --consistency=s -w=fields")));
+        |slot| reads.map(|read| ctl(&programs, slot, &format!("get {read} --consistency=s -w=fields")));
     for (ttl, is_revoked) in [(600, true), (3, false)] {
         let granted = ctl(&programs, &member, &format!("lease grant {ttl}"));
         let lease = granted.split(' ').nth(1).unwrap();

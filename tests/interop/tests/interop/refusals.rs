@@ -1,6 +1,6 @@
 //! What cannot be served is refused: one line that says which and why, status 1, nothing touched.
 
-use interop::{Outcome, Place, Programs, Server, contents, ours, skip};
+use interop::{MemberSlot, Outcome, Programs, Server, contents, ours, skip};
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
@@ -27,28 +27,28 @@ fn check_refused(programs: &Programs, mut command: Command, reasons: &[&str]) {
     }
 }
 
-/// As [`check_refused`] for the directory of `place`, of which nothing may be touched.
+/// As [`check_refused`] for the directory of `slot`, of which nothing may be touched.
 #[track_caller]
-fn check_untouched(programs: &Programs, place: &Place, reason: &str) {
-    let before = contents(&place.data());
-    let data = place.data();
+fn check_untouched(programs: &Programs, slot: &MemberSlot, reason: &str) {
+    let before = contents(&slot.data());
+    let data = slot.data();
     check_refused(
         programs,
-        place.command(&ours("etcd"), &[]),
+        slot.command(&ours("etcd"), &[]),
         &[reason, data.to_str().expect("the path is text")],
     );
-    assert!(contents(&place.data()) == before, "{reason}: something was touched");
+    assert!(contents(&slot.data()) == before, "{reason}: something was touched");
 }
 
 #[test]
 fn a_directory_in_use_is_waited_for_unless_the_port_is_in_use_too() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7"]) else { return };
-    let place = Place::new("in-use");
-    let elsewhere = Place::new("in-use-elsewhere");
+    let slot = MemberSlot::new("in-use");
+    let elsewhere = MemberSlot::new("in-use-elsewhere");
     for program in [programs.path("etcd-3.7"), ours("etcd")] {
-        let server = place.start(&program, &[]);
-        let command = elsewhere.command_on(&ours("etcd"), &place.data(), &[]);
-        check_refused(&programs, place.command(&ours("etcd"), &[]), &["address already in use"]);
+        let server = slot.start(&program, &[]);
+        let command = elsewhere.command_on(&ours("etcd"), &slot.data(), &[]);
+        check_refused(&programs, slot.command(&ours("etcd"), &[]), &["address already in use"]);
         let mut successor = Server::spawn(command, elsewhere.path());
         successor.wait_for("db file is flocked by another process");
         server.stop();
@@ -61,24 +61,23 @@ fn a_directory_in_use_is_waited_for_unless_the_port_is_in_use_too() {
 fn a_port_in_use_is_refused_before_a_directory_is_made() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
     for is_client in [true, false] {
-        let place = Place::new("port");
-        let address = if is_client { place.endpoint() } else { place.peer() };
+        let slot = MemberSlot::new("port");
+        let address = if is_client { slot.endpoint() } else { slot.peer() };
         let _taken = TcpListener::bind(&address).expect("the port is free until now");
         let reason = format!("listen tcp {address}: bind: address already in use");
-        check_refused(&programs, place.command(&ours("etcd"), &[]), &[&reason]);
-        assert!(!place.data().exists(), "a data directory was made");
+        check_refused(&programs, slot.command(&ours("etcd"), &[]), &[&reason]);
+        assert!(!slot.data().exists(), "a data directory was made");
     }
 }
 
 #[test]
 fn a_directory_without_permission_is_refused() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("permission");
-    let (data, mode) =
-        (place.path().join("locked/data"), std::os::unix::fs::PermissionsExt::from_mode(0o500));
-    std::fs::create_dir(place.path().join("locked")).expect("a directory can be made");
-    std::fs::set_permissions(place.path().join("locked"), mode).expect("its mode can be set");
-    let mut command = place.command_on(&ours("etcd"), &data, &[]);
+    let slot = MemberSlot::new("permission");
+    let (data, mode) = (slot.path().join("locked/data"), std::os::unix::fs::PermissionsExt::from_mode(0o500));
+    std::fs::create_dir(slot.path().join("locked")).expect("a directory can be made");
+    std::fs::set_permissions(slot.path().join("locked"), mode).expect("its mode can be set");
+    let mut command = slot.command_on(&ours("etcd"), &data, &[]);
     if rustix::process::getuid().is_root() {
         // Without this capability, file modes apply to root too.
         let server = std::mem::replace(&mut command, Command::new("setpriv"));
@@ -92,8 +91,8 @@ fn a_directory_without_permission_is_refused() {
 #[test]
 fn a_full_disk_is_refused_and_a_disk_that_fills_up_stops_the_member_without_loss() {
     let Some(programs) = Programs::find(&["etcd", "probe", "etcdctl-3.7"]) else { return };
-    let place = Place::new("full");
-    let mount = place.path().join("disk");
+    let slot = MemberSlot::new("full");
+    let mount = slot.path().join("disk");
     std::fs::create_dir(&mount).expect("a directory can be made");
     let mounted = |size: &str| {
         let arguments = ["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"];
@@ -104,13 +103,13 @@ fn a_full_disk_is_refused_and_a_disk_that_fills_up_stops_the_member_without_loss
     }
     let unmount = Unmount(&mount);
     let data = mount.join("data");
-    check_refused(&programs, place.command_on(&ours("etcd"), &data, &[]), &["no space left on device"]);
+    check_refused(&programs, slot.command_on(&ours("etcd"), &data, &[]), &["no space left on device"]);
     drop(unmount);
 
     assert!(mounted("80m"));
     let _unmount = Unmount(&mount);
-    let mut server = Server::start(place.command_on(&ours("etcd"), &data, &[]), place.path());
-    let endpoint = format!("--endpoints={}", place.endpoint());
+    let mut server = Server::start(slot.command_on(&ours("etcd"), &data, &[]), slot.path());
+    let endpoint = format!("--endpoints={}", slot.endpoint());
     let value = "v".repeat(1 << 20);
     let mut acknowledged = 0;
     while programs
@@ -128,7 +127,7 @@ fn a_full_disk_is_refused_and_a_disk_that_fills_up_stops_the_member_without_loss
     // More room: everything acknowledged is there.
     let remount = ["-o", "remount,size=400m"];
     assert!(Command::new("mount").args(remount).arg(&mount).status().is_ok_and(|status| status.success()));
-    let server = Server::start(place.command_on(&ours("etcd"), &data, &[]), place.path());
+    let server = Server::start(slot.command_on(&ours("etcd"), &data, &[]), slot.path());
     let outcome = programs.run("etcdctl-3.7", &[&endpoint, "get", "k", "--prefix", "--keys-only"]);
     let keys = outcome.expect_success();
     for number in 0..acknowledged {
@@ -149,33 +148,32 @@ impl Drop for Unmount<'_> {
 #[test]
 fn a_damaged_file_is_refused_with_its_name() {
     let Some(programs) = Programs::find(&["etcd", "probe", "etcdctl-3.7", "etcdutl-3.7"]) else { return };
-    let place = Place::new("damage");
+    let slot = MemberSlot::new("damage");
     // Restored, so that its WAL cannot repair it.
-    let (server, backup) =
-        (place.start(&ours("etcd"), &[]), place.path().join("backup").display().to_string());
+    let (server, backup) = (slot.start(&ours("etcd"), &[]), slot.path().join("backup").display().to_string());
     programs
-        .run("etcdctl-3.7", &["--endpoints", &place.endpoint(), "snapshot", "save", &backup])
+        .run("etcdctl-3.7", &["--endpoints", &slot.endpoint(), "snapshot", "save", &backup])
         .expect_success();
     server.stop();
-    std::fs::remove_dir_all(place.data()).expect("it exists");
+    std::fs::remove_dir_all(slot.data()).expect("it exists");
     programs
-        .run("etcdutl-3.7", &["snapshot", "restore", &backup, "--data-dir", &place.data().to_string_lossy()])
+        .run("etcdutl-3.7", &["snapshot", "restore", &backup, "--data-dir", &slot.data().to_string_lossy()])
         .expect_success();
-    let server = place.start(&ours("etcd"), &[]);
-    programs.probe(&["fill", "--endpoint", &place.endpoint(), "--seed", "9"]);
+    let server = slot.start(&ours("etcd"), &[]);
+    programs.probe(&["fill", "--endpoint", &slot.endpoint(), "--seed", "9"]);
     server.stop();
     let log = "member/wal/0000000000000000-0000000000000000.wal";
     // The middle of a record; both metas; a page that the newest root reaches.
-    for (file, places) in [(log, &[1500..1504, 1504..1510][..]), ("member/snap/db", &[24..28, 4120..4124])] {
-        let path = place.data().join(file);
+    for (file, slots) in [(log, &[1500..1504, 1504..1510][..]), ("member/snap/db", &[24..28, 4120..4124])] {
+        let path = slot.data().join(file);
         let whole = std::fs::read(&path).expect("the file can be read");
         let mut damaged = whole.clone();
-        for place in places {
-            damaged[place.clone()].iter_mut().for_each(|byte| *byte ^= 0xff);
+        for slot in slots {
+            damaged[slot.clone()].iter_mut().for_each(|byte| *byte ^= 0xff);
         }
         std::fs::write(&path, damaged).expect("the file can be written");
-        check_untouched(&programs, &place, file.rsplit('/').next().unwrap_or(file));
+        check_untouched(&programs, &slot, file.rsplit('/').next().unwrap_or(file));
         std::fs::write(&path, whole).expect("the file can be written");
     }
-    place.start(&ours("etcd"), &[]).stop();
+    slot.start(&ours("etcd"), &[]).stop();
 }

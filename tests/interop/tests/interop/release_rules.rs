@@ -80,7 +80,7 @@ fn assert_agree(programs: &Programs, cluster: &Cluster, user: &[&str], arguments
 #[test]
 fn a_learner_that_go_members_have_forgotten_is_promoted_on_all_members() {
     with_each_release("release-promote", |programs, cluster| {
-        let learner = cluster.add_place("learner");
+        let learner = cluster.add_slot("learner");
         let url = format!("--peer-urls={}", cluster.peer_url(learner));
         let added = ask(programs, &cluster.endpoint(2), &["member", "add", "learner", "--learner", &url]);
         let id = added.split_whitespace().nth(1).unwrap();
@@ -126,7 +126,7 @@ fn a_new_member_agrees_about_a_forbidden_transaction_from_before_the_migration()
                 cluster.stop(index);
                 cluster.run(index, &ours("etcd"), &[]);
             }
-            let new = cluster.add_place("new");
+            let new = cluster.add_slot("new");
             let url = format!("--peer-urls={}", cluster.peer_url(new));
             ask(programs, &endpoint, &[ROOT, "member", "add", "new", &url]);
             let initial = format!("--initial-cluster={}", cluster.initial_cluster());
@@ -140,7 +140,7 @@ fn a_new_member_agrees_about_a_forbidden_transaction_from_before_the_migration()
 #[test]
 fn one_member_that_holds_the_cluster_version_is_enough() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7"]) else { return };
-    let (etcd, mut cluster) = (ours("etcd"), Cluster::with_places("release-hold", 3, &[]));
+    let (etcd, mut cluster) = (ours("etcd"), Cluster::with_slots("release-hold", 3, &[]));
     // The member that holds never leads.
     let holding: &[&str] =
         &["--hold-cluster-version=3.6", "--election-timeout=30000", "--initial-election-tick-advance=false"];
@@ -221,7 +221,7 @@ fn a_nested_put_during_an_alarm_and_the_update_of_a_learner_leave_all_members_eq
         alarm("DEACTIVATE");
         assert!(post(programs, &ours, "kv/txn", "", &nested_put(KEYS[0])).contains("succeeded"));
 
-        let (learner, moved) = (cluster.add_place("learner"), cluster.add_place("moved"));
+        let (learner, moved) = (cluster.add_slot("learner"), cluster.add_slot("moved"));
         let url = |index| format!("--peer-urls={}", cluster.peer_url(index));
         let added =
             ask(programs, &cluster.endpoint(2), &["member", "add", "learner", "--learner", &url(learner)]);

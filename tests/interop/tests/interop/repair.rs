@@ -4,7 +4,7 @@ mod by_hand;
 
 use crate::clusters::{ask, check_hashes};
 use crate::monitoring::get;
-use interop::{Cluster, Place, Programs, contents, ours};
+use interop::{Cluster, MemberSlot, Programs, contents, ours};
 use rustix::process::Signal;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -103,9 +103,9 @@ fn a_member_with_an_incomplete_wal_heals_from_go_peers() {
 #[test]
 fn a_sole_member_heals_from_its_wal_unless_it_was_restored() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7", "etcdutl-3.7", "probe"]) else { return };
-    let (own, place) = (ours("etcd"), Place::new("rotten-alone"));
-    let (endpoint, data, backup) = (place.endpoint(), place.data(), place.data().with_extension("good"));
-    let mut server = place.start(&own, &["--snapshot-count=50", "--network-threads=1"]);
+    let (own, slot) = (ours("etcd"), MemberSlot::new("rotten-alone"));
+    let (endpoint, data, backup) = (slot.endpoint(), slot.data(), slot.data().with_extension("good"));
+    let mut server = slot.start(&own, &["--snapshot-count=50", "--network-threads=1"]);
     programs.probe(&["fill", "--endpoint", &endpoint, "--ops=300", "--compact"]);
     let put = ask(&programs, &endpoint, &["put", "rots", VALUE, "-w=fields"]);
     let revision =
@@ -137,10 +137,10 @@ fn a_sole_member_heals_from_its_wal_unless_it_was_restored() {
     std::fs::remove_dir_all(&data).expect("it exists");
     let restore = ["snapshot", "restore", &backup.to_string_lossy(), "--data-dir", &data.to_string_lossy()];
     programs.run("etcdutl-3.7", &restore).expect_success();
-    place.start(&own, &[]).stop();
+    slot.start(&own, &[]).stop();
     rot(&data);
     let files = contents(&data);
-    let output = place.command(&own, &[]).output().expect("it runs");
+    let output = slot.command(&own, &[]).output().expect("it runs");
     assert!(!output.status.success());
     assert!(
         String::from_utf8_lossy(&output.stderr).contains("restore a backup with etcdutl snapshot restore")

@@ -1,7 +1,7 @@
 //! The server log names requests as Go etcd's does, and has no secrets.
 
 use crate::monitoring::{get, send};
-use interop::{Place, Programs, ours};
+use interop::{MemberSlot, Programs, ours};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::path::Path;
@@ -20,11 +20,11 @@ fn shown(line: &Value, names: &[&str]) -> String {
 }
 
 /// Sends the same requests to any server; returns its server log and the fields that must be equal.
-fn story(programs: &Programs, place: &Place, program: &Path, flag: &str) -> (String, Vec<String>) {
+fn story(programs: &Programs, slot: &MemberSlot, program: &Path, flag: &str) -> (String, Vec<String>) {
     // The same name and peer URL give the same IDs, and so response headers of the same size.
-    let _ = std::fs::remove_dir_all(place.data());
-    let server = place.start(program, &[flag, "--warning-apply-duration=1ns", "--bcrypt-cost=4"]);
-    let endpoint = format!("--endpoints={}", place.endpoint());
+    let _ = std::fs::remove_dir_all(slot.data());
+    let server = slot.start(program, &[flag, "--warning-apply-duration=1ns", "--bcrypt-cost=4"]);
+    let endpoint = format!("--endpoints={}", slot.endpoint());
     for (command, input) in [
         ("put a hunter2 --prev-kv", ""),
         ("put ab", &SECRET.repeat(50_000)),
@@ -43,8 +43,8 @@ fn story(programs: &Programs, place: &Place, program: &Path, flag: &str) -> (Str
         let arguments: Vec<_> = command.split(' ').chain([endpoint.as_str()]).collect();
         programs.run_with_input("etcdctl-3.7", &arguments, input);
     }
-    send(&place.endpoint(), "POST /v3/kv/put", &["Authorization: hunter2"], r#"{"key":"YQ=="}"#);
-    send(&place.endpoint(), "POST /v3/lock/lock", &[], r#"{"name":"YQ=="}"#);
+    send(&slot.endpoint(), "POST /v3/kv/put", &["Authorization: hunter2"], r#"{"key":"YQ=="}"#);
+    send(&slot.endpoint(), "POST /v3/lock/lock", &[], r#"{"name":"YQ=="}"#);
     let (_, log) = server.end_with(Signal::TERM);
     let mut fields = Vec::new();
     for line in lines(&log, "request stats") {
@@ -72,10 +72,10 @@ fn story(programs: &Programs, place: &Place, program: &Path, flag: &str) -> (Str
 #[test]
 fn requests_are_logged_with_gos_fields() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
-    let place = Place::new("request-log");
+    let slot = MemberSlot::new("request-log");
     for (flag, is_debug) in [("--log-level=debug", true), ("--warning-unary-request-duration=1ns", false)] {
-        let (_, expected) = story(&programs, &place, &programs.path("etcd-3.7"), flag);
-        let (log, fields) = story(&programs, &place, &ours("etcd"), flag);
+        let (_, expected) = story(&programs, &slot, &programs.path("etcd-3.7"), flag);
+        let (log, fields) = story(&programs, &slot, &ours("etcd"), flag);
         fields.iter().zip(&expected).for_each(|(own, go)| assert_eq!(own, go));
         assert_eq!(fields.len(), expected.len());
         // The latter two begin a bcrypt hash, plain and in base64.
@@ -95,12 +95,12 @@ fn requests_are_logged_with_gos_fields() {
 #[test]
 fn no_password_of_a_flag_is_logged_or_served() {
     let Some(_) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("flag-secrets");
-    let url = format!("--advertise-client-urls=http://u:{SECRET}@{}", place.endpoint());
+    let slot = MemberSlot::new("flag-secrets");
+    let url = format!("--advertise-client-urls=http://u:{SECRET}@{}", slot.endpoint());
     let flags = ["--log-level=debug", "--discovery-user=u:hunter2", "--discovery-password", SECRET, &url];
-    let server = place.start(&ours("etcd"), &flags);
+    let server = slot.start(&ours("etcd"), &flags);
     let [vars, command_line] =
-        ["/debug/vars", "/debug/pprof/cmdline"].map(|path| get(&place.endpoint(), path).body);
+        ["/debug/vars", "/debug/pprof/cmdline"].map(|path| get(&slot.endpoint(), path).body);
     for text in [vars, command_line, server.end_with(Signal::TERM).1] {
         assert!(text.contains("--discovery-user=u:***") && !text.contains(SECRET), "{text}");
     }

@@ -3,7 +3,7 @@
 use crate::clusters::{ask, check_hashes, put_at_last};
 use crate::monitoring::get;
 use crate::rejoin::assert_rejected;
-use interop::{Cluster, Place, Programs, Server, free_ports, ours};
+use interop::{Cluster, MemberSlot, Programs, Server, free_ports, ours};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -114,15 +114,15 @@ fn a_copy_at_other_urls_leaves_the_original_alone_and_a_moved_member_starts() {
     let Some(programs) = Programs::find(&PROGRAMS) else { return };
     let etcd = ours("etcd");
     let mut cluster = Cluster::start("copy", &[&*etcd; 3], &FLAGS);
-    let (place, before) =
-        (Place::new("copy-staging"), ask(&programs, &cluster.endpoints(), &["member", "list"]));
+    let (slot, before) =
+        (MemberSlot::new("copy-staging"), ask(&programs, &cluster.endpoints(), &["member", "list"]));
     cluster.stop(0);
-    copy(&programs, &cluster.data(0), &place.data());
+    copy(&programs, &cluster.data(0), &slot.data());
     let [own, other] =
-        [format!("http://{}", place.peer()), format!("http://127.0.0.1:{}", free_ports::<1>()[0])];
+        [format!("http://{}", slot.peer()), format!("http://127.0.0.1:{}", free_ports::<1>()[0])];
     let start = || {
         let staging = format!("--initial-cluster=m1={own},m2={other}");
-        Server::spawn(place.command(&etcd, &["--name=m1", &staging, "--auto-rejoin"]), place.path())
+        Server::spawn(slot.command(&etcd, &["--name=m1", &staging, "--auto-rejoin"]), slot.path())
     };
     let mut copied = start();
     copied.wait_for("looks like a copy");
@@ -133,8 +133,8 @@ fn a_copy_at_other_urls_leaves_the_original_alone_and_a_moved_member_starts() {
 
     let id = id_of(&programs, &cluster, 0);
     cluster.stop(0);
-    fs::remove_dir_all(place.data()).unwrap();
-    copy(&programs, &cluster.data(0), &place.data());
+    fs::remove_dir_all(slot.data()).unwrap();
+    copy(&programs, &cluster.data(0), &slot.data());
     put_at_last(&programs, &cluster.endpoint(1), "v");
     ask(&programs, &cluster.endpoint(1), &["member", "update", &id, "--peer-urls", &own]);
     start().wait_for("ready to serve client requests");
@@ -184,9 +184,9 @@ fn another_member_at_the_old_address_is_not_the_original() {
         cluster.stop(2);
         let both = format!("--listen-peer-urls={},{}", cluster.peer_url(2), cluster.peer_url(0));
         cluster.run(2, &peer, &[&both]);
-        let place = Place::new("address-reused-moved");
-        copy(&programs, &cluster.data(0), &place.data());
-        Server::spawn(place.command(&etcd, &["--name=m1"]), place.path())
+        let slot = MemberSlot::new("address-reused-moved");
+        copy(&programs, &cluster.data(0), &slot.data());
+        Server::spawn(slot.command(&etcd, &["--name=m1"]), slot.path())
             .wait_for("ready to serve client requests");
     }
 }
@@ -238,7 +238,7 @@ fn a_late_founder_joins_the_founders_of_every_go_release() {
     let releases = ["etcd-3.4", "etcd-3.5", "etcd-3.6", "etcd-3.7"];
     let Some(programs) = Programs::find(&[&PROGRAMS[..], &releases].concat()) else { return };
     for release in releases {
-        let mut cluster = Cluster::with_places(&format!("late-{release}"), 3, &FLAGS);
+        let mut cluster = Cluster::with_slots(&format!("late-{release}"), 3, &FLAGS);
         cluster.begin(&[(&programs.path(release), &[][..]); 2]);
         put_at_last(&programs, &cluster.endpoint(0), "acknowledged");
         cluster.run(2, &ours("etcd"), &[NEW]);
@@ -254,7 +254,7 @@ fn a_late_founder_joins_the_founders_of_every_go_release() {
 fn a_late_founder_waits_for_a_member_that_is_down_and_names_the_way_out() {
     let Some(programs) = Programs::find(&PROGRAMS) else { return };
     let (etcd, [port]) = (ours("etcd"), free_ports());
-    let mut cluster = Cluster::with_places("late-founder", 3, &FLAGS);
+    let mut cluster = Cluster::with_slots("late-founder", 3, &FLAGS);
     (1..3).for_each(|index| cluster.spawn_with_flags(index, &etcd, &[NEW]));
     put_at_last(&programs, &cluster.endpoint(1), "acknowledged");
     cluster.kill(2);
@@ -334,7 +334,7 @@ fn a_wiped_founder_of_a_grown_cluster_returns_unless_it_has_taken_writes() {
     let mut cluster = Cluster::start("wiped-founder", &[&*etcd], &FLAGS);
     let alone = format!("--initial-cluster={}", cluster.initial_cluster());
     for name in ["m2", "m3"] {
-        let index = cluster.add_place(name);
+        let index = cluster.add_slot(name);
         ask(
             &programs,
             &cluster.endpoint(0),

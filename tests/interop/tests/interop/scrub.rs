@@ -1,6 +1,6 @@
 //! Bit flips that the scrub of the WAL, a read or an offline tool finds.
 
-use interop::{Place, Programs, contents};
+use interop::{MemberSlot, Programs, contents};
 use serde_json::Value;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -8,8 +8,8 @@ use std::path::Path;
 const NEEDED: &[&str] = &["etcd", "etcdutl", "etcd-3.7", "etcdctl-3.7"];
 const VALUE: &str = "a-value-to-find";
 
-fn ctl(programs: &Programs, place: &Place, arguments: &[&str]) -> String {
-    programs.run("etcdctl-3.7", &[&["--endpoints", &place.endpoint()], arguments].concat()).expect_success()
+fn ctl(programs: &Programs, slot: &MemberSlot, arguments: &[&str]) -> String {
+    programs.run("etcdctl-3.7", &[&["--endpoints", &slot.endpoint()], arguments].concat()).expect_success()
 }
 
 /// Flips a bit in each copy of [`VALUE`].
@@ -38,22 +38,22 @@ fn verify(programs: &Programs, path: &Path, status: &str) -> Value {
 #[test]
 fn a_running_member_repairs_its_wal_and_go_opens_the_result() {
     let Some(programs) = Programs::find(NEEDED) else { return };
-    let place = Place::new("scrub-wal");
-    let mut server = place.start(&programs.path("etcd"), &["--scrub-interval=20ms"]);
-    ctl(&programs, &place, &["put", "k", VALUE]);
-    flip(&place.data().join("member/wal/0000000000000000-0000000000000000.wal"));
+    let slot = MemberSlot::new("scrub-wal");
+    let mut server = slot.start(&programs.path("etcd"), &["--scrub-interval=20ms"]);
+    ctl(&programs, &slot, &["put", "k", VALUE]);
+    flip(&slot.data().join("member/wal/0000000000000000-0000000000000000.wal"));
     server.wait_for("detected WAL corruption");
     server.wait_for("repaired the WAL");
     server.kill();
-    verify(&programs, &place.data(), "ok");
+    verify(&programs, &slot.data(), "ok");
 
     let server =
-        place.start(&programs.path("etcd-3.7"), &["--heartbeat-interval=10", "--election-timeout=100"]);
-    assert!(ctl(&programs, &place, &["get", "k"]).contains(VALUE));
-    let backup = place.path().join("backup");
-    ctl(&programs, &place, &["snapshot", "save", backup.to_str().unwrap()]);
+        slot.start(&programs.path("etcd-3.7"), &["--heartbeat-interval=10", "--election-timeout=100"]);
+    assert!(ctl(&programs, &slot, &["get", "k"]).contains(VALUE));
+    let backup = slot.path().join("backup");
+    ctl(&programs, &slot, &["snapshot", "save", backup.to_str().unwrap()]);
     server.stop();
-    verify(&programs, &place.data(), "partial");
+    verify(&programs, &slot.data(), "partial");
     verify(&programs, &backup, "partial");
     flip(&backup);
     verify(&programs, &backup, "corrupt");
@@ -62,11 +62,11 @@ fn a_running_member_repairs_its_wal_and_go_opens_the_result() {
 #[test]
 fn verify_names_file_place_and_remedy_and_changes_nothing() {
     let Some(programs) = Programs::find(NEEDED) else { return };
-    let place = Place::new("verify");
-    let (data, backup) = (place.data(), place.path().join("backup"));
-    let server = place.start(&programs.path("etcd"), &[]);
-    ctl(&programs, &place, &["put", "k", VALUE]);
-    ctl(&programs, &place, &["snapshot", "save", backup.to_str().unwrap()]);
+    let slot = MemberSlot::new("verify");
+    let (data, backup) = (slot.data(), slot.path().join("backup"));
+    let server = slot.start(&programs.path("etcd"), &[]);
+    ctl(&programs, &slot, &["put", "k", VALUE]);
+    ctl(&programs, &slot, &["snapshot", "save", backup.to_str().unwrap()]);
     let running = programs.run("etcdutl", &["verify", "--timeout=1ms", data.to_str().unwrap()]);
     assert!(running.code() == 1 && running.stderr.contains("in use"), "{running:?}");
     server.stop();
@@ -90,14 +90,14 @@ fn verify_names_file_place_and_remedy_and_changes_nothing() {
 #[test]
 fn without_the_scrub_neither_a_read_nor_an_offline_tool_reports_a_flipped_value() {
     let Some(programs) = Programs::find(NEEDED) else { return };
-    let place = Place::new("flip-under-reads");
-    let (db, backup) = (place.data().join("member/snap/db"), place.path().join("backup"));
-    let mut server = place.start(&programs.path("etcd"), &["--scrub-interval=0"]);
+    let slot = MemberSlot::new("flip-under-reads");
+    let (db, backup) = (slot.data().join("member/snap/db"), slot.path().join("backup"));
+    let mut server = slot.start(&programs.path("etcd"), &["--scrub-interval=0"]);
     // Too large for an inline bucket, which is kept in memory. The snapshot commits it.
     let value = format!("{VALUE:.<2000}");
-    ctl(&programs, &place, &["put", "k", &value]);
-    ctl(&programs, &place, &["snapshot", "save", backup.to_str().unwrap()]);
-    let get = || ctl(&programs, &place, &["get", "k", "--print-value-only", "--command-timeout=30s"]);
+    ctl(&programs, &slot, &["put", "k", &value]);
+    ctl(&programs, &slot, &["snapshot", "save", backup.to_str().unwrap()]);
+    let get = || ctl(&programs, &slot, &["get", "k", "--print-value-only", "--command-timeout=30s"]);
     assert_eq!(get().trim(), value);
 
     // The client retries, and the repaired member responds.
@@ -106,12 +106,12 @@ fn without_the_scrub_neither_a_read_nor_an_offline_tool_reports_a_flipped_value(
     server.wait_for("repaired the backend");
 
     // This client does not, and no other request wakes the idle member.
-    ctl(&programs, &place, &["snapshot", "save", backup.to_str().unwrap()]);
+    ctl(&programs, &slot, &["snapshot", "save", backup.to_str().unwrap()]);
     server.stop();
-    let mut server = place.start(&programs.path("etcd"), &["--scrub-interval=0"]);
+    let mut server = slot.start(&programs.path("etcd"), &["--scrub-interval=0"]);
     assert_eq!(get().trim(), value);
     flip(&db);
-    let url = format!("http://{}/v3/kv/range", place.endpoint().trim_start_matches("http://"));
+    let url = format!("http://{}/v3/kv/range", slot.endpoint().trim_start_matches("http://"));
     let curl = std::process::Command::new("curl").args(["-s", "-d", r#"{"key":"aw=="}"#, &url]).output();
     let response: Value = serde_json::from_slice(&curl.unwrap().stdout).unwrap();
     assert_eq!(response["code"], 14, "{response}");

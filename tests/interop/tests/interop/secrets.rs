@@ -1,7 +1,7 @@
 //! No program prints a password or a private key: a table of secrets against the places where they may be typed.
 
 use crate::command_line::words;
-use interop::{Place, Programs, Server, ours};
+use interop::{MemberSlot, Programs, Server, ours};
 use rustix::process::Signal;
 use std::process::Command;
 
@@ -88,7 +88,7 @@ const PLACES_OF_KEYS: &str = "
     etcd! --auth-token=jwt,sign-method=ES256,priv-key=$S
     etcd grpc-proxy start --listen-addr=127.0.0.1:0 --endpoints=$E --cert=$S --key=$S";
 
-fn command(line: &str, secret: &str, member: &Place, spare: &Place) -> Command {
+fn command(line: &str, secret: &str, member: &MemberSlot, spare: &MemberSlot) -> Command {
     let fill = |word: String| word.replace("$E", &member.endpoint()).replace("$S", secret);
     let words: Vec<_> = words(line).into_iter().map(fill).collect();
     let (variables, words) = words.split_at(words.iter().take_while(|word| word.starts_with("ETCD")).count());
@@ -108,12 +108,12 @@ fn leaks(text: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn no_secret_is_printed_wherever_it_is_typed() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdutl"]) else { return };
-    let member = Place::new("secrets");
+    let member = MemberSlot::new("secrets");
     let server = member.start(&ours("etcd"), &["--log-level=debug", "--audit-log=stdout", "--bcrypt-cost=4"]);
     let mut found = Vec::new();
-    for (secrets, places) in [(PASSWORDS, PLACES_OF_PASSWORDS), (KEYS, PLACES_OF_KEYS)] {
-        for (line, secret) in places.trim().lines().flat_map(|line| secrets.map(|secret| (line, secret))) {
-            let spare = Place::new("secrets-spare");
+    for (secrets, slots) in [(PASSWORDS, PLACES_OF_PASSWORDS), (KEYS, PLACES_OF_KEYS)] {
+        for (line, secret) in slots.trim().lines().flat_map(|line| secrets.map(|secret| (line, secret))) {
+            let spare = MemberSlot::new("secrets-spare");
             let outcome =
                 programs.run_command_with_input(&mut command(line, secret, &member, &spare), "new\nnew\n");
             let output = outcome.stdout + &outcome.stderr;
@@ -132,7 +132,7 @@ fn no_secret_is_printed_wherever_it_is_typed() {
 #[test]
 fn an_endpoint_with_a_password_works_and_is_shown_masked() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let (member, spare) = (Place::new("secret-endpoint"), Place::new("secret-proxy"));
+    let (member, spare) = (MemberSlot::new("secret-endpoint"), MemberSlot::new("secret-proxy"));
     let _server = member.start(&ours("etcd"), &[]);
     let run = |line| programs.run_command(&mut command(line, MARK, &member, &spare));
     let status = run("etcdctl --endpoints=http://u:$S@$E endpoint status").expect_success();

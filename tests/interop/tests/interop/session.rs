@@ -2,7 +2,7 @@
 
 use crate::command_line::{unescape, without_log, words};
 use crate::json_gateway::with_old_error_fields;
-use interop::{Outcome, Place, Programs, Scratch, Server};
+use interop::{MemberSlot, Outcome, Programs, Scratch, Server};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
@@ -16,7 +16,7 @@ const USERS: &str = include_str!("users.txt");
 /// One pair of tools on one server, and the ids that were drawn for it so far.
 struct Session<'a> {
     programs: &'a Programs,
-    place: &'a Place,
+    slot: &'a MemberSlot,
     directory: &'a Path,
     /// What stands behind the names of our programs in the names of those that are used: `` or `-3.7`.
     tools: &'static str,
@@ -29,8 +29,8 @@ impl Session<'_> {
     fn run(&mut self, server: &str, script: &str) -> Vec<String> {
         let data = self.directory.join("data");
         // A login must fit into etcdctl's dial timeout of 2 s, however busy the CPUs are.
-        let command = self.place.command_on(&self.programs.path(server), &data, &["--bcrypt-cost=4"]);
-        let mut server = Server::start(command, self.place.path());
+        let command = self.slot.command_on(&self.programs.path(server), &data, &["--bcrypt-cost=4"]);
+        let mut server = Server::start(command, self.slot.path());
         // Go etcd can report storage version 3.5 for its first 4 s.
         server.wait_for("updated storage version");
         let mut server = Some(server);
@@ -58,7 +58,7 @@ impl Session<'_> {
     fn printed(&self, line: &str) -> String {
         if let Some(request) = line.strip_prefix("http ") {
             let (path, body) = request.split_once(' ').unwrap_or((request, ""));
-            let response = ask(&self.place.endpoint(), path, body);
+            let response = ask(&self.slot.endpoint(), path, body);
             // Whether Go's protojson puts a space after a comma depends on a hash of the binary.
             return if path.starts_with("/v3/") { response.replace(", \"", ",\"") } else { response };
         }
@@ -72,12 +72,12 @@ impl Session<'_> {
         }
         let program = format!("{}{}", words.remove(0), self.tools);
         if program.starts_with("etcdctl") {
-            words.insert(0, format!("--endpoints=http://{}", self.place.endpoint()));
+            words.insert(0, format!("--endpoints=http://{}", self.slot.endpoint()));
         }
         let mut command = Command::new(self.programs.path(&program));
         command.args(&words).envs(variables);
         if let Some(last) = last {
-            let mut running = Server::spawn(command, self.place.path());
+            let mut running = Server::spawn(command, self.slot.path());
             running.wait_for(&unescape(last));
             return running.end_with(rustix::process::Signal::KILL).1;
         }
@@ -220,14 +220,14 @@ fn commands(script: &str) -> impl Iterator<Item = &str> {
 fn compare(name: &str, script: &str, pairs: &[(&str, &'static str)]) {
     let names = ["etcd", "etcdctl", "etcdutl", "etcd-3.7", "etcdctl-3.7", "etcdutl-3.7"];
     let Some(programs) = Programs::find(&names) else { return };
-    let place = Place::new(name);
+    let slot = MemberSlot::new(name);
     let scratch = Scratch::new(&format!("{name}-data"));
     let run_once = |server: &str, tools: &'static str, attempt: u32| {
         let directory = scratch.path().join(format!("on-{server}-with{tools}-{attempt}"));
         std::fs::create_dir_all(&directory).expect("a directory can be made");
         let mut session = Session {
             programs: &programs,
-            place: &place,
+            slot: &slot,
             directory: &directory,
             tools,
             leases: Vec::new(),

@@ -2,7 +2,7 @@
 
 use crate::clusters::ask;
 use crate::curl;
-use interop::{Cluster, Place, Programs, ours};
+use interop::{Cluster, MemberSlot, Programs, ours};
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
@@ -91,8 +91,8 @@ fn json_and_websocket_watchers_get_one_response_per_revision() {
     let handshake = "GET /v3/watch HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
                      Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n";
     for program in ["etcd-3.7", "etcd"] {
-        let place = Place::new(&format!("first-event-{program}"));
-        let (_server, endpoint) = (place.start(&programs.path(program), &[]), place.endpoint());
+        let slot = MemberSlot::new(&format!("first-event-{program}"));
+        let (_server, endpoint) = (slot.start(&programs.path(program), &[]), slot.endpoint());
         let lines = BufReader::new(post(&endpoint, "/v3/watch", create)).lines().map(Result::unwrap);
         let mut lines = lines.filter(|line| line.starts_with('{'));
         let mut socket = BufReader::new(send(&endpoint, handshake.as_bytes()));

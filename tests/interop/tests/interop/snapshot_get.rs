@@ -1,6 +1,6 @@
 //! `etcdutl snapshot get` against `etcdctl get` on the live member, and the offline tools on files of a newer etcd.
 
-use interop::{Outcome, Place, Programs, contents, skip};
+use interop::{MemberSlot, Outcome, Programs, contents, skip};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -37,8 +37,8 @@ fn run(programs: &Programs, program: &str, first: &[&str], line: &str) -> Outcom
     programs.run(program, &first.iter().copied().chain(line.split_whitespace()).collect::<Vec<_>>())
 }
 
-fn ctl(programs: &Programs, place: &Place, line: &str) -> String {
-    run(programs, "etcdctl-3.7", &["--endpoints", &place.endpoint()], line).expect_success()
+fn ctl(programs: &Programs, slot: &MemberSlot, line: &str) -> String {
+    run(programs, "etcdctl-3.7", &["--endpoints", &slot.endpoint()], line).expect_success()
 }
 
 fn get(programs: &Programs, path: &Path, line: &str) -> Outcome {
@@ -46,18 +46,18 @@ fn get(programs: &Programs, path: &Path, line: &str) -> Outcome {
 }
 
 /// Writes revisions 2 to 9, compacts at 4, and saves a snapshot.
-fn fill(programs: &Programs, place: &Place) -> std::path::PathBuf {
-    let granted = ctl(programs, place, "lease grant 600");
+fn fill(programs: &Programs, slot: &MemberSlot) -> std::path::PathBuf {
+    let granted = ctl(programs, slot, "lease grant 600");
     let leased = format!("put c leased --lease={}", granted.split(' ').nth(1).expect("it names the lease"));
     let large = format!("put b2 {}", "v".repeat(9000));
     for line in
         ["put a old", "put b1 x", "put a new", &leased, "put gone y", &large, "del gone", "put b1 \u{1}é"]
     {
-        ctl(programs, place, line);
+        ctl(programs, slot, line);
     }
-    ctl(programs, place, "compaction --physical 4");
-    let snapshot = place.path().join("snapshot");
-    ctl(programs, place, &format!("snapshot save {}", text(&snapshot)));
+    ctl(programs, slot, "compaction --physical 4");
+    let snapshot = slot.path().join("snapshot");
+    ctl(programs, slot, &format!("snapshot save {}", text(&snapshot)));
     snapshot
 }
 
@@ -83,9 +83,9 @@ fn every_release_s_files_read_as_the_live_member_does() {
         return;
     };
     for name in servers {
-        let place = Place::new(&format!("snapshot-get-{name}"));
-        let server = place.start(&programs.path(name), FAST);
-        let snapshot = fill(&programs, &place);
+        let slot = MemberSlot::new(&format!("snapshot-get-{name}"));
+        let server = slot.start(&programs.path(name), FAST);
+        let snapshot = fill(&programs, &slot);
         // The output of `-w=protobuf` is no UTF-8.
         let stdout = |program: &str, first: &[&str], line: &str| {
             let output =
@@ -93,14 +93,14 @@ fn every_release_s_files_read_as_the_live_member_does() {
             assert!(output.status.success() && output.stderr.is_empty(), "{name}: {line}: {output:?}");
             output.stdout
         };
-        let ask = |line: &&str| stdout("etcdctl-3.7", &["--endpoints", &place.endpoint(), "get"], line);
+        let ask = |line: &&str| stdout("etcdctl-3.7", &["--endpoints", &slot.endpoint(), "get"], line);
         let live: Vec<_> = READS.iter().map(ask).collect();
         server.stop();
 
-        let before = contents(place.path());
+        let before = contents(slot.path());
         for (line, live) in READS.iter().zip(&live) {
             let read = |path: &Path| stdout("etcdutl", &["snapshot", "get", text(path)], line);
-            let found = read(&place.data());
+            let found = read(&slot.data());
             assert!(
                 found == *live,
                 "{name}: {line}: {} is not {}",
@@ -110,13 +110,13 @@ fn every_release_s_files_read_as_the_live_member_does() {
             // The other formats have IDs, which a snapshot does not record.
             assert!(line.contains("-w=") || read(&snapshot) == *live, "{name}: {line}");
         }
-        let all = get(&programs, &place.data().join("member/snap/db"), "--keys-only").expect_success();
+        let all = get(&programs, &slot.data().join("member/snap/db"), "--keys-only").expect_success();
         assert_eq!(all, "a\n\nb1\n\nb2\n\nc\n\n");
         let json = get(&programs, &snapshot, "a -w=json").expect_success();
         assert!(json.starts_with(r#"{"header":{"revision":9"#) && json.contains("bmV3"), "{json}");
         check_rejected(&get(&programs, &snapshot, "a --rev=3"), "compacted; the file has revisions 4 to 9");
         check_rejected(&get(&programs, &snapshot, "a --rev=10"), "is a future revision");
-        assert!(contents(place.path()) == before);
+        assert!(contents(slot.path()) == before);
     }
 }
 
@@ -131,14 +131,14 @@ fn a_read_only_file_system_is_enough() {
     if !unshare().arg("true").output().is_ok_and(|output| output.status.success()) {
         return skip("mount namespaces are needed");
     }
-    let place = Place::new("snapshot-get-read-only");
-    let server = place.start(&programs.path("etcd"), FAST);
-    fill(&programs, &place);
+    let slot = MemberSlot::new("snapshot-get-read-only");
+    let server = slot.start(&programs.path("etcd"), FAST);
+    fill(&programs, &slot);
     server.stop();
     let script = r#"mount --bind -o ro "$1" "$1" && cd "$1" && ! touch new 2>/dev/null &&
         "$0" snapshot get snapshot a && cd data/member/snap && "$0" snapshot get db a"#;
     let outcome = programs
-        .run_command(unshare().args(["sh", "-c", script]).arg(programs.path("etcdutl")).arg(place.path()));
+        .run_command(unshare().args(["sh", "-c", script]).arg(programs.path("etcdutl")).arg(slot.path()));
     assert_eq!((&*outcome.stdout, &*outcome.stderr), ("a\nnew\na\nnew\n", ""));
 }
 
@@ -146,19 +146,19 @@ fn a_read_only_file_system_is_enough() {
 fn a_database_in_use_is_rejected_and_one_that_lags_its_wal_gets_a_warning() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdutl", "etcdctl-3.7"]) else { return };
     for name in ["etcd", "etcd-3.7"] {
-        let place = Place::new(&format!("snapshot-get-lag-{name}"));
+        let slot = MemberSlot::new(&format!("snapshot-get-lag-{name}"));
         let (db, copy, wal) =
-            (place.data().join("member/snap/db"), place.path().join("db"), place.path().join("wal"));
-        let start = || place.start(&programs.path(name), &[FAST, &["--wal-dir", text(&wal)]].concat());
+            (slot.data().join("member/snap/db"), slot.path().join("db"), slot.path().join("wal"));
+        let start = || slot.start(&programs.path(name), &[FAST, &["--wal-dir", text(&wal)]].concat());
         let server = start();
-        ctl(&programs, &place, "put a old");
-        check_rejected(&get(&programs, &place.data(), "a --timeout=1ms"), "in use by another process");
+        ctl(&programs, &slot, "put a old");
+        check_rejected(&get(&programs, &slot.data(), "a --timeout=1ms"), "in use by another process");
         server.stop();
-        let member = place.path().join("member");
-        interop::copy(&place.data().join("member"), &member);
+        let member = slot.path().join("member");
+        interop::copy(&slot.data().join("member"), &member);
         fs::copy(&db, &copy).unwrap();
         let server = start();
-        ctl(&programs, &place, "put a new");
+        ctl(&programs, &slot, "put a new");
         server.stop();
 
         let check = |path: &Path, flags: &str, value: &str, warning: &str| {
@@ -172,8 +172,8 @@ fn a_database_in_use_is_rejected_and_one_that_lags_its_wal_gets_a_warning() {
         check(&db, "", "new", "Warning: cannot tell whether the database lacks recent writes");
         check(&copy, "", "old", "Warning: the file has no SHA-256");
         // As after a crash before the database's next commit.
-        fs::remove_dir_all(place.data().join("member")).unwrap();
-        fs::rename(&member, place.data().join("member")).unwrap();
+        fs::remove_dir_all(slot.data().join("member")).unwrap();
+        fs::rename(&member, slot.data().join("member")).unwrap();
         check(&db, &wal_dir, "old", "Warning: the database lags its WAL: the output omits up to 1 write ");
     }
 }
@@ -182,11 +182,11 @@ fn a_database_in_use_is_rejected_and_one_that_lags_its_wal_gets_a_warning() {
 fn bad_arguments_and_corrupt_files_give_errors() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdutl", "etcdctl-3.7"]) else { return };
     let [ours, go] = ["etcd", "etcd-3.7"].map(|name| {
-        let place = Place::new(&format!("snapshot-get-errors-{name}"));
-        let server = place.start(&programs.path(name), FAST);
-        let snapshot = fill(&programs, &place);
+        let slot = MemberSlot::new(&format!("snapshot-get-errors-{name}"));
+        let server = slot.start(&programs.path(name), FAST);
+        let snapshot = fill(&programs, &slot);
         server.stop();
-        (place, snapshot)
+        (slot, snapshot)
     });
     for (line, cause) in [
         ("a b c", "needs a file, and optionally a key"),
@@ -238,38 +238,38 @@ fn bad_arguments_and_corrupt_files_give_errors() {
     assert!(rejected > 0);
 }
 
-fn utl(programs: &Programs, place: &Place, line: &str) -> Outcome {
+fn utl(programs: &Programs, slot: &MemberSlot, line: &str) -> Outcome {
     programs
-        .run_command(Command::new(programs.path("etcdutl")).args(line.split(' ')).current_dir(place.path()))
+        .run_command(Command::new(programs.path("etcdutl")).args(line.split(' ')).current_dir(slot.path()))
 }
 
-fn remove_snap_files(place: &Place) {
-    let files = fs::read_dir(place.data().join("member/snap")).expect("a member has run").flatten();
+fn remove_snap_files(slot: &MemberSlot) {
+    let files = fs::read_dir(slot.data().join("member/snap")).expect("a member has run").flatten();
     let files: Vec<_> = files.filter(|file| text(&file.path()).ends_with(".snap")).collect();
     assert!(!files.is_empty());
     files.iter().for_each(|file| fs::remove_file(file.path()).expect("the file is the test's"));
 }
 
 /// Starts a member whose WAL lacks entries before its snapshot, as after a purge. It has the key `a`.
-fn start_without_old_entries(programs: &Programs, place: &Place) -> interop::Server {
-    let start = || place.start(&programs.path("etcd"), &[FAST, &["--enable-v2"]].concat());
-    let (wal, old_wal) = (place.data().join("member/wal"), place.path().join("old-wal"));
+fn start_without_old_entries(programs: &Programs, slot: &MemberSlot) -> interop::Server {
+    let start = || slot.start(&programs.path("etcd"), &[FAST, &["--enable-v2"]].concat());
+    let (wal, old_wal) = (slot.data().join("member/wal"), slot.path().join("old-wal"));
     start().stop();
     interop::copy(&wal, &old_wal);
     let server = start();
-    ctl(programs, place, "put a latest");
+    ctl(programs, slot, "put a latest");
     server.stop();
     fs::remove_dir_all(&wal).and_then(|()| fs::rename(&old_wal, &wal)).expect("the files are the test's");
-    place.start(&programs.path("etcd"), &[FAST, &["--enable-v2", "--force-new-cluster"]].concat())
+    slot.start(&programs.path("etcd"), &[FAST, &["--enable-v2", "--force-new-cluster"]].concat())
 }
 
 #[test]
 fn a_directory_without_snap_files_is_sound() {
     let Some(programs) = Programs::find(&["etcd", "etcdutl", "etcdctl-3.7"]) else { return };
-    let place = Place::new("no-snap-files");
-    let utl = |line| utl(&programs, &place, line);
-    start_without_old_entries(&programs, &place).stop();
-    remove_snap_files(&place);
+    let slot = MemberSlot::new("no-snap-files");
+    let utl = |line| utl(&programs, &slot, line);
+    start_without_old_entries(&programs, &slot).stop();
+    remove_snap_files(&slot);
     let verified = utl("verify data").expect_success();
     assert!(verified.contains(".snap: absent, as Go etcd after 3.7 leaves it; v3 data"), "{verified}");
     for line in [
@@ -284,13 +284,13 @@ fn a_directory_without_snap_files_is_sound() {
     }
     let backup = utl("backup --data-dir=data --backup-dir=copy --with-v3");
     assert!(backup.code() == 0 && backup.stderr.contains("the backup has no v2 keys"), "{backup:?}");
-    assert_eq!(get(&programs, &place.path().join("copy"), "a").expect_success(), "a\nlatest\n");
-    let server = place.start(&programs.path("etcd"), FAST);
-    assert_eq!(ctl(&programs, &place, "get a"), "a\nlatest\n");
+    assert_eq!(get(&programs, &slot.path().join("copy"), "a").expect_success(), "a\nlatest\n");
+    let server = slot.start(&programs.path("etcd"), FAST);
+    assert_eq!(ctl(&programs, &slot, "get a"), "a\nlatest\n");
     server.stop();
 
     // The file of a restore outlives its record in the WAL, because the newer release writes no other.
-    fs::write(place.data().join("member/snap/0000000000000001-0000000000000002.snap"), "").unwrap();
+    fs::write(slot.data().join("member/snap/0000000000000001-0000000000000002.snap"), "").unwrap();
     utl("migrate --data-dir=data --target-version=3.8 --force").expect_success();
     utl("verify data").expect_success();
 }
@@ -298,26 +298,26 @@ fn a_directory_without_snap_files_is_sound() {
 #[test]
 fn a_member_of_etcd_3_5_needs_its_snap_file() {
     let Some(programs) = Programs::find(&["etcd-3.5", "etcdutl", "etcdctl-3.7"]) else { return };
-    let place = Place::new("no-snap-files-3.5");
-    let server = place.start(&programs.path("etcd-3.5"), &[FAST, &["--snapshot-count=2"]].concat());
-    (0..8).for_each(|_| drop(ctl(&programs, &place, "put a 1")));
+    let slot = MemberSlot::new("no-snap-files-3.5");
+    let server = slot.start(&programs.path("etcd-3.5"), &[FAST, &["--snapshot-count=2"]].concat());
+    (0..8).for_each(|_| drop(ctl(&programs, &slot, "put a 1")));
     server.stop();
-    remove_snap_files(&place);
-    let verified = utl(&programs, &place, "verify data");
+    remove_snap_files(&slot);
+    let verified = utl(&programs, &slot, "verify data");
     assert!(verified.code() == 1 && verified.stdout.contains("needs it to start"), "{verified:?}");
 }
 
 #[test]
 fn a_member_with_v2_keys_needs_its_snap_file() {
     let Some(programs) = Programs::find(&["etcd", "etcdutl", "etcdctl-3.7"]) else { return };
-    let place = Place::new("no-snap-files-v2");
-    let server = start_without_old_entries(&programs, &place);
-    crate::curl::expect(&format!("{}/v2/keys/k -XPUT -d value=v", place.endpoint()), "201 ");
+    let slot = MemberSlot::new("no-snap-files-v2");
+    let server = start_without_old_entries(&programs, &slot);
+    crate::curl::expect(&format!("{}/v2/keys/k -XPUT -d value=v", slot.endpoint()), "201 ");
     server.kill();
-    remove_snap_files(&place);
-    let verified = utl(&programs, &place, "verify data");
+    remove_snap_files(&slot);
+    let verified = utl(&programs, &slot, "verify data");
     assert!(verified.code() == 1 && verified.stdout.contains("the member has v2 keys"), "{verified:?}");
-    check_rejected(&utl(&programs, &place, "backup --data-dir=data --backup-dir=copy --with-v3"), "v2 store");
+    check_rejected(&utl(&programs, &slot, "backup --data-dir=data --backup-dir=copy --with-v3"), "v2 store");
 }
 
 #[test]
@@ -336,17 +336,17 @@ fn a_restore_rejects_a_version_that_the_server_rejects_and_leaves_nothing() {
         ),
         ("etcd-3.5", b"clusterVersion3.5", b"clusterVersion4.0", "its cluster version 4.0.0 is above 3.7"),
     ] {
-        let place = Place::new("restore-newer");
-        let mut server = place.start(&programs.path(name), FAST);
+        let slot = MemberSlot::new("restore-newer");
+        let mut server = slot.start(&programs.path(name), FAST);
         server.wait_for(if name == "etcd-3.7" {
             "updated storage version"
         } else {
             "set initial cluster version"
         });
-        let snapshot = fill(&programs, &place);
+        let snapshot = fill(&programs, &slot);
         server.kill();
         fs::write(&snapshot, replaced(&fs::read(&snapshot).unwrap(), old, new)).unwrap();
-        let parent = place.path().join("parent");
+        let parent = slot.path().join("parent");
         fs::create_dir(&parent).unwrap();
         let line = format!("snapshot restore {} --data-dir={}/new", text(&snapshot), text(&parent));
         for tool in ["etcdutl", "etcdctl"] {

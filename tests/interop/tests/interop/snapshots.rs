@@ -1,6 +1,6 @@
 //! Backups: saved and restored by ours and by Go's, in every combination.
 
-use interop::{Place, Programs, ours};
+use interop::{MemberSlot, Programs, ours};
 use std::path::{Path, PathBuf};
 
 /// All keys with all their revisions, and the hash at every revision that is not compacted.
@@ -10,18 +10,18 @@ fn text(path: &Path) -> &str {
     path.to_str().expect("the path is text")
 }
 
-/// Makes the data directory of `place`, in place of any other, from `snapshot`.
-fn restore(programs: &Programs, tool: &str, place: &Place, snapshot: &Path, extra: &[&str]) {
-    if place.data().exists() {
-        std::fs::remove_dir_all(place.data()).expect("the old directory can be removed");
+/// Makes the data directory of `slot`, in place of any other, from `snapshot`.
+fn restore(programs: &Programs, tool: &str, slot: &MemberSlot, snapshot: &Path, extra: &[&str]) {
+    if slot.data().exists() {
+        std::fs::remove_dir_all(slot.data()).expect("the old directory can be removed");
     }
-    let peer = format!("http://{}", place.peer());
+    let peer = format!("http://{}", slot.peer());
     let flags = [
         "--name=m1".to_owned(),
         format!("--initial-cluster=m1={peer}"),
         format!("--initial-advertise-peer-urls={peer}"),
         "--initial-cluster-token=another".to_owned(),
-        format!("--data-dir={}", place.data().display()),
+        format!("--data-dir={}", slot.data().display()),
     ];
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
     let words = [&["snapshot", "restore", text(snapshot)], &flags[..], extra].concat();
@@ -42,14 +42,14 @@ fn files(directory: &Path) -> Vec<(PathBuf, u32, usize)> {
 }
 
 /// What Go's etcdctl tells of the members, header included, and what it finds in the database file.
-fn identity(programs: &Programs, place: &Place) -> (String, String) {
-    let file = place.data().join("member/snap/db");
+fn identity(programs: &Programs, slot: &MemberSlot) -> (String, String) {
+    let file = slot.data().join("member/snap/db");
     let status = ["snapshot", "status", text(&file), "-w", "json"];
     let status = programs.run("etcdutl-3.7", &status).expect_success();
     // The size is not that of Go's, which has other free pages.
     let status = status.split("\"totalSize\"").next().unwrap_or_default().to_owned();
-    let server = place.start(&ours("etcd"), &[]);
-    let endpoint = format!("--endpoints={}", place.endpoint());
+    let server = slot.start(&ours("etcd"), &[]);
+    let endpoint = format!("--endpoints={}", slot.endpoint());
     let members = programs.run("etcdctl-3.7", &[&endpoint, "member", "list", "-w", "json"]).expect_success();
     server.kill();
     (members, status)
@@ -60,14 +60,14 @@ fn snapshots_are_restored_by_each_tool_and_served_by_each_server() {
     let names = ["etcd", "etcdctl", "etcdutl", "etcd-3.7", "etcdctl-3.7", "etcdutl-3.7", "bbolt", "probe"];
     let Some(programs) = Programs::find(&names) else { return };
     for (program, ctl) in [(ours("etcd"), "etcdctl-3.7"), (programs.path("etcd-3.7"), "etcdctl")] {
-        let place = Place::new("snapshot");
-        let mut server = place.start(&program, &[]);
+        let slot = MemberSlot::new("snapshot");
+        let mut server = slot.start(&program, &[]);
         // If Go etcd's first attempt comes before its first backend commit, it has no storage version for 4 s.
         server.wait_for("updated storage version");
-        let endpoint = place.endpoint();
+        let endpoint = slot.endpoint();
         programs.probe(&["fill", "--endpoint", &endpoint, "--seed", "9", "--ops", "300", "--compact"]);
         let before = programs.probe(&["dump", "--endpoint", &endpoint]);
-        let snapshot = place.path().join("backup.db");
+        let snapshot = slot.path().join("backup.db");
         let flag = format!("--endpoints={endpoint}");
         let saved = programs.run(ctl, &[&flag, "snapshot", "save", text(&snapshot)]).expect_success();
         assert!(saved.contains("Snapshot saved at") && saved.contains("Server version 3.7.0"), "{saved}");
@@ -82,14 +82,14 @@ fn snapshots_are_restored_by_each_tool_and_served_by_each_server() {
         for extra in [&[][..], &["--bump-revision=1000", "--mark-compacted"]] {
             let mut outcomes = Vec::new();
             for tool in ["etcdutl-3.7", "etcdutl"] {
-                restore(&programs, tool, &place, &snapshot, extra);
-                crate::hops::check_file(&programs, &place, 0);
-                let files = files(&place.data());
+                restore(&programs, tool, &slot, &snapshot, extra);
+                crate::hops::check_file(&programs, &slot, 0);
+                let files = files(&slot.data());
                 let states = [ours("etcd"), programs.path("etcd-3.7")]
-                    .map(|etcd| place.ask_on_copy(&programs, &etcd, STATE));
+                    .map(|etcd| slot.ask_on_copy(&programs, &etcd, STATE));
                 assert_eq!(states[0], states[1], "{tool} {extra:?}");
                 assert!(!extra.is_empty() || states[0][0] == before, "{tool}: {}", states[0][0]);
-                outcomes.push((files, states, identity(&programs, &place)));
+                outcomes.push((files, states, identity(&programs, &slot)));
             }
             assert_eq!(outcomes[1], outcomes[0], "{extra:?}: ours makes what Go's makes");
         }
@@ -101,17 +101,17 @@ fn a_restored_member_is_readable_by_the_release_that_the_snapshot_came_from() {
     let names = ["etcdctl", "etcdutl", "etcd-3.4", "etcd-3.5", "etcd-3.6", "probe"];
     let Some(programs) = Programs::find(&names) else { return };
     for release in ["etcd-3.4", "etcd-3.5", "etcd-3.6"] {
-        let place = Place::new("old-snapshot");
-        let server = place.start(&programs.path(release), &[]);
-        let endpoint = place.endpoint();
+        let slot = MemberSlot::new("old-snapshot");
+        let server = slot.start(&programs.path(release), &[]);
+        let endpoint = slot.endpoint();
         programs.probe(&["fill", "--endpoint", &endpoint, "--seed", "3", "--ops", "100"]);
         let before = programs.probe(&["dump", "--endpoint", &endpoint]);
-        let snapshot = place.path().join("backup.db");
+        let snapshot = slot.path().join("backup.db");
         let flag = format!("--endpoints={endpoint}");
         programs.run("etcdctl", &[&flag, "snapshot", "save", text(&snapshot)]).expect_success();
         server.stop();
-        restore(&programs, "etcdutl", &place, &snapshot, &[]);
-        let server = place.start(&programs.path(release), &[]);
+        restore(&programs, "etcdutl", &slot, &snapshot, &[]);
+        let server = slot.start(&programs.path(release), &[]);
         assert_eq!(programs.probe(&["dump", "--endpoint", &endpoint]), before, "{release}");
         server.stop();
     }
@@ -121,17 +121,17 @@ fn a_restored_member_is_readable_by_the_release_that_the_snapshot_came_from() {
 #[test]
 fn what_3_4_has_restored_is_served() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.4", "etcdctl-3.4", "probe"]) else { return };
-    let place = Place::new("restored-by-3.4");
-    let server = place.start(&programs.path("etcd-3.4"), &[]);
-    let endpoint = place.endpoint();
+    let slot = MemberSlot::new("restored-by-3.4");
+    let server = slot.start(&programs.path("etcd-3.4"), &[]);
+    let endpoint = slot.endpoint();
     programs.probe(&["fill", "--endpoint", &endpoint, "--seed", "4", "--ops", "100"]);
     let before = programs.probe(&["dump", "--endpoint", &endpoint]);
-    let snapshot = place.path().join("backup.db");
+    let snapshot = slot.path().join("backup.db");
     let flag = format!("--endpoints={endpoint}");
     programs.run("etcdctl-3.4", &[&flag, "snapshot", "save", text(&snapshot)]).expect_success();
     server.stop();
-    restore(&programs, "etcdctl-3.4", &place, &snapshot, &[]);
-    let server = place.start(&ours("etcd"), &[]);
+    restore(&programs, "etcdctl-3.4", &slot, &snapshot, &[]);
+    let server = slot.start(&ours("etcd"), &[]);
     assert_eq!(programs.probe(&["dump", "--endpoint", &endpoint]), before);
     let members = programs.run("etcdctl-3.4", &[&flag, "member", "list"]).expect_success();
     assert_eq!(members.lines().count(), 1, "{members}");

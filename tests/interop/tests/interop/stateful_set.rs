@@ -1,7 +1,7 @@
 //! Members with the same flags at every start, as the pods of a StatefulSet have them.
 
 use crate::clusters::{ask, check_hashes};
-use interop::{Cluster, Place, Programs, Scratch, Server, ours};
+use interop::{Cluster, MemberSlot, Programs, Scratch, Server, ours};
 use std::fs;
 use std::process::Command;
 
@@ -38,7 +38,7 @@ fn two_wiped_members_found_no_cluster_and_return_through_the_survivor() {
     assert!(cluster.server(0).log().contains("ignoring --auto-rejoin-survivor"));
 
     cluster.stop(0);
-    let metrics = Place::new("two-wiped-metrics").endpoint();
+    let metrics = MemberSlot::new("two-wiped-metrics").endpoint();
     (1..3).for_each(|index| wipe(&mut cluster, index));
     cluster.spawn_with_flags(1, &etcd, &[&format!("--listen-metrics-urls=http://{metrics}")]);
     cluster.spawn_with_flags(2, &etcd, &[]);
@@ -62,7 +62,7 @@ fn two_wiped_members_found_no_cluster_and_return_through_the_survivor() {
 fn a_first_bootstrap_takes_go_members_along() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
     let (etcd, go) = (ours("etcd"), programs.path("etcd-3.7"));
-    let mut cluster = Cluster::with_places("mixed-bootstrap", 3, &["--initial-cluster-state=new"]);
+    let mut cluster = Cluster::with_slots("mixed-bootstrap", 3, &["--initial-cluster-state=new"]);
     cluster.spawn_with_flags(0, &etcd, &["--auto-rejoin"]);
     cluster.server(0).wait_for(WAITS);
     cluster.spawn_with_flags(1, &go, &[]);
@@ -110,7 +110,7 @@ fn a_cluster_shrinks_and_grows_again_on_the_old_directories() {
 
     // A fourth has the first three in its `--initial-cluster`, as after a change of `replicas` alone.
     let first_three = format!("--initial-cluster={}", cluster.initial_cluster());
-    let new = cluster.add_place("scale");
+    let new = cluster.add_slot("scale");
     [down, up, new].into_iter().for_each(|index| cluster.spawn_with_flags(index, &etcd, &[&first_three]));
     [down, up, new].into_iter().for_each(|index| cluster.server(index).wait_for(REJOINED));
     assert_eq!(ask(&programs, &cluster.endpoint(new), &["member", "list"]).matches("false\n").count(), 4);
@@ -121,11 +121,11 @@ fn a_cluster_shrinks_and_grows_again_on_the_old_directories() {
 #[test]
 fn a_new_cluster_starts_from_a_backup_once() {
     let Some(programs) = Programs::find(&PROGRAMS) else { return };
-    let (etcd, place) = (ours("etcd"), Place::new("initial-restore-source"));
-    let url = format!("file://{}", place.path().join("archive").display());
-    let mut source = place.start(&etcd, &["--backup-url", &url]);
+    let (etcd, slot) = (ours("etcd"), MemberSlot::new("initial-restore-source"));
+    let url = format!("file://{}", slot.path().join("archive").display());
+    let mut source = slot.start(&etcd, &["--backup-url", &url]);
     source.wait_for("archived a base snapshot");
-    ["first", "second"].into_iter().for_each(|it| drop(ask(&programs, &place.endpoint(), &["put", "k", it])));
+    ["first", "second"].into_iter().for_each(|it| drop(ask(&programs, &slot.endpoint(), &["put", "k", it])));
     source.stop();
 
     let restore = [
@@ -134,7 +134,7 @@ fn a_new_cluster_starts_from_a_backup_once() {
         "--initial-restore-to-revision=2",
         "--initial-restore-bump-revision=100",
     ];
-    let mut cluster = Cluster::with_places("initial-restore", 3, &FLAGS);
+    let mut cluster = Cluster::with_slots("initial-restore", 3, &FLAGS);
     (1..3).for_each(|index| cluster.spawn_with_flags(index, &etcd, &restore));
     cluster.spawn_with_flags(0, &etcd, &["--initial-restore-url", &url, "--initial-restore-to-revision=99"]);
     assert_eq!(cluster.server(0).wait().code(), Some(1));
@@ -157,10 +157,10 @@ fn a_backup_restores_past_a_learner_that_was_rejected_at_first() {
     let Some(programs) = Programs::find(&PROGRAMS) else { return };
     let (etcd, scratch) = (ours("etcd"), Scratch::new("rejected-learner"));
     let url = format!("file://{}", scratch.path().join("archive").display());
-    let mut cluster = Cluster::with_places("rejected-learner", 1, &[]);
+    let mut cluster = Cluster::with_slots("rejected-learner", 1, &[]);
     cluster.begin(&[(&etcd, &["--backup-url", &url][..])]);
     cluster.server(0).wait_for("archived a base snapshot");
-    let (endpoint, second) = (cluster.endpoint(0), cluster.add_place("rejected-learner"));
+    let (endpoint, second) = (cluster.endpoint(0), cluster.add_slot("rejected-learner"));
     let add = |urls: &str| {
         programs.run(
             "etcdctl-3.7",
@@ -195,7 +195,7 @@ fn password_files_work_as_editors_save_them() {
     let (root, rejoin) = (flag("root-password-file"), flag("auto-rejoin-password-file"));
     let flags = [&*root, &*rejoin, "--auto-rejoin-user=root"];
     fs::write(&file, "\u{feff}s3cret\r\n").unwrap();
-    let mut cluster = Cluster::with_places("password-files", 3, &FLAGS);
+    let mut cluster = Cluster::with_slots("password-files", 3, &FLAGS);
     cluster.begin(&[(&etcd, &flags[..]); 3]);
     let endpoint = cluster.endpoint(0);
     let put = |login: &[&str]| {

@@ -1,6 +1,6 @@
 //! JSON web tokens that one program makes and another one checks.
 
-use interop::{Place, Programs};
+use interop::{MemberSlot, Programs};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ECDSA_P521_SHA512, PKCS_ED25519};
 use rcgen::{PKCS_RSA_SHA256, RsaKeySize};
 use std::io::{Read as _, Write as _};
@@ -25,7 +25,7 @@ fn token(endpoint: &str) -> String {
 #[test]
 fn go_takes_our_tokens_and_we_take_those_of_go() {
     let Some(programs) = Programs::find(&["etcd-3.7", "etcdctl-3.7"]) else { return };
-    let place = Place::new("tokens");
+    let slot = MemberSlot::new("tokens");
     let rsa = KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_2048).expect("a key can be made");
     let made = |algorithm| KeyPair::generate_for(algorithm).expect("a key can be made").serialize_pem();
     let keys = [
@@ -38,16 +38,16 @@ fn go_takes_our_tokens_and_we_take_those_of_go() {
         ("EdDSA", made(&PKCS_ED25519)),
     ];
     let control = |arguments: &[&str]| {
-        let endpoint = format!("--endpoints={}", place.endpoint());
+        let endpoint = format!("--endpoints={}", slot.endpoint());
         let arguments: Vec<_> = std::iter::once(endpoint.as_str()).chain(arguments.iter().copied()).collect();
         programs.run("etcdctl-3.7", &arguments).expect_success()
     };
     let mut has_users = false;
     for (method, key) in keys {
-        let file = place.path().join(method);
+        let file = slot.path().join(method);
         std::fs::write(&file, key).expect("a file can be written");
         let options = format!("sign-method={method},priv-key={}", file.display());
-        let server = place.start(&programs.path("etcd-3.7"), &[&format!("--auth-token=jwt,{options}")]);
+        let server = slot.start(&programs.path("etcd-3.7"), &[&format!("--auth-token=jwt,{options}")]);
         if !has_users {
             control(&["user", "add", "root:secret"]);
             control(&["user", "grant-role", "root", "root"]);
@@ -56,7 +56,7 @@ fn go_takes_our_tokens_and_we_take_those_of_go() {
         }
         let tokens = jwt::Tokens::from_options(&options).expect("the key fits");
         let now = UNIX_EPOCH.elapsed().expect("it is later than 1970");
-        let claims = tokens.verify(&token(&place.endpoint()), now).expect("Go's token is valid");
+        let claims = tokens.verify(&token(&slot.endpoint()), now).expect("Go's token is valid");
         assert_eq!(claims.user, "root", "{method}");
         let claims = jwt::Claims { password_fingerprint: Some(7), ..claims };
         let token = tokens.sign(&claims, now).expect("there is a private key");

@@ -1,6 +1,6 @@
 //! `etcdctl top` against real members.
 
-use interop::{Cluster, Outcome, Place, Programs, ours, skip};
+use interop::{Cluster, MemberSlot, Outcome, Programs, ours, skip};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::io::{Read, Write};
@@ -122,9 +122,9 @@ fn top_shows_a_mixed_cluster_and_outlives_a_member() {
 #[test]
 fn top_ranks_by_history_until_it_is_compacted_and_shows_the_backup_lag() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let place = Place::new("top-history");
-    let backup = format!("--backup-url=file://{}", place.path().join("archive").display());
-    let (_server, endpoint) = (place.start(&ours("etcd"), &[&backup]), place.endpoint());
+    let slot = MemberSlot::new("top-history");
+    let backup = format!("--backup-url=file://{}", slot.path().join("archive").display());
+    let (_server, endpoint) = (slot.start(&ours("etcd"), &[&backup]), slot.endpoint());
     let put = |key: &str, bytes: usize| {
         programs
             .run_with_input("etcdctl", &["--endpoints", &endpoint, "put", key], &"v".repeat(bytes))
@@ -154,8 +154,8 @@ fn top_ranks_by_history_until_it_is_compacted_and_shows_the_backup_lag() {
 #[test]
 fn top_needs_the_root_role() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let place = Place::new("top-auth");
-    let (_server, endpoint) = (place.start(&ours("etcd"), &["--bcrypt-cost=4"]), place.endpoint());
+    let slot = MemberSlot::new("top-auth");
+    let (_server, endpoint) = (slot.start(&ours("etcd"), &["--bcrypt-cost=4"]), slot.endpoint());
     enable_auth(&programs, &endpoint, "app");
     for (flag, cause) in [("--once", "user name is empty"), ("--user=app:pw", "permission denied")] {
         let outcome = ctl(&programs, &endpoint, &["top", flag]);
@@ -186,15 +186,15 @@ fn the_live_view_restores_the_terminal() {
     if Command::new("script").arg("--version").output().is_err() {
         return skip("script, of util-linux, is needed");
     }
-    let place = Place::new("top-live");
-    let _server = place.start(&ours("etcd"), &[]);
+    let slot = MemberSlot::new("top-live");
+    let _server = slot.start(&ours("etcd"), &[]);
     let session = r#"stty rows 24 cols 80; before=$(stty -g)
         sh -c 'echo $$ >pid; exec "$CTL" top'
         echo "status $?"; [ "$(stty -g)" = "$before" ] && echo restored"#;
     for signal in [None, Some(Signal::TERM), Some(Signal::HUP)] {
         let mut command = Command::new("timeout");
-        command.args(["60", "script", "-qc", session, "/dev/null"]).current_dir(place.path());
-        command.envs([("SHELL", "/bin/sh"), ("TERM", "xterm"), ("ETCDCTL_ENDPOINTS", &place.endpoint())]);
+        command.args(["60", "script", "-qc", session, "/dev/null"]).current_dir(slot.path());
+        command.envs([("SHELL", "/bin/sh"), ("TERM", "xterm"), ("ETCDCTL_ENDPOINTS", &slot.endpoint())]);
         let mut child =
             command.env("CTL", ours("etcdctl")).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let (mut output, mut shown) = (child.stdout.take().unwrap(), Vec::new());
@@ -202,7 +202,7 @@ fn the_live_view_restores_the_terminal() {
             let count = output.by_ref().take(1).read_to_end(&mut shown).unwrap();
             assert!(count > 0, "{:?}", String::from_utf8_lossy(&shown));
         }
-        let pid = std::fs::read_to_string(place.path().join("pid")).unwrap().trim().parse().unwrap();
+        let pid = std::fs::read_to_string(slot.path().join("pid")).unwrap().trim().parse().unwrap();
         match signal {
             Some(signal) => kill_process(Pid::from_raw(pid).unwrap(), signal).unwrap(),
             None => child.stdin.as_mut().unwrap().write_all(b"q").unwrap(),

@@ -1,23 +1,23 @@
 //! What operators do and what a server does by itself, with Go's etcdctl, beside Go's server.
 
-use interop::{Outcome, Place, Programs, Server, ours};
+use interop::{MemberSlot, Outcome, Programs, Server, ours};
 use std::path::Path;
 
-/// Runs Go's `etcdctl` against the member at `place`.
-fn ctl(programs: &Programs, place: &Place, arguments: &[&str]) -> Outcome {
-    let endpoint = format!("--endpoints={}", place.endpoint());
+/// Runs Go's `etcdctl` against the member at `slot`.
+fn ctl(programs: &Programs, slot: &MemberSlot, arguments: &[&str]) -> Outcome {
+    let endpoint = format!("--endpoints={}", slot.endpoint());
     programs.run("etcdctl-3.7", &[&[endpoint.as_str()], arguments].concat())
 }
 
 #[track_caller]
-fn check_ok(programs: &Programs, place: &Place, arguments: &[&str], expected: &str) {
-    let stdout = ctl(programs, place, arguments).expect_success();
+fn check_ok(programs: &Programs, slot: &MemberSlot, arguments: &[&str], expected: &str) {
+    let stdout = ctl(programs, slot, arguments).expect_success();
     assert!(stdout.contains(expected), "{arguments:?}: no {expected:?} in\n{stdout}");
 }
 
 #[track_caller]
-fn check_error(programs: &Programs, place: &Place, arguments: &[&str], expected: &str) {
-    let outcome = ctl(programs, place, arguments);
+fn check_error(programs: &Programs, slot: &MemberSlot, arguments: &[&str], expected: &str) {
+    let outcome = ctl(programs, slot, arguments);
     assert!(!outcome.status.success() && outcome.stderr.contains(expected), "{arguments:?}: {outcome:?}");
 }
 
@@ -27,17 +27,17 @@ fn a_directory_with_a_learner_goes_between_ours_and_gos() {
     for [first, second] in
         [[ours("etcd"), programs.path("etcd-3.7")], [programs.path("etcd-3.7"), ours("etcd")]]
     {
-        let place = Place::new("learner");
-        let server = place.start(&first, &[]);
+        let slot = MemberSlot::new("learner");
+        let server = slot.start(&first, &[]);
         let add = ["member", "add", "m2", "--peer-urls=http://127.0.0.1:1", "--learner"];
-        check_ok(&programs, &place, &add, " added as learner to cluster ");
-        check_ok(&programs, &place, &["put", "k", "v"], "OK");
+        check_ok(&programs, &slot, &add, " added as learner to cluster ");
+        check_ok(&programs, &slot, &["put", "k", "v"], "OK");
         server.kill();
         // First the log is replayed, then everything is in the backend.
         for (number, program) in [&second, &first, &second].into_iter().enumerate() {
-            let server = place.start(program, &["--snapshot-count=3"]);
-            check_ok(&programs, &place, &["member", "list"], "unstarted, , http://127.0.0.1:1, , true");
-            check_ok(&programs, &place, &["put", "k", &number.to_string()], "OK");
+            let server = slot.start(program, &["--snapshot-count=3"]);
+            check_ok(&programs, &slot, &["member", "list"], "unstarted, , http://127.0.0.1:1, , true");
+            check_ok(&programs, &slot, &["put", "k", &number.to_string()], "OK");
             server.stop();
         }
     }
@@ -46,20 +46,20 @@ fn a_directory_with_a_learner_goes_between_ours_and_gos() {
 #[test]
 fn a_downgraded_directory_opens_in_the_release_below() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.6", "etcdctl-3.7"]) else { return };
-    let place = Place::new("downgrade");
-    let mut server = place.start(&ours("etcd"), &[]);
-    check_ok(&programs, &place, &["put", "k", "from above"], "OK");
-    check_ok(&programs, &place, &["downgrade", "enable", "3.6"], "Downgrade enable success");
+    let slot = MemberSlot::new("downgrade");
+    let mut server = slot.start(&ours("etcd"), &[]);
+    check_ok(&programs, &slot, &["put", "k", "from above"], "OK");
+    check_ok(&programs, &slot, &["downgrade", "enable", "3.6"], "Downgrade enable success");
     server.wait_for("\"msg\":\"updated cluster version\"");
     server.kill();
     // Ours takes it up as it was left, and leaves it so.
-    place.start(&ours("etcd"), &[]).stop();
-    let mut server = place.start(&programs.path("etcd-3.6"), &[]);
-    check_ok(&programs, &place, &["get", "k"], "from above");
+    slot.start(&ours("etcd"), &[]).stop();
+    let mut server = slot.start(&programs.path("etcd-3.6"), &[]);
+    check_ok(&programs, &slot, &["get", "k"], "from above");
     server.wait_for("the cluster has been downgraded");
     server.stop();
-    let server = place.start(&ours("etcd"), &[]);
-    check_ok(&programs, &place, &["get", "k"], "from above");
+    let server = slot.start(&ours("etcd"), &[]);
+    check_ok(&programs, &slot, &["get", "k"], "from above");
     server.stop();
 }
 
@@ -72,17 +72,17 @@ fn field(log: &str, message: &str, field: &str) -> serde_json::Value {
 
 /// Writes until the server has compacted by itself; returns its log.
 fn compact_by_itself(programs: &Programs, program: &Path) -> String {
-    let place = Place::new("auto-compaction");
+    let slot = MemberSlot::new("auto-compaction");
     let flags = ["--auto-compaction-mode=periodic", "--auto-compaction-retention=1s"];
-    let mut server: Server = place.start(program, &flags);
+    let mut server: Server = slot.start(program, &flags);
     for number in 0..5 {
-        check_ok(programs, &place, &["put", "k", &number.to_string()], "OK");
+        check_ok(programs, &slot, &["put", "k", &number.to_string()], "OK");
     }
     server.wait_for("completed auto periodic compaction");
-    while ctl(programs, &place, &["get", "k", "--rev=5"]).status.success() {
-        check_ok(programs, &place, &["put", "k", "v"], "OK");
+    while ctl(programs, &slot, &["get", "k", "--rev=5"]).status.success() {
+        check_ok(programs, &slot, &["put", "k", "v"], "OK");
     }
-    check_error(programs, &place, &["get", "k", "--rev=5"], "required revision has been compacted");
+    check_error(programs, &slot, &["get", "k", "--rev=5"], "required revision has been compacted");
     server.end_with(rustix::process::Signal::TERM).1
 }
 
@@ -101,28 +101,28 @@ fn history_goes_by_itself_and_the_log_says_so_as_gos() {
 #[test]
 fn a_full_database_refuses_what_needs_space_until_the_alarm_is_disarmed() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdctl-3.7"]) else { return };
-    let place = Place::new("quota");
-    let server = place.start(&ours("etcd"), &["--quota-backend-bytes=2000000"]);
+    let slot = MemberSlot::new("quota");
+    let server = slot.start(&ours("etcd"), &["--quota-backend-bytes=2000000"]);
     let value = "v".repeat(100_000);
     let mut keys = (0..100).map(|number| format!("k{number}"));
-    let put = |key: &str| ctl(&programs, &place, &["put", key, &value]);
+    let put = |key: &str| ctl(&programs, &slot, &["put", key, &value]);
     let refused = keys.find(|key| !put(key).status.success()).expect("there is an end to it");
     assert_ne!(refused, "k0");
     let exceeded = "etcdserver: mvcc: database space exceeded";
-    check_error(&programs, &place, &["put", "k", "v"], exceeded);
-    check_ok(&programs, &place, &["alarm", "list"], "alarm:NOSPACE");
-    check_ok(&programs, &place, &["get", "k0", "--keys-only"], "k0");
-    check_ok(&programs, &place, &["del", "k0"], "1");
-    check_ok(&programs, &place, &["compaction", "3", "--physical"], "compacted revision 3");
-    check_error(&programs, &place, &["put", "k", "v"], exceeded);
+    check_error(&programs, &slot, &["put", "k", "v"], exceeded);
+    check_ok(&programs, &slot, &["alarm", "list"], "alarm:NOSPACE");
+    check_ok(&programs, &slot, &["get", "k0", "--keys-only"], "k0");
+    check_ok(&programs, &slot, &["del", "k0"], "1");
+    check_ok(&programs, &slot, &["compaction", "3", "--physical"], "compacted revision 3");
+    check_error(&programs, &slot, &["put", "k", "v"], exceeded);
     server.stop();
     // A larger quota alone does not help: the alarm is part of the state.
-    let server = place.start(&ours("etcd"), &["--quota-backend-bytes=-1"]);
-    check_error(&programs, &place, &["put", "k", "v"], exceeded);
-    let endpoint = format!("--endpoints={}", place.endpoint());
+    let server = slot.start(&ours("etcd"), &["--quota-backend-bytes=-1"]);
+    check_error(&programs, &slot, &["put", "k", "v"], exceeded);
+    let endpoint = format!("--endpoints={}", slot.endpoint());
     let disarmed = programs.run("etcdctl", &[&endpoint, "alarm", "disarm"]).expect_success();
     assert!(disarmed.ends_with(" alarm:NOSPACE\n"), "{disarmed}");
-    check_ok(&programs, &place, &["put", "k", "v"], "OK");
+    check_ok(&programs, &slot, &["put", "k", "v"], "OK");
     server.stop();
 }
 
@@ -130,8 +130,8 @@ fn a_full_database_refuses_what_needs_space_until_the_alarm_is_disarmed() {
 fn looks_for_corruption_say_in_the_log_what_gos_say() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
     for program in [ours("etcd"), programs.path("etcd-3.7")] {
-        let place = Place::new("corruption");
-        place.start(&program, &[]).stop();
+        let slot = MemberSlot::new("corruption");
+        slot.start(&program, &[]).stop();
         let flags = [
             "--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true",
             "--corrupt-check-time=1s",
@@ -139,10 +139,10 @@ fn looks_for_corruption_say_in_the_log_what_gos_say() {
             "--warning-unary-request-duration=1us",
             "--warning-apply-duration=1us",
         ];
-        let mut server = place.start(&program, &flags);
-        check_ok(&programs, &place, &["put", "k", "v"], "OK");
-        check_ok(&programs, &place, &["get", "k"], "v");
-        check_ok(&programs, &place, &["compaction", "2", "--physical"], "compacted revision 2");
+        let mut server = slot.start(&program, &flags);
+        check_ok(&programs, &slot, &["put", "k", "v"], "OK");
+        check_ok(&programs, &slot, &["get", "k"], "v");
+        check_ok(&programs, &slot, &["compaction", "2", "--physical"], "compacted revision 2");
         for message in [
             "starting initial corruption check",
             "initial corruption checking passed; no corruption",
@@ -157,7 +157,7 @@ fn looks_for_corruption_say_in_the_log_what_gos_say() {
         ] {
             server.wait_for(&format!("\"msg\":\"{message}\""));
         }
-        check_ok(&programs, &place, &["alarm", "list", "-w", "json"], "header");
+        check_ok(&programs, &slot, &["alarm", "list", "-w", "json"], "header");
         let (_, log) = server.end_with(rustix::process::Signal::TERM);
         assert_eq!(field(&log, "finished peer corruption check", "number-of-peers-checked"), 0);
         assert_eq!(field(&log, "storing new hash", "compact-revision"), -1);

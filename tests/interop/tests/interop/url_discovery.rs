@@ -2,19 +2,19 @@
 
 use crate::curl::{expect, poll};
 use crate::v2_proxy::{LISTENING, QUICK_V2};
-use interop::{Place, Programs, Server};
+use interop::{MemberSlot, Programs, Server};
 use std::path::Path;
 
 const READY: &str = "ready to serve client requests";
 const WAITING: &str = "waiting for more";
 
-fn spawn(place: &Place, program: &Path, url: &str, flags: &[&str]) -> Server {
-    let mut command = place.command(program, &QUICK_V2);
+fn spawn(slot: &MemberSlot, program: &Path, url: &str, flags: &[&str]) -> Server {
+    let mut command = slot.command(program, &QUICK_V2);
     command.args(["--initial-cluster=", "--discovery", url]).args(flags);
-    Server::spawn(command, place.path())
+    Server::spawn(command, slot.path())
 }
 
-fn announce(service: &Place, token: &str, size: &str) -> String {
+fn announce(service: &MemberSlot, token: &str, size: &str) -> String {
     let url = format!("http://{}/v2/keys/{token}", service.endpoint());
     expect(&format!("{url}/_config/size -XPUT -d value={size}"), "201 ");
     url
@@ -31,7 +31,7 @@ fn a_mixed_cluster_forms_and_latecomers_become_proxies() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.5"]) else { return };
     let (ours, go) = (programs.path("etcd"), programs.path("etcd-3.5"));
     let [service, a, b, early, late] =
-        ["service", "a", "b", "early", "late"].map(|name| Place::new(&format!("url-{name}")));
+        ["service", "a", "b", "early", "late"].map(|name| MemberSlot::new(&format!("url-{name}")));
     let registry = service.start(&ours, &QUICK_V2);
     let url = announce(&service, "token", "2");
     let mut proxy = spawn(&early, &ours, &url, &["--proxy=on", "--proxy-refresh-interval=50"]);
@@ -42,8 +42,8 @@ fn a_mixed_cluster_forms_and_latecomers_become_proxies() {
     fails(spawn(&late, &ours, &url, &["--discovery-fallback=exit"]), "cluster is full");
     let mut fallback = spawn(&late, &ours, &url, &[]);
     fallback.wait_for(LISTENING);
-    for place in [&early, &late] {
-        poll(&format!("{}/health", place.endpoint()), "200 ");
+    for slot in [&early, &late] {
+        poll(&format!("{}/health", slot.endpoint()), "200 ");
     }
     let [member, _other] = members;
     drop((registry, fallback, member));
@@ -55,7 +55,7 @@ fn a_mixed_cluster_forms_and_latecomers_become_proxies() {
 fn mistakes_are_named_and_an_outage_is_retried() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.5"]) else { return };
     let (ours, go) = (programs.path("etcd"), programs.path("etcd-3.5"));
-    let [service, a, b] = ["service", "a", "b"].map(|name| Place::new(&format!("url-bad-{name}")));
+    let [service, a, b] = ["service", "a", "b"].map(|name| MemberSlot::new(&format!("url-bad-{name}")));
     let registry = service.start(&go, &QUICK_V2);
     let url = announce(&service, "token", "2");
     fails(spawn(&a, &ours, &format!("{url}-other"), &[]), "size key not found");
@@ -81,7 +81,7 @@ fn mistakes_are_named_and_an_outage_is_retried() {
 fn requests_go_through_the_discovery_proxy_and_follow_redirects() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.5"]) else { return };
     let [service, member, unused] =
-        ["service", "member", "unused"].map(|name| Place::new(&format!("url-via-{name}")));
+        ["service", "member", "unused"].map(|name| MemberSlot::new(&format!("url-via-{name}")));
     let _registry = service.start(&programs.path("etcd-3.5"), &QUICK_V2);
     announce(&service, "token", "1");
     // Go serves absolute URLs whatever their host, so it can act as the proxy. It redirects a path with a double slash.

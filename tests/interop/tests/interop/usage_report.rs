@@ -70,7 +70,7 @@ fn a_learner_reports_the_vitals_of_its_peers_also_without_a_leader() {
     let Some(programs) = programs() else { return };
     let own = programs.path("etcd");
     let mut cluster = Cluster::start("usage", &[&own, &programs.path("etcd-3.7")], FLAGS);
-    let (voter, learner) = (cluster.endpoint(0), cluster.add_place("usage"));
+    let (voter, learner) = (cluster.endpoint(0), cluster.add_slot("usage"));
     ctl(&programs, &voter, &format!("member add m3 --learner --peer-urls={}", cluster.peer_url(learner)));
     cluster.run(learner, &own, &[]);
     ctl(&programs, &voter, "put /app/key secret");

@@ -1,22 +1,22 @@
 //! The v2 API of a single member, compared with Go etcd 3.5.
 
-use interop::{Authority, Place, Programs, Server};
+use interop::{Authority, MemberSlot, Programs, Server};
 use std::process::Command;
 
 /// oxetcd and Go etcd with the same advertised URLs, and so the same IDs.
-fn twins(programs: &Programs, name: &str) -> [(Server, Place); 2] {
-    let places = ["etcd", "etcd-3.5"].map(|program| (program, Place::new(&format!("{name}-{program}"))));
-    let (client, peer) = (places[0].1.endpoint(), places[0].1.peer());
+fn twins(programs: &Programs, name: &str) -> [(Server, MemberSlot); 2] {
+    let slots = ["etcd", "etcd-3.5"].map(|program| (program, MemberSlot::new(&format!("{name}-{program}"))));
+    let (client, peer) = (slots[0].1.endpoint(), slots[0].1.peer());
     let flags = format!(
         "--enable-v2 --cors=* --unsafe-no-fsync --snapshot-count=2500 --advertise-client-urls=http://{client} \
          --initial-advertise-peer-urls=http://{peer} --initial-cluster=m1=http://{peer}"
     );
-    places.map(|(program, place)| {
-        let mut command = place.command(&programs.path(program), &Vec::from_iter(flags.split(' ')));
+    slots.map(|(program, slot)| {
+        let mut command = slot.command(&programs.path(program), &Vec::from_iter(flags.split(' ')));
         command.env("TZ", "UTC");
-        let mut server = Server::start(command, place.path());
+        let mut server = Server::start(command, slot.path());
         server.wait_for("set initial cluster version");
-        (server, place)
+        (server, slot)
     })
 }
 
@@ -95,7 +95,7 @@ role list";
 fn go_etcdctl_prints_the_same_for_the_v2_api() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.5", "etcdctl-3.5"]) else { return };
     let members = twins(&programs, "v2-etcdctl");
-    let [ours, theirs] = members.each_ref().map(|(_, place)| format!("http://{}", place.endpoint()));
+    let [ours, theirs] = members.each_ref().map(|(_, slot)| format!("http://{}", slot.endpoint()));
     for line in SESSION.lines() {
         let words = line.trim_start_matches('!');
         // The member list of both names oxetcd.
@@ -103,7 +103,7 @@ fn go_etcdctl_prints_the_same_for_the_v2_api() {
         assert_eq!(code != 0, line != words, "{line}: {text}");
         assert_eq!(etcdctl(&programs, &ours, words), (code, text.replace(&theirs, &ours)), "{line}");
     }
-    let joiner = Place::new("v2-joiner");
+    let joiner = MemberSlot::new("v2-joiner");
     let (code, text) = etcdctl(&programs, &ours, &format!("member add m2 http://{}", joiner.peer()));
     assert!(code == 0 && text.contains("Added member named m2"), "{text}");
 }
@@ -112,8 +112,8 @@ fn go_etcdctl_prints_the_same_for_the_v2_api() {
 fn a_client_certificate_names_a_v2_user() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.5", "etcdctl-3.5"]) else { return };
     for program in ["etcd", "etcd-3.5"] {
-        let place = Place::new("v2-certificate");
-        let (ca, url) = (Authority::new(place.path(), "ca"), format!("https://{}", place.endpoint()));
+        let slot = MemberSlot::new("v2-certificate");
+        let (ca, url) = (Authority::new(slot.path(), "ca"), format!("https://{}", slot.endpoint()));
         let [own, root, stranger] = [("m1", 1), ("root", 2), ("stranger", 3)].map(|(name, serial)| {
             let signed = ca.sign(name, &["127.0.0.1"], serial);
             format!("--cert-file={} --key-file={}", signed.certificate, signed.key)
@@ -123,7 +123,7 @@ fn a_client_certificate_names_a_v2_user() {
             "--enable-v2 --client-cert-auth {own} --trusted-ca-file={ca} \
              --listen-client-urls={url} --advertise-client-urls={url}"
         );
-        let mut server = place.start(&programs.path(program), &Vec::from_iter(flags.split(' ')));
+        let mut server = slot.start(&programs.path(program), &Vec::from_iter(flags.split(' ')));
         server.wait_for("set initial cluster version");
         for (client, line, succeeds) in [
             (&stranger, "user add root:pw", true),
@@ -144,8 +144,8 @@ fn a_client_certificate_names_a_v2_user() {
 #[test]
 fn v2_requests_beyond_the_limits_get_v2_errors() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("v2-limits");
-    let _server = place.start(&programs.path("etcd"), &["--enable-v2"]);
+    let slot = MemberSlot::new("v2-limits");
+    let _server = slot.start(&programs.path("etcd"), &["--enable-v2"]);
     for (key, body_bytes, expected) in [
         ("/d".repeat(1000), 1, r#"{"action":"set""#),
         ("/e".repeat(1001), 1, r#"{"errorCode":209"#),
@@ -157,12 +157,12 @@ fn v2_requests_beyond_the_limits_get_v2_errors() {
         ("/large".to_owned(), (10 << 20) + 1, r#"{"errorCode":210"#),
     ] {
         std::fs::write(
-            place.path().join("body"),
+            slot.path().join("body"),
             format!("value={}", "v".repeat(body_bytes)).split_at(body_bytes).0,
         )
         .unwrap();
         let mut curl = Command::new("curl");
-        curl.current_dir(place.path()).args([
+        curl.current_dir(slot.path()).args([
             "-sS",
             "--noproxy",
             "*",
@@ -171,7 +171,7 @@ fn v2_requests_beyond_the_limits_get_v2_errors() {
             "--data-binary",
             "@body",
         ]);
-        curl.arg(format!("http://{}/v2/keys{key}?noValueOnSuccess=true", place.endpoint()));
+        curl.arg(format!("http://{}/v2/keys{key}?noValueOnSuccess=true", slot.endpoint()));
         let response = programs.run_command(&mut curl).expect_success();
         assert!(response.starts_with(expected), "{key:.20}: {response}");
     }

@@ -1,6 +1,6 @@
 //! The v2 store in clusters: migration from and to Go etcd 3.5, members without a v2 store, backups.
 
-use interop::{Cluster, Place, Programs, ours};
+use interop::{Cluster, MemberSlot, Programs, ours};
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -95,7 +95,7 @@ fn a_live_cluster_migrates_from_go_and_back() {
         let endpoint = format!("--endpoints={first}");
         programs.run("etcdctl-3.7", &[&[&endpoint, "member"], words].concat()).expect_success()
     };
-    let urls = || format!("--peer-urls=http://{}", Place::new("v2-learner").peer());
+    let urls = || format!("--peer-urls=http://{}", MemberSlot::new("v2-learner").peer());
     let added = member(&["add", "learner", "--learner", &urls()]);
     let id = added.split_whitespace().nth(1).unwrap();
     member(&["update", id, &urls()]);
@@ -130,7 +130,7 @@ fn a_live_cluster_migrates_from_go_and_back() {
 fn v2_waits_for_capable_members_and_then_starts_with_equal_indexes() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
     let (go, own) = (programs.path("etcd-3.7"), ours("etcd"));
-    let mut cluster = Cluster::with_places("v2-later", 3, &[]);
+    let mut cluster = Cluster::with_slots("v2-later", 3, &[]);
     cluster.begin(&[(&own, &[][..]), (&own, &[]), (&go, &["--snapshot-count=1"])]);
     // Each restart moves the index, which Go's snapshots forget.
     for index in [0, 1] {
@@ -171,17 +171,17 @@ fn backups_restore_the_v2_store() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdutl", "etcd-3.5", "etcdctl-3.5"]) else {
         return;
     };
-    let (go, own, place) = (programs.path("etcd-3.5"), ours("etcd"), Place::new("v2-backup"));
-    let endpoint = place.endpoint();
+    let (go, own, slot) = (programs.path("etcd-3.5"), ours("etcd"), MemberSlot::new("v2-backup"));
+    let endpoint = slot.endpoint();
     let v3 = |words: &[&str]| {
         programs.run("etcdctl-3.5", &[&["--endpoints", &endpoint], words].concat()).expect_success()
     };
     let backup = |tool: &str, name: &str, with_v3: bool| {
         let mut command = std::process::Command::new(programs.path(tool));
         command.env("ETCDCTL_API", "2").args(["backup", &format!("--with-v3={with_v3}"), "--data-dir"]);
-        programs.run_command(command.arg(place.data()).arg("--backup-dir").arg(place.path().join(name)))
+        programs.run_command(command.arg(slot.data()).arg("--backup-dir").arg(slot.path().join(name)))
     };
-    let server = place.start(&own, &["--enable-v2", "--hold-cluster-version=3.5", "--snapshot-count=7"]);
+    let server = slot.start(&own, &["--enable-v2", "--hold-cluster-version=3.5", "--snapshot-count=7"]);
     (0..8).for_each(|_| drop(send(&endpoint, "POST", "queue?value=v").unwrap()));
     let queue = || send(&endpoint, "GET", "queue?sorted=true&quorum=true").unwrap().1;
     let expected = queue();
@@ -189,11 +189,11 @@ fn backups_restore_the_v2_store() {
     backup("etcdutl", "live", false).expect_success();
     v3(&["put", "k", "kept"]);
     // As kubespray does, into a directory that exists and also gets a snapshot.
-    let shared = place.path().join("shared");
+    let shared = slot.path().join("shared");
     std::fs::create_dir(&shared).unwrap();
     v3(&["snapshot", "save", shared.join("snapshot.db").to_str().unwrap()]);
     let mut command = std::process::Command::new(programs.path("etcdctl"));
-    command.env("ETCDCTL_API", "2").args(["backup", "--data-dir"]).arg(place.data());
+    command.env("ETCDCTL_API", "2").args(["backup", "--data-dir"]).arg(slot.data());
     programs.run_command(command.arg("--backup-dir").arg(&shared)).expect_success();
     assert_eq!(std::fs::read_dir(&shared).unwrap().count(), 2);
     assert!(backup("etcdctl", "shared", false).stderr.contains("not empty"));
@@ -212,10 +212,10 @@ fn backups_restore_the_v2_store() {
         ("go-full", &own),
         ("go-v2", &own),
     ] {
-        std::fs::remove_dir_all(place.data()).unwrap();
-        interop::copy(&place.path().join(name), &place.data());
+        std::fs::remove_dir_all(slot.data()).unwrap();
+        interop::copy(&slot.path().join(name), &slot.data());
         for force in ["--force-new-cluster", "--force-new-cluster=false"] {
-            let server = place
+            let server = slot
                 .start(program, &["--enable-v2", force, "--heartbeat-interval=10", "--election-timeout=100"]);
             assert_eq!(queue()["nodes"].as_array().map(Vec::len), Some(8), "{name} on {program:?}");
             // Go's tool shifts the indexes of the entries after the snapshot.

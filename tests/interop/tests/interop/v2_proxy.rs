@@ -1,7 +1,7 @@
 //! The v2 proxy, in front of Go etcd 3.5 and compared with its proxy.
 
 use crate::curl::{Stream, curl, expect, poll};
-use interop::{Authority, Cluster, Place, Programs, Server};
+use interop::{Authority, Cluster, MemberSlot, Programs, Server};
 use rustix::process::Signal;
 use std::io::Read as _;
 use std::path::Path;
@@ -11,9 +11,9 @@ pub const LISTENING: &str = "v2 proxy started listening";
 pub const QUICK_V2: [&str; 4] =
     ["--enable-v2", "--unsafe-no-fsync", "--heartbeat-interval=30", "--election-timeout=300"];
 
-fn proxy(place: &Place, program: &Path, flags: &str) -> Server {
+fn proxy(slot: &MemberSlot, program: &Path, flags: &str) -> Server {
     let flags: Vec<_> = flags.split_whitespace().collect();
-    let mut server = Server::spawn(place.command(program, &flags), place.path());
+    let mut server = Server::spawn(slot.command(program, &flags), slot.path());
     server.wait_for(LISTENING);
     server
 }
@@ -22,13 +22,13 @@ fn proxy(place: &Place, program: &Path, flags: &str) -> Server {
 fn it_responds_as_gos_proxy_and_shares_its_data_directory() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.5"]) else { return };
     let (ours, go) = (programs.path("etcd"), programs.path("etcd-3.5"));
-    let member = Place::new("v2-proxied");
+    let member = MemberSlot::new("v2-proxied");
     let _member = member.start(&go, &QUICK_V2);
     expect(&format!("{}/v2/keys/k -XPUT -d value=v", member.endpoint()), "201 ");
     for (mode, first, second) in [("", &ours, &go), ("--proxy=readonly", &go, &ours)] {
-        let place = Place::new("v2-proxy");
+        let slot = MemberSlot::new("v2-proxy");
         let transcript = |program, flags: &str| {
-            let _proxy = proxy(&place, program, flags);
+            let _proxy = proxy(&slot, program, flags);
             let requests = [
                 "v2/keys/k",
                 "v2/keys/a%20b?quorum=true",
@@ -41,14 +41,14 @@ fn it_responds_as_gos_proxy_and_shares_its_data_directory() {
                 "v2/config/local/proxy -XPUT",
                 "v3/kv/range -d {}",
             ];
-            let responses = requests.map(|request| curl(&format!("{}/{request}", place.endpoint())));
-            let metrics = curl(&format!("{}/metrics", place.endpoint()));
+            let responses = requests.map(|request| curl(&format!("{}/{request}", slot.endpoint())));
+            let metrics = curl(&format!("{}/metrics", slot.endpoint()));
             let counters =
                 metrics.lines().filter(|line| line.starts_with("etcd_proxy") && line.contains("_total"));
             (
                 responses,
                 counters.collect::<String>(),
-                std::fs::read(place.data().join("proxy/cluster")).unwrap(),
+                std::fs::read(slot.data().join("proxy/cluster")).unwrap(),
             )
         };
         let expected =
@@ -61,13 +61,13 @@ fn it_responds_as_gos_proxy_and_shares_its_data_directory() {
 #[test]
 fn watches_stream_and_end_with_their_client_and_failures_are_reported() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.5"]) else { return };
-    let (member, place) = (Place::new("v2-watched"), Place::new("v2-watch-proxy"));
+    let (member, slot) = (MemberSlot::new("v2-watched"), MemberSlot::new("v2-watch-proxy"));
     let server = member.start(&programs.path("etcd-3.5"), &QUICK_V2);
     let longest = ["failure-wait", "refresh-interval", "dial-timeout", "read-timeout", "write-timeout"]
         .map(|flag| format!("--proxy-{flag}={}", u64::MAX));
     let flags = format!("--proxy=on --initial-cluster=m=http://{} {}", member.peer(), longest.join(" "));
-    let _proxy = proxy(&place, &programs.path("etcd"), &flags);
-    let [key, stats] = ["keys/k", "stats/store"].map(|path| format!("{}/v2/{path}", place.endpoint()));
+    let _proxy = proxy(&slot, &programs.path("etcd"), &flags);
+    let [key, stats] = ["keys/k", "stats/store"].map(|path| format!("{}/v2/{path}", slot.endpoint()));
     let mut watch = Stream::open(&format!("{key}?wait=true&stream=true"));
     poll(&stats, "\"watchers\":1");
     for value in ["first", "second"] {
@@ -76,7 +76,7 @@ fn watches_stream_and_end_with_their_client_and_failures_are_reported() {
     }
     drop(watch);
     poll(&stats, "\"watchers\":0");
-    let large = place.path().join("large");
+    let large = slot.path().join("large");
     std::fs::write(&large, vec![b'x'; (16 << 20) + 1]).unwrap();
     expect(&format!("{key} -T {}", large.display()), "413 ");
     let mut orphan = crate::curl::command()
@@ -96,17 +96,17 @@ fn it_learns_all_members_and_skips_one_that_hangs() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.5"]) else { return };
     let mut cluster = Cluster::start("v2-hang", &[programs.path("etcd-3.5").as_path(); 2], &QUICK_V2);
     poll(&format!("{}/members", cluster.peer_url(0)), &cluster.endpoint(1));
-    let place = Place::new("v2-hang-proxy");
+    let slot = MemberSlot::new("v2-hang-proxy");
     let flags = format!(
         "--proxy=on --proxy-read-timeout=1000 --proxy-failure-wait=500 --initial-cluster=m={}",
         cluster.peer_url(0)
     );
-    let mut proxy = proxy(&place, &programs.path("etcd"), &flags);
-    let config = format!("{}/v2/config/local/proxy", place.endpoint());
+    let mut proxy = proxy(&slot, &programs.path("etcd"), &flags);
+    let config = format!("{}/v2/config/local/proxy", slot.endpoint());
     let order = curl(&config);
     let first = (0..2).min_by_key(|index| order.find(&cluster.endpoint(*index)).unwrap()).unwrap();
     cluster.server(first).signal(Signal::STOP);
-    expect(&format!("{}/v2/stats/self", place.endpoint()), cluster.name(1 - first));
+    expect(&format!("{}/v2/stats/self", slot.endpoint()), cluster.name(1 - first));
     proxy.wait_for("marked endpoint unavailable");
     poll(&config, &order);
 }
@@ -114,26 +114,26 @@ fn it_learns_all_members_and_skips_one_that_hangs() {
 #[test]
 fn it_finds_a_member_that_starts_later_and_breaks_a_forwarding_loop() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
-    let (member, place) = (Place::new("v2-loop"), Place::new("v2-loop-proxy"));
+    let (member, slot) = (MemberSlot::new("v2-loop"), MemberSlot::new("v2-loop-proxy"));
     let flags =
         format!("--proxy=on --proxy-refresh-interval=50 --initial-cluster=m=http://{}", member.peer());
-    let _proxy = proxy(&place, &programs.path("etcd"), &flags);
-    expect(&place.endpoint(), "503 ");
+    let _proxy = proxy(&slot, &programs.path("etcd"), &flags);
+    expect(&slot.endpoint(), "503 ");
     let _member = member
-        .start(&programs.path("etcd"), &[&format!("--advertise-client-urls=http://{}", place.endpoint())]);
-    poll(&place.endpoint(), "508 ");
+        .start(&programs.path("etcd"), &[&format!("--advertise-client-urls=http://{}", slot.endpoint())]);
+    poll(&slot.endpoint(), "508 ");
 }
 
 #[test]
 fn it_uses_mtls_on_both_sides() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.5"]) else { return };
-    let (member, place) = (Place::new("v2-tls"), Place::new("v2-tls-proxy"));
-    let [ca, other] = ["ca", "other"].map(|name| Authority::new(place.path(), name));
+    let (member, slot) = (MemberSlot::new("v2-tls"), MemberSlot::new("v2-tls-proxy"));
+    let [ca, other] = ["ca", "other"].map(|name| Authority::new(slot.path(), name));
     let interop::Certificate { certificate, key } = ca.sign("any", &["127.0.0.1"], 1);
     let [client_tls, peer_tls] = ["-", "--peer-"]
         .map(|p| format!("{p}cert-file={certificate} {p}key-file={key} {p}trusted-ca-file={}", ca.file()));
     let [client, peer, door] =
-        [member.endpoint(), member.peer(), place.endpoint()].map(|at| format!("https://{at}"));
+        [member.endpoint(), member.peer(), slot.endpoint()].map(|at| format!("https://{at}"));
     let shared = format!("{peer_tls} --initial-cluster=m1={peer}");
     let flags = format!(
         "{shared} {client_tls} --listen-client-urls={client} --advertise-client-urls={client} \
@@ -142,7 +142,7 @@ fn it_uses_mtls_on_both_sides() {
     let _member =
         member.start(&programs.path("etcd-3.5"), &flags.split(' ').chain(QUICK_V2).collect::<Vec<_>>());
     let (plain, anonymous) =
-        (format!("{}/v2/keys", place.endpoint()), format!("{door}/v2/keys --cacert {}", ca.file()));
+        (format!("{}/v2/keys", slot.endpoint()), format!("{door}/v2/keys --cacert {}", ca.file()));
     let mtls = format!("{client_tls} --listen-client-urls={door}");
     for (flags, request, status) in [
         ("", &plain, "200 "),
@@ -151,27 +151,27 @@ fn it_uses_mtls_on_both_sides() {
         (&mtls, &anonymous, "000"),
         (&format!("--auto-tls --listen-client-urls={door}"), &format!("{door}/v2/keys -k"), "200 "),
     ] {
-        let _proxy = proxy(&place, &programs.path("etcd"), &format!("--proxy=on {shared} {flags}"));
+        let _proxy = proxy(&slot, &programs.path("etcd"), &format!("--proxy=on {shared} {flags}"));
         expect(request, status);
     }
-    assert!(place.data().join("proxy/clientCerts/cert.pem").exists());
+    assert!(slot.data().join("proxy/clientCerts/cert.pem").exists());
 }
 
 #[test]
 fn preflight_checks_a_proxy_without_demanding_a_wal() {
     let Some(programs) = Programs::find(&["etcdutl", "etcd-3.5"]) else { return };
-    let (member, place) = (Place::new("v2-preflight"), Place::new("v2-preflight-proxy"));
+    let (member, slot) = (MemberSlot::new("v2-preflight"), MemberSlot::new("v2-preflight-proxy"));
     let _member = member.start(&programs.path("etcd-3.5"), &QUICK_V2);
     poll(&format!("{}/version", member.endpoint()), "\"3.5.0\"");
     for (extra, code, text) in [("--auto-tls", 0, "start a v2 proxy"), ("--name=p", 1, "must be provided")] {
         let line = format!(
             "preflight --endpoints={} -- --proxy=on --data-dir={} --listen-client-urls=https://{} {extra}",
             member.endpoint(),
-            place.data().display(),
-            place.endpoint()
+            slot.data().display(),
+            slot.endpoint()
         );
         let outcome = programs.run("etcdutl", &line.split(' ').collect::<Vec<_>>());
         assert!(outcome.code() == code && outcome.stdout.contains(text), "{outcome:?}");
     }
-    assert!(!place.data().exists());
+    assert!(!slot.data().exists());
 }

@@ -2,15 +2,12 @@
 
 use crate::curl::{self, Stream, expect, poll};
 use crate::v2_proxy::QUICK_V2;
-use interop::{Place, Programs, Server};
+use interop::{MemberSlot, Programs, Server};
 use stdx::prng::Prng;
 
-fn start(programs: &Programs, program: &str, name: &str) -> (Server, Place) {
-    let place = Place::new(&format!("v2v3-{name}-{program}"));
-    (
-        place.start(&programs.path(program), &[&QUICK_V2[..], &["--experimental-enable-v2v3=/p"]].concat()),
-        place,
-    )
+fn start(programs: &Programs, program: &str, name: &str) -> (Server, MemberSlot) {
+    let slot = MemberSlot::new(&format!("v2v3-{name}-{program}"));
+    (slot.start(&programs.path(program), &[&QUICK_V2[..], &["--experimental-enable-v2v3=/p"]].concat()), slot)
 }
 
 /// Requests as `METHOD PATH`. No name is a prefix of another, as Go confuses those.
@@ -37,16 +34,16 @@ fn random_script(count: u64) -> Vec<String> {
 }
 
 /// Sends each `METHOD PATH [BODY [USER]]` on one connection, and returns a line for each.
-fn send(programs: &Programs, place: &Place, script: &[String]) -> Vec<String> {
+fn send(programs: &Programs, slot: &MemberSlot, script: &[String]) -> Vec<String> {
     let section = |request: &String| {
-        let request = request.replacen(' ', &format!(" {}/v2/", place.endpoint()), 1);
+        let request = request.replacen(' ', &format!(" {}/v2/", slot.endpoint()), 1);
         let options = ["request", "url", "json", "user"].iter().zip(request.split(' '));
         let headers = ["etcd-index", "etcd-cluster-id", "raft-index", "raft-term"]
             .map(|name| format!("%header{{x-{name}}}"));
         options.map(|(name, value)| format!("{name} {value}\n")).collect::<String>()
             + &format!("noproxy 127.0.0.1\nwrite-out %{{http_code}},{}~\n", headers.join(","))
     };
-    let file = place.path().join("script");
+    let file = slot.path().join("script");
     std::fs::write(&file, script.iter().map(section).collect::<Vec<_>>().join("next\n"))
         .expect("it is writable");
     let output = programs.run_command(curl::command().arg("-K").arg(file)).expect_success();
@@ -81,23 +78,23 @@ fn responses_events_and_v3_keys_equal_gos() {
         "DELETE auth/roles/guest {} root:p|GET keys/last|GET keys/last {} root:p"
     ));
     let [ours, gos] = ["etcd", "etcd-3.5"].map(|program| {
-        let (_server, place) = start(&programs, program, "random");
-        let mut lines = send(&programs, &place, &script);
+        let (_server, slot) = start(&programs, program, "random");
+        let mut lines = send(&programs, &slot, &script);
         for path in ["", "/a"] {
             let mut watch = Stream::open(&format!(
                 "{}/v2/keys{path}?wait=true&recursive=true&stream=true&waitIndex=1",
-                place.endpoint()
+                slot.endpoint()
             ));
             let events = std::iter::repeat_with(|| watch.line()).take_while(|line| !line.contains("/last"));
             // A recursive delete reports its longest key, and the length of a time varies.
             lines.extend(events.filter(|line| !(line.contains("\"delete\"") && line.contains(" m=+"))));
         }
         let dump = programs
-            .run("etcdctl-3.7", &["--endpoints", &place.endpoint(), "get", "", "--prefix", "-wfields"]);
+            .run("etcdctl-3.7", &["--endpoints", &slot.endpoint(), "get", "", "--prefix", "-wfields"]);
         lines.extend(
             dump.expect_success().lines().skip_while(|line| !line.starts_with("\"Key\"")).map(str::to_owned),
         );
-        lines.extend(send(&programs, &place, &auth));
+        lines.extend(send(&programs, &slot, &auth));
         lines
     });
     for (ours, gos) in ours.iter().zip(&gos) {
@@ -110,13 +107,13 @@ fn responses_events_and_v3_keys_equal_gos() {
 #[test]
 fn a_directory_excludes_siblings_whose_name_it_begins() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
-    let (_server, place) = start(&programs, "etcd", "siblings");
-    let keys = format!("{}/v2/keys", place.endpoint());
+    let (_server, slot) = start(&programs, "etcd", "siblings");
+    let keys = format!("{}/v2/keys", slot.endpoint());
     let mut watch = Stream::open(&format!("{keys}/a?wait=true&recursive=true&stream=true"));
-    poll(&format!("{}/v2/stats/store", place.endpoint()), "\"watchers\":1");
+    poll(&format!("{}/v2/stats/store", slot.endpoint()), "\"watchers\":1");
     expect(&format!("{keys}/ab/x -XPUT"), "201 ");
     // Concurrent writers race to create the parent. Their values are too large for one message of the watch hub.
-    let form = place.path().join("form");
+    let form = slot.path().join("form");
     std::fs::write(&form, format!("noValueOnSuccess=true&value={}", "v".repeat(500_000))).unwrap();
     curl::curl(&format!("{keys}/a/[0-9] -XPUT -Z --parallel-immediate -d @{}", form.display()));
     (0..10).for_each(|_| assert!(watch.line().contains("\"/a/")));
@@ -130,9 +127,9 @@ fn a_directory_excludes_siblings_whose_name_it_begins() {
 fn a_v2_watch_ends_when_it_loses_its_permission_in_either_store() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
     for (name, flags) in [("native", &[][..]), ("emulated", &["--experimental-enable-v2v3=/p"])] {
-        let place = Place::new(&format!("v2-revoked-{name}"));
-        let _server = place.start(&programs.path("etcd"), &[&QUICK_V2[..], flags].concat());
-        let v2 = format!("{}/v2", place.endpoint());
+        let slot = MemberSlot::new(&format!("v2-revoked-{name}"));
+        let _server = slot.start(&programs.path("etcd"), &[&QUICK_V2[..], flags].concat());
+        let v2 = format!("{}/v2", slot.endpoint());
         let succeed = |request: String| {
             let response = curl::curl(&request);
             assert!(response.starts_with("20"), "{request}: {response}");

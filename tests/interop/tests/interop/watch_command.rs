@@ -1,6 +1,6 @@
 //! `etcdctl watch` beside the reference, on events that both see, and across servers that die.
 
-use interop::{Place, Programs, Server, ours};
+use interop::{MemberSlot, Programs, Server, ours};
 use rustix::process::Signal;
 use std::process::Command;
 
@@ -28,10 +28,10 @@ const SHORT_WATCHES: &[&[&str]] = &[
 ];
 
 /// What a program has said when `last` has come.
-fn shown(place: &Place, program: &str, words: &[&str], last: &str, programs: &Programs) -> String {
+fn shown(slot: &MemberSlot, program: &str, words: &[&str], last: &str, programs: &Programs) -> String {
     let mut command = Command::new(programs.path(program));
-    command.args(["--endpoints", &place.endpoint(), "watch"]).args(words);
-    let mut watch = Server::spawn(command, place.path());
+    command.args(["--endpoints", &slot.endpoint(), "watch"]).args(words);
+    let mut watch = Server::spawn(command, slot.path());
     watch.wait_for(last);
     watch.end_with(Signal::KILL).1
 }
@@ -39,9 +39,9 @@ fn shown(place: &Place, program: &str, words: &[&str], last: &str, programs: &Pr
 #[test]
 fn etcdctl_shows_events_as_the_reference_shows_them() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdctl-3.7"]) else { return };
-    let place = Place::new("watch-command");
-    let server = place.start(&ours("etcd"), &[]);
-    let endpoint = place.endpoint();
+    let slot = MemberSlot::new("watch-command");
+    let server = slot.start(&ours("etcd"), &[]);
+    let endpoint = slot.endpoint();
     let change = |words: &[&str]| {
         programs.run("etcdctl", &[&["--endpoints", &endpoint], words].concat()).expect_success();
     };
@@ -52,7 +52,7 @@ fn etcdctl_shows_events_as_the_reference_shows_them() {
     change(&["put", "w9", "end"]);
     for (words, last) in WATCHES {
         let [theirs, own] =
-            ["etcdctl-3.7", "etcdctl"].map(|program| shown(&place, program, words, last, &programs));
+            ["etcdctl-3.7", "etcdctl"].map(|program| shown(&slot, program, words, last, &programs));
         assert_eq!(own, theirs, "{words:?}");
     }
     change(&["compaction", "2"]);
@@ -69,12 +69,12 @@ fn etcdctl_shows_events_as_the_reference_shows_them() {
 #[test]
 fn a_watch_goes_on_where_it_was_when_servers_die() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let place = Place::new("watch-resumed");
-    let endpoint = place.endpoint();
-    let mut server = place.start(&ours("etcd"), &[]);
+    let slot = MemberSlot::new("watch-resumed");
+    let endpoint = slot.endpoint();
+    let mut server = slot.start(&ours("etcd"), &[]);
     let mut command = Command::new(programs.path("etcdctl"));
     command.args(["--endpoints", &endpoint, "watch", "k", "--rev=2"]);
-    let mut watch = Server::spawn(command, place.path());
+    let mut watch = Server::spawn(command, slot.path());
     let mut expected = String::new();
     for round in 0..5 {
         for number in 0..3 {
@@ -87,7 +87,7 @@ fn a_watch_goes_on_where_it_was_when_servers_die() {
             watch.wait_for(&expected);
         }
         server.kill();
-        server = place.start(&ours("etcd"), &[]);
+        server = slot.start(&ours("etcd"), &[]);
     }
     watch.wait_for(&expected);
     let (_, log) = watch.end_with(Signal::TERM);

@@ -3,7 +3,7 @@
 use super::{count, lines_of, until};
 use crate::monitoring::send;
 use base64::prelude::{BASE64_STANDARD, Engine};
-use interop::{Cluster, Place, Programs, ours};
+use interop::{Cluster, MemberSlot, Programs, ours};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::io::{Read, Write};
@@ -13,9 +13,9 @@ use std::time::Duration;
 #[test]
 fn a_mass_deletion_names_every_key_in_lines_that_no_transport_cuts() {
     let Some(_) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("audit-mass");
-    let log = place.path().join("audit.log");
-    let server = place.start(&ours("etcd"), &["--audit-log", log.to_str().unwrap(), "--max-txn-ops=3000"]);
+    let slot = MemberSlot::new("audit-mass");
+    let log = slot.path().join("audit.log");
+    let server = slot.start(&ours("etcd"), &["--audit-log", log.to_str().unwrap(), "--max-txn-ops=3000"]);
     let keys =
         Vec::from_iter((0..3000).map(|it| format!("/registry/pods/production/checkout-service-{it:05}")));
     let puts =
@@ -24,7 +24,7 @@ fn a_mass_deletion_names_every_key_in_lines_that_no_transport_cuts() {
         [("txn", json!({"success": puts})), ("deleterange", json!({"key": "AA==", "range_end": "AA=="}))]
     {
         assert_eq!(
-            send(&place.endpoint(), &format!("POST /v3/kv/{path}"), &[], &body.to_string()).status,
+            send(&slot.endpoint(), &format!("POST /v3/kv/{path}"), &[], &body.to_string()).status,
             "200"
         );
     }
@@ -43,7 +43,7 @@ fn a_mass_deletion_names_every_key_in_lines_that_no_transport_cuts() {
 #[test]
 fn changes_of_auth_and_membership_that_outlive_their_clients_have_their_outcome() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7"]) else { return };
-    let mut cluster = Cluster::with_places("audit-late", 2, &[]);
+    let mut cluster = Cluster::with_slots("audit-late", 2, &[]);
     let logs = [0, 1].map(|member| cluster.data(member).with_file_name("audit.log"));
     let flags = logs.each_ref().map(|log| ["--audit-log", log.to_str().unwrap()]);
     cluster.begin(&flags.each_ref().map(|flags| (ours("etcd"), &flags[..])));

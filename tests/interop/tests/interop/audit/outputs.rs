@@ -2,7 +2,7 @@
 
 use super::{count, parse, read, until};
 use crate::monitoring::{get, send};
-use interop::{Place, Programs, Server, ours, skip};
+use interop::{MemberSlot, Programs, Server, ours, skip};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::Read as _;
@@ -11,22 +11,22 @@ use std::path::PathBuf;
 use std::process::Command;
 
 /// Puts a key of `3 * size` zeros, whose line has about `36 * size` bytes, up to 12 KiB.
-pub(super) fn put(place: &Place, times: usize, size: usize) {
+pub(super) fn put(slot: &MemberSlot, times: usize, size: usize) {
     for _ in 0..times {
         let body = json!({"key": "AAAA".repeat(size)}).to_string();
-        assert_eq!(send(&place.endpoint(), "POST /v3/kv/put", &[], &body).status, "200");
+        assert_eq!(send(&slot.endpoint(), "POST /v3/kv/put", &[], &body).status, "200");
     }
 }
 
-fn metric(place: &Place, name: &str) -> usize {
-    let page = get(&place.endpoint(), "/metrics").body;
+fn metric(slot: &MemberSlot, name: &str) -> usize {
+    let page = get(&slot.endpoint(), "/metrics").body;
     page.lines()
         .find_map(|line| line.strip_prefix(&format!("oxetcd_audit_{name} "))?.parse().ok())
         .expect(name)
 }
 
-pub(super) fn settle(place: &Place) {
-    until("the queue is empty", || metric(place, "queued_lines") == 0);
+pub(super) fn settle(slot: &MemberSlot) {
+    until("the queue is empty", || metric(slot, "queued_lines") == 0);
 }
 
 /// Checks that each gap counts exactly the revisions that are missing at its place. Returns the number of all puts and of the dropped ones.
@@ -46,14 +46,14 @@ fn account(lines: &[Value]) -> (usize, usize) {
 #[test]
 fn a_pipe_without_a_reader_costs_only_counted_lines() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("audit-pipe");
-    let pipe = place.path().join("pipe");
+    let slot = MemberSlot::new("audit-pipe");
+    let pipe = slot.path().join("pipe");
     programs.run_command(Command::new("mkfifo").arg(&pipe)).expect_success();
-    let server = place.start(&ours("etcd"), &["--audit-log", pipe.to_str().unwrap(), "--unsafe-no-fsync"]);
-    put(&place, 750, 340);
-    let (dropped, reader) = (metric(&place, "dropped_lines_total"), std::thread::spawn(move || read(&pipe)));
-    settle(&place);
-    put(&place, 1, 1);
+    let server = slot.start(&ours("etcd"), &["--audit-log", pipe.to_str().unwrap(), "--unsafe-no-fsync"]);
+    put(&slot, 750, 340);
+    let (dropped, reader) = (metric(&slot, "dropped_lines_total"), std::thread::spawn(move || read(&pipe)));
+    settle(&slot);
+    put(&slot, 1, 1);
     server.stop();
     assert!(dropped > 0);
     assert_eq!(account(&parse(&reader.join().unwrap())), (751, dropped));
@@ -67,10 +67,10 @@ fn a_full_volume_leaves_whole_lines_and_a_gap() {
     }
     // On the volume of the data directory, the member's reserve is the limit.
     for (shares_volume, size, filler) in [(false, "1m", "900K"), (true, "512m", "300M")] {
-        let place = Place::new("audit-full");
-        let volume = place.path().join("volume");
-        let data = if shares_volume { volume.join("data") } else { place.data() };
-        let etcd = place.command_on(
+        let slot = MemberSlot::new("audit-full");
+        let volume = slot.path().join("volume");
+        let data = if shares_volume { volume.join("data") } else { slot.data() };
+        let etcd = slot.command_on(
             &ours("etcd"),
             &data,
             &["--audit-log", volume.join("audit.log").to_str().unwrap()],
@@ -83,9 +83,9 @@ fn a_full_volume_leaves_whole_lines_and_a_gap() {
             &format!("mkdir $0 && mount -t tmpfs -o size={size} none $0 && exec \"$@\""),
         ]);
         command.arg(&volume).arg(etcd.get_program()).args(etcd.get_args());
-        let mut server = Server::start(command, place.path());
+        let mut server = Server::start(command, slot.path());
         let volume = PathBuf::from(format!("/proc/{}/root{}", server.id(), volume.display()));
-        settle(&place);
+        settle(&slot);
         assert!(
             Command::new("fallocate")
                 .args(["-l", filler])
@@ -94,25 +94,25 @@ fn a_full_volume_leaves_whole_lines_and_a_gap() {
                 .unwrap()
                 .success()
         );
-        put(&place, 50, 200);
-        settle(&place);
+        put(&slot, 50, 200);
+        settle(&slot);
         server.wait_for("dropping audit lines");
         fs::remove_file(volume.join("filler")).unwrap();
         let text = || read(&volume.join("audit.log"));
         until("the gap is recorded without another request", || {
             text().lines().last().is_some_and(|it| it.contains("AuditGap"))
         });
-        put(&place, 1, 1);
-        settle(&place);
-        assert_eq!(account(&parse(&text())), (51, metric(&place, "dropped_lines_total")));
+        put(&slot, 1, 1);
+        settle(&slot);
+        assert_eq!(account(&parse(&text())), (51, metric(&slot, "dropped_lines_total")));
     }
 }
 
 #[test]
 fn rotation_keeps_the_newest_lines_and_follows_the_path() {
     let Some(_) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("audit-rotation");
-    let (dir, moved) = (place.path().join("logs"), place.path().join("moved"));
+    let slot = MemberSlot::new("audit-rotation");
+    let (dir, moved) = (slot.path().join("logs"), slot.path().join("moved"));
     let log = dir.join("audit.log");
     fs::create_dir(&dir).unwrap();
     fs::write(&log, "{\"torn").unwrap();
@@ -122,11 +122,11 @@ fn rotation_keeps_the_newest_lines_and_follows_the_path() {
     }
     let flags =
         ["--audit-log", log.to_str().unwrap(), "--audit-log-max-bytes=65536", "--audit-log-max-files=2"];
-    let _server = place.start(&ours("etcd"), &flags);
+    let _server = slot.start(&ours("etcd"), &flags);
     until("the start is recorded", || read(&log).ends_with("}\n"));
     assert_eq!(parse(read(&log).strip_prefix("{\"torn\n").unwrap())[0]["method"], "AuditStart");
-    put(&place, 40, 200);
-    settle(&place);
+    put(&slot, 40, 200);
+    settle(&slot);
     let files =
         || std::collections::BTreeSet::from_iter(fs::read_dir(&dir).unwrap().map(|it| it.unwrap().path()));
     until("old files are deleted", || files().len() == 3);
@@ -142,8 +142,8 @@ fn rotation_keeps_the_newest_lines_and_follows_the_path() {
     ];
     for (change, is_deleted) in changes {
         change().unwrap();
-        put(&place, 1, 1);
-        settle(&place);
+        put(&slot, 1, 1);
+        settle(&slot);
         let methods =
             ["AuditDeleted", "Put"].map(|method| count(&parse(&read(&log)), &json!({"method": method})));
         assert_eq!(methods, [usize::from(is_deleted), 1]);
@@ -153,8 +153,8 @@ fn rotation_keeps_the_newest_lines_and_follows_the_path() {
 #[test]
 fn a_wrong_path_or_size_is_rejected_before_any_data_is_written() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("audit-flags");
-    let database = format!("--audit-log={}/member/snap/db", place.data().display());
+    let slot = MemberSlot::new("audit-flags");
+    let database = format!("--audit-log={}/member/snap/db", slot.data().display());
     for (flags, error) in [
         (&[&*database][..], "collides with the member's WAL or database"),
         (&["--audit-log=/dev/null/audit.log"], "cannot open --audit-log"),
@@ -163,21 +163,21 @@ fn a_wrong_path_or_size_is_rejected_before_any_data_is_written() {
         (&["--audit-exclude-users=node"], "needs --audit-log"),
         (&["--audit-log=stdout", "--audit-exclude-prefixes=/a/,"], "has an empty item"),
     ] {
-        let outcome = programs.run_command(&mut place.command(&ours("etcd"), flags));
+        let outcome = programs.run_command(&mut slot.command(&ours("etcd"), flags));
         assert!(outcome.code() != 0 && outcome.stderr.contains(error), "{outcome:?}");
-        assert!(!place.data().join("member").exists());
+        assert!(!slot.data().join("member").exists());
     }
 }
 
 #[test]
 fn a_start_is_recorded_before_the_gap_that_follows_it() {
     let Some(_) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("audit-start");
-    let log = place.path().join("audit.log");
+    let slot = MemberSlot::new("audit-start");
+    let log = slot.path().join("audit.log");
     std::os::unix::fs::symlink("/dev/full", &log).unwrap();
-    let server = place.start(&ours("etcd"), &["--audit-log", log.to_str().unwrap()]);
-    put(&place, 3, 1);
-    settle(&place);
+    let server = slot.start(&ours("etcd"), &["--audit-log", log.to_str().unwrap()]);
+    put(&slot, 3, 1);
+    settle(&slot);
     fs::remove_file(&log).unwrap();
     assert!(server.end_with(rustix::process::Signal::TERM).1.contains("the audit log lacks lines"));
     let lines = parse(&read(&log));
@@ -191,18 +191,18 @@ fn a_start_is_recorded_before_the_gap_that_follows_it() {
 #[test]
 fn a_fifo_keeps_its_lines_for_the_next_reader() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("audit-fifo");
-    let pipe = place.path().join("pipe");
+    let slot = MemberSlot::new("audit-fifo");
+    let pipe = slot.path().join("pipe");
     programs.run_command(Command::new("mkfifo").arg(&pipe)).expect_success();
     let flags = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
     let hung = fs::File::options().read(true).custom_flags(flags).open(&pipe).unwrap();
-    let server = place.start(&ours("etcd"), &["--audit-log", pipe.to_str().unwrap(), "--unsafe-no-fsync"]);
-    put(&place, 20, 1);
-    settle(&place);
+    let server = slot.start(&ours("etcd"), &["--audit-log", pipe.to_str().unwrap(), "--unsafe-no-fsync"]);
+    put(&slot, 20, 1);
+    settle(&slot);
     drop(hung);
-    put(&place, 20, 1);
+    put(&slot, 20, 1);
     let reader = std::thread::spawn(move || read(&pipe));
-    settle(&place);
+    settle(&slot);
     server.stop();
     assert_eq!(account(&parse(&reader.join().unwrap())), (40, 0));
 }
@@ -210,24 +210,24 @@ fn a_fifo_keeps_its_lines_for_the_next_reader() {
 #[test]
 fn a_non_blocking_pipe_that_the_server_log_shares_loses_and_tears_no_line() {
     let Some(_) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("audit-non-blocking");
+    let slot = MemberSlot::new("audit-non-blocking");
     let (mut reader, writer) = std::io::pipe().unwrap();
     rustix::io::ioctl_fionbio(&writer, true).unwrap();
     let flags = ["--audit-log=stdout", "--unsafe-no-fsync", "--log-level=debug"];
-    let mut etcd = place
+    let mut etcd = slot
         .command(&ours("etcd"), &flags)
         .stdout(writer.try_clone().unwrap())
         .stderr(writer)
         .spawn()
         .unwrap();
     let reading = std::panic::catch_unwind(|| {
-        until("it serves", || std::net::TcpStream::connect(place.endpoint()).is_ok());
-        put(&place, 40, 200);
+        until("it serves", || std::net::TcpStream::connect(slot.endpoint()).is_ok());
+        put(&slot, 40, 200);
         let reading = std::thread::spawn(move || {
             let mut text = String::new();
             reader.read_to_string(&mut text).map(|_| text)
         });
-        settle(&place);
+        settle(&slot);
         reading
     });
     rustix::process::kill_process(rustix::process::Pid::from_child(&etcd), rustix::process::Signal::TERM)
@@ -241,12 +241,12 @@ fn a_non_blocking_pipe_that_the_server_log_shares_loses_and_tears_no_line() {
 #[test]
 fn lines_go_to_the_renamed_file_until_the_new_one_can_be_opened() {
     let Some(_) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("audit-logrotate");
-    let [log, old] = ["audit.log", "audit.log.1"].map(|name| place.path().join(name));
+    let slot = MemberSlot::new("audit-logrotate");
+    let [log, old] = ["audit.log", "audit.log.1"].map(|name| slot.path().join(name));
     let server =
-        place.start(&ours("etcd"), &["--audit-log", log.to_str().unwrap(), "--audit-log-max-bytes=0"]);
-    put(&place, 1, 1);
-    settle(&place);
+        slot.start(&ours("etcd"), &["--audit-log", log.to_str().unwrap(), "--audit-log-max-bytes=0"]);
+    put(&slot, 1, 1);
+    settle(&slot);
     // Unlike a file of another user, a directory stops root too.
     fs::create_dir(&old).unwrap();
     rustix::fs::renameat_with(
@@ -257,10 +257,10 @@ fn lines_go_to_the_renamed_file_until_the_new_one_can_be_opened() {
         rustix::fs::RenameFlags::EXCHANGE,
     )
     .unwrap();
-    put(&place, 2, 1);
-    settle(&place);
+    put(&slot, 2, 1);
+    settle(&slot);
     fs::remove_dir(&log).unwrap();
-    put(&place, 1, 1);
+    put(&slot, 1, 1);
     server.stop();
     assert_eq!(account(&parse(&read(&old))), (3, 0));
     assert_eq!(account(&parse(&(read(&old) + &read(&log)))), (4, 0));
@@ -272,9 +272,9 @@ fn a_member_does_not_start_with_a_log_on_a_read_only_mount() {
     if !Command::new("unshare").args(["-rm", "true"]).status().is_ok_and(|it| it.success()) {
         return skip("user namespaces are needed");
     }
-    let place = Place::new("audit-read-only");
-    let volume = place.path().join("volume");
-    let etcd = place.command(&ours("etcd"), &["--audit-log", volume.join("audit.log").to_str().unwrap()]);
+    let slot = MemberSlot::new("audit-read-only");
+    let volume = slot.path().join("volume");
+    let etcd = slot.command(&ours("etcd"), &["--audit-log", volume.join("audit.log").to_str().unwrap()]);
     let script = "mkdir $0 && mount -t tmpfs none $0 && touch $0/audit.log && mount -o remount,bind,ro $0 && exec \"$@\"";
     let mut command = Command::new("unshare");
     command.args(["-rm", "sh", "-c", script]).arg(&volume).arg(etcd.get_program()).args(etcd.get_args());
@@ -285,14 +285,14 @@ fn a_member_does_not_start_with_a_log_on_a_read_only_mount() {
 #[test]
 fn every_file_of_a_filtered_log_begins_with_the_filter() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let place = Place::new("audit-filter");
-    let dir = place.path().join("logs");
+    let slot = MemberSlot::new("audit-filter");
+    let dir = slot.path().join("logs");
     let log = format!("--audit-log={}/audit.log", dir.display());
-    let server = place
-        .start(&ours("etcd"), &[&log, "--audit-log-max-bytes=65536", "--audit-exclude-prefixes=/a/,/b/"]);
-    put(&place, 20, 200);
+    let server =
+        slot.start(&ours("etcd"), &[&log, "--audit-log-max-bytes=65536", "--audit-exclude-prefixes=/a/,/b/"]);
+    put(&slot, 20, 200);
     for command in ["put /a/1 v", "put /b/1 v", "del --prefix /a/", "put /c v", "del --prefix /"] {
-        let endpoint = format!("--endpoints={}", place.endpoint());
+        let endpoint = format!("--endpoints={}", slot.endpoint());
         programs.run("etcdctl", &Vec::from_iter(command.split(' ').chain([&*endpoint]))).expect_success();
     }
     server.stop();

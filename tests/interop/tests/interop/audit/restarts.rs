@@ -3,7 +3,7 @@
 use super::outputs::{put, settle};
 use super::{count, lines_of, read};
 use crate::monitoring::send;
-use interop::{Place, Programs, ours, skip};
+use interop::{MemberSlot, Programs, ours, skip};
 use serde_json::json;
 use std::fs;
 use std::process::Command;
@@ -18,13 +18,13 @@ const OLD_LOG: &str = r#"{"time":"2027-01-08T10:00:00.000000Z","member":"m1","me
 #[test]
 fn a_start_records_a_gap_unless_the_previous_process_has_completed_the_log() {
     let Some(_) = Programs::find(&["etcd"]) else { return };
-    let place = Place::new("audit-restarts");
-    let log = place.path().join("audit.log");
+    let slot = MemberSlot::new("audit-restarts");
+    let log = slot.path().join("audit.log");
     let run = |flags: &[&str], is_killed: bool| {
-        let server = place.start(&ours("etcd"), flags);
-        put(&place, 1, 1);
+        let server = slot.start(&ours("etcd"), flags);
+        put(&slot, 1, 1);
         if is_killed {
-            settle(&place);
+            settle(&slot);
             server.kill();
         } else {
             server.stop();
@@ -52,12 +52,12 @@ fn the_recipes_of_the_manual_read_old_torn_and_mixed_logs() {
     if Command::new("jq").arg("--version").output().is_err() {
         return skip("jq is needed");
     }
-    let place = Place::new("audit-recipes");
-    let log = place.path().join("audit.log");
+    let slot = MemberSlot::new("audit-recipes");
+    let log = slot.path().join("audit.log");
     fs::write(&log, format!("{OLD_LOG}a line of the server log\n17\n{{\"time\":\"2027-01-\0\0\0")).unwrap();
-    let server = place.start(&ours("etcd"), &["--audit-log", log.to_str().unwrap()]);
+    let server = slot.start(&ours("etcd"), &["--audit-log", log.to_str().unwrap()]);
     for path in ["put", "put", "put", "deleterange"] {
-        send(&place.endpoint(), &format!("POST /v3/kv/{path}"), &[], r#"{"key":"aw=="}"#);
+        send(&slot.endpoint(), &format!("POST /v3/kv/{path}"), &[], r#"{"key":"aw=="}"#);
     }
     server.stop();
     // As journald's rate limit does.
@@ -68,7 +68,7 @@ fn the_recipes_of_the_manual_read_old_torn_and_mixed_logs() {
     let blocks = page.split("```sh\n").skip(1).map(|block| block.split_once("```").unwrap().0);
     let outputs = blocks.filter_map(|block| block.find("jq ").map(|at| &block[at..])).map(|recipe| {
         let mut bash = Command::new("bash");
-        bash.args(["-euc", recipe.trim_end().trim_end_matches("done")]).current_dir(place.path());
+        bash.args(["-euc", recipe.trim_end().trim_end_matches("done")]).current_dir(slot.path());
         let outcome = programs.run_command(bash.env("key", "k").env("lease", "0000000000000007"));
         assert_eq!(outcome.stderr, "", "{recipe}");
         outcome.expect_success()

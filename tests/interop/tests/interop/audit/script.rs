@@ -16,7 +16,7 @@ const USERS: [&str; 3] = ["root", "alice", "bob"];
 const STEPS: usize = 200;
 
 /// The keys that each revision has put, and those that it has deleted.
-type History = BTreeMap<i64, [Vec<String>; 2]>;
+type ChangesByRevision = BTreeMap<i64, [Vec<String>; 2]>;
 
 /// It uses only the keys below its user's name and its own leases, so the history shows who has made each revision.
 #[derive(Clone)]
@@ -107,14 +107,15 @@ impl Client {
         self.call(0, path, body, 60_000_000).expect("the member responds")
     }
 
-    fn history(&self) -> History {
+    fn history(&self) -> ChangesByRevision {
         let last = number(&self.ask("kv/put", &json!({"key": self.key("last")}))["header"]["revision"]);
         let watch = self.begin(
             0,
             "watch",
             &json!({"create_request": {"key": "AA==", "range_end": "AA==", "start_revision": 1}}),
         );
-        let (mut history, mut responses) = (History::new(), responses(watch, Duration::from_secs(60)));
+        let (mut history, mut responses) =
+            (ChangesByRevision::new(), responses(watch, Duration::from_secs(60)));
         while !history.contains_key(&last) {
             for event in list(&responses.next().expect("the watch continues")["result"]["events"]) {
                 let key = BASE64_STANDARD.decode(text(&event["kv"]["key"])).expect("it is Base64");
@@ -180,7 +181,7 @@ fn check(line: &Value, [put, deleted]: &[Vec<String>; 2], lines: &[Value]) {
 fn the_members_lines_explain_every_revision_of_a_random_script() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7"]) else { return };
     let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap());
-    let mut cluster = Cluster::with_places("audit-script", 3, &["--bcrypt-cost=4"]);
+    let mut cluster = Cluster::with_slots("audit-script", 3, &["--bcrypt-cost=4"]);
     let logs = [0, 1, 2].map(|member| cluster.data(member).with_file_name("audit.log"));
     let flags = logs.each_ref().map(|log| ["--audit-log", log.to_str().unwrap()]);
     cluster.begin(&flags.each_ref().map(|flags| (ours("etcd"), &flags[..])));
@@ -207,7 +208,7 @@ fn the_members_lines_explain_every_revision_of_a_random_script() {
 
     let all = logs.map(|log| read(&log)).concat();
     assert!(clients.iter().all(|client| !all.contains(&client.token[..16])));
-    let (lines, mut explained, mut methods) = (parse(&all), History::new(), BTreeSet::new());
+    let (lines, mut explained, mut methods) = (parse(&all), ChangesByRevision::new(), BTreeSet::new());
     for line in &lines {
         let Some(revision) = line["revision"].as_i64() else { continue };
         let keys = ["put", "deleted"].map(|name| list(&line[name]).iter().map(text).collect());

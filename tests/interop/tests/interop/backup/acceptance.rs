@@ -51,7 +51,7 @@ fn restores_to_random_revisions_equal_the_live_cluster() {
     let (count, seed) = (setting("OXETCD_RESTORES", 5), setting("OXETCD_RESTORES_SEED", 1));
     println!("to repeat: cargo xtask restores --count {count} --seed {seed}");
     let (archive, mut random) = (Archive::on_s3(&programs, &s3), Prng::new(seed));
-    let mut cluster = Cluster::with_places("backup-acceptance", 3, FLAGS);
+    let mut cluster = Cluster::with_slots("backup-acceptance", 3, FLAGS);
     (0..3).for_each(|index| cluster.spawn(index, &ours("etcd"), &archive.variables()));
     (0..3).for_each(|index| cluster.server(index).wait_for(READY));
     let live = cluster.endpoint(0);

@@ -1,7 +1,7 @@
 //! Archives with a missing, truncated or corrupt object.
 
 use super::fixture::{Archive, PROGRAMS, archived, content, content_at, put, wait_until};
-use interop::{Place, Programs, ours};
+use interop::{MemberSlot, Programs, ours};
 use std::path::Path;
 
 /// The file with one bit flipped, without its last byte, and empty.
@@ -25,8 +25,8 @@ fn verify_error(archive: &Archive<'_>) -> String {
 #[test]
 fn a_bad_segment_is_named_with_the_last_reachable_point() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-bad-segment"));
-    let (server, endpoint) = (archive.start(&place, &[]), place.endpoint());
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("backup-bad-segment"));
+    let (server, endpoint) = (archive.start(&slot, &[]), slot.endpoint());
     archived(&endpoint);
     let [_, bad, _] = ["2", "3", "4"].map(|key| {
         put(&programs, &endpoint, key);
@@ -58,15 +58,15 @@ fn a_bad_segment_is_named_with_the_last_reachable_point() {
 #[test]
 fn a_corrupt_base_falls_back_to_an_older_one() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-bad-base"));
-    let (server, endpoint) = (archive.start(&place, &["--backup-base-interval=500ms"]), place.endpoint());
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("backup-bad-base"));
+    let (server, endpoint) = (archive.start(&slot, &["--backup-base-interval=500ms"]), slot.endpoint());
     wait_until("there are two bases", || {
         put(&programs, &endpoint, "key");
         archived(&endpoint);
         archive.list(&["--bases"]).len() >= 2
     });
     server.stop();
-    let _server = place.start(&ours("etcd"), &[]);
+    let _server = slot.start(&ours("etcd"), &[]);
 
     let mut older = archive.files("db");
     let newest = older.pop().unwrap();

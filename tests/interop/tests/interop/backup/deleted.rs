@@ -2,7 +2,7 @@
 
 use super::fixture::{Archive, PROGRAMS, archived, revision};
 use crate::clusters::ask;
-use interop::{Place, Programs, ours};
+use interop::{MemberSlot, Programs, ours};
 use std::path::Path;
 
 fn has_secret(path: &Path) -> bool {
@@ -13,40 +13,40 @@ fn has_secret(path: &Path) -> bool {
 #[test]
 fn snapshots_bases_and_exports_have_no_compacted_value() {
     let Some(programs) = Programs::find(&[PROGRAMS, &["etcd-3.7"]].concat()) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("deleted"));
-    let run = |words: &[&str]| ask(&programs, &place.endpoint(), words);
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("deleted"));
+    let run = |words: &[&str]| ask(&programs, &slot.endpoint(), words);
     let write = |prefix: &str| {
         let puts = (0..60).map(|it| {
             format!("put secret/{prefix}{it} {}\nput kept/{prefix}{it} v\n", "classified".repeat(it * 9 + 1))
         });
-        let words = ["--endpoints", &place.endpoint(), "txn"];
+        let words = ["--endpoints", &slot.endpoint(), "txn"];
         programs
             .run_with_input("etcdctl-3.7", &words, &format!("\n{}\n\n", puts.collect::<String>()))
             .expect_success();
     };
-    let go = place.start(&programs.path("etcd-3.7"), &[]);
+    let go = slot.start(&programs.path("etcd-3.7"), &[]);
     write("go");
     go.stop();
-    let mut server = archive.start(&place, &[]);
+    let mut server = archive.start(&slot, &[]);
     server.wait_for("archived a base snapshot");
     write("own");
     run(&["del", "--prefix", "secret/"]);
     run(&["put", "other", "v"]);
-    run(&["compaction", &revision(&place.endpoint()).to_string()]);
-    let [saved, exported] = ["saved.db", "exported.db"].map(|name| place.path().join(name));
+    run(&["compaction", &revision(&slot.endpoint()).to_string()]);
+    let [saved, exported] = ["saved.db", "exported.db"].map(|name| slot.path().join(name));
     run(&["snapshot", "save", &saved.display().to_string()]);
-    archived(&place.endpoint());
+    archived(&slot.endpoint());
     archive.run("export", &[&exported.display().to_string()]).expect_success();
     server.stop();
 
-    let copied = place.path().join("copied");
+    let copied = slot.path().join("copied");
     let directories =
-        [format!("--data-dir={}", place.data().display()), format!("--backup-dir={}", copied.display())];
+        [format!("--data-dir={}", slot.data().display()), format!("--backup-dir={}", copied.display())];
     programs.run("etcdutl", &["backup", &directories[0], &directories[1]]).expect_success();
 
     let later = Archive::on_disk(&programs);
-    later.start(&place, &["--backup-compression=none"]).wait_for("archived a base snapshot");
-    assert!(has_secret(&place.data().join("member/snap/db")), "its free pages have them");
+    later.start(&slot, &["--backup-compression=none"]).wait_for("archived a base snapshot");
+    assert!(has_secret(&slot.data().join("member/snap/db")), "its free pages have them");
     for copy in [saved, exported, copied.join("member/snap/db"), later.files("db").remove(0)] {
         assert!(!has_secret(&copy), "{}", copy.display());
     }
@@ -56,17 +56,17 @@ fn snapshots_bases_and_exports_have_no_compacted_value() {
 #[test]
 fn a_snapshot_waits_for_a_slow_compaction() {
     let Some(programs) = Programs::find(&[PROGRAMS, &["etcd-3.7"]].concat()) else { return };
-    let place = Place::new("slow-compaction");
-    let run = |words: &[&str]| ask(&programs, &place.endpoint(), words);
+    let slot = MemberSlot::new("slow-compaction");
+    let run = |words: &[&str]| ask(&programs, &slot.endpoint(), words);
     let mut server =
-        place.start(&ours("etcd"), &["--compaction-batch-limit=1", "--compaction-sleep-interval=1s"]);
+        slot.start(&ours("etcd"), &["--compaction-batch-limit=1", "--compaction-sleep-interval=1s"]);
     for _ in 0..9 {
         run(&["put", "secret", "classified"]);
     }
     run(&["put", "secret", "public"]);
-    run(&["compaction", &revision(&place.endpoint()).to_string()]);
-    let saved = place.path().join("saved.db");
-    let words = ["--endpoints", &place.endpoint(), "snapshot", "save", &saved.display().to_string()];
+    run(&["compaction", &revision(&slot.endpoint()).to_string()]);
+    let saved = slot.path().join("saved.db");
+    let words = ["--endpoints", &slot.endpoint(), "snapshot", "save", &saved.display().to_string()];
     programs.run("etcdctl-3.7", &words).expect_success();
     assert!(!has_secret(&saved));
     server.wait_for("a snapshot waits for the compaction in progress");

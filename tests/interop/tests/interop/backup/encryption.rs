@@ -2,7 +2,7 @@
 
 use super::fixture::{Archive, PROGRAMS, archived, content, etcdctl, followed, put, wait_until};
 use crate::clusters::ask;
-use interop::{Place, Programs};
+use interop::{MemberSlot, Programs};
 use std::process::Command;
 
 #[test]
@@ -14,15 +14,15 @@ fn an_encrypted_archive_hides_values_keeps_older_history_and_opens_with_age() {
     let keygen = |arguments: &[&str]| {
         programs.run_command(Command::new("age-keygen").args(arguments)).expect_success()
     };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-age"));
-    let endpoint = place.endpoint();
-    let [old, new] = ["old.key", "new.key"].map(|name| place.path().join(name).display().to_string());
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("backup-age"));
+    let endpoint = slot.endpoint();
+    let [old, new] = ["old.key", "new.key"].map(|name| slot.path().join(name).display().to_string());
     let write = |key: Option<&str>, value: &str| {
         let flag = key.map(|key| {
             keygen(&["-o", key]);
             format!("--backup-recipients={}", keygen(&["-y", key]))
         });
-        let mut server = archive.start(&place, flag.as_deref().as_slice());
+        let mut server = archive.start(&slot, flag.as_deref().as_slice());
         server.wait_for("archived a base snapshot");
         ask(&programs, &endpoint, &["put", value, value]);
         archived(&endpoint);
@@ -30,7 +30,7 @@ fn an_encrypted_archive_hides_values_keeps_older_history_and_opens_with_age() {
         server.stop();
         content
     };
-    let unset = programs.run_command(&mut archive.command(&place, &["--backup-recipients="]));
+    let unset = programs.run_command(&mut archive.command(&slot, &["--backup-recipients="]));
     assert!(unset.code() != 0 && unset.stderr.contains("--backup-recipients is empty"), "{unset:?}");
     let plain = write(None, "plain");
     let unencrypted = [archive.files("db"), archive.files("log")].concat();
@@ -52,12 +52,12 @@ fn an_encrypted_archive_hides_values_keeps_older_history_and_opens_with_age() {
     archive.run("verify", &["--identity", &old, "--identity", &new]).expect_success();
     let mut age = Command::new("age");
     age.args(["-d", "-i", &new, "-o"])
-        .arg(place.path().join("segment"))
+        .arg(slot.path().join("segment"))
         .arg(archive.files("log").pop().unwrap());
     programs.run_command(&mut age).expect_success();
-    assert!(std::fs::read(place.path().join("segment")).unwrap().starts_with(b"oxetcdlg"));
+    assert!(std::fs::read(slot.path().join("segment")).unwrap().starts_with(b"oxetcdlg"));
 
-    let server = archive.start(&place, &[]);
+    let server = archive.start(&slot, &[]);
     put(&programs, &endpoint, "exposed");
     wait_until("a member without recipients refuses", || server.log().contains("would upload plaintext"));
     server.stop();
@@ -72,7 +72,7 @@ fn a_standby_takes_a_new_key_without_a_restart() {
         return interop::skip("age is not installed");
     }
     let (archive, first, second) =
-        (Archive::on_disk(&programs), Place::new("primary"), Place::new("standby"));
+        (Archive::on_disk(&programs), MemberSlot::new("primary"), MemberSlot::new("standby"));
     let [old, new] = [(); 2].map(|()| programs.run_command(&mut Command::new("age-keygen")).expect_success());
     let start = |key: &str| {
         let public = key.lines().find_map(|line| line.strip_prefix("# public key: ")).unwrap();

@@ -2,7 +2,7 @@
 
 use crate::clusters::ask;
 use crate::monitoring::get;
-use interop::{Outcome, Place, Programs, S3Server, Scratch, Server, ours};
+use interop::{MemberSlot, Outcome, Programs, S3Server, Scratch, Server, ours};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -42,27 +42,27 @@ impl<'a> Archive<'a> {
     }
 
     /// Starts a sole member that archives here. `flags` override the defaults.
-    pub fn start(&self, place: &Place, flags: &[&str]) -> Server {
-        Server::start(self.command(place, flags), place.path())
+    pub fn start(&self, slot: &MemberSlot, flags: &[&str]) -> Server {
+        Server::start(self.command(slot, flags), slot.path())
     }
 
     /// The command for [`Archive::start`].
-    pub fn command(&self, place: &Place, flags: &[&str]) -> Command {
+    pub fn command(&self, slot: &MemberSlot, flags: &[&str]) -> Command {
         let url = format!("--backup-url={}", self.url);
-        let mut command = place.command(&ours("etcd"), &[&url, "--backup-max-lag=250ms"]);
+        let mut command = slot.command(&ours("etcd"), &[&url, "--backup-max-lag=250ms"]);
         command.args(flags).envs(self.credentials.clone());
         command
     }
 
     /// The command for a standby of this archive.
-    pub fn standby_command(&self, place: &Place, flags: &[&str]) -> Command {
-        let mut command = place.command(&ours("etcd"), &[&format!("--standby-url={}", self.url)]);
+    pub fn standby_command(&self, slot: &MemberSlot, flags: &[&str]) -> Command {
+        let mut command = slot.command(&ours("etcd"), &[&format!("--standby-url={}", self.url)]);
         command.args(flags).envs(self.credentials.clone());
         command
     }
 
-    pub fn start_standby(&self, place: &Place, flags: &[&str]) -> Server {
-        Server::start(self.standby_command(place, flags), place.path())
+    pub fn start_standby(&self, slot: &MemberSlot, flags: &[&str]) -> Server {
+        Server::start(self.standby_command(slot, flags), slot.path())
     }
 
     /// Runs `etcdutl backup`, which must remove its temporary files.
@@ -92,8 +92,8 @@ impl<'a> Archive<'a> {
     }
 
     /// Keeps the revision, which tests compare, unless `flags` say otherwise.
-    pub fn restore(&self, place: &Place, flags: &[&str]) -> Outcome {
-        let member = member_flags(place);
+    pub fn restore(&self, slot: &MemberSlot, flags: &[&str]) -> Outcome {
+        let member = member_flags(slot);
         self.run(
             "restore",
             &[&member.each_ref().map(String::as_str)[..], &["--bump-revision=0"], flags].concat(),
@@ -101,10 +101,10 @@ impl<'a> Archive<'a> {
     }
 
     /// Restores a new member and starts it.
-    pub fn serve(&self, flags: &[&str]) -> (Server, Place) {
-        let place = Place::new("restored");
-        self.restore(&place, flags).expect_success();
-        (place.start(&ours("etcd"), &[]), place)
+    pub fn serve(&self, flags: &[&str]) -> (Server, MemberSlot) {
+        let slot = MemberSlot::new("restored");
+        self.restore(&slot, flags).expect_success();
+        (slot.start(&ours("etcd"), &[]), slot)
     }
 
     /// The [`content`] of a member restored with `flags`.
@@ -115,10 +115,10 @@ impl<'a> Archive<'a> {
 
     /// The error of a restore that must fail and leave nothing behind.
     pub fn restore_error(&self, flags: &[&str]) -> String {
-        let place = Place::new("not-restored");
-        let outcome = self.restore(&place, flags);
+        let slot = MemberSlot::new("not-restored");
+        let outcome = self.restore(&slot, flags);
         assert_eq!(outcome.code(), 1, "{outcome:?}");
-        assert_empty(place.path());
+        assert_empty(slot.path());
         outcome.stderr
     }
 
@@ -138,13 +138,13 @@ fn assert_empty(directory: &Path) {
     assert_eq!(Vec::from_iter(interop::contents(directory).into_keys()), [directory], "files were left");
 }
 
-/// The restore flags for the sole member of `place`.
-pub fn member_flags(place: &Place) -> [String; 4] {
+/// The restore flags for the sole member of `slot`.
+pub fn member_flags(slot: &MemberSlot) -> [String; 4] {
     [
         "--name=m1".to_owned(),
-        format!("--initial-cluster=m1=http://{}", place.peer()),
-        format!("--initial-advertise-peer-urls=http://{}", place.peer()),
-        format!("--data-dir={}", place.data().display()),
+        format!("--initial-cluster=m1=http://{}", slot.peer()),
+        format!("--initial-advertise-peer-urls=http://{}", slot.peer()),
+        format!("--data-dir={}", slot.data().display()),
     ]
 }
 

@@ -3,7 +3,7 @@
 //! Normally that is each rename and link. `cargo xtask restores` takes every call that can change the disk, and also starts Go etcd on what
 //! is left. A kill cannot lose what is in the page cache, so the trace of a whole run must show the fsyncs.
 
-use interop::{Place, Programs, Server, ours, skip};
+use interop::{MemberSlot, Programs, Server, ours, skip};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -18,7 +18,7 @@ const READY: &str = "ready to serve client requests";
 struct Stage {
     programs: Programs,
     /// Its data directory is a stopped member's, next to `snapshot.db` and `archive`. Commands write to `out`.
-    place: Place,
+    slot: MemberSlot,
     is_thorough: bool,
 }
 
@@ -31,8 +31,8 @@ impl Stage {
             skip("strace is needed");
             return None;
         }
-        let stage = Self { programs, place: Place::new(name), is_thorough };
-        let mut server = stage.place.start(&ours("etcd"), &[&format!("--backup-url={}", stage.archive())]);
+        let stage = Self { programs, slot: MemberSlot::new(name), is_thorough };
+        let mut server = stage.slot.start(&ours("etcd"), &[&format!("--backup-url={}", stage.archive())]);
         stage.shell("etcdctl put k v && etcdctl snapshot save snapshot.db").expect_success();
         server.wait_for("archived a base snapshot");
         server.stop();
@@ -40,22 +40,22 @@ impl Stage {
     }
 
     fn archive(&self) -> String {
-        format!("file://{}/archive", self.place.path().display())
+        format!("file://{}/archive", self.slot.path().display())
     }
 
     fn out(&self) -> PathBuf {
-        self.place.path().join("out")
+        self.slot.path().join("out")
     }
 
-    /// The server has the flags of the place.
+    /// The server has the flags of the slot.
     fn command(&self, line: &str) -> Command {
-        let etcd = self.place.command_on(Path::new("etcd"), &self.out().join("data"), &[]);
+        let etcd = self.slot.command_on(Path::new("etcd"), &self.out().join("data"), &[]);
         let flags = Vec::from_iter(etcd.get_args().map(|flag| flag.to_string_lossy())).join(" ");
         let path = format!("{}:{}", ours("").display(), std::env::var("PATH").unwrap_or_default());
         let mut command = Command::new("sh");
-        command.args(["-c", line]).current_dir(self.place.path()).env("PATH", path).env("FLAGS", flags);
+        command.args(["-c", line]).current_dir(self.slot.path()).env("PATH", path).env("FLAGS", flags);
         command
-            .env("ETCDCTL_ENDPOINTS", self.place.endpoint())
+            .env("ETCDCTL_ENDPOINTS", self.slot.endpoint())
             .env("ARCHIVE", self.archive())
             .env("OUT", self.out());
         command
@@ -67,7 +67,7 @@ impl Stage {
 
     /// Runs a command until it exits, or as a server until it is ready. Returns whether it succeeded, and its output.
     fn run(&self, line: &str) -> (bool, String) {
-        let mut process = Server::spawn(self.command(&format!("exec {line}")), self.place.path());
+        let mut process = Server::spawn(self.command(&format!("exec {line}")), self.slot.path());
         for _ in 0..30_000 {
             if let Some(status) = process.status() {
                 return (status.success(), process.log());
@@ -88,7 +88,7 @@ impl Stage {
         let (succeeded, output) =
             self.run(&format!("{wrapper} strace -Dy -otrace -e'trace={CHANGES}' {line}"));
         assert!(succeeded && is_finished(line), "{line}: {output}");
-        let trace = fs::read_to_string(self.place.path().join("trace")).expect("strace has written it");
+        let trace = fs::read_to_string(self.slot.path().join("trace")).expect("strace has written it");
         // A server fsyncs on other threads.
         if !line.starts_with("etcd ") {
             check_fsyncs(&trace, &self.out());
@@ -245,7 +245,7 @@ fn a_killed_defragmentation_or_migration_keeps_the_data_and_its_owner() {
 #[test]
 fn a_killed_salvage_serves_nothing_wrong_and_can_be_repeated() {
     let Some(stage) = Stage::new("killed-salvage") else { return };
-    let database = stage.place.data().join("member/snap/db");
+    let database = stage.slot.data().join("member/snap/db");
     let mut bytes = fs::read(&database).expect("it exists");
     // The end of the key-value: its version, and the value.
     let ends = Vec::from_iter((4..bytes.len()).filter(|end| bytes[end - 4..=*end] == *b"\x20\x01\x2a\x01v"));
@@ -276,22 +276,22 @@ fn a_killed_salvage_serves_nothing_wrong_and_can_be_repeated() {
 fn a_killed_export_or_save_leaves_a_whole_file_or_none() {
     let Some(stage) = Stage::new("killed-export") else { return };
     stage.check("true", "", "etcdutl backup export $ARCHIVE $OUT/copy.db", |when| stage.is_snapshot(when));
-    let _server = stage.place.start(&ours("etcd"), &[]);
+    let _server = stage.slot.start(&ours("etcd"), &[]);
     stage.check("true", "", "etcdctl snapshot save $OUT/copy.db", |when| stage.is_snapshot(when));
 }
 
 #[test]
 fn a_killed_reader_of_an_archive_leaves_no_database() {
     let Some(stage) = Stage::new("killed-reader") else { return };
-    let _server = stage.place.start(&ours("etcd"), &[]);
+    let _server = stage.slot.start(&ours("etcd"), &[]);
     let recover =
-        format!("recover $ARCHIVE --prefix=k --to-revision=2 --endpoints={}", stage.place.endpoint());
+        format!("recover $ARCHIVE --prefix=k --to-revision=2 --endpoints={}", stage.slot.endpoint());
     for line in ["verify $ARCHIVE", "log $ARCHIVE", "export $ARCHIVE $OUT/copy.db", &recover] {
         stage.shell("rm -rf out && mkdir out").expect_success();
         // The database is locked when it is opened, after its download.
         let strace = "strace -Dfy -otrace -etrace=flock -einject=flock:signal=KILL";
         let (succeeded, output) = stage.run(&format!("env TMPDIR=$OUT {strace} etcdutl backup {line}"));
-        let trace = fs::read_to_string(stage.place.path().join("trace")).expect("strace has written it");
+        let trace = fs::read_to_string(stage.slot.path().join("trace")).expect("strace has written it");
         assert!(!succeeded && trace.contains(&*stage.out().to_string_lossy()), "{line}: {output}{trace}");
         assert_eq!(stage.shell("ls -A out").expect_success(), "", "{line}");
     }

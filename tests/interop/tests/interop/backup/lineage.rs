@@ -4,12 +4,12 @@ use super::fixture::{
     Archive, PROGRAMS, QUICK_ELECTIONS, archived, content, etcdctl, followed, put, revision, wait_until,
 };
 use crate::clusters::{ask, id_of};
-use interop::{Cluster, Place, Programs, Server, ours};
+use interop::{Cluster, MemberSlot, Programs, Server, ours};
 
 #[test]
 fn the_only_archiving_member_among_go_members_is_replaced() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("lineage-standby"));
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("lineage-standby"));
     let flags = [QUICK_ELECTIONS, &["--snapshot-count=20", "--snapshot-catchup-entries=5"]].concat();
     let flags = [&flags[..], &["--strict-reconfig-check=false"]].concat();
     let go = programs.path("etcd-3.7");
@@ -20,8 +20,8 @@ fn the_only_archiving_member_among_go_members_is_replaced() {
     cluster.run_with_variables(2, &ours("etcd"), &archive.variables());
     archived(&cluster.endpoint(2));
     put(&programs, &cluster.endpoint(2), "before");
-    let _standby = archive.start_standby(&place, &[]);
-    followed(&place.endpoint(), archived(&cluster.endpoint(2)));
+    let _standby = archive.start_standby(&slot, &[]);
+    followed(&slot.endpoint(), archived(&cluster.endpoint(2)));
 
     let id = id_of(&programs, &cluster.endpoints(), "m3");
     cluster.kill(2);
@@ -32,13 +32,13 @@ fn the_only_archiving_member_among_go_members_is_replaced() {
     });
     ask(&programs, &cluster.endpoints(), &["member", "remove", &id]);
     fill(&cluster);
-    let new = cluster.add_place("lineage-replaced");
+    let new = cluster.add_slot("lineage-replaced");
     let peer = format!("--peer-urls={}", cluster.peer_url(new));
     ask(&programs, &cluster.endpoint(0), &["member", "add", cluster.name(new), &peer]);
     cluster.run_with_variables(new, &ours("etcd"), &archive.variables());
     put(&programs, &cluster.endpoint(new), "after");
 
-    followed(&place.endpoint(), archived(&cluster.endpoint(new)));
+    followed(&slot.endpoint(), archived(&cluster.endpoint(new)));
     assert_eq!(archive.ranges().len(), 2);
     assert_eq!(archive.content(&[]), content(&programs, &cluster.endpoint(new)));
 }
@@ -47,9 +47,10 @@ fn the_only_archiving_member_among_go_members_is_replaced() {
 fn a_member_that_joined_a_failback_takes_the_place_of_the_sites_old_timeline() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let [at_a, at_b] = [(); 2].map(|()| Archive::on_disk(&programs));
-    let [a, b, back, joiner] = ["lineage-a", "lineage-b", "lineage-back", "lineage-joiner"].map(Place::new);
-    let promote = |place: &Place| {
-        etcdctl(&programs, &place.endpoint(), &["standby", "promote", "--force"]).expect_success();
+    let [a, b, back, joiner] =
+        ["lineage-a", "lineage-b", "lineage-back", "lineage-joiner"].map(MemberSlot::new);
+    let promote = |slot: &MemberSlot| {
+        etcdctl(&programs, &slot.endpoint(), &["standby", "promote", "--force"]).expect_success();
     };
     // No key is left by which the sites could recognize each other.
     let server = at_a.start(&a, &[]);
@@ -78,7 +79,7 @@ fn a_member_that_joined_a_failback_takes_the_place_of_the_sites_old_timeline() {
 fn a_standby_keeps_its_directory_when_its_primary_changes_the_url() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let archives = [(); 3].map(|()| Archive::on_disk(&programs));
-    let (first, second) = (Place::new("lineage-primary"), Place::new("lineage-moved"));
+    let (first, second) = (MemberSlot::new("lineage-primary"), MemberSlot::new("lineage-moved"));
     let (primary, standby) = (first.endpoint(), second.endpoint());
     for (number, archive) in archives.iter().enumerate() {
         if number == 2 {

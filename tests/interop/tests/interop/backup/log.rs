@@ -2,14 +2,14 @@
 
 use super::fixture::{Archive, PROGRAMS, archived};
 use crate::clusters::ask;
-use interop::{Place, Programs};
+use interop::{MemberSlot, Programs};
 use serde_json::{Value, json};
 
 #[test]
 fn the_log_names_who_deleted_what_after_a_compaction_and_hides_values() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-log"));
-    let (_server, endpoint) = (archive.start(&place, &["--bcrypt-cost=4"]), place.endpoint());
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("backup-log"));
+    let (_server, endpoint) = (archive.start(&slot, &["--bcrypt-cost=4"]), slot.endpoint());
     archived(&endpoint);
     for line in [
         "put /app/a hunter2",

@@ -1,7 +1,7 @@
 //! Targets that reject, drop or stall uploads.
 
 use super::fixture::{Archive, PROGRAMS, archived, content, metric, put, wait_until};
-use interop::{Place, Programs, S3Server};
+use interop::{MemberSlot, Programs, S3Server};
 use rustix::process::Signal;
 
 const LAG: &str = "oxetcd_backup_lag_seconds";
@@ -10,8 +10,8 @@ const LAG: &str = "oxetcd_backup_lag_seconds";
 fn an_s3_outage_is_reported_and_blocks_neither_writes_nor_shutdown() {
     let Some(programs) = Programs::find(&[PROGRAMS, &["weed"]].concat()) else { return };
     let s3 = S3Server::start();
-    let (archive, place) = (Archive::on_s3(&programs, &s3), Place::new("backup-outage"));
-    let (mut server, endpoint) = (archive.start(&place, &["--log-level=debug"]), place.endpoint());
+    let (archive, slot) = (Archive::on_s3(&programs, &s3), MemberSlot::new("backup-outage"));
+    let (mut server, endpoint) = (archive.start(&slot, &["--log-level=debug"]), slot.endpoint());
     archived(&endpoint);
     let write_during_outage = || {
         let before = archived(&endpoint);
@@ -42,7 +42,7 @@ fn an_s3_outage_is_reported_and_blocks_neither_writes_nor_shutdown() {
         assert!(log.contains(line), "{log}");
     }
 
-    let server = archive.start(&place, &[]);
+    let server = archive.start(&slot, &[]);
     put(&programs, &endpoint, "started during the stall");
     s3.set_stalled(false);
     let last = archived(&endpoint);
@@ -58,10 +58,10 @@ fn an_s3_outage_is_reported_and_blocks_neither_writes_nor_shutdown() {
 #[test]
 fn a_password_in_the_url_is_not_printed() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let place = Place::new("backup-password");
-    let url = format!("s3://id:hunter2@bucket/prefix?endpoint=http://{}", place.peer());
+    let slot = MemberSlot::new("backup-password");
+    let url = format!("s3://id:hunter2@bucket/prefix?endpoint=http://{}", slot.peer());
     let mut commands =
-        [&["--backup-url", &url][..], &[], &[]].map(|flags| place.command(&programs.path("etcd"), flags));
+        [&["--backup-url", &url][..], &[], &[]].map(|flags| slot.command(&programs.path("etcd"), flags));
     commands[1].env("ETCD_BACKUP_URL", &url);
     commands[2] = std::process::Command::new(programs.path("etcdutl"));
     commands[2].args(["backup", "list", &url]);
@@ -77,14 +77,14 @@ fn a_password_in_the_url_is_not_printed() {
 #[test]
 fn archiving_starts_once_the_directory_can_be_created() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-blocked"));
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("backup-blocked"));
     std::fs::write(archive.path(), "not a directory").unwrap();
     // Without data it cannot know that the target has none either.
-    let mut waiting = interop::Server::spawn(archive.command(&place, &[]), place.path());
+    let mut waiting = interop::Server::spawn(archive.command(&slot, &[]), slot.path());
     waiting.wait_for("start once without --backup-url");
     waiting.kill();
-    place.start(&interop::ours("etcd"), &[]).stop();
-    let (mut server, endpoint) = (archive.start(&place, &[]), place.endpoint());
+    slot.start(&interop::ours("etcd"), &[]).stop();
+    let (mut server, endpoint) = (archive.start(&slot, &[]), slot.endpoint());
     server.wait_for("failed to archive");
     put(&programs, &endpoint, "key");
     wait_until("the lag grows", || metric(&endpoint, LAG) > 0.25);
@@ -96,9 +96,9 @@ fn archiving_starts_once_the_directory_can_be_created() {
 #[test]
 fn verify_tells_an_idle_archive_from_a_dead_one() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-idle"));
-    let server = archive.start(&place, &["--backup-max-lag=50ms"]);
-    archived(&place.endpoint());
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("backup-idle"));
+    let server = archive.start(&slot, &["--backup-max-lag=50ms"]);
+    archived(&slot.endpoint());
     let seconds = |field: &str| {
         let time = archive.list(&[])[0][field].as_str().unwrap().to_owned();
         programs

@@ -2,7 +2,7 @@
 
 use super::fixture::{Archive, PROGRAMS, archived, etcdctl, followed, member_flags, metric, put, revision};
 use crate::clusters::ask;
-use interop::{Place, Programs};
+use interop::{MemberSlot, Programs};
 
 const NOT_OWNER: &str = "this cluster does not own its backup archive";
 
@@ -13,7 +13,8 @@ fn roles(archive: &Archive<'_>) -> Vec<String> {
 #[test]
 fn a_restored_cluster_skips_all_revisions_and_is_a_guest_until_its_takeover() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, first, second) = (Archive::on_disk(&programs), Place::new("owner"), Place::new("guest"));
+    let (archive, first, second) =
+        (Archive::on_disk(&programs), MemberSlot::new("owner"), MemberSlot::new("guest"));
     let production = archive.start(&first, &[]);
     put(&programs, &first.endpoint(), "production");
     archived(&first.endpoint());
@@ -41,18 +42,18 @@ fn a_restored_cluster_skips_all_revisions_and_is_a_guest_until_its_takeover() {
 #[test]
 fn the_members_of_one_restore_agree_on_a_revision_that_the_next_restore_skips() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("owner"));
-    let _production = archive.start(&place, &[]);
-    put(&programs, &place.endpoint(), "restored");
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("owner"));
+    let _production = archive.start(&slot, &[]);
+    put(&programs, &slot.endpoint(), "restored");
     let members = "--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2";
     let outcomes = [("a", 1), ("b", 2), ("b", 2), ("a", 1)].map(|(name, port)| {
-        let _absent = std::fs::remove_dir_all(place.path().join(name));
-        put(&programs, &place.endpoint(), "later");
-        archived(&place.endpoint());
+        let _absent = std::fs::remove_dir_all(slot.path().join(name));
+        put(&programs, &slot.endpoint(), "later");
+        archived(&slot.endpoint());
         let own = [
             format!("--name={name}"),
             format!("--initial-advertise-peer-urls=http://127.0.0.1:{port}"),
-            format!("--data-dir={}", place.path().join(name).display()),
+            format!("--data-dir={}", slot.path().join(name).display()),
         ];
         let stderr = archive.run("restore", &[&own[0], &own[1], &own[2], members, "--to-revision=2"]).stderr;
         stderr
@@ -70,21 +71,21 @@ fn the_members_of_one_restore_agree_on_a_revision_that_the_next_restore_skips() 
 #[test]
 fn a_member_does_not_start_empty_beside_its_backup_and_a_takeover_in_its_flags_works_once() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("owner"));
-    let (production, endpoint) = (archive.start(&place, &[]), place.endpoint());
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("owner"));
+    let (production, endpoint) = (archive.start(&slot, &[]), slot.endpoint());
     put(&programs, &endpoint, "key");
     archived(&endpoint);
     production.stop();
-    std::fs::remove_dir_all(place.data()).unwrap();
-    let outcome = programs.run_command(&mut archive.command(&place, &[]));
+    std::fs::remove_dir_all(slot.data()).unwrap();
+    let outcome = programs.run_command(&mut archive.command(&slot, &[]));
     assert!(outcome.code() != 0 && outcome.stderr.contains("set --initial-restore-url"), "{outcome:?}");
 
     let url = format!("--initial-restore-url=file://{}", archive.path().display());
     let flags = [url.as_str(), "--initial-restore-take-over-once=today"];
-    let _production = archive.start(&place, &flags);
+    let _production = archive.start(&slot, &flags);
     assert_eq!(ask(&programs, &endpoint, &["get", "key", "--print-value-only"]), "value\n");
     archived(&endpoint);
-    let other = Place::new("drill");
+    let other = MemberSlot::new("drill");
     let mut drill = archive.start(&other, &flags);
     drill.wait_for(NOT_OWNER);
     assert!(archived(&other.endpoint()) > revision(&endpoint) + 1_000_000_000);
@@ -95,7 +96,7 @@ fn a_member_does_not_start_empty_beside_its_backup_and_a_takeover_in_its_flags_w
 fn a_clone_of_an_idle_primary_feeds_no_standby() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let archive = Archive::on_disk(&programs);
-    let [first, copy, second] = ["owner", "clone", "standby"].map(Place::new);
+    let [first, copy, second] = ["owner", "clone", "standby"].map(MemberSlot::new);
     // A knock gets more time with a longer lag.
     let flags = ["--backup-max-lag=5s"];
     let _production = archive.start(&first, &flags);
@@ -113,12 +114,12 @@ fn a_clone_of_an_idle_primary_feeds_no_standby() {
 #[test]
 fn a_restore_that_cannot_list_the_earlier_ones_does_not_guess_their_revisions() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("owner"));
-    let _production = archive.start(&place, &[]);
-    put(&programs, &place.endpoint(), "key");
-    archived(&place.endpoint());
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("owner"));
+    let _production = archive.start(&slot, &[]);
+    put(&programs, &slot.endpoint(), "key");
+    archived(&slot.endpoint());
     let records = archive.path().join("restores");
-    let data_dir = |name: &str| format!("--data-dir={}", place.path().join(name).display());
+    let data_dir = |name: &str| format!("--data-dir={}", slot.path().join(name).display());
     std::os::unix::fs::symlink("unmounted", &records).unwrap();
     let outcome = archive.run("restore", &[&data_dir("a")]);
     assert!(outcome.code() == 1 && outcome.stderr.contains("earlier restores"), "{outcome:?}");

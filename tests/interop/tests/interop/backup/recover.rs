@@ -2,7 +2,7 @@
 
 use super::fixture::{Archive, PROGRAMS, QUICK_ELECTIONS, archived, content, to_revision};
 use crate::clusters::ask;
-use interop::{Authority, Cluster, Outcome, Place, Programs, Scratch, ours};
+use interop::{Authority, Cluster, MemberSlot, Outcome, Programs, Scratch, ours};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -32,8 +32,8 @@ struct Source<'a> {
 impl<'a> Source<'a> {
     /// `puts` are lines of `etcdctl txn`.
     fn new(programs: &'a Programs, puts: impl Iterator<Item = String>) -> Self {
-        let (archive, place) = (Archive::on_disk(programs), Place::new("recover-source"));
-        let (server, endpoint) = (archive.start(&place, &["--max-txn-ops=10000"]), place.endpoint());
+        let (archive, slot) = (Archive::on_disk(programs), MemberSlot::new("recover-source"));
+        let (server, endpoint) = (archive.start(&slot, &["--max-txn-ops=10000"]), slot.endpoint());
         let input = format!("\n{}\n\n\n", Vec::from_iter(puts).join("\n"));
         programs.run_with_input("etcdctl-3.7", &["--endpoints", &endpoint, "txn"], &input).expect_success();
         let (point, keys) = (to_revision(archived(&endpoint)), stored(programs, &endpoint));
@@ -88,8 +88,8 @@ fn assert_fails(outcome: &Outcome, code: i32, text: &str) {
 #[test]
 fn a_deleted_prefix_comes_back_and_later_writes_stay() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("recover"));
-    let (_server, endpoint) = (archive.start(&place, &[]), place.endpoint());
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("recover"));
+    let (_server, endpoint) = (archive.start(&slot, &[]), slot.endpoint());
     let ctl = |line: &str| ask(&programs, &endpoint, &Vec::from_iter(line.split(' ')));
     let [alive, expired] =
         [600, 700].map(|ttl| ctl(&format!("lease grant {ttl}")).split(' ').nth(1).unwrap().to_owned());
@@ -158,9 +158,9 @@ fn binary_keys_fit_into_small_limits_and_a_key_that_cannot_is_named() {
     let puts = (0..60).map(|n| sized(format!("k{n}"), if n == 30 { 20_000 } else { n * 60 + 1 }));
     let source = Source::new(&programs, odd.into_iter().chain(puts));
     for server in SERVERS {
-        let place = Place::new("recover-limits");
-        let limited = place.start(&programs.path(server), &["--max-txn-ops=5", "--max-request-bytes=8192"]);
-        let outcome = source.recover(&place.endpoint(), &[]);
+        let slot = MemberSlot::new("recover-limits");
+        let limited = slot.start(&programs.path(server), &["--max-txn-ops=5", "--max-request-bytes=8192"]);
+        let outcome = source.recover(&slot.endpoint(), &[]);
         assert_fails(&outcome, 1, "rejects 1 key as too large; raise its --max-request-bytes");
         for line in [
             r"put back: \x1b[2J\xff\x00",
@@ -170,10 +170,10 @@ fn binary_keys_fit_into_small_limits_and_a_key_that_cannot_is_named() {
             assert!(outcome.stdout.lines().any(|found| found == line), "{server}: no {line} in {outcome:?}");
         }
         limited.stop();
-        let _server = place.start(&programs.path(server), &[]);
-        let rerun = source.recover(&place.endpoint(), &[]).expect_success();
+        let _server = slot.start(&programs.path(server), &[]);
+        let rerun = source.recover(&slot.endpoint(), &[]).expect_success();
         assert!(rerun.ends_with("  1 put back\n  61 left alone, same value\n"), "{server}: {rerun}");
-        assert_eq!(stored(&programs, &place.endpoint()), source.keys, "{server}");
+        assert_eq!(stored(&programs, &slot.endpoint()), source.keys, "{server}");
     }
 }
 
@@ -182,8 +182,8 @@ fn tls_and_auth_work_as_in_etcdctl_and_a_lost_token_is_renewed() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let source = Source::with_many_keys(&programs);
     for server in SERVERS {
-        let place = Place::new("recover-tls");
-        let (ca, url) = (Authority::new(place.path(), "ca"), format!("https://{}", place.endpoint()));
+        let slot = MemberSlot::new("recover-tls");
+        let (ca, url) = (Authority::new(slot.path(), "ca"), format!("https://{}", slot.endpoint()));
         let (member, client) = (ca.sign("member", &["127.0.0.1"], 1), ca.sign("client", &[], 2));
         let flags = [
             format!("--listen-client-urls={url}"),
@@ -193,7 +193,7 @@ fn tls_and_auth_work_as_in_etcdctl_and_a_lost_token_is_renewed() {
             format!("--trusted-ca-file={}", ca.file()),
             "--bcrypt-cost=4".to_owned(),
         ];
-        let _server = place.start(&programs.path(server), &flags.each_ref().map(String::as_str));
+        let _server = slot.start(&programs.path(server), &flags.each_ref().map(String::as_str));
         let variables = [
             ("ETCDCTL_ENDPOINTS", url),
             ("ETCDCTL_CACERT", ca.file()),
@@ -222,7 +222,7 @@ fn tls_and_auth_work_as_in_etcdctl_and_a_lost_token_is_renewed() {
             command
         };
         let run = |flags: &[&str]| programs.run_command_with_input(&mut command(flags), "wonder\n");
-        let stranger = format!("--cacert={}", Authority::new(place.path(), "other").file());
+        let stranger = format!("--cacert={}", Authority::new(slot.path(), "other").file());
         assert_fails(&run(&[&stranger, "--command-timeout=300ms"]), 2, "certificate");
         assert_fails(&run(&[]), 2, "give --user NAME:PASSWORD");
         assert_fails(&run(&["--user=alice:wrong"]), 2, "check --user and --password");
@@ -271,11 +271,11 @@ fn a_full_cluster_stops_the_recovery_with_the_remedy() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let source = Source::with_many_keys(&programs);
     for server in SERVERS {
-        let place = Place::new("recover-nospace");
-        let _server = place.start(&programs.path(server), &["--quota-backend-bytes=32768"]);
-        let outcome = source.recover(&place.endpoint(), &[]);
+        let slot = MemberSlot::new("recover-nospace");
+        let _server = slot.start(&programs.path(server), &["--quota-backend-bytes=32768"]);
+        let outcome = source.recover(&slot.endpoint(), &[]);
         assert_fails(&outcome, 1, "database space exceeded; the cluster has a NOSPACE alarm");
-        let written = stored(&programs, &place.endpoint()).len();
+        let written = stored(&programs, &slot.endpoint()).len();
         assert_fails(&outcome, 1, &format!("stopped after {written} of {MANY} keys"));
     }
 }

@@ -4,7 +4,7 @@ use super::fixture::{
     Archive, PROGRAMS, QUICK_ELECTIONS, archived, content, member_flags, put, revision, to_revision,
 };
 use crate::clusters::{ask, check_hashes};
-use interop::{Cluster, Place, Programs, ours};
+use interop::{Cluster, MemberSlot, Programs, ours};
 use std::path::Path;
 use std::process::Command;
 
@@ -27,8 +27,8 @@ fn state(programs: &Programs, database: &Path) -> Vec<String> {
 #[test]
 fn keys_leases_and_auth_come_back_exactly() {
     let Some(programs) = Programs::find(&[PROGRAMS, &["bbolt"]].concat()) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-exact"));
-    let (server, endpoint) = (archive.start(&place, &["--bcrypt-cost=4"]), place.endpoint());
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("backup-exact"));
+    let (server, endpoint) = (archive.start(&slot, &["--bcrypt-cost=4"]), slot.endpoint());
     archived(&endpoint);
     let run = |endpoint: &str, line: &str| {
         programs
@@ -56,17 +56,16 @@ fn keys_leases_and_auth_come_back_exactly() {
         ctl(line);
     }
     assert!(run(&endpoint, "--user=alice:wonder put other denied").stderr.contains("permission denied"));
-    let (middle, snapshot) = (to_revision(revision(&endpoint)), place.path().join("middle.db"));
+    let (middle, snapshot) = (to_revision(revision(&endpoint)), slot.path().join("middle.db"));
     ask(&programs, &endpoint, &["--user=root:secret", "snapshot", "save", snapshot.to_str().unwrap()]);
     for line in [&format!("lease revoke {revoked}"), "role delete after-the-put", "lease grant 900"] {
         ctl(&format!("--user=root:secret {line}"));
     }
     server.stop();
 
-    let database = |place: &Place| place.data().join("member/snap/db");
-    for (flags, expected, etcd) in [(&[&*middle][..], snapshot, "etcd-3.7"), (&[], database(&place), "etcd")]
-    {
-        let restored = Place::new("restored");
+    let database = |slot: &MemberSlot| slot.data().join("member/snap/db");
+    for (flags, expected, etcd) in [(&[&*middle][..], snapshot, "etcd-3.7"), (&[], database(&slot), "etcd")] {
+        let restored = MemberSlot::new("restored");
         archive.restore(&restored, flags).expect_success();
         assert_eq!(state(&programs, &database(&restored)), state(&programs, &expected), "{flags:?}");
         let _server = restored.start(&programs.path(etcd), QUICK_ELECTIONS);
@@ -84,8 +83,8 @@ fn keys_leases_and_auth_come_back_exactly() {
 #[test]
 fn a_restore_to_a_time_has_no_later_write() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-time"));
-    let (_server, endpoint) = (archive.start(&place, &[]), place.endpoint());
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("backup-time"));
+    let (_server, endpoint) = (archive.start(&slot, &[]), slot.endpoint());
     let points = ["UTC0", "EAST-5:30", "WEST8"].map(|zone| {
         put(&programs, &endpoint, zone);
         archived(&endpoint);
@@ -104,15 +103,15 @@ fn a_restore_to_a_time_has_no_later_write() {
 #[test]
 fn three_members_are_restored_with_a_bumped_revision() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-bump"));
-    let (server, endpoint) = (archive.start(&place, &[]), place.endpoint());
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("backup-bump"));
+    let (server, endpoint) = (archive.start(&slot, &[]), slot.endpoint());
     archived(&endpoint);
     put(&programs, &endpoint, "kept");
     let expected = content(&programs, &endpoint).replace("revision 2", "revision 1002");
     put(&programs, &endpoint, "undone");
     server.stop();
 
-    let mut cluster = Cluster::with_places("backup-bump", 3, QUICK_ELECTIONS);
+    let mut cluster = Cluster::with_slots("backup-bump", 3, QUICK_ELECTIONS);
     for index in 0..3 {
         let member = [
             format!("--name={}", cluster.name(index)),
@@ -137,22 +136,22 @@ fn three_members_are_restored_with_a_bumped_revision() {
 #[test]
 fn go_restores_an_export_and_an_uncompressed_base() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-base"));
-    let (server, endpoint) = (place.start(&ours("etcd"), &[]), place.endpoint());
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("backup-base"));
+    let (server, endpoint) = (slot.start(&ours("etcd"), &[]), slot.endpoint());
     programs.probe(&["fill", "--endpoint", &endpoint, "--ops", "100"]);
     let expected = content(&programs, &endpoint);
     server.stop();
-    let mut server = archive.start(&place, &["--backup-compression=none"]);
+    let mut server = archive.start(&slot, &["--backup-compression=none"]);
     server.wait_for("archived a base snapshot");
 
     let base = archive.path().join(archive.list(&["--bases"])[0]["name"].as_str().unwrap());
     put(&programs, &endpoint, "later");
     archived(&endpoint);
-    let export = place.path().join("export.db");
+    let export = slot.path().join("export.db");
     archive.run("export", &[export.to_str().unwrap()]).expect_success();
     assert!(archive.run("export", &[export.to_str().unwrap()]).stderr.contains("exists"));
     for (file, expected) in [(base, expected), (export, content(&programs, &endpoint))] {
-        let restored = Place::new("restored");
+        let restored = MemberSlot::new("restored");
         let mut command = Command::new(programs.path("etcdutl-3.7"));
         command.args(["snapshot", "restore"]).arg(file).args(member_flags(&restored));
         programs.run_command(&mut command).expect_success();
@@ -164,10 +163,10 @@ fn go_restores_an_export_and_an_uncompressed_base() {
 #[test]
 fn only_equal_states_get_equal_cluster_ids_and_alarms_stay_behind() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-ids"));
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("backup-ids"));
     let (server, endpoint) = (
-        archive.start(&place, &["--quota-backend-bytes=100000", "--auto-maintenance=false"]),
-        place.endpoint(),
+        archive.start(&slot, &["--quota-backend-bytes=100000", "--auto-maintenance=false"]),
+        slot.endpoint(),
     );
     archived(&endpoint);
     ["a", "b"].into_iter().for_each(|key| put(&programs, &endpoint, key));
@@ -176,7 +175,7 @@ fn only_equal_states_get_equal_cluster_ids_and_alarms_stay_behind() {
     assert!(large.stderr.contains("space exceeded"), "{large:?}");
     server.stop();
 
-    let restored = Place::new("restored");
+    let restored = MemberSlot::new("restored");
     let [older, newest, again] = [&["--to-revision=2"][..], &["--to-revision=3"], &[]].map(|flags| {
         drop(std::fs::remove_dir_all(restored.data()));
         archive.restore(&restored, flags).stderr
@@ -194,8 +193,8 @@ fn only_equal_states_get_equal_cluster_ids_and_alarms_stay_behind() {
 #[test]
 fn the_printed_flags_give_the_other_members_the_same_state() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-hint"));
-    let (server, endpoint) = (archive.start(&place, &[]), place.endpoint());
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("backup-hint"));
+    let (server, endpoint) = (archive.start(&slot, &[]), slot.endpoint());
     archived(&endpoint);
     put(&programs, &endpoint, "key");
     let now = programs.run_command(Command::new("date").arg("+--to-time=@%s.%N")).expect_success();
@@ -205,7 +204,7 @@ fn the_printed_flags_give_the_other_members_the_same_state() {
     let restore = |name: &str, point: &[&str]| {
         let member = [
             format!("--name={name}"),
-            format!("--data-dir={}", place.path().join(name).display()),
+            format!("--data-dir={}", slot.path().join(name).display()),
             format!("--initial-advertise-peer-urls=http://127.0.0.1:{name}"),
             "--initial-cluster=1=http://127.0.0.1:1,2=http://127.0.0.1:2".into(),
         ];

@@ -2,7 +2,7 @@
 #![cfg(test)]
 
 use super::fixture::{Archive, PROGRAMS, archived, put, revision, wait_until};
-use interop::{Link, Place, Programs, S3Server, Server, ours};
+use interop::{Link, MemberSlot, Programs, S3Server, Server, ours};
 use rustix::process::Signal;
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
@@ -21,10 +21,15 @@ fn put_large(programs: &Programs, endpoint: &str) {
 }
 
 /// Stops the member once a large upload is in flight, after another write. Returns its log and its last revision.
-fn stop_during_upload(programs: &Programs, s3: &S3Server, server: Server, place: &Place) -> (String, u64) {
+fn stop_during_upload(
+    programs: &Programs,
+    s3: &S3Server,
+    server: Server,
+    slot: &MemberSlot,
+) -> (String, u64) {
     wait_until("a large upload is in flight", || s3.relay().link_bytes() > 100_000);
-    put(programs, &place.endpoint(), "last");
-    let last = revision(&place.endpoint());
+    put(programs, &slot.endpoint(), "last");
+    let last = revision(&slot.endpoint());
     let (_, log) = server.end_with(Signal::TERM);
     (log, last)
 }
@@ -33,8 +38,8 @@ fn stop_during_upload(programs: &Programs, s3: &S3Server, server: Server, place:
 fn a_member_finishes_its_log_on_a_slow_link_and_extends_its_stop_timeout() {
     let Some(programs) = Programs::find(&[PROGRAMS, &["weed"]].concat()) else { return };
     let s3 = S3Server::start();
-    let (archive, place) = (Archive::on_s3(&programs, &s3), Place::new("last-upload"));
-    let path = place.path().join("notify");
+    let (archive, slot) = (Archive::on_s3(&programs, &s3), MemberSlot::new("last-upload"));
+    let path = slot.path().join("notify");
     let manager = UnixDatagram::bind(&path).unwrap();
     let messages = std::thread::spawn(move || {
         let receive = || {
@@ -44,15 +49,15 @@ fn a_member_finishes_its_log_on_a_slow_link_and_extends_its_stop_timeout() {
         };
         std::iter::from_fn(receive).skip_while(|message| message != "READY=1").collect::<Vec<_>>()
     });
-    let mut command = archive.command(&place, &[]);
+    let mut command = archive.command(&slot, &[]);
     command.env("NOTIFY_SOCKET", &path);
-    let server = Server::start(command, place.path());
-    archived(&place.endpoint());
+    let server = Server::start(command, slot.path());
+    archived(&slot.endpoint());
 
     s3.relay().set_link(Some(LINK));
-    put_large(&programs, &place.endpoint());
-    put_large(&programs, &place.endpoint());
-    let (log, last) = stop_during_upload(&programs, &s3, server, &place);
+    put_large(&programs, &slot.endpoint());
+    put_large(&programs, &slot.endpoint());
+    let (log, last) = stop_during_upload(&programs, &s3, server, &slot);
     s3.relay().set_link(None);
     assert_eq!(archive.ranges(), [(1, last)]);
     assert!(log.contains("the rest of the log") && log.contains(COMPLETE), "{log}");
@@ -65,21 +70,21 @@ fn a_member_finishes_its_log_on_a_slow_link_and_extends_its_stop_timeout() {
 fn a_member_waits_for_its_first_base_snapshot_and_for_no_later_one() {
     let Some(programs) = Programs::find(&[PROGRAMS, &["weed"]].concat()) else { return };
     let s3 = S3Server::start();
-    let (archive, place) = (Archive::on_s3(&programs, &s3), Place::new("last-base"));
-    let server = place.start(&ours("etcd"), &[]);
+    let (archive, slot) = (Archive::on_s3(&programs, &s3), MemberSlot::new("last-base"));
+    let server = slot.start(&ours("etcd"), &[]);
     // The last log upload shares the link with the base, which meanwhile gets up to 1 MB through.
-    (0..2).for_each(|_| put_large(&programs, &place.endpoint()));
+    (0..2).for_each(|_| put_large(&programs, &slot.endpoint()));
     server.stop();
 
     s3.relay().set_link(Some(LINK));
-    let (log, last) = stop_during_upload(&programs, &s3, archive.start(&place, &[]), &place);
+    let (log, last) = stop_during_upload(&programs, &s3, archive.start(&slot, &[]), &slot);
     s3.relay().set_link(None);
     assert_eq!(archive.ranges(), [(3, last)]);
     assert!(log.contains("archived a base snapshot") && log.contains(COMPLETE), "{log}");
 
     s3.relay().set_link(Some(Link { bits_per_second: 400_000, ..LINK }));
-    let server = archive.start(&place, &["--backup-base-interval=1s"]);
-    let (log, last) = stop_during_upload(&programs, &s3, server, &place);
+    let server = archive.start(&slot, &["--backup-base-interval=1s"]);
+    let (log, last) = stop_during_upload(&programs, &s3, server, &slot);
     assert!(s3.relay().link_bytes() < 2_000_000 && log.contains(COMPLETE), "{log}");
     assert!(!log.contains("archived a base snapshot"), "{log}");
     s3.relay().set_link(None);

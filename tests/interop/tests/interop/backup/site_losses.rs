@@ -5,7 +5,7 @@ use super::fixture::{
 };
 use crate::clusters::ask;
 use client::{Client, Config};
-use interop::{Cluster, Place, Programs, S3Server, ours};
+use interop::{Cluster, MemberSlot, Programs, S3Server, ours};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 use serde_json::Value;
@@ -93,14 +93,14 @@ fn each_site_loss_leaves_a_prefix_of_the_primarys_history() {
     let (count, seconds) = (setting("OXETCD_SITE_LOSSES", 1), setting("OXETCD_SITE_LOSS_SECONDS", 3));
     let (mut lags, mut puts, mut elapsed) = (Vec::new(), 0, Duration::ZERO);
     for number in 1..=count {
-        let (archive, place) =
-            (Archive::in_s3(&programs, &s3, &format!("site-{number}")), Place::new("standby"));
-        let mut cluster = Cluster::with_places("primary", 3, &["--initial-cluster-state=new"]);
+        let (archive, slot) =
+            (Archive::in_s3(&programs, &s3, &format!("site-{number}")), MemberSlot::new("standby"));
+        let mut cluster = Cluster::with_slots("primary", 3, &["--initial-cluster-state=new"]);
         let mut variables = archive.variables();
         variables.push(("ETCD_BACKUP_MAX_LAG", "1s"));
         (0..3).for_each(|index| cluster.spawn(index, &ours("etcd"), &variables));
         (0..3).for_each(|index| cluster.server(index).wait_for(READY));
-        let (_server, standby) = (archive.start_standby(&place, &[]), place.endpoint());
+        let (_server, standby) = (archive.start_standby(&slot, &[]), slot.endpoint());
         followed(&standby, 1);
 
         // Each loss falls at another moment between two uploads.
@@ -175,7 +175,7 @@ fn fill(endpoint: &str, keys: u64) {
 fn a_large_standby_is_promoted_with_all_keys_and_leases() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let (archive, first, second) =
-        (Archive::on_disk(&programs), Place::new("primary"), Place::new("standby"));
+        (Archive::on_disk(&programs), MemberSlot::new("primary"), MemberSlot::new("standby"));
     let (keys, quota) =
         (setting("OXETCD_STANDBY_KEYS", 5000).next_multiple_of(10), "--quota-backend-bytes=8589934592");
     let (primary, standby) = (archive.start(&first, &[quota]), second.endpoint());

@@ -6,7 +6,7 @@ use super::fixture::{
 };
 use crate::clusters::{ask, check_hashes};
 use crate::monitoring::get;
-use interop::{Cluster, Outcome, Place, Programs, Server, ours};
+use interop::{Cluster, MemberSlot, Outcome, Programs, Server, ours};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::process::Command;
@@ -24,17 +24,17 @@ fn status(programs: &Programs, endpoint: &str) -> Value {
     serde_json::from_str(&json).expect("the status is JSON")
 }
 
-fn watch(programs: &Programs, place: &Place, arguments: &[&str]) -> Server {
+fn watch(programs: &Programs, slot: &MemberSlot, arguments: &[&str]) -> Server {
     let mut command = Command::new(programs.path("etcdctl-3.7"));
-    command.arg(format!("--endpoints={}", place.endpoint())).arg("watch").args(arguments);
-    Server::spawn(command, place.path())
+    command.arg(format!("--endpoints={}", slot.endpoint())).arg("watch").args(arguments);
+    Server::spawn(command, slot.path())
 }
 
 #[test]
 fn a_standby_serves_reads_under_the_primarys_auth_and_rejects_the_rest() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let (archive, first, second) =
-        (Archive::on_disk(&programs), Place::new("primary"), Place::new("standby"));
+        (Archive::on_disk(&programs), MemberSlot::new("primary"), MemberSlot::new("standby"));
     let (primary, standby) = (first.endpoint(), second.endpoint());
     let _standby =
         archive.start_standby(&second, &["--standby-max-lag=3s", "--auto-compaction-retention=1ms"]);
@@ -112,8 +112,8 @@ fn a_standby_serves_reads_under_the_primarys_auth_and_rejects_the_rest() {
 #[test]
 fn a_switchover_keeps_revisions_and_watchers_and_the_cluster_grows_with_go_members() {
     let Some(programs) = Programs::find(&[PROGRAMS, &["churn"]].concat()) else { return };
-    let (archive, second) = (Archive::on_disk(&programs), Place::new("standby"));
-    let mut cluster = Cluster::with_places("primary", 3, &["--initial-cluster-state=new"]);
+    let (archive, second) = (Archive::on_disk(&programs), MemberSlot::new("standby"));
+    let mut cluster = Cluster::with_slots("primary", 3, &["--initial-cluster-state=new"]);
     (0..3).for_each(|index| cluster.spawn(index, &ours("etcd"), &archive.variables()));
     (0..3).for_each(|index| cluster.server(index).wait_for(READY));
     let (server, standby) = (archive.start_standby(&second, &[]), second.endpoint());
@@ -153,7 +153,7 @@ fn a_switchover_keeps_revisions_and_watchers_and_the_cluster_grows_with_go_membe
     };
     assert_eq!(hash(&standby), hash(&cluster.endpoint(0)));
 
-    let third = Place::new("joiner");
+    let third = MemberSlot::new("joiner");
     ask(
         &programs,
         &standby,
@@ -174,7 +174,7 @@ fn a_switchover_keeps_revisions_and_watchers_and_the_cluster_grows_with_go_membe
 fn a_member_notes_its_shutdown_although_the_archive_is_ahead_of_it() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let archive = Archive::on_disk(&programs);
-    let mut cluster = Cluster::with_places("primary", 3, &["--initial-cluster-state=new"]);
+    let mut cluster = Cluster::with_slots("primary", 3, &["--initial-cluster-state=new"]);
     let start_two_and_write = |cluster: &mut Cluster| {
         (1..3).for_each(|index| cluster.spawn(index, &ours("etcd"), &archive.variables()));
         (1..3).for_each(|index| cluster.server(index).wait_for(READY));
@@ -206,8 +206,8 @@ fn a_member_notes_its_shutdown_although_the_archive_is_ahead_of_it() {
 fn one_member_of_a_go_cluster_feeds_a_standby() {
     let Some(programs) = Programs::find(&[PROGRAMS, &["etcd-3.5"]].concat()) else { return };
     let (archive, second, go) =
-        (Archive::on_disk(&programs), Place::new("standby"), programs.path("etcd-3.5"));
-    let mut cluster = Cluster::with_places("primary", 3, &["--initial-cluster-state=new"]);
+        (Archive::on_disk(&programs), MemberSlot::new("standby"), programs.path("etcd-3.5"));
+    let mut cluster = Cluster::with_slots("primary", 3, &["--initial-cluster-state=new"]);
     (0..2).for_each(|index| cluster.spawn(index, &go, &[]));
     cluster.run_with_variables(2, &ours("etcd"), &archive.variables());
     let (server, standby) =
@@ -239,7 +239,7 @@ fn one_member_of_a_go_cluster_feeds_a_standby() {
 fn a_standby_takes_a_new_base_after_its_log_has_expired_and_stops_at_a_fork() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let (archive, first, second) =
-        (Archive::on_disk(&programs), Place::new("primary"), Place::new("standby"));
+        (Archive::on_disk(&programs), MemberSlot::new("primary"), MemberSlot::new("standby"));
     let (primary, standby) = (first.endpoint(), second.endpoint());
     let server = archive.start(&first, &["--backup-base-interval=500ms", "--backup-retention=1s"]);
     let following = archive.start_standby(&second, &[]);
@@ -259,7 +259,7 @@ fn a_standby_takes_a_new_base_after_its_log_has_expired_and_stops_at_a_fork() {
     assert_eq!(metric(&standby, "oxetcd_standby_bases_total"), 1.0);
     server.stop();
 
-    let restored = Place::new("restored");
+    let restored = MemberSlot::new("restored");
     archive.restore(&restored, &[&format!("--to-revision={}", last - 1)]).expect_success();
     let _restored = archive.start(&restored, &[]);
     (0..3).for_each(|_| put(&programs, &restored.endpoint(), "other"));
@@ -279,7 +279,7 @@ fn a_standby_takes_a_new_base_after_its_log_has_expired_and_stops_at_a_fork() {
 fn a_snapshot_of_a_standby_restores_as_an_ordinary_cluster() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let (archive, first, second) =
-        (Archive::on_disk(&programs), Place::new("primary"), Place::new("standby"));
+        (Archive::on_disk(&programs), MemberSlot::new("primary"), MemberSlot::new("standby"));
     let (_primary, standby) = (archive.start(&first, &[]), archive.start_standby(&second, &[]));
     put(&programs, &first.endpoint(), "k");
     followed(&second.endpoint(), 2);

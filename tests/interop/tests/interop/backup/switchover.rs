@@ -4,7 +4,7 @@ use super::fixture::{Archive, PROGRAMS, content, etcdctl, followed, metric, put,
 use crate::clusters::ask;
 use crate::monitoring::get;
 use client::{Client, Config};
-use interop::{Cluster, Outcome, Place, Programs, Server, ours};
+use interop::{Cluster, MemberSlot, Outcome, Programs, Server, ours};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::process::Command;
@@ -40,8 +40,8 @@ fn start_all(cluster: &mut Cluster, archive: &Archive) {
 #[test]
 fn a_seal_stops_writes_and_leases_across_restarts_until_it_is_lifted() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, second) = (Archive::on_disk(&programs), Place::new("standby"));
-    let mut cluster = Cluster::with_places("primary", 3, &["--initial-cluster-state=new"]);
+    let (archive, second) = (Archive::on_disk(&programs), MemberSlot::new("standby"));
+    let mut cluster = Cluster::with_slots("primary", 3, &["--initial-cluster-state=new"]);
     start_all(&mut cluster, &archive);
     let (server, standby, all) =
         (archive.start_standby(&second, &[]), second.endpoint(), cluster.endpoints());
@@ -101,8 +101,8 @@ fn a_seal_stops_writes_and_leases_across_restarts_until_it_is_lifted() {
 fn a_switchover_needs_root_is_final_and_leaves_files_that_go_etcd_opens() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let archive = Archive::on_disk(&programs);
-    let [first, second, third, restored] = ["primary", "standby", "other", "restored"].map(Place::new);
-    let [primary, standby, other] = [&first, &second, &third].map(Place::endpoint);
+    let [first, second, third, restored] = ["primary", "standby", "other", "restored"].map(MemberSlot::new);
+    let [primary, standby, other] = [&first, &second, &third].map(MemberSlot::endpoint);
     let old = archive.start(&first, &[]);
     let (new, _other) = (archive.start_standby(&second, &[]), archive.start_standby(&third, &[]));
     for command in [
@@ -170,28 +170,28 @@ fn a_switchover_needs_root_is_final_and_leaves_files_that_go_etcd_opens() {
     }
 }
 
-fn a_sealed_snapshot_is_not_restored_silently(programs: &Programs, snapshot: &str, place: &Place) {
+fn a_sealed_snapshot_is_not_restored_silently(programs: &Programs, snapshot: &str, slot: &MemberSlot) {
     let url = format!("file://{snapshot}");
     for command in [["snapshot", "restore", snapshot], ["backup", "restore", &url]] {
         let mut restore = Command::new(ours("etcdutl"));
-        let outcome = programs.run_command(restore.args(command).args(super::fixture::member_flags(place)));
+        let outcome = programs.run_command(restore.args(command).args(super::fixture::member_flags(slot)));
         assert!(outcome.stderr.contains("another site may have later writes"), "{}", outcome.stderr);
         outcome.expect_success();
-        std::fs::remove_dir_all(place.data()).expect("the restore has made the directory");
+        std::fs::remove_dir_all(slot.data()).expect("the restore has made the directory");
     }
-    let mut server = place.command(&ours("etcd"), &[&format!("--initial-restore-url={url}")]);
+    let mut server = slot.command(&ours("etcd"), &[&format!("--initial-restore-url={url}")]);
     fails_with(
         &programs.run_command(&mut server),
         "To restore the old cluster instead, stop this member, run",
     );
-    assert!(!place.data().exists());
+    assert!(!slot.data().exists());
 }
 
 #[test]
 fn a_rerun_finishes_after_the_handover_and_an_interrupt_lifts_the_seal() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let (archive, first, second) =
-        (Archive::on_disk(&programs), Place::new("primary"), Place::new("standby"));
+        (Archive::on_disk(&programs), MemberSlot::new("primary"), MemberSlot::new("standby"));
     let (primary, standby) = (first.endpoint(), second.endpoint());
     let (old, new) = (archive.start(&first, &[]), archive.start_standby(&second, &[]));
     put(&programs, &primary, "k");
@@ -241,7 +241,7 @@ fn a_rerun_finishes_after_the_handover_and_an_interrupt_lifts_the_seal() {
     step(&primary, &json!({ "hand_over": { "seal": seal, "standby": tag } }));
     assert_eq!(step(&primary, &json!("unseal"))["seals"][0], seal);
     [old, new].into_iter().for_each(Server::kill);
-    let copy = Place::new("copy");
+    let copy = MemberSlot::new("copy");
     programs.run_command(Command::new("cp").arg("-a").args([second.data(), copy.data()])).expect_success();
     let (_old, new) = (archive.start(&first, &[]), archive.start_standby(&second, &[]));
     switchover(&programs, &primary, &standby, &[]).expect_success();
@@ -260,8 +260,8 @@ fn a_rerun_finishes_after_the_handover_and_an_interrupt_lifts_the_seal() {
 #[test]
 fn a_member_that_may_not_honour_the_seal_prevents_it() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, second) = (Archive::on_disk(&programs), Place::new("standby"));
-    let mut cluster = Cluster::with_places("primary", 3, &["--initial-cluster-state=new"]);
+    let (archive, second) = (Archive::on_disk(&programs), MemberSlot::new("standby"));
+    let mut cluster = Cluster::with_slots("primary", 3, &["--initial-cluster-state=new"]);
     start_all(&mut cluster, &archive);
     let (_standby, standby) = (archive.start_standby(&second, &[]), second.endpoint());
     put(&programs, &cluster.endpoints(), "k");
@@ -280,7 +280,7 @@ fn a_member_that_may_not_honour_the_seal_prevents_it() {
 fn an_old_primary_that_keeps_running_leaves_a_shared_archive_to_its_successor() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let archive = Archive::on_disk(&programs);
-    let [first, second, third] = ["primary", "standby", "next"].map(Place::new);
+    let [first, second, third] = ["primary", "standby", "next"].map(MemberSlot::new);
     let (primary, standby) = (first.endpoint(), second.endpoint());
     let old = archive.start(&first, &[]);
     let mut command = archive.standby_command(&second, &[]);
@@ -305,7 +305,7 @@ fn an_old_primary_that_keeps_running_leaves_a_shared_archive_to_its_successor() 
 fn a_primary_that_was_started_empty_is_not_sealed_for_the_standby_of_its_old_history() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let (archive, first, second) =
-        (Archive::on_disk(&programs), Place::new("primary"), Place::new("standby"));
+        (Archive::on_disk(&programs), MemberSlot::new("primary"), MemberSlot::new("standby"));
     let (old, _standby) = (archive.start(&first, &[]), archive.start_standby(&second, &[]));
     (0..5).for_each(|_| put(&programs, &first.endpoint(), "k"));
     followed(&second.endpoint(), 6);
@@ -321,7 +321,7 @@ fn a_primary_that_was_started_empty_is_not_sealed_for_the_standby_of_its_old_his
 fn a_seal_that_is_disarmed_through_go_etcd_is_lifted_on_all_members() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let archive = Archive::on_disk(&programs);
-    let mut cluster = Cluster::with_places("primary", 3, &["--initial-cluster-state=new"]);
+    let mut cluster = Cluster::with_slots("primary", 3, &["--initial-cluster-state=new"]);
     start_all(&mut cluster, &archive);
     let [own, go] = [0, 2].map(|index| cluster.endpoint(index));
     let seal = step(&own, &json!("seal"))["seals"][0].clone();

@@ -2,7 +2,7 @@
 
 use super::fixture::{Archive, PROGRAMS, etcdctl, followed, wait_until};
 use crate::clusters::ask;
-use interop::{Place, Programs, Server};
+use interop::{MemberSlot, Programs, Server};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
@@ -36,8 +36,8 @@ fn start_balancer(servers: Arc<Mutex<Vec<String>>>) -> String {
 fn go_clients_with_a_password_keep_their_watches_and_leases() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let archive = Archive::on_disk(&programs);
-    let [first, second] = ["primary", "standby"].map(Place::new);
-    let [primary, standby] = [&first, &second].map(Place::endpoint);
+    let [first, second] = ["primary", "standby"].map(MemberSlot::new);
+    let [primary, standby] = [&first, &second].map(MemberSlot::endpoint);
     let _servers = (archive.start(&first, &["--bcrypt-cost=4"]), archive.start_standby(&second, &[]));
     for command in [&["user", "add", "root:pw"][..], &["auth", "enable"], &[ROOT, "put", "k", "before"]] {
         ask(&programs, &primary, command);
@@ -76,8 +76,8 @@ fn go_clients_with_a_password_keep_their_watches_and_leases() {
 fn no_write_fails_on_idle_connections_to_the_old_primary() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let archive = Archive::on_disk(&programs);
-    let [first, second, third] = ["primary", "standby", "proxy"].map(Place::new);
-    let [primary, standby, proxy] = [&first, &second, &third].map(Place::endpoint);
+    let [first, second, third] = ["primary", "standby", "proxy"].map(MemberSlot::new);
+    let [primary, standby, proxy] = [&first, &second, &third].map(MemberSlot::endpoint);
     let _servers = (archive.start(&first, &[]), archive.start_standby(&second, &[]));
     ask(&programs, &primary, &["put", "k", "v"]);
     followed(&standby, 2);
@@ -113,7 +113,7 @@ fn no_write_fails_on_idle_connections_to_the_old_primary() {
 fn a_standby_that_cannot_archive_is_not_promoted() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let archive = Archive::on_disk(&programs);
-    let [first, second] = ["primary", "standby"].map(Place::new);
+    let [first, second] = ["primary", "standby"].map(MemberSlot::new);
     let target = second.path().join("own");
     let url = format!("--backup-url=file://{}", target.display());
     let _servers = (archive.start(&first, &[]), archive.start_standby(&second, &[&url]));
@@ -142,7 +142,7 @@ fn a_standby_that_cannot_archive_is_not_promoted() {
 fn a_standby_with_a_full_disk_is_not_promoted() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let archive = Archive::on_disk(&programs);
-    let [first, second] = ["primary", "standby"].map(Place::new);
+    let [first, second] = ["primary", "standby"].map(MemberSlot::new);
     let (volume, standby) = (second.data(), second.endpoint());
     std::fs::create_dir(&volume).unwrap();
     let mount =

@@ -3,7 +3,7 @@
 
 use super::fixture::{Archive, PROGRAMS, followed, setting};
 use client::{Client, Config, WithoutLeader};
-use interop::{Cluster, Link, Place, Programs, S3Server, ours};
+use interop::{Cluster, Link, MemberSlot, Programs, S3Server, ours};
 use proto::etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest};
 use proto::mvccpb::KeyValue;
 use std::cell::{Cell, RefCell};
@@ -133,7 +133,7 @@ fn watch_after(changes: &[Change]) -> WatchCreateRequest {
 }
 
 /// What the clients saw of one switchover.
-struct History {
+struct Observations {
     puts: Vec<Put>,
     watched: Vec<Change>,
     /// On the promoted standby, in the order of their revisions.
@@ -142,7 +142,7 @@ struct History {
 }
 
 /// Writes for `duration`, switches over, and writes for `duration` again.
-async fn switch_under_load(primary: &str, standby: &str, duration: Duration) -> History {
+async fn switch_under_load(primary: &str, standby: &str, duration: Duration) -> Observations {
     let client = |endpoints: &str| {
         let endpoints = endpoints.split(',').map(Into::into).collect();
         Client::new(Config { endpoints, call_timeout: Some(Duration::from_secs(60)), ..Config::default() })
@@ -171,10 +171,10 @@ async fn switch_under_load(primary: &str, standby: &str, duration: Duration) -> 
     let mut watched = watching.await.unwrap();
     assert!(!watched.is_empty(), "the watch began on the primary");
     load.resume_watch(&mut watched, stored.last().expect("keys were written").mod_revision).await;
-    History { puts: load.puts.take(), watched, stored, command_time }
+    Observations { puts: load.puts.take(), watched, stored, command_time }
 }
 
-impl History {
+impl Observations {
     fn acknowledged(&self, site: Site) -> impl Iterator<Item = &Put> {
         self.puts
             .iter()
@@ -245,14 +245,14 @@ fn each_switchover_keeps_every_acknowledged_write() {
     for number in 1..=count {
         let link = (number % 3 == 0).then_some(DISTANT);
         s3.relay().set_link(link);
-        let (archive, place) =
-            (Archive::in_s3(&programs, &s3, &format!("site-{number}")), Place::new("standby"));
-        let mut cluster = Cluster::with_places("primary", 3, &["--initial-cluster-state=new"]);
+        let (archive, slot) =
+            (Archive::in_s3(&programs, &s3, &format!("site-{number}")), MemberSlot::new("standby"));
+        let mut cluster = Cluster::with_slots("primary", 3, &["--initial-cluster-state=new"]);
         let mut variables = archive.variables();
         variables.retain(|(name, _)| *name != "ETCD_BACKUP_MAX_LAG");
         (0..3).for_each(|index| cluster.spawn(index, &ours("etcd"), &variables));
         (0..3).for_each(|index| cluster.server(index).wait_for("ready to serve client requests"));
-        let (_server, standby) = (archive.start_standby(&place, &[]), place.endpoint());
+        let (_server, standby) = (archive.start_standby(&slot, &[]), slot.endpoint());
         followed(&standby, 1);
 
         // Each switchover begins at another moment between two uploads.
@@ -260,18 +260,18 @@ fn each_switchover_keeps_every_acknowledged_write() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let switchover =
             async { timeout(TIMEOUT, switch_under_load(&cluster.endpoints(), &standby, duration)).await };
-        let history = tokio::task::LocalSet::new().block_on(&runtime, switchover);
+        let observations = tokio::task::LocalSet::new().block_on(&runtime, switchover);
         // Dropping the runtime would wait for an etcdctl that hangs.
         runtime.shutdown_background();
-        let history = history.expect("the switchover ends");
+        let observations = observations.expect("the switchover ends");
 
-        history.assert_standby_has_what_was_acknowledged();
-        history.assert_sites_never_both_accepted_writes();
-        history.assert_watch_missed_nothing();
+        observations.assert_standby_has_what_was_acknowledged();
+        observations.assert_sites_never_both_accepted_writes();
+        observations.assert_watch_missed_nothing();
         let bucket = if link.is_some() { "distant" } else { "nearby" };
-        println!("switchover {number} of {count}, {bucket} bucket: {}", history.summary());
+        println!("switchover {number} of {count}, {bucket} bucket: {}", observations.summary());
         if link.is_none() {
-            longest_nearby = longest_nearby.max(history.pause());
+            longest_nearby = longest_nearby.max(observations.pause());
         }
     }
     // Only `cargo xtask switchovers` sets a bound, as it has the machine to itself.

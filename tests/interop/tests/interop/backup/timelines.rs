@@ -4,20 +4,20 @@ use super::fixture::{
     Archive, PROGRAMS, archived, content, content_at, etcdctl, put, to_revision, wait_until,
 };
 use crate::clusters::{ask, id_of};
-use interop::{Cluster, Place, Programs, ours};
+use interop::{Cluster, MemberSlot, Programs, ours};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 #[test]
 fn kills_and_restarts_leave_one_gapless_timeline() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-restarts"));
-    let (server, endpoint) = (archive.start(&place, &[]), place.endpoint());
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("backup-restarts"));
+    let (server, endpoint) = (archive.start(&slot, &[]), slot.endpoint());
     archived(&endpoint);
     server.kill();
     for (revision, is_graceful) in (2..).zip([false, false, true, true, false]) {
         // No upload is due before the member exits.
-        let server = archive.start(&place, &["--backup-max-lag=1h"]);
+        let server = archive.start(&slot, &["--backup-max-lag=1h"]);
         put(&programs, &endpoint, &revision.to_string());
         if is_graceful {
             server.stop();
@@ -26,7 +26,7 @@ fn kills_and_restarts_leave_one_gapless_timeline() {
             server.kill();
         }
     }
-    let _server = archive.start(&place, &[]);
+    let _server = archive.start(&slot, &[]);
     assert_eq!(archived(&endpoint), 6);
     assert_eq!(archive.ranges(), [(1, 6)]);
     archive.run("verify", &[]).expect_success();
@@ -38,22 +38,22 @@ fn kills_and_restarts_leave_one_gapless_timeline() {
 #[test]
 fn a_member_on_an_old_copy_takes_no_write_until_its_alarm_is_disarmed() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-rollback"));
-    let (endpoint, copy) = (place.endpoint(), place.path().join("copy"));
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("backup-rollback"));
+    let (endpoint, copy) = (slot.endpoint(), slot.path().join("copy"));
     let run = |arguments: &[&str]| etcdctl(&programs, &endpoint, arguments);
     for key in ["early", "late"] {
-        let server = archive.start(&place, &[]);
+        let server = archive.start(&slot, &[]);
         run(&["put", key, "v"]).expect_success();
         archived(&endpoint);
         server.stop();
         if key == "early" {
-            interop::copy(&place.data(), &copy);
+            interop::copy(&slot.data(), &copy);
         }
     }
-    std::fs::remove_dir_all(place.data()).expect("it can be removed");
-    std::fs::rename(&copy, place.data()).expect("it can be moved");
+    std::fs::remove_dir_all(slot.data()).expect("it can be removed");
+    std::fs::rename(&copy, slot.data()).expect("it can be moved");
 
-    let mut server = archive.start(&place, &[]);
+    let mut server = archive.start(&slot, &[]);
     server.wait_for("this cluster lacks writes that its backup holds");
     assert!(run(&["put", "k", "v"]).stderr.contains("corrupt cluster"));
     assert!(run(&["doctor"]).stdout.contains("cluster-rolled-back"));
@@ -67,7 +67,7 @@ fn a_member_on_an_old_copy_takes_no_write_until_its_alarm_is_disarmed() {
 fn followers_archive_under_a_go_leader() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let archive = Archive::on_disk(&programs);
-    let mut cluster = Cluster::with_places("backup-go-leader", 3, &[]);
+    let mut cluster = Cluster::with_slots("backup-go-leader", 3, &[]);
     cluster.begin(&["etcd-3.7", "etcd", "etcd"].map(|name| (programs.path(name), &[][..])));
     let go = id_of(&programs, &cluster.endpoints(), "m1");
     ask(&programs, &cluster.endpoints(), &["move-leader", &go]);
@@ -91,10 +91,10 @@ fn followers_archive_under_a_go_leader() {
 #[test]
 fn a_restored_cluster_with_identical_flags_overwrites_nothing() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-fork"));
-    let endpoint = place.endpoint();
+    let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("backup-fork"));
+    let endpoint = slot.endpoint();
     let write = |keys: &[&str]| {
-        let server = archive.start(&place, &[]);
+        let server = archive.start(&slot, &[]);
         archived(&endpoint);
         keys.iter().for_each(|key| put(&programs, &endpoint, key));
         let content = content(&programs, &endpoint);
@@ -104,8 +104,8 @@ fn a_restored_cluster_with_identical_flags_overwrites_nothing() {
     let mut histories = vec![write(&["shared", "a1", "a2"])];
     for keys in [&["b1", "b2"][..], &["c1"]] {
         let before = interop::contents(&archive.path());
-        std::fs::remove_dir_all(place.data()).unwrap();
-        archive.restore(&place, &["--to-revision=2", "--timeline=1", "--take-over"]).expect_success();
+        std::fs::remove_dir_all(slot.data()).unwrap();
+        archive.restore(&slot, &["--to-revision=2", "--timeline=1", "--take-over"]).expect_success();
         histories.push(write(keys));
         let after = interop::contents(&archive.path());
         for (path, object) in &before {
@@ -126,16 +126,16 @@ fn a_restored_cluster_with_identical_flags_overwrites_nothing() {
 #[test]
 fn retention_deletes_old_history_but_not_that_of_another_cluster() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
-    let (archive, other) = (Archive::on_disk(&programs), Place::new("backup-other"));
+    let (archive, other) = (Archive::on_disk(&programs), MemberSlot::new("backup-other"));
     let server = archive.start(&other, &[]);
     archived(&other.endpoint());
     put(&programs, &other.endpoint(), "other");
     server.stop();
 
-    let place = Place::new("backup-retention");
-    place.start(&ours("etcd"), &[]).stop();
-    let server = archive.start(&place, &["--backup-base-interval=500ms", "--backup-retention=1s"]);
-    let endpoint = place.endpoint();
+    let slot = MemberSlot::new("backup-retention");
+    slot.start(&ours("etcd"), &[]).stop();
+    let server = archive.start(&slot, &["--backup-base-interval=500ms", "--backup-retention=1s"]);
+    let endpoint = slot.endpoint();
     archived(&endpoint);
     let mut sent_at = BTreeMap::new();
     wait_until("old revisions expire", || {
@@ -147,7 +147,7 @@ fn retention_deletes_old_history_but_not_that_of_another_cluster() {
     server.stop();
     let stopped_at = Instant::now();
 
-    let _server = place.start(&ours("etcd"), &[]);
+    let _server = slot.start(&ours("etcd"), &[]);
     archive.run("verify", &[]).expect_success();
     let [(1, 2), (first, _)] = archive.ranges()[..] else { panic!("{:?}", archive.list(&[])) };
     assert!(stopped_at - sent_at[&first] >= Duration::from_secs(1), "the whole retention period is kept");

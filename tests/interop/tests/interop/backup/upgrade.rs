@@ -9,7 +9,7 @@ use super::fixture::{
 };
 use crate::clusters::ask;
 use client::{Client, Config, WithoutLeader};
-use interop::{Cluster, Place, Programs, ours};
+use interop::{Cluster, MemberSlot, Programs, ours};
 use proto::etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest};
 use proto::mvccpb::KeyValue;
 use std::path::{Path, PathBuf};
@@ -102,7 +102,7 @@ impl Drop for EndsLoad<'_> {
 }
 
 fn start(name: &str, members: usize, release: &Path, variables: &[(&str, &str)]) -> Cluster {
-    let mut cluster = Cluster::with_places(name, members, FLAGS);
+    let mut cluster = Cluster::with_slots(name, members, FLAGS);
     (0..members).for_each(|index| cluster.spawn(index, &release.join("etcd"), variables));
     (0..members).for_each(|index| cluster.server(index).wait_for("ready to serve client requests"));
     cluster
@@ -110,12 +110,12 @@ fn start(name: &str, members: usize, release: &Path, variables: &[(&str, &str)])
 
 /// The content of a member that `release` has restored to `revision`, and serves.
 fn restored(programs: &Programs, archive: &Archive<'_>, release: &Path, revision: u64) -> String {
-    let place = Place::new("restored");
-    let flags = [&member_flags(&place)[..], &[to_revision(revision), "--bump-revision=0".into()]].concat();
+    let slot = MemberSlot::new("restored");
+    let flags = [&member_flags(&slot)[..], &[to_revision(revision), "--bump-revision=0".into()]].concat();
     let flags = Vec::from_iter(flags.iter().map(String::as_str));
     archive.run_with(&release.join("etcdutl"), "restore", &flags).expect_success();
-    let _server = place.start(&release.join("etcd"), &[]);
-    content(programs, &place.endpoint())
+    let _server = slot.start(&release.join("etcd"), &[]);
+    content(programs, &slot.endpoint())
 }
 
 #[test]

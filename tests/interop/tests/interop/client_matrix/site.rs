@@ -50,7 +50,7 @@ impl<'a> Site<'a> {
 
     /// Three members for [`Site::cut_off`].
     pub fn with_peer_links(programs: &'a Programs) -> Self {
-        let mut cluster = Cluster::with_places("matrix", 3, FLAGS);
+        let mut cluster = Cluster::with_slots("matrix", 3, FLAGS);
         let ports: [u16; 3] = free_ports();
         let links =
             (0..3).map(|member| Relay::listen(port(&cluster.peer_url(member)), ports[member])).collect();
@@ -66,7 +66,7 @@ impl<'a> Site<'a> {
     }
 
     pub fn add_learner(&mut self) {
-        let learner = self.cluster.add_place("matrix");
+        let learner = self.cluster.add_slot("matrix");
         let url = self.cluster.peer_url(learner);
         self.etcdctl(&["member", "add", self.cluster.name(learner), "--learner", "--peer-urls", &url]);
         self.cluster.run(learner, &ours("etcd"), &[]);

@@ -16,7 +16,7 @@ fn faults_that_wait_for_a_restart_or_a_login_are_named() {
 
 fn renew_a_peer_certificate_wrongly(stage: &Stage) {
     let (files, mut cluster) =
-        (Scratch::new(&stage.name("pki")), Cluster::with_places(&stage.name("renew"), 3, &[]));
+        (Scratch::new(&stage.name("pki")), Cluster::with_slots(&stage.name("renew"), 3, &[]));
     let ca = Authority::new(files.path(), "peers");
     let urls: Vec<_> = (0..3).map(|index| cluster.peer_url(index).replace("http:", "https:")).collect();
     for (index, url) in urls.iter().enumerate() {
@@ -54,7 +54,7 @@ fn renew_a_peer_certificate_wrongly(stage: &Stage) {
 
 fn mix_jwt_keys(stage: &Stage) {
     let (files, mut cluster) =
-        (Scratch::new(&stage.name("keys")), Cluster::with_places(&stage.name("jwt"), 3, &[]));
+        (Scratch::new(&stage.name("keys")), Cluster::with_slots(&stage.name("jwt"), 3, &[]));
     for (index, key) in ["one", "one", "other"].into_iter().enumerate() {
         let file = files.path().join(index.to_string());
         std::fs::write(&file, key).expect("the file can be written");

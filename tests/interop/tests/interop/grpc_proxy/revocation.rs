@@ -5,7 +5,7 @@ use super::LIMIT;
 use super::streams::{Setup, Stream, connect, key, put};
 use crate::session::ask;
 use client::{Client, Credentials};
-use interop::{Place, Scratch, Server};
+use interop::{MemberSlot, Scratch, Server};
 use proto::etcdserverpb as pb;
 use std::process::Command;
 
@@ -36,7 +36,7 @@ async fn with_each_kind_of_token(check: impl AsyncFn(&Setup)) {
 
 fn administer(setup: &Setup, lines: &str, name: &str, password: &str) {
     for line in lines.replace("NAME", name).split(',') {
-        let flags = format!("--endpoints={} --user=root:p {line}", setup.place.endpoint());
+        let flags = format!("--endpoints={} --user=root:p {line}", setup.slot.endpoint());
         let flags = flags.replace("passwd", "passwd --interactive=false");
         let words = Vec::from_iter(flags.split(' '));
         setup.programs.run_with_input("etcdctl-3.7", &words, &format!("{password}\n")).expect_success();
@@ -71,11 +71,11 @@ async fn an_old_token_gets_nothing_after_any_revocation() {
             let name = format!("u{number}");
             add_user(setup, &name, role);
             let login = format!(r#"{{"name":"{name}","password":"old"}}"#);
-            let login = ask(&setup.place.endpoint(), "/v3/auth/authenticate", &login);
+            let login = ask(&setup.slot.endpoint(), "/v3/auth/authenticate", &login);
             let token = login.split(r#""token":""#).nth(1).unwrap().split('"').next().unwrap();
             let mut readers = Vec::new();
-            for place in [&setup.place, &setup.door] {
-                let client = connect(place).on_behalf(Some(Credentials::token(token).unwrap()), Some(LIMIT));
+            for slot in [&setup.slot, &setup.door] {
+                let client = connect(slot).on_behalf(Some(Credentials::token(token).unwrap()), Some(LIMIT));
                 assert_eq!(readable(&client, &name).await.len(), if role == "root" { 5 } else { 3 });
                 let revision = client.status().await.unwrap().header.unwrap().revision;
                 let mut stream = Stream::open(&client, key(&name)).await;
@@ -103,10 +103,10 @@ async fn a_watch_of_gos_client_continues_for_as_long_as_its_password_is_right() 
             root.put(pb::PutRequest { value: value.into(), ..put("app", 0) }).await.unwrap();
         };
         write("first").await;
-        let watches = [&setup.place, &setup.door].map(|place| {
+        let watches = [&setup.slot, &setup.door].map(|slot| {
             let (mut command, own) =
-                (Command::new(setup.programs.path("etcdctl-3.7")), Place::new("watcher"));
-            command.args(["--endpoints", &place.endpoint(), "--user=app:old", "watch", "app", "--rev=1"]);
+                (Command::new(setup.programs.path("etcdctl-3.7")), MemberSlot::new("watcher"));
+            command.args(["--endpoints", &slot.endpoint(), "--user=app:old", "watch", "app", "--rev=1"]);
             let mut watch = Server::spawn(command, own.path());
             watch.wait_for("first");
             (watch, own)

@@ -4,7 +4,7 @@
 use super::{LIMIT, start_before};
 use crate::session::ask;
 use client::{Client, Code, Config, Credentials, Error, Exchange, Raw};
-use interop::{Cluster, Place, Programs, Server};
+use interop::{Cluster, MemberSlot, Programs, Server};
 use prost::Message;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::watch_request::RequestUnion;
@@ -19,8 +19,8 @@ pub(super) struct Setup {
     pub programs: Programs,
     member: Option<Server>,
     pub proxy: Server,
-    pub place: Place,
-    pub door: Place,
+    pub slot: MemberSlot,
+    pub door: MemberSlot,
     /// A client of the member.
     pub direct: Client,
 }
@@ -28,11 +28,11 @@ pub(super) struct Setup {
 impl Setup {
     pub fn start(member: &str, member_flags: &[&str], proxy_flags: &[&str]) -> Option<Self> {
         let programs = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"])?;
-        let (place, door) = (Place::new("streams-member"), Place::new("streams-door"));
+        let (slot, door) = (MemberSlot::new("streams-member"), MemberSlot::new("streams-door"));
         let member =
-            Some(place.start(&programs.path(member), &[member_flags, &["--unsafe-no-fsync"]].concat()));
-        let proxy = start_before(&programs, "etcd", [&place, &door], proxy_flags);
-        Some(Self { direct: connect(&place), programs, member, proxy, place, door })
+            Some(slot.start(&programs.path(member), &[member_flags, &["--unsafe-no-fsync"]].concat()));
+        let proxy = start_before(&programs, "etcd", [&slot, &door], proxy_flags);
+        Some(Self { direct: connect(&slot), programs, member, proxy, slot, door })
     }
 
     pub async fn put(&self, key: &str, bytes: usize) -> i64 {
@@ -40,7 +40,7 @@ impl Setup {
     }
 
     pub fn ctl(&self, line: &str) {
-        let endpoint = self.place.endpoint();
+        let endpoint = self.slot.endpoint();
         let words: Vec<_> = ["--endpoints", &endpoint].into_iter().chain(line.split(' ')).collect();
         self.programs.run("etcdctl-3.7", &words).expect_success();
     }
@@ -66,7 +66,7 @@ impl Setup {
     }
 }
 
-pub(super) fn connect(to: &Place) -> Client {
+pub(super) fn connect(to: &MemberSlot) -> Client {
     let (endpoints, call_timeout) = (vec![to.endpoint()], Some(LIMIT));
     let config = Config { endpoints, call_timeout, send_bytes_max: 64 << 20, ..Config::default() };
     Client::new(config).unwrap().with_require_leader(false)
@@ -257,9 +257,9 @@ async fn watches_continue_across_a_restart_of_the_member() {
         stream.expect_events([setup.put("a", 1).await]).await;
         setup.member.take().unwrap().kill();
         stream.request_progress().await;
-        setup.member = Some(setup.place.start(&setup.programs.path(member), &[]));
+        setup.member = Some(setup.slot.start(&setup.programs.path(member), &[]));
         stream.expect_progress(2).await;
-        setup.direct = connect(&setup.place);
+        setup.direct = connect(&setup.slot);
         for name in ["b", "a"] {
             stream.expect_events([setup.put(name, 1).await]).await;
         }
@@ -276,7 +276,7 @@ async fn a_keep_alive_stream_continues_across_a_restart_of_the_member() {
     stream.send(renewal(8)).await;
     stream.send(renewal(7)).await;
     let mut responses = stream.finish();
-    setup.member = Some(setup.place.start(&setup.programs.path("etcd"), &[]));
+    setup.member = Some(setup.slot.start(&setup.programs.path("etcd"), &[]));
     let mut found = Vec::new();
     while let Some(response) = in_time(responses.receive()).await.unwrap() {
         let response = pb::LeaseKeepAliveResponse::decode(response.0).unwrap();
@@ -455,7 +455,7 @@ async fn tokens_keep_alives_and_locks_beyond_the_stream_limit_block_nothing() {
 #[tokio::test]
 async fn only_streams_that_require_a_leader_fail_without_one() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
-    let (etcd, door) = (programs.path("etcd"), Place::new("leader-door"));
+    let (etcd, door) = (programs.path("etcd"), MemberSlot::new("leader-door"));
     let mut cluster = Cluster::start("proxy-leader", &[&etcd, &etcd], &[]);
     let mut command = Command::new(&etcd);
     command.args([
@@ -493,8 +493,8 @@ async fn only_streams_that_require_a_leader_fail_without_one() {
 async fn max_send_bytes_limits_requests_as_in_go() {
     let Some(setup) = Setup::start("etcd", &["--max-request-bytes=10485760"], &[]) else { return };
     let outcome = async |program, flags: &[&str], bytes| {
-        let door = Place::new("send-door");
-        let _proxy = start_before(&setup.programs, program, [&setup.place, &door], flags);
+        let door = MemberSlot::new("send-door");
+        let _proxy = start_before(&setup.programs, program, [&setup.slot, &door], flags);
         connect(&door).put(put("k", bytes)).await.err()
     };
     let raised = ["--max-send-bytes=10485760"];

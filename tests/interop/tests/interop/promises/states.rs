@@ -2,7 +2,7 @@
 
 use super::{archive_url, dump, fixture, unpack_file};
 use crate::backup::fixture::{etcdctl, wait_until};
-use interop::{Outcome, Place, Programs, Server, free_ports};
+use interop::{MemberSlot, Outcome, Programs, Server, free_ports};
 use std::process::Command;
 
 const RELEASE: &str = "0.4.0";
@@ -10,39 +10,39 @@ const RELEASE: &str = "0.4.0";
 /// The unpacked members of one fixture.
 struct Recorded {
     programs: Programs,
-    place: Place,
+    slot: MemberSlot,
 }
 
 impl Recorded {
     fn unpack(name: &str) -> Option<Self> {
         let programs = Programs::find(&["etcd", "etcdctl", "etcdutl"])?;
-        let place = unpack_file(&programs, &fixture(RELEASE, &format!("{name}.tar.gz")));
-        Some(Self { programs, place })
+        let slot = unpack_file(&programs, &fixture(RELEASE, &format!("{name}.tar.gz")));
+        Some(Self { programs, slot })
     }
 
-    fn spawn(&self, name: &str, flags: &[&str]) -> Member<'_> {
+    fn spawn(&self, name: &str, flags: &[&str]) -> RecordedMember<'_> {
         let [url] = free_ports().map(|port| format!("http://127.0.0.1:{port}"));
         let (peer, mut etcd) = (format!("unix://{name}:0"), Command::new(self.programs.path("etcd")));
-        etcd.current_dir(self.place.path()).args(["--name", name, "--data-dir", name]);
+        etcd.current_dir(self.slot.path()).args(["--name", name, "--data-dir", name]);
         etcd.args(["--listen-client-urls", &url, "--advertise-client-urls", &url]);
         etcd.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]).args(flags);
-        Member { programs: &self.programs, server: Server::spawn(etcd, self.place.path()), url }
+        RecordedMember { programs: &self.programs, server: Server::spawn(etcd, self.slot.path()), url }
     }
 
-    fn start(&self, name: &str, flags: &[&str]) -> Member<'_> {
+    fn start(&self, name: &str, flags: &[&str]) -> RecordedMember<'_> {
         let mut member = self.spawn(name, flags);
         member.server.wait_for("ready to serve client requests");
         member
     }
 }
 
-struct Member<'a> {
+struct RecordedMember<'a> {
     programs: &'a Programs,
     server: Server,
     url: String,
 }
 
-impl Member<'_> {
+impl RecordedMember<'_> {
     fn run(&self, arguments: &[&str]) -> Outcome {
         etcdctl(
             self.programs,
@@ -79,7 +79,7 @@ fn promise_a_released_seal_holds_until_the_switchover_is_aborted() {
 #[test]
 fn promise_a_released_switchover_can_be_finished() {
     let Some(recorded) = Recorded::unpack("sealed") else { return };
-    let url = archive_url(&recorded.place, "archive");
+    let url = archive_url(&recorded.slot, "archive");
     let primary = recorded.start("m1", &["--backup-url", &url, "--backup-max-lag=250ms"]);
     let standby = recorded.start("m2", &["--standby-url", &url]);
     primary.run(&["standby", "switchover", "--standby", &standby.url]).expect_success();
@@ -104,7 +104,7 @@ fn promise_a_released_recovering_member_waits_for_a_quorum_of_the_others() {
     let [_stale, mut recovering] = ["m1", "m3"].map(|name| recorded.spawn(name, &[]));
     recovering.server.wait_for("waiting to recover the lost Raft log");
     let _current = recorded.start("m2", &[]);
-    wait_until("m3 has recovered", || !recorded.place.path().join("m3/member/recovering").exists());
+    wait_until("m3 has recovered", || !recorded.slot.path().join("m3/member/recovering").exists());
     recovering.server.wait_for("ready to serve client requests");
     recovering.assert_serves("recovering.txt");
 }
@@ -112,7 +112,7 @@ fn promise_a_released_recovering_member_waits_for_a_quorum_of_the_others() {
 #[test]
 fn promise_a_released_marker_decides_how_an_entry_is_applied() {
     let Some(recorded) = Recorded::unpack("marker") else { return };
-    let url = archive_url(&recorded.place, "archive");
+    let url = archive_url(&recorded.slot, "archive");
     let restored = recorded.start("m1", &["--initial-restore-url", &url, "--initial-cluster=m1=unix://m1:0"]);
     assert_eq!(restored.run(&["get", "nested"]).expect_success(), "nested\n\n");
 }

@@ -2,7 +2,7 @@
 
 use super::{VALUE, rot, save, value_at};
 use crate::clusters::ask;
-use interop::{Cluster, Place, Programs, contents, copy, ours};
+use interop::{Cluster, MemberSlot, Programs, contents, copy, ours};
 use std::fs;
 use std::path::Path;
 
@@ -25,11 +25,10 @@ fn a_file_backup_of_a_sole_member_starts_whichever_directory_is_older() {
     for (go, hold) in [("etcd-3.7", "--hold-cluster-version=3.7"), ("etcd-3.5", "--hold-cluster-version=3.5")]
     {
         for older in ["member/wal", "member/snap"] {
-            let (own, theirs, place) = (ours("etcd"), programs.path(go), Place::new("file-backup"));
-            let (endpoint, dir, kept) =
-                (place.endpoint(), place.data().join(older), place.path().join("kept"));
+            let (own, theirs, slot) = (ours("etcd"), programs.path(go), MemberSlot::new("file-backup"));
+            let (endpoint, dir, kept) = (slot.endpoint(), slot.data().join(older), slot.path().join("kept"));
             for value in ["early", "late"] {
-                let server = place.start(&theirs, &["--snapshot-count=20"]);
+                let server = slot.start(&theirs, &["--snapshot-count=20"]);
                 put_some(&programs, &endpoint, value);
                 server.stop();
                 if value == "early" {
@@ -42,7 +41,7 @@ fn a_file_backup_of_a_sole_member_starts_whichever_directory_is_older() {
             for (program, flags, next) in
                 [(&own, &first[..], "a"), (&theirs, &[][..], "b"), (&own, &[hold][..], "c")]
             {
-                let server = place.start(program, flags);
+                let server = slot.start(program, flags);
                 assert_eq!(value_at(&programs, &endpoint), last, "{go} {older}");
                 ask(&programs, &endpoint, &["put", "rots", next]);
                 server.stop();
@@ -71,12 +70,12 @@ fn a_file_backup_of_one_of_three_members_founds_a_new_cluster() {
     assert_eq!(ask(&programs, &endpoint, &["member", "list"]).lines().count(), 1);
 }
 
-fn restore(programs: &Programs, tool: &str, place: &Place) {
-    fs::remove_dir_all(place.data()).expect("it exists");
-    let (peer, backup) = (format!("http://{}", place.peer()), place.path().join("backup"));
+fn restore(programs: &Programs, tool: &str, slot: &MemberSlot) {
+    fs::remove_dir_all(slot.data()).expect("it exists");
+    let (peer, backup) = (format!("http://{}", slot.peer()), slot.path().join("backup"));
     let identity =
         ["--name=m1", &format!("--initial-cluster=m1={peer}"), "--initial-advertise-peer-urls", &peer];
-    let data = place.data();
+    let data = slot.data();
     let restore = ["snapshot", "restore", &backup.to_string_lossy(), "--data-dir", &data.to_string_lossy()];
     programs.run(tool, &[&restore[..], &identity].concat()).expect_success();
 }
@@ -90,19 +89,19 @@ fn a_restore_by_go_is_not_undone_by_an_old_wal_dir() {
     for (tool, snapshots) in
         [("etcdutl-3.7", "--snapshot-count=20"), ("etcdutl-3.5", "--snapshot-count=9999")]
     {
-        let (own, place) = (ours("etcd"), Place::new("old-wal-dir"));
-        let (endpoint, flags) = (place.endpoint(), ["--wal-dir=wal", snapshots]);
-        let server = place.start(&own, &flags);
+        let (own, slot) = (ours("etcd"), MemberSlot::new("old-wal-dir"));
+        let (endpoint, flags) = (slot.endpoint(), ["--wal-dir=wal", snapshots]);
+        let server = slot.start(&own, &flags);
         put_some(&programs, &endpoint, "saved");
-        assert!(save(&programs, &endpoint, &place.path().join("backup")));
+        assert!(save(&programs, &endpoint, &slot.path().join("backup")));
         ask(&programs, &endpoint, &["del", "rots"]);
         server.stop();
-        restore(&programs, tool, &place);
-        let files = contents(place.path());
-        let output = place.command(&own, &flags).output().expect("it runs");
+        restore(&programs, tool, &slot);
+        let files = contents(slot.path());
+        let output = slot.command(&own, &flags).output().expect("it runs");
         assert!(String::from_utf8_lossy(&output.stderr).contains("not from that restore"), "{output:?}");
-        assert!(contents(place.path()) == files, "the directories are unchanged");
-        let _server = place.start(&own, &[]);
+        assert!(contents(slot.path()) == files, "the directories are unchanged");
+        let _server = slot.start(&own, &[]);
         assert_eq!(value_at(&programs, &endpoint), "saved");
     }
 }
@@ -110,16 +109,16 @@ fn a_restore_by_go_is_not_undone_by_an_old_wal_dir() {
 #[test]
 fn salvage_names_the_key_and_needs_consent_to_keep_changed_data() {
     let Some(programs) = Programs::find(&["etcd", "etcdutl", "etcd-3.7", "etcdctl-3.7"]) else { return };
-    let (own, place) = (ours("etcd"), Place::new("salvage"));
-    let (endpoint, data) = (place.endpoint(), place.data());
-    let server = place.start(&own, &[]);
+    let (own, slot) = (ours("etcd"), MemberSlot::new("salvage"));
+    let (endpoint, data) = (slot.endpoint(), slot.data());
+    let server = slot.start(&own, &[]);
     ask(&programs, &endpoint, &["put", "large", &"v".repeat(1500)]);
     ask(&programs, &endpoint, &["put", "\x1b[2J", "v"]);
     ask(&programs, &endpoint, &["put", "rots", VALUE]);
-    assert!(save(&programs, &endpoint, &place.path().join("backup")));
+    assert!(save(&programs, &endpoint, &slot.path().join("backup")));
     server.stop();
-    restore(&programs, "etcdutl", &place);
-    place.start(&own, &[]).stop();
+    restore(&programs, "etcdutl", &slot);
+    slot.start(&own, &[]).stop();
     let salvage = |flags: &[&str]| {
         programs.run("etcdutl", &[&["salvage", "--data-dir", &data.to_string_lossy()], flags].concat())
     };
@@ -137,7 +136,7 @@ fn salvage_names_the_key_and_needs_consent_to_keep_changed_data() {
     salvage(&["--accept-changed-data"]).expect_success();
     assert!(fs::read(data.join("member/replaced-1/snap/db")).expect("it is kept") == original);
     for program in [own, programs.path("etcd-3.7")] {
-        let server = place.start(&program, &[]);
+        let server = slot.start(&program, &[]);
         assert_eq!(value_at(&programs, &endpoint), VALUE);
         server.stop();
     }

@@ -1,4 +1,4 @@
-//! One member's place in the world: its directory and its addresses. Programs come and go on it.
+//! One member's directory and addresses, which outlast the programs that run on them.
 
 use crate::directory::Scratch;
 use crate::program::Programs;
@@ -13,14 +13,14 @@ use std::process::Command;
 use std::sync::Mutex;
 
 /// A data directory with two local ports that belong to it.
-pub struct Place {
+pub struct MemberSlot {
     scratch: Scratch,
     host: String,
     client_port: u16,
     peer_port: u16,
 }
 
-impl Place {
+impl MemberSlot {
     /// A new one, with no member in it yet.
     pub fn new(name: &str) -> Self {
         Self::on(name, "127.0.0.1")
@@ -57,7 +57,7 @@ impl Place {
         self.command_on(program, &self.data(), extra)
     }
 
-    /// The same on another data directory, with the addresses of this place.
+    /// The same on another data directory, with the addresses of this slot.
     pub fn command_on(&self, program: &Path, data: &Path, extra: &[&str]) -> Command {
         let (client, peer) = (format!("http://{}", self.endpoint()), format!("http://{}", self.peer()));
         let mut command = Command::new(program);
