@@ -1,10 +1,10 @@
 //! A running member keeps access to its files, or stops.
 
-use interop::{MemberSlot, Programs, Server, free_ports};
+use interop::{MemberSlot, Programs, Server, free_ports, wait_until};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Whether a put on this connection is acknowledged.
 fn put(mut connection: &TcpStream) -> bool {
@@ -35,10 +35,7 @@ fn a_member_stops_when_its_files_are_moved_or_replaced() {
         if is_replaced {
             std::fs::rename(&copy, &path).expect("it can be moved");
         }
-        let began = Instant::now();
-        while put(&connection) {
-            assert!(began.elapsed() < Duration::from_secs(60), "{part}: puts are still acknowledged");
-        }
+        wait_until(&format!("{part}: a put fails"), || !put(&connection));
         assert_eq!(member.wait().code(), Some(1), "{part}");
         assert!(member.log().contains("while in use"), "{part}: {}", member.log());
     }

@@ -11,13 +11,16 @@ mod certificates;
 mod cluster;
 mod directory;
 mod gcs_mock;
+pub mod http;
 mod member_slot;
+mod metrics;
 mod program;
 mod relay;
 mod release;
 #[cfg(feature = "certificates")]
 mod s3_server;
 mod server;
+mod wait;
 
 pub use azure_server::AzureServer;
 pub use browser::Browser;
@@ -27,9 +30,11 @@ pub use cluster::Cluster;
 pub use directory::{Scratch, contents, copy};
 pub use gcs_mock::GcsMock;
 pub use member_slot::{MemberSlot, free_ports};
+pub use metrics::{metric, metric_sum};
 pub use program::{Outcome, Programs, ours, skip};
 pub use relay::{Link, Relay, Traffic};
 pub use release::Release;
 #[cfg(feature = "certificates")]
 pub use s3_server::S3Server;
 pub use server::Server;
+pub use wait::{eventually, holds_within, wait_for, wait_until, wait_until_within};

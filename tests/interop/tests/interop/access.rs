@@ -1,8 +1,6 @@
 //! Users, roles and permissions: who is let in, on our server and on Go's, and on both kinds of members in one cluster.
 
-use interop::{Authority, Certificate, Cluster, MemberSlot, Programs, ours};
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use interop::{Authority, Certificate, Cluster, MemberSlot, Programs, http, ours};
 use std::path::Path;
 use std::process::Command;
 
@@ -98,13 +96,8 @@ fn directories_with_users_go_between_ours_and_gos() {
 
 /// What a login through the gateway gives.
 fn log_in(endpoint: &str, name: &str, password: &str) -> String {
-    let mut connection = TcpStream::connect(endpoint).expect("the port is bound");
     let body = format!(r#"{{"name": "{name}", "password": "{password}"}}"#);
-    let length = body.len();
-    write!(connection, "POST /v3/auth/authenticate HTTP/1.0\r\nContent-Length: {length}\r\n\r\n{body}")
-        .expect("the server reads");
-    let mut answer = String::new();
-    connection.read_to_string(&mut answer).expect("the server answers");
+    let answer = http::send(endpoint, "POST /v3/auth/authenticate", &[], &body).body;
     let token = answer.split_once(r#""token":""#).and_then(|(_, rest)| rest.split_once('"'));
     token.unwrap_or_else(|| panic!("{answer}")).0.to_owned()
 }

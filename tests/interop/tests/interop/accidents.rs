@@ -2,14 +2,16 @@
 
 use crate::clusters::id_of;
 use crate::command_line::words;
-use interop::{Cluster, MemberSlot, Outcome, Programs, Relay, Scratch, Server, Traffic, ours, skip};
+use interop::{
+    Cluster, MemberSlot, Outcome, Programs, Relay, Scratch, Server, Traffic, ours, skip, wait_for, wait_until,
+};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::io::{Read, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// oxetcd's etcdctl at some endpoints.
 struct Ctl<'a>(&'a Programs, String);
@@ -65,7 +67,7 @@ impl Ctl<'_> {
     /// Repeats a command until stderr has `text`: a note depends on responses that arrive within a second.
     #[track_caller]
     fn until_noted(&self, line: &str, text: &str) -> Outcome {
-        until(text, || Some(self.run(line)).filter(|outcome| outcome.stderr.contains(text)))
+        wait_for(text, || Some(self.run(line)).filter(|outcome| outcome.stderr.contains(text)))
     }
 }
 
@@ -79,18 +81,6 @@ fn terminal(setup: &str, program: &Command, redirections: &str) -> Command {
         "/dev/null",
     ]);
     command
-}
-
-#[track_caller]
-fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    loop {
-        if let Some(found) = attempt() {
-            return found;
-        }
-        assert!(began.elapsed() < Duration::from_secs(60), "never saw {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
 }
 
 fn pid(text: &str) -> Pid {
@@ -331,7 +321,7 @@ impl Blocked {
     }
 
     fn exit_code(&mut self) -> Option<i32> {
-        until("the exit", || self.child.try_wait().expect("it is a child")).code()
+        wait_for("the exit", || self.child.try_wait().expect("it is a child")).code()
     }
 }
 
@@ -361,9 +351,9 @@ fn blocked_output_stops_neither_renewals_nor_pings() {
     let mut keep_alive = spawn(&format!("lease keep-alive {lease}"));
     ctl.quiet(&format!("put held/key v --lease={lease}"));
     let mut holders = ["lock held/a --ttl=5", "lock held/b --ttl=5", "elect held/c me"].map(spawn);
-    until("all keys", || (keys() == 4).then_some(()));
+    wait_until("all keys", || keys() == 4);
     let clock = format!("lease timetolive {}", grant(8));
-    until("the passing of the TTLs", || ctl.quiet(&clock).contains("already expired").then_some(()));
+    wait_until("the passing of the TTLs", || ctl.quiet(&clock).contains("already expired"));
     assert_eq!(keys(), 4, "a lease has expired");
 
     // A watch that had lost its connection could not resume after this compaction.
@@ -392,10 +382,10 @@ fn blocked_output_does_not_keep_a_command_running_without_its_lock() {
     let ctl = Ctl(&programs, slot.endpoint());
     let line = "lock l --ttl=600 -- sh -c 'echo $$ >new; mv new pid; exec sleep 100'";
     let mut lock = Blocked::spawn(ctl.command(line), &slot);
-    let command = pid(&until("the command", || std::fs::read_to_string(slot.path().join("pid")).ok()));
+    let command = pid(&wait_for("the command", || std::fs::read_to_string(slot.path().join("pid")).ok()));
     ctl.quiet("del l/ --prefix");
-    until("the command's exit", || test_kill_process(command).err());
-    until("the revocation", || ctl.quiet("lease list").starts_with("found 0").then_some(()));
+    wait_for("the command's exit", || test_kill_process(command).err());
+    wait_until("the revocation", || ctl.quiet("lease list").starts_with("found 0"));
     lock.read_until("Another client may hold it now\nError: lock lost\n");
     assert_eq!(lock.exit_code(), Some(1));
 }
@@ -423,7 +413,7 @@ fn a_killed_etcdctl_takes_its_command_with_it_and_one_that_exits_leaves_a_daemon
     assert!(["command", "orphan", "bare"].into_iter().all(runs));
     kill_process(pid(&holder.id().to_string()), Signal::KILL).expect("it runs");
     for name in ["command", "orphan", "bare"] {
-        until(name, || (!runs(name)).then_some(()));
+        wait_until(name, || !runs(name));
     }
 
     // Ctrl-C signals the process group, and a shell's background processes ignore it.
@@ -546,7 +536,7 @@ impl Init {
 
     /// Sends the signal once the program handles it, and returns the exit code.
     fn end_with(mut self, signal: Signal) -> Option<i32> {
-        let child = until("a signal handler", || {
+        let child = wait_for("a signal handler", || {
             let id = self.0.id();
             let child = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children")).ok()?;
             let status =
@@ -596,12 +586,12 @@ fn signals_end_the_tools_as_pid_1() {
         let mut running = Init::spawn(&ctl.command(&format!("lock l -- sh -c '{script}'")), &slot);
         running.0.wait_for("started");
         let waiting = Init::spawn(&ctl.command("lock l"), &slot);
-        until("two keys", || (keys("l/") == 2).then_some(()));
+        wait_until("two keys", || keys("l/") == 2);
         assert_eq!([waiting.end_with(signal), running.end_with(signal)], [Some(1), Some(7)]);
         assert_eq!(keys("l/"), 0, "both have revoked their leases");
     }
     let perf = Init::spawn(&ctl.command("check perf --prefix=perf/ --user=any:one"), &slot);
-    until("a key", || (keys("perf/") > 0).then_some(()));
+    wait_until("a key", || keys("perf/") > 0);
     assert!(matches!(perf.end_with(Signal::TERM), Some(0 | 1)));
     assert_eq!(keys("perf/"), 0, "it has deleted its keys");
 }

@@ -5,12 +5,11 @@ mod outputs;
 mod restarts;
 mod script;
 
-use crate::monitoring::send;
-use interop::{Authority, MemberSlot, Programs, ours};
+use interop::http::send;
+use interop::{Authority, MemberSlot, Programs, ours, wait_until};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 /// Every value and password. Its Base64 is `aHVudGVy` at the start of a text.
 const SECRET: &str = "hunter2";
@@ -27,14 +26,6 @@ fn read(path: &Path) -> String {
 /// The whole lines of a log that is still being written.
 fn lines_of(path: &Path) -> Vec<Value> {
     parse(read(path).rsplit_once('\n').unwrap_or_default().0)
-}
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// The number of lines with all of these fields.
@@ -209,7 +200,7 @@ fn backup_log_tells_an_expiry_from_a_revocation_which_go_members_apply_alike() {
         }
     }
     let log = || programs.run("etcdutl", &["backup", "log", &archive, "--deletes"]).stdout;
-    until("three deletions are archived", || log().matches("lease-revoke").count() == 3);
+    wait_until("three deletions are archived", || log().matches("lease-revoke").count() == 3);
     for (key, cause) in [("expires", "(expired)"), ("own", "by \"root\""), ("go", "(may have expired)")] {
         assert!(log().contains(&format!("lease-revoke {cause}: 0 put, 1 deleted: \"{key}\"")), "{}", log());
     }
@@ -224,7 +215,7 @@ fn a_lock_that_is_given_up_has_all_its_lines_while_other_clients_wait() {
     let log = slot.path().join("audit.log");
     let _server = slot.start(&ours("etcd"), &["--audit-log", log.to_str().unwrap(), "--network-threads=1"]);
     let expect = |fields: Value| {
-        until(&fields.to_string(), || count(&lines_of(&log), &fields) == 1);
+        wait_until(&fields.to_string(), || count(&lines_of(&log), &fields) == 1);
     };
     let [_holder, first, _second] = [(2, "ok"), (3, "pending"), (4, "pending")].map(|(revision, result)| {
         let mut stream = std::net::TcpStream::connect(slot.endpoint()).unwrap();

@@ -1,24 +1,16 @@
 //! Clusters that get out of NOSPACE without an operator.
 
-use crate::monitoring::get;
-use interop::{Cluster, Programs, ours};
+use interop::http::{get, send};
+use interop::{Cluster, Programs, metric, ours, wait_until};
 use serde_json::{Value, json};
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const QUOTA: usize = 1 << 20;
 const VALUE_BYTES: usize = 48 << 10;
 
 fn post(endpoint: &str, path: &str, body: &impl ToString) -> Value {
-    let mut connection = TcpStream::connect(endpoint).expect("the member listens");
-    connection.set_read_timeout(Some(TIMEOUT)).expect("a timeout can be set");
-    let (body, mut response) = (body.to_string(), String::new());
-    let head = format!("POST /v3/{path} HTTP/1.0\r\nHost: localhost\r\nContent-Length: {}", body.len());
-    connection.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).expect("the member reads");
-    connection.read_to_string(&mut response).expect("the member responds");
-    serde_json::from_str(response.split_once("\r\n\r\n").expect("there is a body").1).expect("it is JSON")
+    let response = send(endpoint, &format!("POST /v3/{path}"), &[], &body.to_string());
+    serde_json::from_str(&response.body).expect("it is JSON")
 }
 
 /// Returns false for NOSPACE. `key` is in base64.
@@ -28,22 +20,6 @@ fn put(endpoint: &str, key: &str) -> bool {
     let is_stored = response["header"].is_object();
     assert!(is_stored || response.to_string().contains("database space exceeded"), "{response}");
     is_stored
-}
-
-/// Returns how long it took.
-#[track_caller]
-fn retry(mut attempt: impl FnMut() -> bool) -> Duration {
-    let began = Instant::now();
-    while !attempt() {
-        assert!(began.elapsed() < TIMEOUT, "timed out");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    began.elapsed()
-}
-
-fn metric(endpoint: &str, name: &str) -> f64 {
-    let page = get(endpoint, "/metrics").body;
-    page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).expect("the metric exists")
 }
 
 #[test]
@@ -64,7 +40,7 @@ fn a_cluster_with_auto_compaction_writes_twenty_times_its_quota_unattended() {
 
     // Live keys fill the quota, so that there is an alarm however slow the machine is.
     let mut keys = 0..;
-    retry(|| {
+    wait_until("the quota warning is raised", || {
         assert!(keys.by_ref().take(100).any(|key| !put(&endpoints[0], &format!("a{key:07}"))));
         metric(&endpoints[0], "oxetcd_maintenance_quota_warning") == 1.0
     });
@@ -73,10 +49,12 @@ fn a_cluster_with_auto_compaction_writes_twenty_times_its_quota_unattended() {
 
     let puts = (20 * QUOTA).div_ceil(VALUE_BYTES);
     for number in 0..puts {
-        longest = longest.max(retry(|| put(&endpoints[number % 3], &format!("key{}", number % 4))));
+        let sent = Instant::now();
+        wait_until("a put is stored", || put(&endpoints[number % 3], &format!("key{}", number % 4)));
+        longest = longest.max(sent.elapsed());
     }
     for endpoint in &endpoints {
-        retry(|| get(endpoint, "/health").status == "200");
+        wait_until("the member is healthy", || get(endpoint, "/health").status == "200");
         let all = json!({"key": "AA==", "range_end": "AA==", "count_only": true});
         assert_eq!(post(endpoint, "kv/range", &all)["count"], "4");
     }
@@ -110,7 +88,7 @@ fn a_follower_of_go_etcd_disarms_the_alarm_of_a_removed_member() {
         );
         assert!(!put(&leader, "key0"));
         post(&leader, "cluster/member/remove", &json!({"ID": id}));
-        retry(|| put(&leader, "key0"));
+        wait_until("a put is stored", || put(&leader, "key0"));
         assert!(put(&cluster.endpoint(1), "key0"));
     }
 }

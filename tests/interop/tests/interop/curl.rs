@@ -1,8 +1,9 @@
 //! HTTP requests through curl.
 
+use interop::holds_within;
 use std::io::{BufRead, BufReader, Lines};
 use std::process::{Child, ChildStdout, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 pub fn command() -> Command {
     let mut command = Command::new("curl");
@@ -30,11 +31,8 @@ pub fn expect(arguments: &str, text: &str) {
 /// Repeats a request until the output of [`curl`] contains `text`.
 #[track_caller]
 pub fn poll(arguments: &str, text: &str) {
-    let start = Instant::now();
-    while !curl(arguments).contains(text) {
-        assert!(start.elapsed() < Duration::from_secs(30), "no {text:?} in {}", curl(arguments));
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    let is_found = holds_within(Duration::from_secs(30), || curl(arguments).contains(text));
+    assert!(is_found, "no {text:?} in {}", curl(arguments));
 }
 
 /// The lines of a streamed response.

@@ -5,7 +5,9 @@
 mod latent;
 
 use crate::clusters::id_of;
-use interop::{Authority, Cluster, MemberSlot, Programs, Scratch, Server, free_ports, ours};
+use interop::{
+    Authority, Cluster, MemberSlot, Programs, Scratch, Server, free_ports, ours, wait_until_within,
+};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::io::{Read, Write};
@@ -13,7 +15,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::{Arc, Condvar, Mutex};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const SERVERS: [&str; 2] = ["etcd", "etcd-3.7"];
 const SECRET: &str = "s3cr3t";
@@ -158,7 +160,9 @@ fn add_members_and_mix_up_endpoints(stage: &Stage) {
 
     let promote =
         [&format!("--endpoints={first}"), "member", "promote", &id_of(stage.programs, &first, "m2")];
-    wait_until(|| stage.programs.run("etcdctl", &promote).code() == 0);
+    wait_until_within(LIMIT, "the learner is promoted", || {
+        stage.programs.run("etcdctl", &promote).code() == 0
+    });
     stage.doctor(&cluster.endpoints(), &[]).expect(2, &["even-voters"]);
 
     // Both sides of a partition are forced to go on alone.
@@ -211,7 +215,7 @@ fn delay_raft_messages(stage: &Stage) {
         let mut rules = relay.rules.lock().expect("no relay thread panics");
         (rules.stream_delay, rules.blocked) = (Duration::ZERO, Some(SECRET.to_owned()));
     }
-    wait_until(|| {
+    wait_until_within(LIMIT, "writes-stuck", || {
         let leader = cluster.endpoint(cluster.leader(stage.programs));
         let put = stage
             .programs
@@ -225,7 +229,7 @@ fn cut_and_delay_links(stage: &Stage) {
     // Go etcd records a moving average, which begins at an eighth of the delay.
     let (cluster, relays) = relayed_cluster(stage, "links", Duration::from_millis(850));
     let all = cluster.endpoints();
-    wait_until(|| stage.doctor(&all, &[]).codes().contains(&"slow-link"));
+    wait_until_within(LIMIT, "slow-link", || stage.doctor(&all, &[]).codes().contains(&"slow-link"));
 
     let follower = (cluster.leader(stage.programs) + 1) % 3;
     let sender = format!("x-server-from: {}", id_of(stage.programs, &all, cluster.name(follower)));
@@ -269,13 +273,15 @@ fn fill_the_quota(stage: &Stage) {
     // Go etcd counts a write only at its next commit, up to 100 ms later.
     let fill = |values: u64| {
         (0..values).for_each(|_| assert!(put()));
-        wait_until(|| stage.status(&endpoint)["dbSizeInUse"].as_u64() > Some(values * 390_000));
+        wait_until_within(LIMIT, "the values are committed", || {
+            stage.status(&endpoint)["dbSizeInUse"].as_u64() > Some(values * 390_000)
+        });
     };
 
     fill(8);
     stage.doctor(&endpoint, &[]).expect(2, &["no-compaction"]).apply_fix("no-compaction");
     // Go etcd counts pages as free only after further commits.
-    wait_until(|| {
+    wait_until_within(LIMIT, "the space is free", || {
         stage.etcdctl(&endpoint, &["put", "small", "v"]);
         stage.status(&endpoint)["dbSizeInUse"].as_u64() < Some(900_000)
     });
@@ -288,7 +294,7 @@ fn fill_the_quota(stage: &Stage) {
     cluster.stop(0);
     cluster.run(0, &stage.etcd, &[&format!("--quota-backend-bytes={}", size * 10 / 9)]);
     stage.doctor(&endpoint, &[]).expect(2, &["quota-nearly-full"]);
-    wait_until(|| !put());
+    wait_until_within(LIMIT, "the quota is exceeded", || !put());
     stage.doctor(&endpoint, &[]).expect(3, &["alarm-nospace"]).apply_fix("alarm-nospace");
     assert!(put());
     stage.doctor(&endpoint, &[]).expect_healthy();
@@ -367,7 +373,7 @@ fn change_a_value_on_disk(stage: &Stage) {
     let mut connection = TcpStream::connect(&first).expect("loopback works");
     write!(connection, "POST /v3/maintenance/alarm HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len())
         .expect("the member reads the request");
-    wait_until(|| stage.status(&first)["errors"].is_array());
+    wait_until_within(LIMIT, "the alarm is raised", || stage.status(&first)["errors"].is_array());
     stage.doctor(&first, &[]).expect(3, &["alarm-corrupt", "data-differs"]).says("CORRUPT alarm of m3");
 }
 
@@ -417,20 +423,24 @@ fn break_backup_and_standby(stage: &Stage) {
         .apply_fix("standby-bootstrapping");
 
     let _primary = primary.start(&stage.etcd, &["--backup-url", &url, "--backup-max-lag=1s"]);
-    wait_until(|| crate::monitoring::get(&standby.endpoint(), "/readyz").status == "200");
+    wait_until_within(LIMIT, "the standby is ready", || {
+        interop::http::get(&standby.endpoint(), "/readyz").status == "200"
+    });
     stage.doctor(&standby.endpoint(), &[]).expect_healthy().expect_passed("standby");
     stage.doctor(&primary.endpoint(), &[]).expect_healthy().expect_passed("backup");
 
-    wait_until(|| {
+    wait_until_within(LIMIT, "the archive is broken", || {
         // The member may make the directory again between the two steps.
         let _ = std::fs::remove_dir_all(&archive);
         std::fs::write(&archive, "").is_ok()
     });
     stage.etcdctl(&primary.endpoint(), &["put", "k", "v"]);
-    wait_until(|| {
+    wait_until_within(LIMIT, "a finding about the backup", || {
         stage.doctor(&primary.endpoint(), &[]).codes().iter().any(|code| code.starts_with("backup-"))
     });
-    wait_until(|| stage.doctor(&standby.endpoint(), &[]).codes().contains(&"standby-stalled"));
+    wait_until_within(LIMIT, "standby-stalled", || {
+        stage.doctor(&standby.endpoint(), &[]).codes().contains(&"standby-stalled")
+    });
 }
 
 fn slow_down_the_disk(stage: &Stage) {
@@ -632,15 +642,6 @@ impl Report {
                 .expect("the shell starts");
             assert!(output.status.success(), "{command}: {output:?}");
         }
-    }
-}
-
-#[track_caller]
-fn wait_until(mut is_so: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !is_so() {
-        assert!(start.elapsed() < LIMIT, "not within {LIMIT:?}");
-        std::thread::sleep(Duration::from_millis(20));
     }
 }
 

@@ -1,6 +1,6 @@
 //! TLS between our programs and Go's, in both roles.
 
-use interop::{Authority, Certificate, MemberSlot, Programs, Server};
+use interop::{Authority, Certificate, MemberSlot, Programs, Server, wait_until_within};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
@@ -127,7 +127,7 @@ fn revoked_certificates_are_refused_on_every_listener() {
     watch.wait_for("PUT");
     authority.revoke(&[2, 3]);
     let writer = identity(&authority, Some(&shown));
-    crate::hanging_disk::wait_until("the watcher's connection is closed", || {
+    wait_until_within(crate::hanging_disk::LIMIT, "the watcher's connection is closed", || {
         assert!(can_put(&programs, "etcdctl", &endpoint, &writer, PATIENCE));
         member.log().contains("closed a client connection")
     });

@@ -1,10 +1,10 @@
 //! Members that end at every fail point (docs/internals/failpoints.md): nothing that was acknowledged may be missing.
 
 use crate::clusters::{Witness, ask, check_hashes, put_at_last};
-use crate::hanging_disk::wait_until;
+use crate::hanging_disk;
 use crate::kill::{load_until, verify};
-use crate::monitoring::get;
-use interop::{Cluster, MemberSlot, Programs, Server, free_ports};
+use interop::http::get;
+use interop::{Cluster, MemberSlot, Programs, Server, free_ports, wait_until_within};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -231,7 +231,9 @@ fn a_member_whose_backend_commit_hangs_is_not_live() {
     tell(&address, "PUT /beforeCommit", "sleep(\"1h\")", "204");
     assert_eq!(get(&slot.endpoint(), "/livez").status, "200");
     ask(&programs, &slot.endpoint(), &["put", "k", "v"]);
-    wait_until("the liveness probe fails", || get(&slot.endpoint(), "/livez").status == "503");
+    wait_until_within(hanging_disk::LIMIT, "the liveness probe fails", || {
+        get(&slot.endpoint(), "/livez").status == "503"
+    });
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! `etcd gateway`, ours and Go's.
 
-use interop::{MemberSlot, Programs, Server};
+use interop::{MemberSlot, Programs, Server, holds_within};
 use std::collections::BTreeSet;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long a member may be there again before it is used.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -36,10 +36,7 @@ fn a_gateway_leads_to_whichever_member_is_there() {
         (0..3).for_each(|_| assert_eq!(who(), "two\n", "{gateway}"));
         running.wait_for("deactivated endpoint");
         let server_one = start(&one);
-        let began = Instant::now();
-        while who() != "one\n" {
-            assert!(began.elapsed() < LIMIT, "{gateway}: {}", running.log());
-        }
+        assert!(holds_within(LIMIT, || who() == "one\n"), "{gateway}: {}", running.log());
         running.wait_for("\"activated\"");
         running.kill();
         server_one.kill();

@@ -6,10 +6,10 @@ mod streams;
 
 use crate::command_line::{unescape, without_log, words};
 use crate::session::ask;
-use interop::{MemberSlot, Programs, Scratch, Server};
+use interop::{MemberSlot, Programs, Scratch, Server, metric, wait_until};
 use rustix::process::Signal;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long the member may keep a watch that nobody needs.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -144,10 +144,9 @@ fn watches_of_one_range_share_one_at_the_member() {
     let metrics = ask(&door.endpoint(), "/proxy/metrics", "");
     assert!(metrics.contains("etcd_grpc_proxy_watchers_coalescing_total 3\n"), "{metrics}");
     // The member hears a little later of those that ended.
-    let start = Instant::now();
-    while !ask(&door.endpoint(), "/metrics", "").contains("\netcd_debugging_mvcc_watcher_total 1\n") {
-        assert!(start.elapsed() < LIMIT, "the member has more watches than one");
-    }
+    wait_until("the member has one watcher", || {
+        metric(&door.endpoint(), "etcd_debugging_mvcc_watcher_total") == 1.0
+    });
     assert_eq!(ask(&door.endpoint(), "/proxy/health", ""), "200 OK\n{\"health\":\"true\",\"reason\":\"\"}");
     let command_line = ask(&door.endpoint(), "/debug/pprof/cmdline", "");
     assert!(command_line.contains("\0grpc-proxy\0start\0"), "{command_line}");
@@ -185,12 +184,14 @@ fn proxies_own_what_they_have_read_and_give_it_up_to_each_other() {
         programs.run("etcdctl-3.7", &[&["--endpoints", &door.endpoint()], words].concat()).expect_success()
     };
     let owner = |door: &MemberSlot| {
-        let start = Instant::now();
         // A proxy owns nothing until it has a lease, nor what it has just given up.
-        while ctl(&slot, &["get", "owned/k", "--print-value-only"]) != "\n" {
-            ctl(door, &["get", "k"]);
-            assert!(start.elapsed() < LIMIT, "the key that was read has no owner");
-        }
+        wait_until("the key that was read has an owner", || {
+            let is_owned = ctl(&slot, &["get", "owned/k", "--print-value-only"]) == "\n";
+            if !is_owned {
+                ctl(door, &["get", "k"]);
+            }
+            is_owned
+        });
     };
     ctl(&door, &["put", "k", "1"]);
     owner(&door);

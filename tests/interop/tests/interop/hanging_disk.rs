@@ -1,28 +1,20 @@
 //! A leader whose disk does not answer for a while.
 
 use crate::clusters::{Witness, ask, check_hashes};
-use crate::monitoring::get;
 use crate::soak::{Disk, INSIDE, in_own_network, shell};
-use interop::{Cluster, Programs, ours, skip};
+use interop::http::get;
+use interop::{Cluster, Programs, ours, skip, wait_until_within};
 use std::time::{Duration, Instant};
 
 /// In seconds; the disk hangs for longer.
 const LEASE_TTL: &str = "3";
 const HANGS_FOR: Duration = Duration::from_secs(6);
 /// Some election timeouts.
-const LIMIT: Duration = Duration::from_secs(10);
-
-pub(crate) fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !is_so() {
-        assert!(start.elapsed() < LIMIT, "{what}: not within {LIMIT:?}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
+pub(crate) const LIMIT: Duration = Duration::from_secs(10);
 
 /// Once a write has been blocked for 5 s, every probe fails and names the disk. Until then the member may serve reads.
 fn look_at_health(old_leader: &str) {
-    wait_until("the liveness probe fails", || get(old_leader, "/livez").status != "200");
+    wait_until_within(LIMIT, "the liveness probe fails", || get(old_leader, "/livez").status != "200");
     let ready = get(old_leader, "/readyz");
     let is_named = ready.body.contains("[-]linearizable_read failed: disk stalled");
     assert!(ready.status == "503" && is_named, "{}", ready.body);
@@ -39,7 +31,7 @@ fn renew_through(programs: &Programs, old_leader: &str, others: &str, lease: &st
         let seconds = described.split("remaining(").nth(1).and_then(|rest| rest.split('s').next());
         seconds.and_then(|seconds| seconds.parse::<i64>().ok()).expect(&described)
     };
-    wait_until("the lease ages", || remaining() <= 596);
+    wait_until_within(LIMIT, "the lease ages", || remaining() <= 596);
     assert!(ask(programs, old_leader, &["lease", "keep-alive", "--once", lease]).contains("keepalived"));
     assert!(remaining() > 596, "the new leader has not seen the renewal");
 }
@@ -71,7 +63,7 @@ fn a_leader_whose_disk_hangs_steps_aside_and_revokes_nothing() {
 
     let began = Instant::now();
     disks[leader].hang();
-    wait_until("another leader", || {
+    wait_until_within(LIMIT, "another leader", || {
         let status = programs.run("etcdctl-3.7", &[&format!("--endpoints={others}"), "endpoint", "status"]);
         status.stdout.lines().any(|line| line.split(", ").nth(8) == Some("true"))
     });
@@ -88,7 +80,7 @@ fn a_leader_whose_disk_hangs_steps_aside_and_revokes_nothing() {
     disks[leader].go_on();
 
     // By its clock the lease has run out long ago.
-    wait_until("the old leader is ready", || get(&old_leader, "/readyz").status == "200");
+    wait_until_within(LIMIT, "the old leader is ready", || get(&old_leader, "/readyz").status == "200");
     ask(&programs, &others, &renewal);
     assert_eq!(ask(&programs, &old_leader, &["get", "leased", "--print-value-only"]), "v\n");
     println!("hanging disk: {}", witness.judge());
@@ -113,6 +105,6 @@ fn a_member_alone_is_not_ready_while_its_disk_hangs() {
     assert_ne!(programs.run("etcdctl-3.7", &put).code(), 0);
     look_at_health(&endpoint);
     disk.go_on();
-    wait_until("it is ready", || get(&endpoint, "/readyz").status == "200");
+    wait_until_within(LIMIT, "it is ready", || get(&endpoint, "/readyz").status == "200");
     assert_eq!(get(&endpoint, "/livez").status, "200");
 }

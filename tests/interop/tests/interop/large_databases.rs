@@ -1,27 +1,19 @@
 //! The index file, the Raft log for absent members, and snapshots between oxetcd members, with real processes and Go etcd.
 
-use crate::peer_bytes::{metric, noise};
+use crate::peer_bytes::noise;
 use crate::top::ctl;
-use interop::{Cluster, Programs, ours};
+use interop::{Cluster, Programs, metric_sum, ours, wait_until_within};
 use std::os::unix::fs::FileExt;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const PROGRAMS: [&str; 3] = ["etcd", "etcdctl", "etcd-3.7"];
 const MB: usize = 1_000_000;
+const LIMIT: Duration = Duration::from_secs(90);
 
 fn fill(programs: &Programs, endpoint: &str, megabytes: u64) {
     for number in 0..megabytes {
         let put = ["--endpoints", endpoint, "put", &format!("large-{number:03}")];
         programs.run_with_input("etcdctl", &put, &noise(number, MB)).expect_success();
-    }
-}
-
-#[track_caller]
-fn wait_until(mut condition: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !condition() {
-        assert!(began.elapsed() < Duration::from_secs(90), "timed out");
-        std::thread::sleep(Duration::from_millis(50));
     }
 }
 
@@ -39,7 +31,9 @@ fn logged(log: &str, name: &str) -> usize {
 
 fn wait_for_index(cluster: &Cluster, member: usize) {
     let index = cluster.data(member).join("member/db.index");
-    wait_until(|| std::fs::read(&index).is_ok_and(|bytes| bytes.windows(9).any(|key| key == b"large-060")));
+    wait_until_within(LIMIT, "the index file has the last key", || {
+        std::fs::read(&index).is_ok_and(|bytes| bytes.windows(9).any(|key| key == b"large-060"))
+    });
 }
 
 #[test]
@@ -92,7 +86,7 @@ fn corruption_that_the_restart_has_skipped_is_repaired_when_it_is_read() {
     }
     cluster.run(2, &ours("etcd"), &[]);
     cluster.server(2).wait_for("opened the backend from its index file");
-    wait_until(|| {
+    wait_until_within(LIMIT, "the member has the value", || {
         let read = ctl(&programs, &cluster.endpoint(2), &["get", "large-030", "--print-value-only"]);
         assert!(!read.status.success() || read.stdout.trim_end() == value, "a wrong value");
         read.status.success()
@@ -112,7 +106,7 @@ fn a_go_follower_that_was_away_catches_up_from_the_log() {
     hash(&programs, &cluster.endpoint(2));
     cluster.stop(2);
     for number in 0..60 {
-        wait_until(|| {
+        wait_until_within(LIMIT, "a put succeeds", || {
             ctl(&programs, &cluster.endpoint(0), &["put", &number.to_string(), "v"]).status.success()
         });
     }
@@ -120,7 +114,7 @@ fn a_go_follower_that_was_away_catches_up_from_the_log() {
     cluster.server(leader).wait_for("keeping the Raft log for a lagging member");
     cluster.run(2, &go, &[]);
     assert_eq!(hash(&programs, &cluster.endpoint(2)), hash(&programs, &cluster.endpoint(leader)));
-    assert!(metric(&programs, &cluster.endpoint(2), "peer_received_bytes_total") < MB as f64);
+    assert!(metric_sum(&cluster.endpoint(2), "etcd_network_peer_received_bytes_total") < MB as f64);
     cluster.server(leader).wait_for("it has caught up");
 }
 
@@ -137,7 +131,7 @@ fn a_snapshot_resumes_after_its_receiver_was_killed_and_go_etcd_opens_it() {
     cluster.spawn_with_flags(learner, &ours("etcd"), &[]);
     let digests = cluster.data(learner).join("member/snap/db.tmp.partial.chunks");
     let chunks = || std::fs::read(&digests).unwrap_or_default().chunks(8).filter(|it| *it != [0; 8]).count();
-    wait_until(|| chunks() > 15);
+    wait_until_within(LIMIT, "the transfer is in progress", || chunks() > 15);
     cluster.kill(learner);
     ctl(&programs, &leader, &["put", "meanwhile", "v"]).expect_success();
 

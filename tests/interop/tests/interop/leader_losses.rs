@@ -1,9 +1,9 @@
 //! Leases that clientv3 keeps alive outlive the loss of the leader: `cargo xtask leader-losses`, and a short form in CI.
 
-use crate::hanging_disk::wait_until;
-use crate::monitoring::get;
+use crate::hanging_disk;
 use crate::soak::{Disk, INSIDE, in_own_network, shell};
-use interop::{Cluster, Programs, ours, skip};
+use interop::http::get;
+use interop::{Cluster, Programs, metric, ours, skip, wait_until_within};
 use rustix::process::Signal;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command, Stdio};
@@ -80,8 +80,8 @@ fn renewed_leases_outlive_leader_losses() {
             Fault::Pause => cluster.server(leader).signal(Signal::STOP),
             Fault::HungDisk => disks[leader].hang(),
         }
-        let leads = |endpoint: &String| get(endpoint, "/metrics").body.contains("\netcd_server_is_leader 1");
-        wait_until("another leader", || followers.iter().any(leads));
+        let leads = |endpoint: &String| metric(endpoint, "etcd_server_is_leader") == 1.0;
+        wait_until_within(hanging_disk::LIMIT, "another leader", || followers.iter().any(leads));
         println!("loss {loss} of {losses}: {fault:?}, new leader after {:.1?}", began.elapsed());
         if is_go && fault == Fault::Pause {
             // Go's followers wait 7 s for a paused leader's response, even after an election, and lose the lease.
@@ -94,7 +94,9 @@ fn renewed_leases_outlive_leader_losses() {
             Fault::Pause => cluster.server(leader).signal(Signal::CONT),
             Fault::HungDisk => disks[leader].go_on(),
         }
-        wait_until("the old leader is ready", || get(&cluster.endpoint(leader), "/readyz").status == "200");
+        wait_until_within(hanging_disk::LIMIT, "the old leader is ready", || {
+            get(&cluster.endpoint(leader), "/readyz").status == "200"
+        });
     }
     assert_eq!(clients.move_to(&cluster.endpoints()), ALL_ALIVE, "after the last loss");
 }

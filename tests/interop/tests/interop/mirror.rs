@@ -1,8 +1,8 @@
 //! `etcdctl make-mirror`: one cluster follows another.
 
-use interop::{MemberSlot, Programs, Server, ours};
+use interop::{MemberSlot, Programs, Server, eventually, holds_within, ours};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long the mirror may lag.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -14,15 +14,10 @@ fn ctl(programs: &Programs, slot: &MemberSlot, words: &[&str]) -> String {
 /// Waits until `mirror` has the keys of `source` below `x/`, with `y/` in its place.
 fn wait_until_equal(programs: &Programs, source: &MemberSlot, mirror: &MemberSlot) {
     let wanted = ctl(programs, source, &["get", "x/", "--prefix"]).replace("x/", "y/");
-    let start = Instant::now();
-    loop {
+    eventually(|| {
         let found = ctl(programs, mirror, &["get", "y/", "--prefix"]);
-        if found == wanted {
-            return;
-        }
-        assert!(start.elapsed() < LIMIT, "the mirror has\n{found}\nand not\n{wanted}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+        if found == wanted { Ok(()) } else { Err(format!("the mirror has {found} and not {wanted}")) }
+    });
 }
 
 #[test]
@@ -80,10 +75,8 @@ fn a_mirror_logs_in_again_at_both_servers() {
     let running = Server::spawn(command, mirror.path());
     let put = |value: &str| {
         ctl(source, &["put", "a", value]);
-        let start = Instant::now();
-        while ctl(mirror, &["get", "a"]) != format!("a\n{value}\n") {
-            assert!(start.elapsed() < LIMIT, "{value} does not arrive: {}", running.log());
-        }
+        let has_arrived = holds_within(LIMIT, || ctl(mirror, &["get", "a"]) == format!("a\n{value}\n"));
+        assert!(has_arrived, "{value} does not arrive: {}", running.log());
     };
     put("1");
     servers.into_iter().for_each(Server::kill);

@@ -1,59 +1,11 @@
 //! What operators' tools ask over HTTP: metrics, health, and the listeners that serve them.
 
+use interop::http::{connect, get, get_over, send};
 use interop::{MemberSlot, Programs, ours};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::time::Duration;
-
-/// An answer to a plain request.
-pub(crate) struct Response {
-    pub(crate) status: String,
-    headers: BTreeMap<String, String>,
-    pub(crate) body: String,
-}
-
-/// Asks for `path` with these lines of headers.
-fn request(connection: impl Read + Write, path: &str, headers: &[&str]) -> Response {
-    // Version 1.0, so that no server cuts its answer into chunks.
-    let head = format!("GET {path} HTTP/1.0\r\n{}\r\n\r\n", headers.join("\r\n"));
-    exchange(connection, &head)
-}
-
-/// Sends a request with a body. `line` has the method and the path.
-pub(crate) fn send(address: &str, line: &str, headers: &[&str], body: &str) -> Response {
-    let headers = [&["Host: localhost"], headers].concat().join("\r\n");
-    exchange(
-        connect(address),
-        &format!("{line} HTTP/1.0\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len()),
-    )
-}
-
-fn exchange(mut connection: impl Read + Write, request: &str) -> Response {
-    connection.write_all(request.as_bytes()).expect("the server reads the request");
-    let mut answer = Vec::new();
-    connection.read_to_end(&mut answer).expect("the server answers");
-    let answer = String::from_utf8_lossy(&answer).into_owned();
-    let (head, body) = answer.split_once("\r\n\r\n").expect("an answer has a head");
-    let mut lines = head.lines();
-    let status = lines.next().and_then(|line| line.split(' ').nth(1)).expect("there is a status").to_owned();
-    let headers = lines
-        .filter_map(|line| line.split_once(": "))
-        .map(|(name, value)| (name.to_owned(), value.to_owned()));
-    Response { status, headers: headers.collect(), body: body.to_owned() }
-}
-
-pub(crate) fn get(address: &str, path: &str) -> Response {
-    request(connect(address), path, &["Host: localhost"])
-}
-
-fn connect(address: &str) -> TcpStream {
-    let connection = TcpStream::connect(address).expect("the port is bound");
-    connection.set_read_timeout(Some(Duration::from_secs(60))).expect("a timeout can be set");
-    connection
-}
 
 /// What a page says of one name.
 #[derive(Debug, Default)]
@@ -369,7 +321,7 @@ fn names_that_are_not_listed_are_refused_as_in_go() {
         let mut answers = Vec::new();
         for host in ["good", "good:1", "bad", "localhost", "127.0.0.1", "[::1]:5", "[::1]", "GOOD", ""] {
             let host_line = format!("Host: {host}");
-            let answer = request(connect(&slot.endpoint()), "/version", &[&host_line]);
+            let answer = get_over(connect(&slot.endpoint()), "/version", &[&host_line]);
             let headers: Vec<_> = answer.headers.keys().filter(|name| *name != "Date").cloned().collect();
             let sentence = answer.body.lines().nth(1).map(str::to_owned);
             answers.push((host, answer.status, headers, sentence));
@@ -421,7 +373,7 @@ fn clients_come_over_a_socket_file_too() {
         for _ in 0..2 {
             let server = slot.start(&server, &[&urls]);
             let connection = UnixStream::connect(&socket).expect("the socket is there");
-            let health = request(connection, "/health", &["Host: localhost"]);
+            let health = get_over(connection, "/health", &["Host: localhost"]);
             assert_eq!(health.body, "{\"health\":\"true\",\"reason\":\"\"}");
             let endpoint = format!("--endpoints=unix://{}", socket.display());
             assert_eq!(programs.run("etcdctl-3.7", &[&endpoint, "put", "a", "b"]).expect_success(), "OK\n");

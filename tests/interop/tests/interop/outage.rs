@@ -1,14 +1,13 @@
 //! One bad day of a three-member cluster, for [`crate::outage_logs`]: each step waits for the log line that it provokes.
 
-use crate::monitoring::get;
 use crate::soak::shell;
-use interop::{Cluster, Programs};
+use interop::http::get;
+use interop::{Cluster, Programs, eventually};
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 /// Part of every password and value.
 pub(crate) const SECRET: &str = "hunter2";
@@ -77,16 +76,12 @@ impl Story<'_> {
 
     /// Repeats a command until it succeeds: there may be no leader yet.
     fn ok(&self, member: usize, words: &str) -> String {
-        let began = Instant::now();
-        loop {
+        eventually(|| {
             let outcome = self
                 .programs
                 .run_command_with_input(&mut self.etcdctl(member, words), &format!("{SECRET}\n"));
-            if outcome.status.success() || began.elapsed() > Duration::from_secs(30) {
-                return outcome.expect_success();
-            }
-            std::thread::sleep(Duration::from_millis(200));
-        }
+            if outcome.status.success() { Ok(outcome.stdout) } else { Err(outcome) }
+        })
     }
 
     fn fails(&self, member: usize, words: &str) {

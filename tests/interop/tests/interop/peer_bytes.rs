@@ -1,9 +1,7 @@
 //! Snapshots in `etcd_network_peer_*_bytes_total`, by the same steps on oxetcd and on Go etcd.
 
 use crate::top::ctl;
-use interop::{Cluster, Programs, ours};
-use std::process::Command;
-use std::time::{Duration, Instant};
+use interop::{Cluster, Programs, metric_sum, ours, wait_until};
 
 const VALUE_BYTES: usize = 1_000_000;
 
@@ -11,16 +9,6 @@ const VALUE_BYTES: usize = 1_000_000;
 pub(crate) fn noise(seed: u64, len: usize) -> String {
     let mut rng = stdx::prng::Prng::new(seed);
     (0..len).map(|_| char::from(b'!' + rng.below(94) as u8)).collect()
-}
-
-/// The sum of the series of the metric `etcd_network_NAME`.
-pub(crate) fn metric(programs: &Programs, endpoint: &str, name: &str) -> f64 {
-    let mut command = Command::new("curl");
-    command.args(["-sSf", "--noproxy", "*", &format!("http://{endpoint}/metrics")]);
-    let (page, start) =
-        (programs.run_command(&mut command).expect_success(), format!("etcd_network_{name}{{"));
-    let series = page.lines().filter(|line| line.starts_with(&start));
-    series.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
 }
 
 #[test]
@@ -38,13 +26,11 @@ fn a_snapshot_counts_in_the_peer_bytes_as_in_go() {
         let urls = format!("--peer-urls={}", cluster.peer_url(learner));
         ctl(&programs, &leader, &["member", "add", "m2", "--learner", &urls]).expect_success();
         cluster.run(learner, &program, &[]);
-        let began = Instant::now();
-        while metric(&programs, &leader, "snapshot_send_success") == 0.0 {
-            assert!(began.elapsed() < Duration::from_secs(60), "{program:?} sent no snapshot");
-            std::thread::sleep(Duration::from_millis(100));
-        }
-        let sent = metric(&programs, &leader, "peer_sent_bytes_total");
-        let received = metric(&programs, &cluster.endpoint(learner), "peer_received_bytes_total");
+        wait_until(&format!("{program:?} has sent a snapshot"), || {
+            metric_sum(&leader, "etcd_network_snapshot_send_success") > 0.0
+        });
+        let sent = metric_sum(&leader, "etcd_network_peer_sent_bytes_total");
+        let received = metric_sum(&cluster.endpoint(learner), "etcd_network_peer_received_bytes_total");
         assert!(
             sent.min(received) > VALUE_BYTES as f64 && (sent - received).abs() < 50_000.0,
             "{program:?} sent {sent} and received {received}"

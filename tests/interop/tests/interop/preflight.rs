@@ -1,7 +1,9 @@
 //! `etcdutl preflight`: says no when it is no, and yes with the steps for just this cluster.
 
 use crate::curl::curl;
-use interop::{Authority, Cluster, MemberSlot, Outcome, Programs, Release, Scratch, contents, ours};
+use interop::{
+    Authority, Cluster, MemberSlot, Outcome, Programs, Release, Scratch, contents, ours, wait_until,
+};
 
 fn check(outcome: &Outcome, code: i32, texts: &[&str]) {
     assert_eq!(outcome.code(), code, "{outcome:?}");
@@ -61,7 +63,7 @@ fn a_request_has_a_warning_exactly_if_the_migration_makes_it_fail() {
         let flags = ["--bcrypt-cost=4", "--heartbeat-interval=30", "--election-timeout=300"];
         let (server, endpoint) = (slot.start(&programs.path(&release.name), &flags), slot.endpoint());
         let has_version = || !curl(&format!("{endpoint}/version")).contains("not_decided");
-        crate::backup::fixture::wait_until("the cluster has a version", has_version);
+        wait_until("the cluster has a version", has_version);
         let preflight =
             |flags: &[&str]| programs.run("etcdutl", &[&["preflight"], flags].concat()).expect_success();
         let without_auth = preflight(&["--endpoints", &endpoint]);

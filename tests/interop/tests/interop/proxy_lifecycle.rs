@@ -1,29 +1,17 @@
 //! The proxies in operation: signals in a container, metrics, and cached keys whose lease ends.
 
-use crate::monitoring::get;
-use interop::{MemberSlot, Programs, Server, skip};
+use interop::http::get;
+use interop::{MemberSlot, Programs, Server, skip, wait_for, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 const FAST: &[&str] = &["--heartbeat-interval=10", "--election-timeout=100"];
 const NEW_PID_NAMESPACE: [&str; 4] = ["--map-root-user", "--pid", "--fork", "--kill-child"];
 const STARTED: &str = "started gRPC proxy";
-
-fn wait_until<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
-    let start = Instant::now();
-    loop {
-        if let Some(found) = found() {
-            return found;
-        }
-        assert!(start.elapsed() < Duration::from_secs(60), "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
 
 fn proxy(programs: &Programs, program: &str, kind: &str, member: &MemberSlot, door: &MemberSlot) -> Command {
     let mut command = Command::new(programs.path(program));
@@ -96,12 +84,12 @@ fn each_proxy_exits_on_a_signal_as_pid_1_also_while_it_starts() {
         let mut options = fs::File::options();
         options.write(true).custom_flags(rustix::fs::OFlags::NONBLOCK.bits().cast_signed());
         check_exits(grpc_proxy.arg("--cacert").arg(&fifo), &door, signaled, |_| {
-            wait_until("the proxy opens its CA file", || options.open(&fifo).ok())
+            wait_for("the proxy opens its CA file", || options.open(&fifo).ok())
         });
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         silent.set_nonblocking(true).unwrap();
         check_exits(&v2_proxy(silent.local_addr().unwrap().to_string()), &door, graceful, |_| {
-            wait_until("the proxy connects to its peer", || silent.accept().ok())
+            wait_for("the proxy connects to its peer", || silent.accept().ok())
         });
     }
 }
@@ -154,7 +142,7 @@ fn the_cache_has_no_trace_of_a_lease_that_has_ended() {
         if is_revoked {
             ctl(&programs, &member, &format!("lease revoke {lease}"));
         }
-        wait_until("the lease ends", || ctl(&programs, &member, "get b").is_empty().then_some(()));
+        wait_until("the lease ends", || ctl(&programs, &member, "get b").is_empty());
         assert_eq!(read_all(&door), read_all(&member), "TTL {ttl}");
     }
     // Keys without a lease are still cached.

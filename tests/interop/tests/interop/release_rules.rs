@@ -1,7 +1,7 @@
 //! Requests on which the patch releases of Go etcd disagree, sent to both kinds of member of a mixed cluster.
 
 use crate::clusters::ask;
-use interop::{Cluster, Programs, ours};
+use interop::{Cluster, Programs, ours, wait_for};
 use std::process::Command;
 
 const ROOT: &str = "--user=root:secret";
@@ -34,14 +34,11 @@ fn with_go_cluster(name: &str, test: impl Fn(&Programs, &mut Cluster)) {
 /// A member's `/version`, once the cluster version is decided.
 fn await_version(programs: &Programs, cluster: &Cluster, index: usize) -> String {
     let url = format!("{}/version", base(cluster, index));
-    for _ in 0..300 {
+    wait_for("the cluster version", || {
         let text = programs.run_command(Command::new("curl").args(["-s", &url])).stdout;
-        if text.contains(r#""etcdcluster":"3."#) && !text.contains(r#""etcdcluster":"3.0"#) {
-            return text;
-        }
-        std::thread::sleep(std::time::Duration::from_millis(100));
-    }
-    panic!("the cluster version is not decided");
+        let is_decided = text.contains(r#""etcdcluster":"3."#) && !text.contains(r#""etcdcluster":"3.0"#);
+        is_decided.then_some(text)
+    })
 }
 
 fn log_in(programs: &Programs, base: &str, name: &str, password: &str) -> Option<String> {

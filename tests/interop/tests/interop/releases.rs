@@ -1,9 +1,8 @@
 //! Mixed clusters with the releases of Go etcd. CI runs the references; `cargo xtask releases` adds older patch releases.
 
 use crate::clusters::{Witness, ask, check_hashes_with};
-use interop::{Cluster, Programs, Release, ours};
+use interop::{Cluster, Programs, Release, ours, wait_until};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 const ROOT: &str = "--user=root:secret";
 
@@ -74,20 +73,12 @@ fn enable_auth(programs: &Programs, endpoint: &str) {
     }
 }
 
-fn await_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < Duration::from_secs(60), "timeout waiting for {what}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
-}
-
 fn await_cluster_version(programs: &Programs, cluster: &Cluster, release: &Release) {
     let version = format!(r#""etcdcluster":"3.{}.0""#, release.minor);
     for index in 0..cluster.len() {
         let mut curl = Command::new("curl");
         curl.args(["-sSf", &format!("http://{}/version", cluster.endpoint(index))]);
-        await_until(&version, || programs.run_command(&mut curl).expect_success().contains(&version));
+        wait_until(&version, || programs.run_command(&mut curl).expect_success().contains(&version));
     }
 }
 
@@ -96,7 +87,7 @@ fn await_writes(programs: &Programs, endpoint: &str, flags: &[&str]) {
     let endpoint = format!("--endpoints={endpoint}");
     let arguments = [&[endpoint.as_str(), "get", "k", "--write-out=fields"], flags].concat();
     let mut first = None;
-    await_until("writes", || {
+    wait_until("writes", || {
         // The read fails during an election.
         let fields = programs.run("etcdctl-3.7", &arguments).stdout;
         let revision = fields.lines().find_map(|line| line.strip_prefix("\"Revision\" : ")?.parse().ok());

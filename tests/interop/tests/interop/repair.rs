@@ -3,8 +3,8 @@
 mod by_hand;
 
 use crate::clusters::{ask, check_hashes};
-use crate::monitoring::get;
-use interop::{Cluster, MemberSlot, Programs, contents, ours};
+use interop::http::get;
+use interop::{Cluster, MemberSlot, Programs, contents, metric, ours};
 use rustix::process::Signal;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -50,7 +50,7 @@ fn a_corrupt_leader_gives_no_backup_hands_over_and_heals() {
     assert_ne!(cluster.leader(&programs), leader);
     let log = cluster.server(leader).log();
     assert!(log.contains("member/snap/db: page ") && log.contains("\"source\":\"member "), "{log}");
-    assert!(get(&endpoint, "/metrics").body.contains("\noxetcd_corruption_detected_total 1\n"));
+    assert_eq!(metric(&endpoint, "oxetcd_corruption_detected_total"), 1.0);
     assert!(data.join("member/replaced-1/snap/db").exists());
     assert_eq!(ask(&programs, &endpoint, &["alarm", "list"]), "");
     check_hashes(&programs, &cluster);

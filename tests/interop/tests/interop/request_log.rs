@@ -1,6 +1,6 @@
 //! The server log names requests as Go etcd's does, and has no secrets.
 
-use crate::monitoring::{get, send};
+use interop::http::{get, send};
 use interop::{MemberSlot, Programs, ours};
 use rustix::process::Signal;
 use serde_json::Value;

@@ -1,28 +1,21 @@
 //! Members that return without their data or with an old copy, and copies that must not return at all.
 
 use crate::clusters::{ask, check_hashes, put_at_last};
-use crate::monitoring::get;
 use crate::rejoin::assert_rejected;
-use interop::{Cluster, MemberSlot, Programs, Server, free_ports, ours};
+use interop::http::get;
+use interop::{Cluster, MemberSlot, Programs, Server, free_ports, ours, wait_until_within};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const PROGRAMS: [&str; 4] = ["etcd", "etcdctl", "etcd-3.7", "etcdctl-3.7"];
 const FLAGS: [&str; 3] =
     ["--heartbeat-interval=50", "--election-timeout=500", "--strict-reconfig-check=false"];
 const NEW: &str = "--initial-cluster-state=new";
-const RECOVERING: &str = "\"state\":\"recovering\"";
-
 /// For what takes several election timeouts, or a retry that backs off.
-fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(90);
-    while !is_so() {
-        assert!(Instant::now() < deadline, "{what}: not in time");
-        std::thread::sleep(Duration::from_millis(200));
-    }
-}
+const LIMIT: Duration = Duration::from_secs(90);
+const RECOVERING: &str = "\"state\":\"recovering\"";
 
 fn id_of(programs: &Programs, cluster: &Cluster, index: usize) -> String {
     let (members, name) =
@@ -170,7 +163,7 @@ fn a_member_that_gets_no_hash_says_that_it_serves_unverified() {
             .contains("unverified")
     );
     ask(&programs, &endpoint, &["member", "update", &id, "--peer-urls", &cluster.peer_url(1)]);
-    wait_until("the comparison succeeds", || !get(&endpoint, "/metrics").body.contains(gauge));
+    wait_until_within(LIMIT, "the comparison succeeds", || !get(&endpoint, "/metrics").body.contains(gauge));
     assert!(!get(&endpoint, "/readyz?verbose").body.contains("history"));
 }
 
@@ -207,7 +200,7 @@ fn one_of_two_members_returns_from_an_old_copy_under_a_restart_loop() {
     fs::remove_dir_all(cluster.data(0)).unwrap();
     fs::rename(old, cluster.data(0)).unwrap();
     cluster.spawn_with_flags(0, &etcd, &[]);
-    wait_until("the member serves", || {
+    wait_until_within(LIMIT, "the member serves", || {
         if cluster.server(0).status().is_some() {
             cluster.spawn_with_flags(0, &etcd, &[]);
         }
@@ -366,7 +359,7 @@ fn a_wiped_founder_of_a_grown_cluster_returns_unless_it_has_taken_writes() {
     cluster.run(2, &go, &[]);
     fs::remove_dir_all(cluster.data(0)).unwrap();
     cluster.spawn_with_flags(0, &etcd, &[NEW, &alone]);
-    wait_until("it has recovered", || {
+    wait_until_within(LIMIT, "it has recovered", || {
         let log = cluster.server(0).log();
         log.split_once(RECOVERING).is_some_and(|(_, later)| later.contains("\"state\":\"serving\""))
     });

@@ -1,24 +1,15 @@
 //! JSON web tokens that one program makes and another one checks.
 
-use interop::{MemberSlot, Programs};
+use interop::{MemberSlot, Programs, http};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ECDSA_P521_SHA512, PKCS_ED25519};
 use rcgen::{PKCS_RSA_SHA256, RsaKeySize};
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 /// The token that a server gives to root.
 fn token(endpoint: &str) -> String {
     let body = r#"{"name":"root","password":"secret"}"#;
-    let mut connection = TcpStream::connect(endpoint).expect("the port is bound");
-    connection.set_read_timeout(Some(Duration::from_secs(60))).expect("a timeout can be set");
-    let length = body.len();
-    write!(connection, "POST /v3/auth/authenticate HTTP/1.0\r\nContent-Length: {length}\r\n\r\n{body}")
-        .expect("the server reads the request");
-    let mut answer = String::new();
-    connection.read_to_string(&mut answer).expect("the server answers");
-    let body = answer.split_once("\r\n\r\n").expect("an answer has a head").1;
-    let body: serde_json::Value = serde_json::from_str(body).unwrap_or_else(|_| panic!("{answer}"));
+    let answer = http::send(endpoint, "POST /v3/auth/authenticate", &[], body).body;
+    let body: serde_json::Value = serde_json::from_str(&answer).unwrap_or_else(|_| panic!("{answer}"));
     body["token"].as_str().unwrap_or_else(|| panic!("{answer}")).to_owned()
 }
 

@@ -1,11 +1,10 @@
 //! `etcdctl top` against real members.
 
-use interop::{Cluster, MemberSlot, Outcome, Programs, ours, skip};
+use interop::{Cluster, MemberSlot, Outcome, Programs, eventually, ours, skip};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
 pub(crate) const VALUE: &str = "the-secret-value";
 
@@ -35,17 +34,12 @@ pub(crate) fn json_when(
     flags: &[&str],
     expected: impl Fn(&Value) -> bool,
 ) -> Value {
-    let start = Instant::now();
-    loop {
+    eventually(|| {
         let outcome = ctl(programs, endpoints, &[&["top", "-w", "json"], flags].concat());
         let document =
             serde_json::from_str(&outcome.stdout).unwrap_or_else(|error| panic!("{error}: {outcome:?}"));
-        if expected(&document) {
-            return document;
-        }
-        assert!(start.elapsed() < Duration::from_secs(60), "{outcome:?}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+        if expected(&document) { Ok(document) } else { Err(outcome) }
+    })
 }
 
 fn column<'a>(document: &'a Value, list: &str, field: &str) -> Vec<&'a str> {

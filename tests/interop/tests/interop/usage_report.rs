@@ -1,9 +1,8 @@
 //! The RPC `oxetcd.Usage/Report` on the wire.
 
-use interop::{Cluster, Programs, Scratch, skip};
+use interop::{Cluster, Programs, Scratch, eventually, skip};
 use serde_json::{Value, json};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 const FLAGS: &[&str] = &[
     "--heartbeat-interval=50",
@@ -76,14 +75,10 @@ fn a_learner_reports_the_vitals_of_its_peers_also_without_a_leader() {
     ctl(&programs, &voter, "put /app/key secret");
     let learner = cluster.endpoint(learner);
     let report_when = |is_reached: &dyn Fn(&Value) -> bool| {
-        let began = Instant::now();
-        loop {
+        eventually(|| {
             let report = report(&programs, &learner, "").unwrap();
-            if is_reached(&report) {
-                return report;
-            }
-            assert!(began.elapsed() < Duration::from_secs(60), "{report}");
-        }
+            if is_reached(&report) { Ok(report) } else { Err(report.to_string()) }
+        })
     };
 
     let found = report_when(&|report| {

@@ -1,13 +1,11 @@
 //! The v2 store in clusters: migration from and to Go etcd 3.5, members without a v2 store, backups.
 
-use interop::{Cluster, MemberSlot, Programs, ours};
+use interop::{Cluster, MemberSlot, Programs, eventually, ours};
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
+use std::time::Duration;
 
 /// `X-Etcd-Index` and the body of a successful response, or else all that was received.
 fn send(endpoint: &str, method: &str, key: &str) -> Result<(u64, Value), String> {
@@ -26,18 +24,6 @@ fn send(endpoint: &str, method: &str, key: &str) -> Result<(u64, Value), String>
         Some((index, serde_json::from_str::<Value>(body).ok()?.get("node")?.clone()))
     });
     parsed.ok_or(text)
-}
-
-#[track_caller]
-fn eventually<T, E: std::fmt::Debug>(mut attempt: impl FnMut() -> Result<T, E>) -> T {
-    let began = Instant::now();
-    loop {
-        match attempt() {
-            Ok(value) => return value,
-            Err(error) => assert!(began.elapsed() < TIMEOUT, "{error:?}"),
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// The keys, once all members have the same ones and the same index.

@@ -1,9 +1,9 @@
 //! Changes whose outcome is not in a response: their client has left, or they name no keys.
 
-use super::{count, lines_of, until};
-use crate::monitoring::send;
+use super::{count, lines_of};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use interop::{Cluster, MemberSlot, Programs, ours};
+use interop::http::send;
+use interop::{Cluster, MemberSlot, Programs, ours, wait_until};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::io::{Read, Write};
@@ -53,7 +53,7 @@ fn changes_of_auth_and_membership_that_outlive_their_clients_have_their_outcome(
     for (path, method) in [("auth/role/add", "RoleAdd"), ("cluster/member/update", "MemberUpdate")] {
         let applied = json!({"method": "Applied", "request": method, "result": "applied"});
         // On a busy machine the client may leave before its request is proposed.
-        until(&applied.to_string(), || {
+        wait_until(&applied.to_string(), || {
             attempt += 1;
             let body =
                 json!({"name": format!("role{attempt}"), "ID": member["ID"], "peerURLs": member["peerURLs"]})

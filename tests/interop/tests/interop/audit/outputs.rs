@@ -1,8 +1,8 @@
 //! Outputs that hang, fill up or vanish. Each request is written or counted in a gap, and none fails.
 
-use super::{count, parse, read, until};
-use crate::monitoring::{get, send};
-use interop::{MemberSlot, Programs, Server, ours, skip};
+use super::{count, parse, read};
+use interop::http::send;
+use interop::{MemberSlot, Programs, Server, metric, ours, skip, wait_until};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::Read as _;
@@ -18,15 +18,8 @@ pub(super) fn put(slot: &MemberSlot, times: usize, size: usize) {
     }
 }
 
-fn metric(slot: &MemberSlot, name: &str) -> usize {
-    let page = get(&slot.endpoint(), "/metrics").body;
-    page.lines()
-        .find_map(|line| line.strip_prefix(&format!("oxetcd_audit_{name} "))?.parse().ok())
-        .expect(name)
-}
-
 pub(super) fn settle(slot: &MemberSlot) {
-    until("the queue is empty", || metric(slot, "queued_lines") == 0);
+    wait_until("the queue is empty", || metric(&slot.endpoint(), "oxetcd_audit_queued_lines") == 0.0);
 }
 
 /// Checks that each gap counts exactly the revisions that are missing at its place. Returns the number of all puts and of the dropped ones.
@@ -51,7 +44,10 @@ fn a_pipe_without_a_reader_costs_only_counted_lines() {
     programs.run_command(Command::new("mkfifo").arg(&pipe)).expect_success();
     let server = slot.start(&ours("etcd"), &["--audit-log", pipe.to_str().unwrap(), "--unsafe-no-fsync"]);
     put(&slot, 750, 340);
-    let (dropped, reader) = (metric(&slot, "dropped_lines_total"), std::thread::spawn(move || read(&pipe)));
+    let (dropped, reader) = (
+        metric(&slot.endpoint(), "oxetcd_audit_dropped_lines_total") as usize,
+        std::thread::spawn(move || read(&pipe)),
+    );
     settle(&slot);
     put(&slot, 1, 1);
     server.stop();
@@ -99,12 +95,15 @@ fn a_full_volume_leaves_whole_lines_and_a_gap() {
         server.wait_for("dropping audit lines");
         fs::remove_file(volume.join("filler")).unwrap();
         let text = || read(&volume.join("audit.log"));
-        until("the gap is recorded without another request", || {
+        wait_until("the gap is recorded without another request", || {
             text().lines().last().is_some_and(|it| it.contains("AuditGap"))
         });
         put(&slot, 1, 1);
         settle(&slot);
-        assert_eq!(account(&parse(&text())), (51, metric(&slot, "dropped_lines_total")));
+        assert_eq!(
+            account(&parse(&text())),
+            (51, metric(&slot.endpoint(), "oxetcd_audit_dropped_lines_total") as usize)
+        );
     }
 }
 
@@ -123,13 +122,13 @@ fn rotation_keeps_the_newest_lines_and_follows_the_path() {
     let flags =
         ["--audit-log", log.to_str().unwrap(), "--audit-log-max-bytes=65536", "--audit-log-max-files=2"];
     let _server = slot.start(&ours("etcd"), &flags);
-    until("the start is recorded", || read(&log).ends_with("}\n"));
+    wait_until("the start is recorded", || read(&log).ends_with("}\n"));
     assert_eq!(parse(read(&log).strip_prefix("{\"torn\n").unwrap())[0]["method"], "AuditStart");
     put(&slot, 40, 200);
     settle(&slot);
     let files =
         || std::collections::BTreeSet::from_iter(fs::read_dir(&dir).unwrap().map(|it| it.unwrap().path()));
-    until("old files are deleted", || files().len() == 3);
+    wait_until("old files are deleted", || files().len() == 3);
     let texts = Vec::from_iter(files().iter().map(|file| read(file)));
     assert!(texts.iter().all(|text| (1..=65536).contains(&text.len())));
     let kept = parse(&texts.concat());
@@ -221,7 +220,7 @@ fn a_non_blocking_pipe_that_the_server_log_shares_loses_and_tears_no_line() {
         .spawn()
         .unwrap();
     let reading = std::panic::catch_unwind(|| {
-        until("it serves", || std::net::TcpStream::connect(slot.endpoint()).is_ok());
+        wait_until("it serves", || std::net::TcpStream::connect(slot.endpoint()).is_ok());
         put(&slot, 40, 200);
         let reading = std::thread::spawn(move || {
             let mut text = String::new();

@@ -2,7 +2,7 @@
 
 use super::outputs::{put, settle};
 use super::{count, lines_of, read};
-use crate::monitoring::send;
+use interop::http::send;
 use interop::{MemberSlot, Programs, ours, skip};
 use serde_json::json;
 use std::fs;

@@ -1,9 +1,9 @@
 //! Random requests of several users to three members. The lines must match the watch history, revision by revision.
 
-use super::{SECRET, parse, read, until};
-use crate::monitoring::send;
+use super::{SECRET, parse, read};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use interop::{Cluster, Programs, ours};
+use interop::http::send;
+use interop::{Cluster, Programs, ours, wait_until};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -192,17 +192,17 @@ fn the_members_lines_explain_every_revision_of_a_random_script() {
             scope.spawn(move || (0..STEPS).for_each(|_| client.step(&mut rng)));
         }
         // A pause of the leader leaves writes behind whose clients have given up.
-        until("the script is running", || read(&logs[leader]).lines().count() > 100);
+        wait_until("the script is running", || read(&logs[leader]).lines().count() > 100);
         cluster.server(leader).signal(Signal::STOP);
         clients[0].call((leader + 1) % 3, "kv/put", &json!({"key": clients[0].key("late")}), 300_000);
         cluster.server(leader).signal(Signal::CONT);
     });
     let root = &clients[0];
-    until("a key has a lease", || {
+    wait_until("a key has a lease", || {
         let lease = root.ask("lease/grant", &json!({"TTL": 2}))["ID"].clone();
         root.ask("kv/put", &json!({"key": root.key("expires"), "lease": lease}))["header"].is_object()
     });
-    until("all leases have expired", || root.ask("lease/leases", &json!({}))["leases"].is_null());
+    wait_until("all leases have expired", || root.ask("lease/leases", &json!({}))["leases"].is_null());
     let history = root.history();
     (0..3).for_each(|member| cluster.stop(member));
 

@@ -1,10 +1,8 @@
 //! Restores to random revisions after load, leader kills and S3 outages. `cargo xtask restores` runs it at full size.
 
-use super::fixture::{
-    Archive, PROGRAMS, archived, content, content_at, metric, put, revision, to_revision, wait_until,
-};
+use super::fixture::{Archive, PROGRAMS, archived, content, content_at, put, revision, to_revision};
 use crate::clusters::ask;
-use interop::{Cluster, Programs, S3Server, Scratch, Server, ours};
+use interop::{Cluster, Programs, S3Server, Scratch, Server, metric, ours, wait_until};
 use std::collections::BTreeSet;
 use std::process::Command;
 use stdx::prng::Prng;

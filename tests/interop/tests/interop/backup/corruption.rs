@@ -1,7 +1,7 @@
 //! Archives with a missing, truncated or corrupt object.
 
-use super::fixture::{Archive, PROGRAMS, archived, content, content_at, put, wait_until};
-use interop::{MemberSlot, Programs, ours};
+use super::fixture::{Archive, PROGRAMS, archived, content, content_at, put};
+use interop::{MemberSlot, Programs, ours, wait_until};
 use std::path::Path;
 
 /// The file with one bit flipped, without its last byte, and empty.

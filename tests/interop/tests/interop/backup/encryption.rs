@@ -1,8 +1,8 @@
 //! `--backup-recipients`, with keys of the real `age`.
 
-use super::fixture::{Archive, PROGRAMS, archived, content, etcdctl, followed, put, wait_until};
+use super::fixture::{Archive, PROGRAMS, archived, content, etcdctl, followed, put};
 use crate::clusters::ask;
-use interop::{MemberSlot, Programs};
+use interop::{MemberSlot, Programs, wait_until};
 use std::process::Command;
 
 #[test]

@@ -1,12 +1,10 @@
 //! An archive as an operator sees it: through flags, metrics, `etcdutl backup` and its files.
 
 use crate::clusters::ask;
-use crate::monitoring::get;
-use interop::{MemberSlot, Outcome, Programs, S3Server, Scratch, Server, ours};
+use interop::{MemberSlot, Outcome, Programs, S3Server, Scratch, Server, metric, ours, wait_until};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 pub const PROGRAMS: &[&str] = &["etcd", "etcdutl", "etcd-3.7", "etcdctl-3.7", "etcdutl-3.7", "probe"];
 pub const QUICK_ELECTIONS: &[&str] = &["--heartbeat-interval=30", "--election-timeout=300"];
@@ -183,12 +181,6 @@ pub fn followed(standby: &str, revision: u64) {
     wait_until("the standby catches up", || metric(standby, "oxetcd_standby_revision") as u64 >= revision);
 }
 
-pub fn metric(endpoint: &str, name: &str) -> f64 {
-    let page = get(endpoint, "/metrics").body;
-    let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
-    value.unwrap_or_else(|| panic!("{endpoint} has no metric {name}"))
-}
-
 pub fn revision(endpoint: &str) -> u64 {
     metric(endpoint, "etcd_debugging_mvcc_current_revision") as u64
 }
@@ -199,13 +191,4 @@ pub fn archived(endpoint: &str) -> u64 {
     let revision = revision(endpoint);
     wait_until("the archive catches up", || metric(endpoint, "oxetcd_backup_revision") as u64 >= revision);
     revision
-}
-
-#[track_caller]
-pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < Duration::from_secs(45), "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(25));
-    }
 }

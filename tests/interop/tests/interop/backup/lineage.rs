@@ -1,10 +1,10 @@
 //! A cluster keeps its lineage through new members, failbacks and a new URL.
 
 use super::fixture::{
-    Archive, PROGRAMS, QUICK_ELECTIONS, archived, content, etcdctl, followed, put, revision, wait_until,
+    Archive, PROGRAMS, QUICK_ELECTIONS, archived, content, etcdctl, followed, put, revision,
 };
 use crate::clusters::{ask, id_of};
-use interop::{Cluster, MemberSlot, Programs, Server, ours};
+use interop::{Cluster, MemberSlot, Programs, Server, ours, wait_until};
 
 #[test]
 fn the_only_archiving_member_among_go_members_is_replaced() {

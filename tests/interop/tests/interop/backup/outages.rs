@@ -1,7 +1,7 @@
 //! Targets that reject, drop or stall uploads.
 
-use super::fixture::{Archive, PROGRAMS, archived, content, metric, put, wait_until};
-use interop::{MemberSlot, Programs, S3Server};
+use super::fixture::{Archive, PROGRAMS, archived, content, put};
+use interop::{MemberSlot, Programs, S3Server, metric, wait_until};
 use rustix::process::Signal;
 
 const LAG: &str = "oxetcd_backup_lag_seconds";

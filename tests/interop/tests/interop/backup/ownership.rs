@@ -1,8 +1,8 @@
 //! Drills, clones and empty starts with production's flags, and the takeovers that move its archive.
 
-use super::fixture::{Archive, PROGRAMS, archived, etcdctl, followed, member_flags, metric, put, revision};
+use super::fixture::{Archive, PROGRAMS, archived, etcdctl, followed, member_flags, put, revision};
 use crate::clusters::ask;
-use interop::{MemberSlot, Programs};
+use interop::{MemberSlot, Programs, metric};
 
 const NOT_OWNER: &str = "this cluster does not own its backup archive";
 

@@ -1,8 +1,8 @@
 //! The last upload of a member that shuts down. `outages` has a target that does not respond.
 #![cfg(test)]
 
-use super::fixture::{Archive, PROGRAMS, archived, put, revision, wait_until};
-use interop::{Link, MemberSlot, Programs, S3Server, Server, ours};
+use super::fixture::{Archive, PROGRAMS, archived, put, revision};
+use interop::{Link, MemberSlot, Programs, S3Server, Server, ours, wait_until};
 use rustix::process::Signal;
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;

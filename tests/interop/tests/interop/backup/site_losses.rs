@@ -1,11 +1,9 @@
 //! Three members archive to S3 under 1,000 puts a second, and are killed. `cargo xtask site-losses` runs it at full size.
 
-use super::fixture::{
-    Archive, PROGRAMS, content, content_at, etcdctl, followed, metric, put, revision, setting,
-};
+use super::fixture::{Archive, PROGRAMS, content, content_at, etcdctl, followed, put, revision, setting};
 use crate::clusters::ask;
 use client::{Client, Config};
-use interop::{Cluster, MemberSlot, Programs, S3Server, ours};
+use interop::{Cluster, MemberSlot, Programs, S3Server, metric, ours};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 use serde_json::Value;

@@ -1,12 +1,11 @@
 //! A standby beside its primary: what it serves, its promotion, and what it does when it cannot follow.
 
 use super::fixture::{
-    Archive, PROGRAMS, QUICK_ELECTIONS, archived, content, etcdctl, followed, metric, put, revision,
-    wait_until,
+    Archive, PROGRAMS, QUICK_ELECTIONS, archived, content, etcdctl, followed, put, revision,
 };
 use crate::clusters::{ask, check_hashes};
-use crate::monitoring::get;
-use interop::{Cluster, MemberSlot, Outcome, Programs, Server, ours};
+use interop::http::get;
+use interop::{Cluster, MemberSlot, Outcome, Programs, Server, metric, ours, wait_until};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::process::Command;

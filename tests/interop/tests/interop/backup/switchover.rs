@@ -1,10 +1,10 @@
 //! `etcdctl standby switchover`: what a sealed primary serves, aborts, reruns, and the members that it refuses.
 
-use super::fixture::{Archive, PROGRAMS, content, etcdctl, followed, metric, put, revision, wait_until};
+use super::fixture::{Archive, PROGRAMS, content, etcdctl, followed, put, revision};
 use crate::clusters::ask;
-use crate::monitoring::get;
 use client::{Client, Config};
-use interop::{Cluster, MemberSlot, Outcome, Programs, Server, ours};
+use interop::http::get;
+use interop::{Cluster, MemberSlot, Outcome, Programs, Server, metric, ours, wait_until};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::process::Command;

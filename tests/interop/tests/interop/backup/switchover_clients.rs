@@ -1,8 +1,8 @@
 //! Go's client follows a switchover through a TCP balancer, while the old primary keeps running.
 
-use super::fixture::{Archive, PROGRAMS, etcdctl, followed, wait_until};
+use super::fixture::{Archive, PROGRAMS, etcdctl, followed};
 use crate::clusters::ask;
-use interop::{MemberSlot, Programs, Server};
+use interop::{MemberSlot, Programs, Server, metric, wait_until};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
@@ -59,7 +59,7 @@ fn go_clients_with_a_password_keep_their_watches_and_leases() {
     *servers.lock().unwrap() = vec![standby.clone()];
     ask(&programs, &standby, &[ROOT, "put", "k", "after"]);
     watcher.wait_for("after");
-    wait_until("a renewal", || super::fixture::metric(&standby, "etcd_debugging_lease_renewed_total") > 0.0);
+    wait_until("a renewal", || metric(&standby, "etcd_debugging_lease_renewed_total") > 0.0);
     assert_eq!(holder.status(), None, "{}", holder.log());
 
     // The client logs in when it starts and before its stream. One of these has the login in one site, and the stream in the other.
@@ -155,7 +155,7 @@ fn a_standby_with_a_full_disk_is_not_promoted() {
     ask(&programs, &first.endpoint(), &["put", "k", "v"]);
     followed(&standby, 2);
     let mut filler = std::fs::File::create(volume.join("filler")).unwrap();
-    let free = || super::fixture::metric(&standby, "oxetcd_disk_free_bytes{directory=\"wal\"}");
+    let free = || metric(&standby, "oxetcd_disk_free_bytes{directory=\"wal\"}");
     let space = rustix::fs::statvfs(&volume).unwrap();
     let mut zeros = std::io::Read::take(std::io::repeat(0), space.f_bavail * space.f_frsize - (40 << 20));
     std::io::copy(&mut zeros, &mut filler).unwrap();

@@ -1,10 +1,8 @@
 //! The archive across restarts, leaders, restores and retention.
 
-use super::fixture::{
-    Archive, PROGRAMS, archived, content, content_at, etcdctl, put, to_revision, wait_until,
-};
+use super::fixture::{Archive, PROGRAMS, archived, content, content_at, etcdctl, put, to_revision};
 use crate::clusters::{ask, id_of};
-use interop::{Cluster, MemberSlot, Programs, ours};
+use interop::{Cluster, MemberSlot, Programs, ours, wait_until};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 

@@ -4,12 +4,11 @@
 #![cfg(test)]
 
 use super::fixture::{
-    Archive, PROGRAMS, archived, content, content_at, etcdctl, followed, member_flags, metric, put,
-    to_revision, wait_until,
+    Archive, PROGRAMS, archived, content, content_at, etcdctl, followed, member_flags, put, to_revision,
 };
 use crate::clusters::ask;
 use client::{Client, Config, WithoutLeader};
-use interop::{Cluster, MemberSlot, Programs, ours};
+use interop::{Cluster, MemberSlot, Programs, metric, ours, wait_until};
 use proto::etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest};
 use proto::mvccpb::KeyValue;
 use std::path::{Path, PathBuf};

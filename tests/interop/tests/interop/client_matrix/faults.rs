@@ -2,9 +2,9 @@
 
 use super::load::Load;
 use super::record::Verb;
-use super::site::{LIMIT, Site, free_address, wait};
+use super::site::{LIMIT, Site, free_address};
 use super::verdict::Evidence;
-use interop::{Programs, Traffic, ours};
+use interop::{Programs, Traffic, holds_within, ours};
 use rustix::process::Signal;
 
 pub(super) type Fault = fn(&Programs) -> Vec<Evidence>;
@@ -101,7 +101,7 @@ fn member_cut_off(programs: &Programs) -> Vec<Evidence> {
     let mut load = Load::start_on(&site, &links, victim);
     load.strike();
     site.cut_off(victim);
-    assert!(wait(LIMIT, || !site.has_leader(victim)), "the member still has a leader");
+    assert!(holds_within(LIMIT, || !site.has_leader(victim)), "the member still has a leader");
     load.flood(FLOOD);
     load.settle();
     site.rejoin();

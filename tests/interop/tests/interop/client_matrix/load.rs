@@ -1,10 +1,10 @@
 //! Gives all subjects the same requests at the same time, and collects the evidence.
 
 use super::record::{FIRST_KEY, Outcome, Record, Verb};
-use super::site::{LIMIT, Site, wait};
+use super::site::{LIMIT, Site};
 use super::subject::{Kind, Subject};
 use super::verdict::Evidence;
-use interop::{Relay, Server, Traffic};
+use interop::{Relay, Server, Traffic, holds_within};
 use std::time::Duration;
 
 /// The least time between two requests of a subject.
@@ -42,7 +42,7 @@ impl Load {
         let load = Self::connect(site, &endpoints.join(","));
         // Go's proxy opens its watch on a member after it has confirmed the client's.
         let revision = site.create(&Kind::ALL.map(|kind| kind.prefix() + "start"));
-        wait(GO_LIMIT, || load.all(|record| record.events.contains(&revision)));
+        holds_within(GO_LIMIT, || load.all(|record| record.events.contains(&revision)));
         others().for_each(|link| link.stall(Traffic::None));
         load.rounds(CALM_ROUNDS);
         load
@@ -58,7 +58,7 @@ impl Load {
         let subjects: Vec<_> = subjects.collect();
         for subject in &subjects {
             let has_streams = |record: &Record| record.is_watching && record.renewals > 0;
-            let has_started = wait(LIMIT, || has_streams(&subject.record()));
+            let has_started = holds_within(LIMIT, || has_streams(&subject.record()));
             let error = subject.record().watch_error.clone();
             assert!(has_started, "{} did not open its streams: {error:?}", subject.kind.name());
         }
@@ -121,7 +121,11 @@ impl Load {
     pub fn settle_only(&self, verb: Verb) {
         for subject in &self.subjects {
             let is_idle = || subject.record().count(verb, &Outcome::InFlight) == 0;
-            assert!(wait(LIMIT, is_idle), "a request of {} outlasted its timeout", subject.kind.name());
+            assert!(
+                holds_within(LIMIT, is_idle),
+                "a request of {} outlasted its timeout",
+                subject.kind.name()
+            );
         }
     }
 
@@ -139,8 +143,8 @@ impl Load {
             (record.watch_error.is_some() || record.events.last() >= Some(&marker_revision))
                 && (record.has_keep_alive_ended || record.renewals > *renewals)
         };
-        wait(GO_LIMIT, || self.subjects.iter().zip(&renewals).all(is_decided));
-        wait(LIMIT, || {
+        holds_within(GO_LIMIT, || self.subjects.iter().zip(&renewals).all(is_decided));
+        holds_within(LIMIT, || {
             self.subjects.iter().zip(&renewals).filter(|it| it.0.kind.is_oxetcd()).all(is_decided)
         });
         self.rounds(CALM_ROUNDS);

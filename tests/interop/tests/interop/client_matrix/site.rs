@@ -1,32 +1,18 @@
 //! The cluster of one fault, with the relays and load balancers in front of it.
 
 use super::verdict::Stored;
-use interop::{Cluster, Programs, Relay, Scratch, Server, Traffic, free_ports, ours};
+use interop::{Cluster, Programs, Relay, Scratch, Server, Traffic, free_ports, holds_within, metric, ours};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::net::TcpStream;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Ends a wait that would otherwise hang.
 pub(super) const LIMIT: Duration = Duration::from_secs(120);
-const POLL: Duration = Duration::from_millis(50);
 
 /// On a loaded machine, a slow disk or a spurious election would fail requests.
 const FLAGS: &[&str] = &["--election-timeout=2000", "--heartbeat-interval=200", "--unsafe-no-fsync"];
-
-/// Waits until `is_done`, and returns false if that takes longer than `limit`.
-pub(super) fn wait(limit: Duration, mut is_done: impl FnMut() -> bool) -> bool {
-    let start = Instant::now();
-    while !is_done() {
-        if start.elapsed() > limit {
-            return false;
-        }
-        std::thread::sleep(POLL);
-    }
-    true
-}
 
 pub(super) fn haproxy() -> Option<&'static str> {
     ["haproxy", "/usr/sbin/haproxy"].into_iter().find(|path| Command::new(path).arg("-v").output().is_ok())
@@ -105,11 +91,7 @@ impl<'a> Site<'a> {
     }
 
     pub fn has_leader(&self, member: usize) -> bool {
-        let mut connection = TcpStream::connect(self.cluster.endpoint(member)).expect("the member listens");
-        connection.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").expect("the member reads");
-        let metrics = std::io::read_to_string(connection).expect("the member responds");
-        let value = metrics.lines().find_map(|line| line.strip_prefix("etcd_server_has_leader "));
-        value.expect("the member has this metric") == "1"
+        metric(&self.cluster.endpoint(member), "etcd_server_has_leader") == 1.0
     }
 
     /// Starts nginx in front of the first member. It logs each request as `request=N status=S`, with N counted per connection.
@@ -151,7 +133,7 @@ impl<'a> Site<'a> {
         std::fs::write(self.logs.path().join("balancer.conf"), config).expect("the directory is writable");
         command.arg("balancer.conf").current_dir(self.logs.path());
         let mut balancer = Server::spawn(command, self.logs.path());
-        wait(LIMIT, || balancer.status().is_some() || TcpStream::connect(&address).is_ok());
+        holds_within(LIMIT, || balancer.status().is_some() || TcpStream::connect(&address).is_ok());
         assert!(TcpStream::connect(&address).is_ok(), "the load balancer did not start: {}", balancer.log());
         (balancer, address)
     }

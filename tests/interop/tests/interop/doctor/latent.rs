@@ -1,7 +1,7 @@
 //! Faults with which a cluster still serves.
 
-use super::{SECRET, SERVERS, Stage, concurrently, wait_until};
-use interop::{Authority, Cluster, Scratch};
+use super::{LIMIT, SECRET, SERVERS, Stage, concurrently};
+use interop::{Authority, Cluster, Scratch, wait_until_within};
 
 const READY: &str = "ready to serve client requests";
 
@@ -80,7 +80,9 @@ fn start_a_wiped_member_alone(stage: &Stage) {
     std::fs::remove_dir_all(cluster.data(0)).expect("the directory can be removed");
     let alone = format!("--initial-cluster=m1={}", cluster.peer_url(0));
     cluster.run(0, &stage.etcd, &[&alone, "--initial-cluster-state=new"]);
-    wait_until(|| stage.doctor(&cluster.endpoint(0), &[]).codes().contains(&"foreign-peers"));
+    wait_until_within(LIMIT, "foreign-peers", || {
+        stage.doctor(&cluster.endpoint(0), &[]).codes().contains(&"foreign-peers")
+    });
     let report = stage.doctor(&cluster.endpoint(1), &[]);
     report
         .expect(3, &["member-down", "several-clusters"])

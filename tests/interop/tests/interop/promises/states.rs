@@ -1,8 +1,8 @@
 //! A seal, a lost Raft log and a release marker keep their meaning. `tests/compat/record_states.sh` made the fixtures.
 
 use super::{archive_url, dump, fixture, unpack_file};
-use crate::backup::fixture::{etcdctl, wait_until};
-use interop::{MemberSlot, Outcome, Programs, Server, free_ports};
+use crate::backup::fixture::etcdctl;
+use interop::{MemberSlot, Outcome, Programs, Server, free_ports, wait_until};
 use std::process::Command;
 
 const RELEASE: &str = "0.4.0";

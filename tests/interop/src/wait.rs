@@ -1,0 +1,62 @@
+//! Polling for a condition, with a timeout that ends a hang.
+
+use std::fmt::Debug;
+use std::time::{Duration, Instant};
+
+/// Polls until `condition` holds. `what` describes it in the message of a timeout.
+///
+/// # Panics
+/// After a minute.
+#[track_caller]
+pub fn wait_until(what: &str, condition: impl FnMut() -> bool) {
+    wait_until_within(TIMEOUT, what, condition);
+}
+
+/// As [`wait_until`], for a condition that needs more time, or a test that allows less.
+///
+/// # Panics
+/// After `timeout`.
+#[track_caller]
+pub fn wait_until_within(timeout: Duration, what: &str, condition: impl FnMut() -> bool) {
+    assert!(holds_within(timeout, condition), "timed out after {timeout:?} waiting for: {what}");
+}
+
+/// Polls until `condition` holds, and returns whether it did before `timeout`.
+pub fn holds_within(timeout: Duration, mut condition: impl FnMut() -> bool) -> bool {
+    poll(timeout, || if condition() { Ok(()) } else { Err(()) }).is_ok()
+}
+
+/// Polls until `attempt` returns a value. `what` describes it in the message of a timeout.
+///
+/// # Panics
+/// After a minute.
+#[track_caller]
+pub fn wait_for<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
+    eventually(|| attempt().ok_or(what))
+}
+
+/// Repeats `attempt` until it succeeds.
+///
+/// # Panics
+/// After a minute, with the last error.
+#[track_caller]
+pub fn eventually<T, E: Debug>(attempt: impl FnMut() -> Result<T, E>) -> T {
+    match poll(TIMEOUT, attempt) {
+        Ok(value) => value,
+        Err(error) => panic!("timed out after {TIMEOUT:?}: {error:?}"),
+    }
+}
+
+fn poll<T, E>(timeout: Duration, mut attempt: impl FnMut() -> Result<T, E>) -> Result<T, E> {
+    let began = Instant::now();
+    loop {
+        let result = attempt();
+        if result.is_ok() || began.elapsed() >= timeout {
+            return result;
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
