@@ -51,10 +51,7 @@ fn a_member_and_a_proxy_follow_their_memory_limit() {
     proxy.arg(format!("127.0.0.1:{port}"));
     let mut proxy = Server::spawn(in_cgroup(&proxy).expect("it has worked before"), slot.path());
     let put = |endpoint: &str| {
-        programs.run(
-            "etcdctl",
-            &["--endpoints", endpoint, "--command-timeout=60s", "--dial-timeout=60s", "put", "k", "v"],
-        )
+        programs.etcdctl(endpoint).run(&["--command-timeout=60s", "--dial-timeout=60s", "put", "k", "v"])
     };
     put(&format!("127.0.0.1:{port}")).expect_success();
 

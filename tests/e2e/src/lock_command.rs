@@ -2,7 +2,6 @@
 
 use interop::{MemberSlot, Programs, Server, ours};
 use rustix::process::Signal;
-use std::process::Command;
 
 #[test]
 fn a_lock_is_given_back_though_a_signal_came_while_its_command_ran() {
@@ -16,8 +15,8 @@ fn a_lock_is_given_back_though_a_signal_came_while_its_command_ran() {
     {
         let end = slot.path().join(format!("end-{}-{code}", signal.as_raw()));
         let script = format!("echo started; until [ -e '{}' ]; do sleep 0.02; done", end.display());
-        let mut command = Command::new(programs.path("etcdctl"));
-        command.args(["--endpoints", &endpoint, "lock", "l"]).args(flags).args(["--", "sh", "-c", &script]);
+        let mut command = programs.etcdctl(&endpoint).command(&["lock", "l"]);
+        command.args(flags).args(["--", "sh", "-c", &script]);
         let mut lock = Server::spawn(command, slot.path());
         lock.wait_for("started");
         lock.signal(signal);
@@ -25,7 +24,7 @@ fn a_lock_is_given_back_though_a_signal_came_while_its_command_ran() {
             std::fs::write(&end, "").expect("a file can be made");
         }
         assert_eq!(lock.wait().code(), Some(code), "{}", lock.log());
-        let left = programs.run("etcdctl", &["--endpoints", &endpoint, "get", "l/", "--prefix"]);
+        let left = programs.etcdctl(&endpoint).run(&["get", "l/", "--prefix"]);
         assert_eq!(left.expect_success(), "", "the key of the lock is gone");
     }
     server.stop();

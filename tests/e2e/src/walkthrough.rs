@@ -123,15 +123,9 @@ fn second_tour(etcdctl: &str) {
     let Some(programs) = Programs::find(&["etcd", etcdctl, "etcdctl"]) else { return };
     let slot = MemberSlot::new("second-tour");
     let server = slot.start(&ours("etcd"), &[]);
-    let endpoints = format!("--endpoints={}", slot.endpoint());
-    let run = |arguments: &[&str]| {
-        programs.run(etcdctl, &[&[endpoints.as_str()], arguments].concat()).expect_success()
-    };
-    let begin = |arguments: &[&str]| {
-        let mut command = Command::new(programs.path(etcdctl));
-        command.arg(&endpoints).args(arguments);
-        Server::spawn(command, slot.path())
-    };
+    let client = programs.etcdctl_named(etcdctl, &slot.endpoint());
+    let run = |arguments: &[&str]| client.ok(arguments);
+    let begin = |arguments: &[&str]| Server::spawn(client.command(arguments), slot.path());
 
     // A watcher says nothing until there is an event, so the first put is one that it may miss.
     let mut watch = begin(&["watch", "stock", "--prefix", "--rev=2"]);

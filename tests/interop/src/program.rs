@@ -140,6 +140,7 @@ impl Outcome {
     ///
     /// # Panics
     /// Otherwise, with everything that is known.
+    #[track_caller]
     pub fn expect_success(self) -> String {
         assert!(self.status.success(), "{}: {}\n{}{}", self.shown, self.status, self.stderr, self.stdout);
         self.stdout

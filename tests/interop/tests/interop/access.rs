@@ -34,11 +34,6 @@ fn bearers_of_web_tokens_may_do_what_they_may_do_on_gos_server() {
     compare(&programs, "access-jwt", &[&flag], &["--only-grpc"]);
 }
 
-fn ask(programs: &Programs, endpoint: &str, arguments: &[&str]) -> String {
-    let endpoint = format!("--endpoints={endpoint}");
-    programs.run("etcdctl-3.7", &[&[endpoint.as_str()], arguments].concat()).expect_success()
-}
-
 /// Users and a role, made through each of `endpoints` in turn; authentication is on in the end.
 fn make_users(programs: &Programs, endpoints: &[String]) {
     let commands: &[&[&str]] = &[
@@ -54,24 +49,22 @@ fn make_users(programs: &Programs, endpoints: &[String]) {
         &["auth", "enable"],
     ];
     for (command, endpoint) in commands.iter().zip(endpoints.iter().cycle()) {
-        let endpoint = format!("--endpoints={endpoint}");
-        let arguments = [&[endpoint.as_str()], *command].concat();
-        programs.run_with_input("etcdctl-3.7", &arguments, "newpw\n").expect_success();
+        programs.go_etcdctl(endpoint).run_with_input(command, "newpw\n").expect_success();
     }
 }
 
 /// What the users of [`make_users`] may do.
 fn check_users(programs: &Programs, endpoint: &str) {
     let alice = "--user=alice:newpw";
-    assert_eq!(ask(programs, endpoint, &[alice, "put", "a1", "v"]), "OK\n");
-    assert_eq!(ask(programs, endpoint, &[alice, "get", "a1", "--print-value-only"]), "v\n");
-    let endpoint = format!("--endpoints={endpoint}");
+    assert_eq!(programs.go_etcdctl(endpoint).ok(&[alice, "put", "a1", "v"]), "OK\n");
+    assert_eq!(programs.go_etcdctl(endpoint).ok(&[alice, "get", "a1", "--print-value-only"]), "v\n");
+    let etcdctl = programs.go_etcdctl(endpoint);
     for (arguments, refusal) in [
         (&[alice, "put", "b", "v"][..], "permission denied"),
         (&["--user=alice:alicepw", "get", "a1"], "invalid user ID or password"),
         (&["get", "a1"], "user name is empty"),
     ] {
-        let outcome = programs.run("etcdctl-3.7", &[&[endpoint.as_str()], arguments].concat());
+        let outcome = etcdctl.run(arguments);
         assert!(outcome.stderr.contains(refusal), "{arguments:?}: {outcome:?}");
     }
 }
@@ -116,16 +109,16 @@ fn members_of_either_kind_know_the_same_users() {
         let token = format!("--auth-jwt-token={}", log_in(endpoint, "alice", "newpw"));
         endpoints
             .iter()
-            .for_each(|other| assert_eq!(ask(&programs, other, &[&token, "get", "a1"]), "a1\nv\n"));
+            .for_each(|other| assert_eq!(programs.go_etcdctl(other).ok(&[&token, "get", "a1"]), "a1\nv\n"));
     }
     // A lease that runs out ends whoever leads, and whatever its keys are.
     let root = "--user=root:rootpw";
-    let granted = ask(&programs, &endpoints[0], &[root, "lease", "grant", "1"]);
+    let granted = programs.go_etcdctl(&endpoints[0]).ok(&[root, "lease", "grant", "1"]);
     let lease = granted.split(' ').nth(1).expect("the answer names the lease").to_owned();
-    ask(&programs, &endpoints[1], &[root, "put", "a2", "v", &format!("--lease={lease}")]);
+    programs.go_etcdctl(&endpoints[1]).ok(&[root, "put", "a2", "v", &format!("--lease={lease}")]);
     let watch = &[root, "watch", "a2", "--rev=1"];
-    let mut command = Command::new(programs.path("etcdctl-3.7"));
-    command.arg(format!("--endpoints={}", endpoints[2])).args(watch);
+    let mut command = programs.go_etcdctl(&endpoints[2]).command(&[]);
+    command.args(watch);
     interop::Server::spawn(command, &cluster.data(2)).wait_for("DELETE");
     (0..3).for_each(|index| cluster.stop(index));
     for (bucket, key) in [
@@ -154,23 +147,23 @@ fn watchers_end_with_the_right_to_see() {
     let slot = MemberSlot::new("revoked");
     let _server = slot.start(&ours("etcd"), &[QUICK]);
     make_users(&programs, &[slot.endpoint()]);
+    let etcdctl = programs.go_etcdctl(&slot.endpoint());
     let watch = |key: &str| {
-        let mut command = Command::new(programs.path("etcdctl-3.7"));
-        command.arg(format!("--endpoints={}", slot.endpoint()));
+        let mut command = etcdctl.command(&[]);
         command.args(["--user=alice:newpw", "watch", "--rev=1", key]);
         interop::Server::spawn(command, slot.path())
     };
     let root = "--user=root:rootpw";
     for key in ["a", "b"] {
-        ask(&programs, &slot.endpoint(), &[root, "put", key, "seen"]);
+        etcdctl.ok(&[root, "put", key, "seen"]);
     }
     let [mut lost, mut kept] = ["a", "b"].map(watch);
     lost.wait_for("seen");
     kept.wait_for("seen");
     let revoke = ["role", "revoke-permission", "keeper", "--prefix=true", "a"];
-    ask(&programs, &slot.endpoint(), &[&[root], &revoke[..]].concat());
+    etcdctl.ok(&[&[root], &revoke[..]].concat());
     lost.wait_for("canceled by the server");
-    ask(&programs, &slot.endpoint(), &[root, "put", "b", "again"]);
+    etcdctl.ok(&[root, "put", "b", "again"]);
     kept.wait_for("again");
 }
 

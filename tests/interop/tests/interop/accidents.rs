@@ -1,9 +1,9 @@
 //! etcdctl and etcdutl mention what may be an accident, and end on a signal.
 
 use crate::clusters::id_of;
-use crate::command_line::words;
 use interop::{
-    Cluster, MemberSlot, Outcome, Programs, Relay, Scratch, Server, Traffic, ours, skip, wait_for, wait_until,
+    Cluster, MemberSlot, Outcome, Programs, Relay, Scratch, Server, Traffic, ours, skip, wait_for,
+    wait_until, words,
 };
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::io::{Read, Write};
@@ -18,8 +18,8 @@ struct Ctl<'a>(&'a Programs, String);
 
 impl Ctl<'_> {
     fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(ours("etcdctl"));
-        command.arg(format!("--endpoints={}", self.1)).args(words(line));
+        let mut command = self.0.etcdctl(&self.1).command(&[]);
+        command.args(words(line));
         command
     }
 

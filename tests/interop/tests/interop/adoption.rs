@@ -1,20 +1,14 @@
 //! Taking over from another installation: `member prune --check`, and `--initial-restore-url` with a snapshot file.
 
-use crate::command_line::words;
-use interop::{Cluster, MemberSlot, Outcome, Programs, S3Server, Server, free_ports, ours};
+use interop::{Cluster, MemberSlot, Programs, S3Server, Server, free_ports, ours};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-fn ctl(programs: &Programs, endpoints: &str, line: &str) -> Outcome {
-    programs
-        .run_command(Command::new(ours("etcdctl")).arg(format!("--endpoints={endpoints}")).args(words(line)))
-}
-
 /// The check passes if `problems` is empty. Otherwise it must name them all.
 #[track_caller]
 fn check(programs: &Programs, endpoints: &str, flags: &str, problems: &[&str]) {
-    let outcome = ctl(programs, endpoints, &format!("member prune --check {flags}"));
+    let outcome = programs.etcdctl(endpoints).run_line(&format!("member prune --check {flags}"));
     assert_eq!(outcome.code(), i32::from(!problems.is_empty()), "{flags}: {outcome:?}");
     let error = outcome.stderr.split_once("Error: ").unwrap_or_default().1;
     assert!(problems.iter().all(|problem| error.contains(problem)), "{flags}: {outcome:?}");
@@ -35,7 +29,7 @@ fn the_check_needs_root_exactly_if_auth_is_enabled() {
         check("", &[]);
         check("--user=root:secret", &["auth is disabled"]);
         for line in ["user add root:secret", "user add app:secret", "auth enable"] {
-            ctl(&programs, &endpoint, line).expect_success();
+            programs.etcdctl(&endpoint).ok_line(line);
         }
         check("--user=root:secret", &[]);
         check("--user=root:wrong", &["authentication failed", "root role"]);
@@ -56,7 +50,8 @@ fn the_check_compares_the_members_and_changes_nothing() {
     cluster.begin(&[(&old, &[]), (&old, &[&flags[0]]), (&new, &[&flags[1]])]);
     let (first, all) = (cluster.endpoint(0), format!("--keep={}", cluster.initial_cluster()));
     check(&programs, &first, &all, &[]);
-    let members = ctl(&programs, &first, "member list").expect_success();
+    let etcdctl = programs.etcdctl(&first);
+    let members = etcdctl.ok_line("member list");
 
     let slot = MemberSlot::new("check-alone");
     let _alone = slot.start(&old, &[]);
@@ -68,8 +63,8 @@ fn the_check_compares_the_members_and_changes_nothing() {
     );
     let problems = ["member update", "member remove", "peer URL of absent", "is in cluster"];
     check(&programs, &format!("{},{}", slot.endpoint(), cluster.endpoints()), &wrong, &problems);
-    assert_eq!(ctl(&programs, &first, "member list").expect_success(), members);
-    assert_eq!(ctl(&programs, &first, &format!("member prune --check --if-available {all}")).code(), 128);
+    assert_eq!(etcdctl.ok_line("member list"), members);
+    assert_eq!(etcdctl.run_line(&format!("member prune --check --if-available {all}")).code(), 128);
 
     cluster.stop(2);
     let stopped = format!("({}) is not healthy", cluster.name(2));
@@ -81,7 +76,7 @@ fn save(programs: &Programs, etcd: &Path, file: &str) -> MemberSlot {
     let slot = MemberSlot::new("snapshot-source");
     let server = slot.start(etcd, &[]);
     for line in ["put k saved", &format!("snapshot save {}", slot.path().join(file).display())] {
-        ctl(programs, &slot.endpoint(), line).expect_success();
+        programs.etcdctl(&slot.endpoint()).ok_line(line);
     }
     server.stop();
     slot
@@ -96,7 +91,7 @@ fn restoring(slot: &MemberSlot, url: &str, flags: &[&str], env: &[(String, Strin
 #[track_caller]
 fn assert_restores(programs: &Programs, slot: &MemberSlot, command: Command, revision: u64) {
     let _server = Server::start(command, slot.path());
-    let found = ctl(programs, &slot.endpoint(), "get k -w=fields").expect_success();
+    let found = programs.etcdctl(&slot.endpoint()).ok_line("get k -w=fields");
     assert!(
         found.contains("\"saved\"") && found.contains(&format!("\"Revision\" : {revision}\n")),
         "{found}"

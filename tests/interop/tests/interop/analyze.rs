@@ -8,10 +8,6 @@ use std::path::Path;
 const FAST: &[&str] = &["--heartbeat-interval=10", "--election-timeout=100"];
 const VALUE: &str = "a-value-never-to-be-shown";
 
-fn ctl(programs: &Programs, slot: &MemberSlot, arguments: &[&str]) -> String {
-    programs.run("etcdctl-3.7", &[&["--endpoints", &slot.endpoint()], arguments].concat()).expect_success()
-}
-
 fn analyze(programs: &Programs, path: &Path, flags: &[&str]) -> Outcome {
     programs.run("etcdutl", &[&["analyze", path.to_str().expect("a scratch path is text")], flags].concat())
 }
@@ -35,12 +31,12 @@ fn every_release_s_database_and_snapshot_are_summed_up_by_prefix() {
         for (key, value) in
             [(pod, &*large), (pod, &large), (pod, &large), ("/gone/a", VALUE), ("\x1b[2J", "")]
         {
-            ctl(&programs, &slot, &["put", key, value]);
+            programs.go_etcdctl(&slot.endpoint()).ok(&["put", key, value]);
         }
-        ctl(&programs, &slot, &["del", "/gone/a"]);
-        ctl(&programs, &slot, &["compaction", "--physical", "3"]);
+        programs.go_etcdctl(&slot.endpoint()).ok(&["del", "/gone/a"]);
+        programs.go_etcdctl(&slot.endpoint()).ok(&["compaction", "--physical", "3"]);
         let snapshot = slot.path().join("snapshot");
-        ctl(&programs, &slot, &["snapshot", "save", snapshot.to_str().unwrap()]);
+        programs.go_etcdctl(&slot.endpoint()).ok(&["snapshot", "save", snapshot.to_str().unwrap()]);
         server.stop();
         std::fs::set_permissions(&snapshot, std::fs::Permissions::from_mode(0o400)).unwrap();
 
@@ -87,8 +83,8 @@ fn unusable_files_are_rejected_with_cause_and_remedy() {
         );
     };
     let (server, file) = (slot.start(&programs.path("etcd"), FAST), slot.path().join("file"));
-    ctl(&programs, &slot, &["put", "key-to-find", &VALUE.repeat(100)]);
-    ctl(&programs, &slot, &["snapshot", "save", file.to_str().unwrap()]);
+    programs.go_etcdctl(&slot.endpoint()).ok(&["put", "key-to-find", &VALUE.repeat(100)]);
+    programs.go_etcdctl(&slot.endpoint()).ok(&["snapshot", "save", file.to_str().unwrap()]);
     rejected(&slot.data(), "in use by another process; stop the member");
     server.stop();
     rejected(&slot.path().join("missing"), "no such file");

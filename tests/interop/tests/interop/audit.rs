@@ -71,7 +71,7 @@ fn every_way_in(programs: &Programs, level: &str) -> Vec<Value> {
         "get k --user=eve:hunter2",
         "get k --user=eve:hunter2 --password=hunter2",
     ] {
-        programs.run("etcdctl", &Vec::from_iter(["--endpoints", &at].into_iter().chain(command.split(' '))));
+        programs.etcdctl(&at).run_line(command);
     }
     send(&at, "POST /v3/kv/range", &["Authorization: hunter2.1"], r#"{"key":"aw=="}"#);
     send(&at, "POST /v3/lease/keepalive", &[], r#"{"ID":7}"#);
@@ -146,9 +146,7 @@ fn a_certificate_is_named_without_auth_and_through_the_gateway() {
     ];
     let server = slot.start(&ours("etcd"), flags.as_flattened());
     let tls = ["--cacert", &ca.file(), "--cert", &own.certificate, "--key", &own.key];
-    programs
-        .run("etcdctl", &[&tls[..], &["--endpoints", &url, "put", "k", SECRET]].concat())
-        .expect_success();
+    programs.etcdctl(&url).ok(&[&tls[..], &["put", "k", SECRET]].concat());
     for (path, body) in [("v3/kv/put", r#"{"key":"aw=="}"#), ("v2/keys/k", "value=hunter2")] {
         programs
             .run_command(Command::new("curl").args(tls).args(["-f", &format!("{url}/{path}"), "-d", body]))
@@ -167,7 +165,7 @@ fn a_certificate_is_named_without_auth_and_through_the_gateway() {
 
 #[test]
 fn backup_log_tells_an_expiry_from_a_revocation_which_go_members_apply_alike() {
-    use crate::clusters::{ask, check_hashes_with, id_of};
+    use crate::clusters::{check_hashes_with, id_of};
     let Some(programs) = Programs::find(&["etcd", "etcdutl", "etcd-3.5", "etcd-3.6", "etcdctl-3.7"]) else {
         return;
     };
@@ -181,15 +179,13 @@ fn backup_log_tells_an_expiry_from_a_revocation_which_go_members_apply_alike() {
         (programs.path("etcd-3.6"), &[]),
     ]);
     cluster.server(0).wait_for("archived a base snapshot");
-    ask(
-        &programs,
-        &cluster.endpoints(),
-        &["move-leader", &id_of(&programs, &cluster.endpoints(), cluster.name(0))],
-    );
-    ask(&programs, &cluster.endpoint(0), &["user", "add", "root:hunter2"]);
-    ask(&programs, &cluster.endpoint(0), &["auth", "enable"]);
+    programs
+        .go_etcdctl(&cluster.endpoints())
+        .ok(&["move-leader", &id_of(&programs, &cluster.endpoints(), cluster.name(0))]);
+    programs.go_etcdctl(&cluster.endpoint(0)).ok(&["user", "add", "root:hunter2"]);
+    programs.go_etcdctl(&cluster.endpoint(0)).ok(&["auth", "enable"]);
     let root = |member, command: &[&str]| {
-        ask(&programs, &cluster.endpoint(member), &[command, &["--user=root:hunter2"]].concat())
+        programs.go_etcdctl(&cluster.endpoint(member)).ok(&[command, &["--user=root:hunter2"]].concat())
     };
     for (key, ttl, revoker) in [("expires", "5", None), ("own", "600", Some(0)), ("go", "600", Some(1))] {
         let granted = root(0, &["lease", "grant", ttl]);

@@ -1,29 +1,13 @@
 //! Looking after the backend file: hashed, made anew, and too full.
 
 use crate::hops::check_file;
-use interop::{MemberSlot, Outcome, Programs, ours};
+use interop::{Etcdctl, MemberSlot, Programs, ours};
 use std::path::Path;
 
-struct Client<'a> {
-    programs: &'a Programs,
-    endpoint: String,
-}
-
-impl<'a> Client<'a> {
-    fn of(programs: &'a Programs, slot: &MemberSlot) -> Self {
-        Self { programs, endpoint: format!("--endpoints={}", slot.endpoint()) }
-    }
-
-    /// Go's etcdctl.
-    fn ctl(&self, arguments: &[&str]) -> Outcome {
-        self.programs.run("etcdctl-3.7", &[&[self.endpoint.as_str()], arguments].concat())
-    }
-
-    fn status(&self) -> serde_json::Value {
-        let text = self.ctl(&["endpoint", "status", "--write-out=json"]).expect_success();
-        let status: serde_json::Value = serde_json::from_str(&text).expect("a status is JSON");
-        status[0]["Status"].clone()
-    }
+fn status(etcdctl: &Etcdctl) -> serde_json::Value {
+    let text = etcdctl.ok(&["endpoint", "status", "--write-out=json"]);
+    let status: serde_json::Value = serde_json::from_str(&text).expect("a status is JSON");
+    status[0]["Status"].clone()
 }
 
 #[test]
@@ -33,29 +17,29 @@ fn a_file_made_anew_is_small_and_opens_in_go() {
     };
     let slot = MemberSlot::new("defragment");
     let server = slot.start(&ours("etcd"), &[]);
-    let client = Client::of(&programs, &slot);
+    let etcdctl = programs.go_etcdctl(&slot.endpoint());
     let endpoint = slot.endpoint();
     let value = "v".repeat(20_000);
     for number in 0..200 {
-        client.ctl(&["put", &format!("large/{}", number % 3), &value]).expect_success();
+        etcdctl.ok(&["put", &format!("large/{}", number % 3), &value]);
     }
-    let revision = client.status()["header"]["revision"].to_string();
+    let revision = status(&etcdctl)["header"]["revision"].to_string();
     programs.probe(&["fill", "--endpoint", &endpoint, "--seed", "5", "--ops", "200"]);
     let before = programs.probe(&["dump", "--endpoint", &endpoint]);
     let size = |status: serde_json::Value, name: &str| status[name].as_u64().expect("a size is a number");
-    assert!(size(client.status(), "dbSize") > 3_000_000);
-    client.ctl(&["compaction", &revision]).expect_success();
+    assert!(size(status(&etcdctl), "dbSize") > 3_000_000);
+    etcdctl.ok(&["compaction", &revision]);
     // Without waiting for the deletes of the compaction: the new file has none of what they are to delete.
-    let stdout = client.ctl(&["defrag"]).expect_success();
+    let stdout = etcdctl.ok(&["defrag"]);
     assert!(stdout.starts_with("Finished defragmenting etcd member["), "{stdout}");
-    let status = client.status();
+    let status = status(&etcdctl);
     assert!(size(status.clone(), "dbSize") < 500_000, "{status}");
     assert!(size(status.clone(), "dbSizeInUse") > size(status, "dbSize") / 2);
     assert_eq!(programs.probe(&["dump", "--endpoint", &endpoint]), before);
 
     let file = slot.data().join("member/snap/db");
     assert!(is_locked(&programs, &file), "Go's programs see that it is in use");
-    client.ctl(&["put", "behind", "it"]).expect_success();
+    etcdctl.ok(&["put", "behind", "it"]);
     server.kill();
     check_file(&programs, &slot, 0);
     let questions: &[&[&str]] = &[&["dump"], &["hashes"], &["file-hash"]];
@@ -77,24 +61,24 @@ fn a_full_member_takes_writes_again_after_compaction_defragmentation_and_disarmi
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7"]) else { return };
     let slot = MemberSlot::new("no-space");
     let _server = slot.start(&ours("etcd"), &["--quota-backend-bytes=4194304"]);
-    let client = Client::of(&programs, &slot);
+    let etcdctl = programs.go_etcdctl(&slot.endpoint());
     let value = "v".repeat(100_000);
     let no_space = "etcdserver: mvcc: database space exceeded";
     let refused = (0..100)
-        .map(|_| client.ctl(&["put", "key", &value]))
+        .map(|_| etcdctl.run(&["put", "key", &value]))
         .find(|outcome| !outcome.status.success())
         .expect("the quota is used up");
     assert!(refused.stderr.contains(no_space), "{refused:?}");
-    assert!(client.ctl(&["alarm", "list"]).expect_success().contains("alarm:NOSPACE"));
-    assert!(client.ctl(&["put", "small", "one"]).stderr.contains(no_space));
+    assert!(etcdctl.ok(&["alarm", "list"]).contains("alarm:NOSPACE"));
+    assert!(etcdctl.run(&["put", "small", "one"]).stderr.contains(no_space));
 
-    let revision = client.status()["header"]["revision"].to_string();
-    client.ctl(&["compaction", &revision]).expect_success();
-    client.ctl(&["defrag"]).expect_success();
-    assert!(client.ctl(&["put", "small", "one"]).stderr.contains(no_space), "the alarm is still active");
-    assert!(client.ctl(&["alarm", "disarm"]).expect_success().contains("alarm:NOSPACE"));
-    assert_eq!(client.ctl(&["alarm", "list"]).expect_success(), "");
+    let revision = status(&etcdctl)["header"]["revision"].to_string();
+    etcdctl.ok(&["compaction", &revision]);
+    etcdctl.ok(&["defrag"]);
+    assert!(etcdctl.run(&["put", "small", "one"]).stderr.contains(no_space), "the alarm is still active");
+    assert!(etcdctl.ok(&["alarm", "disarm"]).contains("alarm:NOSPACE"));
+    assert_eq!(etcdctl.ok(&["alarm", "list"]), "");
     for _ in 0..10 {
-        client.ctl(&["put", "key", &value]).expect_success();
+        etcdctl.ok(&["put", "key", &value]);
     }
 }

@@ -7,21 +7,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// Asks `cluster` with Go's etcdctl; a question may be for one endpoint or for all.
-pub(crate) fn ask(programs: &Programs, endpoints: &str, arguments: &[&str]) -> String {
-    let endpoints = format!("--endpoints={endpoints}");
-    programs.run("etcdctl-3.7", &[&[endpoints.as_str()][..], arguments].concat()).expect_success()
-}
-
 /// Puts while the leader may be gone. A member of Go's still passes a put on to it, and the client hears of that after
 /// seconds; the next attempt goes through.
 pub(crate) fn put_at_last(programs: &Programs, endpoint: &str, value: &str) {
-    let endpoint = format!("--endpoints={endpoint}");
-    let arguments = [endpoint.as_str(), "put", "k", value, "--command-timeout=20s"];
-    let outcome = programs.run("etcdctl-3.7", &arguments);
+    let etcdctl = programs.go_etcdctl(endpoint);
+    let arguments = ["put", "k", value, "--command-timeout=20s"];
+    let outcome = etcdctl.run(&arguments);
     if outcome.code() != 0 {
         assert!(outcome.stderr.contains("request timed out"), "{outcome:?}");
-        programs.run("etcdctl-3.7", &arguments).expect_success();
+        etcdctl.ok(&arguments);
     }
 }
 
@@ -34,9 +28,9 @@ pub(crate) fn check_hashes(programs: &Programs, cluster: &Cluster) {
 pub(crate) fn check_hashes_with(programs: &Programs, cluster: &Cluster, flags: &[&str]) {
     // A linearizable read of each shows that it has applied what the others have.
     for index in 0..cluster.len() {
-        ask(programs, &cluster.endpoint(index), &[flags, &["get", "k"]].concat());
+        programs.go_etcdctl(&cluster.endpoint(index)).ok(&[flags, &["get", "k"]].concat());
     }
-    let hashes = ask(programs, &cluster.endpoints(), &[flags, &["endpoint", "hashkv"]].concat());
+    let hashes = programs.go_etcdctl(&cluster.endpoints()).ok(&[flags, &["endpoint", "hashkv"]].concat());
     // Members of 3.5 do not say which revision it is of, which stands behind it.
     let parts: Vec<&str> = hashes.lines().filter_map(|line| line.split(", ").nth(1)).collect();
     assert_eq!(parts.len(), cluster.len(), "{hashes}");
@@ -101,11 +95,11 @@ const USUAL_FAILURES: [&str; 5] = [
 /// etcd; it may have been done all the same. Client and server wait for the same time then, and either may be first to say
 /// that it is over.
 fn change(programs: &Programs, endpoints: &str, arguments: &[&str]) {
-    let endpoints = format!("--endpoints={endpoints}");
-    let arguments = [&[endpoints.as_str(), "member"][..], arguments].concat();
+    let etcdctl = programs.go_etcdctl(endpoints);
+    let arguments = [&["member"], arguments].concat();
     let mut was_lost = false;
     for _ in 0..CHANGE_ATTEMPTS {
-        let outcome = programs.run("etcdctl-3.7", &arguments);
+        let outcome = etcdctl.run(&arguments);
         let says = |texts: &[&str]| texts.iter().any(|text| outcome.stderr.contains(text));
         if outcome.code() == 0
             || was_lost && says(&["already exist", "not found", "only promote a learner member\n"])
@@ -125,7 +119,7 @@ const CHANGE_ATTEMPTS: u32 = 300;
 
 /// The id of the member `name`.
 pub(crate) fn id_of(programs: &Programs, endpoints: &str, name: &str) -> String {
-    let members = ask(programs, endpoints, &["member", "list"]);
+    let members = programs.go_etcdctl(endpoints).ok(&["member", "list"]);
     let member = members.lines().find(|line| line.split(", ").nth(2) == Some(name));
     member.and_then(|line| line.split(',').next()).expect("it is a member").to_owned()
 }
@@ -145,9 +139,12 @@ fn members_of_either_kind_are_one_cluster() {
     for (number, mix) in mixes.iter().enumerate() {
         let mut cluster = Cluster::start(&format!("mix{number}"), mix, &[]);
         for index in 0..cluster.len() {
-            ask(&programs, &cluster.endpoint(index), &["put", "k", &format!("v{index}")]);
+            programs.go_etcdctl(&cluster.endpoint(index)).ok(&["put", "k", &format!("v{index}")]);
             let next = cluster.endpoint((index + 1) % cluster.len());
-            assert_eq!(ask(&programs, &next, &["get", "k", "--print-value-only"]), format!("v{index}\n"));
+            assert_eq!(
+                programs.go_etcdctl(&next).ok(&["get", "k", "--print-value-only"]),
+                format!("v{index}\n")
+            );
         }
         check_hashes(&programs, &cluster);
         let leader = cluster.leader(&programs);
@@ -180,7 +177,7 @@ fn a_member_far_behind_gets_a_snapshot_from_a_leader_of_either_kind() {
         cluster.begin(&[(leading, extra(leading)), (leading, extra(leading)), (behind, extra(behind))]);
         if cluster.leader(&programs) == 2 {
             let first = id_of(&programs, &cluster.endpoint(0), "m1");
-            ask(&programs, &cluster.endpoints(), &["move-leader", &first]);
+            programs.go_etcdctl(&cluster.endpoints()).ok(&["move-leader", &first]);
         }
         cluster.kill(2);
         programs.probe(&["fill", "--endpoint", &cluster.endpoint(0), "--ops=400"]);
@@ -204,8 +201,8 @@ fn a_snapshot_becomes_a_new_cluster_of_either_kind() {
     programs.probe(&["fill", "--endpoint", &slot.endpoint(), "--ops=300", "--compact"]);
     let before = programs.probe(&["dump", "--endpoint", &slot.endpoint()]);
     let snapshot = slot.path().join("backup.db").display().to_string();
-    let endpoint = format!("--endpoints={}", slot.endpoint());
-    programs.run("etcdctl", &[&endpoint, "snapshot", "save", &snapshot]).expect_success();
+    let etcdctl = programs.etcdctl(&slot.endpoint());
+    etcdctl.ok(&["snapshot", "save", &snapshot]);
     server.stop();
     for (name, mix) in [("own", [&own, &own, &own]), ("mixed", [&own, &theirs, &theirs])] {
         let mut cluster = Cluster::with_slots(&format!("restored-{name}"), 3, &[]);
@@ -221,7 +218,7 @@ fn a_snapshot_becomes_a_new_cluster_of_either_kind() {
             programs.run("etcdutl", &words.collect::<Vec<_>>()).expect_success();
         }
         cluster.begin(&mix.map(|program| (program.as_path(), &[][..])));
-        assert_eq!(ask(&programs, &cluster.endpoint(0), &["member", "list"]).lines().count(), 3);
+        assert_eq!(programs.go_etcdctl(&cluster.endpoint(0)).ok(&["member", "list"]).lines().count(), 3);
         for index in 0..cluster.len() {
             assert_eq!(
                 programs.probe(&["dump", "--endpoint", &cluster.endpoint(index)]),
@@ -229,7 +226,7 @@ fn a_snapshot_becomes_a_new_cluster_of_either_kind() {
                 "{name} {index}"
             );
         }
-        ask(&programs, &cluster.endpoints(), &["put", "k", "after"]);
+        programs.go_etcdctl(&cluster.endpoints()).ok(&["put", "k", "after"]);
         check_hashes(&programs, &cluster);
         let leader = cluster.leader(&programs);
         cluster.kill(leader);
@@ -248,16 +245,18 @@ fn members_are_added_promoted_and_removed() {
         }
         let index = cluster.add_slot("grown");
         let (first, url) = (cluster.endpoint(0), cluster.peer_url(index));
-        let added = ask(
-            &programs,
-            &first,
-            &["member", "add", &format!("m{}", index + 1), "--learner", &format!("--peer-urls={url}")],
-        );
+        let added = programs.go_etcdctl(&first).ok(&[
+            "member",
+            "add",
+            &format!("m{}", index + 1),
+            "--learner",
+            &format!("--peer-urls={url}"),
+        ]);
         // A short id has a blank more in front.
         let id = added.split_whitespace().nth(1).expect("the id is the second word").to_owned();
         cluster.run(index, program, &[]);
-        let own_endpoint = format!("--endpoints={}", cluster.endpoint(index));
-        let refused = programs.run("etcdctl", &[&own_endpoint, "put", "k", "v"]);
+        let etcdctl = programs.etcdctl(&cluster.endpoint(index));
+        let refused = etcdctl.run(&["put", "k", "v"]);
         assert!(refused.stderr.contains("rpc not supported for learner"), "{refused:?}");
         // A client that knows others as well asks them.
         let both = format!("--endpoints={},{}", cluster.endpoint(index), cluster.endpoint(index - 1));
@@ -266,14 +265,14 @@ fn members_are_added_promoted_and_removed() {
         }
         // Through a follower too, once there is one.
         let promoting = cluster.endpoint(index - 1);
-        ask(&programs, &promoting, &["member", "promote", &id]);
-        ask(&programs, &cluster.endpoint(index), &["put", "k", "v"]);
+        programs.go_etcdctl(&promoting).ok(&["member", "promote", &id]);
+        programs.go_etcdctl(&cluster.endpoint(index)).ok(&["put", "k", "v"]);
         check_hashes(&programs, &cluster);
     }
     // The first one goes, and knows why.
     let first = id_of(&programs, &cluster.endpoint(1), "m1");
     wait_for_stable_connections();
-    ask(&programs, &cluster.endpoint(1), &["member", "remove", &first]);
+    programs.go_etcdctl(&cluster.endpoint(1)).ok(&["member", "remove", &first]);
     assert!(cluster.server(0).wait().success());
     assert!(cluster.server(0).log().contains("the member has been permanently removed from the cluster"));
     put_at_last(&programs, &cluster.endpoint(2), "two are left");
@@ -336,7 +335,7 @@ fn a_cluster_goes_down_to_the_release_below_and_up_again() {
     let (own, older) = (ours("etcd"), programs.path("etcd-3.6"));
     let mut cluster = Cluster::start("downgrade", &[&own, &own, &own], &[]);
     let witness = Witness::start(&programs, &cluster);
-    ask(&programs, &cluster.endpoints(), &["downgrade", "enable", "3.6"]);
+    programs.go_etcdctl(&cluster.endpoints()).ok(&["downgrade", "enable", "3.6"]);
     cluster.server(0).wait_for("\"to\":\"3.6\"");
     for program in [&older, &own] {
         for index in 0..cluster.len() {
@@ -344,7 +343,7 @@ fn a_cluster_goes_down_to_the_release_below_and_up_again() {
             cluster.run(index, program, &[]);
         }
         // A leader of 3.6 ends the downgrade by itself, but looks for it only now and then.
-        ask(&programs, &cluster.endpoints(), &["downgrade", "cancel"]);
+        programs.go_etcdctl(&cluster.endpoints()).ok(&["downgrade", "cancel"]);
     }
     cluster.server(0).wait_for("\"to\":\"3.7\"");
     println!("downgrade: {}", witness.judge());
@@ -361,8 +360,8 @@ fn watches_of_gos_client_outlive_the_leader() {
     // Each has its stream at any member.
     let slots: Vec<MemberSlot> = (0..8).map(|number| MemberSlot::new(&format!("watch-{number}"))).collect();
     let watch = |slot: &MemberSlot| {
-        let mut command = Command::new(programs.path("etcdctl-3.7"));
-        command.arg(format!("--endpoints={all}")).args(["watch", "k"]);
+        let mut command = programs.go_etcdctl(&all).command(&[]);
+        command.args(["watch", "k"]);
         interop::Server::spawn(command, slot.path())
     };
     let mut watches: Vec<_> = slots.iter().map(watch).collect();
@@ -370,7 +369,7 @@ fn watches_of_gos_client_outlive_the_leader() {
     while !watches.iter().all(|watch| watch.log().contains("before")) {
         number += 1;
         assert!(number < 100, "a watch does not begin");
-        ask(&programs, &survivor, &["put", "k", "before"]);
+        programs.go_etcdctl(&survivor).ok(&["put", "k", "before"]);
     }
     cluster.kill(leader);
     put_at_last(&programs, &survivor, "behind");
@@ -382,8 +381,8 @@ fn the_last_of_three_members_can_be_backed_up() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7"]) else { return };
     let own = ours("etcd");
     let mut cluster = Cluster::start("last", &[&own, &own, &own], &[]);
-    ask(&programs, &cluster.endpoints(), &["put", "k", "v"]);
-    ask(&programs, &cluster.endpoint(0), &["get", "k"]);
+    programs.go_etcdctl(&cluster.endpoints()).ok(&["put", "k", "v"]);
+    programs.go_etcdctl(&cluster.endpoint(0)).ok(&["get", "k"]);
     (1..3).for_each(|index| cluster.kill(index));
     std::thread::sleep(Duration::from_secs(3));
     let file = cluster.data(0).join("backup");
@@ -398,12 +397,15 @@ fn one_member_goes_on_with_the_data_of_a_lost_cluster() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
     for (name, program) in [("own", ours("etcd")), ("go", programs.path("etcd-3.7"))] {
         let mut cluster = Cluster::start(&format!("lost-{name}"), &[&program, &program, &program], &[]);
-        ask(&programs, &cluster.endpoints(), &["put", "k", "kept"]);
-        ask(&programs, &cluster.endpoint(0), &["get", "k"]);
+        programs.go_etcdctl(&cluster.endpoints()).ok(&["put", "k", "kept"]);
+        programs.go_etcdctl(&cluster.endpoint(0)).ok(&["get", "k"]);
         (0..cluster.len()).for_each(|index| cluster.kill(index));
         cluster.run(0, &ours("etcd"), &["--force-new-cluster"]);
-        assert_eq!(ask(&programs, &cluster.endpoint(0), &["get", "k", "--print-value-only"]), "kept\n");
-        assert_eq!(ask(&programs, &cluster.endpoint(0), &["member", "list"]).lines().count(), 1);
+        assert_eq!(
+            programs.go_etcdctl(&cluster.endpoint(0)).ok(&["get", "k", "--print-value-only"]),
+            "kept\n"
+        );
+        assert_eq!(programs.go_etcdctl(&cluster.endpoint(0)).ok(&["member", "list"]).lines().count(), 1);
     }
 }
 
@@ -426,7 +428,7 @@ fn a_new_cluster_is_forced_once_and_not_again_by_a_snapshot() {
     }
     let first = cluster.endpoint(0);
     if cluster.leader(&programs) == 0 {
-        ask(&programs, &first, &["move-leader", &id_of(&programs, &first, cluster.name(1))]);
+        programs.go_etcdctl(&first).ok(&["move-leader", &id_of(&programs, &first, cluster.name(1))]);
     }
     cluster.server(0).signal(Signal::STOP);
     // More than lies between two processes.
@@ -436,10 +438,13 @@ fn a_new_cluster_is_forced_once_and_not_again_by_a_snapshot() {
     }
     cluster.server(0).signal(Signal::CONT);
     cluster.server(0).wait_for("applied snapshot");
-    ask(&programs, &first, &["put", "k", "behind"]);
+    programs.go_etcdctl(&first).ok(&["put", "k", "behind"]);
     for index in 0..3 {
-        assert_eq!(ask(&programs, &cluster.endpoint(index), &["get", "k", "--print-value-only"]), "behind\n");
-        assert_eq!(ask(&programs, &cluster.endpoint(index), &["member", "list"]).lines().count(), 3);
+        assert_eq!(
+            programs.go_etcdctl(&cluster.endpoint(index)).ok(&["get", "k", "--print-value-only"]),
+            "behind\n"
+        );
+        assert_eq!(programs.go_etcdctl(&cluster.endpoint(index)).ok(&["member", "list"]).lines().count(), 3);
     }
 }
 
@@ -481,7 +486,7 @@ fn a_follower_learns_that_its_own_removal_is_committed() {
     let follower = (cluster.leader(&programs) + 1) % 3;
     let endpoint = cluster.endpoint(follower);
     let id = id_of(&programs, &endpoint, cluster.name(follower));
-    ask(&programs, &endpoint, &["member", "remove", &id]);
+    programs.go_etcdctl(&endpoint).ok(&["member", "remove", &id]);
     assert!(cluster.server(follower).wait().success());
     assert!(cluster.server(follower).log().contains("applied a configuration change through raft"));
 }
@@ -498,10 +503,10 @@ fn an_acknowledged_removal_lowers_the_quorum_after_a_kill_too() {
         let order: Vec<_> = (leader..voters).chain(0..leader).collect();
         let endpoint = cluster.endpoint(leader);
         let id = id_of(&programs, &endpoint, cluster.name(order[voters - 1]));
-        ask(&programs, &endpoint, &["member", "remove", &id]);
+        programs.go_etcdctl(&endpoint).ok(&["member", "remove", &id]);
         order.iter().rev().for_each(|index| cluster.kill(*index));
         order[1..voters / 2].iter().for_each(|index| cluster.spawn(*index, etcd, &[]));
         cluster.run(leader, etcd, &[]);
-        assert_eq!(ask(&programs, &endpoint, &["put", "k", "v"]).trim(), "OK", "{name}");
+        assert_eq!(programs.go_etcdctl(&endpoint).ok(&["put", "k", "v"]).trim(), "OK", "{name}");
     }
 }

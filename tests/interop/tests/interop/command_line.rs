@@ -1,6 +1,6 @@
 //! Our `etcdctl` and `etcdutl` beside the reference: the same words give the same output.
 
-use interop::{MemberSlot, Outcome, Programs, Scratch, ours};
+use interop::{MemberSlot, Outcome, Programs, Scratch, ours, words};
 use std::path::Path;
 
 /// Command lines of `etcdctl`; the file says how they are written and what is not compared.
@@ -25,25 +25,6 @@ fn lines<'a>(list: &'a str, variable: &str, value: &str) -> Vec<Line<'a>> {
         Line { text, words, input: unescape(input) }
     };
     list.lines().filter(is_command).map(parse).collect()
-}
-
-/// Words as a POSIX shell splits them: spaces, single quotes, double quotes.
-pub(crate) fn words(command: &str) -> Vec<String> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
-    for letter in command.chars() {
-        match quote {
-            Some(open) if letter == open => quote = None,
-            Some(_) => word.get_or_insert_default().push(letter),
-            None if letter == '"' || letter == '\'' => {
-                quote = Some(letter);
-                word.get_or_insert_default();
-            }
-            None if letter == ' ' => words.extend(word.take()),
-            None => word.get_or_insert_default().push(letter),
-        }
-    }
-    words.extend(word);
-    words
 }
 
 /// Text with `\n` for a line break and `\\` for a backslash.

@@ -1,6 +1,6 @@
 //! `/dashboard`, by curl and in Chromium.
 
-use crate::top::{VALUE, ctl, enable_auth, json_when};
+use crate::top::{VALUE, enable_auth, json_when};
 use interop::{Authority, Browser, Cluster, MemberSlot, Programs, free_ports, ours};
 use serde_json::json;
 use std::process::Command;
@@ -113,7 +113,7 @@ fn the_page_shows_a_cluster_with_names_as_text() {
     let etcd = ours("etcd");
     cluster.begin(&[(&etcd, &[]), (&etcd, &[]), (&etcd, &["--advertise-client-urls=unix://m3:1"])]);
     let (own, other) = (format!("http://{}", cluster.endpoint(0)), format!("http://{}", cluster.endpoint(1)));
-    ctl(&programs, &own, &["put", &format!("{MARKUP}/key"), VALUE]).expect_success();
+    programs.etcdctl(&own).ok(&["put", &format!("{MARKUP}/key"), VALUE]);
 
     // Another origin can neither read nor write.
     browser.open(&format!("{other}/version"));
@@ -121,7 +121,7 @@ fn the_page_shows_a_cluster_with_names_as_text() {
     assert_eq!(browser.evaluate(&fetch("/version")), "blocked");
     let blind = r#"{ method: 'POST', mode: 'no-cors', body: '{"key":"ZXZpbA=="}' }"#;
     assert_eq!(browser.evaluate(&format!("fetch('{own}/v3/kv/put', {blind}).then(it => it.type)")), "opaque");
-    assert_eq!(ctl(&programs, &own, &["get", "evil"]).expect_success(), "");
+    assert_eq!(programs.etcdctl(&own).ok(&["get", "evil"]), "");
     assert_eq!(browser.evaluate(&fetch("/dashboard/report")), "blocked");
 
     browser.open(&format!("{own}/dashboard"));
@@ -161,7 +161,7 @@ fn the_page_logs_root_in_without_the_gateway() {
     browser.wait_for("#login-error", "Wrong user or password");
     log_in(&mut browser, &user, "pw");
     browser.wait_for("#login-error", "does not have the root role");
-    ctl(&programs, &endpoint, &["--user", &user, "--password=pw", "put", "/app/key", VALUE]).expect_success();
+    programs.etcdctl(&endpoint).ok(&["--user", &user, "--password=pw", "put", "/app/key", VALUE]);
     log_in(&mut browser, "root", "pw");
     browser.wait_for("#members", "leader");
     browser.wait_for("#clients", &format!("user:{user}"));
@@ -171,9 +171,10 @@ fn the_page_logs_root_in_without_the_gateway() {
     assert_eq!(browser.evaluate(kept), "0");
 
     // A new password invalidates the user's tokens.
-    let change =
-        ["--endpoints", &endpoint, "--user=root:pw", "user", "passwd", "root", "--interactive=false"];
-    programs.run_with_input("etcdctl", &change, "new\n").expect_success();
+    programs
+        .etcdctl(&endpoint)
+        .run_with_input(&["--user=root:pw", "user", "passwd", "root", "--interactive=false"], "new\n")
+        .expect_success();
     browser.wait_for("#login-error", "expired");
     assert_eq!(browser.evaluate("document.querySelectorAll('table').length"), 0);
     browser.evaluate(

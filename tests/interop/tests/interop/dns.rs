@@ -55,8 +55,8 @@ fn members_find_each_other_through_another_cluster() {
         let started = members.each_ref().map(|member| scope.spawn(move || start(member)));
         started.map(|server| server.join().expect("it starts"))
     });
-    let endpoint = format!("--endpoints={}", members[1].1.endpoint());
-    let list = programs.run("etcdctl-3.7", &[&endpoint, "member", "list"]).expect_success();
+    let etcdctl = programs.go_etcdctl(&members[1].1.endpoint());
+    let list = etcdctl.ok(&["member", "list"]);
     assert_eq!(list.lines().count(), 2, "{list}");
     servers.into_iter().for_each(Server::kill);
     server.stop();

@@ -63,19 +63,20 @@ fn keep_three_members_busy(stage: &Stage) {
 
     // It writes nothing to the Raft log.
     let indexes = || stage.status(&cluster.endpoint(0))["raftIndex"].clone();
-    stage.etcdctl(&all, &["put", "k", SECRET]);
-    stage.etcdctl(&cluster.endpoint(0), &["get", "k"]);
+    let etcdctl = stage.programs.etcdctl(&all);
+    etcdctl.ok(&["put", "k", SECRET]);
+    stage.programs.etcdctl(&cluster.endpoint(0)).ok(&["get", "k"]);
     let before = indexes();
-    let text = stage.programs.run("etcdctl", &[&format!("--endpoints={all}"), "doctor"]).stdout;
+    let text = etcdctl.run(&["doctor"]).stdout;
     assert!(text.contains("Passed: quorum, members, alarms, space") && !text.contains(SECRET), "{text}");
     assert_eq!(indexes(), before);
 
     std::thread::scope(|scope| {
         let examining = scope.spawn(|| stage.doctor(&all, &[]));
         while !examining.is_finished() {
-            let put: Value = serde_json::from_str(&stage.etcdctl(&all, &["put", "k", "v", "-w=json"]))
-                .expect("the output is JSON");
-            stage.etcdctl(&all, &["compaction", &put["header"]["revision"].to_string()]);
+            let put: Value =
+                serde_json::from_str(&etcdctl.ok(&["put", "k", "v", "-w=json"])).expect("the output is JSON");
+            etcdctl.ok(&["compaction", &put["header"]["revision"].to_string()]);
         }
         examining.join().expect("the examination does not panic").expect_healthy();
     });
@@ -146,7 +147,7 @@ fn add_members_and_mix_up_endpoints(stage: &Stage) {
     let [closed] = free_ports();
     cluster.add_slot(&stage.name("grow"));
     let add = ["member", "add", "m2", "--learner", &format!("--peer-urls={}", cluster.peer_url(1))];
-    stage.etcdctl(&first, &add);
+    stage.programs.etcdctl(&first).ok(&add);
     let report = stage.doctor(&format!("{first},http://user:{SECRET}@127.0.0.1:{closed}"), &[]);
     report.expect(2, &["endpoint-unreachable", "member-never-started"]).says("as a learner");
 
@@ -158,10 +159,13 @@ fn add_members_and_mix_up_endpoints(stage: &Stage) {
     stage.doctor(&cluster.endpoints(), &[]).expect(1, &[]).says("a learner gives no hash");
     stage.doctor(&cluster.endpoints(), &["--allow-unchecked=hashes,links"]).expect_healthy();
 
-    let promote =
-        [&format!("--endpoints={first}"), "member", "promote", &id_of(stage.programs, &first, "m2")];
     wait_until_within(LIMIT, "the learner is promoted", || {
-        stage.programs.run("etcdctl", &promote).code() == 0
+        stage
+            .programs
+            .etcdctl(&first)
+            .run(&["member", "promote", &id_of(stage.programs, &first, "m2")])
+            .code()
+            == 0
     });
     stage.doctor(&cluster.endpoints(), &[]).expect(2, &["even-voters"]);
 
@@ -217,9 +221,7 @@ fn delay_raft_messages(stage: &Stage) {
     }
     wait_until_within(LIMIT, "writes-stuck", || {
         let leader = cluster.endpoint(cluster.leader(stage.programs));
-        let put = stage
-            .programs
-            .run("etcdctl", &["--endpoints", &leader, "--command-timeout=1s", "put", "k", SECRET]);
+        let put = stage.programs.etcdctl(&leader).run(&["--command-timeout=1s", "put", "k", SECRET]);
         assert_ne!(put.code(), 0);
         stage.doctor(&leader, &[]).codes().contains(&"writes-stuck")
     });
@@ -247,9 +249,9 @@ fn lose_the_quorum_with_auth(stage: &Stage) {
     for command in
         [&["user", "add", &root][..], &["user", "add", &user], &["user", "grant-role", "root", "root"]]
     {
-        stage.etcdctl(&first, command);
+        stage.programs.etcdctl(&first).ok(command);
     }
-    stage.etcdctl(&first, &["auth", "enable"]);
+    stage.programs.etcdctl(&first).ok(&["auth", "enable"]);
     stage.doctor(&first, &["--user", &root]).expect_healthy().expect_passed("hashes");
     stage.doctor(&first, &["--user", &user]).expect(1, &[]).says("a hash needs the root role");
     let report = stage.doctor(&cluster.endpoints(), &[]);
@@ -267,8 +269,7 @@ fn fill_the_quota(stage: &Stage) {
     let mut cluster = stage.cluster("quota", 1, &["--quota-backend-bytes=10000000"]);
     let endpoint = cluster.endpoint(0);
     let put = || {
-        let arguments = [&format!("--endpoints={endpoint}"), "put", "big"];
-        stage.programs.run_with_input("etcdctl", &arguments, &SECRET.repeat(65_000)).code() == 0
+        stage.programs.etcdctl(&endpoint).run_with_input(&["put", "big"], &SECRET.repeat(65_000)).code() == 0
     };
     // Go etcd counts a write only at its next commit, up to 100 ms later.
     let fill = |values: u64| {
@@ -282,7 +283,7 @@ fn fill_the_quota(stage: &Stage) {
     stage.doctor(&endpoint, &[]).expect(2, &["no-compaction"]).apply_fix("no-compaction");
     // Go etcd counts pages as free only after further commits.
     wait_until_within(LIMIT, "the space is free", || {
-        stage.etcdctl(&endpoint, &["put", "small", "v"]);
+        stage.programs.etcdctl(&endpoint).ok(&["put", "small", "v"]);
         stage.status(&endpoint)["dbSizeInUse"].as_u64() < Some(900_000)
     });
     stage.doctor(&endpoint, &[]).expect(2, &["fragmented"]).apply_fix("fragmented");
@@ -352,8 +353,8 @@ fn let_certificates_expire(stage: &Stage) {
 fn change_a_value_on_disk(stage: &Stage) {
     let mut cluster = stage.cluster("differ", 3, &[]);
     let (all, first) = (cluster.endpoints(), cluster.endpoint(0));
-    stage.etcdctl(&all, &["put", "k", SECRET]);
-    stage.etcdctl(&cluster.endpoint(2), &["get", "k"]);
+    stage.programs.etcdctl(&all).ok(&["put", "k", SECRET]);
+    stage.programs.etcdctl(&cluster.endpoint(2)).ok(&["get", "k"]);
     cluster.stop(2);
     let path = cluster.data(2).join("member/snap/db");
     let mut bytes = std::fs::read(&path).expect("the file can be read");
@@ -434,7 +435,7 @@ fn break_backup_and_standby(stage: &Stage) {
         let _ = std::fs::remove_dir_all(&archive);
         std::fs::write(&archive, "").is_ok()
     });
-    stage.etcdctl(&primary.endpoint(), &["put", "k", "v"]);
+    stage.programs.etcdctl(&primary.endpoint()).ok(&["put", "k", "v"]);
     wait_until_within(LIMIT, "a finding about the backup", || {
         stage.doctor(&primary.endpoint(), &[]).codes().iter().any(|code| code.starts_with("backup-"))
     });
@@ -462,7 +463,7 @@ fn slow_down_the_disk(stage: &Stage) {
     command.arg(etcd.get_program()).args(etcd.get_args());
     let _server = Server::start(command, slot.path());
     for _ in 0..20 {
-        stage.etcdctl(&slot.endpoint(), &["put", "k", "v"]);
+        stage.programs.etcdctl(&slot.endpoint()).ok(&["put", "k", "v"]);
     }
     let report = stage.doctor(&slot.endpoint(), &[]);
     assert_eq!((report.code, report.codes()), (2, vec!["slow-disk"]), "{}", report.text);
@@ -526,12 +527,8 @@ impl Stage<'_> {
         Cluster::start(&self.name(name), &vec![&*self.etcd; members], flags)
     }
 
-    fn etcdctl(&self, endpoints: &str, arguments: &[&str]) -> String {
-        self.programs.run("etcdctl", &[&["--endpoints", endpoints], arguments].concat()).expect_success()
-    }
-
     fn status(&self, endpoint: &str) -> Value {
-        let json = self.etcdctl(endpoint, &["endpoint", "status", "-w=json"]);
+        let json = self.programs.etcdctl(endpoint).ok(&["endpoint", "status", "-w=json"]);
         serde_json::from_str::<Value>(&json).expect("the output is JSON")[0]["Status"].take()
     }
 
@@ -553,8 +550,7 @@ impl Stage<'_> {
     }
 
     fn doctor_once(&self, endpoints: &str, flags: &[&str]) -> Report {
-        let outcome =
-            self.programs.run("etcdctl", &[&["doctor", "-w=json", "--endpoints", endpoints], flags].concat());
+        let outcome = self.programs.etcdctl(endpoints).run(&[&["doctor", "-w=json"], flags].concat());
         assert!(!outcome.stdout.contains(SECRET) && outcome.stderr.is_empty(), "{outcome:?}");
         let json = serde_json::from_str(&outcome.stdout).unwrap_or_else(|_| panic!("{outcome:?}"));
         Report { json, code: outcome.code(), text: outcome.stdout }

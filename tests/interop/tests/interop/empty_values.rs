@@ -1,7 +1,6 @@
 //! An unset shell variable never selects a default target, and never widens what a command acts on.
 
-use crate::command_line::words;
-use interop::{MemberSlot, Outcome, Programs, ours};
+use interop::{MemberSlot, Outcome, Programs, ours, words};
 use std::process::Command;
 
 /// `$E` is the address of a member. Each line is rejected before it connects or opens a file.

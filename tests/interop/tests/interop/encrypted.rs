@@ -112,17 +112,13 @@ fn revoked_certificates_are_refused_on_every_listener() {
     }
 
     // An unset password does not fall back to the certificate's user.
-    let mut command = Command::new(programs.path("etcdctl"));
-    command
-        .args(["--endpoints", &endpoint, "--user=other:", "get", "k"])
-        .args(identity(&authority, Some(&good)));
+    let mut command = programs.etcdctl(&endpoint).command(&["--user=other:", "get", "k"]);
+    command.args(identity(&authority, Some(&good)));
     assert!(programs.run_command(&mut command).stderr.contains("the password of --user is empty"));
 
     // A connection that is open ends too.
-    let mut command = Command::new(programs.path("etcdctl"));
-    command
-        .args(["--endpoints", &endpoint, "watch", "", "--prefix", "--rev=1"])
-        .args(identity(&authority, Some(&good)));
+    let mut command = programs.etcdctl(&endpoint).command(&["watch", "", "--prefix", "--rev=1"]);
+    command.args(identity(&authority, Some(&good)));
     let mut watch = Server::spawn(command, http.path());
     watch.wait_for("PUT");
     authority.revoke(&[2, 3]);

@@ -68,8 +68,7 @@ fn try_server(
     command.current_dir(slot.path()).arg(to_path(arg));
     let mut server = Server::spawn(command, slot.path());
     if settle(&mut server, Some(ready), Duration::from_secs(1)) {
-        programs
-            .run("etcdctl", &["--endpoints", &slot.endpoint(), "--command-timeout=500ms", "put", "k", "v"]);
+        programs.etcdctl(&slot.endpoint()).run(&["--command-timeout=500ms", "put", "k", "v"]);
     }
     crash(server, arg)
 }

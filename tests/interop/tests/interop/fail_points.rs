@@ -1,6 +1,6 @@
 //! Members that end at every fail point (docs/internals/failpoints.md): nothing that was acknowledged may be missing.
 
-use crate::clusters::{Witness, ask, check_hashes, put_at_last};
+use crate::clusters::{Witness, check_hashes, put_at_last};
 use crate::hanging_disk;
 use crate::kill::{load_until, verify};
 use interop::http::get;
@@ -93,7 +93,7 @@ fn a_member_that_ends_at_any_point_loses_nothing_acknowledged() {
     let Some(programs) = Programs::find(&[PROGRAM, "etcdctl-3.7", "probe"]) else { return };
     let slot = MemberSlot::new("failpoints");
     let address = format!("127.0.0.1:{}", free_ports::<1>()[0]);
-    let endpoint = format!("--endpoints={}", slot.endpoint());
+    let etcdctl = programs.go_etcdctl(&slot.endpoint());
     let mut known = BTreeMap::new();
     let points = UNDER_LOAD.iter().chain(&IN_COMPACTIONS).chain(&IN_DEFRAGMENTATIONS);
     for (round, point) in (1..).zip(points) {
@@ -110,7 +110,7 @@ fn a_member_that_ends_at_any_point_loses_nothing_acknowledged() {
             };
             if !trigger.is_empty() {
                 // The member may end before it answers.
-                programs.run("etcdctl-3.7", &[&[&endpoint, "--command-timeout=1s"], trigger].concat());
+                etcdctl.run(&[&["--command-timeout=1s"], trigger].concat());
             }
             assert_eq!(server.wait().code(), ENDED, "{point}");
         });
@@ -119,9 +119,9 @@ fn a_member_that_ends_at_any_point_loses_nothing_acknowledged() {
     verify(&programs, &slot, &known, u64::MAX);
     for point in ERRORS {
         tell(&address, &format!("PUT /{point}"), "1*return(\"no space left\")", "204");
-        let outcome = programs.run("etcdctl-3.7", &[&endpoint, "defrag"]);
+        let outcome = etcdctl.run(&["defrag"]);
         assert!(outcome.code() != 0 && outcome.stderr.contains("no space left"), "{point}: {outcome:?}");
-        programs.run("etcdctl-3.7", &[&endpoint, "defrag"]).expect_success();
+        etcdctl.ok(&["defrag"]);
     }
     // None is left out here or below.
     let listed = tell(&address, "GET /", "", "200");
@@ -147,10 +147,10 @@ fn a_cluster_whose_member_ends_at_any_point_loses_nothing() {
         fill();
         // Whoever has sent a snapshot keeps its log for a while as long as it leads; the other one does not.
         let leader = cluster.leader(&programs);
-        let members = ask(&programs, &cluster.endpoint(0), &["member", "list"]);
+        let members = programs.go_etcdctl(&cluster.endpoint(0)).ok(&["member", "list"]);
         let name = format!(", {}, ", cluster.name(1 - leader));
         let other = members.lines().find(|line| line.contains(&name)).and_then(|line| line.split(',').next());
-        ask(&programs, &cluster.endpoint(leader), &["move-leader", other.expect("it is a member")]);
+        programs.go_etcdctl(&cluster.endpoint(leader)).ok(&["move-leader", other.expect("it is a member")]);
         fill();
         cluster.spawn(2, &program, &[("GOFAIL_FAILPOINTS", &format!("{point}=panic"))]);
         assert_eq!(cluster.server(2).wait().code(), ENDED, "{point}");
@@ -163,12 +163,12 @@ fn a_cluster_whose_member_ends_at_any_point_loses_nothing() {
     tell(&address, "PUT /failpoints", "raftBeforeLeaderSend=panic;raftDropHeartbeat=return", "204");
     while tell(&address, "GET /raftDropHeartbeat/count", "", "200") == "0" {}
     tell(&address, "DELETE /raftDropHeartbeat", "", "204");
-    let members = ask(&programs, &cluster.endpoint(0), &["member", "list"]);
+    let members = programs.go_etcdctl(&cluster.endpoint(0)).ok(&["member", "list"]);
     let member = members.lines().find(|line| line.contains(", m3, ")).and_then(|line| line.split(',').next());
     // The leader waits for a member that ends as soon as it leads.
     let leader = cluster.endpoint(cluster.leader(&programs));
-    let endpoint = format!("--endpoints={leader}");
-    programs.run("etcdctl-3.7", &[&endpoint, "move-leader", member.expect("it is a member")]);
+    let etcdctl = programs.go_etcdctl(&leader);
+    etcdctl.run(&["move-leader", member.expect("it is a member")]);
     assert_eq!(cluster.server(2).wait().code(), ENDED);
     cluster.run(2, &program, &[]);
     println!("fail points: {}", witness.judge());
@@ -203,8 +203,8 @@ fn a_sleep_on_the_request_path_delays_the_response() {
         cluster.spawn(index, &program, &[("GOFAIL_HTTP", address)]);
     }
     (0..2).for_each(|index| cluster.server(index).wait_for("ready to serve client requests"));
-    ask(&programs, &cluster.endpoints(), &["put", "k", "v"]);
-    let granted = ask(&programs, &cluster.endpoints(), &["lease", "grant", "600"]);
+    programs.go_etcdctl(&cluster.endpoints()).ok(&["put", "k", "v"]);
+    let granted = programs.go_etcdctl(&cluster.endpoints()).ok(&["lease", "grant", "600"]);
     let lease = granted.split(' ').nth(1).expect("the id is the second word");
     let leader = cluster.leader(&programs);
     for (point, line) in IN_REQUESTS {
@@ -230,7 +230,7 @@ fn a_member_whose_backend_commit_hangs_is_not_live() {
     let _server = start(&programs, &slot, &address);
     tell(&address, "PUT /beforeCommit", "sleep(\"1h\")", "204");
     assert_eq!(get(&slot.endpoint(), "/livez").status, "200");
-    ask(&programs, &slot.endpoint(), &["put", "k", "v"]);
+    programs.go_etcdctl(&slot.endpoint()).ok(&["put", "k", "v"]);
     wait_until_within(hanging_disk::LIMIT, "the liveness probe fails", || {
         get(&slot.endpoint(), "/livez").status == "503"
     });
@@ -243,13 +243,11 @@ fn a_sleep_in_the_raft_loop_blocks_only_the_linearizable_reads_of_a_sole_voter()
     let address = format!("127.0.0.1:{}", free_ports::<1>()[0]);
     let _server = start(&programs, &slot, &address);
     tell(&address, "PUT /raftBeforeSave", "sleep(\"1h\")", "204");
-    let endpoint = format!("--endpoints={}", slot.endpoint());
-    let run = |words: &[&str]| {
-        programs.run("etcdctl-3.7", &[&[&*endpoint, "--command-timeout=500ms"], words].concat())
-    };
+    let etcdctl = programs.go_etcdctl(&slot.endpoint());
+    let run = |words: &[&str]| etcdctl.run(&[&["--command-timeout=500ms"], words].concat());
     while tell(&address, "GET /raftBeforeSave/count", "", "200") == "0" {
         run(&["put", "k", "v"]);
     }
     assert_ne!(run(&["get", "k"]).code(), 0);
-    ask(&programs, &slot.endpoint(), &["get", "k", "--consistency=s"]);
+    programs.go_etcdctl(&slot.endpoint()).ok(&["get", "k", "--consistency=s"]);
 }

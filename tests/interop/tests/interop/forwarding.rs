@@ -1,6 +1,6 @@
 //! Requests that only the leader serves, sent to other members.
 
-use crate::clusters::{ask, id_of};
+use crate::clusters::id_of;
 use interop::{Cluster, Programs, ours};
 use std::time::{Duration, Instant};
 
@@ -11,9 +11,9 @@ fn forwarded_requests_get_the_result_of_a_leader_of_either_kind() {
         let cluster = Cluster::start(&format!("forward-{go}"), &[&ours("etcd"), &programs.path(go)], &[]);
         for leader in 0..2 {
             let id = id_of(&programs, &cluster.endpoints(), cluster.name(leader));
-            ask(&programs, &cluster.endpoints(), &["move-leader", &id]);
+            programs.go_etcdctl(&cluster.endpoints()).ok(&["move-leader", &id]);
             let follower = cluster.endpoint(1 - leader);
-            let granted = ask(&programs, &follower, &["lease", "grant", "60"]);
+            let granted = programs.go_etcdctl(&follower).ok(&["lease", "grant", "60"]);
             let lease = granted.split(' ').nth(1).unwrap();
             for (arguments, expected) in [
                 (&["lease", "keep-alive", "--once", lease][..], "keepalived with TTL(60)"),
@@ -23,7 +23,7 @@ fn forwarded_requests_get_the_result_of_a_leader_of_either_kind() {
                 (&["member", "promote", &id], "can only promote a learner member"),
                 (&["member", "promote", "7"], "member not found"),
             ] {
-                let outcome = programs.run("etcdctl-3.7", &[&["--endpoints", &follower], arguments].concat());
+                let outcome = programs.go_etcdctl(&follower).run(arguments);
                 let is_expected = outcome.stdout.contains(expected) || outcome.stderr.contains(expected);
                 assert!(is_expected, "{go}, leader {leader}, {arguments:?}: {outcome:?}");
             }
@@ -41,9 +41,9 @@ fn without_fast_failover_a_renewal_waits_for_the_election_timeout() {
     let follower = cluster.endpoint((leader + 1) % 3);
     // The grant resets the election timers, so a slow machine can only lengthen the time measured.
     let began = Instant::now();
-    let granted = ask(&programs, &follower, &["lease", "grant", "60"]);
+    let granted = programs.go_etcdctl(&follower).ok(&["lease", "grant", "60"]);
     cluster.kill(leader);
     let lease = granted.split(' ').nth(1).unwrap();
-    ask(&programs, &follower, &["--command-timeout=30s", "lease", "keep-alive", "--once", lease]);
+    programs.go_etcdctl(&follower).ok(&["--command-timeout=30s", "lease", "keep-alive", "--once", lease]);
     assert!(began.elapsed() > Duration::from_millis(1500));
 }

@@ -16,9 +16,7 @@ fn a_gateway_leads_to_whichever_member_is_there() {
             (MemberSlot::new("gateway-one"), MemberSlot::new("gateway-two"), MemberSlot::new("gateway-door"));
         let start = |slot: &MemberSlot| slot.start(&programs.path("etcd-3.7"), &[]);
         let ctl = |slot: &MemberSlot, words: &[&str]| {
-            let endpoint = slot.endpoint();
-            let words = [&["--command-timeout=60s", "--endpoints", &endpoint], words].concat();
-            programs.run("etcdctl-3.7", &words).expect_success()
+            programs.go_etcdctl(&slot.endpoint()).ok(&[&["--command-timeout=60s"], words].concat())
         };
         let (server_one, server_two) = (start(&one), start(&two));
         ctl(&one, &["put", "who", "one"]);

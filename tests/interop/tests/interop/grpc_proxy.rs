@@ -4,9 +4,9 @@ mod lists;
 mod revocation;
 mod streams;
 
-use crate::command_line::{unescape, without_log, words};
+use crate::command_line::{unescape, without_log};
 use crate::session::ask;
-use interop::{MemberSlot, Programs, Scratch, Server, metric, wait_until};
+use interop::{MemberSlot, Programs, Scratch, Server, metric, wait_until, words};
 use rustix::process::Signal;
 use std::process::Command;
 use std::time::Duration;
@@ -127,12 +127,10 @@ fn watches_of_one_range_share_one_at_the_member() {
         (MemberSlot::new("share-member"), MemberSlot::new("share-door"), Scratch::new("share-data"));
     let flags = ["--enable-pprof", "--experimental-enable-grpc-logging"];
     let mut running = start(&programs, "etcd", [&slot, &door], &data, &flags);
-    let ctl = |words: &[&str]| {
-        programs.run("etcdctl-3.7", &[&["--endpoints", &door.endpoint()], words].concat()).expect_success()
-    };
+    let ctl = |words: &[&str]| programs.go_etcdctl(&door.endpoint()).ok(words);
     let watch = |flags: &[&str]| {
-        let mut command = Command::new(programs.path("etcdctl-3.7"));
-        command.args(["--endpoints", &door.endpoint(), "watch", "k"]).args(flags);
+        let mut command = programs.go_etcdctl(&door.endpoint()).command(&["watch", "k"]);
+        command.args(flags);
         Server::spawn(command, door.path())
     };
     ctl(&["put", "k", "before"]);
@@ -166,7 +164,7 @@ fn members_are_called_where_they_say_that_they_are() {
     let mut running =
         start(&programs, "etcd", [&slot, &door], &data, &["--endpoints-auto-sync-interval=100ms"]);
     running.proxy.wait_for("updated endpoints from the member list");
-    programs.run("etcdctl-3.7", &["--endpoints", &door.endpoint(), "put", "k", "v"]).expect_success();
+    programs.go_etcdctl(&door.endpoint()).ok(&["put", "k", "v"]);
     running.proxy.kill();
     running.member.kill();
 }
@@ -180,9 +178,7 @@ fn proxies_own_what_they_have_read_and_give_it_up_to_each_other() {
     let flags = ["--experimental-leasing-prefix=owned/"];
     let running = start(&programs, "etcd", [&slot, &door], &data, &flags);
     let theirs = start_before(&programs, "etcd-3.7", [&slot, &other], &flags);
-    let ctl = |door: &MemberSlot, words: &[&str]| {
-        programs.run("etcdctl-3.7", &[&["--endpoints", &door.endpoint()], words].concat()).expect_success()
-    };
+    let ctl = |door: &MemberSlot, words: &[&str]| programs.go_etcdctl(&door.endpoint()).ok(words);
     let owner = |door: &MemberSlot| {
         // A proxy owns nothing until it has a lease, nor what it has just given up.
         wait_until("the key that was read has an owner", || {

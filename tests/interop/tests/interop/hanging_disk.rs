@@ -1,6 +1,6 @@
 //! A leader whose disk does not answer for a while.
 
-use crate::clusters::{Witness, ask, check_hashes};
+use crate::clusters::{Witness, check_hashes};
 use crate::soak::{Disk, INSIDE, in_own_network, shell};
 use interop::http::get;
 use interop::{Cluster, Programs, ours, skip, wait_until_within};
@@ -27,12 +27,14 @@ fn look_at_health(old_leader: &str) {
 /// A renewal that the old leader acknowledges must have reached the new one. Both know `lease`, whose TTL is 600 s.
 fn renew_through(programs: &Programs, old_leader: &str, others: &str, lease: &str) {
     let remaining = || {
-        let described = ask(programs, others, &["lease", "timetolive", lease]);
+        let described = programs.go_etcdctl(others).ok(&["lease", "timetolive", lease]);
         let seconds = described.split("remaining(").nth(1).and_then(|rest| rest.split('s').next());
         seconds.and_then(|seconds| seconds.parse::<i64>().ok()).expect(&described)
     };
     wait_until_within(LIMIT, "the lease ages", || remaining() <= 596);
-    assert!(ask(programs, old_leader, &["lease", "keep-alive", "--once", lease]).contains("keepalived"));
+    assert!(
+        programs.go_etcdctl(old_leader).ok(&["lease", "keep-alive", "--once", lease]).contains("keepalived")
+    );
     assert!(remaining() > 596, "the new leader has not seen the renewal");
 }
 
@@ -55,16 +57,17 @@ fn a_leader_whose_disk_hangs_steps_aside_and_revokes_nothing() {
         (0..3).filter(|index| *index != leader).map(|index| cluster.endpoint(index)).collect();
     let others = others.join(",");
     let witness = Witness::start(&programs, &cluster);
-    let granted = ask(&programs, &others, &["lease", "grant", LEASE_TTL]);
+    let etcdctl = programs.go_etcdctl(&others);
+    let granted = etcdctl.ok(&["lease", "grant", LEASE_TTL]);
     let lease = granted.split(' ').nth(1).expect("the id is the second word").to_owned();
-    let granted = ask(&programs, &cluster.endpoint(leader), &["lease", "grant", "600"]);
+    let granted = programs.go_etcdctl(&cluster.endpoint(leader)).ok(&["lease", "grant", "600"]);
     let long_lease = granted.split(' ').nth(1).expect("the id is the second word");
-    ask(&programs, &others, &["put", "leased", "v", &format!("--lease={lease}")]);
+    etcdctl.ok(&["put", "leased", "v", &format!("--lease={lease}")]);
 
     let began = Instant::now();
     disks[leader].hang();
     wait_until_within(LIMIT, "another leader", || {
-        let status = programs.run("etcdctl-3.7", &[&format!("--endpoints={others}"), "endpoint", "status"]);
+        let status = etcdctl.run(&["endpoint", "status"]);
         status.stdout.lines().any(|line| line.split(", ").nth(8) == Some("true"))
     });
     println!("another member leads after {:?}", began.elapsed());
@@ -74,15 +77,15 @@ fn a_leader_whose_disk_hangs_steps_aside_and_revokes_nothing() {
         let health = scope.spawn(|| look_at_health(&old_leader));
         let renewed = scope.spawn(|| renew_through(&programs, &old_leader, &others, long_lease));
         while !(health.is_finished() && renewed.is_finished()) || began.elapsed() < HANGS_FOR {
-            ask(&programs, &others, &renewal);
+            etcdctl.ok(&renewal);
         }
     });
     disks[leader].go_on();
 
     // By its clock the lease has run out long ago.
     wait_until_within(LIMIT, "the old leader is ready", || get(&old_leader, "/readyz").status == "200");
-    ask(&programs, &others, &renewal);
-    assert_eq!(ask(&programs, &old_leader, &["get", "leased", "--print-value-only"]), "v\n");
+    etcdctl.ok(&renewal);
+    assert_eq!(programs.go_etcdctl(&old_leader).ok(&["get", "leased", "--print-value-only"]), "v\n");
     println!("hanging disk: {}", witness.judge());
     check_hashes(&programs, &cluster);
 }
@@ -101,8 +104,7 @@ fn a_member_alone_is_not_ready_while_its_disk_hangs() {
     cluster.begin(&[(&ours("etcd"), &[][..])]);
     let endpoint = cluster.endpoint(0);
     disk.hang();
-    let put = ["--command-timeout=1s", &format!("--endpoints={endpoint}"), "put", "k", "v"];
-    assert_ne!(programs.run("etcdctl-3.7", &put).code(), 0);
+    assert_ne!(programs.go_etcdctl(&endpoint).run(&["--command-timeout=1s", "put", "k", "v"]).code(), 0);
     look_at_health(&endpoint);
     disk.go_on();
     wait_until_within(LIMIT, "it is ready", || get(&endpoint, "/readyz").status == "200");

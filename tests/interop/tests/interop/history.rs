@@ -1,6 +1,6 @@
 //! One history: members restored to different points never serve different data, and honest members raise no alarm.
 
-use crate::clusters::{ask, check_hashes};
+use crate::clusters::check_hashes;
 use interop::{Cluster, Programs, Scratch, ours};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -56,8 +56,8 @@ fn restore(programs: &Programs, cluster: &mut Cluster, index: usize, snapshot: &
 fn snapshots(programs: &Programs, cluster: &Cluster, scratch: &Scratch, commands: &[&[&str]]) -> Vec<String> {
     let save = |(number, command): (usize, &&[&str])| {
         let path = scratch.path().join(format!("{number}.db")).display().to_string();
-        ask(programs, &cluster.endpoint(0), command);
-        ask(programs, &cluster.endpoint(0), &["snapshot", "save", &path]);
+        programs.go_etcdctl(&cluster.endpoint(0)).ok(command);
+        programs.go_etcdctl(&cluster.endpoint(0)).ok(&["snapshot", "save", &path]);
         path
     };
     commands.iter().enumerate().map(save).collect()
@@ -74,18 +74,18 @@ fn a_newer_copy_that_starts_last_is_fenced_and_can_rejoin() {
             copy(&programs, &cluster, index);
             cluster.run(index, &peer, &[]);
         }
-        (0..10).for_each(|_| drop(ask(&programs, &cluster.endpoint(2), &["put", "k", "lost"])));
+        (0..10).for_each(|_| drop(programs.go_etcdctl(&cluster.endpoint(2)).ok(&["put", "k", "lost"])));
         cluster.stop(2);
         (0..2).for_each(|index| roll_back(&mut cluster, index));
         start(&mut cluster, &[(0, &peer), (1, &peer)]);
-        ask(&programs, &cluster.endpoint(0), &["put", "k", "kept"]);
+        programs.go_etcdctl(&cluster.endpoint(0)).ok(&["put", "k", "kept"]);
 
         cluster.spawn_with_flags(2, &etcd, &[]);
         assert_outvoted(&mut cluster, 2, "the committed Raft logs conflict");
         cluster.run(2, &etcd, &["--auto-rejoin"]);
         cluster.server(2).wait_for("rejoined as a voter");
         assert!(cluster.data(2).join("member/replaced-1/snap/db").exists());
-        assert_eq!(ask(&programs, &cluster.endpoint(2), &["get", "k"]), "k\nkept\n");
+        assert_eq!(programs.go_etcdctl(&cluster.endpoint(2)).ok(&["get", "k"]), "k\nkept\n");
     }
 }
 
@@ -111,7 +111,7 @@ fn members_restored_from_different_snapshots_serve_only_as_a_quorum() {
     cluster.run(2, &etcd, &[]);
     cluster.server(1).wait_for(READY);
     assert_outvoted(&mut cluster, 0, "the history digests");
-    assert_eq!(ask(&programs, &cluster.endpoint(1), &["role", "list"]), "reader\n");
+    assert_eq!(programs.go_etcdctl(&cluster.endpoint(1)).ok(&["role", "list"]), "reader\n");
 
     cluster.spawn_with_flags(0, &etcd, &["--auto-rejoin"]);
     assert_outvoted(&mut cluster, 0, "the history digests");
@@ -156,12 +156,12 @@ fn a_newer_copy_that_wins_an_election_replaces_no_write_of_a_restored_quorum() {
         (0..2).for_each(|index| copy(&programs, &cluster, index));
         start(&mut cluster, &[(0, &etcd), (1, &etcd)]);
         cluster.run(2, newer, flags);
-        (0..20).for_each(|_| drop(ask(&programs, &cluster.endpoint(2), &["put", "k", "undone"])));
+        (0..20).for_each(|_| drop(programs.go_etcdctl(&cluster.endpoint(2)).ok(&["put", "k", "undone"])));
         cluster.stop(2);
         let _absent_after_go = fs::remove_file(cluster.data(2).join("member/history"));
         (0..2).for_each(|index| roll_back(&mut cluster, index));
         start(&mut cluster, &[(0, &etcd), (1, &etcd)]);
-        ask(&programs, &cluster.endpoint(0), &["put", "k", "kept"]);
+        programs.go_etcdctl(&cluster.endpoint(0)).ok(&["put", "k", "kept"]);
         (0..2).for_each(|index| cluster.stop(index));
 
         cluster.spawn_with_flags(2, newer, flags);
@@ -169,7 +169,7 @@ fn a_newer_copy_that_wins_an_election_replaces_no_write_of_a_restored_quorum() {
         cluster.server(0).wait_for("a peer has another history");
         start(&mut cluster, &[(1, &etcd)]);
         cluster.server(0).wait_for(READY);
-        assert_eq!(ask(&programs, &cluster.endpoint(0), &["get", "k"]), "k\nkept\n");
+        assert_eq!(programs.go_etcdctl(&cluster.endpoint(0)).ok(&["get", "k"]), "k\nkept\n");
     }
 }
 
@@ -179,12 +179,12 @@ fn a_member_without_auth_is_found_by_preflight_and_stops_serving() {
     let (go, etcd, scratch) = (programs.path("etcd-3.7"), ours("etcd"), Scratch::new("auth-differs"));
     let mut cluster =
         Cluster::start("auth-differs", &[&*etcd; 3], &[&FLAGS[..], &["--bcrypt-cost=4"]].concat());
-    ask(&programs, &cluster.endpoint(0), &["user", "add", "root:pw"]);
+    programs.go_etcdctl(&cluster.endpoint(0)).ok(&["user", "add", "root:pw"]);
     let early =
         snapshots(&programs, &cluster, &scratch, &[&["user", "grant-role", "root", "root"]]).remove(0);
     let late = scratch.path().join("late.db").display().to_string();
-    ask(&programs, &cluster.endpoint(0), &["auth", "enable"]);
-    ask(&programs, &cluster.endpoint(0), &["--user=root:pw", "snapshot", "save", &late]);
+    programs.go_etcdctl(&cluster.endpoint(0)).ok(&["auth", "enable"]);
+    programs.go_etcdctl(&cluster.endpoint(0)).ok(&["--user=root:pw", "snapshot", "save", &late]);
     (0..3).for_each(|index| restore(&programs, &mut cluster, index, if index == 2 { &early } else { &late }));
     start(&mut cluster, &[(0, &go), (1, &go), (2, &go)]);
     let preflight =
@@ -210,10 +210,10 @@ fn a_database_that_was_copied_in_from_another_history_is_found() {
     let etcd = ours("etcd");
     for files in [&["member/snap/db"][..], &["member/snap/db", "member/db.checksums"]] {
         let mut cluster = Cluster::start("copied-in", &[&*etcd; 3], &FLAGS);
-        ask(&programs, &cluster.endpoint(2), &["put", "k", "other"]);
+        programs.go_etcdctl(&cluster.endpoint(2)).ok(&["put", "k", "other"]);
         // Entries without a revision: the other database must be past the right put, and the right WAL past that.
         let pad = |cluster: &Cluster, count| {
-            (0..count).for_each(|_| drop(ask(&programs, &cluster.endpoint(2), &["alarm", "list"])))
+            (0..count).for_each(|_| drop(programs.go_etcdctl(&cluster.endpoint(2)).ok(&["alarm", "list"])))
         };
         pad(&cluster, 4);
         cluster.stop(2);
@@ -221,7 +221,7 @@ fn a_database_that_was_copied_in_from_another_history_is_found() {
         (0..2).for_each(|index| cluster.kill(index));
         (0..3).for_each(|index| fs::remove_dir_all(cluster.data(index)).unwrap());
         cluster.begin(&[(&etcd, &[][..]); 3]);
-        ask(&programs, &cluster.endpoint(2), &["put", "k", "right"]);
+        programs.go_etcdctl(&cluster.endpoint(2)).ok(&["put", "k", "right"]);
         pad(&cluster, 10);
         cluster.stop(2);
         for file in files {
@@ -244,7 +244,7 @@ fn a_leader_whose_only_follower_differs_is_suspended_until_a_quorum_agrees() {
     let saved = snapshots(&programs, &cluster, &scratch, &[&["put", "k", "1"], &["put", "k", "2"]]);
     (0..3).for_each(|index| restore(&programs, &mut cluster, index, &saved[usize::from(index < 2)]));
     start(&mut cluster, &[(0, &etcd), (1, &etcd)]);
-    ask(&programs, &cluster.endpoint(0), &["put", "k", "3"]);
+    programs.go_etcdctl(&cluster.endpoint(0)).ok(&["put", "k", "3"]);
     let leader = cluster.leader(&programs);
     cluster.spawn_with_flags(2, &go, &[]);
     cluster.server(leader).wait_for("a peer has another history");
@@ -252,11 +252,11 @@ fn a_leader_whose_only_follower_differs_is_suspended_until_a_quorum_agrees() {
     cluster.kill(1 - leader);
     cluster.spawn_with_flags(2, &go, &[]);
     cluster.server(leader).wait_for("stopped serving");
-    let read = programs.run("etcdctl-3.7", &["--endpoints", &cluster.endpoint(leader), "put", "k", "4"]);
+    let read = programs.go_etcdctl(&cluster.endpoint(leader)).run(&["put", "k", "4"]);
     assert!(read.stderr.contains("no quorum agrees"), "{read:?}");
     cluster.run(1 - leader, &etcd, &[]);
     cluster.server(leader).wait_for("serving again");
-    assert_eq!(ask(&programs, &cluster.endpoint(leader), &["get", "k"]), "k\n3\n");
+    assert_eq!(programs.go_etcdctl(&cluster.endpoint(leader)).ok(&["get", "k"]), "k\n3\n");
 }
 
 #[test]
@@ -266,7 +266,7 @@ fn a_learner_with_other_keys_says_so_and_is_not_promoted() {
     let mut cluster =
         Cluster::start("other-keys", &[&*go], &[&FLAGS[..], &["--corrupt-check-time=1h"]].concat());
     let voter = cluster.endpoint(0);
-    ask(&programs, &voter, &["put", "k", "original"]);
+    programs.go_etcdctl(&voter).ok(&["put", "k", "original"]);
     // Go etcd has no checksums, so the database now differs from the Raft log that the learner replays.
     cluster.stop(0);
     let path = cluster.data(0).join("member/snap/db");
@@ -278,20 +278,17 @@ fn a_learner_with_other_keys_says_so_and_is_not_promoted() {
     cluster.run(0, &etcd, &[]);
     cluster.add_slot("other-keys");
     let urls = format!("--peer-urls={}", cluster.peer_url(1));
-    ask(&programs, &voter, &["member", "add", "m2", "--learner", &urls]);
+    programs.go_etcdctl(&voter).ok(&["member", "add", "m2", "--learner", &urls]);
     cluster.run(1, &etcd, &[]);
     cluster.server(0).wait_for("a peer has another history");
     cluster.server(1).wait_for("stopped serving");
 
-    let run = |arguments: &[&str]| {
-        programs.run_command(Command::new(ours("etcdctl")).args(["--endpoints", &voter]).args(arguments))
-    };
+    let run = |arguments: &[&str]| programs.etcdctl(&voter).run(arguments);
     let promotion = run(&["member", "promote", "m2"]);
     assert!(promotion.stderr.contains("in sync with leader"), "{promotion:?}");
-    let status = ask(&programs, &cluster.endpoint(1), &["endpoint", "status"]);
+    let status = programs.go_etcdctl(&cluster.endpoint(1)).ok(&["endpoint", "status"]);
     assert!(status.contains("no quorum agrees"), "{status}");
-    let mut replace = Command::new(ours("etcdctl"));
-    replace.args(["--endpoints", &voter, "member", "replace", "m2", &urls]);
+    let replace = programs.etcdctl(&voter).command(&["member", "replace", "m2", &urls]);
     let scratch = Scratch::new("other-keys-replace");
     interop::Server::spawn(replace, scratch.path()).wait_for("has other data than the voters");
     run(&["put", "k", "v"]).expect_success();
@@ -302,12 +299,12 @@ fn members_that_are_rolled_back_in_turn_lift_their_fences() {
     let Some(programs) = Programs::find(&PROGRAMS) else { return };
     let etcd = ours("etcd");
     let mut cluster = Cluster::start("in-turn", &[&*etcd; 3], &FLAGS);
-    ask(&programs, &cluster.endpoint(0), &["put", "k", "good"]);
+    programs.go_etcdctl(&cluster.endpoint(0)).ok(&["put", "k", "good"]);
     (0..3).for_each(|index| cluster.stop(index));
     (0..3).for_each(|index| copy(&programs, &cluster, index));
     start(&mut cluster, &[(0, &etcd), (1, &etcd), (2, &etcd)]);
     for index in 0..3 {
-        ask(&programs, &cluster.endpoint(index), &["put", "k", "mistake"]);
+        programs.go_etcdctl(&cluster.endpoint(index)).ok(&["put", "k", "mistake"]);
     }
     let leader = cluster.leader(&programs);
     let (first, second) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -320,7 +317,7 @@ fn members_that_are_rolled_back_in_turn_lift_their_fences() {
     cluster.spawn_with_flags(leader, &etcd, &[]);
     cluster.run(first, &etcd, &["--auto-rejoin"]);
     assert!(cluster.server(first).log().contains("lifted the fence"));
-    assert_eq!(ask(&programs, &cluster.endpoint(first), &["get", "k"]), "k\ngood\n");
+    assert_eq!(programs.go_etcdctl(&cluster.endpoint(first)).ok(&["get", "k"]), "k\ngood\n");
 }
 
 #[test]
@@ -330,7 +327,7 @@ fn a_restart_needs_no_hash_and_a_spell_under_go_raises_no_alarm() {
     let mut cluster = Cluster::start("spell", &[&*etcd; 3], &FLAGS);
     for (program, adopts) in [(&etcd, false), (&go, false), (&etcd, true), (&etcd, false)] {
         cluster.stop(2);
-        ask(&programs, &cluster.endpoint(0), &["put", "k", "v"]);
+        programs.go_etcdctl(&cluster.endpoint(0)).ok(&["put", "k", "v"]);
         cluster.run(2, program, &[]);
         assert_eq!(cluster.server(2).log().contains("adopted its history digest"), adopts);
         check_hashes(&programs, &cluster);
@@ -353,7 +350,7 @@ fn a_go_member_that_is_compacting_an_empty_store_raises_no_alarm() {
         .into_iter()
         .chain([&["del", "k"][..], &["compaction", "10", "--physical"]])
     {
-        ask(&programs, &endpoint, command);
+        programs.go_etcdctl(&endpoint).ok(command);
     }
     cluster.stop(2);
     cluster.run(2, &etcd, &[]);
@@ -369,15 +366,14 @@ fn a_member_that_missed_auth_enable_is_not_ready_before_it_has_that() {
     let mut cluster = Cluster::start("missed-auth", &[&*etcd; 3], &flags);
     cluster.stop(2);
     let value = "x".repeat(100_000);
-    (0..30).for_each(|_| drop(ask(&programs, &cluster.endpoint(0), &["put", "k", &value])));
+    (0..30).for_each(|_| drop(programs.go_etcdctl(&cluster.endpoint(0)).ok(&["put", "k", &value])));
     for command in [&["user", "add", "root:pw"][..], &["auth", "enable"]] {
-        ask(&programs, &cluster.endpoint(0), command);
+        programs.go_etcdctl(&cluster.endpoint(0)).ok(command);
     }
     cluster.run(2, &etcd, &[]);
     let log = cluster.server(2).log();
     assert!(log.find("applied snapshot").is_some_and(|applied| Some(applied) < log.find(READY)), "{log}");
-    let read =
-        programs.run("etcdctl-3.7", &["--endpoints", &cluster.endpoint(2), "get", "k", "--consistency=s"]);
+    let read = programs.go_etcdctl(&cluster.endpoint(2)).run(&["get", "k", "--consistency=s"]);
     assert!(read.stderr.contains("user name is empty"), "{read:?}");
 }
 
@@ -415,7 +411,7 @@ fn a_repair_takes_no_snapshot_from_a_peer_of_another_history() {
     cluster.server(0).wait_for("a peer has another history");
     start(&mut cluster, &[(2, &etcd)]);
     cluster.server(1).wait_for(READY);
-    assert_eq!(ask(&programs, &cluster.endpoint(1), &["get", "k"]), "k\nright\n");
+    assert_eq!(programs.go_etcdctl(&cluster.endpoint(1)).ok(&["get", "k"]), "k\nright\n");
     assert_outvoted(&mut cluster, 0, "the history digests");
 }
 
@@ -425,11 +421,9 @@ fn a_go_leader_with_other_keys_loses_its_leadership() {
     let (go, etcd) = (programs.path("etcd-3.7"), ours("etcd"));
     let mut cluster = restored_with_one_stranger(&programs, "go-stranger", &FLAGS);
     start(&mut cluster, &[(0, &go), (1, &go)]);
-    ask(
-        &programs,
-        &[0, 1].map(|index| cluster.endpoint(index)).join(","),
-        &["move-leader", &crate::clusters::id_of(&programs, &cluster.endpoint(0), cluster.name(0))],
-    );
+    programs
+        .go_etcdctl(&[0, 1].map(|index| cluster.endpoint(index)).join(","))
+        .ok(&["move-leader", &crate::clusters::id_of(&programs, &cluster.endpoint(0), cluster.name(0))]);
     start(&mut cluster, &[(2, &etcd)]);
     cluster.server(2).wait_for("a peer has another history");
     cluster.server(2).wait_for("became leader");
@@ -444,7 +438,7 @@ fn two_wiped_members_do_not_outvote_the_one_with_the_data() {
         &[&*etcd; 3],
         &[&FLAGS[..], &["--initial-cluster-state=new"]].concat(),
     );
-    ask(&programs, &cluster.endpoint(0), &["put", "k", "kept"]);
+    programs.go_etcdctl(&cluster.endpoint(0)).ok(&["put", "k", "kept"]);
     cluster.stop(0);
     (1..3).for_each(|index| cluster.kill(index));
     (1..3).for_each(|index| fs::remove_dir_all(cluster.data(index)).unwrap());

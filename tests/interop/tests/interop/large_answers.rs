@@ -2,7 +2,6 @@
 
 use interop::{MemberSlot, Programs, Server, ours};
 use rustix::process::Signal;
-use std::process::Command;
 
 #[test]
 fn large_answer_reaches_a_new_client_over_one_connection() {
@@ -24,10 +23,8 @@ fn a_watch_from_the_compacted_revision_gets_a_large_deletion() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7"]) else { return };
     let slot = MemberSlot::new("large-deletion");
     let _server = slot.start(&ours("etcd"), &[]);
-    let endpoint = format!("--endpoints={}", slot.endpoint());
-    let ask = |words: &[&str], input: &str| {
-        programs.run_with_input("etcdctl-3.7", &[&[&*endpoint], words].concat(), input).expect_success()
-    };
+    let etcdctl = programs.go_etcdctl(&slot.endpoint());
+    let ask = |words: &[&str], input: &str| etcdctl.run_with_input(words, input).expect_success();
     // Revisions 2 to 6. The keys alone are more than a watch keeps in memory.
     for number in 0..5 {
         ask(&["txn"], &format!("\nput k{number}{} v\n\n\n", "x".repeat(1_000_000)));
@@ -35,9 +32,7 @@ fn a_watch_from_the_compacted_revision_gets_a_large_deletion() {
     ask(&["del", "--prefix", "k"], "");
     ask(&["put", "k", "the end"], "");
     ask(&["compaction", "--physical", "7"], "");
-    let mut command = Command::new(programs.path("etcdctl-3.7"));
-    command.args([&endpoint, "watch", "--prefix", "k", "--rev=7"]);
-    let mut watch = Server::spawn(command, slot.path());
+    let mut watch = Server::spawn(etcdctl.command(&["watch", "--prefix", "k", "--rev=7"]), slot.path());
     watch.wait_for("the end");
     assert_eq!(watch.end_with(Signal::KILL).1.matches("DELETE\n").count(), 5);
 }
@@ -54,10 +49,9 @@ fn assert_deletion_copies_no_keys(key_len: usize, command: &[&str]) {
     let slot = MemberSlot::new("deletion-memory");
     let flags = ["--max-txn-ops=2000", "--snapshot-count=1", "--snapshot-catchup-entries=1"];
     let server = slot.start(&ours("etcd"), &flags);
-    let endpoint = format!("--endpoints={}", slot.endpoint());
+    let etcdctl = programs.etcdctl(&slot.endpoint());
     let ask = |words: &[&str], input: &str| {
-        let common = [&*endpoint, "--command-timeout=60s"];
-        programs.run_with_input("etcdctl", &[&common, words].concat(), input).expect_success()
+        etcdctl.run_with_input(&[&["--command-timeout=60s"], words].concat(), input).expect_success()
     };
     let granted = ask(&["lease", "grant", "600"], "");
     let lease = granted.split(' ').nth(1).expect("the ID is the second word");

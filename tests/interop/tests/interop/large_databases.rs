@@ -1,7 +1,6 @@
 //! The index file, the Raft log for absent members, and snapshots between oxetcd members, with real processes and Go etcd.
 
 use crate::peer_bytes::noise;
-use crate::top::ctl;
 use interop::{Cluster, Programs, metric_sum, ours, wait_until_within};
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
@@ -12,15 +11,17 @@ const LIMIT: Duration = Duration::from_secs(90);
 
 fn fill(programs: &Programs, endpoint: &str, megabytes: u64) {
     for number in 0..megabytes {
-        let put = ["--endpoints", endpoint, "put", &format!("large-{number:03}")];
-        programs.run_with_input("etcdctl", &put, &noise(number, MB)).expect_success();
+        programs
+            .etcdctl(endpoint)
+            .run_with_input(&["put", &format!("large-{number:03}")], &noise(number, MB))
+            .expect_success();
     }
 }
 
 /// Without the endpoint.
 fn hash(programs: &Programs, endpoint: &str) -> String {
-    ctl(programs, endpoint, &["get", "none"]).expect_success();
-    ctl(programs, endpoint, &["endpoint", "hashkv"]).expect_success().replace(endpoint, "")
+    programs.etcdctl(endpoint).ok(&["get", "none"]);
+    programs.etcdctl(endpoint).ok(&["endpoint", "hashkv"]).replace(endpoint, "")
 }
 
 /// The number in the last field `name` of a server log.
@@ -52,9 +53,10 @@ fn a_restart_uses_the_index_file_unless_go_etcd_has_written_the_database() {
     cluster.stop(0);
     cluster.run(0, &programs.path("etcd-3.7"), &[]);
     assert_eq!(hash(&programs, &endpoint), before);
-    ctl(&programs, &endpoint, &["del", "large-007"]).expect_success();
-    ctl(&programs, &endpoint, &["compact", "--physical", "72"]).expect_success();
-    ctl(&programs, &endpoint, &["put", "by", "go"]).expect_success();
+    let etcdctl = programs.etcdctl(&endpoint);
+    etcdctl.ok(&["del", "large-007"]);
+    etcdctl.ok(&["compact", "--physical", "72"]);
+    etcdctl.ok(&["put", "by", "go"]);
     let after = hash(&programs, &endpoint);
     cluster.stop(0);
     cluster.run(0, &ours("etcd"), &[]);
@@ -87,7 +89,7 @@ fn corruption_that_the_restart_has_skipped_is_repaired_when_it_is_read() {
     cluster.run(2, &ours("etcd"), &[]);
     cluster.server(2).wait_for("opened the backend from its index file");
     wait_until_within(LIMIT, "the member has the value", || {
-        let read = ctl(&programs, &cluster.endpoint(2), &["get", "large-030", "--print-value-only"]);
+        let read = programs.etcdctl(&cluster.endpoint(2)).run(&["get", "large-030", "--print-value-only"]);
         assert!(!read.status.success() || read.stdout.trim_end() == value, "a wrong value");
         read.status.success()
     });
@@ -107,7 +109,7 @@ fn a_go_follower_that_was_away_catches_up_from_the_log() {
     cluster.stop(2);
     for number in 0..60 {
         wait_until_within(LIMIT, "a put succeeds", || {
-            ctl(&programs, &cluster.endpoint(0), &["put", &number.to_string(), "v"]).status.success()
+            programs.etcdctl(&cluster.endpoint(0)).run(&["put", &number.to_string(), "v"]).status.success()
         });
     }
     let leader = cluster.leader(&programs);
@@ -127,13 +129,13 @@ fn a_snapshot_resumes_after_its_receiver_was_killed_and_go_etcd_opens_it() {
     let (leader, learner) = (cluster.endpoint(0), cluster.add_slot("resume"));
     fill(&programs, &leader, 40);
     let urls = format!("--peer-urls={}", cluster.peer_url(learner));
-    ctl(&programs, &leader, &["member", "add", "m2", "--learner", &urls]).expect_success();
+    programs.etcdctl(&leader).ok(&["member", "add", "m2", "--learner", &urls]);
     cluster.spawn_with_flags(learner, &ours("etcd"), &[]);
     let digests = cluster.data(learner).join("member/snap/db.tmp.partial.chunks");
     let chunks = || std::fs::read(&digests).unwrap_or_default().chunks(8).filter(|it| *it != [0; 8]).count();
     wait_until_within(LIMIT, "the transfer is in progress", || chunks() > 15);
     cluster.kill(learner);
-    ctl(&programs, &leader, &["put", "meanwhile", "v"]).expect_success();
+    programs.etcdctl(&leader).ok(&["put", "meanwhile", "v"]);
 
     cluster.run(learner, &ours("etcd"), &[]);
     cluster.server(0).wait_for("resumed-bytes");
@@ -143,8 +145,7 @@ fn a_snapshot_resumes_after_its_receiver_was_killed_and_go_etcd_opens_it() {
     cluster.stop(learner);
     cluster.run(learner, &programs.path("etcd-3.7"), &[]);
     let get = ["get", "--prefix", "", "--consistency=s"];
-    let [copy, original] =
-        [cluster.endpoint(learner), leader].map(|it| ctl(&programs, &it, &get).expect_success());
+    let [copy, original] = [cluster.endpoint(learner), leader].map(|it| programs.etcdctl(&it).ok(&get));
     assert!(copy == original && copy.len() > 40 * MB);
 }
 
@@ -156,8 +157,7 @@ fn a_repair_whose_transfer_is_slow_causes_no_election() {
     fill(&programs, &cluster.endpoint(0), 12);
     let leader = cluster.leader(&programs);
     let (endpoint, follower) = (cluster.endpoint(leader), (leader + 1) % 3);
-    let term =
-        || logged(&ctl(&programs, &endpoint, &["get", "none", "-w", "json"]).expect_success(), "raft_term");
+    let term = || logged(&programs.etcdctl(&endpoint).ok(&["get", "none", "-w", "json"]), "raft_term");
     let before = term();
     cluster.stop(follower);
     std::fs::remove_file(cluster.data(follower).join("member/snap/db")).unwrap();

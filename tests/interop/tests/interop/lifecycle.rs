@@ -29,8 +29,8 @@ fn the_peer_port_answers_over_tls() {
     let version = Command::new("curl").args(["--silent", "--insecure", &format!("{peer}/version")]).output();
     let version = String::from_utf8(version.expect("curl is installed").stdout).expect("an answer is text");
     assert!(version.starts_with("{\"etcdserver\":\"3.7.5\""), "{version}");
-    let endpoint = format!("--endpoints={}", slot.endpoint());
-    assert_eq!(programs.run("etcdctl-3.7", &[&endpoint, "put", "foo", "bar"]).expect_success(), "OK\n");
+    let etcdctl = programs.go_etcdctl(&slot.endpoint());
+    assert_eq!(etcdctl.ok(&["put", "foo", "bar"]), "OK\n");
     let (_, log) = server.end_with(Signal::TERM);
     assert!(log.contains("feature gate has no effect yet"), "the feature gate is named:\n{log}");
 }
@@ -53,8 +53,8 @@ fn a_configuration_file_starts_the_same_member_here_and_there() {
         let mut command = Command::new(program);
         command.arg("--config-file").arg(&file);
         let server = interop::Server::start(command, slot.path());
-        let endpoint = format!("--endpoints={client}");
-        let listed = programs.run("etcdctl-3.7", &[&endpoint, "member", "list"]).expect_success();
+        let etcdctl = programs.go_etcdctl(&client);
+        let listed = etcdctl.ok(&["member", "list"]);
         server.stop();
         listed
     });
@@ -142,8 +142,8 @@ fn a_removed_member_exits_as_a_success_for_systemd() {
     let path = slot.path().join("notify");
     let manager = UnixDatagram::bind(&path).unwrap();
     manager.set_nonblocking(true).unwrap();
-    let endpoint = format!("--endpoints={}", cluster.endpoint(0));
-    let ctl = |args: &[&str]| programs.run("etcdctl-3.7", &[&[endpoint.as_str()], args].concat());
+    let etcdctl = programs.go_etcdctl(&cluster.endpoint(0));
+    let ctl = |args: &[&str]| etcdctl.run(args);
     let list = ctl(&["member", "list"]).expect_success();
     let remove = |name: &str| {
         let line = list.lines().find(|line| line.split(", ").nth(2) == Some(name)).unwrap();

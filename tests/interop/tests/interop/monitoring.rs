@@ -269,9 +269,9 @@ fn the_queries_of_dashboards_and_alerts_find_their_series() {
     let [metrics, monitoring] = [MemberSlot::new("port").endpoint(), MemberSlot::new("port").endpoint()];
     let urls = format!("--listen-metrics-urls=http://{metrics},http://{monitoring}");
     let server = slot.start(&ours("etcd"), &["--metrics=extensive", &urls]);
-    let endpoint = format!("--endpoints={}", slot.endpoint());
+    let etcdctl = programs.etcdctl(&slot.endpoint());
     for number in 0..100 {
-        programs.run("etcdctl", &[&endpoint, "put", "key", &number.to_string()]).expect_success();
+        etcdctl.ok(&["put", "key", &number.to_string()]);
     }
     let page = get(&metrics, "/metrics").body;
     let value = |name: &str, labels: &[&str]| {
@@ -348,9 +348,8 @@ fn http_has_ports_of_its_own_if_it_is_given_some() {
         let _ = refused.read_to_end(&mut answer);
         let is_http = answer.starts_with(b"HTTP/1");
         let put = |endpoint: &str| {
-            let endpoint = format!("--endpoints={endpoint}");
-            let arguments = [&endpoint, "--dial-timeout=1s", "--command-timeout=2s", "put", "a", "b"];
-            programs.run("etcdctl-3.7", &arguments).status.success()
+            let etcdctl = programs.go_etcdctl(endpoint);
+            etcdctl.run(&["--dial-timeout=1s", "--command-timeout=2s", "put", "a", "b"]).status.success()
         };
         let outcome = (health, is_http, put(&slot.endpoint()), put(&http));
         server.stop();

@@ -69,9 +69,7 @@ pub(crate) fn run(programs: &Programs, server: &Path, network: u8) -> Record {
 
 impl Story<'_> {
     fn etcdctl(&self, member: usize, words: &str) -> Command {
-        let mut command = Command::new(self.programs.path("etcdctl-3.7"));
-        command.arg(format!("--endpoints={}", self.cluster.endpoint(member))).args(words.split(' '));
-        command
+        self.programs.go_etcdctl(&self.cluster.endpoint(member)).command(&Vec::from_iter(words.split(' ')))
     }
 
     /// Repeats a command until it succeeds: there may be no leader yet.

@@ -1,6 +1,5 @@
 //! Snapshots in `etcd_network_peer_*_bytes_total`, by the same steps on oxetcd and on Go etcd.
 
-use crate::top::ctl;
 use interop::{Cluster, Programs, metric_sum, ours, wait_until};
 
 const VALUE_BYTES: usize = 1_000_000;
@@ -18,13 +17,15 @@ fn a_snapshot_counts_in_the_peer_bytes_as_in_go() {
         let flags = ["--snapshot-count=5", "--snapshot-catchup-entries=1"];
         let mut cluster = Cluster::start("peer-bytes", &[&program], &flags);
         let (leader, learner) = (cluster.endpoint(0), cluster.add_slot("peer-bytes"));
-        let put = ["--endpoints", &leader, "put", "large"];
-        programs.run_with_input("etcdctl", &put, &noise(1, VALUE_BYTES * 14 / 10)).expect_success();
+        programs
+            .etcdctl(&leader)
+            .run_with_input(&["put", "large"], &noise(1, VALUE_BYTES * 14 / 10))
+            .expect_success();
         for _ in 0..15 {
-            ctl(&programs, &leader, &["put", "small", "v"]).expect_success();
+            programs.etcdctl(&leader).ok(&["put", "small", "v"]);
         }
         let urls = format!("--peer-urls={}", cluster.peer_url(learner));
-        ctl(&programs, &leader, &["member", "add", "m2", "--learner", &urls]).expect_success();
+        programs.etcdctl(&leader).ok(&["member", "add", "m2", "--learner", &urls]);
         cluster.run(learner, &program, &[]);
         wait_until(&format!("{program:?} has sent a snapshot"), || {
             metric_sum(&leader, "etcd_network_snapshot_send_success") > 0.0

@@ -69,7 +69,7 @@ fn a_request_has_a_warning_exactly_if_the_migration_makes_it_fail() {
         let without_auth = preflight(&["--endpoints", &endpoint]);
         assert!(!without_auth.contains("loses read permission"), "{without_auth}");
         for words in [&["user", "add", "root:secret"][..], &["auth", "enable"]] {
-            crate::clusters::ask(&programs, &endpoint, words);
+            programs.go_etcdctl(&endpoint).ok(words);
         }
         let live = preflight(&["--endpoints", &endpoint, "--user=root:secret", "-w", "json"]);
         let live = live.parse::<serde_json::Value>().unwrap()["warnings"].to_string();

@@ -1,6 +1,5 @@
 //! The queries of the Grafana dashboard and of the alert rules, on a real Prometheus that scrapes three members.
 
-use crate::clusters::ask;
 use interop::{Cluster, MemberSlot, Programs, Server, ours};
 use serde_json::{Value, json};
 use std::process::Command;
@@ -89,7 +88,7 @@ fn every_query_of_the_dashboard_and_every_metric_of_the_alerts_has_data() {
     let deadline = Instant::now() + Duration::from_secs(90);
     while !pending.is_empty() {
         assert!(Instant::now() < deadline, "no data for {pending:#?}");
-        ask(&programs, &cluster.endpoint(0), &["put", "k", "v"]);
+        programs.go_etcdctl(&cluster.endpoint(0)).ok(&["put", "k", "v"]);
         pending.retain(|query| {
             let query =
                 query.replace("$job", "etcd").replace("$namespace", ".*").replace("$__rate_interval", "1m");

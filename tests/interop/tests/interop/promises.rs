@@ -40,9 +40,7 @@ fn assert_serves(programs: &Programs, slot: &MemberSlot, directory: &str, record
         let server = slot.start(&programs.path("etcd"), &["--data-dir", directory]);
         assert_eq!(dump(programs, &slot.endpoint()), expected);
         if is_restart {
-            programs
-                .run("etcdctl", &["--endpoints", &slot.endpoint(), "--user=root:secret", "put", "k", "v"])
-                .expect_success();
+            programs.etcdctl(&slot.endpoint()).ok(&["--user=root:secret", "put", "k", "v"]);
         }
         server.stop();
     }
@@ -160,9 +158,7 @@ fn promise_a_released_standby_resumes_and_is_promoted() {
     let flags = ["--data-dir=standby", "--standby-url", &url, "--standby-identity=identity"];
     let (server, endpoint) = (slot.start(&programs.path("etcd"), &flags), slot.endpoint());
     crate::backup::fixture::followed(&endpoint, 70);
-    let promote =
-        ["--endpoints", &endpoint, "--user=root:secret", "standby", "promote", "--final-revision=70"];
-    programs.run("etcdctl", &promote).expect_success();
+    programs.etcdctl(&endpoint).ok(&["--user=root:secret", "standby", "promote", "--final-revision=70"]);
     server.stop();
     assert_serves(&programs, &slot, "standby", &fixture(WITH_STANDBY, "encrypted.txt"));
 }

@@ -128,17 +128,17 @@ fn haproxy_forwards_grpc_and_http() {
         let report = site.probe(&programs, "alpn", front);
         expect_grpc_and_health(&report);
         assert_eq!(report.matches("created=true event=true").count(), 5, "{report}");
-        let put = [
-            "--endpoints",
-            &format!("https://{front}"),
-            "--cacert",
-            ca,
-            "--command-timeout=60s",
-            "put",
-            "a",
-            "b",
-        ];
-        assert_eq!(programs.run("etcdctl-3.7", &put).expect_success(), "OK\n");
+        assert_eq!(
+            programs.go_etcdctl(&format!("https://{front}")).ok(&[
+                "--cacert",
+                ca,
+                "--command-timeout=60s",
+                "put",
+                "a",
+                "b"
+            ]),
+            "OK\n"
+        );
     }
 }
 
@@ -178,6 +178,6 @@ fn leftover_tls_flags_do_not_prevent_a_start_without_tls() {
     for program in ["etcd-3.7", "etcd"] {
         let slot = MemberSlot::new("protocols-leftovers");
         let _member = slot.start(&programs.path(program), &flags);
-        programs.run("etcdctl-3.7", &["--endpoints", &slot.endpoint(), "get", "a"]).expect_success();
+        programs.go_etcdctl(&slot.endpoint()).ok(&["get", "a"]);
     }
 }

@@ -28,12 +28,6 @@ fn start_grpc_proxy(programs: &Programs, program: &str, member: &MemberSlot, doo
     server
 }
 
-fn ctl(programs: &Programs, slot: &MemberSlot, line: &str) -> String {
-    let endpoint = slot.endpoint();
-    let arguments: Vec<&str> = ["--endpoints", &endpoint].into_iter().chain(line.split(' ')).collect();
-    programs.run("etcdctl-3.7", &arguments).expect_success()
-}
-
 /// Runs `command` as PID 1, sends it `signal` after `wait`, and expects the exit code `expected`.
 fn check_exits<T>(
     command: &Command,
@@ -103,7 +97,7 @@ fn the_grpc_proxy_has_the_process_and_rpc_series_of_go() {
         let door = MemberSlot::new("proxy-metrics");
         let _proxy = start_grpc_proxy(&programs, program, &member, &door);
         for line in ["put k v", "put k w", "get k", "member list"] {
-            ctl(&programs, &door, line);
+            programs.go_etcdctl(&door.endpoint()).ok_line(line);
         }
         get(&door.endpoint(), "/proxy/metrics").body
     });
@@ -126,27 +120,29 @@ fn the_cache_has_no_trace_of_a_lease_that_has_ended() {
     let (member, door) = (MemberSlot::new("proxy-lease-member"), MemberSlot::new("proxy-lease"));
     let _member = member.start(&programs.path("etcd"), FAST);
     let _proxy = start_grpc_proxy(&programs, "etcd", &member, &door);
-    ctl(&programs, &door, "put a lasting");
+    programs.go_etcdctl(&door.endpoint()).ok_line("put a lasting");
     let reads = ["b", "a z", "a z --keys-only", "a z --count-only", "a z --limit=1", "a z --max-mod-rev=2"];
-    let read_all =
-        |slot| reads.map(|read| ctl(&programs, slot, &format!("get {read} --consistency=s -w=fields")));
+    let read_all = |slot: &MemberSlot| {
+        reads.map(|read| {
+            programs.go_etcdctl(&slot.endpoint()).ok_line(&format!("get {read} --consistency=s -w=fields"))
+        })
+    };
     for (ttl, is_revoked) in [(600, true), (3, false)] {
-        let granted = ctl(&programs, &member, &format!("lease grant {ttl}"));
+        let granted = programs.go_etcdctl(&member.endpoint()).ok_line(&format!("lease grant {ttl}"));
         let lease = granted.split(' ').nth(1).unwrap();
-        let mut keep_alive = Command::new(programs.path("etcdctl-3.7"));
-        keep_alive.args(["--endpoints", &member.endpoint(), "lease", "keep-alive", lease]);
+        let keep_alive = programs.go_etcdctl(&member.endpoint()).command(&["lease", "keep-alive", lease]);
         let keep_alive = Server::spawn(keep_alive, member.path());
-        ctl(&programs, &door, &format!("put b leased --lease={lease}"));
+        programs.go_etcdctl(&door.endpoint()).ok_line(&format!("put b leased --lease={lease}"));
         assert!(read_all(&door)[0].contains("leased"));
         keep_alive.kill();
         if is_revoked {
-            ctl(&programs, &member, &format!("lease revoke {lease}"));
+            programs.go_etcdctl(&member.endpoint()).ok_line(&format!("lease revoke {lease}"));
         }
-        wait_until("the lease ends", || ctl(&programs, &member, "get b").is_empty());
+        wait_until("the lease ends", || programs.go_etcdctl(&member.endpoint()).ok_line("get b").is_empty());
         assert_eq!(read_all(&door), read_all(&member), "TTL {ttl}");
     }
     // Keys without a lease are still cached.
-    ctl(&programs, &door, "get a --consistency=s");
-    ctl(&programs, &member, "put a bypassed");
-    assert_eq!(ctl(&programs, &door, "get a --consistency=s"), "a\nlasting\n");
+    programs.go_etcdctl(&door.endpoint()).ok_line("get a --consistency=s");
+    programs.go_etcdctl(&member.endpoint()).ok_line("put a bypassed");
+    assert_eq!(programs.go_etcdctl(&door.endpoint()).ok_line("get a --consistency=s"), "a\nlasting\n");
 }

@@ -109,14 +109,10 @@ fn a_full_disk_is_refused_and_a_disk_that_fills_up_stops_the_member_without_loss
     assert!(mounted("80m"));
     let _unmount = Unmount(&mount);
     let mut server = Server::start(slot.command_on(&ours("etcd"), &data, &[]), slot.path());
-    let endpoint = format!("--endpoints={}", slot.endpoint());
+    let etcdctl = programs.go_etcdctl(&slot.endpoint());
     let value = "v".repeat(1 << 20);
     let mut acknowledged = 0;
-    while programs
-        .run_with_input("etcdctl-3.7", &[&endpoint, "put", &format!("k{acknowledged}")], &value)
-        .code()
-        == 0
-    {
+    while etcdctl.run_with_input(&["put", &format!("k{acknowledged}")], &value).code() == 0 {
         acknowledged += 1;
         assert!(acknowledged < 200, "the disk never fills up");
     }
@@ -128,7 +124,7 @@ fn a_full_disk_is_refused_and_a_disk_that_fills_up_stops_the_member_without_loss
     let remount = ["-o", "remount,size=400m"];
     assert!(Command::new("mount").args(remount).arg(&mount).status().is_ok_and(|status| status.success()));
     let server = Server::start(slot.command_on(&ours("etcd"), &data, &[]), slot.path());
-    let outcome = programs.run("etcdctl-3.7", &[&endpoint, "get", "k", "--prefix", "--keys-only"]);
+    let outcome = etcdctl.run(&["get", "k", "--prefix", "--keys-only"]);
     let keys = outcome.expect_success();
     for number in 0..acknowledged {
         assert!(keys.lines().any(|line| line == format!("k{number}")), "k{number} is lost");
@@ -151,9 +147,7 @@ fn a_damaged_file_is_refused_with_its_name() {
     let slot = MemberSlot::new("damage");
     // Restored, so that its WAL cannot repair it.
     let (server, backup) = (slot.start(&ours("etcd"), &[]), slot.path().join("backup").display().to_string());
-    programs
-        .run("etcdctl-3.7", &["--endpoints", &slot.endpoint(), "snapshot", "save", &backup])
-        .expect_success();
+    programs.go_etcdctl(&slot.endpoint()).ok(&["snapshot", "save", &backup]);
     server.stop();
     std::fs::remove_dir_all(slot.data()).expect("it exists");
     programs

@@ -1,6 +1,6 @@
 //! A member whose WAL is lost: where it cannot keep its ID, it returns by `member replace` or `--auto-rejoin`.
 
-use crate::clusters::{ask, check_hashes};
+use crate::clusters::check_hashes;
 use interop::{Cluster, Programs, Scratch, Server, ours};
 use std::fs;
 use std::process::Command;
@@ -31,13 +31,11 @@ fn member_replace_resumes_among_go_peers() {
     let (go, etcd, scratch) = (programs.path("etcd-3.7"), ours("etcd"), Scratch::new("replace"));
     let mut cluster = Cluster::start("replace", &[&go, &go, &etcd], &[LAX]);
     let endpoint = cluster.endpoint(0);
-    ask(&programs, &endpoint, &["put", "k", "v"]);
-    let before = ask(&programs, &endpoint, &["member", "list"]);
-    let replace = || {
-        let mut command = Command::new(ours("etcdctl"));
-        command.args(["--endpoints", &endpoint, "--dial-timeout=1s", "member", "replace", "m3", "-w=json"]);
-        command
-    };
+    let etcdctl = programs.go_etcdctl(&endpoint);
+    etcdctl.ok(&["put", "k", "v"]);
+    let before = etcdctl.ok(&["member", "list"]);
+    let replace =
+        || programs.etcdctl(&endpoint).command(&["--dial-timeout=1s", "member", "replace", "m3", "-w=json"]);
     let healthy = programs.run_command(&mut replace());
     assert!(healthy.code() == 1 && healthy.stderr.contains("is healthy"), "{healthy:?}");
 
@@ -50,7 +48,7 @@ fn member_replace_resumes_among_go_peers() {
     cluster.run(2, &etcd, &[]);
     let result = programs.run_command(&mut replace()).expect_success();
     assert!(result.starts_with("{\"header\"") && result.lines().count() == 1, "{result}");
-    assert_replaced(&before, &ask(&programs, &endpoint, &["member", "list"]), 1);
+    assert_replaced(&before, &etcdctl.ok(&["member", "list"]), 1);
 }
 
 #[test]
@@ -63,9 +61,9 @@ fn a_rollback_is_remembered_and_rejoining_needs_credentials() {
     programs.run_command(Command::new("cp").arg("-a").arg(cluster.data(2)).arg(&copy)).expect_success();
     cluster.run(2, &etcd, &[]);
     let endpoint = cluster.endpoint(2);
-    let before = ask(&programs, &endpoint, &["member", "list"]);
+    let before = programs.go_etcdctl(&endpoint).ok(&["member", "list"]);
     for command in [&["put", "k", "v"][..], &["user", "add", "root:s3cret"], &["auth", "enable"]] {
-        ask(&programs, &endpoint, command);
+        programs.go_etcdctl(&endpoint).ok(command);
     }
     cluster.stop(2);
     fs::remove_dir_all(cluster.data(2)).unwrap();
@@ -92,7 +90,7 @@ fn a_rollback_is_remembered_and_rejoining_needs_credentials() {
     assert!(cluster.data(2).join("member/replaced-1/snap/db").exists());
     assert_replaced(
         &before,
-        &ask(&programs, &cluster.endpoint(0), &["--user=root:s3cret", "member", "list"]),
+        &programs.go_etcdctl(&cluster.endpoint(0)).ok(&["--user=root:s3cret", "member", "list"]),
         1,
     );
 }
@@ -102,8 +100,8 @@ fn two_of_five_rejoin_at_once_with_unchanged_flags() {
     let Some(programs) = Programs::find(&PROGRAMS) else { return };
     let etcd = ours("etcd");
     let mut cluster = Cluster::start("rejoin", &[&*etcd; 5], &["--auto-rejoin", NEW]);
-    ask(&programs, &cluster.endpoint(0), &["put", "k", "v"]);
-    let before = ask(&programs, &cluster.endpoint(0), &["member", "list"]);
+    programs.go_etcdctl(&cluster.endpoint(0)).ok(&["put", "k", "v"]);
+    let before = programs.go_etcdctl(&cluster.endpoint(0)).ok(&["member", "list"]);
     for index in 2..5 {
         assert!(!cluster.server(index).log().contains("rejoining"));
         cluster.kill(index);
@@ -112,7 +110,7 @@ fn two_of_five_rejoin_at_once_with_unchanged_flags() {
     fs::remove_dir_all(cluster.data(4).join("member/wal")).unwrap();
     [4, 3, 2].into_iter().for_each(|index| cluster.spawn_with_flags(index, &etcd, &[]));
     (3..5).for_each(|index| cluster.server(index).wait_for(REJOINED));
-    assert_replaced(&before, &ask(&programs, &cluster.endpoint(0), &["member", "list"]), 2);
+    assert_replaced(&before, &programs.go_etcdctl(&cluster.endpoint(0)).ok(&["member", "list"]), 2);
     check_hashes(&programs, &cluster);
 }
 
@@ -122,7 +120,7 @@ fn a_cluster_can_be_restored_one_member_at_a_time() {
     let (etcd, scratch) = (ours("etcd"), Scratch::new("rolling-restore"));
     let mut cluster = Cluster::start("rolling-restore", &[&*etcd; 3], &[]);
     let backup = scratch.path().join("backup").display().to_string();
-    ask(&programs, &cluster.endpoint(0), &["snapshot", "save", &backup]);
+    programs.go_etcdctl(&cluster.endpoint(0)).ok(&["snapshot", "save", &backup]);
     let restore = |cluster: &mut Cluster, index| {
         cluster.kill(index);
         fs::remove_dir_all(cluster.data(index)).unwrap();

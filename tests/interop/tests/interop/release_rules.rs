@@ -1,6 +1,5 @@
 //! Requests on which the patch releases of Go etcd disagree, sent to both kinds of member of a mixed cluster.
 
-use crate::clusters::ask;
 use interop::{Cluster, Programs, ours, wait_for};
 use std::process::Command;
 
@@ -64,7 +63,9 @@ fn nested_put(key: &str) -> String {
 /// Asserts that `arguments` print the same on all members, once each has caught up.
 fn assert_agree(programs: &Programs, cluster: &Cluster, user: &[&str], arguments: &[&str]) -> String {
     let state = |index| {
-        let ask = |arguments: &[&str]| ask(programs, &cluster.endpoint(index), &[user, arguments].concat());
+        let ask = |arguments: &[&str]| {
+            programs.go_etcdctl(&cluster.endpoint(index)).ok(&[user, arguments].concat())
+        };
         ask(&["get", "any"]);
         let text = ask(arguments);
         text.lines().filter(|line| !line.contains("MemberID")).collect::<Vec<_>>().join("\n")
@@ -79,12 +80,13 @@ fn a_learner_that_go_members_have_forgotten_is_promoted_on_all_members() {
     with_each_release("release-promote", |programs, cluster| {
         let learner = cluster.add_slot("learner");
         let url = format!("--peer-urls={}", cluster.peer_url(learner));
-        let added = ask(programs, &cluster.endpoint(2), &["member", "add", "learner", "--learner", &url]);
+        let added =
+            programs.go_etcdctl(&cluster.endpoint(2)).ok(&["member", "add", "learner", "--learner", &url]);
         let id = added.split_whitespace().nth(1).unwrap();
         let initial = format!("--initial-cluster={}", cluster.initial_cluster());
         cluster.run(learner, &ours("etcd"), &[&initial, "--initial-cluster-state=existing"]);
-        ask(programs, &cluster.endpoint(0), &["member", "update", id, &url]);
-        let members = ask(programs, &cluster.endpoint(2), &["member", "list"]);
+        programs.go_etcdctl(&cluster.endpoint(0)).ok(&["member", "update", id, &url]);
+        let members = programs.go_etcdctl(&cluster.endpoint(2)).ok(&["member", "list"]);
         let own = members
             .lines()
             .find(|line| line.contains(&cluster.peer_url(2)))
@@ -92,8 +94,8 @@ fn a_learner_that_go_members_have_forgotten_is_promoted_on_all_members() {
             .split(',')
             .next()
             .unwrap();
-        ask(programs, &cluster.endpoint(cluster.leader(programs)), &["move-leader", own]);
-        ask(programs, &cluster.endpoint(2), &["member", "promote", id]);
+        programs.go_etcdctl(&cluster.endpoint(cluster.leader(programs))).ok(&["move-leader", own]);
+        programs.go_etcdctl(&cluster.endpoint(2)).ok(&["member", "promote", id]);
         assert!(!assert_agree(programs, cluster, &[], &["member", "list"]).contains("true"));
         // The lists agree even if the promotion was rejected. Only a voter can lead.
         let go = members
@@ -103,8 +105,8 @@ fn a_learner_that_go_members_have_forgotten_is_promoted_on_all_members() {
             .split(',')
             .next()
             .unwrap();
-        ask(programs, &cluster.endpoint(2), &["move-leader", go]);
-        ask(programs, &cluster.endpoint(0), &["move-leader", id]);
+        programs.go_etcdctl(&cluster.endpoint(2)).ok(&["move-leader", go]);
+        programs.go_etcdctl(&cluster.endpoint(0)).ok(&["move-leader", id]);
     });
 }
 
@@ -114,7 +116,7 @@ fn a_new_member_agrees_about_a_forbidden_transaction_from_before_the_migration()
         with_go_cluster("release-history", |programs, cluster| {
             let endpoint = cluster.endpoint(0);
             for command in ["user add root:secret", "user add user:secret", "auth enable"] {
-                ask(programs, &endpoint, &command.split(' ').collect::<Vec<_>>());
+                programs.go_etcdctl(&endpoint).ok(&command.split(' ').collect::<Vec<_>>());
             }
             let token = log_in(programs, &base(cluster, 0), "user", "secret").unwrap();
             post(programs, &base(cluster, 0), "kv/txn", &token, &nested_put(KEYS[1]));
@@ -125,10 +127,11 @@ fn a_new_member_agrees_about_a_forbidden_transaction_from_before_the_migration()
             }
             let new = cluster.add_slot("new");
             let url = format!("--peer-urls={}", cluster.peer_url(new));
-            ask(programs, &endpoint, &[ROOT, "member", "add", "new", &url]);
+            programs.go_etcdctl(&endpoint).ok(&[ROOT, "member", "add", "new", &url]);
             let initial = format!("--initial-cluster={}", cluster.initial_cluster());
             cluster.run(new, &ours("etcd"), &[&initial, "--initial-cluster-state=existing"]);
-            let found = ask(programs, &cluster.endpoint(new), &[ROOT, "get", "secret", "--keys-only"]);
+            let found =
+                programs.go_etcdctl(&cluster.endpoint(new)).ok(&[ROOT, "get", "secret", "--keys-only"]);
             assert_eq!(found.trim(), expected.trim());
         });
     }
@@ -163,7 +166,7 @@ fn a_forbidden_transaction_has_the_same_effect_on_all_members() {
             "role grant-permission user write blind",
             "auth enable",
         ] {
-            ask(programs, &ours, &command.split(' ').collect::<Vec<_>>());
+            programs.go_etcdctl(&ours).ok(&command.split(' ').collect::<Vec<_>>());
         }
         let log_in = |index, name, password| log_in(programs, &base(cluster, index), name, password);
         let change = r#"{"name":"user","password":"second"}"#;
@@ -220,10 +223,15 @@ fn a_nested_put_during_an_alarm_and_the_update_of_a_learner_leave_all_members_eq
 
         let (learner, moved) = (cluster.add_slot("learner"), cluster.add_slot("moved"));
         let url = |index| format!("--peer-urls={}", cluster.peer_url(index));
-        let added =
-            ask(programs, &cluster.endpoint(2), &["member", "add", "learner", "--learner", &url(learner)]);
+        let added = programs.go_etcdctl(&cluster.endpoint(2)).ok(&[
+            "member",
+            "add",
+            "learner",
+            "--learner",
+            &url(learner),
+        ]);
         let id = added.split_whitespace().nth(1).unwrap();
-        ask(programs, &cluster.endpoint(2), &["member", "update", id, &url(moved)]);
+        programs.go_etcdctl(&cluster.endpoint(2)).ok(&["member", "update", id, &url(moved)]);
         let members = assert_agree(programs, cluster, &[], &["member", "list"]);
         assert!(members.contains(&format!("{}, , true", cluster.peer_url(moved))), "{members}");
     });

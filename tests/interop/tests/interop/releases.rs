@@ -1,6 +1,6 @@
 //! Mixed clusters with the releases of Go etcd. CI runs the references; `cargo xtask releases` adds older patch releases.
 
-use crate::clusters::{Witness, ask, check_hashes_with};
+use crate::clusters::{Witness, check_hashes_with};
 use interop::{Cluster, Programs, Release, ours, wait_until};
 use std::process::Command;
 
@@ -52,8 +52,8 @@ fn migrate_and_roll_back(release: &Release, has_auth: bool) {
     check_hashes_with(&programs, &cluster, root);
     if has_auth {
         for index in 0..cluster.len() {
-            let endpoint = format!("--endpoints={}", cluster.endpoint(index));
-            let outcome = programs.run("etcdctl-3.7", &[&endpoint, "--user=writer:secret", "put", "k", "v"]);
+            let etcdctl = programs.go_etcdctl(&cluster.endpoint(index));
+            let outcome = etcdctl.run(&["--user=writer:secret", "put", "k", "v"]);
             assert!(outcome.code() != 0 && outcome.stderr.contains("permission denied"), "{outcome:?}");
         }
     }
@@ -69,7 +69,7 @@ fn enable_auth(programs: &Programs, endpoint: &str) {
         "user grant-role writer writer",
         "auth enable",
     ] {
-        ask(programs, endpoint, &command.split(' ').collect::<Vec<_>>());
+        programs.go_etcdctl(endpoint).ok(&command.split(' ').collect::<Vec<_>>());
     }
 }
 
@@ -84,12 +84,12 @@ fn await_cluster_version(programs: &Programs, cluster: &Cluster, release: &Relea
 
 /// Waits until the member at `endpoint` has applied [`WRITES_PER_STEP`] more writes.
 fn await_writes(programs: &Programs, endpoint: &str, flags: &[&str]) {
-    let endpoint = format!("--endpoints={endpoint}");
-    let arguments = [&[endpoint.as_str(), "get", "k", "--write-out=fields"], flags].concat();
+    let etcdctl = programs.go_etcdctl(endpoint);
+    let arguments = [&["get", "k", "--write-out=fields"], flags].concat();
     let mut first = None;
     wait_until("writes", || {
         // The read fails during an election.
-        let fields = programs.run("etcdctl-3.7", &arguments).stdout;
+        let fields = etcdctl.run(&arguments).stdout;
         let revision = fields.lines().find_map(|line| line.strip_prefix("\"Revision\" : ")?.parse().ok());
         revision.is_some_and(|revision: u64| revision >= *first.get_or_insert(revision) + WRITES_PER_STEP)
     });
@@ -106,10 +106,9 @@ fn a_request_without_permission_during_an_alarm_has_the_same_effect_on_all_membe
         let mut cluster = Cluster::start("releases", &[&go, &go, &go], &["--bcrypt-cost=4"]);
         await_cluster_version(&programs, &cluster, &release);
         raise_alarm_with_auth(&programs, &cluster);
-        let endpoint = format!("--endpoints={}", cluster.endpoint(0));
+        let etcdctl = programs.go_etcdctl(&cluster.endpoint(0));
         let attempt = |arguments: &[&str]| {
-            let outcome =
-                programs.run("etcdctl-3.7", &[&[&endpoint, "--user=user:secret"], arguments].concat());
+            let outcome = etcdctl.run(&[&["--user=user:secret"], arguments].concat());
             let is_denied = outcome.stderr.contains("permission denied");
             assert_eq!((outcome.code() != 0, is_denied), (is_checked, is_checked), "{outcome:?}");
         };
@@ -137,22 +136,24 @@ fn a_request_without_permission_during_an_alarm_has_the_same_effect_on_all_membe
 
 fn raise_alarm_with_auth(programs: &Programs, cluster: &Cluster) {
     let endpoint = cluster.endpoint(0);
+    let etcdctl = programs.go_etcdctl(&endpoint);
     for key in ["k1", "k2", "k3", "k4"] {
-        ask(programs, &endpoint, &["put", key, "v"]);
+        etcdctl.ok(&["put", key, "v"]);
     }
     for user in ["root:secret", "user:secret", "other:secret"] {
-        ask(programs, &endpoint, &["user", "add", user]);
+        etcdctl.ok(&["user", "add", user]);
     }
     let alarm = r#"{"action":"ACTIVATE","memberID":1,"alarm":"NOSPACE"}"#;
     let url = format!("http://{}/v3/maintenance/alarm", endpoint.trim_start_matches("http://"));
     programs.run_command(Command::new("curl").args(["-sSf", "-d", alarm, &url])).expect_success();
-    ask(programs, &endpoint, &["auth", "enable"]);
+    etcdctl.ok(&["auth", "enable"]);
 }
 
 fn assert_agree(programs: &Programs, cluster: &Cluster) {
     let state = |index| {
-        let ask =
-            |arguments: &[&str]| ask(programs, &cluster.endpoint(index), &[&[ROOT], arguments].concat());
+        let ask = |arguments: &[&str]| {
+            programs.go_etcdctl(&cluster.endpoint(index)).ok(&[&[ROOT], arguments].concat())
+        };
         // The linearizable read comes first, so that the member has caught up.
         let (keys, user) = (ask(&["get", "--prefix", "k"]), ask(&["user", "get", "other"]));
         (keys, user, ask(&["endpoint", "hashkv"]).trim().split(", ").nth(1).map(str::to_owned))

@@ -2,7 +2,7 @@
 
 mod by_hand;
 
-use crate::clusters::{ask, check_hashes};
+use crate::clusters::check_hashes;
 use interop::http::get;
 use interop::{Cluster, MemberSlot, Programs, contents, metric, ours};
 use rustix::process::Signal;
@@ -25,13 +25,16 @@ fn rot(data: &Path) {
 }
 
 fn value_at(programs: &Programs, endpoint: &str) -> String {
-    ask(programs, endpoint, &["get", "rots", "--print-value-only", "--command-timeout=20s"]).trim().to_owned()
+    programs
+        .go_etcdctl(endpoint)
+        .ok(&["get", "rots", "--print-value-only", "--command-timeout=20s"])
+        .trim()
+        .to_owned()
 }
 
 /// Whether `etcdctl snapshot save` succeeds; it also flushes the backend.
 fn save(programs: &Programs, endpoint: &str, file: &Path) -> bool {
-    let arguments = ["--endpoints", endpoint, "snapshot", "save", &file.to_string_lossy()];
-    programs.run("etcdctl-3.7", &arguments).code() == 0
+    programs.go_etcdctl(endpoint).run(&["snapshot", "save", &file.to_string_lossy()]).code() == 0
 }
 
 #[test]
@@ -41,7 +44,7 @@ fn a_corrupt_leader_gives_no_backup_hands_over_and_heals() {
     let mut cluster = Cluster::start("rotten-leader", &[&own, &own, &own], &[]);
     let leader = cluster.leader(&programs);
     let (endpoint, data) = (cluster.endpoint(leader), cluster.data(leader));
-    ask(&programs, &endpoint, &["put", "rots", VALUE]);
+    programs.go_etcdctl(&endpoint).ok(&["put", "rots", VALUE]);
     assert!(save(&programs, &endpoint, &data.with_extension("good")));
     rot(&data);
     assert!(!save(&programs, &endpoint, &data.with_extension("bad")));
@@ -52,7 +55,7 @@ fn a_corrupt_leader_gives_no_backup_hands_over_and_heals() {
     assert!(log.contains("member/snap/db: page ") && log.contains("\"source\":\"member "), "{log}");
     assert_eq!(metric(&endpoint, "oxetcd_corruption_detected_total"), 1.0);
     assert!(data.join("member/replaced-1/snap/db").exists());
-    assert_eq!(ask(&programs, &endpoint, &["alarm", "list"]), "");
+    assert_eq!(programs.go_etcdctl(&endpoint).ok(&["alarm", "list"]), "");
     check_hashes(&programs, &cluster);
 }
 
@@ -74,7 +77,7 @@ fn a_member_with_an_incomplete_wal_heals_from_go_peers() {
         cluster.run(2, &own, &[]);
         let endpoint = cluster.endpoint(2);
         assert_eq!(value_at(&programs, &endpoint), "");
-        ask(&programs, &endpoint, &["put", "rots", VALUE]);
+        programs.go_etcdctl(&endpoint).ok(&["put", "rots", VALUE]);
         assert!(save(&programs, &endpoint, &cluster.data(2).with_extension("good")));
 
         (0..2).for_each(|peer| cluster.server(peer).signal(Signal::STOP));
@@ -85,8 +88,13 @@ fn a_member_with_an_incomplete_wal_heals_from_go_peers() {
             ["/readyz", "/health", "/livez"].map(|path| get(&endpoint, path).status),
             ["503", "503", "200"]
         );
-        let stale = ["--endpoints", &endpoint, "get", "rots", "--consistency=s", "--command-timeout=200ms"];
-        assert_ne!(programs.run("etcdctl-3.7", &stale).code(), 0);
+        assert_ne!(
+            programs
+                .go_etcdctl(&endpoint)
+                .run(&["get", "rots", "--consistency=s", "--command-timeout=200ms"])
+                .code(),
+            0
+        );
         // The repair also has to work from a cold start.
         cluster.stop(2);
         (0..2).for_each(|peer| cluster.server(peer).signal(Signal::CONT));
@@ -107,7 +115,7 @@ fn a_sole_member_heals_from_its_wal_unless_it_was_restored() {
     let (endpoint, data, backup) = (slot.endpoint(), slot.data(), slot.data().with_extension("good"));
     let mut server = slot.start(&own, &["--snapshot-count=50", "--network-threads=1"]);
     programs.probe(&["fill", "--endpoint", &endpoint, "--ops=300", "--compact"]);
-    let put = ask(&programs, &endpoint, &["put", "rots", VALUE, "-w=fields"]);
+    let put = programs.go_etcdctl(&endpoint).ok(&["put", "rots", VALUE, "-w=fields"]);
     let revision =
         put.lines().find_map(|line| line.strip_prefix("\"Revision\" : ")).expect("it has a header");
     let before = programs.probe(&["dump", "--endpoint", &endpoint]);

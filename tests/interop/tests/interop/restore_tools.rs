@@ -1,6 +1,6 @@
 //! Directories that the restore tools of Go etcd 3.4 to 3.7 have made, alone and next to those of oxetcd's.
 
-use crate::clusters::{ask, check_hashes};
+use crate::clusters::check_hashes;
 use interop::{Cluster, Programs, Scratch, ours};
 use std::fs;
 use std::path::Path;
@@ -45,8 +45,8 @@ fn every_tool_restores_a_cluster_that_starts_and_restarts() {
     ] {
         let server = programs.path(server);
         let mut cluster = Cluster::start("restore-tools", &[&*server; 3], &FLAGS);
-        ask(&programs, &cluster.endpoint(0), &["put", "k", "v"]);
-        ask(&programs, &cluster.endpoint(0), &["snapshot", "save", &snapshot]);
+        programs.go_etcdctl(&cluster.endpoint(0)).ok(&["put", "k", "v"]);
+        programs.go_etcdctl(&cluster.endpoint(0)).ok(&["snapshot", "save", &snapshot]);
         for tool in tools {
             (0..3).for_each(|index| cluster.kill(index));
             let arguments = [&*snapshot, "--initial-cluster-token", tool];
@@ -55,12 +55,12 @@ fn every_tool_restores_a_cluster_that_starts_and_restarts() {
             (0..3).for_each(|index| cluster.stop(index));
             start(&mut cluster, 0..3);
             assert_eq!(
-                ask(&programs, &cluster.endpoint(2), &["get", "k", "--print-value-only"]),
+                programs.go_etcdctl(&cluster.endpoint(2)).ok(&["get", "k", "--print-value-only"]),
                 "v\n",
                 "{tool}"
             );
             assert_eq!(
-                ask(&programs, &cluster.endpoint(2), &["member", "list"]).lines().count(),
+                programs.go_etcdctl(&cluster.endpoint(2)).ok(&["member", "list"]).lines().count(),
                 3,
                 "{tool}"
             );
@@ -74,14 +74,17 @@ fn both_tools_bump_to_the_same_revision_and_an_empty_founder_takes_the_restored_
     let (etcd, scratch) = (ours("etcd"), Scratch::new("bump"));
     let snapshot = scratch.path().join("snapshot").display().to_string();
     let mut cluster = Cluster::start("bump", &[&*etcd; 3], &FLAGS);
-    ask(&programs, &cluster.endpoint(0), &["snapshot", "save", &snapshot]);
+    programs.go_etcdctl(&cluster.endpoint(0)).ok(&["snapshot", "save", &snapshot]);
     (0..3).for_each(|index| cluster.kill(index));
     for (index, tool) in [programs.path("etcdutl-3.7"), ours("etcdutl"), ours("etcdutl")].iter().enumerate() {
         restore(&programs, &cluster, index, tool, &[&snapshot, "--bump-revision=1000", "--mark-compacted"]);
     }
     start(&mut cluster, 0..3);
     assert!(
-        ask(&programs, &cluster.endpoint(0), &["put", "k", "v", "-w=json"]).contains("\"revision\":1001")
+        programs
+            .go_etcdctl(&cluster.endpoint(0))
+            .ok(&["put", "k", "v", "-w=json"])
+            .contains("\"revision\":1001")
     );
 
     (0..3).for_each(|index| cluster.stop(index));

@@ -1,6 +1,6 @@
 //! Members that return without their data or with an old copy, and copies that must not return at all.
 
-use crate::clusters::{ask, check_hashes, put_at_last};
+use crate::clusters::{check_hashes, put_at_last};
 use crate::rejoin::assert_rejected;
 use interop::http::get;
 use interop::{Cluster, MemberSlot, Programs, Server, free_ports, ours, wait_until_within};
@@ -18,8 +18,10 @@ const LIMIT: Duration = Duration::from_secs(90);
 const RECOVERING: &str = "\"state\":\"recovering\"";
 
 fn id_of(programs: &Programs, cluster: &Cluster, index: usize) -> String {
-    let (members, name) =
-        (ask(programs, &cluster.endpoints(), &["member", "list"]), format!(", {}, ", cluster.name(index)));
+    let (members, name) = (
+        programs.go_etcdctl(&cluster.endpoints()).ok(&["member", "list"]),
+        format!(", {}, ", cluster.name(index)),
+    );
     members
         .lines()
         .find(|line| line.contains(&name))
@@ -30,7 +32,7 @@ fn id_of(programs: &Programs, cluster: &Cluster, index: usize) -> String {
 
 fn move_leader(programs: &Programs, cluster: &Cluster, to: usize) {
     let leader = cluster.endpoint(cluster.leader(programs));
-    ask(programs, &leader, &["move-leader", &id_of(programs, cluster, to)]);
+    programs.go_etcdctl(&leader).ok(&["move-leader", &id_of(programs, cluster, to)]);
 }
 
 fn copy(programs: &Programs, from: &Path, to: &Path) {
@@ -47,15 +49,18 @@ fn an_emptied_member_returns_under_its_id_to_the_leader_that_knew_its_log() {
         let mut cluster = Cluster::start("emptied", &[&[&*etcd], &peers[..]].concat(), &FLAGS);
         move_leader(&programs, &cluster, 1);
         put_at_last(&programs, &cluster.endpoint(0), "before");
-        let before = ask(&programs, &cluster.endpoint(1), &["member", "list"]);
+        let before = programs.go_etcdctl(&cluster.endpoint(1)).ok(&["member", "list"]);
         cluster.kill(0);
         fs::remove_dir_all(cluster.data(0).join(emptied)).unwrap();
         // As if the third member had been added later.
         let stale = format!("--initial-cluster=m1={},m2={}", cluster.peer_url(0), cluster.peer_url(1));
         cluster.run(0, &etcd, &[&stale]);
         assert!(cluster.server(0).log().contains("\"state\":\"recovering\""));
-        assert_eq!(ask(&programs, &cluster.endpoint(0), &["get", "k", "--print-value-only"]), "before\n");
-        assert_eq!(ask(&programs, &cluster.endpoint(0), &["member", "list"]), before);
+        assert_eq!(
+            programs.go_etcdctl(&cluster.endpoint(0)).ok(&["get", "k", "--print-value-only"]),
+            "before\n"
+        );
+        assert_eq!(programs.go_etcdctl(&cluster.endpoint(0)).ok(&["member", "list"]), before);
         check_hashes(&programs, &cluster);
         // It counts for a quorum again.
         move_leader(&programs, &cluster, 0);
@@ -108,7 +113,7 @@ fn a_copy_at_other_urls_leaves_the_original_alone_and_a_moved_member_starts() {
     let etcd = ours("etcd");
     let mut cluster = Cluster::start("copy", &[&*etcd; 3], &FLAGS);
     let (slot, before) =
-        (MemberSlot::new("copy-staging"), ask(&programs, &cluster.endpoints(), &["member", "list"]));
+        (MemberSlot::new("copy-staging"), programs.go_etcdctl(&cluster.endpoints()).ok(&["member", "list"]));
     cluster.stop(0);
     copy(&programs, &cluster.data(0), &slot.data());
     let [own, other] =
@@ -122,14 +127,14 @@ fn a_copy_at_other_urls_leaves_the_original_alone_and_a_moved_member_starts() {
     cluster.run(0, &etcd, &[]);
     assert_eq!(copied.wait().code(), Some(1));
     assert!(copied.log().contains("is a copy: its member"), "{}", copied.log());
-    assert_eq!(ask(&programs, &cluster.endpoints(), &["member", "list"]), before);
+    assert_eq!(programs.go_etcdctl(&cluster.endpoints()).ok(&["member", "list"]), before);
 
     let id = id_of(&programs, &cluster, 0);
     cluster.stop(0);
     fs::remove_dir_all(slot.data()).unwrap();
     copy(&programs, &cluster.data(0), &slot.data());
     put_at_last(&programs, &cluster.endpoint(1), "v");
-    ask(&programs, &cluster.endpoint(1), &["member", "update", &id, "--peer-urls", &own]);
+    programs.go_etcdctl(&cluster.endpoint(1)).ok(&["member", "update", &id, "--peer-urls", &own]);
     start().wait_for("ready to serve client requests");
 }
 
@@ -140,7 +145,7 @@ fn a_member_that_gets_no_hash_says_that_it_serves_unverified() {
     let mut cluster = Cluster::start("unverified", &[&etcd, &go], &FLAGS);
     let (id, nowhere) = (id_of(&programs, &cluster, 1), format!("http://127.0.0.1:{}", free_ports::<1>()[0]));
     // The Go member can still dial this one, which is enough for Raft.
-    ask(&programs, &cluster.endpoint(1), &["member", "update", &id, "--peer-urls", &nowhere]);
+    programs.go_etcdctl(&cluster.endpoint(1)).ok(&["member", "update", &id, "--peer-urls", &nowhere]);
     put_at_last(&programs, &cluster.endpoint(0), "v");
     cluster.stop(0);
     cluster.run(0, &etcd, &[]);
@@ -162,7 +167,7 @@ fn a_member_that_gets_no_hash_says_that_it_serves_unverified() {
             .stdout
             .contains("unverified")
     );
-    ask(&programs, &endpoint, &["member", "update", &id, "--peer-urls", &cluster.peer_url(1)]);
+    programs.go_etcdctl(&endpoint).ok(&["member", "update", &id, "--peer-urls", &cluster.peer_url(1)]);
     wait_until_within(LIMIT, "the comparison succeeds", || !get(&endpoint, "/metrics").body.contains(gauge));
     assert!(!get(&endpoint, "/readyz?verbose").body.contains("history"));
 }
@@ -206,7 +211,7 @@ fn one_of_two_members_returns_from_an_old_copy_under_a_restart_loop() {
         }
         cluster.server(0).log().contains("ready to serve client requests")
     });
-    assert_eq!(ask(&programs, &cluster.endpoint(0), &["get", "k", "--print-value-only"]), "later\n");
+    assert_eq!(programs.go_etcdctl(&cluster.endpoint(0)).ok(&["get", "k", "--print-value-only"]), "later\n");
 }
 
 #[test]
@@ -237,7 +242,7 @@ fn a_late_founder_joins_the_founders_of_every_go_release() {
         cluster.run(2, &ours("etcd"), &[NEW]);
         assert!(cluster.server(2).log().contains(RECOVERING), "{release}");
         assert_eq!(
-            ask(&programs, &cluster.endpoint(2), &["get", "k", "--print-value-only"]),
+            programs.go_etcdctl(&cluster.endpoint(2)).ok(&["get", "k", "--print-value-only"]),
             "acknowledged\n"
         );
     }
@@ -261,7 +266,13 @@ fn a_late_founder_waits_for_a_member_that_is_down_and_names_the_way_out() {
     assert!(report.contains("member-recovering: m1") && report.contains("--force-new-cluster"), "{report}");
     (0..2).for_each(|index| cluster.kill(index));
     cluster.run(1, &etcd, &["--force-new-cluster"]);
-    ask(&programs, &cluster.endpoint(1), &["member", "add", "m1", "--peer-urls", &cluster.peer_url(0)]);
+    programs.go_etcdctl(&cluster.endpoint(1)).ok(&[
+        "member",
+        "add",
+        "m1",
+        "--peer-urls",
+        &cluster.peer_url(0),
+    ]);
     fs::remove_dir_all(cluster.data(0)).unwrap();
     let both = format!("--initial-cluster=m1={},m2={}", cluster.peer_url(0), cluster.peer_url(1));
     cluster.spawn_with_flags(0, &etcd, &[&both]);
@@ -316,7 +327,7 @@ fn a_removed_member_with_a_short_wal_is_told_to_be_added_again() {
     fs::remove_dir_all(&wal).unwrap();
     fs::rename(old, wal).unwrap();
     put_at_last(&programs, &cluster.endpoint(1), "without it");
-    ask(&programs, &cluster.endpoint(1), &["member", "remove", &id]);
+    programs.go_etcdctl(&cluster.endpoint(1)).ok(&["member", "remove", &id]);
     assert_rejected(&mut cluster, 0, &[], &["permanently removed", "etcdctl member add"]);
 }
 
@@ -328,11 +339,13 @@ fn a_wiped_founder_of_a_grown_cluster_returns_unless_it_has_taken_writes() {
     let alone = format!("--initial-cluster={}", cluster.initial_cluster());
     for name in ["m2", "m3"] {
         let index = cluster.add_slot(name);
-        ask(
-            &programs,
-            &cluster.endpoint(0),
-            &["member", "add", name, "--peer-urls", &cluster.peer_url(index)],
-        );
+        programs.go_etcdctl(&cluster.endpoint(0)).ok(&[
+            "member",
+            "add",
+            name,
+            "--peer-urls",
+            &cluster.peer_url(index),
+        ]);
         cluster.run(index, &go, &[]);
     }
     put_at_last(&programs, &cluster.endpoint(0), "kept");
@@ -351,8 +364,7 @@ fn a_wiped_founder_of_a_grown_cluster_returns_unless_it_has_taken_writes() {
     cluster.run(0, &etcd, &[NEW, &alone]);
     cluster.spawn_with_flags(1, &go, &[]);
     cluster.server(0).wait_for(RECOVERING);
-    let mut read = Command::new(programs.path("etcdctl-3.7"));
-    read.args(["--endpoints", &cluster.endpoint(0), "--command-timeout=1s", "get", "k"]);
+    let mut read = programs.go_etcdctl(&cluster.endpoint(0)).command(&["--command-timeout=1s", "get", "k"]);
     assert!(!read.output().unwrap().status.success(), "a linearizable read misses the key");
     cluster.kill(0);
 
@@ -380,5 +392,5 @@ fn one_of_two_voters_with_auto_rejoin_recovers_as_nobody_could_replace_it() {
 
 fn assert_serves(programs: &Programs, cluster: &mut Cluster, value: &str) {
     cluster.server(0).wait_for("ready to serve client requests");
-    assert_eq!(ask(programs, &cluster.endpoint(0), &["get", "k", "--print-value-only"]), value);
+    assert_eq!(programs.go_etcdctl(&cluster.endpoint(0)).ok(&["get", "k", "--print-value-only"]), value);
 }

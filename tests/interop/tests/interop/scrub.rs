@@ -8,10 +8,6 @@ use std::path::Path;
 const NEEDED: &[&str] = &["etcd", "etcdutl", "etcd-3.7", "etcdctl-3.7"];
 const VALUE: &str = "a-value-to-find";
 
-fn ctl(programs: &Programs, slot: &MemberSlot, arguments: &[&str]) -> String {
-    programs.run("etcdctl-3.7", &[&["--endpoints", &slot.endpoint()], arguments].concat()).expect_success()
-}
-
 /// Flips a bit in each copy of [`VALUE`].
 fn flip(path: &Path) {
     let file = std::fs::File::options().read(true).write(true).open(path).expect("the file is usable");
@@ -40,7 +36,8 @@ fn a_running_member_repairs_its_wal_and_go_opens_the_result() {
     let Some(programs) = Programs::find(NEEDED) else { return };
     let slot = MemberSlot::new("scrub-wal");
     let mut server = slot.start(&programs.path("etcd"), &["--scrub-interval=20ms"]);
-    ctl(&programs, &slot, &["put", "k", VALUE]);
+    let etcdctl = programs.go_etcdctl(&slot.endpoint());
+    etcdctl.ok(&["put", "k", VALUE]);
     flip(&slot.data().join("member/wal/0000000000000000-0000000000000000.wal"));
     server.wait_for("detected WAL corruption");
     server.wait_for("repaired the WAL");
@@ -49,9 +46,9 @@ fn a_running_member_repairs_its_wal_and_go_opens_the_result() {
 
     let server =
         slot.start(&programs.path("etcd-3.7"), &["--heartbeat-interval=10", "--election-timeout=100"]);
-    assert!(ctl(&programs, &slot, &["get", "k"]).contains(VALUE));
+    assert!(etcdctl.ok(&["get", "k"]).contains(VALUE));
     let backup = slot.path().join("backup");
-    ctl(&programs, &slot, &["snapshot", "save", backup.to_str().unwrap()]);
+    etcdctl.ok(&["snapshot", "save", backup.to_str().unwrap()]);
     server.stop();
     verify(&programs, &slot.data(), "partial");
     verify(&programs, &backup, "partial");
@@ -65,8 +62,8 @@ fn verify_names_file_place_and_remedy_and_changes_nothing() {
     let slot = MemberSlot::new("verify");
     let (data, backup) = (slot.data(), slot.path().join("backup"));
     let server = slot.start(&programs.path("etcd"), &[]);
-    ctl(&programs, &slot, &["put", "k", VALUE]);
-    ctl(&programs, &slot, &["snapshot", "save", backup.to_str().unwrap()]);
+    programs.go_etcdctl(&slot.endpoint()).ok(&["put", "k", VALUE]);
+    programs.go_etcdctl(&slot.endpoint()).ok(&["snapshot", "save", backup.to_str().unwrap()]);
     let running = programs.run("etcdutl", &["verify", "--timeout=1ms", data.to_str().unwrap()]);
     assert!(running.code() == 1 && running.stderr.contains("in use"), "{running:?}");
     server.stop();
@@ -95,9 +92,10 @@ fn without_the_scrub_neither_a_read_nor_an_offline_tool_reports_a_flipped_value(
     let mut server = slot.start(&programs.path("etcd"), &["--scrub-interval=0"]);
     // Too large for an inline bucket, which is kept in memory. The snapshot commits it.
     let value = format!("{VALUE:.<2000}");
-    ctl(&programs, &slot, &["put", "k", &value]);
-    ctl(&programs, &slot, &["snapshot", "save", backup.to_str().unwrap()]);
-    let get = || ctl(&programs, &slot, &["get", "k", "--print-value-only", "--command-timeout=30s"]);
+    let etcdctl = programs.go_etcdctl(&slot.endpoint());
+    etcdctl.ok(&["put", "k", &value]);
+    etcdctl.ok(&["snapshot", "save", backup.to_str().unwrap()]);
+    let get = || etcdctl.ok(&["get", "k", "--print-value-only", "--command-timeout=30s"]);
     assert_eq!(get().trim(), value);
 
     // The client retries, and the repaired member responds.
@@ -106,7 +104,7 @@ fn without_the_scrub_neither_a_read_nor_an_offline_tool_reports_a_flipped_value(
     server.wait_for("repaired the backend");
 
     // This client does not, and no other request wakes the idle member.
-    ctl(&programs, &slot, &["snapshot", "save", backup.to_str().unwrap()]);
+    etcdctl.ok(&["snapshot", "save", backup.to_str().unwrap()]);
     server.stop();
     let mut server = slot.start(&programs.path("etcd"), &["--scrub-interval=0"]);
     assert_eq!(get().trim(), value);

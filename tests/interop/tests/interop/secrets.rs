@@ -1,7 +1,6 @@
 //! No program prints a password or a private key: a table of secrets against the places where they may be typed.
 
-use crate::command_line::words;
-use interop::{MemberSlot, Programs, Server, ours};
+use interop::{MemberSlot, Programs, Server, ours, words};
 use rustix::process::Signal;
 use std::process::Command;
 
@@ -145,7 +144,7 @@ fn an_endpoint_with_a_password_works_and_is_shown_masked() {
         let mut proxy = Server::spawn(command(&line, MARK, &member, &spare), spare.path());
         proxy.wait_for("notifying init daemon");
         let user = format!("{}:{MARK}", &kind[..4]);
-        programs.run("etcdctl", &["--endpoints", &spare.endpoint(), "user", "add", &user]).expect_success();
+        programs.etcdctl(&spare.endpoint()).ok(&["user", "add", &user]);
         assert_eq!(leaks(&proxy.end_with(Signal::TERM).1).next(), None, "{kind}");
     }
 }

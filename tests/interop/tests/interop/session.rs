@@ -1,8 +1,8 @@
 //! Whole sessions with one member: our tools and Go's, on our server and on Go's, print the same.
 
-use crate::command_line::{unescape, without_log, words};
+use crate::command_line::{unescape, without_log};
 use crate::json_gateway::with_old_error_fields;
-use interop::{MemberSlot, Outcome, Programs, Scratch, Server};
+use interop::{MemberSlot, Outcome, Programs, Scratch, Server, words};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;

@@ -1,6 +1,5 @@
 //! Clients that hang up early, or read only the first event of a watch response.
 
-use crate::clusters::ask;
 use crate::curl;
 use interop::{Cluster, MemberSlot, Programs, ours};
 use serde_json::Value;
@@ -49,8 +48,7 @@ fn writes_that_wait_for_a_leader_end_with_their_clients() {
         }
     });
 
-    programs
-        .run("etcdctl-3.7", &["--endpoints", &endpoint, "--command-timeout=500ms", "put", "grpc", "late"]);
+    programs.go_etcdctl(&endpoint).run(&["--command-timeout=500ms", "put", "grpc", "late"]);
     let clients = [
         post(&endpoint, "/v3/kv/txn", r#"{"success":[{"request_put":{"key":"anNvbg=="}}]}"#),
         post(&endpoint, "/v3/lock/lock", r#"{"name":"bG9jaw==","lease":7}"#),
@@ -66,7 +64,7 @@ fn writes_that_wait_for_a_leader_end_with_their_clients() {
 
     cluster.run(1, &own, &[]);
     curl::poll(&format!(r#"{endpoint}/v3/kv/put -d {{"key":"bmV3"}}"#), "200 ");
-    assert_eq!(ask(&programs, &endpoint, &["get", "", "--prefix", "--keys-only"]).trim(), "new");
+    assert_eq!(programs.go_etcdctl(&endpoint).ok(&["get", "", "--prefix", "--keys-only"]).trim(), "new");
     curl::expect(&format!("{endpoint}/v2/keys/late"), "404 ");
 }
 

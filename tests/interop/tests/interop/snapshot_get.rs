@@ -37,27 +37,24 @@ fn run(programs: &Programs, program: &str, first: &[&str], line: &str) -> Outcom
     programs.run(program, &first.iter().copied().chain(line.split_whitespace()).collect::<Vec<_>>())
 }
 
-fn ctl(programs: &Programs, slot: &MemberSlot, line: &str) -> String {
-    run(programs, "etcdctl-3.7", &["--endpoints", &slot.endpoint()], line).expect_success()
-}
-
 fn get(programs: &Programs, path: &Path, line: &str) -> Outcome {
     run(programs, "etcdutl", &["snapshot", "get", text(path)], line)
 }
 
 /// Writes revisions 2 to 9, compacts at 4, and saves a snapshot.
 fn fill(programs: &Programs, slot: &MemberSlot) -> std::path::PathBuf {
-    let granted = ctl(programs, slot, "lease grant 600");
+    let etcdctl = programs.go_etcdctl(&slot.endpoint());
+    let granted = etcdctl.ok_line("lease grant 600");
     let leased = format!("put c leased --lease={}", granted.split(' ').nth(1).expect("it names the lease"));
     let large = format!("put b2 {}", "v".repeat(9000));
     for line in
         ["put a old", "put b1 x", "put a new", &leased, "put gone y", &large, "del gone", "put b1 \u{1}é"]
     {
-        ctl(programs, slot, line);
+        etcdctl.ok_line(line);
     }
-    ctl(programs, slot, "compaction --physical 4");
+    etcdctl.ok_line("compaction --physical 4");
     let snapshot = slot.path().join("snapshot");
-    ctl(programs, slot, &format!("snapshot save {}", text(&snapshot)));
+    etcdctl.ok_line(&format!("snapshot save {}", text(&snapshot)));
     snapshot
 }
 
@@ -151,14 +148,14 @@ fn a_database_in_use_is_rejected_and_one_that_lags_its_wal_gets_a_warning() {
             (slot.data().join("member/snap/db"), slot.path().join("db"), slot.path().join("wal"));
         let start = || slot.start(&programs.path(name), &[FAST, &["--wal-dir", text(&wal)]].concat());
         let server = start();
-        ctl(&programs, &slot, "put a old");
+        programs.go_etcdctl(&slot.endpoint()).ok_line("put a old");
         check_rejected(&get(&programs, &slot.data(), "a --timeout=1ms"), "in use by another process");
         server.stop();
         let member = slot.path().join("member");
         interop::copy(&slot.data().join("member"), &member);
         fs::copy(&db, &copy).unwrap();
         let server = start();
-        ctl(&programs, &slot, "put a new");
+        programs.go_etcdctl(&slot.endpoint()).ok_line("put a new");
         server.stop();
 
         let check = |path: &Path, flags: &str, value: &str, warning: &str| {
@@ -257,7 +254,7 @@ fn start_without_old_entries(programs: &Programs, slot: &MemberSlot) -> interop:
     start().stop();
     interop::copy(&wal, &old_wal);
     let server = start();
-    ctl(programs, slot, "put a latest");
+    programs.go_etcdctl(&slot.endpoint()).ok_line("put a latest");
     server.stop();
     fs::remove_dir_all(&wal).and_then(|()| fs::rename(&old_wal, &wal)).expect("the files are the test's");
     slot.start(&programs.path("etcd"), &[FAST, &["--enable-v2", "--force-new-cluster"]].concat())
@@ -286,7 +283,7 @@ fn a_directory_without_snap_files_is_sound() {
     assert!(backup.code() == 0 && backup.stderr.contains("the backup has no v2 keys"), "{backup:?}");
     assert_eq!(get(&programs, &slot.path().join("copy"), "a").expect_success(), "a\nlatest\n");
     let server = slot.start(&programs.path("etcd"), FAST);
-    assert_eq!(ctl(&programs, &slot, "get a"), "a\nlatest\n");
+    assert_eq!(programs.go_etcdctl(&slot.endpoint()).ok_line("get a"), "a\nlatest\n");
     server.stop();
 
     // The file of a restore outlives its record in the WAL, because the newer release writes no other.
@@ -300,7 +297,7 @@ fn a_member_of_etcd_3_5_needs_its_snap_file() {
     let Some(programs) = Programs::find(&["etcd-3.5", "etcdutl", "etcdctl-3.7"]) else { return };
     let slot = MemberSlot::new("no-snap-files-3.5");
     let server = slot.start(&programs.path("etcd-3.5"), &[FAST, &["--snapshot-count=2"]].concat());
-    (0..8).for_each(|_| drop(ctl(&programs, &slot, "put a 1")));
+    (0..8).for_each(|_| drop(programs.go_etcdctl(&slot.endpoint()).ok_line("put a 1")));
     server.stop();
     remove_snap_files(&slot);
     let verified = utl(&programs, &slot, "verify data");

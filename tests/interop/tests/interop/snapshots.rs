@@ -49,8 +49,8 @@ fn identity(programs: &Programs, slot: &MemberSlot) -> (String, String) {
     // The size is not that of Go's, which has other free pages.
     let status = status.split("\"totalSize\"").next().unwrap_or_default().to_owned();
     let server = slot.start(&ours("etcd"), &[]);
-    let endpoint = format!("--endpoints={}", slot.endpoint());
-    let members = programs.run("etcdctl-3.7", &[&endpoint, "member", "list", "-w", "json"]).expect_success();
+    let etcdctl = programs.go_etcdctl(&slot.endpoint());
+    let members = etcdctl.ok(&["member", "list", "-w", "json"]);
     server.kill();
     (members, status)
 }
@@ -68,15 +68,15 @@ fn snapshots_are_restored_by_each_tool_and_served_by_each_server() {
         programs.probe(&["fill", "--endpoint", &endpoint, "--seed", "9", "--ops", "300", "--compact"]);
         let before = programs.probe(&["dump", "--endpoint", &endpoint]);
         let snapshot = slot.path().join("backup.db");
-        let flag = format!("--endpoints={endpoint}");
-        let saved = programs.run(ctl, &[&flag, "snapshot", "save", text(&snapshot)]).expect_success();
+        let etcdctl = programs.etcdctl_named(ctl, &endpoint);
+        let saved = etcdctl.ok(&["snapshot", "save", text(&snapshot)]);
         assert!(saved.contains("Snapshot saved at") && saved.contains("Server version 3.7.0"), "{saved}");
         let status = |tool| {
             programs.run(tool, &["snapshot", "status", text(&snapshot), "-w", "json"]).expect_success()
         };
         assert_eq!(status("etcdutl"), status("etcdutl-3.7"));
         // What comes later is not in it.
-        programs.run(ctl, &[&flag, "put", "later", "one"]).expect_success();
+        etcdctl.ok(&["put", "later", "one"]);
         server.stop();
 
         for extra in [&[][..], &["--bump-revision=1000", "--mark-compacted"]] {
@@ -107,8 +107,8 @@ fn a_restored_member_is_readable_by_the_release_that_the_snapshot_came_from() {
         programs.probe(&["fill", "--endpoint", &endpoint, "--seed", "3", "--ops", "100"]);
         let before = programs.probe(&["dump", "--endpoint", &endpoint]);
         let snapshot = slot.path().join("backup.db");
-        let flag = format!("--endpoints={endpoint}");
-        programs.run("etcdctl", &[&flag, "snapshot", "save", text(&snapshot)]).expect_success();
+        let etcdctl = programs.etcdctl(&endpoint);
+        etcdctl.ok(&["snapshot", "save", text(&snapshot)]);
         server.stop();
         restore(&programs, "etcdutl", &slot, &snapshot, &[]);
         let server = slot.start(&programs.path(release), &[]);
@@ -127,13 +127,13 @@ fn what_3_4_has_restored_is_served() {
     programs.probe(&["fill", "--endpoint", &endpoint, "--seed", "4", "--ops", "100"]);
     let before = programs.probe(&["dump", "--endpoint", &endpoint]);
     let snapshot = slot.path().join("backup.db");
-    let flag = format!("--endpoints={endpoint}");
-    programs.run("etcdctl-3.4", &[&flag, "snapshot", "save", text(&snapshot)]).expect_success();
+    let etcdctl = programs.etcdctl_named("etcdctl-3.4", &endpoint);
+    etcdctl.ok(&["snapshot", "save", text(&snapshot)]);
     server.stop();
     restore(&programs, "etcdctl-3.4", &slot, &snapshot, &[]);
     let server = slot.start(&ours("etcd"), &[]);
     assert_eq!(programs.probe(&["dump", "--endpoint", &endpoint]), before);
-    let members = programs.run("etcdctl-3.4", &[&flag, "member", "list"]).expect_success();
+    let members = etcdctl.ok(&["member", "list"]);
     assert_eq!(members.lines().count(), 1, "{members}");
     server.stop();
 }

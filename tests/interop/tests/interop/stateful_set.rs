@@ -1,6 +1,6 @@
 //! Members with the same flags at every start, as the pods of a StatefulSet have them.
 
-use crate::clusters::{ask, check_hashes};
+use crate::clusters::check_hashes;
 use interop::{Cluster, MemberSlot, Programs, Scratch, Server, ours};
 use std::fs;
 use std::process::Command;
@@ -24,7 +24,7 @@ fn wipe(cluster: &mut Cluster, index: usize) {
 }
 
 fn value(programs: &Programs, endpoint: &str) -> String {
-    ask(programs, endpoint, &["get", "k", "--print-value-only"]).trim().to_owned()
+    programs.go_etcdctl(endpoint).ok(&["get", "k", "--print-value-only"]).trim().to_owned()
 }
 
 #[test]
@@ -32,7 +32,7 @@ fn two_wiped_members_found_no_cluster_and_return_through_the_survivor() {
     let Some(programs) = Programs::find(&PROGRAMS) else { return };
     let (etcd, survivor) = (ours("etcd"), "--auto-rejoin-survivor=m1");
     let mut cluster = Cluster::start("two-wiped", &[&*etcd; 3], &FLAGS);
-    ask(&programs, &cluster.endpoint(0), &["put", "k", "kept"]);
+    programs.go_etcdctl(&cluster.endpoint(0)).ok(&["put", "k", "kept"]);
     cluster.stop(0);
     cluster.run(0, &etcd, &[survivor]);
     assert!(cluster.server(0).log().contains("ignoring --auto-rejoin-survivor"));
@@ -68,7 +68,7 @@ fn a_first_bootstrap_takes_go_members_along() {
     cluster.spawn_with_flags(1, &go, &[]);
     cluster.run(2, &etcd, &["--auto-rejoin"]);
     (0..2).for_each(|index| cluster.server(index).wait_for(READY));
-    ask(&programs, &cluster.endpoint(1), &["put", "k", "v"]);
+    programs.go_etcdctl(&cluster.endpoint(1)).ok(&["put", "k", "v"]);
     check_hashes(&programs, &cluster);
 }
 
@@ -80,10 +80,7 @@ fn a_cluster_shrinks_and_grows_again_on_the_old_directories() {
     let kept = (cluster.leader(&programs) + 1) % 3;
     let (down, up) = ((kept + 1) % 3, (kept + 2) % 3);
     let prune = |cluster: &Cluster, keep: &str| {
-        let mut command = Command::new(ours("etcdctl"));
-        command.args([
-            "--endpoints",
-            &cluster.endpoint(up),
+        let mut command = programs.etcdctl(&cluster.endpoint(up)).command(&[
             "member",
             "prune",
             "--wait-timeout=3s",
@@ -99,7 +96,7 @@ fn a_cluster_shrinks_and_grows_again_on_the_old_directories() {
         prune(&cluster, &format!("{}={}", cluster.name(kept), cluster.peer_url(kept))).expect_success();
     assert_eq!((output.matches("Leadership").count(), output.matches("removed from").count()), (1, 2));
     cluster.server(up).wait_for("it idles until it is stopped");
-    ask(&programs, &cluster.endpoint(kept), &["put", "k", "alone"]);
+    programs.go_etcdctl(&cluster.endpoint(kept)).ok(&["put", "k", "alone"]);
     assert!(cluster.server(up).status().is_none());
     assert!(std::net::TcpStream::connect(cluster.endpoint(up)).is_err(), "a removed member takes clients");
     cluster.stop(up);
@@ -113,7 +110,10 @@ fn a_cluster_shrinks_and_grows_again_on_the_old_directories() {
     let new = cluster.add_slot("scale");
     [down, up, new].into_iter().for_each(|index| cluster.spawn_with_flags(index, &etcd, &[&first_three]));
     [down, up, new].into_iter().for_each(|index| cluster.server(index).wait_for(REJOINED));
-    assert_eq!(ask(&programs, &cluster.endpoint(new), &["member", "list"]).matches("false\n").count(), 4);
+    assert_eq!(
+        programs.go_etcdctl(&cluster.endpoint(new)).ok(&["member", "list"]).matches("false\n").count(),
+        4
+    );
     assert!(cluster.data(up).join("member/replaced-1").exists());
     check_hashes(&programs, &cluster);
 }
@@ -125,7 +125,9 @@ fn a_new_cluster_starts_from_a_backup_once() {
     let url = format!("file://{}", slot.path().join("archive").display());
     let mut source = slot.start(&etcd, &["--backup-url", &url]);
     source.wait_for("archived a base snapshot");
-    ["first", "second"].into_iter().for_each(|it| drop(ask(&programs, &slot.endpoint(), &["put", "k", it])));
+    ["first", "second"]
+        .into_iter()
+        .for_each(|it| drop(programs.go_etcdctl(&slot.endpoint()).ok(&["put", "k", it])));
     source.stop();
 
     let restore = [
@@ -142,9 +144,11 @@ fn a_new_cluster_starts_from_a_backup_once() {
     cluster.run(0, &etcd, &restore);
     (1..3).for_each(|index| cluster.server(index).wait_for(REJOINED));
     assert_eq!(value(&programs, &cluster.endpoint(2)), "first");
-    assert!(ask(&programs, &cluster.endpoint(2), &["get", "k", "-w=json"]).contains(r#""revision":102"#));
+    assert!(
+        programs.go_etcdctl(&cluster.endpoint(2)).ok(&["get", "k", "-w=json"]).contains(r#""revision":102"#)
+    );
 
-    ask(&programs, &cluster.endpoint(1), &["put", "k", "later"]);
+    programs.go_etcdctl(&cluster.endpoint(1)).ok(&["put", "k", "later"]);
     wipe(&mut cluster, 0);
     cluster.run(0, &etcd, &restore);
     cluster.server(0).wait_for(REJOINED);
@@ -161,21 +165,17 @@ fn a_backup_restores_past_a_learner_that_was_rejected_at_first() {
     cluster.begin(&[(&etcd, &["--backup-url", &url][..])]);
     cluster.server(0).wait_for("archived a base snapshot");
     let (endpoint, second) = (cluster.endpoint(0), cluster.add_slot("rejected-learner"));
-    let add = |urls: &str| {
-        programs.run(
-            "etcdctl-3.7",
-            &["--endpoints", &endpoint, "member", "add", "m2", "--learner", "--peer-urls", urls],
-        )
-    };
+    let etcdctl = programs.go_etcdctl(&endpoint);
+    let add = |urls: &str| etcdctl.run(&["member", "add", "m2", "--learner", "--peer-urls", urls]);
     let first = add("http://127.0.0.1:1").expect_success();
     // An ID follows from the URLs and the second.
     assert!(
         add(&format!("{},http://127.0.0.1:2", cluster.peer_url(second))).stderr.contains("too many learner")
     );
-    ask(&programs, &endpoint, &["member", "remove", first.split_whitespace().nth(1).unwrap()]);
+    etcdctl.ok(&["member", "remove", first.split_whitespace().nth(1).unwrap()]);
     add(&cluster.peer_url(second)).expect_success();
     cluster.run(second, &etcd, &[]);
-    ask(&programs, &endpoint, &["put", "k", "v"]);
+    etcdctl.ok(&["put", "k", "v"]);
     cluster.stop(0);
 
     let utl = |words: &[&str]| {

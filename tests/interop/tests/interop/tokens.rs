@@ -28,11 +28,7 @@ fn go_takes_our_tokens_and_we_take_those_of_go() {
         ("ES512", made(&PKCS_ECDSA_P521_SHA512)),
         ("EdDSA", made(&PKCS_ED25519)),
     ];
-    let control = |arguments: &[&str]| {
-        let endpoint = format!("--endpoints={}", slot.endpoint());
-        let arguments: Vec<_> = std::iter::once(endpoint.as_str()).chain(arguments.iter().copied()).collect();
-        programs.run("etcdctl-3.7", &arguments).expect_success()
-    };
+    let control = |arguments: &[&str]| programs.go_etcdctl(&slot.endpoint()).ok(arguments);
     let mut has_users = false;
     for (method, key) in keys {
         let file = slot.path().join(method);

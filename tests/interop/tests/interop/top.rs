@@ -1,16 +1,12 @@
 //! `etcdctl top` against real members.
 
-use interop::{Cluster, MemberSlot, Outcome, Programs, eventually, ours, skip};
+use interop::{Cluster, MemberSlot, Programs, eventually, ours, skip};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::process::{Command, Stdio};
 
 pub(crate) const VALUE: &str = "the-secret-value";
-
-pub(crate) fn ctl(programs: &Programs, endpoints: &str, arguments: &[&str]) -> Outcome {
-    programs.run("etcdctl", &[&["--endpoints", endpoints], arguments].concat())
-}
 
 /// Enables auth with the users `root` and `name`, who may use all keys but lacks the root role. Both have the password `pw`.
 pub(crate) fn enable_auth(programs: &Programs, endpoint: &str, name: &str) {
@@ -23,7 +19,7 @@ pub(crate) fn enable_auth(programs: &Programs, endpoint: &str, name: &str) {
         &["user", "grant-role", "root", "root"],
         &["auth", "enable"],
     ] {
-        ctl(programs, endpoint, command).expect_success();
+        programs.etcdctl(endpoint).ok(command);
     }
 }
 
@@ -35,7 +31,7 @@ pub(crate) fn json_when(
     expected: impl Fn(&Value) -> bool,
 ) -> Value {
     eventually(|| {
-        let outcome = ctl(programs, endpoints, &[&["top", "-w", "json"], flags].concat());
+        let outcome = programs.etcdctl(endpoints).run(&[&["top", "-w", "json"], flags].concat());
         let document =
             serde_json::from_str(&outcome.stdout).unwrap_or_else(|error| panic!("{error}: {outcome:?}"));
         if expected(&document) { Ok(document) } else { Err(outcome) }
@@ -56,7 +52,8 @@ fn top_shows_a_mixed_cluster_and_outlives_a_member() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcd-3.7"]) else { return };
     let mut cluster = Cluster::start("top", &[&ours("etcd"), &ours("etcd"), &programs.path("etcd-3.7")], &[]);
     let first = cluster.endpoint(0);
-    ctl(&programs, &first, &["put", "/\x1b[2Japp/key", VALUE]).expect_success();
+    let etcdctl = programs.etcdctl(&first);
+    etcdctl.ok(&["put", "/\x1b[2Japp/key", VALUE]);
 
     let has_prefix =
         |document: &Value| column(document, "largest_prefixes", "prefix").concat().contains(r"/\x1b[2J");
@@ -79,12 +76,12 @@ fn top_shows_a_mixed_cluster_and_outlives_a_member() {
     // Without a terminal, `--once` is implied.
     for (flags, header) in [(&["top"][..], "\nNAME  ID"), (&["top", "--once", "-w", "table"], "\n│ NAME │")]
     {
-        let text = ctl(&programs, &first, flags).expect_success();
+        let text = etcdctl.ok(flags);
         assert!(text.starts_with("Clients of m1 only (1 of 3 members); --cluster asks all\n"), "{text}");
         assert!(text.contains(header) && text.contains(r"/\x1b[2J"), "{text}");
         assert!(!text.contains('\x1b') && !text.contains(VALUE), "{text}");
     }
-    let go = ctl(&programs, &cluster.endpoint(2), &["top", "--once"]).expect_success();
+    let go = programs.etcdctl(&cluster.endpoint(2)).ok(&["top", "--once"]);
     assert!(
         go.starts_with("No clients shown: Go etcd") && go.contains("status only") && go.contains("leader"),
         "{go}"
@@ -93,7 +90,7 @@ fn top_shows_a_mixed_cluster_and_outlives_a_member() {
     cluster.kill(1);
     let flags = ["--cluster", "--command-timeout=2s"];
     json_when(&programs, &first, &flags, |it| it["members"][1]["source"] == "unreachable");
-    let outcome = ctl(&programs, &cluster.endpoints(), &["top", "--once", flags[1]]);
+    let outcome = programs.etcdctl(&cluster.endpoints()).run(&["top", "--once", flags[1]]);
     assert!(outcome.code() == 1 && outcome.stdout.contains("unreachable"), "{outcome:?}");
     assert!(
         outcome.stderr.contains(&cluster.endpoint(1)) && outcome.stderr.contains("refused"),
@@ -106,7 +103,7 @@ fn top_shows_a_mixed_cluster_and_outlives_a_member() {
             && column(it, "members", "reachability") == ["ok", "unreachable", "unreachable"]
     });
     assert!(alone["members"][2]["rtt_ms"].is_null(), "{alone}");
-    let text = ctl(&programs, &first, &["top"]).expect_success();
+    let text = etcdctl.ok(&["top"]);
     assert!(
         text.starts_with("NO LEADER") && text.contains(" no leader\n") && !text.contains(" ok\n"),
         "{text}"
@@ -119,16 +116,15 @@ fn top_ranks_by_history_until_it_is_compacted_and_shows_the_backup_lag() {
     let slot = MemberSlot::new("top-history");
     let backup = format!("--backup-url=file://{}", slot.path().join("archive").display());
     let (_server, endpoint) = (slot.start(&ours("etcd"), &[&backup]), slot.endpoint());
+    let etcdctl = programs.etcdctl(&endpoint);
     let put = |key: &str, bytes: usize| {
-        programs
-            .run_with_input("etcdctl", &["--endpoints", &endpoint, "put", key], &"v".repeat(bytes))
-            .expect_success();
+        etcdctl.run_with_input(&["put", key], &"v".repeat(bytes)).expect_success();
     };
     put("/cold/key", 500_000);
     (0..6).for_each(|_| put("/hot/key", 1_000_000));
     put("/hot/key", 1);
     put("/deleted/key", 900_000);
-    ctl(&programs, &endpoint, &["del", "/deleted/key"]).expect_success();
+    etcdctl.ok(&["del", "/deleted/key"]);
     // The prefixes, each with its history in units of 100 kB.
     let ranked = |expected: &[(&str, u64)]| {
         json_when(&programs, &endpoint, &[], |it| {
@@ -139,9 +135,9 @@ fn top_ranks_by_history_until_it_is_compacted_and_shows_the_backup_lag() {
     };
     let found = ranked(&[("/hot/", 60), ("/deleted/", 9), ("/cold/", 0)]);
     assert!(found["members"][0]["backup_lag_seconds"].is_number(), "{found}");
-    ctl(&programs, &endpoint, &["compact", "7"]).expect_success();
+    etcdctl.ok(&["compact", "7"]);
     ranked(&[("/hot/", 20), ("/deleted/", 9), ("/cold/", 0)]);
-    ctl(&programs, &endpoint, &["compact", "11"]).expect_success();
+    etcdctl.ok(&["compact", "11"]);
     ranked(&[("/cold/", 0), ("/hot/", 0)]);
 }
 
@@ -152,11 +148,11 @@ fn top_needs_the_root_role() {
     let (_server, endpoint) = (slot.start(&ours("etcd"), &["--bcrypt-cost=4"]), slot.endpoint());
     enable_auth(&programs, &endpoint, "app");
     for (flag, cause) in [("--once", "user name is empty"), ("--user=app:pw", "permission denied")] {
-        let outcome = ctl(&programs, &endpoint, &["top", flag]);
+        let outcome = programs.etcdctl(&endpoint).run(&["top", flag]);
         assert!(outcome.code() == 1 && outcome.stdout.is_empty(), "{outcome:?}");
         assert!(outcome.stderr.contains(cause) && outcome.stderr.contains("root role"), "{outcome:?}");
     }
-    assert!(ctl(&programs, &endpoint, &["top", "--user=root:pw"]).expect_success().contains("leader"));
+    assert!(programs.etcdctl(&endpoint).ok(&["top", "--user=root:pw"]).contains("leader"));
 }
 
 #[test]
@@ -165,9 +161,11 @@ fn top_names_the_heaviest_client_of_the_cluster() {
     let cluster = Cluster::start("top-clients", &[&*ours("etcd"); 2], &["--bcrypt-cost=4"]);
     enable_auth(&programs, &cluster.endpoint(0), "\x1b[31mapp");
     let large = "v".repeat(1 << 20);
-    let flags = ["--endpoints", &cluster.endpoint(1), "--user=\x1b[31mapp:pw", "put", "/app/key"];
     for _ in 0..5 {
-        programs.run_with_input("etcdctl", &flags, &large).expect_success();
+        programs
+            .etcdctl(&cluster.endpoint(1))
+            .run_with_input(&["--user=\x1b[31mapp:pw", "put", "/app/key"], &large)
+            .expect_success();
     }
     json_when(&programs, &cluster.endpoint(0), &["--cluster", "--user=root:pw"], |it| {
         it["clients"][0]["client"] == r"user:\x1b[31mapp" && it["busiest_prefixes"][0]["prefix"] == "/app/"

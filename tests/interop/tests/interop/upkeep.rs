@@ -1,23 +1,17 @@
 //! What operators do and what a server does by itself, with Go's etcdctl, beside Go's server.
 
-use interop::{MemberSlot, Outcome, Programs, Server, ours};
+use interop::{MemberSlot, Programs, Server, ours};
 use std::path::Path;
-
-/// Runs Go's `etcdctl` against the member at `slot`.
-fn ctl(programs: &Programs, slot: &MemberSlot, arguments: &[&str]) -> Outcome {
-    let endpoint = format!("--endpoints={}", slot.endpoint());
-    programs.run("etcdctl-3.7", &[&[endpoint.as_str()], arguments].concat())
-}
 
 #[track_caller]
 fn check_ok(programs: &Programs, slot: &MemberSlot, arguments: &[&str], expected: &str) {
-    let stdout = ctl(programs, slot, arguments).expect_success();
+    let stdout = programs.go_etcdctl(&slot.endpoint()).ok(arguments);
     assert!(stdout.contains(expected), "{arguments:?}: no {expected:?} in\n{stdout}");
 }
 
 #[track_caller]
 fn check_error(programs: &Programs, slot: &MemberSlot, arguments: &[&str], expected: &str) {
-    let outcome = ctl(programs, slot, arguments);
+    let outcome = programs.go_etcdctl(&slot.endpoint()).run(arguments);
     assert!(!outcome.status.success() && outcome.stderr.contains(expected), "{arguments:?}: {outcome:?}");
 }
 
@@ -79,7 +73,7 @@ fn compact_by_itself(programs: &Programs, program: &Path) -> String {
         check_ok(programs, &slot, &["put", "k", &number.to_string()], "OK");
     }
     server.wait_for("completed auto periodic compaction");
-    while ctl(programs, &slot, &["get", "k", "--rev=5"]).status.success() {
+    while programs.go_etcdctl(&slot.endpoint()).run(&["get", "k", "--rev=5"]).status.success() {
         check_ok(programs, &slot, &["put", "k", "v"], "OK");
     }
     check_error(programs, &slot, &["get", "k", "--rev=5"], "required revision has been compacted");
@@ -105,7 +99,7 @@ fn a_full_database_refuses_what_needs_space_until_the_alarm_is_disarmed() {
     let server = slot.start(&ours("etcd"), &["--quota-backend-bytes=2000000"]);
     let value = "v".repeat(100_000);
     let mut keys = (0..100).map(|number| format!("k{number}"));
-    let put = |key: &str| ctl(&programs, &slot, &["put", key, &value]);
+    let put = |key: &str| programs.go_etcdctl(&slot.endpoint()).run(&["put", key, &value]);
     let refused = keys.find(|key| !put(key).status.success()).expect("there is an end to it");
     assert_ne!(refused, "k0");
     let exceeded = "etcdserver: mvcc: database space exceeded";
@@ -119,8 +113,8 @@ fn a_full_database_refuses_what_needs_space_until_the_alarm_is_disarmed() {
     // A larger quota alone does not help: the alarm is part of the state.
     let server = slot.start(&ours("etcd"), &["--quota-backend-bytes=-1"]);
     check_error(&programs, &slot, &["put", "k", "v"], exceeded);
-    let endpoint = format!("--endpoints={}", slot.endpoint());
-    let disarmed = programs.run("etcdctl", &[&endpoint, "alarm", "disarm"]).expect_success();
+    let etcdctl = programs.etcdctl(&slot.endpoint());
+    let disarmed = etcdctl.ok(&["alarm", "disarm"]);
     assert!(disarmed.ends_with(" alarm:NOSPACE\n"), "{disarmed}");
     check_ok(&programs, &slot, &["put", "k", "v"], "OK");
     server.stop();

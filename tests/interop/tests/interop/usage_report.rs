@@ -21,11 +21,6 @@ fn programs() -> Option<Programs> {
     Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"])
 }
 
-fn ctl(programs: &Programs, endpoint: &str, line: &str) {
-    let words: Vec<_> = ["--endpoints", endpoint].into_iter().chain(line.split(' ')).collect();
-    programs.run("etcdctl-3.7", &words).expect_success();
-}
-
 fn curl(programs: &Programs, endpoint: &str, path: &str, flags: &[&str], input: &str) -> String {
     let url = format!("http://{}{path}", endpoint.trim_start_matches("http://"));
     let mut command = Command::new("curl");
@@ -70,9 +65,11 @@ fn a_learner_reports_the_vitals_of_its_peers_also_without_a_leader() {
     let own = programs.path("etcd");
     let mut cluster = Cluster::start("usage", &[&own, &programs.path("etcd-3.7")], FLAGS);
     let (voter, learner) = (cluster.endpoint(0), cluster.add_slot("usage"));
-    ctl(&programs, &voter, &format!("member add m3 --learner --peer-urls={}", cluster.peer_url(learner)));
+    programs
+        .go_etcdctl(&voter)
+        .ok_line(&format!("member add m3 --learner --peer-urls={}", cluster.peer_url(learner)));
     cluster.run(learner, &own, &[]);
-    ctl(&programs, &voter, "put /app/key secret");
+    programs.go_etcdctl(&voter).ok_line("put /app/key secret");
     let learner = cluster.endpoint(learner);
     let report_when = |is_reached: &dyn Fn(&Value) -> bool| {
         eventually(|| {
@@ -114,7 +111,7 @@ fn the_rpc_needs_the_root_role() {
     let cluster = Cluster::start("usage-auth", &[&programs.path("etcd")], FLAGS);
     let endpoint = cluster.endpoint(0);
     for line in ["user add root:pw", "user add alice:pw", "auth enable"] {
-        ctl(&programs, &endpoint, line);
+        programs.go_etcdctl(&endpoint).ok_line(line);
     }
     let report_as = |name: &str| {
         let login = json!({"name": name, "password": "pw"}).to_string();

@@ -78,8 +78,8 @@ fn a_live_cluster_migrates_from_go_and_back() {
     cluster.run(2, &own, &held);
     cluster.server(2).wait_for("applied snapshot");
     let member = |words: &[&str]| {
-        let endpoint = format!("--endpoints={first}");
-        programs.run("etcdctl-3.7", &[&[&endpoint, "member"], words].concat()).expect_success()
+        let etcdctl = programs.go_etcdctl(&first);
+        etcdctl.ok(&[&["member"], words].concat())
     };
     let urls = || format!("--peer-urls=http://{}", MemberSlot::new("v2-learner").peer());
     let added = member(&["add", "learner", "--learner", &urls()]);
@@ -124,9 +124,7 @@ fn v2_waits_for_capable_members_and_then_starts_with_equal_indexes() {
         cluster.run(index, &own, &["--enable-v2"]);
     }
     let first = cluster.endpoint(0);
-    let ctl = |endpoint: &str, words: &[&str]| {
-        programs.run("etcdctl-3.7", &[&["--endpoints", endpoint], words].concat())
-    };
+    let ctl = |endpoint: &str, words: &[&str]| programs.go_etcdctl(endpoint).run(words);
     for (method, key) in [("PUT", "k?value=v"), ("GET", "?quorum=true")] {
         let rejection = send(&first, method, key).unwrap_err();
         assert!(rejection.contains("(m3) cannot apply v2 requests"), "{rejection}");
@@ -159,9 +157,7 @@ fn backups_restore_the_v2_store() {
     };
     let (go, own, slot) = (programs.path("etcd-3.5"), ours("etcd"), MemberSlot::new("v2-backup"));
     let endpoint = slot.endpoint();
-    let v3 = |words: &[&str]| {
-        programs.run("etcdctl-3.5", &[&["--endpoints", &endpoint], words].concat()).expect_success()
-    };
+    let v3 = |words: &[&str]| programs.etcdctl_named("etcdctl-3.5", &endpoint).ok(words);
     let backup = |tool: &str, name: &str, with_v3: bool| {
         let mut command = std::process::Command::new(programs.path(tool));
         command.env("ETCDCTL_API", "2").args(["backup", &format!("--with-v3={with_v3}"), "--data-dir"]);

@@ -89,8 +89,7 @@ fn responses_events_and_v3_keys_equal_gos() {
             // A recursive delete reports its longest key, and the length of a time varies.
             lines.extend(events.filter(|line| !(line.contains("\"delete\"") && line.contains(" m=+"))));
         }
-        let dump = programs
-            .run("etcdctl-3.7", &["--endpoints", &slot.endpoint(), "get", "", "--prefix", "-wfields"]);
+        let dump = programs.go_etcdctl(&slot.endpoint()).run(&["get", "", "--prefix", "-wfields"]);
         lines.extend(
             dump.expect_success().lines().skip_while(|line| !line.starts_with("\"Key\"")).map(str::to_owned),
         );

@@ -43,7 +43,7 @@ fn etcdctl_shows_events_as_the_reference_shows_them() {
     let server = slot.start(&ours("etcd"), &[]);
     let endpoint = slot.endpoint();
     let change = |words: &[&str]| {
-        programs.run("etcdctl", &[&["--endpoints", &endpoint], words].concat()).expect_success();
+        programs.etcdctl(&endpoint).ok(words);
     };
     change(&["put", "w1", "a \"b\""]);
     change(&["put", "w1", "two"]);
@@ -58,7 +58,7 @@ fn etcdctl_shows_events_as_the_reference_shows_them() {
     change(&["compaction", "2"]);
     for words in SHORT_WATCHES {
         let [theirs, own] = ["etcdctl-3.7", "etcdctl"].map(|program| {
-            let outcome = programs.run(program, &[&["--endpoints", &endpoint, "watch"], *words].concat());
+            let outcome = programs.etcdctl_named(program, &endpoint).run(&[&["watch"], *words].concat());
             (outcome.code(), outcome.stdout, outcome.stderr)
         });
         assert_eq!(own, theirs, "{words:?}");
@@ -72,14 +72,13 @@ fn a_watch_goes_on_where_it_was_when_servers_die() {
     let slot = MemberSlot::new("watch-resumed");
     let endpoint = slot.endpoint();
     let mut server = slot.start(&ours("etcd"), &[]);
-    let mut command = Command::new(programs.path("etcdctl"));
-    command.args(["--endpoints", &endpoint, "watch", "k", "--rev=2"]);
+    let command = programs.etcdctl(&endpoint).command(&["watch", "k", "--rev=2"]);
     let mut watch = Server::spawn(command, slot.path());
     let mut expected = String::new();
     for round in 0..5 {
         for number in 0..3 {
             let value = format!("{round}.{number}");
-            programs.run("etcdctl", &["--endpoints", &endpoint, "put", "k", &value]).expect_success();
+            programs.etcdctl(&endpoint).ok(&["put", "k", &value]);
             expected.push_str(&format!("PUT\nk\n{value}\n"));
         }
         // In every second round the last events may still be on their way.

@@ -291,8 +291,7 @@ fn every_file_of_a_filtered_log_begins_with_the_filter() {
         slot.start(&ours("etcd"), &[&log, "--audit-log-max-bytes=65536", "--audit-exclude-prefixes=/a/,/b/"]);
     put(&slot, 20, 200);
     for command in ["put /a/1 v", "put /b/1 v", "del --prefix /a/", "put /c v", "del --prefix /"] {
-        let endpoint = format!("--endpoints={}", slot.endpoint());
-        programs.run("etcdctl", &Vec::from_iter(command.split(' ').chain([&*endpoint]))).expect_success();
+        programs.etcdctl(&slot.endpoint()).ok_line(command);
     }
     server.stop();
     let files = Vec::from_iter(fs::read_dir(&dir).unwrap().map(|file| parse(&read(&file.unwrap().path()))));

@@ -1,7 +1,6 @@
 //! Restores to random revisions after load, leader kills and S3 outages. `cargo xtask restores` runs it at full size.
 
 use super::fixture::{Archive, PROGRAMS, archived, content, content_at, put, revision, to_revision};
-use crate::clusters::ask;
 use interop::{Cluster, Programs, S3Server, Scratch, Server, metric, ours, wait_until};
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -35,11 +34,14 @@ fn kill_and_restart_leader(cluster: &mut Cluster, archive: &Archive<'_>, random:
 
 /// The hash of the whole history up to `revision`.
 fn hash(programs: &Programs, endpoint: &str, revision: u64) -> String {
-    ask(programs, endpoint, &["endpoint", "hashkv", "--rev", &revision.to_string()]).replace(endpoint, "")
+    programs
+        .go_etcdctl(endpoint)
+        .ok(&["endpoint", "hashkv", "--rev", &revision.to_string()])
+        .replace(endpoint, "")
 }
 
 fn leases(programs: &Programs, endpoint: &str) -> BTreeSet<String> {
-    ask(programs, endpoint, &["lease", "list"]).lines().map(str::to_owned).collect()
+    programs.go_etcdctl(endpoint).ok(&["lease", "list"]).lines().map(str::to_owned).collect()
 }
 
 #[test]

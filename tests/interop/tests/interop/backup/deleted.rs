@@ -1,7 +1,6 @@
 //! Copies of a database have no value that was deleted and compacted.
 
 use super::fixture::{Archive, PROGRAMS, archived, revision};
-use crate::clusters::ask;
 use interop::{MemberSlot, Programs, ours};
 use std::path::Path;
 
@@ -14,14 +13,14 @@ fn has_secret(path: &Path) -> bool {
 fn snapshots_bases_and_exports_have_no_compacted_value() {
     let Some(programs) = Programs::find(&[PROGRAMS, &["etcd-3.7"]].concat()) else { return };
     let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("deleted"));
-    let run = |words: &[&str]| ask(&programs, &slot.endpoint(), words);
+    let run = |words: &[&str]| programs.go_etcdctl(&slot.endpoint()).ok(words);
     let write = |prefix: &str| {
         let puts = (0..60).map(|it| {
             format!("put secret/{prefix}{it} {}\nput kept/{prefix}{it} v\n", "classified".repeat(it * 9 + 1))
         });
-        let words = ["--endpoints", &slot.endpoint(), "txn"];
         programs
-            .run_with_input("etcdctl-3.7", &words, &format!("\n{}\n\n", puts.collect::<String>()))
+            .go_etcdctl(&slot.endpoint())
+            .run_with_input(&["txn"], &format!("\n{}\n\n", puts.collect::<String>()))
             .expect_success();
     };
     let go = slot.start(&programs.path("etcd-3.7"), &[]);
@@ -57,7 +56,7 @@ fn snapshots_bases_and_exports_have_no_compacted_value() {
 fn a_snapshot_waits_for_a_slow_compaction() {
     let Some(programs) = Programs::find(&[PROGRAMS, &["etcd-3.7"]].concat()) else { return };
     let slot = MemberSlot::new("slow-compaction");
-    let run = |words: &[&str]| ask(&programs, &slot.endpoint(), words);
+    let run = |words: &[&str]| programs.go_etcdctl(&slot.endpoint()).ok(words);
     let mut server =
         slot.start(&ours("etcd"), &["--compaction-batch-limit=1", "--compaction-sleep-interval=1s"]);
     for _ in 0..9 {
@@ -66,8 +65,7 @@ fn a_snapshot_waits_for_a_slow_compaction() {
     run(&["put", "secret", "public"]);
     run(&["compaction", &revision(&slot.endpoint()).to_string()]);
     let saved = slot.path().join("saved.db");
-    let words = ["--endpoints", &slot.endpoint(), "snapshot", "save", &saved.display().to_string()];
-    programs.run("etcdctl-3.7", &words).expect_success();
+    programs.go_etcdctl(&slot.endpoint()).ok(&["snapshot", "save", &saved.display().to_string()]);
     assert!(!has_secret(&saved));
     server.wait_for("a snapshot waits for the compaction in progress");
 }

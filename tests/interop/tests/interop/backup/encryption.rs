@@ -1,7 +1,6 @@
 //! `--backup-recipients`, with keys of the real `age`.
 
-use super::fixture::{Archive, PROGRAMS, archived, content, etcdctl, followed, put};
-use crate::clusters::ask;
+use super::fixture::{Archive, PROGRAMS, archived, content, followed, put};
 use interop::{MemberSlot, Programs, wait_until};
 use std::process::Command;
 
@@ -24,7 +23,7 @@ fn an_encrypted_archive_hides_values_keeps_older_history_and_opens_with_age() {
         });
         let mut server = archive.start(&slot, flag.as_deref().as_slice());
         server.wait_for("archived a base snapshot");
-        ask(&programs, &endpoint, &["put", value, value]);
+        programs.go_etcdctl(&endpoint).ok(&["put", value, value]);
         archived(&endpoint);
         let content = content(&programs, &endpoint);
         server.stop();
@@ -87,7 +86,7 @@ fn a_standby_takes_a_new_key_without_a_restart() {
     let mut standby =
         archive.start_standby(&second, &[&format!("--standby-identity={}", file.display()), &own]);
     followed(&second.endpoint(), 2);
-    let status = etcdctl(&programs, &second.endpoint(), &["standby", "status"]);
+    let status = programs.etcdctl(&second.endpoint()).run(&["standby", "status"]);
     assert!(status.stderr.contains("its own backup is not encrypted"), "{status:?}");
     server.stop();
 

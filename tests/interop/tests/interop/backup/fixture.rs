@@ -1,6 +1,5 @@
 //! An archive as an operator sees it: through flags, metrics, `etcdutl backup` and its files.
 
-use crate::clusters::ask;
 use interop::{MemberSlot, Outcome, Programs, S3Server, Scratch, Server, metric, ours, wait_until};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -167,12 +166,7 @@ pub fn content_at(programs: &Programs, endpoint: &str, revision: u64) -> String 
 }
 
 pub fn put(programs: &Programs, endpoint: &str, key: &str) {
-    ask(programs, endpoint, &["put", key, "value"]);
-}
-
-/// Runs oxetcd's `etcdctl`.
-pub fn etcdctl(programs: &Programs, endpoint: &str, arguments: &[&str]) -> Outcome {
-    programs.run_command(Command::new(ours("etcdctl")).arg(format!("--endpoints={endpoint}")).args(arguments))
+    programs.go_etcdctl(endpoint).ok(&["put", key, "value"]);
 }
 
 /// Waits until the standby has `revision`.

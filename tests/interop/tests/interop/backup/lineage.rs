@@ -1,9 +1,7 @@
 //! A cluster keeps its lineage through new members, failbacks and a new URL.
 
-use super::fixture::{
-    Archive, PROGRAMS, QUICK_ELECTIONS, archived, content, etcdctl, followed, put, revision,
-};
-use crate::clusters::{ask, id_of};
+use super::fixture::{Archive, PROGRAMS, QUICK_ELECTIONS, archived, content, followed, put, revision};
+use crate::clusters::id_of;
 use interop::{Cluster, MemberSlot, Programs, Server, ours, wait_until};
 
 #[test]
@@ -28,13 +26,13 @@ fn the_only_archiving_member_among_go_members_is_replaced() {
     cluster.forget(2);
     // The killed member may have led.
     wait_until("the others serve", || {
-        etcdctl(&programs, &cluster.endpoint(0), &["get", "before"]).code() == 0
+        programs.etcdctl(&cluster.endpoint(0)).run(&["get", "before"]).code() == 0
     });
-    ask(&programs, &cluster.endpoints(), &["member", "remove", &id]);
+    programs.go_etcdctl(&cluster.endpoints()).ok(&["member", "remove", &id]);
     fill(&cluster);
     let new = cluster.add_slot("lineage-replaced");
     let peer = format!("--peer-urls={}", cluster.peer_url(new));
-    ask(&programs, &cluster.endpoint(0), &["member", "add", cluster.name(new), &peer]);
+    programs.go_etcdctl(&cluster.endpoint(0)).ok(&["member", "add", cluster.name(new), &peer]);
     cluster.run_with_variables(new, &ours("etcd"), &archive.variables());
     put(&programs, &cluster.endpoint(new), "after");
 
@@ -50,7 +48,7 @@ fn a_member_that_joined_a_failback_takes_the_place_of_the_sites_old_timeline() {
     let [a, b, back, joiner] =
         ["lineage-a", "lineage-b", "lineage-back", "lineage-joiner"].map(MemberSlot::new);
     let promote = |slot: &MemberSlot| {
-        etcdctl(&programs, &slot.endpoint(), &["standby", "promote", "--force"]).expect_success();
+        programs.etcdctl(&slot.endpoint()).ok(&["standby", "promote", "--force"]);
     };
     // No key is left by which the sites could recognize each other.
     let server = at_a.start(&a, &[]);
@@ -67,7 +65,7 @@ fn a_member_that_joined_a_failback_takes_the_place_of_the_sites_old_timeline() {
     promote(&back);
 
     let peer = format!("--peer-urls=http://{}", joiner.peer());
-    ask(&programs, &back.endpoint(), &["member", "add", "m2", "--learner", &peer]);
+    programs.go_etcdctl(&back.endpoint()).ok(&["member", "add", "m2", "--learner", &peer]);
     let members = format!("--initial-cluster=m1=http://{},m2=http://{}", back.peer(), joiner.peer());
     let _joiner = at_a.start(&joiner, &["--name=m2", &members, "--initial-cluster-state=existing"]);
     let last = archived(&joiner.endpoint());
@@ -91,10 +89,11 @@ fn a_standby_keeps_its_directory_when_its_primary_changes_the_url() {
         let servers = [archive.start(&first, &[]), archive.start_standby(&second, &[])];
         put(&programs, &primary, &number.to_string());
         followed(&standby, revision(&primary));
-        let keys = |endpoint: &str| ask(&programs, endpoint, &["get", "", "--prefix", "--consistency=s"]);
+        let keys =
+            |endpoint: &str| programs.go_etcdctl(endpoint).ok(&["get", "", "--prefix", "--consistency=s"]);
         assert_eq!(keys(&standby), keys(&primary));
         if number == 2 {
-            etcdctl(&programs, &standby, &["standby", "promote", "--force"]).expect_success();
+            programs.etcdctl(&standby).ok(&["standby", "promote", "--force"]);
         }
         for server in servers {
             server.stop();

@@ -1,7 +1,6 @@
 //! `etcdutl backup log`.
 
 use super::fixture::{Archive, PROGRAMS, archived};
-use crate::clusters::ask;
 use interop::{MemberSlot, Programs};
 use serde_json::{Value, json};
 
@@ -22,7 +21,7 @@ fn the_log_names_who_deleted_what_after_a_compaction_and_hides_values() {
         "--user=root:secret put /later x",
         "--user=root:secret compaction 6 --physical",
     ] {
-        ask(&programs, &endpoint, &Vec::from_iter(line.split(' ')));
+        programs.go_etcdctl(&endpoint).ok(&Vec::from_iter(line.split(' ')));
     }
     archived(&endpoint);
     let log = |flags: &[&str]| archive.run("log", flags).expect_success();

@@ -1,7 +1,6 @@
 //! Drills, clones and empty starts with production's flags, and the takeovers that move its archive.
 
-use super::fixture::{Archive, PROGRAMS, archived, etcdctl, followed, member_flags, put, revision};
-use crate::clusters::ask;
+use super::fixture::{Archive, PROGRAMS, archived, followed, member_flags, put, revision};
 use interop::{MemberSlot, Programs, metric};
 
 const NOT_OWNER: &str = "this cluster does not own its backup archive";
@@ -26,7 +25,7 @@ fn a_restored_cluster_skips_all_revisions_and_is_a_guest_until_its_takeover() {
     assert!(archived(&endpoint) > 2_000_000_000);
     assert_eq!(roles(&archive), ["owner", "guest"]);
     assert_eq!(metric(&endpoint, "oxetcd_backup_problem{problem=\"not_owner\"}"), 1.0);
-    let report = etcdctl(&programs, &endpoint, &["doctor"]).stdout;
+    let report = programs.etcdctl(&endpoint).run(&["doctor"]).stdout;
     assert!(
         report.contains("backup-not-owned") && report.contains("take-over BACKUP_URL --timeline 000002-"),
         "{report}"
@@ -83,7 +82,7 @@ fn a_member_does_not_start_empty_beside_its_backup_and_a_takeover_in_its_flags_w
     let url = format!("--initial-restore-url=file://{}", archive.path().display());
     let flags = [url.as_str(), "--initial-restore-take-over-once=today"];
     let _production = archive.start(&slot, &flags);
-    assert_eq!(ask(&programs, &endpoint, &["get", "key", "--print-value-only"]), "value\n");
+    assert_eq!(programs.go_etcdctl(&endpoint).ok(&["get", "key", "--print-value-only"]), "value\n");
     archived(&endpoint);
     let other = MemberSlot::new("drill");
     let mut drill = archive.start(&other, &flags);

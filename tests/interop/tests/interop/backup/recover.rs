@@ -1,7 +1,6 @@
 //! `etcdutl backup recover`: keys from an archive back into a live cluster, oxetcd's or Go's.
 
 use super::fixture::{Archive, PROGRAMS, QUICK_ELECTIONS, archived, content, to_revision};
-use crate::clusters::ask;
 use interop::{Authority, Cluster, MemberSlot, Outcome, Programs, Scratch, ours};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -35,7 +34,7 @@ impl<'a> Source<'a> {
         let (archive, slot) = (Archive::on_disk(programs), MemberSlot::new("recover-source"));
         let (server, endpoint) = (archive.start(&slot, &["--max-txn-ops=10000"]), slot.endpoint());
         let input = format!("\n{}\n\n\n", Vec::from_iter(puts).join("\n"));
-        programs.run_with_input("etcdctl-3.7", &["--endpoints", &endpoint, "txn"], &input).expect_success();
+        programs.go_etcdctl(&endpoint).run_with_input(&["txn"], &input).expect_success();
         let (point, keys) = (to_revision(archived(&endpoint)), stored(programs, &endpoint));
         server.stop();
         Self { archive, point, keys }
@@ -90,7 +89,7 @@ fn a_deleted_prefix_comes_back_and_later_writes_stay() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("recover"));
     let (_server, endpoint) = (archive.start(&slot, &[]), slot.endpoint());
-    let ctl = |line: &str| ask(&programs, &endpoint, &Vec::from_iter(line.split(' ')));
+    let ctl = |line: &str| programs.go_etcdctl(&endpoint).ok(&Vec::from_iter(line.split(' ')));
     let [alive, expired] =
         [600, 700].map(|ttl| ctl(&format!("lease grant {ttl}")).split(' ').nth(1).unwrap().to_owned());
     for line in ["put /app/a older", "put /app/gone x", "put /app/a old", "del /app/gone", "put /apple x"] {
@@ -258,7 +257,7 @@ fn a_recovery_survives_the_loss_of_the_leader_and_can_be_interrupted() {
         assert!((1..MANY).contains(&stored(&programs, &follower).len()));
 
         // The rerun finds the first key missing, and some after it in place.
-        ask(&programs, &follower, &["del", &format!("/app/{:0200}", 0)]);
+        programs.go_etcdctl(&follower).ok(&["del", &format!("/app/{:0200}", 0)]);
         let paused = Paused::start(source.command(&["--endpoints", &follower, "--command-timeout=1s"]));
         cluster.kill(leader);
         paused.finish();

@@ -3,7 +3,7 @@
 use super::fixture::{
     Archive, PROGRAMS, QUICK_ELECTIONS, archived, content, member_flags, put, revision, to_revision,
 };
-use crate::clusters::{ask, check_hashes};
+use crate::clusters::check_hashes;
 use interop::{Cluster, MemberSlot, Programs, ours};
 use std::path::Path;
 use std::process::Command;
@@ -30,10 +30,7 @@ fn keys_leases_and_auth_come_back_exactly() {
     let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("backup-exact"));
     let (server, endpoint) = (archive.start(&slot, &["--bcrypt-cost=4"]), slot.endpoint());
     archived(&endpoint);
-    let run = |endpoint: &str, line: &str| {
-        programs
-            .run("etcdctl-3.7", &Vec::from_iter(["--endpoints", endpoint].into_iter().chain(line.split(' '))))
-    };
+    let run = |endpoint: &str, line: &str| programs.go_etcdctl(endpoint).run_line(line);
     let ctl = |line: &str| run(&endpoint, line).expect_success();
     programs.probe(&["fill", "--endpoint", &endpoint, "--ops", "150", "--compact"]);
     let [kept, revoked] = [600, 700].map(|ttl| {
@@ -57,7 +54,12 @@ fn keys_leases_and_auth_come_back_exactly() {
     }
     assert!(run(&endpoint, "--user=alice:wonder put other denied").stderr.contains("permission denied"));
     let (middle, snapshot) = (to_revision(revision(&endpoint)), slot.path().join("middle.db"));
-    ask(&programs, &endpoint, &["--user=root:secret", "snapshot", "save", snapshot.to_str().unwrap()]);
+    programs.go_etcdctl(&endpoint).ok(&[
+        "--user=root:secret",
+        "snapshot",
+        "save",
+        snapshot.to_str().unwrap(),
+    ]);
     for line in [&format!("lease revoke {revoked}"), "role delete after-the-put", "lease grant 900"] {
         ctl(&format!("--user=root:secret {line}"));
     }
@@ -126,7 +128,7 @@ fn three_members_are_restored_with_a_bumped_revision() {
     cluster.begin(&["etcd", "etcd", "etcd-3.7"].map(|name| (programs.path(name), &[][..])));
     for endpoint in cluster.endpoints().split(',') {
         assert_eq!(content(&programs, endpoint), expected);
-        let old = programs.run("etcdctl-3.7", &["--endpoints", endpoint, "get", "kept", "--rev=2"]);
+        let old = programs.go_etcdctl(endpoint).run(&["get", "kept", "--rev=2"]);
         assert!(old.stderr.contains("has been compacted"), "{old:?}");
     }
     put(&programs, &cluster.endpoints(), "new");
@@ -170,8 +172,7 @@ fn only_equal_states_get_equal_cluster_ids_and_alarms_stay_behind() {
     );
     archived(&endpoint);
     ["a", "b"].into_iter().for_each(|key| put(&programs, &endpoint, key));
-    let large =
-        programs.run("etcdctl-3.7", &["--endpoints", &endpoint, "put", "large", &"v".repeat(110_000)]);
+    let large = programs.go_etcdctl(&endpoint).run(&["put", "large", &"v".repeat(110_000)]);
     assert!(large.stderr.contains("space exceeded"), "{large:?}");
     server.stop();
 
@@ -198,7 +199,7 @@ fn the_printed_flags_give_the_other_members_the_same_state() {
     archived(&endpoint);
     put(&programs, &endpoint, "key");
     let now = programs.run_command(Command::new("date").arg("+--to-time=@%s.%N")).expect_success();
-    ask(&programs, &endpoint, &["lease", "grant", "600"]);
+    programs.go_etcdctl(&endpoint).ok(&["lease", "grant", "600"]);
     server.stop();
 
     let restore = |name: &str, point: &[&str]| {

@@ -16,8 +16,10 @@ fn put_large(programs: &Programs, endpoint: &str) {
     let hash = |number: u64| stdx::fnv::fnv1a_64(&stdx::fnv::fnv1a_64(&number.to_le_bytes()).to_be_bytes());
     let letters =
         (0..125_000).flat_map(|number| hash(number).to_le_bytes()).map(|byte| char::from(b'0' + byte % 64));
-    let arguments = ["--endpoints", endpoint, "--command-timeout=60s", "put", "large"];
-    programs.run_with_input("etcdctl-3.7", &arguments, &letters.collect::<String>()).expect_success();
+    programs
+        .go_etcdctl(endpoint)
+        .run_with_input(&["--command-timeout=60s", "put", "large"], &letters.collect::<String>())
+        .expect_success();
 }
 
 /// Stops the member once a large upload is in flight, after another write. Returns its log and its last revision.

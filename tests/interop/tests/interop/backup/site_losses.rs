@@ -1,7 +1,6 @@
 //! Three members archive to S3 under 1,000 puts a second, and are killed. `cargo xtask site-losses` runs it at full size.
 
-use super::fixture::{Archive, PROGRAMS, content, content_at, etcdctl, followed, put, revision, setting};
-use crate::clusters::ask;
+use super::fixture::{Archive, PROGRAMS, content, content_at, followed, put, revision, setting};
 use client::{Client, Config};
 use interop::{Cluster, MemberSlot, Programs, S3Server, metric, ours};
 use proto::etcdserverpb::request_op::Request;
@@ -107,12 +106,13 @@ fn each_site_loss_leaves_a_prefix_of_the_primarys_history() {
             load(&cluster.endpoints(), &standby, duration, || (0..3).for_each(|index| cluster.kill(index)));
         let shown = revision(&standby);
         let hash = |endpoint: &str| {
-            ask(&programs, endpoint, &["endpoint", "hashkv", "--rev", &shown.to_string()])
+            programs
+                .go_etcdctl(endpoint)
+                .ok(&["endpoint", "hashkv", "--rev", &shown.to_string()])
                 .replace(endpoint, "")
         };
         let (before, began) = (hash(&standby), Instant::now());
-        let json =
-            etcdctl(&programs, &standby, &["standby", "promote", "--force", "-w", "json"]).expect_success();
+        let json = programs.etcdctl(&standby).ok(&["standby", "promote", "--force", "-w", "json"]);
         let (took, report) = (began.elapsed(), serde_json::from_str::<Value>(&json).unwrap());
         let [last, bump] = ["revision", "bump_revision"].map(|name| report[name].as_u64().unwrap());
         assert!(last >= shown && shown > 1, "promoted at {last} after it had shown {shown}");
@@ -185,13 +185,14 @@ fn a_large_standby_is_promoted_with_all_keys_and_leases() {
     primary.kill();
 
     let (megabytes, began) = (metric(&standby, "etcd_mvcc_db_total_size_in_bytes") / 1e6, Instant::now());
-    etcdctl(&programs, &standby, &["standby", "promote", "--force"]).expect_success();
+    programs.etcdctl(&standby).ok(&["standby", "promote", "--force"]);
     let promoted = began.elapsed();
     put(&programs, &standby, "first");
     let written = began.elapsed();
-    let count = ask(&programs, &standby, &["get", "key/", "--prefix", "--count-only", "-w", "fields"]);
+    let count =
+        programs.go_etcdctl(&standby).ok(&["get", "key/", "--prefix", "--count-only", "-w", "fields"]);
     assert!(count.contains(&format!("\"Count\" : {keys}\n")), "{count}");
-    let leases = ask(&programs, &standby, &["lease", "list"]);
+    let leases = programs.go_etcdctl(&standby).ok(&["lease", "list"]);
     assert_eq!(leases.lines().next(), Some(&*format!("found {} leases", keys / 10)));
     println!("{keys} keys, {megabytes:.0} MB: promoted in {promoted:.0?}, first write after {written:.0?}");
     assert_within_bound("the promotion time", promoted);

@@ -1,9 +1,7 @@
 //! A standby beside its primary: what it serves, its promotion, and what it does when it cannot follow.
 
-use super::fixture::{
-    Archive, PROGRAMS, QUICK_ELECTIONS, archived, content, etcdctl, followed, put, revision,
-};
-use crate::clusters::{ask, check_hashes};
+use super::fixture::{Archive, PROGRAMS, QUICK_ELECTIONS, archived, content, followed, put, revision};
+use crate::clusters::check_hashes;
 use interop::http::get;
 use interop::{Cluster, MemberSlot, Outcome, Programs, Server, metric, ours, wait_until};
 use rustix::process::Signal;
@@ -19,13 +17,13 @@ fn fails_with(outcome: &Outcome, words: &str) {
 }
 
 fn status(programs: &Programs, endpoint: &str) -> Value {
-    let json = etcdctl(programs, endpoint, &["standby", "status", "-w", "json"]).expect_success();
+    let json = programs.etcdctl(endpoint).ok(&["standby", "status", "-w", "json"]);
     serde_json::from_str(&json).expect("the status is JSON")
 }
 
 fn watch(programs: &Programs, slot: &MemberSlot, arguments: &[&str]) -> Server {
-    let mut command = Command::new(programs.path("etcdctl-3.7"));
-    command.arg(format!("--endpoints={}", slot.endpoint())).arg("watch").args(arguments);
+    let mut command = programs.go_etcdctl(&slot.endpoint()).command(&[]);
+    command.arg("watch").args(arguments);
     Server::spawn(command, slot.path())
 }
 
@@ -37,7 +35,7 @@ fn a_standby_serves_reads_under_the_primarys_auth_and_rejects_the_rest() {
     let (primary, standby) = (first.endpoint(), second.endpoint());
     let _standby =
         archive.start_standby(&second, &["--standby-max-lag=3s", "--auto-compaction-retention=1ms"]);
-    let ctl = |arguments: &[&str]| etcdctl(&programs, &standby, arguments);
+    let ctl = |arguments: &[&str]| programs.etcdctl(&standby).run(arguments);
     fails_with(
         &ctl(&["get", "k", "--consistency=s", "--command-timeout=500ms"]),
         "no copy of the primary's data",
@@ -46,7 +44,8 @@ fn a_standby_serves_reads_under_the_primarys_auth_and_rejects_the_rest() {
     assert_eq!([get(&standby, "/livez").status, get(&standby, "/readyz").status], ["200", "503"]);
 
     let server = archive.start(&first, &[]);
-    let lease = ask(&programs, &primary, &["lease", "grant", "8"]).split(' ').nth(1).unwrap().to_owned();
+    let lease =
+        programs.go_etcdctl(&primary).ok(&["lease", "grant", "8"]).split(' ').nth(1).unwrap().to_owned();
     for command in [
         &["put", "leased", "v", "--lease", &lease][..],
         &["put", "secret", "v"],
@@ -58,7 +57,7 @@ fn a_standby_serves_reads_under_the_primarys_auth_and_rejects_the_rest() {
         &["auth", "enable"],
         &[ROOT, "put", "last", "v"],
     ] {
-        ask(&programs, &primary, command);
+        programs.go_etcdctl(&primary).ok(command);
     }
     followed(&standby, revision(&primary));
     // Without one, the primary would count as lost only after 30 s.
@@ -67,9 +66,7 @@ fn a_standby_serves_reads_under_the_primarys_auth_and_rejects_the_rest() {
     assert!(get(&standby, "/readyz?verbose").body.contains("[+]standby ok: lag "));
     server.kill();
 
-    let read = |user: &str, key| {
-        programs.run("etcdctl-3.7", &["--endpoints", &standby, user, "get", key, "--consistency=s"])
-    };
+    let read = |user: &str, key| programs.go_etcdctl(&standby).run(&[user, "get", key, "--consistency=s"]);
     fails_with(&read("--user=reader:pw", "secret"), "permission denied");
     for command in [
         &["get", "leased"][..],
@@ -83,7 +80,7 @@ fn a_standby_serves_reads_under_the_primarys_auth_and_rejects_the_rest() {
         &["auth", "disable"],
         &["member", "add", "m2", "--peer-urls=http://127.0.0.1:1"],
     ] {
-        let run = || programs.run("etcdctl-3.7", &[&["--endpoints", &standby, ROOT], command].concat());
+        let run = || programs.go_etcdctl(&standby).run(&[&[ROOT], command].concat());
         // If a stream has ended before Go's client sends on it, that reports EOF instead of the status.
         let outcome = (0..5).map(|_| run()).find(|outcome| outcome.stderr != "Error: EOF\n");
         fails_with(&outcome.expect("the status arrives"), "is a standby");
@@ -103,7 +100,11 @@ fn a_standby_serves_reads_under_the_primarys_auth_and_rejects_the_rest() {
     assert!(report.contains("at revision 4 of") && raised > 1_000_900_000, "{report}");
     watcher.wait_for("has been compacted");
     assert_eq!(ctl(&[ROOT, "standby", "promote", "--force"]).expect_success(), report, "it may be repeated");
-    assert_eq!(ask(&programs, &standby, &[ROOT, "get", "leased"]), "leased\nv\n", "a lease begins anew");
+    assert_eq!(
+        programs.go_etcdctl(&standby).ok(&[ROOT, "get", "leased"]),
+        "leased\nv\n",
+        "a lease begins anew"
+    );
     assert_eq!(get(&standby, "/readyz").status, "200");
     wait_until("the lease expires", || revision(&standby) == raised + 1);
 }
@@ -124,7 +125,7 @@ fn a_switchover_keeps_revisions_and_watchers_and_the_cluster_grows_with_go_membe
     put(&programs, &cluster.endpoint(2), "watched");
     cluster.stop(2);
     followed(&standby, 2);
-    fails_with(&etcdctl(&programs, &standby, &["standby", "promote"]), "--force promotes");
+    fails_with(&programs.etcdctl(&standby).run(&["standby", "promote"]), "--force promotes");
     cluster.run_with_variables(2, &ours("etcd"), &archive.variables());
 
     let mut watcher = watch(&programs, &second, &["watched", "--rev=1"]);
@@ -134,35 +135,40 @@ fn a_switchover_keeps_revisions_and_watchers_and_the_cluster_grows_with_go_membe
     followed(&standby, 300);
     (0..3).for_each(|index| cluster.stop(index));
     load.kill();
-    fails_with(&etcdctl(&programs, &standby, &["standby", "promote"]), "--final-revision");
+    fails_with(&programs.etcdctl(&standby).run(&["standby", "promote"]), "--final-revision");
     let stopped_at = format!("--final-revision={}", archive.ranges().last().unwrap().1);
-    let report = etcdctl(&programs, &standby, &["standby", "promote", &stopped_at]).expect_success();
+    let report = programs.etcdctl(&standby).ok(&["standby", "promote", &stopped_at]);
     assert!(report.contains("no write is missing") && report.contains("Revisions are unchanged"), "{report}");
-    fails_with(&etcdctl(&programs, &standby, &["standby", "promote", "--force"]), "already promoted");
+    fails_with(&programs.etcdctl(&standby).run(&["standby", "promote", "--force"]), "already promoted");
     let last = revision(&standby);
     let promoted = content(&programs, &standby);
-    ask(&programs, &standby, &["put", "watched", "after the switchover"]);
+    programs.go_etcdctl(&standby).ok(&["put", "watched", "after the switchover"]);
     watcher.wait_for("after the switchover");
 
     (0..3).for_each(|index| cluster.spawn(index, &ours("etcd"), &[]));
     (0..3).for_each(|index| cluster.server(index).wait_for(READY));
     assert_eq!(promoted, super::fixture::content_at(&programs, &cluster.endpoint(0), last));
     let hash = |endpoint: &str| {
-        ask(&programs, endpoint, &["endpoint", "hashkv", "--rev", &last.to_string()]).replace(endpoint, "")
+        programs
+            .go_etcdctl(endpoint)
+            .ok(&["endpoint", "hashkv", "--rev", &last.to_string()])
+            .replace(endpoint, "")
     };
     assert_eq!(hash(&standby), hash(&cluster.endpoint(0)));
 
     let third = MemberSlot::new("joiner");
-    ask(
-        &programs,
-        &standby,
-        &["member", "add", "m2", "--learner", &format!("--peer-urls=http://{}", third.peer())],
-    );
+    programs.go_etcdctl(&standby).ok(&[
+        "member",
+        "add",
+        "m2",
+        "--learner",
+        &format!("--peer-urls=http://{}", third.peer()),
+    ]);
     let members = format!("--initial-cluster=m1=http://{},m2=http://{}", second.peer(), third.peer());
     let joiner =
         third.start(&programs.path("etcd-3.7"), &["--name=m2", &members, "--initial-cluster-state=existing"]);
     let read = ["get", "watched", "--consistency=s", "--print-value-only"];
-    assert_eq!(ask(&programs, &third.endpoint(), &read), "after the switchover\n");
+    assert_eq!(programs.go_etcdctl(&third.endpoint()).ok(&read), "after the switchover\n");
     joiner.kill();
     server.kill();
     let _go = second.start(&programs.path("etcd-3.7"), &[]);
@@ -220,17 +226,17 @@ fn one_member_of_a_go_cluster_feeds_a_standby() {
     };
     put(&programs, &cluster.endpoint(0), "before");
     alarm("ACTIVATE");
-    fails_with(&etcdctl(&programs, &cluster.endpoint(1), &["put", "rejected", "v"]), "space exceeded");
-    ask(&programs, &cluster.endpoint(0), &["del", "before"]);
+    fails_with(&programs.etcdctl(&cluster.endpoint(1)).run(&["put", "rejected", "v"]), "space exceeded");
+    programs.go_etcdctl(&cluster.endpoint(0)).ok(&["del", "before"]);
     followed(&standby, 3);
     (0..3).for_each(|index| cluster.stop(index));
-    let promote = |flags: &[&str]| etcdctl(&programs, &standby, &[&["standby", "promote"], flags].concat());
+    let promote = |flags: &[&str]| programs.etcdctl(&standby).run(&[&["standby", "promote"], flags].concat());
     fails_with(&promote(&["--final-revision=4"]), "is at revision 3, not at 4");
     assert!(promote(&["--final-revision=3"]).expect_success().contains("Revisions are unchanged"));
     server.kill();
     let _go = second.start(&go, &[]);
     put(&programs, &standby, "after");
-    assert_eq!(ask(&programs, &standby, &["get", "", "--prefix", "--keys-only"]), "after\n\n");
+    assert_eq!(programs.go_etcdctl(&standby).ok(&["get", "", "--prefix", "--keys-only"]), "after\n\n");
     assert_eq!(revision(&standby), 4);
 }
 
@@ -266,7 +272,7 @@ fn a_standby_takes_a_new_base_after_its_log_has_expired_and_stops_at_a_fork() {
     let problem = status(&programs, &standby)["problem"].to_string();
     assert!(problem.contains(&format!("restored or promoted from revision {}", last - 1)), "{problem}");
     assert_eq!((revision(&standby), get(&standby, "/readyz").status.as_str()), (last, "503"));
-    fails_with(&etcdctl(&programs, &standby, &["standby", "promote"]), "forked");
+    fails_with(&programs.etcdctl(&standby).run(&["standby", "promote"]), "forked");
     following.stop();
 
     let refusal = |mut command: Command| programs.run_command(&mut command);
@@ -283,7 +289,7 @@ fn a_snapshot_of_a_standby_restores_as_an_ordinary_cluster() {
     put(&programs, &first.endpoint(), "k");
     followed(&second.endpoint(), 2);
     let file = first.path().join("snapshot.db").display().to_string();
-    ask(&programs, &second.endpoint(), &["snapshot", "save", &file]);
+    programs.go_etcdctl(&second.endpoint()).ok(&["snapshot", "save", &file]);
     standby.kill();
     std::fs::remove_dir_all(second.data()).unwrap();
     let flags = super::fixture::member_flags(&second);
@@ -313,7 +319,7 @@ fn leadership_follows_the_priorities_beside_go_members() {
     cluster.run(2, &etcd, &["--leader-priority=-1"]);
     // As a leader that shuts down does; `move-leader` alone would stand for minutes.
     let (leader, id) = (cluster.leader(&programs), crate::clusters::id_of(&programs, &endpoint, "m3"));
-    ask(&programs, &cluster.endpoint(leader), &["move-leader", &id]);
+    programs.go_etcdctl(&cluster.endpoint(leader)).ok(&["move-leader", &id]);
     cluster.stop(leader);
     cluster.server(2).wait_for("transferring leadership to the member with the highest --leader-priority");
     wait_until("it hands the leadership to Go", || !leads());

@@ -1,7 +1,6 @@
 //! `etcdctl standby switchover`: what a sealed primary serves, aborts, reruns, and the members that it refuses.
 
-use super::fixture::{Archive, PROGRAMS, content, etcdctl, followed, put, revision};
-use crate::clusters::ask;
+use super::fixture::{Archive, PROGRAMS, content, followed, put, revision};
 use client::{Client, Config};
 use interop::http::get;
 use interop::{Cluster, MemberSlot, Outcome, Programs, Server, metric, ours, wait_until};
@@ -18,7 +17,7 @@ fn fails_with(outcome: &Outcome, words: &str) {
 }
 
 fn switchover(programs: &Programs, primary: &str, standby: &str, flags: &[&str]) -> Outcome {
-    etcdctl(programs, primary, &[&["standby", "switchover", "--standby", standby], flags].concat())
+    programs.etcdctl(primary).run(&[&["standby", "switchover", "--standby", standby], flags].concat())
 }
 
 /// Sends one step, as a command does that is then killed.
@@ -45,13 +44,14 @@ fn a_seal_stops_writes_and_leases_across_restarts_until_it_is_lifted() {
     start_all(&mut cluster, &archive);
     let (server, standby, all) =
         (archive.start_standby(&second, &[]), second.endpoint(), cluster.endpoints());
-    let lease = ask(&programs, &all, &["lease", "grant", "10"]).split(' ').nth(1).unwrap().to_owned();
-    ask(&programs, &all, &["put", "leased", "v", "--lease", &lease]);
+    let etcdctl = programs.go_etcdctl(&all);
+    let lease = etcdctl.ok(&["lease", "grant", "10"]).split(' ').nth(1).unwrap().to_owned();
+    etcdctl.ok(&["put", "leased", "v", "--lease", &lease]);
     step(&cluster.endpoint(0), &json!("seal"));
     (0..3).for_each(|index| cluster.kill(index));
     start_all(&mut cluster, &archive);
 
-    let go = |arguments: &[&str]| programs.run("etcdctl-3.7", &[&["--endpoints", &all], arguments].concat());
+    let go = |arguments: &[&str]| etcdctl.run(arguments);
     go(&["alarm", "disarm"]).expect_success();
     for command in [
         &["put", "k", "v"][..],
@@ -70,12 +70,12 @@ fn a_seal_stops_writes_and_leases_across_restarts_until_it_is_lifted() {
         assert_eq!(probes.map(|path| get(&endpoint, path).status), ["503", "503", "200", "200"]);
         assert_eq!(metric(&endpoint, "oxetcd_sealed"), 1.0);
     }
-    let findings = etcdctl(&programs, &all, &["doctor"]).stdout;
+    let findings = programs.etcdctl(&all).run(&["doctor"]).stdout;
     assert!(findings.contains("cluster-sealed") && !findings.contains("CORRUPT"), "{findings}");
     // Longer than the TTL and the election timeout that a new leader adds.
     std::thread::sleep(std::time::Duration::from_secs(12));
-    assert_eq!(ask(&programs, &all, &["get", "leased", "--consistency=s"]), "leased\nv\n");
-    fails_with(&etcdctl(&programs, &standby, &["standby", "promote"]), "switchover again");
+    assert_eq!(etcdctl.ok(&["get", "leased", "--consistency=s"]), "leased\nv\n");
+    fails_with(&programs.etcdctl(&standby).run(&["standby", "promote"]), "switchover again");
 
     server.kill();
     let report = switchover(&programs, &all, &standby, &["--abort", "--force", "--command-timeout=1s"])
@@ -84,17 +84,19 @@ fn a_seal_stops_writes_and_leases_across_restarts_until_it_is_lifted() {
     (0..3).for_each(|index| put(&programs, &cluster.endpoint(index), "after the abort"));
     let _standby = archive.start_standby(&second, &[]);
     followed(&standby, revision(&cluster.endpoint(2)));
-    wait_until("the lease expires", || ask(&programs, &all, &["get", "leased"]).is_empty());
+    wait_until("the lease expires", || etcdctl.ok(&["get", "leased"]).is_empty());
 
     // The handover ends the watch on the primary, which would otherwise miss all later events.
-    let mut watch = Command::new(programs.path("etcdctl-3.7"));
-    watch.args([&format!("--endpoints={}", cluster.endpoint(0)), "watch", "leased", "--rev=1"]);
+    let watch = programs.go_etcdctl(&cluster.endpoint(0)).command(&["watch", "leased", "--rev=1"]);
     let mut watcher = Server::spawn(watch, second.path());
     watcher.wait_for("DELETE");
     switchover(&programs, &all, &standby, &[]).expect_success();
     wait_until("the watch ends", || metric(&cluster.endpoint(0), "etcd_debugging_mvcc_watcher_total") == 0.0);
     assert_eq!(watcher.status(), None, "Go's client keeps trying to resume");
-    assert_eq!(ask(&programs, &standby, &["get", "after the abort", "--print-value-only"]), "value\n");
+    assert_eq!(
+        programs.go_etcdctl(&standby).ok(&["get", "after the abort", "--print-value-only"]),
+        "value\n"
+    );
 }
 
 #[test]
@@ -111,7 +113,7 @@ fn a_switchover_needs_root_is_final_and_leaves_files_that_go_etcd_opens() {
         &["auth", "enable"],
         &[ROOT, "put", "k", "v"],
     ] {
-        ask(&programs, &primary, command);
+        programs.go_etcdctl(&primary).ok(command);
     }
     [&standby, &other].into_iter().for_each(|endpoint| followed(endpoint, 2));
 
@@ -119,13 +121,13 @@ fn a_switchover_needs_root_is_final_and_leaves_files_that_go_etcd_opens() {
     fails_with(&switchover(&programs, &standby, &primary, &[ROOT]), "--endpoints names a standby");
     let report = switchover(&programs, &primary, &standby, &[ROOT]).expect_success();
     assert!(report.contains("at revision 2. No write is missing"), "{report}");
-    ask(&programs, &standby, &[ROOT, "put", "k", "after the switchover"]);
+    programs.go_etcdctl(&standby).ok(&[ROOT, "put", "k", "after the switchover"]);
     assert!(switchover(&programs, &primary, &standby, &[ROOT]).expect_success().contains("already complete"));
     fails_with(&switchover(&programs, &primary, &standby, &[ROOT, "--abort"]), "too late");
     fails_with(&switchover(&programs, &primary, &other, &[ROOT]), "another standby");
     let snapshot = first.path().join("sealed.db").display().to_string();
     for outcome in [
-        etcdctl(&programs, &primary, &[ROOT, "snapshot", "save", &snapshot]),
+        programs.etcdctl(&primary).run(&[ROOT, "snapshot", "save", &snapshot]),
         programs.run_command(Command::new(ours("etcdutl")).args(["snapshot", "status", &snapshot])),
         programs.run_command(Command::new(ours("etcdutl")).args(["verify", &snapshot])),
     ] {
@@ -136,7 +138,7 @@ fn a_switchover_needs_root_is_final_and_leaves_files_that_go_etcd_opens() {
         &switchover(&programs, &primary, &standby, &[ROOT, "--command-timeout=2s"]),
         "Nothing was changed",
     );
-    fails_with(&etcdctl(&programs, &other, &[ROOT, "standby", "promote"]), "another standby");
+    fails_with(&programs.etcdctl(&other).run(&[ROOT, "standby", "promote"]), "another standby");
 
     let url = format!("--initial-restore-url=file://{}", archive.path().display());
     fails_with(
@@ -149,12 +151,12 @@ fn a_switchover_needs_root_is_final_and_leaves_files_that_go_etcd_opens() {
     a_sealed_snapshot_is_not_restored_silently(&programs, &snapshot, &restored);
 
     let go = first.start(&programs.path("etcd-3.7"), &[]);
-    assert_eq!(ask(&programs, &primary, &[ROOT, "get", "k"]), "k\nv\n");
-    fails_with(&etcdctl(&programs, &primary, &[ROOT, "put", "k", "v"]), "corrupt cluster");
+    assert_eq!(programs.go_etcdctl(&primary).ok(&[ROOT, "get", "k"]), "k\nv\n");
+    fails_with(&programs.etcdctl(&primary).run(&[ROOT, "put", "k", "v"]), "corrupt cluster");
     go.kill();
     new.kill();
     let _go = second.start(&programs.path("etcd-3.7"), &[]);
-    ask(&programs, &standby, &[ROOT, "put", "k", "on Go etcd"]);
+    programs.go_etcdctl(&standby).ok(&[ROOT, "put", "k", "on Go etcd"]);
 
     // Either tool makes a new cluster, which is not sealed.
     for (tool, server) in
@@ -164,7 +166,7 @@ fn a_switchover_needs_root_is_final_and_leaves_files_that_go_etcd_opens() {
         restore.args(["snapshot", "restore", &snapshot]).args(super::fixture::member_flags(&restored));
         programs.run_command(&mut restore).expect_success();
         let server = restored.start(&server, &[]);
-        ask(&programs, &restored.endpoint(), &[ROOT, "put", "k", "restored"]);
+        programs.go_etcdctl(&restored.endpoint()).ok(&[ROOT, "put", "k", "restored"]);
         server.kill();
         std::fs::remove_dir_all(restored.data()).unwrap();
     }
@@ -205,8 +207,7 @@ fn a_rerun_finishes_after_the_handover_and_an_interrupt_lifts_the_seal() {
     let old = first.start(&ours("etcd"), &[&format!("--backup-url=file://{}/other", first.path().display())]);
     fails_with(&switchover(&programs, &primary, &standby, &["--command-timeout=1s"]), "Nothing was changed");
     step(&primary, &json!("seal"));
-    let mut command = Command::new(ours("etcdctl"));
-    command.args(["--endpoints", &primary, "standby", "switchover", "--standby", &standby]);
+    let command = programs.etcdctl(&primary).command(&["standby", "switchover", "--standby", &standby]);
     // As in a pipeline whose reader has gone.
     let mut piped = Command::new(command.get_program());
     piped.args(command.get_args()).arg("--command-timeout=2s").stderr(std::io::pipe().unwrap().1);
@@ -229,7 +230,7 @@ fn a_rerun_finishes_after_the_handover_and_an_interrupt_lifts_the_seal() {
         &switchover(&programs, &primary, &standby, &["--abort", "--command-timeout=1s"]),
         "--abort --force",
     );
-    fails_with(&etcdctl(&programs, &primary, &["put", "k", "v"]), "is sealed");
+    fails_with(&programs.etcdctl(&primary).run(&["put", "k", "v"]), "is sealed");
     new.signal(Signal::CONT);
     switchover(&programs, &primary, &standby, &["--abort"]).expect_success();
     old.stop();
@@ -253,8 +254,10 @@ fn a_rerun_finishes_after_the_handover_and_an_interrupt_lifts_the_seal() {
     std::fs::rename(copy.data(), second.data()).unwrap();
     let _copy = archive.start_standby(&second, &[]);
     fails_with(&switchover(&programs, &primary, &standby, &[]), "older copy");
-    assert!(etcdctl(&programs, &standby, &["doctor", "--timeout=60s"]).stdout.contains("standby-of-sealed"));
-    fails_with(&etcdctl(&programs, &standby, &["standby", "promote"]), "the primary is sealed");
+    assert!(
+        programs.etcdctl(&standby).run(&["doctor", "--timeout=60s"]).stdout.contains("standby-of-sealed")
+    );
+    fails_with(&programs.etcdctl(&standby).run(&["standby", "promote"]), "the primary is sealed");
 }
 
 #[test]
@@ -330,12 +333,12 @@ fn a_seal_that_is_disarmed_through_go_etcd_is_lifted_on_all_members() {
     cluster.run(2, &programs.path("etcd-3.7"), &[]);
     step(&own, &json!({ "hand_over": { "seal": seal, "standby": 7 } }));
     step(&own, &json!("complete"));
-    ask(&programs, &go, &["alarm", "list"]);
-    let doctor = etcdctl(&programs, &go, &["doctor"]).stdout;
+    programs.go_etcdctl(&go).ok(&["alarm", "list"]);
+    let doctor = programs.etcdctl(&go).run(&["doctor"]).stdout;
     let preflight =
         programs.run_command(Command::new(ours("etcdutl")).args(["preflight", "--endpoints", &go])).stdout;
 
-    ask(&programs, &go, &["alarm", "disarm"]);
+    programs.go_etcdctl(&go).ok(&["alarm", "disarm"]);
     put(&programs, &go, "k");
     wait_until("oxetcd applies the put", || revision(&own) == 2);
     assert_eq!(content(&programs, &own), content(&programs, &go));

@@ -1,7 +1,6 @@
 //! Go's client follows a switchover through a TCP balancer, while the old primary keeps running.
 
-use super::fixture::{Archive, PROGRAMS, etcdctl, followed};
-use crate::clusters::ask;
+use super::fixture::{Archive, PROGRAMS, followed};
 use interop::{MemberSlot, Programs, Server, metric, wait_until};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::Command;
@@ -40,14 +39,14 @@ fn go_clients_with_a_password_keep_their_watches_and_leases() {
     let [primary, standby] = [&first, &second].map(MemberSlot::endpoint);
     let _servers = (archive.start(&first, &["--bcrypt-cost=4"]), archive.start_standby(&second, &[]));
     for command in [&["user", "add", "root:pw"][..], &["auth", "enable"], &[ROOT, "put", "k", "before"]] {
-        ask(&programs, &primary, command);
+        programs.go_etcdctl(&primary).ok(command);
     }
     followed(&standby, 2);
     let servers = Arc::new(Mutex::new(vec![primary.clone()]));
     let balancer = start_balancer(servers.clone());
     let spawn = |arguments: &[&str], ready: &str| {
-        let mut command = Command::new(programs.path("etcdctl-3.7"));
-        command.args([ROOT, "--dial-timeout=60s", "--endpoints", &balancer]).args(arguments);
+        let mut command = programs.go_etcdctl(&balancer).command(&[ROOT, "--dial-timeout=60s"]);
+        command.args(arguments);
         let mut client = Server::spawn(command, first.path());
         client.wait_for(ready);
         client
@@ -55,9 +54,9 @@ fn go_clients_with_a_password_keep_their_watches_and_leases() {
     let mut watcher = spawn(&["watch", "k", "--rev=1"], "before");
     let mut holder = spawn(&["lock", "job", "--ttl=20"], "job/");
 
-    etcdctl(&programs, &primary, &[ROOT, "standby", "switchover", "--standby", &standby]).expect_success();
+    programs.etcdctl(&primary).ok(&[ROOT, "standby", "switchover", "--standby", &standby]);
     *servers.lock().unwrap() = vec![standby.clone()];
-    ask(&programs, &standby, &[ROOT, "put", "k", "after"]);
+    programs.go_etcdctl(&standby).ok(&[ROOT, "put", "k", "after"]);
     watcher.wait_for("after");
     wait_until("a renewal", || metric(&standby, "etcd_debugging_lease_renewed_total") > 0.0);
     assert_eq!(holder.status(), None, "{}", holder.log());
@@ -79,7 +78,8 @@ fn no_write_fails_on_idle_connections_to_the_old_primary() {
     let [first, second, third] = ["primary", "standby", "proxy"].map(MemberSlot::new);
     let [primary, standby, proxy] = [&first, &second, &third].map(MemberSlot::endpoint);
     let _servers = (archive.start(&first, &[]), archive.start_standby(&second, &[]));
-    ask(&programs, &primary, &["put", "k", "v"]);
+    let etcdctl = programs.go_etcdctl(&primary);
+    etcdctl.ok(&["put", "k", "v"]);
     followed(&standby, 2);
     let servers = Arc::new(Mutex::new(vec![primary.clone()]));
     let balancers = [(); 7].map(|()| start_balancer(servers.clone())).join(",");
@@ -88,10 +88,10 @@ fn no_write_fails_on_idle_connections_to_the_old_primary() {
     command.args(["grpc-proxy", "start", "--listen-addr", &proxy, "--endpoints", &balancers, "--data-dir"]);
     command.arg(third.data());
     let _proxy = Server::spawn(command, third.path());
-    let put = || etcdctl(&programs, &proxy, &["put", "k", "v"]);
+    let put = || programs.etcdctl(&proxy).run(&["put", "k", "v"]);
     wait_until("the proxy serves", || put().code() == 0);
 
-    etcdctl(&programs, &primary, &["standby", "switchover", "--standby", &standby]).expect_success();
+    programs.etcdctl(&primary).ok(&["standby", "switchover", "--standby", &standby]);
     // grpc-go redials after each GOAWAY, and the balancers have not moved yet.
     for _ in 0..14 {
         assert_ne!(put().code(), 0);
@@ -104,8 +104,8 @@ fn no_write_fails_on_idle_connections_to_the_old_primary() {
     }
 
     let file = first.path().join("sealed.db");
-    ask(&programs, &primary, &["snapshot", "save", &file.to_string_lossy()]);
-    let rejected = programs.run("etcdctl-3.7", &["--endpoints", &primary, "put", "k", "v"]);
+    etcdctl.ok(&["snapshot", "save", &file.to_string_lossy()]);
+    let rejected = etcdctl.run(&["put", "k", "v"]);
     assert!(rejected.stderr.contains("is sealed"), "{rejected:?}");
 }
 
@@ -117,10 +117,11 @@ fn a_standby_that_cannot_archive_is_not_promoted() {
     let target = second.path().join("own");
     let url = format!("--backup-url=file://{}", target.display());
     let _servers = (archive.start(&first, &[]), archive.start_standby(&second, &[&url]));
-    ask(&programs, &first.endpoint(), &["put", "k", "v"]);
+    programs.go_etcdctl(&first.endpoint()).ok(&["put", "k", "v"]);
     followed(&second.endpoint(), 2);
-    let switch =
-        || etcdctl(&programs, &first.endpoint(), &["standby", "switchover", "--standby", &second.endpoint()]);
+    let switch = || {
+        programs.etcdctl(&first.endpoint()).run(&["standby", "switchover", "--standby", &second.endpoint()])
+    };
 
     let _ = std::fs::remove_dir(&target);
     std::fs::write(&target, "").unwrap();
@@ -129,8 +130,8 @@ fn a_standby_that_cannot_archive_is_not_promoted() {
         stderr.contains("standby's --backup-url has failed") && stderr.contains("Nothing was changed"),
         "{stderr}"
     );
-    ask(&programs, &first.endpoint(), &["put", "k", "v"]);
-    let doctor = || etcdctl(&programs, &second.endpoint(), &["doctor", "--timeout=60s"]).stdout;
+    programs.go_etcdctl(&first.endpoint()).ok(&["put", "k", "v"]);
+    let doctor = || programs.etcdctl(&second.endpoint()).run(&["doctor", "--timeout=60s"]).stdout;
     assert!(doctor().contains("backup-failing"), "{}", doctor());
     std::fs::remove_file(&target).unwrap();
     assert!(doctor().lines().any(|it| it.starts_with("Passed") && it.contains("backup")), "{}", doctor());
@@ -152,7 +153,7 @@ fn a_standby_with_a_full_disk_is_not_promoted() {
     }
     let _unmount = crate::refusals::Unmount(&volume);
     let _servers = (archive.start(&first, &[]), archive.start_standby(&second, &[]));
-    ask(&programs, &first.endpoint(), &["put", "k", "v"]);
+    programs.go_etcdctl(&first.endpoint()).ok(&["put", "k", "v"]);
     followed(&standby, 2);
     let mut filler = std::fs::File::create(volume.join("filler")).unwrap();
     let free = || metric(&standby, "oxetcd_disk_free_bytes{directory=\"wal\"}");
@@ -161,7 +162,8 @@ fn a_standby_with_a_full_disk_is_not_promoted() {
     std::io::copy(&mut zeros, &mut filler).unwrap();
     wait_until("the standby notices", || free() < 50e6);
 
-    let switch = || etcdctl(&programs, &first.endpoint(), &["standby", "switchover", "--standby", &standby]);
+    let switch =
+        || programs.etcdctl(&first.endpoint()).run(&["standby", "switchover", "--standby", &standby]);
     let stderr = switch().stderr;
     assert!(stderr.contains("less than 64 MB") && stderr.contains("Nothing was changed"), "{stderr}");
     filler.set_len(0).unwrap();

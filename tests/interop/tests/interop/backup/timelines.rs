@@ -1,7 +1,7 @@
 //! The archive across restarts, leaders, restores and retention.
 
-use super::fixture::{Archive, PROGRAMS, archived, content, content_at, etcdctl, put, to_revision};
-use crate::clusters::{ask, id_of};
+use super::fixture::{Archive, PROGRAMS, archived, content, content_at, put, to_revision};
+use crate::clusters::id_of;
 use interop::{Cluster, MemberSlot, Programs, ours, wait_until};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -38,7 +38,7 @@ fn a_member_on_an_old_copy_takes_no_write_until_its_alarm_is_disarmed() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
     let (archive, slot) = (Archive::on_disk(&programs), MemberSlot::new("backup-rollback"));
     let (endpoint, copy) = (slot.endpoint(), slot.path().join("copy"));
-    let run = |arguments: &[&str]| etcdctl(&programs, &endpoint, arguments);
+    let run = |arguments: &[&str]| programs.etcdctl(&endpoint).run(arguments);
     for key in ["early", "late"] {
         let server = archive.start(&slot, &[]);
         run(&["put", key, "v"]).expect_success();
@@ -68,7 +68,7 @@ fn followers_archive_under_a_go_leader() {
     let mut cluster = Cluster::with_slots("backup-go-leader", 3, &[]);
     cluster.begin(&["etcd-3.7", "etcd", "etcd"].map(|name| (programs.path(name), &[][..])));
     let go = id_of(&programs, &cluster.endpoints(), "m1");
-    ask(&programs, &cluster.endpoints(), &["move-leader", &go]);
+    programs.go_etcdctl(&cluster.endpoints()).ok(&["move-leader", &go]);
     for index in [1, 2] {
         cluster.stop(index);
         cluster.spawn(index, &ours("etcd"), &archive.variables());

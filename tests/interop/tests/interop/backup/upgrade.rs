@@ -4,9 +4,8 @@
 #![cfg(test)]
 
 use super::fixture::{
-    Archive, PROGRAMS, archived, content, content_at, etcdctl, followed, member_flags, put, to_revision,
+    Archive, PROGRAMS, archived, content, content_at, followed, member_flags, put, to_revision,
 };
-use crate::clusters::ask;
 use client::{Client, Config, WithoutLeader};
 use interop::{Cluster, MemberSlot, Programs, metric, ours, wait_until};
 use proto::etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest};
@@ -157,7 +156,7 @@ fn promise_swapping_each_member_under_load_keeps_writes_backup_and_standby() {
 
     let (expected, last) = (content(&programs, &primary.endpoint(0)), archived(&primary.endpoint(0)));
     (0..3).for_each(|index| assert!(content(&programs, &primary.endpoint(index)) == expected));
-    assert_eq!(ask(&programs, &primary.endpoint(0), &["alarm", "list"]), "");
+    assert_eq!(programs.go_etcdctl(&primary.endpoint(0)).ok(&["alarm", "list"]), "");
     assert_eq!(archive.list(&[]).len(), 1, "the archive has one timeline without a gap");
     assert_eq!(metric(&primary.endpoint(0), "oxetcd_backup_problem{problem=\"not_owner\"}"), 0.0);
     for release in previous.iter().chain([&current]) {
@@ -171,8 +170,7 @@ fn promise_swapping_each_member_under_load_keeps_writes_backup_and_standby() {
         }
     }
 
-    etcdctl(&programs, &primary.endpoints(), &["standby", "switchover", "--standby", &standby.endpoints()])
-        .expect_success();
+    programs.etcdctl(&primary.endpoints()).ok(&["standby", "switchover", "--standby", &standby.endpoints()]);
     assert!(content(&programs, &standby.endpoint(0)) == expected);
     put(&programs, &standby.endpoints(), "promoted");
 }

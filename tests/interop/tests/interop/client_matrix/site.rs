@@ -141,8 +141,8 @@ impl<'a> Site<'a> {
     /// Runs Go's etcdctl on the healthy members, so that no finding depends on the client under test.
     fn etcdctl(&self, words: &[&str]) -> String {
         let endpoints: Vec<_> = self.healthy.iter().map(|member| self.cluster.endpoint(*member)).collect();
-        let flags = ["--dial-timeout=60s", "--command-timeout=60s", "--endpoints", &endpoints.join(",")];
-        self.programs.run("etcdctl-3.7", &[&flags, words].concat()).expect_success()
+        let flags = ["--dial-timeout=60s", "--command-timeout=60s"];
+        self.programs.go_etcdctl(&endpoints.join(",")).ok(&[&flags, words].concat())
     }
 
     /// Creates `keys` in one transaction, and returns its revision.
@@ -150,14 +150,10 @@ impl<'a> Site<'a> {
         // A write during an election may be lost. This read is retried until there is a leader.
         self.etcdctl(&["get", &keys[0]]);
         let puts: Vec<_> = keys.iter().map(|key| format!("put {key} x\n")).collect();
-        let words = [
-            "--command-timeout=60s",
-            "--endpoints",
-            &self.cluster.endpoint(self.healthy[0]),
-            "txn",
-            "-w=json",
-        ];
-        let done = self.programs.run_with_input("etcdctl-3.7", &words, &format!("\n{}\n\n", puts.concat()));
+        let done = self.programs.go_etcdctl(&self.cluster.endpoint(self.healthy[0])).run_with_input(
+            &["--command-timeout=60s", "txn", "-w=json"],
+            &format!("\n{}\n\n", puts.concat()),
+        );
         json(&done.expect_success())["header"]["revision"].as_i64().expect("a response has a revision")
     }
 

@@ -68,14 +68,14 @@ fn mix_jwt_keys(stage: &Stage) {
     (0..3).for_each(|index| cluster.server(index).wait_for(READY));
     let (first, root) = (cluster.endpoint(0), format!("root:{SECRET}"));
     stage.doctor(&first, &[]).expect_healthy();
-    stage.etcdctl(&first, &["user", "add", &root]);
-    stage.etcdctl(&first, &["auth", "enable"]);
+    stage.programs.etcdctl(&first).ok(&["user", "add", &root]);
+    stage.programs.etcdctl(&first).ok(&["auth", "enable"]);
     stage.doctor(&first, &["--user", &root]).expect(3, &["auth-tokens-differ"]).says("m3 against m1, m2");
 }
 
 fn start_a_wiped_member_alone(stage: &Stage) {
     let mut cluster = stage.cluster("stray", 3, &[]);
-    stage.etcdctl(&cluster.endpoint(1), &["put", "k", "v"]);
+    stage.programs.etcdctl(&cluster.endpoint(1)).ok(&["put", "k", "v"]);
     cluster.kill(0);
     std::fs::remove_dir_all(cluster.data(0)).expect("the directory can be removed");
     let alone = format!("--initial-cluster=m1={}", cluster.peer_url(0));

@@ -40,9 +40,7 @@ impl Setup {
     }
 
     pub fn ctl(&self, line: &str) {
-        let endpoint = self.slot.endpoint();
-        let words: Vec<_> = ["--endpoints", &endpoint].into_iter().chain(line.split(' ')).collect();
-        self.programs.run("etcdctl-3.7", &words).expect_success();
+        self.programs.go_etcdctl(&self.slot.endpoint()).ok_line(line);
     }
 
     /// Waits until a metric of the member or the proxy has this value.

@@ -1,7 +1,6 @@
 //! A seal, a lost Raft log and a release marker keep their meaning. `tests/compat/record_states.sh` made the fixtures.
 
 use super::{archive_url, dump, fixture, unpack_file};
-use crate::backup::fixture::etcdctl;
 use interop::{MemberSlot, Outcome, Programs, Server, free_ports, wait_until};
 use std::process::Command;
 
@@ -44,11 +43,9 @@ struct RecordedMember<'a> {
 
 impl RecordedMember<'_> {
     fn run(&self, arguments: &[&str]) -> Outcome {
-        etcdctl(
-            self.programs,
-            &self.url,
-            &[&["--user=root:secret", "--command-timeout=60s"], arguments].concat(),
-        )
+        self.programs
+            .etcdctl(&self.url)
+            .run(&[&["--user=root:secret", "--command-timeout=60s"], arguments].concat())
     }
 
     fn assert_is_sealed(&self) {

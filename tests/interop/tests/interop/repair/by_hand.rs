@@ -1,7 +1,6 @@
 //! Directories that an operator has copied, restored or salvaged, opened by oxetcd and then by Go etcd.
 
 use super::{VALUE, rot, save, value_at};
-use crate::clusters::ask;
 use interop::{Cluster, MemberSlot, Programs, contents, copy, ours};
 use std::fs;
 use std::path::Path;
@@ -14,7 +13,7 @@ fn roll_back(dir: &Path, older: &Path) {
 
 fn put_some(programs: &Programs, endpoint: &str, last: &str) {
     programs.probe(&["fill", "--endpoint", endpoint, "--ops=50"]);
-    ask(programs, endpoint, &["put", "rots", last]);
+    programs.go_etcdctl(endpoint).ok(&["put", "rots", last]);
 }
 
 #[test]
@@ -43,7 +42,7 @@ fn a_file_backup_of_a_sole_member_starts_whichever_directory_is_older() {
             {
                 let server = slot.start(program, flags);
                 assert_eq!(value_at(&programs, &endpoint), last, "{go} {older}");
-                ask(&programs, &endpoint, &["put", "rots", next]);
+                programs.go_etcdctl(&endpoint).ok(&["put", "rots", next]);
                 server.stop();
                 last = next;
             }
@@ -63,11 +62,11 @@ fn a_file_backup_of_one_of_three_members_founds_a_new_cluster() {
     roll_back(&wal, &cluster.data(0).with_extension("kept"));
     cluster.run(0, &own, &["--force-new-cluster"]);
     assert_eq!(value_at(&programs, &endpoint), "late");
-    ask(&programs, &endpoint, &["put", "rots", "new"]);
+    programs.go_etcdctl(&endpoint).ok(&["put", "rots", "new"]);
     cluster.stop(0);
     cluster.run(0, &programs.path("etcd-3.7"), &[]);
     assert_eq!(value_at(&programs, &endpoint), "new");
-    assert_eq!(ask(&programs, &endpoint, &["member", "list"]).lines().count(), 1);
+    assert_eq!(programs.go_etcdctl(&endpoint).ok(&["member", "list"]).lines().count(), 1);
 }
 
 fn restore(programs: &Programs, tool: &str, slot: &MemberSlot) {
@@ -94,7 +93,7 @@ fn a_restore_by_go_is_not_undone_by_an_old_wal_dir() {
         let server = slot.start(&own, &flags);
         put_some(&programs, &endpoint, "saved");
         assert!(save(&programs, &endpoint, &slot.path().join("backup")));
-        ask(&programs, &endpoint, &["del", "rots"]);
+        programs.go_etcdctl(&endpoint).ok(&["del", "rots"]);
         server.stop();
         restore(&programs, tool, &slot);
         let files = contents(slot.path());
@@ -112,9 +111,10 @@ fn salvage_names_the_key_and_needs_consent_to_keep_changed_data() {
     let (own, slot) = (ours("etcd"), MemberSlot::new("salvage"));
     let (endpoint, data) = (slot.endpoint(), slot.data());
     let server = slot.start(&own, &[]);
-    ask(&programs, &endpoint, &["put", "large", &"v".repeat(1500)]);
-    ask(&programs, &endpoint, &["put", "\x1b[2J", "v"]);
-    ask(&programs, &endpoint, &["put", "rots", VALUE]);
+    let etcdctl = programs.go_etcdctl(&endpoint);
+    etcdctl.ok(&["put", "large", &"v".repeat(1500)]);
+    etcdctl.ok(&["put", "\x1b[2J", "v"]);
+    etcdctl.ok(&["put", "rots", VALUE]);
     assert!(save(&programs, &endpoint, &slot.path().join("backup")));
     server.stop();
     restore(&programs, "etcdutl", &slot);
