@@ -1,23 +1,24 @@
 //! Several members that belong together, each with the program that runs it.
 
-use crate::member_slot::MemberSlot;
-use crate::program::Programs;
-use crate::server::{READY, Server};
+use crate::member_slot::{MemberSlot, initial_cluster_flag, restore_snapshot};
+use crate::program::{Outcome, Programs};
+use crate::server::Server;
 use rustix::process::Signal;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Members m1, m2, … of one cluster; they are killed when the value is dropped.
 pub struct Cluster {
-    members: Vec<NamedSlot>,
+    members: Vec<SlotWithServer>,
     /// How many there have been.
     named: usize,
     /// Flags of every start.
     flags: Vec<&'static str>,
 }
 
-struct NamedSlot {
-    name: String,
+/// A slot, and the server that currently runs in it.
+struct SlotWithServer {
     slot: MemberSlot,
     server: Option<Server>,
 }
@@ -47,23 +48,27 @@ impl Cluster {
         cluster
     }
 
-    /// Starts all members of a new cluster, each with its program and further flags, and waits until they serve clients.
+    /// Changes each slot before its first start, as in `map_slots(MemberSlot::with_peer_tls)`.
+    pub fn map_slots(mut self, mut change: impl FnMut(MemberSlot) -> MemberSlot) -> Self {
+        let members = self.members.into_iter();
+        self.members = members.map(|member| SlotWithServer { slot: change(member.slot), ..member }).collect();
+        self
+    }
+
+    /// Starts the first members of a new cluster, each with its program and further flags, and waits until they serve clients.
     ///
     /// # Panics
     /// If one does not start.
     pub fn begin<P: AsRef<Path>>(&mut self, programs: &[(P, &[&str])]) {
-        // None is ready before a majority runs.
+        // None is ready before a quorum runs.
         for (index, (program, extra)) in programs.iter().enumerate() {
-            let command = self.command(
+            self.spawn_with_flags(
                 index,
                 program.as_ref(),
                 &[extra, &["--initial-cluster-state=new"][..]].concat(),
             );
-            let member = &mut self.members[index];
-            member.server = Some(Server::spawn(command, member.slot.path()));
         }
-        let servers = self.members.iter_mut().filter_map(|member| member.server.as_mut());
-        servers.for_each(|server| server.wait_for(READY));
+        self.wait_until_ready(0..programs.len());
     }
 
     /// How many members there are, running or not.
@@ -78,7 +83,7 @@ impl Cluster {
 
     /// The name of member `index`, from 0 on.
     pub fn name(&self, index: usize) -> &str {
-        &self.members[index].name
+        self.members[index].slot.name()
     }
 
     /// Where clients reach member `index`.
@@ -93,7 +98,7 @@ impl Cluster {
 
     /// The peer URL of member `index`.
     pub fn peer_url(&self, index: usize) -> String {
-        format!("http://{}", self.members[index].slot.peer())
+        self.members[index].slot.peer_url()
     }
 
     /// The data directory of member `index`.
@@ -116,9 +121,9 @@ impl Cluster {
 
     fn add_slot_on(&mut self, name: &str, host: &str) -> usize {
         self.named += 1;
-        let (name, slot) =
-            (format!("m{}", self.named), MemberSlot::on(&format!("{name}-m{}", self.named), host));
-        self.members.push(NamedSlot { name, slot, server: None });
+        let member = format!("m{}", self.named);
+        let slot = MemberSlot::on(&format!("{name}-{member}"), host).named(&member);
+        self.members.push(SlotWithServer { slot, server: None });
         self.len() - 1
     }
 
@@ -132,9 +137,8 @@ impl Cluster {
     /// # Panics
     /// If it does not start.
     pub fn run(&mut self, index: usize, program: &Path, extra: &[&str]) {
-        let command = self.command(index, program, extra);
-        let member = &mut self.members[index];
-        member.server = Some(Server::start(command, member.slot.path()));
+        self.spawn_with_flags(index, program, extra);
+        self.server(index).wait_until_ready();
     }
 
     /// As [`Cluster::run`], with variables in its environment instead of flags.
@@ -142,8 +146,28 @@ impl Cluster {
     /// # Panics
     /// If it does not start.
     pub fn run_with_variables(&mut self, index: usize, program: &Path, variables: &[(&str, &str)]) {
-        self.spawn(index, program, variables);
-        self.server(index).wait_for(READY);
+        self.run_together(index..index + 1, program, variables);
+    }
+
+    /// As [`Cluster::run_with_variables`], for members that need each other for a quorum.
+    ///
+    /// # Panics
+    /// If one does not start.
+    pub fn run_together(&mut self, members: Range<usize>, program: &Path, variables: &[(&str, &str)]) {
+        for index in members.clone() {
+            self.spawn(index, program, variables);
+        }
+        self.wait_until_ready(members);
+    }
+
+    /// Waits until these members, which were spawned, serve clients.
+    ///
+    /// # Panics
+    /// If one does not start.
+    pub fn wait_until_ready(&mut self, members: impl IntoIterator<Item = usize>) {
+        for index in members {
+            self.server(index).wait_until_ready();
+        }
     }
 
     /// Starts member `index` with these variables in its environment, and waits for nothing.
@@ -190,8 +214,7 @@ impl Cluster {
     /// If no member says that it leads.
     pub fn leader(&self, programs: &Programs) -> usize {
         let leads = |index: &usize| {
-            let endpoint = format!("--endpoints={}", self.endpoint(*index));
-            let status = programs.run("etcdctl-3.7", &[&endpoint, "endpoint", "status"]);
+            let status = programs.go_etcdctl(&self.endpoint(*index)).run(&["endpoint", "status"]);
             // Endpoint, id, three versions and sizes, then whether it leads.
             status.stdout.split(", ").nth(8) == Some("true")
         };
@@ -199,20 +222,36 @@ impl Cluster {
         running.into_iter().find(leads).expect("one of the members leads")
     }
 
-    /// `--initial-cluster` of all members.
+    /// All members as `name=peer URL`, separated by commas.
     pub fn initial_cluster(&self) -> String {
         let members = (0..self.len()).map(|index| format!("{}={}", self.name(index), self.peer_url(index)));
         members.collect::<Vec<_>>().join(",")
     }
 
+    /// The flag `--initial-cluster` for these members.
+    pub fn initial_cluster_flag(&self, members: Range<usize>) -> String {
+        initial_cluster_flag(&Vec::from_iter(self.members[members].iter().map(|member| &member.slot)))
+    }
+
+    /// The flags that give member `index` its identity and its URLs.
+    pub fn member_flags(&self, index: usize) -> Vec<String> {
+        self.members[index].slot.flags_in(&self.data(index), self.initial_cluster_flag(0..self.len()))
+    }
+
+    /// The flags with which `etcdutl` restores the data directory of member `index`.
+    pub fn restore_flags(&self, index: usize) -> [String; 4] {
+        self.members[index].slot.restore_flags_in(&self.data(index), self.initial_cluster_flag(0..self.len()))
+    }
+
+    /// Runs `snapshot restore` of `tool` into the data directory of member `index`. `arguments` name the snapshot.
+    pub fn restore(&self, index: usize, tool: &Path, arguments: &[&str]) -> Outcome {
+        restore_snapshot(tool, arguments, self.restore_flags(index))
+    }
+
     fn command(&self, index: usize, program: &Path, extra: &[&str]) -> Command {
-        let mut command = self.members[index].slot.command(program, &[]);
-        command.args([
-            format!("--name={}", self.name(index)),
-            format!("--initial-cluster={}", self.initial_cluster()),
-            "--initial-cluster-state=existing".to_owned(),
-        ]);
-        command.args(&self.flags).args(extra);
+        let mut command = Command::new(program);
+        command.current_dir(self.members[index].slot.path()).args(self.member_flags(index));
+        command.arg("--initial-cluster-state=existing").args(&self.flags).args(extra);
         command
     }
 }

@@ -31,12 +31,12 @@ pub use cluster::Cluster;
 pub use directory::{Scratch, contents, copy};
 pub use etcdctl::{Etcdctl, words};
 pub use gcs_mock::GcsMock;
-pub use member_slot::{MemberSlot, free_ports};
+pub use member_slot::{MemberSlot, free_ports, initial_cluster_flag};
 pub use metrics::{metric, metric_sum};
 pub use program::{Outcome, Programs, ours, skip};
 pub use relay::{Link, Relay, Traffic};
 pub use release::Release;
 #[cfg(feature = "certificates")]
 pub use s3_server::S3Server;
-pub use server::Server;
+pub use server::{READY, Server};
 pub use wait::{eventually, holds_within, wait_for, wait_until, wait_until_within};

@@ -1,7 +1,7 @@
 //! One member's directory and addresses, which outlast the programs that run on them.
 
 use crate::directory::Scratch;
-use crate::program::Programs;
+use crate::program::{self, Outcome, Programs};
 use crate::server::Server;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with, sockopt};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -12,24 +12,56 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
 
-/// A data directory with two local ports that belong to it.
+/// The name, the data directory and the two local ports of one member.
 pub struct MemberSlot {
     scratch: Scratch,
+    name: String,
     host: String,
     client_port: u16,
     peer_port: u16,
+    peer_scheme: &'static str,
+    /// If peers reach the member at another URL than the one on which it listens.
+    advertised_peer_url: Option<String>,
 }
 
 impl MemberSlot {
-    /// A new one, with no member in it yet.
-    pub fn new(name: &str) -> Self {
-        Self::on(name, "127.0.0.1")
+    /// An empty slot for the member `m1`. `label` is part of the name of its directory.
+    pub fn new(label: &str) -> Self {
+        Self::on(label, "127.0.0.1")
     }
 
     /// The same at another address of this machine.
-    pub fn on(name: &str, host: &str) -> Self {
+    pub fn on(label: &str, host: &str) -> Self {
         let [client_port, peer_port] = free_ports();
-        Self { scratch: Scratch::new(name), host: host.to_owned(), client_port, peer_port }
+        Self {
+            scratch: Scratch::new(label),
+            name: "m1".to_owned(),
+            host: host.to_owned(),
+            client_port,
+            peer_port,
+            peer_scheme: "http",
+            advertised_peer_url: None,
+        }
+    }
+
+    /// Gives the member another name than `m1`.
+    pub fn named(self, name: &str) -> Self {
+        Self { name: name.to_owned(), ..self }
+    }
+
+    /// Makes the peer URL `https`. The test passes the flags for the certificates.
+    pub fn with_peer_tls(self) -> Self {
+        Self { peer_scheme: "https", ..self }
+    }
+
+    /// Makes the member advertise `url` to its peers, such as that of a relay. It still listens on its own port.
+    pub fn advertising_peer_url(self, url: &str) -> Self {
+        Self { advertised_peer_url: Some(url.to_owned()), ..self }
+    }
+
+    /// The member's name.
+    pub fn name(&self) -> &str {
+        &self.name
     }
 
     /// The data directory; the first start makes it.
@@ -52,24 +84,54 @@ impl MemberSlot {
         format!("{}:{}", self.host, self.peer_port)
     }
 
-    /// The command that starts `program` here, before `extra` flags.
+    /// The peer URL that the member advertises.
+    pub fn peer_url(&self) -> String {
+        self.advertised_peer_url.clone().unwrap_or_else(|| self.listen_peer_url())
+    }
+
+    fn listen_peer_url(&self) -> String {
+        format!("{}://{}", self.peer_scheme, self.peer())
+    }
+
+    /// The flags with which `etcdutl` restores the data directory of a cluster of this member alone.
+    pub fn restore_flags(&self) -> [String; 4] {
+        self.restore_flags_in(&self.data(), initial_cluster_flag(&[self]))
+    }
+
+    pub(crate) fn restore_flags_in(&self, data: &Path, initial_cluster_flag: String) -> [String; 4] {
+        [
+            format!("--name={}", self.name),
+            format!("--data-dir={}", data.display()),
+            format!("--initial-advertise-peer-urls={}", self.peer_url()),
+            initial_cluster_flag,
+        ]
+    }
+
+    /// The flags that give a server its identity and its URLs.
+    pub(crate) fn flags_in(&self, data: &Path, initial_cluster_flag: String) -> Vec<String> {
+        let mut flags = self.restore_flags_in(data, initial_cluster_flag).to_vec();
+        flags.extend([
+            format!("--listen-client-urls=http://{}", self.endpoint()),
+            format!("--advertise-client-urls=http://{}", self.endpoint()),
+            format!("--listen-peer-urls={}", self.listen_peer_url()),
+        ]);
+        flags
+    }
+
+    /// Runs `snapshot restore` of `tool` into the data directory. `arguments` name the snapshot.
+    pub fn restore(&self, tool: &Path, arguments: &[&str]) -> Outcome {
+        restore_snapshot(tool, arguments, self.restore_flags())
+    }
+
+    /// The command that starts `program` here as a cluster of one. `extra` flags come last, and so override the slot's.
     pub fn command(&self, program: &Path, extra: &[&str]) -> Command {
         self.command_on(program, &self.data(), extra)
     }
 
     /// The same on another data directory, with the addresses of this slot.
     pub fn command_on(&self, program: &Path, data: &Path, extra: &[&str]) -> Command {
-        let (client, peer) = (format!("http://{}", self.endpoint()), format!("http://{}", self.peer()));
         let mut command = Command::new(program);
-        command.current_dir(self.path()).arg("--name=m1").arg(format!("--data-dir={}", data.display()));
-        command.args([
-            format!("--listen-client-urls={client}"),
-            format!("--advertise-client-urls={client}"),
-            format!("--listen-peer-urls={peer}"),
-            format!("--initial-advertise-peer-urls={peer}"),
-            format!("--initial-cluster=m1={peer}"),
-        ]);
-        command.args(extra);
+        command.current_dir(self.path()).args(self.flags_in(data, initial_cluster_flag(&[self]))).args(extra);
         command
     }
 
@@ -102,6 +164,16 @@ impl MemberSlot {
         std::fs::remove_dir_all(&copy).expect("a copy can be removed");
         answers
     }
+}
+
+/// The flag `--initial-cluster` for a cluster of these members.
+pub fn initial_cluster_flag(slots: &[&MemberSlot]) -> String {
+    let members = slots.iter().map(|slot| format!("{}={}", slot.name, slot.peer_url()));
+    format!("--initial-cluster={}", members.collect::<Vec<_>>().join(","))
+}
+
+pub(crate) fn restore_snapshot(tool: &Path, arguments: &[&str], member_flags: [String; 4]) -> Outcome {
+    program::run(Command::new(tool).args(["snapshot", "restore"]).args(member_flags).args(arguments), "")
 }
 
 /// Ports that are free now and that no other test gets, also not one in another process. They lie below those that the kernel

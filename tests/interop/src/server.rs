@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 /// The line in which etcd says that clients are served.
-pub(crate) const READY: &str = "ready to serve client requests";
+pub const READY: &str = "ready to serve client requests";
 
 /// How long a server may take to start or to end.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -30,7 +30,7 @@ impl Server {
     /// If it ends or takes too long.
     pub fn start(command: Command, directory: &Path) -> Self {
         let mut server = Self::spawn(command, directory);
-        server.wait_for(READY);
+        server.wait_until_ready();
         server
     }
 
@@ -107,6 +107,14 @@ impl Server {
             assert!(start.elapsed() < LIMIT, "no {text:?} within {LIMIT:?}; {}", self.last_lines());
             std::thread::sleep(POLL);
         }
+    }
+
+    /// Waits until it serves clients.
+    ///
+    /// # Panics
+    /// If it exits before, or takes too long.
+    pub fn wait_until_ready(&mut self) {
+        self.wait_for(READY);
     }
 
     /// Its exit status, if it has exited.

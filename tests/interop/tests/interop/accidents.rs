@@ -132,10 +132,8 @@ fn members_are_selected_by_name_and_pruned_as_listed() {
 
 fn check_lost_quorum(server: &str, has_auth: bool) {
     let Some(programs) = Programs::find(&[server, "etcdctl"]) else { return };
-    let slot = MemberSlot::new("lost-quorum");
-    let peer = format!("http://{}", slot.peer().trim_start_matches("http://"));
-    let _server =
-        slot.start(&programs.path(server), &["--name=db1", &format!("--initial-cluster=db1={peer}")]);
+    let slot = MemberSlot::new("lost-quorum").named("db1");
+    let _server = slot.start(&programs.path(server), &[]);
     let ctl = Ctl(&programs, slot.endpoint());
     let user = if has_auth { "--user=root:secret" } else { "" };
     if has_auth {

@@ -207,15 +207,7 @@ fn a_snapshot_becomes_a_new_cluster_of_either_kind() {
     for (name, mix) in [("own", [&own, &own, &own]), ("mixed", [&own, &theirs, &theirs])] {
         let mut cluster = Cluster::with_slots(&format!("restored-{name}"), 3, &[]);
         for index in 0..cluster.len() {
-            let flags = [
-                format!("--name={}", cluster.name(index)),
-                format!("--initial-cluster={}", cluster.initial_cluster()),
-                format!("--initial-advertise-peer-urls={}", cluster.peer_url(index)),
-                format!("--data-dir={}", cluster.data(index).display()),
-            ];
-            let words =
-                ["snapshot", "restore", &snapshot].into_iter().chain(flags.iter().map(String::as_str));
-            programs.run("etcdutl", &words.collect::<Vec<_>>()).expect_success();
+            cluster.restore(index, &ours("etcdutl"), &[&snapshot]).expect_success();
         }
         cluster.begin(&mix.map(|program| (program.as_path(), &[][..])));
         assert_eq!(programs.go_etcdctl(&cluster.endpoint(0)).ok(&["member", "list"]).lines().count(), 3);

@@ -183,21 +183,15 @@ fn add_members_and_mix_up_endpoints(stage: &Stage) {
 
 /// Three members, each with a relay in front of its peer URL.
 fn relayed_cluster(stage: &Stage, name: &str, probe_delay: Duration) -> (Cluster, Vec<Relay>) {
-    let mut cluster = Cluster::with_slots(&stage.name(name), 3, &[]);
-    let relays: Vec<_> =
-        (0..3).map(|index| Relay::start(vec![cluster.peer_url(index).replace("http://", "")])).collect();
-    let initial: Vec<_> =
-        (0..3).map(|index| format!("m{}=http://{}", index + 1, relays[index].address)).collect();
-    for (index, relay) in relays.iter().enumerate() {
+    let mut relays = Vec::new();
+    let mut cluster = Cluster::with_slots(&stage.name(name), 3, &[]).map_slots(|slot| {
+        let relay = Relay::start(vec![slot.peer()]);
         relay.rules.lock().expect("no relay thread panics").probe_delay = probe_delay;
-        let flags = [
-            &*format!("--initial-cluster={}", initial.join(",")),
-            &format!("--initial-advertise-peer-urls=http://{}", relay.address),
-            "--initial-cluster-state=new",
-        ];
-        cluster.spawn_with_flags(index, &stage.etcd, &flags);
-    }
-    (0..3).for_each(|index| cluster.server(index).wait_for("ready to serve client requests"));
+        let url = format!("http://{}", relay.address);
+        relays.push(relay);
+        slot.advertising_peer_url(&url)
+    });
+    cluster.begin(&[(&stage.etcd, &[][..]); 3]);
     (cluster, relays)
 }
 
@@ -302,7 +296,7 @@ fn fill_the_quota(stage: &Stage) {
 }
 
 fn let_certificates_expire(stage: &Stage) {
-    let (slot, [port]) = (MemberSlot::new(&stage.name("tls")), free_ports());
+    let slot = MemberSlot::new(&stage.name("tls")).with_peer_tls();
     let clients = Authority::new(slot.path(), "clients");
     let (user, file) =
         (clients.sign("user", &[], 1), |name: &str| slot.path().join(name).display().to_string());
@@ -325,12 +319,11 @@ fn let_certificates_expire(stage: &Stage) {
     };
     issue("client", 300);
     issue("peer", 300);
-    let (url, peer) = (format!("https://{}", slot.endpoint()), format!("https://127.0.0.1:{port}"));
+    let url = format!("https://{}", slot.endpoint());
     let flags = format!(
         "--listen-client-urls={url} --advertise-client-urls={url} --cert-file=client.pem --key-file=client.key \
-         --client-cert-auth --trusted-ca-file={ca} --listen-peer-urls={peer} --initial-advertise-peer-urls={peer} \
-         --initial-cluster=m1={peer} --peer-cert-file=peer.pem --peer-key-file=peer.key --peer-client-cert-auth \
-         --peer-trusted-ca-file=peer.pem",
+         --client-cert-auth --trusted-ca-file={ca} --peer-cert-file=peer.pem --peer-key-file=peer.key \
+         --peer-client-cert-auth --peer-trusted-ca-file=peer.pem",
         ca = clients.file()
     );
     let _server = slot.start(&stage.etcd, &flags.split(' ').collect::<Vec<_>>());
@@ -342,7 +335,7 @@ fn let_certificates_expire(stage: &Stage) {
     stage
         .doctor(&url, &tls)
         .expect(2, &["certificate-expiring"])
-        .says(&format!("peer URL {peer} expires in 9 days"));
+        .says(&format!("peer URL {} expires in 9 days", slot.peer_url()));
     issue("client", -1);
     let report = stage.doctor(&url, &tls);
     assert_eq!(report.code, 3, "{}", report.text);

@@ -1,6 +1,8 @@
 //! TLS between our programs and Go's, in both roles.
 
-use interop::{Authority, Certificate, MemberSlot, Programs, Server, wait_until_within};
+use interop::{
+    Authority, Certificate, MemberSlot, Programs, Server, initial_cluster_flag, wait_until_within,
+};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
@@ -201,20 +203,16 @@ struct Third {
 
 /// Starts three members that verify each other.
 fn start_members(programs: &Programs, servers: [&str; 3], third: &Third) -> ([MemberSlot; 3], [Server; 3]) {
-    let slots = ["one", "two", "three"].map(|name| MemberSlot::new(&format!("peers-{name}")));
+    let slots = [("m0", "127.0.0.1"), ("m1", "127.0.0.1"), ("m2", third.host)]
+        .map(|(name, host)| MemberSlot::on(&format!("peers-{name}"), host).named(name).with_peer_tls());
     let authority = Authority::new(slots[0].path(), "peers");
     let member = authority.sign("member", &["127.0.0.1"], 1);
     let certificates = [&member, &member, &authority.sign(third.name, &[third.host], 2)];
-    let mut urls = slots.each_ref().map(|slot| format!("https://{}", slot.peer()));
-    urls[2] = urls[2].replace("127.0.0.1", third.host);
-    let cluster = format!("--initial-cluster=m0={},m1={},m2={}", urls[0], urls[1], urls[2]);
+    let cluster = initial_cluster_flag(&slots.each_ref());
     let start = |index: usize| {
-        let (slot, url, Certificate { certificate, key }) =
-            (&slots[index], &urls[index], certificates[index]);
+        let slot = &slots[index];
+        let Certificate { certificate, key } = certificates[index];
         let flags = [
-            format!("--name=m{index}"),
-            format!("--listen-peer-urls={url}"),
-            format!("--initial-advertise-peer-urls={url}"),
             cluster.clone(),
             format!("--peer-cert-file={certificate}"),
             format!("--peer-key-file={key}"),
@@ -235,7 +233,9 @@ fn members_verify_each_other() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
     let third = Third { name: "third", host: "127.0.0.1", flags: &[], others_flags: &[] };
     let (slots, mut members) = start_members(&programs, ["etcd", "etcd-3.7", "etcd"], &third);
-    members.iter_mut().for_each(|member| member.wait_for("ready to serve client requests"));
+    for member in &mut members {
+        member.wait_until_ready();
+    }
     for slot in &slots {
         assert!(can_put(&programs, "etcdctl-3.7", &slot.endpoint(), &[], PATIENCE));
     }
@@ -247,8 +247,8 @@ fn a_member_with_another_name_is_kept_out() {
     let third = Third { name: "stranger", host: "127.0.0.1", flags: &[], others_flags: &[] };
     for servers in [["etcd", "etcd", "etcd-3.7"], ["etcd-3.7", "etcd", "etcd"]] {
         let (_slots, [mut one, mut two, mut stranger]) = start_members(&programs, servers, &third);
-        one.wait_for("ready to serve client requests");
-        two.wait_for("ready to serve client requests");
+        one.wait_until_ready();
+        two.wait_until_ready();
         stranger.wait_for("remote error: tls: bad certificate");
         two.wait_for("client certificate authentication failed");
     }
@@ -264,5 +264,7 @@ fn a_member_that_the_others_refuse_can_lead_them() {
     let third = Third { name: "third", host: "127.0.0.9", flags, others_flags };
     let (_slots, mut members) = start_members(&programs, ["etcd"; 3], &third);
     members[0].wait_for("x509: certificate is valid for 127.0.0.9, not 127.0.0.1");
-    members.iter_mut().for_each(|member| member.wait_for("ready to serve client requests"));
+    for member in &mut members {
+        member.wait_until_ready();
+    }
 }

@@ -158,8 +158,7 @@ fn a_cluster_whose_member_ends_at_any_point_loses_nothing() {
     }
     let address = format!("127.0.0.1:{}", free_ports::<1>()[0]);
     cluster.kill(2);
-    cluster.spawn(2, &program, &[("GOFAIL_HTTP", &address)]);
-    cluster.server(2).wait_for("ready to serve client requests");
+    cluster.run_with_variables(2, &program, &[("GOFAIL_HTTP", &address)]);
     tell(&address, "PUT /failpoints", "raftBeforeLeaderSend=panic;raftDropHeartbeat=return", "204");
     while tell(&address, "GET /raftDropHeartbeat/count", "", "200") == "0" {}
     tell(&address, "DELETE /raftDropHeartbeat", "", "204");
@@ -202,7 +201,7 @@ fn a_sleep_on_the_request_path_delays_the_response() {
         cluster.kill(index);
         cluster.spawn(index, &program, &[("GOFAIL_HTTP", address)]);
     }
-    (0..2).for_each(|index| cluster.server(index).wait_for("ready to serve client requests"));
+    cluster.wait_until_ready(0..2);
     programs.go_etcdctl(&cluster.endpoints()).ok(&["put", "k", "v"]);
     let granted = programs.go_etcdctl(&cluster.endpoints()).ok(&["lease", "grant", "600"]);
     let lease = granted.split(' ').nth(1).expect("the id is the second word");

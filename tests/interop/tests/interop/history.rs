@@ -1,7 +1,7 @@
 //! One history: members restored to different points never serve different data, and honest members raise no alarm.
 
 use crate::clusters::check_hashes;
-use interop::{Cluster, Programs, Scratch, ours};
+use interop::{Cluster, Programs, READY, Scratch, ours};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,7 +9,6 @@ use std::process::Command;
 const PROGRAMS: [&str; 4] = ["etcd", "etcdutl", "etcd-3.7", "etcdctl-3.7"];
 const FLAGS: [&str; 3] =
     ["--heartbeat-interval=50", "--election-timeout=500", "--strict-reconfig-check=false"];
-const READY: &str = "ready to serve client requests";
 const OUTVOTED: &str = "found data inconsistency with peers";
 
 fn copy_of(cluster: &Cluster, index: usize) -> PathBuf {
@@ -30,8 +29,10 @@ fn roll_back(cluster: &mut Cluster, index: usize) {
 }
 
 fn start(cluster: &mut Cluster, members: &[(usize, &Path)]) {
-    members.iter().for_each(|(index, program)| cluster.spawn_with_flags(*index, program, &[]));
-    members.iter().for_each(|(index, _)| cluster.server(*index).wait_for(READY));
+    for (index, program) in members {
+        cluster.spawn_with_flags(*index, program, &[]);
+    }
+    cluster.wait_until_ready(members.iter().map(|(index, _)| *index));
 }
 
 fn assert_outvoted(cluster: &mut Cluster, index: usize, evidence: &str) {
@@ -40,16 +41,10 @@ fn assert_outvoted(cluster: &mut Cluster, index: usize, evidence: &str) {
     assert!(log.contains(OUTVOTED) && log.contains(evidence) && !log.contains(READY), "{log}");
 }
 
-fn restore(programs: &Programs, cluster: &mut Cluster, index: usize, snapshot: &str) {
+fn restore(cluster: &mut Cluster, index: usize, snapshot: &str) {
     cluster.kill(index);
     fs::remove_dir_all(cluster.data(index)).expect("it exists");
-    let mut command = Command::new(ours("etcdutl"));
-    command
-        .args(["snapshot", "restore", snapshot, "--name", cluster.name(index), "--data-dir"])
-        .arg(cluster.data(index));
-    command.args(["--initial-cluster", &cluster.initial_cluster()]);
-    command.args(["--initial-advertise-peer-urls", &cluster.peer_url(index)]);
-    programs.run_command(&mut command).expect_success();
+    cluster.restore(index, &ours("etcdutl"), &[snapshot]).expect_success();
 }
 
 /// Saves a snapshot after each command.
@@ -97,7 +92,7 @@ fn members_restored_from_different_snapshots_serve_only_as_a_quorum() {
     // The second differs from the first in no key.
     let commands: [&[&str]; 3] = [&["put", "k", "1"], &["role", "add", "reader"], &["put", "k", "2"]];
     let saved = snapshots(&programs, &cluster, &scratch, &commands);
-    (0..3).for_each(|index| restore(&programs, &mut cluster, index, &saved[index]));
+    (0..3).for_each(|index| restore(&mut cluster, index, &saved[index]));
     (0..3).for_each(|index| cluster.spawn_with_flags(index, &etcd, &["--auto-rejoin"]));
     for index in 0..3 {
         cluster.server(index).wait_for("no quorum agrees with this member's history");
@@ -107,9 +102,9 @@ fn members_restored_from_different_snapshots_serve_only_as_a_quorum() {
         );
     }
 
-    restore(&programs, &mut cluster, 2, &saved[1]);
+    restore(&mut cluster, 2, &saved[1]);
     cluster.run(2, &etcd, &[]);
-    cluster.server(1).wait_for(READY);
+    cluster.server(1).wait_until_ready();
     assert_outvoted(&mut cluster, 0, "the history digests");
     assert_eq!(programs.go_etcdctl(&cluster.endpoint(1)).ok(&["role", "list"]), "reader\n");
 
@@ -132,9 +127,7 @@ fn beside_go_members_an_older_or_newer_snapshot_shows_in_the_revision() {
         (0, 2, "is at revision 2 and the peer at 3"),
         (2, 1, "is compacted at revision 3 and the peer at -1"),
     ] {
-        (0..3).for_each(|index| {
-            restore(&programs, &mut cluster, index, &saved[if index < 2 { theirs } else { own }])
-        });
+        (0..3).for_each(|index| restore(&mut cluster, index, &saved[if index < 2 { theirs } else { own }]));
         start(&mut cluster, &[(0, &go), (1, &go)]);
         cluster.spawn_with_flags(2, &etcd, &[]);
         // Only the operator can tell whether the Go members are right.
@@ -168,7 +161,7 @@ fn a_newer_copy_that_wins_an_election_replaces_no_write_of_a_restored_quorum() {
         cluster.spawn_with_flags(0, &etcd, &[]);
         cluster.server(0).wait_for("a peer has another history");
         start(&mut cluster, &[(1, &etcd)]);
-        cluster.server(0).wait_for(READY);
+        cluster.server(0).wait_until_ready();
         assert_eq!(programs.go_etcdctl(&cluster.endpoint(0)).ok(&["get", "k"]), "k\nkept\n");
     }
 }
@@ -185,7 +178,7 @@ fn a_member_without_auth_is_found_by_preflight_and_stops_serving() {
     let late = scratch.path().join("late.db").display().to_string();
     programs.go_etcdctl(&cluster.endpoint(0)).ok(&["auth", "enable"]);
     programs.go_etcdctl(&cluster.endpoint(0)).ok(&["--user=root:pw", "snapshot", "save", &late]);
-    (0..3).for_each(|index| restore(&programs, &mut cluster, index, if index == 2 { &early } else { &late }));
+    (0..3).for_each(|index| restore(&mut cluster, index, if index == 2 { &early } else { &late }));
     start(&mut cluster, &[(0, &go), (1, &go), (2, &go)]);
     let preflight =
         programs.run("etcdutl", &["preflight", "--endpoints", &cluster.endpoint(0), "--user=root:pw"]);
@@ -242,7 +235,7 @@ fn a_leader_whose_only_follower_differs_is_suspended_until_a_quorum_agrees() {
     let (go, etcd, scratch) = (programs.path("etcd-3.7"), ours("etcd"), Scratch::new("suspended"));
     let mut cluster = Cluster::start("suspended", &[&*etcd; 3], &FLAGS);
     let saved = snapshots(&programs, &cluster, &scratch, &[&["put", "k", "1"], &["put", "k", "2"]]);
-    (0..3).for_each(|index| restore(&programs, &mut cluster, index, &saved[usize::from(index < 2)]));
+    (0..3).for_each(|index| restore(&mut cluster, index, &saved[usize::from(index < 2)]));
     start(&mut cluster, &[(0, &etcd), (1, &etcd)]);
     programs.go_etcdctl(&cluster.endpoint(0)).ok(&["put", "k", "3"]);
     let leader = cluster.leader(&programs);
@@ -387,7 +380,7 @@ fn restored_with_one_stranger(programs: &Programs, name: &str, flags: &[&'static
     cluster.begin(&[(&etcd, &[][..]); 3]);
     let second = Scratch::new(name);
     let right = snapshots(programs, &cluster, &second, &[&["put", "k", "right"]]).remove(0);
-    (0..3).for_each(|index| restore(programs, &mut cluster, index, if index == 0 { &other } else { &right }));
+    (0..3).for_each(|index| restore(&mut cluster, index, if index == 0 { &other } else { &right }));
     cluster
 }
 
@@ -410,7 +403,7 @@ fn a_repair_takes_no_snapshot_from_a_peer_of_another_history() {
     (0..2).for_each(|index| cluster.spawn_with_flags(index, &etcd, &[]));
     cluster.server(0).wait_for("a peer has another history");
     start(&mut cluster, &[(2, &etcd)]);
-    cluster.server(1).wait_for(READY);
+    cluster.server(1).wait_until_ready();
     assert_eq!(programs.go_etcdctl(&cluster.endpoint(1)).ok(&["get", "k"]), "k\nright\n");
     assert_outvoted(&mut cluster, 0, "the history digests");
 }

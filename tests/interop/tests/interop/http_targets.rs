@@ -1,7 +1,7 @@
 //! Unclean paths and raw bytes in request targets, on every kind of listener, compared with Go etcd.
 
 use crate::curl::{curl, expect, poll};
-use interop::{MemberSlot, Programs, Server};
+use interop::{MemberSlot, Programs, Server, initial_cluster_flag};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
@@ -60,8 +60,7 @@ fn transcript(programs: &Programs, program: &str, has_v2: bool) -> Vec<String> {
     let mut listeners = vec![member.endpoint(), member.peer(), other.peer(), proxy.endpoint()];
     let mut command = Command::new(&path);
     if has_v2 {
-        command =
-            proxy.command(&path, &["--proxy=on", &format!("--initial-cluster=m1=http://{}", member.peer())]);
+        command = proxy.command(&path, &["--proxy=on", &initial_cluster_flag(&[&member])]);
     } else {
         command.current_dir(proxy.path()).args(["grpc-proxy", "start", "--endpoints", &member.endpoint()]);
         command.args(["--listen-addr", &proxy.endpoint()]);

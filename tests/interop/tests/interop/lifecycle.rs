@@ -13,18 +13,10 @@ use std::time::Duration;
 #[test]
 fn the_peer_port_answers_over_tls() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7"]) else { return };
-    let slot = MemberSlot::new("tls");
-    let peer = format!("https://{}", slot.peer());
-    let command = slot.command(
-        &ours("etcd"),
-        &[
-            &format!("--listen-peer-urls={peer}"),
-            &format!("--initial-advertise-peer-urls={peer}"),
-            &format!("--initial-cluster=m1={peer}"),
-            "--peer-auto-tls",
-            "--feature-gates=StopGRPCServiceOnDefrag=true",
-        ],
-    );
+    let slot = MemberSlot::new("tls").with_peer_tls();
+    let peer = slot.peer_url();
+    let command =
+        slot.command(&ours("etcd"), &["--peer-auto-tls", "--feature-gates=StopGRPCServiceOnDefrag=true"]);
     let server = interop::Server::start(command, slot.path());
     let version = Command::new("curl").args(["--silent", "--insecure", &format!("{peer}/version")]).output();
     let version = String::from_utf8(version.expect("curl is installed").stdout).expect("an answer is text");

@@ -169,21 +169,14 @@ fn an_approved_member_starts_and_rejoins() {
         let signed = ca.sign(name, &[host], 1);
         format!("--peer-cert-file={} --peer-key-file={}", signed.certificate, signed.key)
     };
-    let (go, mut cluster) = (programs.path("etcd-3.7"), Cluster::with_slots("preflight-rejoin", 3, &[]));
+    let go = programs.path("etcd-3.7");
+    let mut cluster = Cluster::with_slots("preflight-rejoin", 3, &[]).map_slots(MemberSlot::with_peer_tls);
     let tls = format!(
         "{} --peer-trusted-ca-file={} --peer-client-cert-auth",
         pair(&ca, "peer", "127.0.0.1"),
         ca.file()
     );
-    let flags = [0, 1, 2].map(|index| {
-        let (url, all, client) =
-            (cluster.peer_url(index), cluster.initial_cluster(), cluster.endpoint(index));
-        let peers =
-            format!("--listen-peer-urls={url} --initial-advertise-peer-urls={url} --initial-cluster={all}");
-        let clients = format!("--listen-client-urls=http://{client} --advertise-client-urls=http://{client}");
-        let own = format!("--name={} --data-dir={}", cluster.name(index), cluster.data(index).display());
-        format!("{} {clients} {own} {tls}", peers.replace("http:", "https:"))
-    });
+    let flags = [0, 1, 2].map(|index| format!("{} {tls}", cluster.member_flags(index).join(" ")));
     let words = flags.each_ref().map(|flags| flags.split(' ').collect::<Vec<_>>());
     cluster.begin(&words.each_ref().map(|words| (&go, &words[..])));
     let stranger = MemberSlot::new("preflight-stranger");

@@ -1,6 +1,6 @@
 //! The queries of the Grafana dashboard and of the alert rules, on a real Prometheus that scrapes three members.
 
-use interop::{Cluster, MemberSlot, Programs, Server, ours};
+use interop::{Cluster, MemberSlot, Programs, Server, initial_cluster_flag, ours};
 use serde_json::{Value, json};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -11,11 +11,7 @@ const ALERTS: &str = include_str!("../../../../packaging/helm/oxetcd/files/alert
 /// The only pod of a StatefulSet, and a file server in place of the API server.
 fn start_pod(slot: &MemberSlot) -> [Server; 2] {
     // With data, it looks up no sibling.
-    slot.start(
-        &ours("etcd"),
-        &["--name=etcd-0", &format!("--initial-cluster=etcd-0=http://{}", slot.peer())],
-    )
-    .stop();
+    slot.start(&ours("etcd"), &[]).stop();
     let (api, [port]) = (slot.path().join("api"), interop::free_ports());
     let sets = api.join("apis/apps/v1/namespaces/test/statefulsets");
     std::fs::create_dir_all(&sets).expect("the scratch directory is writable");
@@ -46,14 +42,15 @@ fn start_pod(slot: &MemberSlot) -> [Server; 2] {
 #[test]
 fn every_query_of_the_dashboard_and_every_metric_of_the_alerts_has_data() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7", "prometheus"]) else { return };
-    let (etcd, slot, waiting) =
-        (ours("etcd"), MemberSlot::new("prometheus"), MemberSlot::new("prometheus-waiting"));
+    let etcd = ours("etcd");
+    let slot = MemberSlot::new("prometheus").named("etcd-0");
+    let waiting = MemberSlot::new("prometheus-waiting");
     let backup = format!("--backup-url=file://{}", slot.path().join("archive").display());
     let mut cluster = Cluster::with_slots("prometheus", 3, &["--auto-maintenance"]);
     cluster.begin(&[(&etcd, &[backup.as_str()][..]); 3]);
     let flags = [
         "--auto-rejoin",
-        &format!("--initial-cluster=m1=http://{},m2=http://{}", waiting.peer(), slot.peer()),
+        &initial_cluster_flag(&[&waiting, &slot]),
         &format!("--listen-metrics-urls=http://{}", waiting.endpoint()),
     ];
     let _without_data = Server::spawn(waiting.command(&etcd, &flags), waiting.path());

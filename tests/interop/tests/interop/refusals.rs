@@ -52,7 +52,7 @@ fn a_directory_in_use_is_waited_for_unless_the_port_is_in_use_too() {
         let mut successor = Server::spawn(command, elsewhere.path());
         successor.wait_for("db file is flocked by another process");
         server.stop();
-        successor.wait_for("ready to serve client requests");
+        successor.wait_until_ready();
         successor.stop();
     }
 }

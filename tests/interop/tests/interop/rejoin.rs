@@ -124,17 +124,7 @@ fn a_cluster_can_be_restored_one_member_at_a_time() {
     let restore = |cluster: &mut Cluster, index| {
         cluster.kill(index);
         fs::remove_dir_all(cluster.data(index)).unwrap();
-        let mut command = Command::new(ours("etcdutl"));
-        command
-            .args(["snapshot", "restore", &backup, "--name", cluster.name(index), "--data-dir"])
-            .arg(cluster.data(index));
-        command.args([
-            "--initial-cluster",
-            &cluster.initial_cluster(),
-            "--initial-advertise-peer-urls",
-            &cluster.peer_url(index),
-        ]);
-        programs.run_command(&mut command).expect_success();
+        cluster.restore(index, &ours("etcdutl"), &[&backup]).expect_success();
     };
     let leader = cluster.leader(&programs);
     let (first, others) = ((leader + 1) % 3, [leader, (leader + 2) % 3]);

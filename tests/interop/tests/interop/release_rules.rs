@@ -83,8 +83,7 @@ fn a_learner_that_go_members_have_forgotten_is_promoted_on_all_members() {
         let added =
             programs.go_etcdctl(&cluster.endpoint(2)).ok(&["member", "add", "learner", "--learner", &url]);
         let id = added.split_whitespace().nth(1).unwrap();
-        let initial = format!("--initial-cluster={}", cluster.initial_cluster());
-        cluster.run(learner, &ours("etcd"), &[&initial, "--initial-cluster-state=existing"]);
+        cluster.run(learner, &ours("etcd"), &[]);
         programs.go_etcdctl(&cluster.endpoint(0)).ok(&["member", "update", id, &url]);
         let members = programs.go_etcdctl(&cluster.endpoint(2)).ok(&["member", "list"]);
         let own = members
@@ -128,8 +127,7 @@ fn a_new_member_agrees_about_a_forbidden_transaction_from_before_the_migration()
             let new = cluster.add_slot("new");
             let url = format!("--peer-urls={}", cluster.peer_url(new));
             programs.go_etcdctl(&endpoint).ok(&[ROOT, "member", "add", "new", &url]);
-            let initial = format!("--initial-cluster={}", cluster.initial_cluster());
-            cluster.run(new, &ours("etcd"), &[&initial, "--initial-cluster-state=existing"]);
+            cluster.run(new, &ours("etcd"), &[]);
             let found =
                 programs.go_etcdctl(&cluster.endpoint(new)).ok(&[ROOT, "get", "secret", "--keys-only"]);
             assert_eq!(found.trim(), expected.trim());

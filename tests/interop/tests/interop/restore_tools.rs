@@ -4,24 +4,12 @@ use crate::clusters::check_hashes;
 use interop::{Cluster, Programs, Scratch, ours};
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 const FLAGS: [&str; 2] = ["--heartbeat-interval=50", "--election-timeout=500"];
-const READY: &str = "ready to serve client requests";
 
-fn restore(programs: &Programs, cluster: &Cluster, index: usize, tool: &Path, arguments: &[&str]) {
+fn restore(cluster: &Cluster, index: usize, tool: &Path, arguments: &[&str]) {
     let _ = fs::remove_dir_all(cluster.data(index));
-    let mut command = Command::new(tool);
-    command.args(["snapshot", "restore"]).args(arguments).args(["--name", cluster.name(index)]);
-    command.args(["--initial-cluster", &cluster.initial_cluster(), "--data-dir"]).arg(cluster.data(index));
-    programs
-        .run_command(command.args(["--initial-advertise-peer-urls", &cluster.peer_url(index)]))
-        .expect_success();
-}
-
-fn start(cluster: &mut Cluster, members: std::ops::Range<usize>) {
-    members.clone().for_each(|index| cluster.spawn_with_flags(index, &ours("etcd"), &[]));
-    members.for_each(|index| cluster.server(index).wait_for(READY));
+    cluster.restore(index, tool, arguments).expect_success();
 }
 
 #[test]
@@ -50,10 +38,10 @@ fn every_tool_restores_a_cluster_that_starts_and_restarts() {
         for tool in tools {
             (0..3).for_each(|index| cluster.kill(index));
             let arguments = [&*snapshot, "--initial-cluster-token", tool];
-            (0..3).for_each(|index| restore(&programs, &cluster, index, &programs.path(tool), &arguments));
-            start(&mut cluster, 0..3);
+            (0..3).for_each(|index| restore(&cluster, index, &programs.path(tool), &arguments));
+            cluster.run_together(0..3, &ours("etcd"), &[]);
             (0..3).for_each(|index| cluster.stop(index));
-            start(&mut cluster, 0..3);
+            cluster.run_together(0..3, &ours("etcd"), &[]);
             assert_eq!(
                 programs.go_etcdctl(&cluster.endpoint(2)).ok(&["get", "k", "--print-value-only"]),
                 "v\n",
@@ -77,9 +65,9 @@ fn both_tools_bump_to_the_same_revision_and_an_empty_founder_takes_the_restored_
     programs.go_etcdctl(&cluster.endpoint(0)).ok(&["snapshot", "save", &snapshot]);
     (0..3).for_each(|index| cluster.kill(index));
     for (index, tool) in [programs.path("etcdutl-3.7"), ours("etcdutl"), ours("etcdutl")].iter().enumerate() {
-        restore(&programs, &cluster, index, tool, &[&snapshot, "--bump-revision=1000", "--mark-compacted"]);
+        restore(&cluster, index, tool, &[&snapshot, "--bump-revision=1000", "--mark-compacted"]);
     }
-    start(&mut cluster, 0..3);
+    cluster.run_together(0..3, &ours("etcd"), &[]);
     assert!(
         programs
             .go_etcdctl(&cluster.endpoint(0))
@@ -91,7 +79,7 @@ fn both_tools_bump_to_the_same_revision_and_an_empty_founder_takes_the_restored_
     fs::remove_dir_all(cluster.data(0)).unwrap();
     cluster.spawn_with_flags(0, &etcd, &["--initial-cluster-state=new"]);
     cluster.server(0).wait_for("is starting a new election");
-    start(&mut cluster, 1..3);
-    cluster.server(0).wait_for(READY);
+    cluster.run_together(1..3, &ours("etcd"), &[]);
+    cluster.server(0).wait_until_ready();
     check_hashes(&programs, &cluster);
 }

@@ -3,7 +3,9 @@
 use crate::clusters::{check_hashes, put_at_last};
 use crate::rejoin::assert_rejected;
 use interop::http::get;
-use interop::{Cluster, MemberSlot, Programs, Server, free_ports, ours, wait_until_within};
+use interop::{
+    Cluster, MemberSlot, Programs, READY, Server, free_ports, initial_cluster_flag, ours, wait_until_within,
+};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -53,7 +55,7 @@ fn an_emptied_member_returns_under_its_id_to_the_leader_that_knew_its_log() {
         cluster.kill(0);
         fs::remove_dir_all(cluster.data(0).join(emptied)).unwrap();
         // As if the third member had been added later.
-        let stale = format!("--initial-cluster=m1={},m2={}", cluster.peer_url(0), cluster.peer_url(1));
+        let stale = cluster.initial_cluster_flag(0..2);
         cluster.run(0, &etcd, &[&stale]);
         assert!(cluster.server(0).log().contains("\"state\":\"recovering\""));
         assert_eq!(
@@ -116,11 +118,11 @@ fn a_copy_at_other_urls_leaves_the_original_alone_and_a_moved_member_starts() {
         (MemberSlot::new("copy-staging"), programs.go_etcdctl(&cluster.endpoints()).ok(&["member", "list"]));
     cluster.stop(0);
     copy(&programs, &cluster.data(0), &slot.data());
-    let [own, other] =
-        [format!("http://{}", slot.peer()), format!("http://127.0.0.1:{}", free_ports::<1>()[0])];
+    let own = slot.peer_url();
+    let other = MemberSlot::new("copy-absent").named("m2");
     let start = || {
-        let staging = format!("--initial-cluster=m1={own},m2={other}");
-        Server::spawn(slot.command(&etcd, &["--name=m1", &staging, "--auto-rejoin"]), slot.path())
+        let staging = initial_cluster_flag(&[&slot, &other]);
+        Server::spawn(slot.command(&etcd, &[&staging, "--auto-rejoin"]), slot.path())
     };
     let mut copied = start();
     copied.wait_for("looks like a copy");
@@ -135,7 +137,7 @@ fn a_copy_at_other_urls_leaves_the_original_alone_and_a_moved_member_starts() {
     copy(&programs, &cluster.data(0), &slot.data());
     put_at_last(&programs, &cluster.endpoint(1), "v");
     programs.go_etcdctl(&cluster.endpoint(1)).ok(&["member", "update", &id, "--peer-urls", &own]);
-    start().wait_for("ready to serve client requests");
+    start().wait_until_ready();
 }
 
 #[test]
@@ -157,7 +159,7 @@ fn a_member_that_gets_no_hash_says_that_it_serves_unverified() {
     // Until then it may dial the old URL.
     cluster.server(0).wait_for("is starting a new election");
     cluster.spawn_with_flags(1, &go, &["--election-timeout=50000", "--initial-election-tick-advance=false"]);
-    cluster.server(0).wait_for("ready to serve client requests");
+    cluster.server(0).wait_until_ready();
     assert!(get(&endpoint, "/readyz?verbose").body.contains("[+]history unverified"));
     assert!(get(&endpoint, "/metrics").body.contains(gauge));
     let mut top = Command::new(ours("etcdctl"));
@@ -184,8 +186,7 @@ fn another_member_at_the_old_address_is_not_the_original() {
         cluster.run(2, &peer, &[&both]);
         let slot = MemberSlot::new("address-reused-moved");
         copy(&programs, &cluster.data(0), &slot.data());
-        Server::spawn(slot.command(&etcd, &["--name=m1"]), slot.path())
-            .wait_for("ready to serve client requests");
+        Server::spawn(slot.command(&etcd, &["--name=m1"]), slot.path()).wait_until_ready();
     }
 }
 
@@ -209,7 +210,7 @@ fn one_of_two_members_returns_from_an_old_copy_under_a_restart_loop() {
         if cluster.server(0).status().is_some() {
             cluster.spawn_with_flags(0, &etcd, &[]);
         }
-        cluster.server(0).log().contains("ready to serve client requests")
+        cluster.server(0).log().contains(READY)
     });
     assert_eq!(programs.go_etcdctl(&cluster.endpoint(0)).ok(&["get", "k", "--print-value-only"]), "later\n");
 }
@@ -274,7 +275,7 @@ fn a_late_founder_waits_for_a_member_that_is_down_and_names_the_way_out() {
         &cluster.peer_url(0),
     ]);
     fs::remove_dir_all(cluster.data(0)).unwrap();
-    let both = format!("--initial-cluster=m1={},m2={}", cluster.peer_url(0), cluster.peer_url(1));
+    let both = cluster.initial_cluster_flag(0..2);
     cluster.spawn_with_flags(0, &etcd, &[&both]);
     assert_serves(&programs, &mut cluster, "acknowledged\n");
 }
@@ -336,7 +337,7 @@ fn a_wiped_founder_of_a_grown_cluster_returns_unless_it_has_taken_writes() {
     let Some(programs) = Programs::find(&PROGRAMS) else { return };
     let (go, etcd) = (programs.path("etcd-3.7"), ours("etcd"));
     let mut cluster = Cluster::start("wiped-founder", &[&*etcd], &FLAGS);
-    let alone = format!("--initial-cluster={}", cluster.initial_cluster());
+    let alone = cluster.initial_cluster_flag(0..1);
     for name in ["m2", "m3"] {
         let index = cluster.add_slot(name);
         programs.go_etcdctl(&cluster.endpoint(0)).ok(&[
@@ -391,6 +392,6 @@ fn one_of_two_voters_with_auto_rejoin_recovers_as_nobody_could_replace_it() {
 }
 
 fn assert_serves(programs: &Programs, cluster: &mut Cluster, value: &str) {
-    cluster.server(0).wait_for("ready to serve client requests");
+    cluster.server(0).wait_until_ready();
     assert_eq!(programs.go_etcdctl(&cluster.endpoint(0)).ok(&["get", "k", "--print-value-only"]), value);
 }

@@ -15,17 +15,8 @@ fn restore(programs: &Programs, tool: &str, slot: &MemberSlot, snapshot: &Path, 
     if slot.data().exists() {
         std::fs::remove_dir_all(slot.data()).expect("the old directory can be removed");
     }
-    let peer = format!("http://{}", slot.peer());
-    let flags = [
-        "--name=m1".to_owned(),
-        format!("--initial-cluster=m1={peer}"),
-        format!("--initial-advertise-peer-urls={peer}"),
-        "--initial-cluster-token=another".to_owned(),
-        format!("--data-dir={}", slot.data().display()),
-    ];
-    let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let words = [&["snapshot", "restore", text(snapshot)], &flags[..], extra].concat();
-    assert_eq!(programs.run(tool, &words).expect_success(), "");
+    let arguments = [&[text(snapshot), "--initial-cluster-token=another"], extra].concat();
+    assert_eq!(slot.restore(&programs.path(tool), &arguments).expect_success(), "");
 }
 
 /// Names, modes and lengths of everything below `directory`. The database grows in other steps than Go's, and the

@@ -14,7 +14,6 @@ const FLAGS: [&str; 5] = [
     "--strict-reconfig-check=false",
     "--bcrypt-cost=4",
 ];
-const READY: &str = "ready to serve client requests";
 const REJOINED: &str = "rejoined as a voter";
 const WAITS: &str = "waiting for members that may have the cluster's data";
 
@@ -67,7 +66,7 @@ fn a_first_bootstrap_takes_go_members_along() {
     cluster.server(0).wait_for(WAITS);
     cluster.spawn_with_flags(1, &go, &[]);
     cluster.run(2, &etcd, &["--auto-rejoin"]);
-    (0..2).for_each(|index| cluster.server(index).wait_for(READY));
+    cluster.wait_until_ready(0..2);
     programs.go_etcdctl(&cluster.endpoint(1)).ok(&["put", "k", "v"]);
     check_hashes(&programs, &cluster);
 }
@@ -106,7 +105,7 @@ fn a_cluster_shrinks_and_grows_again_on_the_old_directories() {
     assert_eq!(cluster.server(down).wait().code(), Some(0));
 
     // A fourth has the first three in its `--initial-cluster`, as after a change of `replicas` alone.
-    let first_three = format!("--initial-cluster={}", cluster.initial_cluster());
+    let first_three = cluster.initial_cluster_flag(0..3);
     let new = cluster.add_slot("scale");
     [down, up, new].into_iter().for_each(|index| cluster.spawn_with_flags(index, &etcd, &[&first_three]));
     [down, up, new].into_iter().for_each(|index| cluster.server(index).wait_for(REJOINED));

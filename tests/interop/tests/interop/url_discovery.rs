@@ -5,7 +5,6 @@ use crate::v2_proxy::{LISTENING, QUICK_V2};
 use interop::{MemberSlot, Programs, Server};
 use std::path::Path;
 
-const READY: &str = "ready to serve client requests";
 const WAITING: &str = "waiting for more";
 
 fn spawn(slot: &MemberSlot, program: &Path, url: &str, flags: &[&str]) -> Server {
@@ -38,7 +37,9 @@ fn a_mixed_cluster_forms_and_latecomers_become_proxies() {
     proxy.wait_for(WAITING);
     let mut members = [spawn(&a, &ours, &url, &["--name=a"]), spawn(&b, &go, &url, &["--name=b"])];
     // The quorum needs both, so they agree on member and cluster IDs.
-    members.iter_mut().for_each(|member| member.wait_for(READY));
+    for member in &mut members {
+        member.wait_until_ready();
+    }
     fails(spawn(&late, &ours, &url, &["--discovery-fallback=exit"]), "cluster is full");
     let mut fallback = spawn(&late, &ours, &url, &[]);
     fallback.wait_for(LISTENING);
@@ -48,7 +49,7 @@ fn a_mixed_cluster_forms_and_latecomers_become_proxies() {
     let [member, _other] = members;
     drop((registry, fallback, member));
     spawn(&late, &ours, &url, &[]).wait_for(LISTENING);
-    spawn(&a, &ours, &url, &["--name=a"]).wait_for(READY);
+    spawn(&a, &ours, &url, &["--name=a"]).wait_until_ready();
 }
 
 #[test]
@@ -86,5 +87,6 @@ fn requests_go_through_the_discovery_proxy_and_follow_redirects() {
     announce(&service, "token", "1");
     // Go serves absolute URLs whatever their host, so it can act as the proxy. It redirects a path with a double slash.
     let url = format!("http://{}/v2/keys//token/", unused.endpoint());
-    spawn(&member, &programs.path("etcd"), &url, &["--discovery-proxy", &service.endpoint()]).wait_for(READY);
+    spawn(&member, &programs.path("etcd"), &url, &["--discovery-proxy", &service.endpoint()])
+        .wait_until_ready();
 }

@@ -6,12 +6,13 @@ use std::process::Command;
 /// oxetcd and Go etcd with the same advertised URLs, and so the same IDs.
 fn twins(programs: &Programs, name: &str) -> [(Server, MemberSlot); 2] {
     let slots = ["etcd", "etcd-3.5"].map(|program| (program, MemberSlot::new(&format!("{name}-{program}"))));
-    let (client, peer) = (slots[0].1.endpoint(), slots[0].1.peer());
+    let client = slots[0].1.endpoint();
+    let peer_url = slots[0].1.peer_url();
     let flags = format!(
-        "--enable-v2 --cors=* --unsafe-no-fsync --snapshot-count=2500 --advertise-client-urls=http://{client} \
-         --initial-advertise-peer-urls=http://{peer} --initial-cluster=m1=http://{peer}"
+        "--enable-v2 --cors=* --unsafe-no-fsync --snapshot-count=2500 --advertise-client-urls=http://{client}"
     );
     slots.map(|(program, slot)| {
+        let slot = slot.advertising_peer_url(&peer_url);
         let mut command = slot.command(&programs.path(program), &Vec::from_iter(flags.split(' ')));
         command.env("TZ", "UTC");
         let mut server = Server::start(command, slot.path());

@@ -81,7 +81,7 @@ fn a_live_cluster_migrates_from_go_and_back() {
         let etcdctl = programs.go_etcdctl(&first);
         etcdctl.ok(&[&["member"], words].concat())
     };
-    let urls = || format!("--peer-urls=http://{}", MemberSlot::new("v2-learner").peer());
+    let urls = || format!("--peer-urls={}", MemberSlot::new("v2-learner").peer_url());
     let added = member(&["add", "learner", "--learner", &urls()]);
     let id = added.split_whitespace().nth(1).unwrap();
     member(&["update", id, &urls()]);

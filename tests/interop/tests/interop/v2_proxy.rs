@@ -1,7 +1,7 @@
 //! The v2 proxy, in front of Go etcd 3.5 and compared with its proxy.
 
 use crate::curl::{Stream, curl, expect, poll};
-use interop::{Authority, Cluster, MemberSlot, Programs, Server};
+use interop::{Authority, Cluster, MemberSlot, Programs, Server, initial_cluster_flag};
 use rustix::process::Signal;
 use std::io::Read as _;
 use std::path::Path;
@@ -51,8 +51,7 @@ fn it_responds_as_gos_proxy_and_shares_its_data_directory() {
                 std::fs::read(slot.data().join("proxy/cluster")).unwrap(),
             )
         };
-        let expected =
-            transcript(first, &format!("--proxy=on {mode} --initial-cluster=m=http://{}", member.peer()));
+        let expected = transcript(first, &format!("--proxy=on {mode} {}", initial_cluster_flag(&[&member])));
         assert!(expected.0[0].starts_with("200 "), "{expected:?}");
         assert_eq!(transcript(second, mode), expected);
     }
@@ -65,7 +64,7 @@ fn watches_stream_and_end_with_their_client_and_failures_are_reported() {
     let server = member.start(&programs.path("etcd-3.5"), &QUICK_V2);
     let longest = ["failure-wait", "refresh-interval", "dial-timeout", "read-timeout", "write-timeout"]
         .map(|flag| format!("--proxy-{flag}={}", u64::MAX));
-    let flags = format!("--proxy=on --initial-cluster=m=http://{} {}", member.peer(), longest.join(" "));
+    let flags = format!("--proxy=on {} {}", initial_cluster_flag(&[&member]), longest.join(" "));
     let _proxy = proxy(&slot, &programs.path("etcd"), &flags);
     let [key, stats] = ["keys/k", "stats/store"].map(|path| format!("{}/v2/{path}", slot.endpoint()));
     let mut watch = Stream::open(&format!("{key}?wait=true&stream=true"));
@@ -98,8 +97,8 @@ fn it_learns_all_members_and_skips_one_that_hangs() {
     poll(&format!("{}/members", cluster.peer_url(0)), &cluster.endpoint(1));
     let slot = MemberSlot::new("v2-hang-proxy");
     let flags = format!(
-        "--proxy=on --proxy-read-timeout=1000 --proxy-failure-wait=500 --initial-cluster=m={}",
-        cluster.peer_url(0)
+        "--proxy=on --proxy-read-timeout=1000 --proxy-failure-wait=500 {}",
+        cluster.initial_cluster_flag(0..1)
     );
     let mut proxy = proxy(&slot, &programs.path("etcd"), &flags);
     let config = format!("{}/v2/config/local/proxy", slot.endpoint());
@@ -115,8 +114,7 @@ fn it_learns_all_members_and_skips_one_that_hangs() {
 fn it_finds_a_member_that_starts_later_and_breaks_a_forwarding_loop() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
     let (member, slot) = (MemberSlot::new("v2-loop"), MemberSlot::new("v2-loop-proxy"));
-    let flags =
-        format!("--proxy=on --proxy-refresh-interval=50 --initial-cluster=m=http://{}", member.peer());
+    let flags = format!("--proxy=on --proxy-refresh-interval=50 {}", initial_cluster_flag(&[&member]));
     let _proxy = proxy(&slot, &programs.path("etcd"), &flags);
     expect(&slot.endpoint(), "503 ");
     let _member = member
@@ -127,18 +125,16 @@ fn it_finds_a_member_that_starts_later_and_breaks_a_forwarding_loop() {
 #[test]
 fn it_uses_mtls_on_both_sides() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.5"]) else { return };
-    let (member, slot) = (MemberSlot::new("v2-tls"), MemberSlot::new("v2-tls-proxy"));
+    let member = MemberSlot::new("v2-tls").with_peer_tls();
+    let slot = MemberSlot::new("v2-tls-proxy");
     let [ca, other] = ["ca", "other"].map(|name| Authority::new(slot.path(), name));
     let interop::Certificate { certificate, key } = ca.sign("any", &["127.0.0.1"], 1);
     let [client_tls, peer_tls] = ["-", "--peer-"]
         .map(|p| format!("{p}cert-file={certificate} {p}key-file={key} {p}trusted-ca-file={}", ca.file()));
-    let [client, peer, door] =
-        [member.endpoint(), member.peer(), slot.endpoint()].map(|at| format!("https://{at}"));
-    let shared = format!("{peer_tls} --initial-cluster=m1={peer}");
-    let flags = format!(
-        "{shared} {client_tls} --listen-client-urls={client} --advertise-client-urls={client} \
-         --listen-peer-urls={peer} --initial-advertise-peer-urls={peer}"
-    );
+    let [client, door] = [member.endpoint(), slot.endpoint()].map(|at| format!("https://{at}"));
+    let shared = format!("{peer_tls} {}", initial_cluster_flag(&[&member]));
+    let flags =
+        format!("{shared} {client_tls} --listen-client-urls={client} --advertise-client-urls={client}");
     let _member =
         member.start(&programs.path("etcd-3.5"), &flags.split(' ').chain(QUICK_V2).collect::<Vec<_>>());
     let (plain, anonymous) =

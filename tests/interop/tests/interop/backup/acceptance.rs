@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use stdx::prng::Prng;
 
-const READY: &str = "ready to serve client requests";
 const FLAGS: &[&str] = &["--initial-cluster-state=new", "--backup-base-interval=3s"];
 
 fn setting(name: &str, default: u64) -> u64 {
@@ -28,8 +27,7 @@ fn kill_and_restart_leader(cluster: &mut Cluster, archive: &Archive<'_>, random:
     advance(&cluster.endpoint(leader), random);
     cluster.kill(leader);
     advance(&cluster.endpoint((leader + 1) % 3), random);
-    cluster.spawn(leader, &ours("etcd"), &archive.variables());
-    cluster.server(leader).wait_for(READY);
+    cluster.run_with_variables(leader, &ours("etcd"), &archive.variables());
 }
 
 /// The hash of the whole history up to `revision`.
@@ -52,8 +50,7 @@ fn restores_to_random_revisions_equal_the_live_cluster() {
     println!("to repeat: cargo xtask restores --count {count} --seed {seed}");
     let (archive, mut random) = (Archive::on_s3(&programs, &s3), Prng::new(seed));
     let mut cluster = Cluster::with_slots("backup-acceptance", 3, FLAGS);
-    (0..3).for_each(|index| cluster.spawn(index, &ours("etcd"), &archive.variables()));
-    (0..3).for_each(|index| cluster.server(index).wait_for(READY));
+    cluster.run_together(0..3, &ours("etcd"), &archive.variables());
     let live = cluster.endpoint(0);
     archived(&live);
 

@@ -90,7 +90,7 @@ impl<'a> Archive<'a> {
 
     /// Keeps the revision, which tests compare, unless `flags` say otherwise.
     pub fn restore(&self, slot: &MemberSlot, flags: &[&str]) -> Outcome {
-        let member = member_flags(slot);
+        let member = slot.restore_flags();
         self.run(
             "restore",
             &[&member.each_ref().map(String::as_str)[..], &["--bump-revision=0"], flags].concat(),
@@ -133,16 +133,6 @@ impl<'a> Archive<'a> {
 
 fn assert_empty(directory: &Path) {
     assert_eq!(Vec::from_iter(interop::contents(directory).into_keys()), [directory], "files were left");
-}
-
-/// The restore flags for the sole member of `slot`.
-pub fn member_flags(slot: &MemberSlot) -> [String; 4] {
-    [
-        "--name=m1".to_owned(),
-        format!("--initial-cluster=m1=http://{}", slot.peer()),
-        format!("--initial-advertise-peer-urls=http://{}", slot.peer()),
-        format!("--data-dir={}", slot.data().display()),
-    ]
 }
 
 /// A number that an xtask passes in the environment.

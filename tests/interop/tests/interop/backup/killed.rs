@@ -3,7 +3,7 @@
 //! Normally that is each rename and link. `cargo xtask restores` takes every call that can change the disk, and also starts Go etcd on what
 //! is left. A kill cannot lose what is in the page cache, so the trace of a whole run must show the fsyncs.
 
-use interop::{MemberSlot, Programs, Server, ours, skip};
+use interop::{MemberSlot, Programs, READY, Server, ours, skip};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -13,7 +13,6 @@ use std::time::Duration;
 
 const CHANGES: &str =
     "/^(rename|link|mkdir|rmdir|unlink|open|write|pwrite|ftruncate|fallocate|f.*sync|.?chown|fchmod)";
-const READY: &str = "ready to serve client requests";
 
 struct Stage {
     programs: Programs,

@@ -2,7 +2,7 @@
 
 use super::fixture::{Archive, PROGRAMS, QUICK_ELECTIONS, archived, content, followed, put, revision};
 use crate::clusters::id_of;
-use interop::{Cluster, MemberSlot, Programs, Server, ours, wait_until};
+use interop::{Cluster, MemberSlot, Programs, Server, initial_cluster_flag, ours, wait_until};
 
 #[test]
 fn the_only_archiving_member_among_go_members_is_replaced() {
@@ -45,8 +45,8 @@ fn the_only_archiving_member_among_go_members_is_replaced() {
 fn a_member_that_joined_a_failback_takes_the_place_of_the_sites_old_timeline() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let [at_a, at_b] = [(); 2].map(|()| Archive::on_disk(&programs));
-    let [a, b, back, joiner] =
-        ["lineage-a", "lineage-b", "lineage-back", "lineage-joiner"].map(MemberSlot::new);
+    let [a, b, back] = ["lineage-a", "lineage-b", "lineage-back"].map(MemberSlot::new);
+    let joiner = MemberSlot::new("lineage-joiner").named("m2");
     let promote = |slot: &MemberSlot| {
         programs.etcdctl(&slot.endpoint()).ok(&["standby", "promote", "--force"]);
     };
@@ -64,10 +64,10 @@ fn a_member_that_joined_a_failback_takes_the_place_of_the_sites_old_timeline() {
     second.stop();
     promote(&back);
 
-    let peer = format!("--peer-urls=http://{}", joiner.peer());
+    let peer = format!("--peer-urls={}", joiner.peer_url());
     programs.go_etcdctl(&back.endpoint()).ok(&["member", "add", "m2", "--learner", &peer]);
-    let members = format!("--initial-cluster=m1=http://{},m2=http://{}", back.peer(), joiner.peer());
-    let _joiner = at_a.start(&joiner, &["--name=m2", &members, "--initial-cluster-state=existing"]);
+    let members = initial_cluster_flag(&[&back, &joiner]);
+    let _joiner = at_a.start(&joiner, &[&members, "--initial-cluster-state=existing"]);
     let last = archived(&joiner.endpoint());
     assert_eq!((last, at_a.ranges().len()), (revision(&back.endpoint()), 2));
     assert_eq!(at_a.content(&[]), content(&programs, &back.endpoint()));

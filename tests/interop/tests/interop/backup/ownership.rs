@@ -1,6 +1,6 @@
 //! Drills, clones and empty starts with production's flags, and the takeovers that move its archive.
 
-use super::fixture::{Archive, PROGRAMS, archived, followed, member_flags, put, revision};
+use super::fixture::{Archive, PROGRAMS, archived, followed, put, revision};
 use interop::{MemberSlot, Programs, metric};
 
 const NOT_OWNER: &str = "this cluster does not own its backup archive";
@@ -18,7 +18,7 @@ fn a_restored_cluster_skips_all_revisions_and_is_a_guest_until_its_takeover() {
     put(&programs, &first.endpoint(), "production");
     archived(&first.endpoint());
     production.stop();
-    archive.run("restore", &member_flags(&second).each_ref().map(String::as_str)).expect_success();
+    archive.run("restore", &second.restore_flags().each_ref().map(String::as_str)).expect_success();
     let (mut guest, endpoint) = (archive.start(&second, &[]), second.endpoint());
     guest.wait_for(NOT_OWNER);
     put(&programs, &endpoint, "guest");

@@ -1,8 +1,6 @@
 //! What a restore brings back, and who can read it.
 
-use super::fixture::{
-    Archive, PROGRAMS, QUICK_ELECTIONS, archived, content, member_flags, put, revision, to_revision,
-};
+use super::fixture::{Archive, PROGRAMS, QUICK_ELECTIONS, archived, content, put, revision, to_revision};
 use crate::clusters::check_hashes;
 use interop::{Cluster, MemberSlot, Programs, ours};
 use std::path::Path;
@@ -115,12 +113,7 @@ fn three_members_are_restored_with_a_bumped_revision() {
 
     let mut cluster = Cluster::with_slots("backup-bump", 3, QUICK_ELECTIONS);
     for index in 0..3 {
-        let member = [
-            format!("--name={}", cluster.name(index)),
-            format!("--data-dir={}", cluster.data(index).display()),
-            format!("--initial-cluster={}", cluster.initial_cluster()),
-            format!("--initial-advertise-peer-urls={}", cluster.peer_url(index)),
-        ];
+        let member = cluster.restore_flags(index);
         let flags =
             ["--to-revision=2", "--bump-revision=1000", "--mark-compacted", "--initial-cluster-token=new"];
         archive.run("restore", &[member.each_ref().map(String::as_str), flags].concat()).expect_success();
@@ -155,7 +148,7 @@ fn go_restores_an_export_and_an_uncompressed_base() {
     for (file, expected) in [(base, expected), (export, content(&programs, &endpoint))] {
         let restored = MemberSlot::new("restored");
         let mut command = Command::new(programs.path("etcdutl-3.7"));
-        command.args(["snapshot", "restore"]).arg(file).args(member_flags(&restored));
+        command.args(["snapshot", "restore"]).arg(file).args(restored.restore_flags());
         programs.run_command(&mut command).expect_success();
         let _server = restored.start(&programs.path("etcd-3.7"), QUICK_ELECTIONS);
         assert_eq!(content(&programs, &restored.endpoint()), expected);

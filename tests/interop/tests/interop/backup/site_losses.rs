@@ -10,7 +10,6 @@ use std::cell::RefCell;
 use std::time::{Duration, Instant};
 use tokio::time::{interval, sleep};
 
-const READY: &str = "ready to serve client requests";
 const WRITERS: u32 = 50;
 const PUTS_PER_SECOND: u32 = 1000;
 
@@ -95,8 +94,7 @@ fn each_site_loss_leaves_a_prefix_of_the_primarys_history() {
         let mut cluster = Cluster::with_slots("primary", 3, &["--initial-cluster-state=new"]);
         let mut variables = archive.variables();
         variables.push(("ETCD_BACKUP_MAX_LAG", "1s"));
-        (0..3).for_each(|index| cluster.spawn(index, &ours("etcd"), &variables));
-        (0..3).for_each(|index| cluster.server(index).wait_for(READY));
+        cluster.run_together(0..3, &ours("etcd"), &variables);
         let (_server, standby) = (archive.start_standby(&slot, &[]), slot.endpoint());
         followed(&standby, 1);
 
@@ -118,8 +116,7 @@ fn each_site_loss_leaves_a_prefix_of_the_primarys_history() {
         assert!(last >= shown && shown > 1, "promoted at {last} after it had shown {shown}");
         assert!(bump >= 1_000_000_000 && revision(&standby) == last + bump, "{report}");
 
-        (0..3).for_each(|index| cluster.spawn(index, &ours("etcd"), &[]));
-        (0..3).for_each(|index| cluster.server(index).wait_for(READY));
+        cluster.run_together(0..3, &ours("etcd"), &[]);
         let keys = |dump: String| dump.split_once('\n').expect("the revision comes first").1.to_owned();
         assert_eq!(
             keys(content(&programs, &standby)),

@@ -3,12 +3,13 @@
 use super::fixture::{Archive, PROGRAMS, QUICK_ELECTIONS, archived, content, followed, put, revision};
 use crate::clusters::check_hashes;
 use interop::http::get;
-use interop::{Cluster, MemberSlot, Outcome, Programs, Server, metric, ours, wait_until};
+use interop::{
+    Cluster, MemberSlot, Outcome, Programs, Server, initial_cluster_flag, metric, ours, wait_until,
+};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::process::Command;
 
-const READY: &str = "ready to serve client requests";
 const ROOT: &str = "--user=root:pw";
 
 #[track_caller]
@@ -114,8 +115,7 @@ fn a_switchover_keeps_revisions_and_watchers_and_the_cluster_grows_with_go_membe
     let Some(programs) = Programs::find(&[PROGRAMS, &["churn"]].concat()) else { return };
     let (archive, second) = (Archive::on_disk(&programs), MemberSlot::new("standby"));
     let mut cluster = Cluster::with_slots("primary", 3, &["--initial-cluster-state=new"]);
-    (0..3).for_each(|index| cluster.spawn(index, &ours("etcd"), &archive.variables()));
-    (0..3).for_each(|index| cluster.server(index).wait_for(READY));
+    cluster.run_together(0..3, &ours("etcd"), &archive.variables());
     let (server, standby) = (archive.start_standby(&second, &[]), second.endpoint());
     // A member that has stopped once, and runs again, does not count as stopped.
     for index in [0, 1] {
@@ -145,8 +145,7 @@ fn a_switchover_keeps_revisions_and_watchers_and_the_cluster_grows_with_go_membe
     programs.go_etcdctl(&standby).ok(&["put", "watched", "after the switchover"]);
     watcher.wait_for("after the switchover");
 
-    (0..3).for_each(|index| cluster.spawn(index, &ours("etcd"), &[]));
-    (0..3).for_each(|index| cluster.server(index).wait_for(READY));
+    cluster.run_together(0..3, &ours("etcd"), &[]);
     assert_eq!(promoted, super::fixture::content_at(&programs, &cluster.endpoint(0), last));
     let hash = |endpoint: &str| {
         programs
@@ -156,17 +155,16 @@ fn a_switchover_keeps_revisions_and_watchers_and_the_cluster_grows_with_go_membe
     };
     assert_eq!(hash(&standby), hash(&cluster.endpoint(0)));
 
-    let third = MemberSlot::new("joiner");
+    let third = MemberSlot::new("joiner").named("m2");
     programs.go_etcdctl(&standby).ok(&[
         "member",
         "add",
         "m2",
         "--learner",
-        &format!("--peer-urls=http://{}", third.peer()),
+        &format!("--peer-urls={}", third.peer_url()),
     ]);
-    let members = format!("--initial-cluster=m1=http://{},m2=http://{}", second.peer(), third.peer());
-    let joiner =
-        third.start(&programs.path("etcd-3.7"), &["--name=m2", &members, "--initial-cluster-state=existing"]);
+    let members = initial_cluster_flag(&[&second, &third]);
+    let joiner = third.start(&programs.path("etcd-3.7"), &[&members, "--initial-cluster-state=existing"]);
     let read = ["get", "watched", "--consistency=s", "--print-value-only"];
     assert_eq!(programs.go_etcdctl(&third.endpoint()).ok(&read), "after the switchover\n");
     joiner.kill();
@@ -181,8 +179,7 @@ fn a_member_notes_its_shutdown_although_the_archive_is_ahead_of_it() {
     let archive = Archive::on_disk(&programs);
     let mut cluster = Cluster::with_slots("primary", 3, &["--initial-cluster-state=new"]);
     let start_two_and_write = |cluster: &mut Cluster| {
-        (1..3).for_each(|index| cluster.spawn(index, &ours("etcd"), &archive.variables()));
-        (1..3).for_each(|index| cluster.server(index).wait_for(READY));
+        cluster.run_together(1..3, &ours("etcd"), &archive.variables());
         put(&programs, &cluster.endpoint(1), "k");
         archived(&cluster.endpoint(1));
     };
@@ -292,7 +289,7 @@ fn a_snapshot_of_a_standby_restores_as_an_ordinary_cluster() {
     programs.go_etcdctl(&second.endpoint()).ok(&["snapshot", "save", &file]);
     standby.kill();
     std::fs::remove_dir_all(second.data()).unwrap();
-    let flags = super::fixture::member_flags(&second);
+    let flags = second.restore_flags();
     programs
         .run(
             "etcdutl-3.7",

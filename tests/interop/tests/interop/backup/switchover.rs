@@ -8,7 +8,6 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::process::Command;
 
-const READY: &str = "ready to serve client requests";
 const ROOT: &str = "--user=root:pw";
 
 #[track_caller]
@@ -31,17 +30,12 @@ fn step(endpoint: &str, request: &Value) -> Value {
     serde_json::from_slice(&response.expect("the step succeeds")).expect("the report is JSON")
 }
 
-fn start_all(cluster: &mut Cluster, archive: &Archive) {
-    (0..cluster.len()).for_each(|index| cluster.spawn(index, &ours("etcd"), &archive.variables()));
-    (0..cluster.len()).for_each(|index| cluster.server(index).wait_for(READY));
-}
-
 #[test]
 fn a_seal_stops_writes_and_leases_across_restarts_until_it_is_lifted() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let (archive, second) = (Archive::on_disk(&programs), MemberSlot::new("standby"));
     let mut cluster = Cluster::with_slots("primary", 3, &["--initial-cluster-state=new"]);
-    start_all(&mut cluster, &archive);
+    cluster.run_together(0..3, &ours("etcd"), &archive.variables());
     let (server, standby, all) =
         (archive.start_standby(&second, &[]), second.endpoint(), cluster.endpoints());
     let etcdctl = programs.go_etcdctl(&all);
@@ -49,7 +43,7 @@ fn a_seal_stops_writes_and_leases_across_restarts_until_it_is_lifted() {
     etcdctl.ok(&["put", "leased", "v", "--lease", &lease]);
     step(&cluster.endpoint(0), &json!("seal"));
     (0..3).for_each(|index| cluster.kill(index));
-    start_all(&mut cluster, &archive);
+    cluster.run_together(0..3, &ours("etcd"), &archive.variables());
 
     let go = |arguments: &[&str]| etcdctl.run(arguments);
     go(&["alarm", "disarm"]).expect_success();
@@ -163,7 +157,7 @@ fn a_switchover_needs_root_is_final_and_leaves_files_that_go_etcd_opens() {
         [(ours("etcdutl"), programs.path("etcd-3.7")), (programs.path("etcdutl-3.7"), ours("etcd"))]
     {
         let mut restore = Command::new(tool);
-        restore.args(["snapshot", "restore", &snapshot]).args(super::fixture::member_flags(&restored));
+        restore.args(["snapshot", "restore", &snapshot]).args(restored.restore_flags());
         programs.run_command(&mut restore).expect_success();
         let server = restored.start(&server, &[]);
         programs.go_etcdctl(&restored.endpoint()).ok(&[ROOT, "put", "k", "restored"]);
@@ -176,7 +170,7 @@ fn a_sealed_snapshot_is_not_restored_silently(programs: &Programs, snapshot: &st
     let url = format!("file://{snapshot}");
     for command in [["snapshot", "restore", snapshot], ["backup", "restore", &url]] {
         let mut restore = Command::new(ours("etcdutl"));
-        let outcome = programs.run_command(restore.args(command).args(super::fixture::member_flags(slot)));
+        let outcome = programs.run_command(restore.args(command).args(slot.restore_flags()));
         assert!(outcome.stderr.contains("another site may have later writes"), "{}", outcome.stderr);
         outcome.expect_success();
         std::fs::remove_dir_all(slot.data()).expect("the restore has made the directory");
@@ -265,7 +259,7 @@ fn a_member_that_may_not_honour_the_seal_prevents_it() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let (archive, second) = (Archive::on_disk(&programs), MemberSlot::new("standby"));
     let mut cluster = Cluster::with_slots("primary", 3, &["--initial-cluster-state=new"]);
-    start_all(&mut cluster, &archive);
+    cluster.run_together(0..3, &ours("etcd"), &archive.variables());
     let (_standby, standby) = (archive.start_standby(&second, &[]), second.endpoint());
     put(&programs, &cluster.endpoints(), "k");
     followed(&standby, 2);
@@ -325,7 +319,7 @@ fn a_seal_that_is_disarmed_through_go_etcd_is_lifted_on_all_members() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let archive = Archive::on_disk(&programs);
     let mut cluster = Cluster::with_slots("primary", 3, &["--initial-cluster-state=new"]);
-    start_all(&mut cluster, &archive);
+    cluster.run_together(0..3, &ours("etcd"), &archive.variables());
     let [own, go] = [0, 2].map(|index| cluster.endpoint(index));
     let seal = step(&own, &json!("seal"))["seals"][0].clone();
     // Go etcd skips the handover.

@@ -250,8 +250,7 @@ fn each_switchover_keeps_every_acknowledged_write() {
         let mut cluster = Cluster::with_slots("primary", 3, &["--initial-cluster-state=new"]);
         let mut variables = archive.variables();
         variables.retain(|(name, _)| *name != "ETCD_BACKUP_MAX_LAG");
-        (0..3).for_each(|index| cluster.spawn(index, &ours("etcd"), &variables));
-        (0..3).for_each(|index| cluster.server(index).wait_for("ready to serve client requests"));
+        cluster.run_together(0..3, &ours("etcd"), &variables);
         let (_server, standby) = (archive.start_standby(&slot, &[]), slot.endpoint());
         followed(&standby, 1);
 

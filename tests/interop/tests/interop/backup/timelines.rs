@@ -71,8 +71,7 @@ fn followers_archive_under_a_go_leader() {
     programs.go_etcdctl(&cluster.endpoints()).ok(&["move-leader", &go]);
     for index in [1, 2] {
         cluster.stop(index);
-        cluster.spawn(index, &ours("etcd"), &archive.variables());
-        cluster.server(index).wait_for("ready to serve client requests");
+        cluster.run_with_variables(index, &ours("etcd"), &archive.variables());
         // Members that find no timeline at the same moment each start one.
         archived(&cluster.endpoint(index));
     }
@@ -171,8 +170,7 @@ fn a_member_with_its_own_archive_goes_on_after_it_was_sent_a_snapshot() {
         if round == 1 {
             programs.probe(&["fill", "--endpoint", &cluster.endpoint(0), "--ops", "200"]);
         }
-        cluster.spawn(2, &etcd, &archive.variables());
-        cluster.server(2).wait_for("ready to serve client requests");
+        cluster.run_with_variables(2, &etcd, &archive.variables());
         put(&programs, &cluster.endpoint(2), &round.to_string());
         archived(&cluster.endpoint(2));
     }

@@ -3,9 +3,7 @@
 //! `cargo xtask upgrade` names the last release in `OXETCD_PREVIOUS_BIN`. Without it, this tests a rolling restart.
 #![cfg(test)]
 
-use super::fixture::{
-    Archive, PROGRAMS, archived, content, content_at, followed, member_flags, put, to_revision,
-};
+use super::fixture::{Archive, PROGRAMS, archived, content, content_at, followed, put, to_revision};
 use client::{Client, Config, WithoutLeader};
 use interop::{Cluster, MemberSlot, Programs, metric, ours, wait_until};
 use proto::etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest};
@@ -101,15 +99,14 @@ impl Drop for EndsLoad<'_> {
 
 fn start(name: &str, members: usize, release: &Path, variables: &[(&str, &str)]) -> Cluster {
     let mut cluster = Cluster::with_slots(name, members, FLAGS);
-    (0..members).for_each(|index| cluster.spawn(index, &release.join("etcd"), variables));
-    (0..members).for_each(|index| cluster.server(index).wait_for("ready to serve client requests"));
+    cluster.run_together(0..members, &release.join("etcd"), variables);
     cluster
 }
 
 /// The content of a member that `release` has restored to `revision`, and serves.
 fn restored(programs: &Programs, archive: &Archive<'_>, release: &Path, revision: u64) -> String {
     let slot = MemberSlot::new("restored");
-    let flags = [&member_flags(&slot)[..], &[to_revision(revision), "--bump-revision=0".into()]].concat();
+    let flags = [&slot.restore_flags()[..], &[to_revision(revision), "--bump-revision=0".into()]].concat();
     let flags = Vec::from_iter(flags.iter().map(String::as_str));
     archive.run_with(&release.join("etcdutl"), "restore", &flags).expect_success();
     let _server = slot.start(&release.join("etcd"), &[]);

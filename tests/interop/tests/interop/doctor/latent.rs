@@ -1,9 +1,7 @@
 //! Faults with which a cluster still serves.
 
 use super::{LIMIT, SECRET, SERVERS, Stage, concurrently};
-use interop::{Authority, Cluster, Scratch, wait_until_within};
-
-const READY: &str = "ready to serve client requests";
+use interop::{Authority, Cluster, MemberSlot, Scratch, wait_until_within};
 
 #[test]
 fn faults_that_wait_for_a_restart_or_a_login_are_named() {
@@ -15,25 +13,20 @@ fn faults_that_wait_for_a_restart_or_a_login_are_named() {
 }
 
 fn renew_a_peer_certificate_wrongly(stage: &Stage) {
-    let (files, mut cluster) =
-        (Scratch::new(&stage.name("pki")), Cluster::with_slots(&stage.name("renew"), 3, &[]));
+    let files = Scratch::new(&stage.name("pki"));
+    let mut cluster = Cluster::with_slots(&stage.name("renew"), 3, &[]).map_slots(MemberSlot::with_peer_tls);
     let ca = Authority::new(files.path(), "peers");
-    let urls: Vec<_> = (0..3).map(|index| cluster.peer_url(index).replace("http:", "https:")).collect();
-    for (index, url) in urls.iter().enumerate() {
+    for index in 0..3 {
         let own = ca.sign(&format!("m{}", index + 1), &["127.0.0.1"], 1);
         let flags = format!(
-            "--initial-cluster=m1={},m2={},m3={} --initial-cluster-state=new --listen-peer-urls={url} \
-             --initial-advertise-peer-urls={url} --peer-cert-file={} --peer-key-file={} --peer-trusted-ca-file={}",
-            urls[0],
-            urls[1],
-            urls[2],
+            "--initial-cluster-state=new --peer-cert-file={} --peer-key-file={} --peer-trusted-ca-file={}",
             own.certificate,
             own.key,
             ca.file()
         );
         cluster.spawn_with_flags(index, &stage.etcd, &flags.split(' ').collect::<Vec<_>>());
     }
-    (0..3).for_each(|index| cluster.server(index).wait_for(READY));
+    cluster.wait_until_ready(0..3);
     stage.doctor(&cluster.endpoint(0), &[]).expect_healthy().expect_passed("certificates");
 
     let installed = ca.sign("m2", &["127.0.0.9"], 2);
@@ -65,7 +58,7 @@ fn mix_jwt_keys(stage: &Stage) {
             &[&token, "--bcrypt-cost=4", "--initial-cluster-state=new"],
         );
     }
-    (0..3).for_each(|index| cluster.server(index).wait_for(READY));
+    cluster.wait_until_ready(0..3);
     let (first, root) = (cluster.endpoint(0), format!("root:{SECRET}"));
     stage.doctor(&first, &[]).expect_healthy();
     stage.programs.etcdctl(&first).ok(&["user", "add", &root]);
@@ -78,7 +71,7 @@ fn start_a_wiped_member_alone(stage: &Stage) {
     stage.programs.etcdctl(&cluster.endpoint(1)).ok(&["put", "k", "v"]);
     cluster.kill(0);
     std::fs::remove_dir_all(cluster.data(0)).expect("the directory can be removed");
-    let alone = format!("--initial-cluster=m1={}", cluster.peer_url(0));
+    let alone = cluster.initial_cluster_flag(0..1);
     cluster.run(0, &stage.etcd, &[&alone, "--initial-cluster-state=new"]);
     wait_until_within(LIMIT, "foreign-peers", || {
         stage.doctor(&cluster.endpoint(0), &[]).codes().contains(&"foreign-peers")

@@ -30,7 +30,7 @@ impl Recorded {
 
     fn start(&self, name: &str, flags: &[&str]) -> RecordedMember<'_> {
         let mut member = self.spawn(name, flags);
-        member.server.wait_for("ready to serve client requests");
+        member.server.wait_until_ready();
         member
     }
 }
@@ -102,7 +102,7 @@ fn promise_a_released_recovering_member_waits_for_a_quorum_of_the_others() {
     recovering.server.wait_for("waiting to recover the lost Raft log");
     let _current = recorded.start("m2", &[]);
     wait_until("m3 has recovered", || !recorded.slot.path().join("m3/member/recovering").exists());
-    recovering.server.wait_for("ready to serve client requests");
+    recovering.server.wait_until_ready();
     recovering.assert_serves("recovering.txt");
 }
 

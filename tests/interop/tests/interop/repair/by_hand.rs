@@ -71,12 +71,8 @@ fn a_file_backup_of_one_of_three_members_founds_a_new_cluster() {
 
 fn restore(programs: &Programs, tool: &str, slot: &MemberSlot) {
     fs::remove_dir_all(slot.data()).expect("it exists");
-    let (peer, backup) = (format!("http://{}", slot.peer()), slot.path().join("backup"));
-    let identity =
-        ["--name=m1", &format!("--initial-cluster=m1={peer}"), "--initial-advertise-peer-urls", &peer];
-    let data = slot.data();
-    let restore = ["snapshot", "restore", &backup.to_string_lossy(), "--data-dir", &data.to_string_lossy()];
-    programs.run(tool, &[&restore[..], &identity].concat()).expect_success();
+    let backup = slot.path().join("backup");
+    slot.restore(&programs.path(tool), &[&backup.to_string_lossy()]).expect_success();
 }
 
 #[test]
