@@ -60,7 +60,7 @@ const LAST_RELEASE: GoProgram =
 /// Built only for the benchmark scenarios that need them.
 const BENCHMARK_PROGRAMS: &[GoProgram] = &[
     GoProgram { name: "benchmark", module: "benchmark", package: "go.etcd.io/etcd/v3/tools/benchmark" },
-    GoProgram { name: "slowfsync", module: "benchmark", package: "./slowfsync" },
+    GoProgram { name: "slowfsync", module: "interop/go/v3.7", package: "./cmd/slowfsync" },
     GoProgram { name: "kubernetes-driver", module: "kubernetes", package: "." },
 ];
 

@@ -38,7 +38,7 @@ pub(crate) fn output(command: &mut Command) -> anyhow::Result<String> {
 
 /// etcd's own load generator.
 pub(crate) const BENCHMARK: &str = "benchmark";
-/// `tests/benchmark/slowfsync`.
+/// `tests/interop/go/v3.7/cmd/slowfsync`.
 pub(crate) const SLOW_FSYNC: &str = "slowfsync";
 /// The driver in `tests/kubernetes`, and the programs that it runs.
 pub(crate) const KUBERNETES: [&str; 3] = ["kubernetes-driver", "kubeadm", "kube-apiserver"];
