@@ -46,7 +46,7 @@ func (m *member) patchPod() {
 // kubeadmConfig overrides only addresses and paths.
 func (c cluster) kubeadmConfig(m *member) []byte {
 	const apiVersion = "kubeadm.k8s.io/v1beta4"
-	var peers []launcher.Member
+	var peers launcher.Cluster
 	for _, peer := range c {
 		peers = append(peers, launcher.Member{Name: peer.name, PeerURL: peer.peerURL})
 	}
@@ -76,7 +76,7 @@ func (c cluster) kubeadmConfig(m *member) []byte {
 				{"name": "listen-peer-urls", "value": m.peerURL},
 				{"name": "initial-advertise-peer-urls", "value": m.peerURL},
 				{"name": "listen-metrics-urls", "value": m.metricsURL},
-				{"name": "initial-cluster", "value": launcher.InitialCluster(peers...)},
+				{"name": "initial-cluster", "value": peers.InitialCluster()},
 			},
 		}},
 	}

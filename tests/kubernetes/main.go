@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"log"
 	"time"
+
+	"oxetcd.test/launcher"
 )
 
 var (
@@ -41,12 +43,8 @@ func must[T any](value T, err error) T {
 
 // await polls until condition returns no error.
 func await(what string, condition func() error) {
-	deadline := time.Now().Add(2 * time.Minute)
-	for err := condition(); err != nil; err = condition() {
-		if time.Now().After(deadline) {
-			check(fmt.Errorf("timeout waiting for %s: %w", what, err))
-		}
-		time.Sleep(250 * time.Millisecond)
+	if err := launcher.PollFor(2*time.Minute, 250*time.Millisecond, condition); err != nil {
+		check(fmt.Errorf("timeout waiting for %s: %w", what, err))
 	}
 }
 

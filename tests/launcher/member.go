@@ -1,13 +1,14 @@
 // Package launcher starts and stops the servers of the test programs that are written in Go.
 //
-// A program takes addresses from [FreeAddress], describes each [Member], and starts a [Command] with the member's flags.
+// A program describes a [Cluster], usually with [NewCluster], and starts a [Command] with the flags of each [Member].
 // The [Process] tells it when the server is ready, and whether it has exited in a way that the program did not ask for.
+// [Leader] and [AgreedLeader] find the leader, and [Poll] waits for any other condition.
 //
 // The package uses only the standard library, so a module that imports it keeps its pinned versions.
 package launcher
 
 import (
-	"cmp"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -21,13 +22,17 @@ type Member struct {
 	ClientURL, PeerURL string
 }
 
-// InitialCluster returns the value of --initial-cluster.
-func InitialCluster(members ...Member) string {
-	var peers []string
-	for _, m := range members {
-		peers = append(peers, cmp.Or(m.Name, "default")+"="+m.PeerURL)
-	}
-	return strings.Join(peers, ",")
+// NewMember describes a member with plain HTTP on two free ports of [OwnIP].
+func NewMember(name, dataDir string) (Member, error) {
+	client, clientErr := FreeAddress(OwnIP())
+	peer, peerErr := FreeAddress(OwnIP())
+	return Member{Name: name, DataDir: dataDir, ClientURL: "http://" + client, PeerURL: "http://" + peer}, errors.Join(clientErr, peerErr)
+}
+
+// ClientAddress returns ClientURL without its scheme.
+func (m Member) ClientAddress() string {
+	_, address, _ := strings.Cut(m.ClientURL, "://")
+	return address
 }
 
 // Flags returns the flags of a server that listens on the URLs that it advertises.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"path/filepath"
 	"sync"
 	"syscall"
 	"time"
@@ -36,22 +35,17 @@ type cluster struct {
 
 func (c *cluster) begin(size, catchUpEntries int) {
 	c.values, c.acked = map[string][]byte{}, map[int64]string{}
-	var peers []launcher.Member
+	peers := must(launcher.NewCluster(size, c.dir))
 	redial := backoff.Config{BaseDelay: 15 * time.Millisecond, Multiplier: 1, MaxDelay: 15 * time.Millisecond}
-	for i := range size {
-		name, client, peer := fmt.Sprint("m", i), must(launcher.FreeAddress(launcher.OwnIP())), must(launcher.FreeAddress(launcher.OwnIP()))
-		m := &member{dir: filepath.Join(c.dir, name)}
-		m.args = []string{
+	for i, peer := range peers {
+		m := &member{dir: peer.DataDir}
+		m.args = append([]string{
 			"--heartbeat-interval=25", "--election-timeout=250", "--backend-batch-interval=20ms",
 			"--snapshot-count=25", fmt.Sprint("--snapshot-catchup-entries=", catchUpEntries),
-		}
-		m.conn = must(grpc.NewClient("passthrough:///"+client, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		}, peers.Flags(i)...)
+		m.conn = must(grpc.NewClient("passthrough:///"+peer.ClientAddress(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 			grpc.WithConnectParams(grpc.ConnectParams{Backoff: redial, MinConnectTimeout: timeout})))
 		c.members = append(c.members, m)
-		peers = append(peers, launcher.Member{Name: name, DataDir: m.dir, ClientURL: "http://" + client, PeerURL: "http://" + peer})
-	}
-	for i, m := range c.members {
-		m.args = append(m.args, peers[i].Flags(launcher.InitialCluster(peers...))...)
 		m.start()
 	}
 	for _, m := range c.members {

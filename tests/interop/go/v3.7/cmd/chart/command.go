@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"strings"
 	"time"
+
+	"oxetcd.test/launcher"
 )
 
 func say(format string, arguments ...any) {
@@ -75,12 +77,8 @@ func timeout(seconds int) (context.Context, context.CancelFunc) {
 
 // await repeats condition until it returns no error.
 func await(what string, condition func() error) {
-	deadline := time.Now().Add(*awaitMax)
-	for err := condition(); err != nil; err = condition() {
-		if time.Now().After(deadline) {
-			fail("waiting for %s: %v", what, err)
-		}
-		time.Sleep(500 * time.Millisecond)
+	if err := launcher.PollFor(*awaitMax, 500*time.Millisecond, condition); err != nil {
+		fail("waiting for %s: %v", what, err)
 	}
 }
 

@@ -42,12 +42,12 @@ func (c *mixedCluster) start(index int) (err error) {
 		program = c.ours
 	}
 	socket := func(index int) string { return fmt.Sprintf("client:%d", index+1) }
-	var peers []launcher.Member
+	var peers launcher.Cluster
 	for n := range mixedMembers {
 		peers = append(peers, launcher.Member{Name: fmt.Sprint("m", n), ClientURL: "unix://" + socket(n), PeerURL: fmt.Sprint("unix://peer:", n+1)})
 	}
 	c.members[index], err = launch(program, c.directory, peers[index].Name+".log", socket(index), append(
-		peers[index].Flags(launcher.InitialCluster(peers...)), "--bcrypt-cost=4", "--max-txn-ops=1000", "--unsafe-no-fsync", "--log-level=error"))
+		peers.Flags(index), "--bcrypt-cost=4", "--max-txn-ops=1000", "--unsafe-no-fsync", "--log-level=error"))
 	return err
 }
 

@@ -43,7 +43,7 @@ type cluster struct {
 // newCluster only describes the members. The server logs go into `directory`.
 func newCluster(p program, given limits, directory string, onExit func(error)) *cluster {
 	c, number := &cluster{isReference: given.quota == 0}, clustersCreated.Add(1)
-	var peers []launcher.Member
+	var peers launcher.Cluster
 	for i := range clusterSize {
 		m := &member{name: memberName(i), host: fmt.Sprintf("127.%d.%d.%d", number>>8&255, number&255, i+1), program: p, onExit: onExit}
 		m.logPath = logPath(directory, m.name)
@@ -59,7 +59,7 @@ func newCluster(p program, given limits, directory string, onExit func(error)) *
 		flags = append(flags, fmt.Sprint("--election-timeout=", electionTimeout.Milliseconds()))
 	}
 	for i, m := range c.members {
-		m.flags = append(peers[i].Flags(launcher.InitialCluster(peers...)), flags...)
+		m.flags = append(peers.Flags(i), flags...)
 	}
 	return c
 }
@@ -86,36 +86,18 @@ func (c *cluster) after(m *member) *member {
 }
 
 // awaitLeader waits until all running members follow one of them and have caught up, so that no request fails for a planned election.
-func (c *cluster) awaitLeader(ctx context.Context) (*member, error) {
-	for {
-		leader, err := c.agreedLeader(ctx)
-		if err == nil {
-			err = c.probe(ctx)
-		}
-		if err == nil || ctx.Err() != nil {
-			return leader, err
-		}
-		time.Sleep(pollInterval)
-	}
-}
-
-func (c *cluster) agreedLeader(ctx context.Context) (*member, error) {
-	var leader *member
-	followed := map[uint64]bool{}
-	for _, m := range c.running() {
+func (c *cluster) awaitLeader(ctx context.Context) (leader *member, err error) {
+	status := func(m *member) (launcher.Status, error) {
 		status, err := m.status(ctx)
-		if err != nil {
-			return nil, err
-		}
-		followed[status.Leader] = true
-		if status.Leader == status.Header.MemberId {
-			leader = m
-		}
+		return launcher.Status{ID: status.GetHeader().GetMemberId(), Leader: status.GetLeader()}, err
 	}
-	if leader == nil || len(followed) > 1 {
-		return nil, errors.New("the members do not agree on a leader")
-	}
-	return leader, nil
+	err = launcher.Poll(ctx, pollInterval, func() (err error) {
+		if leader, err = launcher.AgreedLeader(c.running(), status); err != nil {
+			return err
+		}
+		return c.probe(ctx)
+	})
+	return leader, err
 }
 
 // probe sends a linearizable read to each running member.

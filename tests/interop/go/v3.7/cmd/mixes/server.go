@@ -25,18 +25,16 @@ type server struct {
 
 // startServer adds only the data directory and the URLs to `command`.
 func startServer(command []string, data, logPath string) (*server, error) {
-	client, clientErr := launcher.FreeAddress(launcher.OwnIP())
-	peer, peerErr := launcher.FreeAddress(launcher.OwnIP())
+	m, err := launcher.NewMember("", data)
 	// Emptying the log drops that of an earlier run.
-	if err := errors.Join(clientErr, peerErr, os.WriteFile(logPath, nil, 0o644)); err != nil {
+	if err := errors.Join(err, os.WriteFile(logPath, nil, 0o644)); err != nil {
 		return nil, err
 	}
-	m := launcher.Member{DataDir: data, ClientURL: "http://" + client, PeerURL: "http://" + peer}
-	process, err := launcher.Command{Args: append(command, m.Flags(launcher.InitialCluster(m))...), LogPath: logPath}.Start()
+	process, err := launcher.Command{Args: append(command, launcher.Cluster{m}.Flags(0)...), LogPath: logPath}.Start()
 	if err != nil {
 		return nil, err
 	}
-	s := &server{Process: process, address: client, log: logPath}
+	s := &server{Process: process, address: m.ClientAddress(), log: logPath}
 	go s.sampleMemory()
 	return s, nil
 }

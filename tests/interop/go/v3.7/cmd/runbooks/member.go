@@ -89,11 +89,11 @@ func (m *member) settings() launcher.Member {
 }
 
 func (m *member) initialCluster() string {
-	var peers []launcher.Member
+	var peers launcher.Cluster
 	for _, peer := range m.peers {
 		peers = append(peers, peer.settings())
 	}
-	return cmp.Or(m.printedCluster, launcher.InitialCluster(peers...))
+	return cmp.Or(m.printedCluster, peers.InitialCluster())
 }
 
 func (r *run) tokenFlag() string {

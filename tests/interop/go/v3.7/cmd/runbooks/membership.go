@@ -1,11 +1,12 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"oxetcd.test/launcher"
 )
 
 func (r *run) status(m *member) (*pb.StatusResponse, error) {
@@ -22,13 +23,14 @@ func (r *run) lead(target *member) {
 		if err != nil || wanted.Leader == wanted.Header.MemberId {
 			return err
 		}
-		for _, m := range r.up(target) {
-			if status, err := r.status(m); err == nil && status.Leader == status.Header.MemberId {
-				_, err = call(r, probeTimeout, m.maintenance.MoveLeader, &pb.MoveLeaderRequest{TargetID: wanted.Header.MemberId})
-				return err
-			}
+		leader, err := launcher.Leader(r.up(target), func(m *member) (launcher.Status, error) {
+			status, err := r.status(m)
+			return launcher.Status{ID: status.GetHeader().GetMemberId(), Leader: status.GetLeader()}, err
+		})
+		if err == nil {
+			_, err = call(r, probeTimeout, leader.maintenance.MoveLeader, &pb.MoveLeaderRequest{TargetID: wanted.Header.MemberId})
 		}
-		return errors.New("no leader")
+		return err
 	})
 	if err != nil {
 		r.does("the leadership did not move: %v", err)
