@@ -1,4 +1,4 @@
-//! A TCP relay on loopback that simulates faults of the network, and outages of the server behind it.
+//! A TCP relay on loopback that simulates a load balancer, faults of the network, and outages of the server behind it.
 
 use rustix::net::sockopt::set_socket_linger;
 use std::io::{Read, Write};
@@ -36,6 +36,30 @@ pub struct Link {
     pub bits_per_second: u32,
 }
 
+/// Bytes that the relay has read at once, as the filter of [`Relay::set_filter`] sees them.
+pub struct Chunk<'a> {
+    /// Whether the client sent them.
+    pub is_request: bool,
+    /// The bytes, with invalid UTF-8 replaced.
+    pub text: &'a str,
+    /// What the client has sent near the start of the connection.
+    pub head: &'a str,
+}
+
+/// What the relay does with a [`Chunk`].
+pub enum Action {
+    /// Forwards it at once.
+    Forward,
+    /// Forwards it after this time.
+    Delay(Duration),
+    /// Closes the connection.
+    Close,
+    /// Drops it and all that follows in its direction. The connection stays open.
+    Discard,
+}
+
+type Filter = dyn Fn(&Chunk<'_>) -> Action + Send + Sync;
+
 #[derive(Default)]
 struct Shared {
     state: Mutex<State>,
@@ -46,6 +70,9 @@ struct Shared {
 struct State {
     is_down: bool,
     is_dropped: bool,
+    /// The servers for the next connections.
+    route: Option<Box<dyn Iterator<Item = String> + Send>>,
+    filter: Option<Arc<Filter>>,
     stalled: Traffic,
     link: Option<Link>,
     /// When the link will have carried what is queued for it.
@@ -76,13 +103,23 @@ impl Relay {
         Self::listen(0, server_port)
     }
 
+    /// Listens on a free port, with [`Relay::route`] set to `servers`.
+    pub fn balancing(servers: impl Iterator<Item = String> + Send + 'static) -> Self {
+        Self::bind(0, servers)
+    }
+
     /// Listens on `port`.
     ///
     /// # Panics
     /// If it is in use.
     pub fn listen(port: u16, server_port: u16) -> Self {
+        Self::bind(port, std::iter::repeat(format!("127.0.0.1:{server_port}")))
+    }
+
+    fn bind(port: u16, servers: impl Iterator<Item = String> + Send + 'static) -> Self {
         let listener = TcpListener::bind(("127.0.0.1", port)).expect("the loopback port is free");
         let relay = Self { port: listener.local_addr().expect("it is bound").port(), shared: Arc::default() };
+        relay.route(servers);
         let shared = relay.shared.clone();
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
@@ -91,7 +128,8 @@ impl Relay {
                     break;
                 }
                 if !state.is_down
-                    && let Ok(server) = TcpStream::connect(("127.0.0.1", server_port))
+                    && let Some(address) = state.route.as_mut().and_then(Iterator::next)
+                    && let Ok(server) = TcpStream::connect(address)
                 {
                     let (head, is_reset, is_in_request) = Default::default();
                     let connection = Arc::new(Connection { client, server, head, is_reset, is_in_request });
@@ -111,14 +149,37 @@ impl Relay {
         self.port
     }
 
+    /// Where it listens, as `host:port`.
+    pub fn address(&self) -> String {
+        format!("127.0.0.1:{}", self.port)
+    }
+
+    /// Gives each new connection to the next of `servers`, which are `host:port`. Open connections stay as they are.
+    pub fn route(&self, servers: impl Iterator<Item = String> + Send + 'static) {
+        self.shared.lock().route = Some(Box::new(servers));
+    }
+
+    /// Lets `filter` decide about all further traffic, on open connections too.
+    pub fn set_filter(&self, filter: impl Fn(&Chunk<'_>) -> Action + Send + Sync + 'static) {
+        self.shared.lock().filter = Some(Arc::new(filter));
+    }
+
+    /// Closes the open connections whose [`Chunk::head`] matches.
+    pub fn close_connections(&self, matches: impl Fn(&str) -> bool) {
+        for connection in self.shared.lock().connections.iter().filter_map(Weak::upgrade) {
+            if matches(&connection.head()) {
+                connection.close();
+            }
+        }
+    }
+
     /// While it is unreachable, it closes every connection.
     pub fn set_reachable(&self, is_reachable: bool) {
         let mut state = self.shared.lock();
         state.is_down = !is_reachable;
         if state.is_down {
             for connection in state.connections.drain(..).filter_map(|connection| connection.upgrade()) {
-                let _ = connection.client.shutdown(Shutdown::Both);
-                let _ = connection.server.shutdown(Shutdown::Both);
+                connection.close();
             }
         }
     }
@@ -186,6 +247,12 @@ impl Shared {
         std::thread::sleep(end - now);
     }
 
+    fn action_for(&self, connection: &Connection, direction: Direction, bytes: &[u8]) -> Action {
+        let Some(filter) = self.lock().filter.clone() else { return Action::Forward };
+        let is_request = direction == Direction::ToServer;
+        filter(&Chunk { is_request, text: &String::from_utf8_lossy(bytes), head: &connection.head() })
+    }
+
     fn forward(&self, connection: &Connection, direction: Direction) {
         let (mut from, mut to) = match direction {
             Direction::ToServer => (&connection.client, &connection.server),
@@ -197,6 +264,18 @@ impl Shared {
         while let Ok(count @ 1..) = from.read(&mut buffer) {
             if direction == Direction::ToServer && connection.head().len() < HEAD_BYTES {
                 connection.head().push_str(&String::from_utf8_lossy(&buffer[..count]));
+            }
+            match self.action_for(connection, direction, &buffer[..count]) {
+                Action::Forward => {}
+                Action::Delay(delay) => std::thread::sleep(delay),
+                Action::Close => {
+                    connection.close();
+                    return;
+                }
+                Action::Discard => {
+                    let _ = std::io::copy(&mut from, &mut std::io::sink());
+                    break;
+                }
             }
             drop(self.changed.wait_while(self.lock(), |state| state.stalled.includes(connection, direction)));
             let is_request = direction == Direction::ToServer;
@@ -213,6 +292,11 @@ impl Shared {
 }
 
 impl Connection {
+    fn close(&self) {
+        let _ = self.client.shutdown(Shutdown::Both);
+        let _ = self.server.shutdown(Shutdown::Both);
+    }
+
     fn head(&self) -> MutexGuard<'_, String> {
         self.head.lock().unwrap_or_else(PoisonError::into_inner)
     }

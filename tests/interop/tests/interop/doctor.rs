@@ -6,15 +6,16 @@ mod latent;
 
 use crate::clusters::id_of;
 use interop::{
-    Authority, Cluster, MemberSlot, Programs, Scratch, Server, free_ports, ours, wait_until_within,
+    Action, Authority, Chunk, Cluster, MemberSlot, Programs, Relay, Scratch, Server, free_ports, ours,
+    wait_until_within,
 };
 use rustix::process::Signal;
 use serde_json::Value;
-use std::io::{Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::io::Write;
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Condvar, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const SERVERS: [&str; 2] = ["etcd", "etcd-3.7"];
@@ -90,8 +91,9 @@ fn keep_three_members_busy(stage: &Stage) {
 
 fn start_five_members(stage: &Stage) {
     let cluster = stage.cluster("five", 5, &[]);
-    let balancer = Relay::start((0..5).map(|index| cluster.endpoint(index)).collect());
-    let report = stage.doctor(&balancer.address, &[]);
+    let endpoints: Vec<_> = (0..5).map(|index| cluster.endpoint(index)).collect();
+    let balancer = Relay::balancing(endpoints.into_iter().cycle());
+    let report = stage.doctor(&balancer.address(), &[]);
     report.expect_healthy().expect_passed("hashes");
     assert_eq!(report.presences(), ["examined"; 5]);
 }
@@ -185,9 +187,9 @@ fn add_members_and_mix_up_endpoints(stage: &Stage) {
 fn relayed_cluster(stage: &Stage, name: &str, probe_delay: Duration) -> (Cluster, Vec<Relay>) {
     let mut relays = Vec::new();
     let mut cluster = Cluster::with_slots(&stage.name(name), 3, &[]).map_slots(|slot| {
-        let relay = Relay::start(vec![slot.peer()]);
-        relay.rules.lock().expect("no relay thread panics").probe_delay = probe_delay;
-        let url = format!("http://{}", relay.address);
+        let relay = Relay::balancing(std::iter::repeat(slot.peer()));
+        PeerFaults { probe_delay, ..PeerFaults::default() }.inject(&relay);
+        let url = format!("http://{}", relay.address());
         relays.push(relay);
         slot.advertising_peer_url(&url)
     });
@@ -198,7 +200,7 @@ fn relayed_cluster(stage: &Stage, name: &str, probe_delay: Duration) -> (Cluster
 fn delay_raft_messages(stage: &Stage) {
     let (cluster, relays) = relayed_cluster(stage, "delay", Duration::ZERO);
     for relay in &relays {
-        relay.rules.lock().expect("no relay thread panics").stream_delay = Duration::from_millis(110);
+        PeerFaults { stream_delay: Duration::from_millis(110), ..PeerFaults::default() }.inject(relay);
     }
     let report = stage.doctor(&cluster.endpoint(0), &[]);
     // On a busy machine, a slow disk or link may be named as the cause instead.
@@ -210,8 +212,7 @@ fn delay_raft_messages(stage: &Stage) {
 
     // Entries no longer pass, while heartbeats and reads do.
     for relay in &relays {
-        let mut rules = relay.rules.lock().expect("no relay thread panics");
-        (rules.stream_delay, rules.blocked) = (Duration::ZERO, Some(SECRET.to_owned()));
+        PeerFaults { blocked: Some(SECRET.to_owned()), ..PeerFaults::default() }.inject(relay);
     }
     wait_until_within(LIMIT, "writes-stuck", || {
         let leader = cluster.endpoint(cluster.leader(stage.programs));
@@ -223,14 +224,17 @@ fn delay_raft_messages(stage: &Stage) {
 
 fn cut_and_delay_links(stage: &Stage) {
     // Go etcd records a moving average, which begins at an eighth of the delay.
-    let (cluster, relays) = relayed_cluster(stage, "links", Duration::from_millis(850));
+    let probe_delay = Duration::from_millis(850);
+    let (cluster, relays) = relayed_cluster(stage, "links", probe_delay);
     let all = cluster.endpoints();
     wait_until_within(LIMIT, "slow-link", || stage.doctor(&all, &[]).codes().contains(&"slow-link"));
 
     let follower = (cluster.leader(stage.programs) + 1) % 3;
     let sender = format!("x-server-from: {}", id_of(stage.programs, &all, cluster.name(follower)));
     for (index, relay) in relays.iter().enumerate() {
-        relay.block(if index == follower { "" } else { &sender });
+        let text = if index == follower { "" } else { &sender };
+        PeerFaults { probe_delay, blocked: Some(text.to_owned()), ..PeerFaults::default() }.inject(relay);
+        relay.close_connections(|head| head.to_lowercase().contains(text));
     }
     let report = stage.doctor(&all, &[]);
     report.expect(3, &["link-down", "member-cut-off", "no-failure-tolerance"]);
@@ -634,93 +638,30 @@ impl Report {
     }
 }
 
-/// A TCP relay that gives each connection to the next of its servers.
-struct Relay {
-    address: String,
-    rules: Arc<Mutex<Rules>>,
-}
-
+/// What a relay does to the HTTP requests between members.
 #[derive(Default)]
-struct Rules {
+struct PeerFaults {
     /// Delays the requests that measure the round trip between members.
     probe_delay: Duration,
     /// Delays what a member streams to its peers.
     stream_delay: Duration,
     /// Connections are closed if a request has this text, in lower case. A response stalls at it.
     blocked: Option<String>,
-    /// The open connections, with their first requests.
-    open: Vec<(String, TcpStream)>,
 }
 
-impl Relay {
-    fn start(servers: Vec<String>) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("loopback works");
-        let relay =
-            Self { address: listener.local_addr().expect("it is bound").to_string(), rules: Arc::default() };
-        let rules = relay.rules.clone();
-        std::thread::spawn(move || {
-            for (client, server) in listener.incoming().flatten().zip(servers.into_iter().cycle()) {
-                let rules = rules.clone();
-                std::thread::spawn(move || {
-                    let _ = forward(&client, &server, &rules);
-                    let _ = client.shutdown(Shutdown::Both);
-                });
-            }
-        });
-        relay
+impl PeerFaults {
+    fn inject(self, relay: &Relay) {
+        relay.set_filter(move |chunk| self.action(chunk));
     }
 
-    fn block(&self, text: &str) {
-        let mut rules = self.rules.lock().expect("no relay thread panics");
-        rules.blocked = Some(text.to_owned());
-        for (_, connection) in rules.open.iter().filter(|(request, _)| request.contains(text)) {
-            let _ = connection.shutdown(Shutdown::Both);
+    fn action(&self, chunk: &Chunk<'_>) -> Action {
+        let is_blocked = |text: &str| self.blocked.as_ref().is_some_and(|blocked| text.contains(blocked));
+        match chunk.is_request {
+            true if is_blocked(&chunk.text.to_lowercase()) => Action::Close,
+            true if chunk.text.contains("/raft/probing") => Action::Delay(self.probe_delay),
+            false if is_blocked(chunk.text) => Action::Discard,
+            false if chunk.head.contains("/raft/stream") => Action::Delay(self.stream_delay),
+            _ => Action::Forward,
         }
     }
-}
-
-impl Drop for Relay {
-    fn drop(&mut self) {
-        self.block("");
-        self.rules.lock().expect("no relay thread panics").open.clear();
-    }
-}
-
-fn forward(mut client: &TcpStream, server: &str, rules: &Arc<Mutex<Rules>>) -> std::io::Result<()> {
-    let (mut buffer, mut upstream) = (vec![0; 64 << 10], None);
-    while let count @ 1.. = client.read(&mut buffer)? {
-        let request = String::from_utf8_lossy(&buffer[..count]).to_lowercase();
-        let mut locked = rules.lock().expect("no relay thread panics");
-        if locked.blocked.as_ref().is_some_and(|text| request.contains(text)) {
-            break;
-        }
-        let delay = if request.contains("/raft/probing") { locked.probe_delay } else { Duration::ZERO };
-        if upstream.is_none() {
-            let (mut from, mut to) = (TcpStream::connect(server)?, client.try_clone()?);
-            upstream = Some(from.try_clone()?);
-            let (rules, is_stream) = (rules.clone(), request.contains("/raft/stream"));
-            locked.open.push((request, client.try_clone()?));
-            to.set_nodelay(true)?;
-            std::thread::spawn(move || {
-                let mut buffer = vec![0; 64 << 10];
-                while let Ok(count @ 1..) = from.read(&mut buffer) {
-                    let delay = rules.lock().expect("no relay thread panics").stream_delay;
-                    std::thread::sleep(if is_stream { delay } else { Duration::ZERO });
-                    let blocked = rules.lock().expect("no relay thread panics").blocked.clone();
-                    if blocked.is_some_and(|text| String::from_utf8_lossy(&buffer[..count]).contains(&text)) {
-                        let _ = std::io::copy(&mut from, &mut std::io::sink());
-                        break;
-                    }
-                    if to.write_all(&buffer[..count]).is_err() {
-                        break;
-                    }
-                }
-                let _ = to.shutdown(Shutdown::Both);
-            });
-        }
-        drop(locked);
-        std::thread::sleep(delay);
-        upstream.as_ref().expect("it was connected above").write_all(&buffer[..count])?;
-    }
-    upstream.map_or(Ok(()), |upstream| upstream.shutdown(Shutdown::Both))
 }

@@ -1,35 +1,11 @@
 //! Go's client follows a switchover through a TCP balancer, while the old primary keeps running.
 
 use super::fixture::{Archive, PROGRAMS, followed};
-use interop::{MemberSlot, Programs, Server, metric, wait_until};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use interop::{MemberSlot, Programs, Relay, Server, metric, wait_until};
+use std::iter::{once, repeat, repeat_n};
 use std::process::Command;
-use std::sync::{Arc, Mutex};
 
 const ROOT: &str = "--user=root:pw";
-
-/// Gives each new connection to the next of its servers, and leaves the open ones alone.
-fn start_balancer(servers: Arc<Mutex<Vec<String>>>) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("loopback works");
-    let address = listener.local_addr().expect("it is bound").to_string();
-    std::thread::spawn(move || {
-        for client in listener.incoming().flatten() {
-            let mut servers = servers.lock().expect("no thread panics");
-            let Ok(server) = TcpStream::connect(&servers[0]) else { continue };
-            if servers.len() > 1 {
-                servers.remove(0);
-            }
-            let (client, server) = (Arc::new(client), Arc::new(server));
-            for (from, to) in [(client.clone(), server.clone()), (server, client)] {
-                std::thread::spawn(move || {
-                    let _ = std::io::copy(&mut &*from, &mut &*to);
-                    let _ = to.shutdown(Shutdown::Write);
-                });
-            }
-        }
-    });
-    address
-}
 
 #[test]
 fn go_clients_with_a_password_keep_their_watches_and_leases() {
@@ -42,10 +18,9 @@ fn go_clients_with_a_password_keep_their_watches_and_leases() {
         programs.go_etcdctl(&primary).ok(command);
     }
     followed(&standby, 2);
-    let servers = Arc::new(Mutex::new(vec![primary.clone()]));
-    let balancer = start_balancer(servers.clone());
+    let balancer = Relay::balancing(repeat(primary.clone()));
     let spawn = |arguments: &[&str], ready: &str| {
-        let mut command = programs.go_etcdctl(&balancer).command(&[ROOT, "--dial-timeout=60s"]);
+        let mut command = programs.go_etcdctl(&balancer.address()).command(&[ROOT, "--dial-timeout=60s"]);
         command.args(arguments);
         let mut client = Server::spawn(command, first.path());
         client.wait_for(ready);
@@ -55,7 +30,7 @@ fn go_clients_with_a_password_keep_their_watches_and_leases() {
     let mut holder = spawn(&["lock", "job", "--ttl=20"], "job/");
 
     programs.etcdctl(&primary).ok(&[ROOT, "standby", "switchover", "--standby", &standby]);
-    *servers.lock().unwrap() = vec![standby.clone()];
+    balancer.route(repeat(standby.clone()));
     programs.go_etcdctl(&standby).ok(&[ROOT, "put", "k", "after"]);
     watcher.wait_for("after");
     wait_until("a renewal", || metric(&standby, "etcd_debugging_lease_renewed_total") > 0.0);
@@ -63,11 +38,11 @@ fn go_clients_with_a_password_keep_their_watches_and_leases() {
 
     // The client logs in when it starts and before its stream. One of these has the login in one site, and the stream in the other.
     for logins in 1..=3 {
-        *servers.lock().unwrap() = [vec![primary.clone(); logins], vec![standby.clone()]].concat();
+        balancer.route(repeat_n(primary.clone(), logins).chain(repeat(standby.clone())));
         spawn(&["watch", "k", "--rev=1"], "after");
     }
     // That token names an index which the new primary has not reached.
-    *servers.lock().unwrap() = vec![primary.clone(), standby.clone()];
+    balancer.route(once(primary.clone()).chain(repeat(standby.clone())));
     spawn(&["get", "k"], "after");
 }
 
@@ -81,8 +56,8 @@ fn no_write_fails_on_idle_connections_to_the_old_primary() {
     let etcdctl = programs.go_etcdctl(&primary);
     etcdctl.ok(&["put", "k", "v"]);
     followed(&standby, 2);
-    let servers = Arc::new(Mutex::new(vec![primary.clone()]));
-    let balancers = [(); 7].map(|()| start_balancer(servers.clone())).join(",");
+    let relays = [(); 7].map(|()| Relay::balancing(repeat(primary.clone())));
+    let balancers = relays.each_ref().map(Relay::address).join(",");
     // A long-running Go client.
     let mut command = Command::new(programs.path("etcd-3.7"));
     command.args(["grpc-proxy", "start", "--listen-addr", &proxy, "--endpoints", &balancers, "--data-dir"]);
@@ -96,7 +71,9 @@ fn no_write_fails_on_idle_connections_to_the_old_primary() {
     for _ in 0..14 {
         assert_ne!(put().code(), 0);
     }
-    *servers.lock().unwrap() = vec![standby.clone()];
+    for relay in &relays {
+        relay.route(repeat(standby.clone()));
+    }
     // Twice as long as the old primary keeps an idle connection.
     std::thread::sleep(std::time::Duration::from_secs(10));
     for _ in 0..14 {
