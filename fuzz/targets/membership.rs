@@ -6,9 +6,7 @@
 
 use fuzz::{Input, Outcome};
 use membership::{Change, Cluster, Downgrade, InitialCluster, Member, V2Membership, V2Request};
-use membership::{
-    attributes_json, conf_state_from_json, conf_state_to_json, parse_member_id, parse_url, v2_snapshot,
-};
+use membership::{attributes_json, conf_state_from_json, conf_state_to_json, parse_member_id, v2_snapshot};
 use proto::raftpb::ConfChange;
 use types::{MemberId, RequestId, Version};
 
@@ -130,9 +128,9 @@ fn words(bytes: &[u8]) -> Outcome {
         assert_eq!(parse_member_id(id.to_string().as_bytes()), Ok(id));
     }
     let Ok(text) = str::from_utf8(bytes) else { return Outcome::of(id.is_ok()) };
-    let url = parse_url(text);
+    let url = types::Url::parse(text);
     if let Ok(url) = &url {
-        assert_eq!(parse_url(url).as_ref(), Ok(url));
+        assert_eq!(types::Url::parse(url.as_str()).as_ref(), Ok(url));
     }
     let version = text.parse::<Version>();
     if let Ok(version) = version {

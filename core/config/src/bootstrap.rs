@@ -5,9 +5,9 @@ use std::net::IpAddr;
 
 use crate::config::{ClusterState, Config, DEFAULT_NAME};
 use crate::error::Error;
-use crate::go::quote;
 use crate::settings::Origin;
-use crate::url::{Url, join_urls};
+use gostd::arg::quote;
+use types::{Url, join_urls};
 
 /// Names of members and their peer URLs.
 pub type Members = BTreeMap<String, Vec<Url>>;
@@ -224,7 +224,7 @@ fn resolve(url: &Url, addresses: &BTreeMap<String, String>) -> Url {
 /// # Errors
 /// A URL is invalid.
 pub fn parse_members(text: &str) -> Result<Members, Error> {
-    crate::url::without_password_in_error(text, members_of).map_err(Error::InitialCluster)
+    gostd::redact::without_password_in_error(text, members_of).map_err(Error::InitialCluster)
 }
 
 fn members_of(text: &str) -> Result<Members, String> {

@@ -5,10 +5,10 @@ use types::{ETCD_VERSION, Version};
 use crate::config::{AutoCompaction, Config, DEFAULT_NAME, MAX_QUOTA_BYTES, MAX_REQUEST_BYTES_RECOMMENDED};
 use crate::error::Error;
 use crate::flag::Class;
-use crate::go::GoDuration;
 use crate::notice::Notice;
 use crate::settings::{Origin, Settings};
-use crate::url::{Scheme, Url, join_urls};
+use gostd::GoDuration;
+use types::{Scheme, Url, join_urls};
 
 /// Checks a configuration, and tells `notices` what is odd about it.
 pub(crate) fn check(config: &mut Config, notices: &mut Vec<Notice>) -> Result<(), Error> {

@@ -2,8 +2,8 @@
 
 use crate::flag::Kind;
 use crate::flags;
-use crate::go::quote;
 use crate::settings::{Origin, Setting, Settings};
+use gostd::arg::quote;
 
 /// How reading ended, when it did not fail.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use types::Version;
 
-use crate::go::GoDuration;
 use crate::logging::Logging;
 use crate::settings::Settings;
-use crate::url::Url;
+use gostd::GoDuration;
+use types::Url;
 
 /// What a member runs with. Fields carry the name of their flag; their docs say where they differ from what was typed.
 #[derive(Clone, Debug)]

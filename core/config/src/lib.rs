@@ -18,14 +18,12 @@ mod file;
 mod flag;
 mod flags;
 mod gates;
-mod go;
 mod help;
 mod limits;
 mod logging;
 mod namespace;
 mod notice;
 mod settings;
-mod url;
 
 pub use bootstrap::{Founder, Members, parse_members};
 pub use config::{
@@ -37,12 +35,12 @@ pub use file::decode_file;
 pub use flag::{Class, Flag, Kind, Section, Successor};
 pub use flags::{all as all_flags, find as find_flag};
 pub use gates::{GATES, Gate, Gates, Stage};
-pub use go::GoDuration;
+pub use gostd::GoDuration;
 pub use help::{Build, SHORT_USAGE, flags_text, version_text};
 pub use logging::{Level, Logging, Rotation, Style};
 pub use notice::{Failure, Field, Notice};
 pub use settings::{Origin, Setting, Settings, Value};
-pub use url::{Scheme, Url, join_urls};
+pub use types::{Scheme, Url, join_urls};
 
 use command_line::Outcome;
 use environment::Stop;

@@ -4,9 +4,9 @@
 //! warning if it is unusual, unless it would destroy data.
 
 use crate::flag::{Flag, Kind};
-use crate::go::GoDuration;
 use crate::notice::Notice;
 use crate::settings::{Setting, Settings, Value};
+use gostd::GoDuration;
 
 /// The usual range of one flag, in nanoseconds or in the flag's own unit. Zero is always within it.
 pub(crate) struct Limit {

@@ -5,7 +5,7 @@
 
 use crate::config::{ClusterState, Config};
 use crate::parse_members;
-use crate::url::Url;
+use types::Url;
 
 impl Config {
     /// `listed` with this pod's namespace, if it has only pods of `--stateful-set`, and all in one other namespace.

@@ -8,9 +8,10 @@ use types::Version;
 use crate::flag::{Flag, Kind};
 use crate::flags;
 use crate::gates::Gates;
-use crate::go::{GoDuration, quote};
 use crate::limits::Limit;
-use crate::url::Url;
+use gostd::GoDuration;
+use gostd::arg::quote;
+use types::Url;
 
 /// The value of a flag.
 #[derive(Clone, Debug, PartialEq, Eq)]

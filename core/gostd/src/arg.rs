@@ -42,6 +42,11 @@ pub fn to_bytes(text: &str) -> Vec<u8> {
     bytes
 }
 
+/// The same bytes in double quotes, with Go's escapes (`%q`).
+pub fn quote(text: &str) -> String {
+    crate::quote(&to_bytes(text))
+}
+
 /// The same bytes as a path.
 pub fn to_path(text: &str) -> PathBuf {
     OsString::from_vec(to_bytes(text)).into()

@@ -142,6 +142,26 @@ impl Place {
     }
 }
 
+/// Runs `parse` on a `text` with URLs.
+///
+/// # Errors
+/// That of `parse` for the masked text. An error quotes parts of its input, such as a password that was taken for a port.
+pub fn without_password_in_error<T>(
+    text: &str,
+    parse: impl Fn(&str) -> Result<T, String>,
+) -> Result<T, String> {
+    parse(text).map_err(|_| {
+        let masked = self::text(text);
+        let of_password = || {
+            format!(
+                "parse {}: invalid character in the password; percent-encode it",
+                crate::arg::quote(&masked)
+            )
+        };
+        parse(&masked).err().unwrap_or_else(of_password)
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,9 +1,9 @@
 //! The members that a new cluster begins with: the setting `--initial-cluster`.
 
-use crate::{Error, Member, Result, UrlError, member_id, parse_url};
+use crate::{Error, Member, Result, member_id};
 use std::collections::BTreeMap;
 use std::fmt;
-use types::MemberId;
+use types::{MemberId, Url};
 
 /// Names with their peer URLs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,7 +34,7 @@ impl InitialCluster {
         let mut peer_urls = BTreeMap::<String, Vec<String>>::new();
         for part in text.split(',').filter(|part| !part.is_empty()) {
             let (name, url) = part.split_once('=').unwrap_or((part, ""));
-            peer_urls.entry(name.to_owned()).or_default().push(parse_url(url)?);
+            peer_urls.entry(name.to_owned()).or_default().push(Url::parse(url).map_err(Error::Url)?.into());
         }
         peer_urls.values_mut().for_each(|urls| urls.sort_unstable());
         Ok(Self { peer_urls })
@@ -53,10 +53,10 @@ impl InitialCluster {
     /// The members of the new cluster, in the order of their identities: that of the bootstrap entries.
     ///
     /// # Errors
-    /// [`Error::Url`] without any member, [`Error::DuplicateMember`], [`Error::BadMemberId`] for an identity of 0.
+    /// [`Error::NoUrls`] without any member, [`Error::DuplicateMember`], [`Error::BadMemberId`] for an identity of 0.
     pub fn members(&self, token: &str) -> Result<Vec<Member>> {
         if self.peer_urls.is_empty() {
-            return Err(UrlError::None.into());
+            return Err(Error::NoUrls);
         }
         let mut members = BTreeMap::new();
         for (name, peer_urls) in &self.peer_urls {

@@ -23,7 +23,6 @@ pub mod replace;
 mod shrink;
 pub mod stateful_set;
 mod strict;
-mod url;
 mod v2_request;
 mod v2_snapshot;
 mod voters;
@@ -36,7 +35,6 @@ pub use initial_cluster::InitialCluster;
 pub use member::{Member, attributes_json};
 pub use peer_release::PeerRelease;
 pub use strict::{Connections, StrictRefusal};
-pub use url::{UrlError, parse_url};
 pub use v2_request::V2Request;
 pub use v2_snapshot::{V2Membership, v2_snapshot};
 pub use voters::voters_of;
@@ -80,8 +78,11 @@ pub enum Error {
     #[error(transparent)]
     Version(#[from] types::ParseVersionError),
     /// A URL of a member is not usable.
-    #[error(transparent)]
-    Url(#[from] UrlError),
+    #[error("{0}")]
+    Url(String),
+    /// There is no URL where one is needed.
+    #[error("no valid URLs given")]
+    NoUrls,
     /// A request of the second API that is neither attributes of a member nor a cluster version.
     #[error("{method} {path} is not a request about members or the cluster version")]
     UnknownV2Request {

@@ -14,7 +14,7 @@ use types::MemberId;
 /// Adds a voter or a learner; its ID follows from its URLs and the time.
 pub async fn member_add(caller: &Caller<impl Host>, request: MemberAddRequest) -> Result<MemberAddResponse> {
     let urls: std::result::Result<Vec<String>, _> =
-        request.peer_ur_ls.iter().map(|url| membership::parse_url(url)).collect();
+        request.peer_ur_ls.iter().map(|url| types::Url::parse(url).map(String::from)).collect();
     let Some(mut peer_urls) = urls.ok().filter(|urls| !urls.is_empty()) else {
         return Err(error::BAD_MEMBER_URLS.into());
     };
@@ -50,7 +50,7 @@ pub async fn member_update(
     caller.permit_administration().await?;
     // Go members panic on an invalid URL of a peer, so only a sole member may have one (docs/compat.md).
     let is_alone = caller.view()?.state.cluster.members().len() <= 1;
-    let is_usable = || request.peer_ur_ls.iter().all(|url| membership::parse_url(url).is_ok());
+    let is_usable = || request.peer_ur_ls.iter().all(|url| types::Url::parse(url).is_ok());
     if !is_alone && (request.peer_ur_ls.is_empty() || !is_usable()) {
         return Err(error::BAD_MEMBER_URLS.into());
     }

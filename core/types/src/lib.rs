@@ -1,7 +1,7 @@
-//! Identities and counters as types of their own, revisions, versions, the dialect of a cluster, and the error texts
-//! that servers and clients share.
+//! Identities and counters as types of their own, revisions, versions, member URLs, the dialect of a cluster, and the
+//! error texts that servers and clients share.
 //!
-//! Layer: the lowest. Holds no behaviour but parsing, printing, ordering and counting quorums.
+//! Layer: directly above `stdx` and `gostd`. Holds no behaviour but parsing, printing, ordering and counting quorums.
 
 mod advice;
 mod dialect;
@@ -10,6 +10,7 @@ mod ids;
 mod restore_notice;
 mod revision;
 mod server_error;
+mod url;
 mod version;
 mod voters;
 
@@ -19,6 +20,7 @@ pub use ids::{ClusterId, LeaseId, LogIndex, MemberId, RequestId, RequestIds, Ter
 pub use restore_notice::RestoreNotice;
 pub use revision::{REVISION_KEY_LEN, REVISIONS_ADDED, Revision, TOMBSTONE_KEY_LEN, revisions_in};
 pub use server_error::{ServerError, StatusAlarm};
+pub use url::{Scheme, Url, join_urls};
 pub use version::{ParseVersionError, Version};
 pub use voters::Voters;
 

@@ -97,13 +97,11 @@ fn parse_urls(body: &[u8]) -> Result<Vec<String>, String> {
         require(list, Kind::Array, "struct field .peerURLs of type []string")?;
         for url in list.elements() {
             require(url, Kind::String, "struct field .peerURLs of type string")?;
-            urls.push(
-                membership::parse_url(&url.text().unwrap_or_default()).map_err(|error| error.to_string())?,
-            );
+            urls.push(types::Url::parse(&url.text().unwrap_or_default())?.into());
         }
     }
     urls.sort();
-    if urls.is_empty() { Err(membership::UrlError::None.to_string()) } else { Ok(urls) }
+    if urls.is_empty() { Err(membership::Error::NoUrls.to_string()) } else { Ok(urls) }
 }
 
 fn require(value: Value<'_>, kind: Kind, target: &str) -> Result<(), String> {

@@ -110,7 +110,8 @@ impl Identity {
             return Err((412, reason));
         }
         let urls = text(PEER_URLS).unwrap_or_default();
-        let urls: Result<Vec<String>, _> = urls.split(',').map(membership::parse_url).collect();
+        let urls: Result<Vec<String>, _> =
+            urls.split(',').map(|url| types::Url::parse(url).map(String::from)).collect();
         Ok(Sender {
             id: text(FROM).and_then(parse_id),
             release: version(VERSION).unwrap_or(UNSAID),

@@ -1,7 +1,7 @@
 //! A value in the configuration file, and its conversion to the text of a flag.
 
 use crate::flag::Kind;
-use crate::go::GoDuration;
+use gostd::GoDuration;
 use std::collections::BTreeMap;
 
 /// What a value in the file is.

@@ -3,10 +3,10 @@
 use super::node::{Node, is_yes};
 use crate::error::Error;
 use crate::flag::{Flag, Kind, Section};
-use crate::go::GoDuration;
 use crate::limits::Limit;
 use crate::notice::Notice;
 use crate::settings::{Origin, Setting, Settings, Value};
+use gostd::GoDuration;
 
 /// Whether [`set`] reads `node`.
 pub(super) fn takes_flag_syntax(flag: &Flag, node: &Node) -> bool {

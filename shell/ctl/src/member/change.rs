@@ -165,7 +165,7 @@ fn peer_urls(invocation: &Invocation) -> Result<Vec<String>, Failure> {
 
 /// Before anything is sent, as the original's client does.
 fn check_urls(urls: &[String]) -> Result<(), Failure> {
-    urls.iter().try_for_each(|url| membership::parse_url(url).map(drop).map_err(Failure::error))
+    urls.iter().try_for_each(|url| types::Url::parse(url).map(drop).map_err(Failure::error))
 }
 
 /// The answers to all four, which hold the members as they are now.

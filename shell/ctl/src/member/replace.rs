@@ -45,8 +45,11 @@ fn replace(invocation: &Invocation) -> Result<(), Failure> {
     let target = invocation.text(0).filter(|target| invocation.args.len() == 1 && !target.is_empty());
     let target = target.ok_or_else(|| Failure::arguments("exactly one member ID or name is required"))?;
     let urls = invocation.flags.list("peer-urls");
-    let urls: Result<Vec<_>, _> =
-        urls.iter().filter(|url| !url.is_empty()).map(|url| membership::parse_url(url)).collect();
+    let urls: Result<Vec<_>, _> = urls
+        .iter()
+        .filter(|url| !url.is_empty())
+        .map(|url| types::Url::parse(url).map(String::from))
+        .collect();
     let urls = urls.map_err(Failure::arguments)?;
     let session = Session::new(invocation, &Format::OF_CHANGES)?;
     let client = session.client()?;

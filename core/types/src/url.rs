@@ -3,7 +3,8 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use crate::go::quote;
+use gostd::arg::quote;
+use gostd::redact::without_password_in_error;
 
 /// How a URL is served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -100,7 +101,7 @@ impl Url {
         Ok(urls)
     }
 
-    /// The whole URL.
+    /// The whole URL as etcd stores it: without spaces around it, and with the scheme in lower case.
     pub fn as_str(&self) -> &str {
         &self.text
     }
@@ -120,17 +121,18 @@ impl Url {
         if self.scheme.is_socket_file() { None } else { split_host_port(&self.address) }
     }
 
-    /// Host is an address that can be bound without a name server.
-    pub(crate) fn is_bindable(&self) -> bool {
+    /// Whether the address can be bound without a name server.
+    pub fn is_bindable(&self) -> bool {
         self.host_port().is_none_or(|(host, _)| host == "localhost" || host.parse::<IpAddr>().is_ok())
     }
 
-    pub(crate) fn has_empty_host(&self) -> bool {
+    /// Whether only a port is given, as in `http://:2379`.
+    pub fn has_empty_host(&self) -> bool {
         self.host_port().is_some_and(|(host, _)| host.is_empty())
     }
 
     /// The same URL at another host.
-    pub(crate) fn with_host_port(&self, host: &str, port: &str) -> Self {
+    pub fn with_host_port(&self, host: &str, port: &str) -> Self {
         let scheme_word = self.text.split(':').next().unwrap_or_default();
         let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
         Self { text: format!("{scheme_word}://{address}"), scheme: self.scheme, address }
@@ -140,6 +142,12 @@ impl Url {
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
+    }
+}
+
+impl From<Url> for String {
+    fn from(url: Url) -> Self {
+        url.text
     }
 }
 
@@ -164,19 +172,6 @@ fn split_scheme(text: &str) -> Result<(&str, &str), String> {
         return refuse("first path segment in URL cannot contain colon");
     }
     Ok(("", text))
-}
-
-/// An error of `parse` quotes parts of its input, such as a password that it took for a port, so it comes from the masked text.
-pub(crate) fn without_password_in_error<T>(
-    text: &str,
-    parse: impl Fn(&str) -> Result<T, String>,
-) -> Result<T, String> {
-    parse(text).map_err(|_| {
-        let masked = gostd::redact::text(text);
-        let of_password =
-            || format!("parse {}: invalid character in the password; percent-encode it", quote(&masked));
-        parse(&masked).err().unwrap_or_else(of_password)
-    })
 }
 
 /// What Go's parser demands of a host and its port.
@@ -230,6 +225,21 @@ mod tests {
     }
 
     #[test]
+    fn usable_urls_are_kept_as_they_are() {
+        for url in [
+            "http://127.0.0.1:2380",
+            "https://h:1",
+            "http://[::1]:2380",
+            "unix:///tmp/s",
+            "unixs://x",
+            "http://:1",
+        ] {
+            assert_eq!(Url::parse(url).unwrap().as_str(), url);
+        }
+        assert_eq!(String::from(Url::parse(" HTTP://h:1\t").unwrap()), "http://h:1");
+    }
+
+    #[test]
     fn schemes_and_addresses() {
         let url = Url::parse("https://[::1]:2379").unwrap();
         assert_eq!((url.scheme(), url.host_port()), (Scheme::Https, Some(("::1", "2379"))));
@@ -261,6 +271,8 @@ mod tests {
             ("", "URL scheme must be http, https, unix, or unixs: "),
             ("127.0.0.1:2379", "parse \"127.0.0.1:2379\": first path segment in URL cannot contain colon"),
             (":2379", "parse \":2379\": missing protocol scheme"),
+            ("http://[::1]", "URL address does not have the form \"host:port\": http://[::1]"),
+            ("http://h\u{1}:1", "parse \"http://h\\x01:1\": net/url: invalid control character in URL"),
             ("http://a:b", "parse \"http://a:b\": invalid port \":b\" after host"),
         ] {
             assert_eq!(Url::parse(text).unwrap_err(), error);
