@@ -3,6 +3,7 @@
 use crate::filter::Filter;
 use std::fmt::{Display, Write as _};
 use std::net::{IpAddr, SocketAddr};
+use stdx::json::Escaping;
 use types::RequestId;
 
 const TEXT_BYTES_MAX: usize = 4096;
@@ -184,20 +185,12 @@ impl Fields {
             if self.json.len() >= limit {
                 return false;
             }
-            match character {
-                '"' => self.json.push_str("\\\""),
-                '\\' if text[at + 1..].starts_with('x') => self.json.push_str("\\\\x5c"),
-                '\\' => self.json.push_str("\\\\"),
-                _ if alters_display(character) => _ = write!(self.json, "\\u{:04x}", u32::from(character)),
-                _ => self.json.push(character),
+            if character == '\\' && text[at + 1..].starts_with('x') {
+                self.json.push_str("\\\\x5c");
+            } else {
+                Escaping::Invisible.push_char(&mut self.json, character);
             }
         }
         true
     }
-}
-
-/// Control characters, line separators, and the marks that hide text or change its direction.
-fn alters_display(character: char) -> bool {
-    character.is_control()
-        || matches!(character, '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }

@@ -8,3 +8,4 @@ pub mod json;
 pub mod mix;
 pub mod password_file;
 pub mod prng;
+pub mod text;

@@ -1,25 +1,19 @@
 //! Keys and client names as printable text of bounded length.
 
-use std::fmt::Write as _;
+use stdx::text::{is_invisible, push_hex_escapes};
 
 /// `bytes` with control characters, invisible and bidirectional formatting, backslashes and invalid UTF-8 as `\xNN`.
 pub fn escape(bytes: &[u8]) -> String {
-    fn push_hex(text: &mut String, bytes: &[u8]) {
-        for byte in bytes {
-            // Writing into a string does not fail.
-            let _ = write!(text, "\\x{byte:02x}");
-        }
-    }
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for character in chunk.valid().chars() {
-            if is_printable(character) {
+            if character != '\\' && !is_invisible(character) {
                 text.push(character);
             } else {
-                push_hex(&mut text, character.encode_utf8(&mut [0; 4]).as_bytes());
+                push_hex_escapes(&mut text, character.encode_utf8(&mut [0; 4]).as_bytes());
             }
         }
-        push_hex(&mut text, chunk.invalid());
+        push_hex_escapes(&mut text, chunk.invalid());
     }
     text
 }
@@ -37,14 +31,6 @@ pub fn truncate(bytes: &[u8]) -> &[u8] {
 
 /// Enough for the group, resource and namespace in a key of Kubernetes.
 pub const NAME_BYTES_MAX: usize = 128;
-
-fn is_printable(character: char) -> bool {
-    let is_formatting = matches!(
-        character,
-        '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}'
-    );
-    !(character.is_control() || character == '\\' || is_formatting)
-}
 
 /// A truncated key or client name, without an allocation.
 #[derive(Clone, Copy, Debug)]

@@ -4,11 +4,12 @@ use crate::print::{
     Format, Object, Style, array, comma_lines, fields_header, fields_line, json_header, json_strings, table,
 };
 use crate::session::{Session, block_on, timeout};
-use cli::format::{duration_text, quote, size_text};
+use cli::format::{duration_text, quote};
 use cli::{Command, Failure, Flag, Invocation, code, print, warn};
 use client::{Client, ServerError};
 use proto::etcdserverpb as pb;
 use std::time::Instant;
+use stdx::text::size_text;
 use tokio::task::JoinSet;
 
 pub(crate) const COMMANDS: &[Command] = &[

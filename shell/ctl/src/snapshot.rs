@@ -3,7 +3,7 @@
 use crate::log::log_line;
 use crate::print::Format;
 use crate::session::{Session, block_on};
-use cli::format::{duration_text, size_text};
+use cli::format::duration_text;
 use cli::{Command, Failure, Invocation, Progress, code, print, warn};
 use client::{Client, Error};
 use std::ffi::OsString;
@@ -13,6 +13,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use stdx::text::size_text;
 use tokio::time::timeout;
 
 pub(crate) const SAVE: Command = Command {

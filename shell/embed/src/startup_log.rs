@@ -2,6 +2,7 @@
 
 use config::{Build, Config, Url};
 use log::Json;
+use stdx::text::size_text;
 use tracing::{info, warn};
 
 /// The largest backend quota that etcd recommends.
@@ -68,9 +69,9 @@ fn log_quota(config: &Config) {
         warn!(
             "quota-name" = name,
             "quota-size-bytes" = bytes,
-            "quota-size" = log::size(bytes),
+            "quota-size" = size_text(bytes),
             "quota-maximum-size-bytes" = QUOTA_BYTES_MAX,
-            "quota-maximum-size" = log::size(QUOTA_BYTES_MAX),
+            "quota-maximum-size" = size_text(QUOTA_BYTES_MAX),
             "quota exceeds the maximum value"
         );
     }
@@ -78,7 +79,7 @@ fn log_quota(config: &Config) {
     info!(
         "quota-name" = name,
         "quota-size-bytes" = bytes,
-        "quota-size" = log::size(bytes),
+        "quota-size" = size_text(bytes),
         "enabled backend quota{suffix}"
     );
 }

@@ -51,25 +51,7 @@ impl Error for Json {}
 ///
 /// Secrets are masked here, because URLs and paths reach the server log in many fields and errors.
 pub(crate) fn push_string(out: &mut String, text: &str) {
-    out.push('"');
-    for ch in gostd::redact::text(text).chars() {
-        match ch {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            '\t' => out.push_str("\\t"),
-            '\0'..='\u{1f}' => {
-                const HEX: &[u8; 16] = b"0123456789abcdef";
-                let code = u32::from(ch) as usize;
-                out.push_str("\\u00");
-                out.push(char::from(HEX[code >> 4]));
-                out.push(char::from(HEX[code & 15]));
-            }
-            _ => out.push(ch),
-        }
-    }
-    out.push('"');
+    stdx::json::Escaping::Zap.push_string(out, &gostd::redact::text(text));
 }
 
 /// Appends `json` with a space behind each `:` and `,` outside strings, as console lines have it.

@@ -30,7 +30,6 @@ mod output;
 mod queue;
 mod rotation;
 mod sampler;
-mod size;
 
 use std::io;
 use std::panic::Location;
@@ -48,7 +47,6 @@ pub use level::{Level, ParseLevelError};
 pub use output::file_path;
 pub use rotation::Rotation;
 pub use sampler::Sampler;
-pub use size::size;
 
 use encode::{Caller, Encoder, Head};
 use queue::Queue;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::text::size_text;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use http::header::CONTENT_TYPE;
@@ -52,7 +53,7 @@ pub(crate) async fn deliver(transport: Rc<Transport>, snapshot: Box<OutgoingSnap
         "snapshot-index" = index,
         "remote-peer-id" = %to,
         bytes = size,
-        size = log::size(size),
+        size = size_text(size),
         "sending database snapshot"
     );
     let _in_flight = transport.transfers(to).map(|stats| Raised::new(&stats.sending));
@@ -82,7 +83,7 @@ pub(crate) async fn deliver(transport: Rc<Transport>, snapshot: Box<OutgoingSnap
                         "snapshot-index" = index,
                         "remote-peer-id" = %to,
                         bytes = size,
-                        size = log::size(size),
+                        size = size_text(size),
                         "sent-bytes" = sent.resumed_bytes.map(|_| sent.bytes),
                         "resumed-bytes" = sent.resumed_bytes,
                         "sent database snapshot"
@@ -93,7 +94,7 @@ pub(crate) async fn deliver(transport: Rc<Transport>, snapshot: Box<OutgoingSnap
                         "snapshot-index" = index,
                         "remote-peer-id" = %to,
                         bytes = size,
-                        size = log::size(size),
+                        size = size_text(size),
                         %error,
                         "failed to send database snapshot"
                     );
@@ -208,7 +209,7 @@ pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender
         "remote-snapshot-sender-id" = %from,
         "incoming-snapshot-index" = index,
         "incoming-snapshot-message-size-bytes" = message_bytes,
-        "incoming-snapshot-message-size" = log::size(message_bytes),
+        "incoming-snapshot-message-size" = size_text(message_bytes),
         "receiving database snapshot"
     );
     let began = Instant::now();
@@ -228,7 +229,7 @@ pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender
                 "remote-snapshot-sender-id" = %from,
                 "incoming-snapshot-index" = index,
                 "incoming-snapshot-size-bytes" = bytes,
-                "incoming-snapshot-size" = log::size(bytes),
+                "incoming-snapshot-size" = size_text(bytes),
                 "download-took" = ?began.elapsed(),
                 "received and saved database snapshot"
             );

@@ -3,12 +3,13 @@
 use crate::database::open_to_write;
 use crate::log;
 use backend::{Defragmentation, FileState};
-use cli::format::{duration_text, size_text};
+use cli::format::duration_text;
 use cli::{Command, Failure, Flag, Invocation, Progress};
 use os::RealDisk;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use stdx::text::size_text;
 use vfs::{Disk, Job, drive};
 
 pub(crate) const COMMAND: Command = Command {

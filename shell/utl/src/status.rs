@@ -4,11 +4,11 @@ use crate::database::{open, verified};
 use crate::print::{Field, Format, record};
 use backend::{Bucket, META_STORAGE_VERSION};
 use bolt::Root;
-use cli::format::size_text;
 use cli::{Command, Failure, Invocation, Progress, print};
 use mvcc::{DbHash, RecordHead, Skips};
 use std::collections::HashSet;
 use std::time::Duration;
+use stdx::text::size_text;
 use types::{Revision, Version};
 
 pub(crate) const COMMAND: Command = Command {

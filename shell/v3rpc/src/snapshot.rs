@@ -15,6 +15,7 @@ use node::View;
 use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use shared::stats::nanoseconds;
 use std::time::Duration;
+use stdx::text::size_text;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
@@ -41,7 +42,7 @@ pub(crate) async fn snapshot(
     let (begin, file_bytes_max) = (Instant::now(), file_bytes_max(size, caller.settings.quota));
     tracing::info!(
         "total-bytes" = size,
-        size = log::size(size),
+        size = size_text(size),
         "storage-version" = version,
         "sending database snapshot to client"
     );
@@ -72,7 +73,7 @@ pub(crate) async fn snapshot(
     caller.stats().snapshots.observe(nanoseconds(begin.elapsed()));
     tracing::info!(
         "total-bytes" = size,
-        size = log::size(size),
+        size = size_text(size),
         took = ?begin.elapsed(),
         "storage-version" = version,
         "successfully sent database snapshot to client"

@@ -1,6 +1,7 @@
 //! Writes JSON objects field by field.
 
 use std::fmt::{Display, Write};
+use stdx::json::Escaping;
 
 /// An unfinished object.
 #[derive(Debug)]
@@ -66,15 +67,9 @@ impl Object {
     }
 
     fn quote(&mut self, bytes: &[u8]) {
-        if let Ok(text) = str::from_utf8(bytes) {
-            return stdx::json::push_string(&mut self.text, text);
-        }
         self.text.push('"');
-        let mut quoted = String::new();
         for chunk in bytes.utf8_chunks() {
-            quoted.clear();
-            stdx::json::push_string(&mut quoted, chunk.valid());
-            self.text.push_str(&quoted[1..quoted.len() - 1]);
+            Escaping::Go.push_unquoted(&mut self.text, chunk.valid());
             for byte in chunk.invalid() {
                 let unit = if self.is_lossless { 0xdc00 | u16::from(*byte) } else { 0xfffd };
                 self.push(format_args!("\\u{unit:04x}"));

@@ -2,8 +2,8 @@
 
 use super::cluster::Presence;
 use super::report::{Check, Finding, MemberRow, Report, Severity, Verdict};
-use cli::format::size_text;
 use ratatui::text::Span;
+use stdx::text::size_text;
 
 /// Whether verdicts are coloured.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use super::merge::{MemberRow, Overview, Source, name_of};
 use super::text::{milliseconds, number, percent};
-use cli::format::size_text;
+use stdx::text::size_text;
 use usage::details::{MemberState, Reachability};
 use usage::standby::StandbyState;
 

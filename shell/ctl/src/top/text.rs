@@ -1,6 +1,6 @@
 //! Untrusted strings and numbers as terminal text.
 
-use std::fmt::Write;
+use stdx::text::{is_invisible, push_hex_escapes};
 
 /// `text` without anything that a terminal would act on, and of bounded length.
 ///
@@ -12,23 +12,13 @@ pub(crate) fn printable(text: &str) -> String {
             shown.push('…');
             break;
         }
-        if character.is_control() || is_invisible(character) {
-            for byte in character.encode_utf8(&mut [0; 4]).bytes() {
-                write!(shown, "\\x{byte:02x}").expect("a string takes any text");
-            }
+        if is_invisible(character) {
+            push_hex_escapes(&mut shown, character.encode_utf8(&mut [0; 4]).as_bytes());
         } else {
             shown.push(character);
         }
     }
     shown
-}
-
-/// Bidirectional controls, line separators and zero-width characters, which reorder or hide text.
-fn is_invisible(character: char) -> bool {
-    matches!(
-        character,
-        '\u{061c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}'
-    )
 }
 
 /// A count or a rate, as `0`, `0.4`, `12`, `9999`, `12.3k` or `4.5M`.

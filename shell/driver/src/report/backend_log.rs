@@ -3,6 +3,7 @@
 use backend::{CompactionHash, Event, FileState};
 use std::path::PathBuf;
 use std::time::Duration;
+use stdx::text::size_text;
 use tracing::{info, warn};
 
 /// Follows the backend's writer.
@@ -20,9 +21,9 @@ impl BackendLog {
         let (size, in_use) = sizes(file);
         info!(
             "backend-size-bytes" = size,
-            "backend-size" = log::size(size),
+            "backend-size" = size_text(size),
             "backend-size-in-use-bytes" = in_use,
-            "backend-size-in-use" = log::size(in_use),
+            "backend-size-in-use" = size_text(in_use),
             "recovered v3 backend"
         );
         Self { path, bytes: (size, in_use), deleted: 0 }
@@ -34,9 +35,9 @@ impl BackendLog {
         info!(
             path = %self.path.display(),
             "current-db-size-bytes" = size,
-            "current-db-size" = log::size(size),
+            "current-db-size" = size_text(size),
             "current-db-size-in-use-bytes" = in_use,
-            "current-db-size-in-use" = log::size(in_use),
+            "current-db-size-in-use" = size_text(in_use),
             "defragmenting"
         );
     }
@@ -55,9 +56,9 @@ impl BackendLog {
                     "number-of-keys-compacted" = deleted,
                     hash = hash.map(|hash| hash.hash),
                     "current-db-size-bytes" = size,
-                    "current-db-size" = log::size(size),
+                    "current-db-size" = size_text(size),
                     "current-db-size-in-use-bytes" = in_use,
-                    "current-db-size-in-use" = log::size(in_use),
+                    "current-db-size-in-use" = size_text(in_use),
                     "finished scheduled compaction"
                 );
                 if let Some(CompactionHash { revision, compact_revision, hash }) = hash {
@@ -72,9 +73,9 @@ impl BackendLog {
                     "current-db-size-bytes-diff" = i128::from(size) - i128::from(before.0),
                     "current-db-size-in-use-bytes-diff" = i128::from(in_use) - i128::from(before.1),
                     "current-db-size-bytes" = size,
-                    "current-db-size" = log::size(size),
+                    "current-db-size" = size_text(size),
                     "current-db-size-in-use-bytes" = in_use,
-                    "current-db-size-in-use" = log::size(in_use),
+                    "current-db-size-in-use" = size_text(in_use),
                     ?took,
                     "finished defragmenting directory"
                 );

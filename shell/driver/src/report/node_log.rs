@@ -8,6 +8,7 @@ use node::{BootConfig, Event, Failure, SnapshotInstall};
 use shared::Member;
 use shared::stats::nanoseconds;
 use std::time::Duration;
+use stdx::text::size_text;
 use tracing::{error, info, warn};
 use types::MemberId;
 
@@ -50,7 +51,7 @@ pub(crate) fn write(event: Event, took: Duration, member: &Member, config: &Boot
             let quota = member.limits.quota.reported().unsigned_abs();
             warn!(
                 "quota-size-bytes" = quota,
-                "quota-size" = log::size(quota),
+                "quota-size" = size_text(quota),
                 error = "etcdserver: no space",
                 "message exceeded backend quota; raising alarm"
             );

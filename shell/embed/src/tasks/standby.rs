@@ -7,6 +7,7 @@ use shared::stats::nanoseconds;
 use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use stdx::text::size_text;
 
 /// Between two steps of the follower, while the member applies a batch and while it does not.
 const PAUSES: [Duration; 2] = [Duration::from_millis(2), Duration::from_millis(25)];
@@ -132,7 +133,7 @@ impl FollowerHost for Host {
     fn record(&self, event: FollowerEvent) {
         match event {
             FollowerEvent::ReadsBase(name, size) => {
-                tracing::info!(name, size = log::size(size), "reading a base snapshot")
+                tracing::info!(name, size = size_text(size), "reading a base snapshot")
             }
             FollowerEvent::Follows(timeline, revision) => {
                 tracing::info!(%timeline, revision, "following a backup timeline")

@@ -3,7 +3,8 @@
 use super::tally::Counts;
 use super::{Analysis, BucketSize};
 use crate::log::text as json_string;
-use cli::format::{Table, size_text};
+use cli::format::Table;
+use stdx::text::size_text;
 
 /// Aligned columns, with the names last.
 pub(super) fn simple(analysis: &Analysis) -> String {

@@ -3,8 +3,8 @@
 use super::source::{IDENTITY, RETRY_FOR, Source, TIMELINE, time_text};
 use crate::print::{Field, Format, records};
 use archive::Timeline;
-use cli::format::size_text;
 use cli::{Command, Failure, Flag, Invocation, print, warn};
+use stdx::text::size_text;
 
 pub(super) const COMMAND: Command = Command {
     name: "list",

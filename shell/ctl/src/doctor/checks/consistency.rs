@@ -5,8 +5,8 @@ use super::super::facts::{Denial, Fault, Hash, Hashes, Origin, Read, Visit};
 use super::super::report::{Check, Finding, Gap};
 use super::choice::{self, Holder, Side};
 use super::{Exam, names};
-use cli::format::size_text;
 use std::collections::BTreeMap;
+use stdx::text::size_text;
 
 /// Members that should hold the same data, and do not.
 pub(super) struct Divergence<'a> {

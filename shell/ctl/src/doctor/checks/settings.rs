@@ -54,7 +54,7 @@ fn differing_quotas(exam: &Exam) -> Option<Finding> {
     let message = format!(
         "{} has a smaller quota than others, and stops the writes of all at {}",
         member.name,
-        cli::format::size_text(*least)
+        stdx::text::size_text(*least)
     );
     let finding = Finding::warning(Check::Settings, "quotas-differ", message).about(&[member]);
     quotas

@@ -4,8 +4,8 @@ use super::super::cluster::{Member, Presence};
 use super::super::report::{Check, Finding, Gap};
 use super::choice::{self, Holder};
 use super::{Exam, consistency, names};
-use cli::format::size_text;
 use std::collections::BTreeSet;
+use stdx::text::size_text;
 use types::HealthReason;
 use usage::report::Vitals;
 

@@ -4,7 +4,7 @@ use super::super::cluster::Member;
 use super::super::report::{Check, Finding};
 use super::Exam;
 use super::choice::{self, Holder};
-use cli::format::size_text;
+use stdx::text::size_text;
 
 pub(super) fn check(exam: &mut Exam) {
     for member in exam.cluster.examined() {

@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
+use stdx::text::size_text;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio::time::timeout;
 use v3rpc::Local;
@@ -105,7 +106,7 @@ impl archive::Host for Host {
                 tracing::info!(%timeline, revision = at.revision, "continuing a backup timeline");
             }
             Event::BaseArchived(name, size) => {
-                tracing::info!(name, size = log::size(size), "archived a base snapshot");
+                tracing::info!(name, size = size_text(size), "archived a base snapshot");
                 if self.has_v2_keys() {
                     tracing::warn!("v2 keys are not archived; back them up with etcdutl backup --data-dir");
                 }
