@@ -1,7 +1,7 @@
 //! Events: what responses, watchers and the history report.
 
 use crate::json::Object;
-use crate::time::format_time;
+use crate::timestamp::format_time;
 use bytes::Bytes;
 use std::sync::Arc;
 

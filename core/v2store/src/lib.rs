@@ -14,7 +14,7 @@ mod stats;
 mod store;
 #[cfg(test)]
 mod tests;
-mod time;
+mod timestamp;
 mod tree;
 mod watchers;
 
@@ -24,5 +24,5 @@ pub use path::clean_path;
 pub use request::Request;
 pub use snapshot::SnapshotError;
 pub use store::Store;
-pub use time::format_time;
+pub use timestamp::format_time;
 pub use watchers::{BACKLOG_MAX, WATCHERS_MAX, Watcher, Watchers};

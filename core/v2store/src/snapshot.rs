@@ -6,7 +6,7 @@ use crate::json::{Document, Kind, Object, Value};
 use crate::path::{clean_path, name};
 use crate::stats::Stats;
 use crate::store::Store;
-use crate::time::{format_time, parse_time};
+use crate::timestamp::{format_time, parse_time};
 use crate::tree::{Entry, Tree};
 use bytes::Bytes;
 use std::collections::BTreeMap;

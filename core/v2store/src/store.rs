@@ -6,7 +6,7 @@ use crate::history::History;
 use crate::path::{ancestors, clean_path};
 use crate::request::Request;
 use crate::stats::Stats;
-use crate::time::SECOND;
+use crate::timestamp::SECOND;
 use crate::tree::{Entry, Tree};
 use bytes::Bytes;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use crate::event::Node;
 use crate::path::{last_slash, name};
-use crate::time::SECOND;
+use crate::timestamp::SECOND;
 use bytes::Bytes;
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use std::ops::Bound;

@@ -1,7 +1,7 @@
 //! The time in a line.
 
-use std::fmt::Write as _;
-
+use time::format_description::BorrowedFormatItem;
+use time::macros::format_description;
 use time::{Duration, OffsetDateTime, UtcOffset};
 
 /// Where the time of a line comes from.
@@ -30,15 +30,7 @@ impl Clock {
 
     /// `2026-11-22T10-06-05.840`, so long `ago`: a time in the name of a file.
     pub(crate) fn name_part(self, ago: Duration) -> String {
-        let then = self.now().saturating_sub(ago);
-        let date = format!("{:04}-{:02}-{:02}", then.year(), u8::from(then.month()), then.day());
-        format!(
-            "{date}T{:02}-{:02}-{:02}.{:03}",
-            then.hour(),
-            then.minute(),
-            then.second(),
-            then.millisecond()
-        )
+        format(self.now().saturating_sub(ago), NAME_PART)
     }
 
     fn now(self) -> OffsetDateTime {
@@ -47,31 +39,17 @@ impl Clock {
 
     /// Appends `2026-11-22T10:06:05.840105Z`, or with `+0100` for `Z` away from UTC.
     pub(crate) fn push_timestamp(self, out: &mut String) {
-        let now = self.now();
-        // Writing to a string cannot fail.
-        let _ = write!(out, "{:04}-{:02}-{:02}T", now.year(), u8::from(now.month()), now.day());
-        push_time_of_day(out, now);
-        if self.offset.is_utc() {
-            out.push('Z');
-            return;
-        }
-        let minutes = i32::from(self.offset.whole_minutes());
-        let sign = if minutes < 0 { '-' } else { '+' };
-        let _ = write!(out, "{sign}{:02}{:02}", minutes.abs() / 60, minutes.abs() % 60);
+        out.push_str(&format(self.now(), if self.offset.is_utc() { TIMESTAMP_UTC } else { TIMESTAMP }));
     }
 
     /// Appends `2019-12-12 12:56:57.536110`.
     pub(crate) fn push_date_and_time(self, out: &mut String) {
-        let now = self.now();
-        let _ = write!(out, "{:04}-{:02}-{:02} ", now.year(), u8::from(now.month()), now.day());
-        push_time_of_day(out, now);
+        out.push_str(&format(self.now(), DATE_AND_TIME));
     }
 
     /// Appends `2019/12/12 12:56:57`.
     pub(crate) fn push_slashed(self, out: &mut String) {
-        let now = self.now();
-        let _ = write!(out, "{:04}/{:02}/{:02} ", now.year(), u8::from(now.month()), now.day());
-        let _ = write!(out, "{:02}:{:02}:{:02}", now.hour(), now.minute(), now.second());
+        out.push_str(&format(self.now(), SLASHED));
     }
 }
 
@@ -86,6 +64,19 @@ pub fn timestamp(ago: std::time::Duration) -> String {
     text
 }
 
-fn push_time_of_day(out: &mut String, now: OffsetDateTime) {
-    let _ = write!(out, "{:02}:{:02}:{:02}.{:06}", now.hour(), now.minute(), now.second(), now.microsecond());
+fn format(time: OffsetDateTime, layout: Layout) -> String {
+    time.format(layout).expect("a date and time with an offset has every component")
 }
+
+type Layout = &'static [BorrowedFormatItem<'static>];
+
+const NAME_PART: Layout =
+    format_description!("[year]-[month]-[day]T[hour]-[minute]-[second].[subsecond digits:3]");
+const TIMESTAMP_UTC: Layout =
+    format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:6]Z");
+const TIMESTAMP: Layout = format_description!(
+    "[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:6][offset_hour sign:mandatory][offset_minute]"
+);
+const DATE_AND_TIME: Layout =
+    format_description!("[year]-[month]-[day] [hour]:[minute]:[second].[subsecond digits:6]");
+const SLASHED: Layout = format_description!("[year]/[month]/[day] [hour]:[minute]:[second]");

@@ -87,7 +87,8 @@ const TOP: &[&str] = &[
     "codegen",
 ];
 
-/// Crates that bring clocks, threads, sockets or files with them, by the beginning of their names.
+/// Crates that bring clocks, threads, sockets or files with them, by the beginning of their names. `time` is allowed for
+/// its calendar; core/clippy.toml bans its clock.
 const NOT_IN_CORE: &[&str] = &[
     "anyhow",
     "async-std",
@@ -106,7 +107,6 @@ const NOT_IN_CORE: &[&str] = &[
     "rustls",
     "socket2",
     "tikv-",
-    "time",
     "tokio",
     "tonic",
     "tower",
