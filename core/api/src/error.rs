@@ -3,41 +3,7 @@
 //! Source: `docs/internals/formats/grpc.md 4`; docs/compat.md.
 
 use apply::Refusal;
-use types::ServerError;
-
-/// The gRPC status codes that the server uses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-pub enum Code {
-    /// Cancelled by the caller.
-    Cancelled = 1,
-    /// An error that etcd returns without mapping it to a code.
-    Unknown = 2,
-    /// The request is wrong, whatever the state.
-    InvalidArgument = 3,
-    /// The client's deadline has expired.
-    DeadlineExceeded = 4,
-    /// The lease, member or service does not exist.
-    NotFound = 5,
-    /// The user lacks the permission.
-    PermissionDenied = 7,
-    /// A quota or limit is exceeded.
-    ResourceExhausted = 8,
-    /// The state does not allow it.
-    FailedPrecondition = 9,
-    /// A compacted or future revision, or a TTL that is too large.
-    OutOfRange = 11,
-    /// Not served.
-    Unimplemented = 12,
-    /// A defect of the server.
-    Internal = 13,
-    /// Try again later or elsewhere.
-    Unavailable = 14,
-    /// The cluster has a CORRUPT alarm.
-    DataLoss = 15,
-    /// The auth token is invalid.
-    Unauthenticated = 16,
-}
+use types::{Code, ServerError};
 
 /// An error as it goes to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,7 +14,7 @@ mod txn_message;
 pub mod watch;
 
 pub use auth::Identity;
-pub use error::{ApiError, Code};
+pub use error::ApiError;
 pub use proposal::{Command, proposal};
 pub use respond::Header;
 pub use txn_message::TxnMessage;

@@ -1,9 +1,8 @@
 //! The field `result`. It says `failed`, `denied` or `cancelled` only if the request had no effect beyond what its lines show.
 
 use crate::methods::Class;
-use api::Code;
 use std::borrow::Cow;
-use types::ServerError;
+use types::{Code, ServerError};
 
 /// What the client was told.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

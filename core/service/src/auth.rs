@@ -120,7 +120,7 @@ pub async fn user_change_password(
     let plain = for_etcd_3_4(caller.host(), &password)?;
     if plain.as_ref().is_some_and(String::is_empty) && !hashed_password.is_empty() {
         let text = "etcdserver: a hashed password needs cluster version 3.5; send the password itself";
-        return Err(crate::Error::new(api::Code::FailedPrecondition, text));
+        return Err(crate::Error::new(types::Code::FailedPrecondition, text));
     }
     // As in etcd, the client's own hash is used only if it sends no password.
     if !password.is_empty() {

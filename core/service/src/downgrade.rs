@@ -48,7 +48,7 @@ async fn check(text: &str, caller: &Caller<impl Host>) -> Result<Version> {
     if caller.has_v2_data() && target.level() >= Version::new(3, 6, 0) {
         let reason =
             "etcdserver: Go etcd 3.6 does not start with v2 data; delete all v2 keys, users and roles first";
-        return Err(crate::Error::new(api::Code::FailedPrecondition, reason));
+        return Err(crate::Error::new(types::Code::FailedPrecondition, reason));
     }
     Ok(target)
 }

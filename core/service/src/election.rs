@@ -3,7 +3,6 @@
 use crate::place::Place;
 use crate::queue::{create_revision_is, first, new_lease, op, plain, prefix_of, txn};
 use crate::{Caller, Error, Host, Result};
-use api::Code;
 use apply::Access;
 use bytes::Bytes;
 use proto::etcdserverpb::request_op::Request;
@@ -13,6 +12,7 @@ use proto::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
+use types::Code;
 
 /// Waits until the caller leads. Dropping the future leaves the queue.
 pub async fn campaign(caller: &Caller<impl Host>, request: CampaignRequest) -> Result<CampaignResponse> {

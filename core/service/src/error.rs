@@ -1,10 +1,10 @@
 //! Why a request fails, as its client sees it.
 
-use api::{ApiError, Code, error};
+use api::{ApiError, error};
 use membership::StrictRefusal;
 use node::Failure;
 use std::borrow::Cow;
-use types::ServerError;
+use types::{Code, ServerError};
 
 /// The result of a request.
 pub type Result<T> = std::result::Result<T, Error>;

@@ -34,7 +34,7 @@ pub fn admit_in(is_suspended: bool, method: &str) -> Result<()> {
 
 /// UNAVAILABLE, on which clients retry reads and resume watches on another member.
 pub fn suspended() -> Error {
-    Error::new(api::Code::Unavailable, types::SUSPENDED_ERROR)
+    Error::new(types::Code::Unavailable, types::SUSPENDED_ERROR)
 }
 
 pub(crate) fn reject_learner(host: &impl Host) -> Result<()> {

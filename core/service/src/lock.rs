@@ -3,9 +3,10 @@
 use crate::place::Place;
 use crate::queue::{delete, plain};
 use crate::{Caller, Error, Host, Result};
-use api::{Code, error};
+use api::error;
 use bytes::Bytes;
 use proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
+use types::Code;
 
 /// Waits for the lock. Dropping the future leaves the queue.
 pub async fn lock(caller: &Caller<impl Host>, request: LockRequest) -> Result<LockResponse> {

@@ -2,7 +2,6 @@
 
 use crate::{Caller, Error, Event, Host, Result};
 use admission::{Account, Clients, Incoming, QueuedWrite, Rejection, Reservation};
-use api::Code;
 use apply::DeferredResponses;
 use node::EarlyReads;
 use std::collections::BTreeMap;
@@ -11,6 +10,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
+use types::Code;
 
 /// What the threads of a member share to protect it from its clients. It outlives a snapshot install.
 #[derive(Default)]

@@ -10,7 +10,7 @@ use crate::queue::{
 };
 use crate::{Caller, Credentials, Error, Host, Result, kv};
 use admission::Charge;
-use api::{Code, error};
+use api::error;
 use bytes::Bytes;
 use proto::etcdserverpb::compare::CompareResult;
 use proto::etcdserverpb::range_request::SortOrder;
@@ -22,7 +22,7 @@ use proto::etcdserverpb::{
 };
 use std::pin::Pin;
 use std::time::Duration;
-use types::ServerError;
+use types::{Code, ServerError};
 
 /// A place in the queue. Dropping it starts the removal of its key, unless `keep` was called.
 pub(crate) struct Place<H: Host> {

@@ -3,7 +3,7 @@
 //! As in etcd these services are clients of KV and Lease inside the server, and report every error as UNKNOWN.
 
 use crate::{Caller, Error, Host, Result, kv, lease};
-use api::{Code, TxnMessage};
+use api::TxnMessage;
 use apply::Answer;
 use bytes::Bytes;
 use prost::Message;
@@ -15,6 +15,7 @@ use proto::etcdserverpb::{
     RangeResponse, RequestOp, ResponseHeader, TxnRequest, TxnResponse,
 };
 use proto::mvccpb::KeyValue;
+use types::Code;
 
 /// The TTL in seconds of the lease for a caller that supplies none. The server does not renew it.
 const LEASE_TTL: i64 = 60;

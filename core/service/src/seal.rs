@@ -3,11 +3,11 @@
 //! Apply rejects the changes of keys and leases that follow a seal. These checks tell clients why, and cover the rest.
 
 use crate::{Credentials, Error, Host, Result, read};
-use api::{Code, error};
+use api::error;
 use apply::seal::{handed_to, is_sealed};
 use node::View;
 use std::time::Duration;
-use types::ServerError;
+use types::{Code, ServerError};
 
 /// Why the cluster of `view` rejects requests, if it is sealed.
 pub fn reason(view: &View) -> Option<&'static str> {

@@ -7,9 +7,10 @@ pub use promotion::{Wish, decide, promote};
 
 use crate::wait::timeout;
 use crate::{Caller, Error, Host, Result, propose, seal};
-use api::{Code, error};
+use api::error;
 use node::Failure;
 use node::standby::{Promotion, Standby, Status};
+use types::Code;
 
 /// The methods that a standby serves even before it has a base snapshot. None of them returns the primary's data.
 const ALWAYS: [&str; 6] = ["Status", "MemberList", "Authenticate", "Check", "List", "Defragment"];

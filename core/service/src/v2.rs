@@ -7,12 +7,13 @@ use node::Submission;
 
 use crate::wait::{all, timeout};
 use crate::{Error, Host, Result, propose, read};
-use api::{Code, error};
+use api::error;
 use apply::v2::{ALIGN, Outcome, Shared};
 use membership::{Change, Member};
 use prost::Message;
 use std::sync::Arc;
 use std::time::Duration;
+use types::Code;
 use v2store::{Event, Request};
 
 /// How often the leader checks for expired keys, as in etcd.

@@ -1,9 +1,10 @@
 //! Identities and counters as types of their own, revisions, versions, member URLs, the dialect of a cluster, and the
-//! error texts that servers and clients share.
+//! gRPC codes and error texts that servers and clients share.
 //!
 //! Layer: directly above `stdx` and `gostd`. Holds no behaviour but parsing, printing, ordering and counting quorums.
 
 mod advice;
+mod code;
 mod dialect;
 mod health;
 mod ids;
@@ -14,6 +15,7 @@ mod url;
 mod version;
 mod voters;
 
+pub use code::Code;
 pub use dialect::Dialect;
 pub use health::{HealthReason, ProbeLine};
 pub use ids::{ClusterId, LeaseId, LogIndex, MemberId, RequestId, RequestIds, Term};

@@ -176,9 +176,9 @@ impl BodyWriter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::status::Code;
     use http_body_util::BodyExt;
     use std::task::Waker;
+    use types::Code;
 
     #[test]
     fn pieces_are_made_when_those_before_were_taken() {

@@ -52,8 +52,9 @@ pub use paths::normalize_path;
 pub use pool::{AcceptLimits, Counters, Draining, Handler, NetPool, Server};
 pub use socket_buffers::SocketBuffers;
 pub use socket_file::SocketFile;
-pub use status::{Code, Status};
+pub use status::Status;
 pub use targets::must_escape_in_target;
+pub use types::Code;
 pub use waiters::{Ticket, Waiters, Waiting};
 pub use write_timeout::WriteTimeout;
 

@@ -3,7 +3,7 @@
 use crate::caller::since_epoch;
 use crate::local::Local;
 use crate::{audited, events};
-use api::{Code, error};
+use api::error;
 use apply::Answer;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -19,7 +19,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use types::{MemberId, RequestId};
+use types::{Code, MemberId, RequestId};
 
 /// The limit on a peer's response. It is large because the response may list all keys of a lease.
 const PEER_RESPONSE_BYTES_MAX: usize = 100 << 20;

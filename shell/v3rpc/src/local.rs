@@ -6,7 +6,7 @@ use crate::watch_responses::WatchReplies;
 use api::Header;
 use apply::Answer;
 use bytes::BytesMut;
-use grpc::{Code, Frame, Status, Ticket, Waiters};
+use grpc::{Frame, Status, Ticket, Waiters};
 use mvcc::HashAnswer;
 use node::{Failure, View};
 use rafthttp::Client;
@@ -189,7 +189,7 @@ fn settings_of(member: &Member) -> Settings {
 /// An error of the request path as a gRPC status.
 pub(crate) fn status(error: impl Into<service::Error>) -> Status {
     let service::Error { code, message } = error.into();
-    Status::new(Code::from_number(code as u32), message)
+    Status::new(code, message)
 }
 
 /// What a client is told about a failed request that changes nothing. For writes see [`propose`].

@@ -26,7 +26,10 @@ pub(crate) fn register(services: &mut Services, local: &Rc<Local>) {
 }
 
 fn malformed(error: serde_json::Error) -> Status {
-    status(service::Error::new(api::Code::InvalidArgument, format!("etcdserver: malformed request: {error}")))
+    status(service::Error::new(
+        types::Code::InvalidArgument,
+        format!("etcdserver: malformed request: {error}"),
+    ))
 }
 
 async fn switch_over(request: Bytes, caller: Caller) -> Result<Bytes, Status> {

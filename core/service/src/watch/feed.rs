@@ -5,13 +5,13 @@ use super::authorized::{Reader, Rejection, login_ended};
 use super::outlet::Outlet;
 use super::stream::Stream;
 use crate::{Caller, Error, Login, Result};
-use api::Code;
 use bytes::Bytes;
 use mvcc::KeyRange;
 use proto::etcdserverpb::WatchCreateRequest;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::Poll;
+use types::Code;
 use watch::{Message, Spec, Wants};
 
 /// The messages of one watcher. It is authorized and revoked like a client's.

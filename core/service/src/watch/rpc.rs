@@ -169,8 +169,10 @@ async fn create<H: WatchHost>(
     let (key, range_end) = (Bytes::copy_from_slice(&request.key), Bytes::copy_from_slice(&request.range_end));
     let request = &WatchCreateRequest { key, range_end, ..request };
     let invalid = |reason: String| {
-        caller
-            .describe(Detail::Watcher(request, Err(&Error::new(api::Code::InvalidArgument, reason.clone()))));
+        caller.describe(Detail::Watcher(
+            request,
+            Err(&Error::new(types::Code::InvalidArgument, reason.clone())),
+        ));
         NotCreated::Cancelled(reason)
     };
     let range = api::watch::range(request).map_err(invalid)?;

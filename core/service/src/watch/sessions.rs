@@ -4,13 +4,13 @@ use super::authorized::{AuthorizedHub, Revoked};
 use super::outlet::Outlet;
 use super::{Activity, Responses, WatchHost, delivery};
 use crate::Error;
-use api::Code;
 use node::View;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
+use types::Code;
 use watch::{StreamId, StreamLag};
 
 /// The watch streams of one thread.

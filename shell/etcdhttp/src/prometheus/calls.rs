@@ -60,7 +60,7 @@ pub(super) fn write(page: &mut Page, methods: &[Arc<MethodStats>]) {
             let count = method.sum(|stats| stats.handled(code));
             ended += count;
             if count > 0 || !is_late {
-                let labels = [&[("grpc_code", name(code))], &labels[..]].concat();
+                let labels = [&[("grpc_code", code.name())], &labels[..]].concat();
                 page.counter("grpc_server_handled_total", "RPCs completed, by status code.")
                     .labelled(&labels, count);
             }
@@ -86,27 +86,4 @@ fn by_path(all: &[Arc<MethodStats>]) -> impl Iterator<Item = Method<'_>> {
         methods.entry(stats.path()).or_default().push(stats);
     }
     methods.into_iter().map(|(path, stats)| Method::new(path, stats))
-}
-
-/// The code in Go's words.
-fn name(code: Code) -> &'static str {
-    match code {
-        Code::Ok => "OK",
-        Code::Cancelled => "Canceled",
-        Code::Unknown => "Unknown",
-        Code::InvalidArgument => "InvalidArgument",
-        Code::DeadlineExceeded => "DeadlineExceeded",
-        Code::NotFound => "NotFound",
-        Code::AlreadyExists => "AlreadyExists",
-        Code::PermissionDenied => "PermissionDenied",
-        Code::ResourceExhausted => "ResourceExhausted",
-        Code::FailedPrecondition => "FailedPrecondition",
-        Code::Aborted => "Aborted",
-        Code::OutOfRange => "OutOfRange",
-        Code::Unimplemented => "Unimplemented",
-        Code::Internal => "Internal",
-        Code::Unavailable => "Unavailable",
-        Code::DataLoss => "DataLoss",
-        Code::Unauthenticated => "Unauthenticated",
-    }
 }

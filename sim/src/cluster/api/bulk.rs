@@ -106,7 +106,7 @@ async fn read_slowly<M: Message + Default>(host: &SimHost, pieces: Pieces<SimHos
             Ok(Some(piece)) => body.extend_from_slice(&piece),
             Ok(None) => return M::decode(body).map_err(Error::internal),
             Err(mvcc::Error::Outlived) => {
-                return Err(Error::new(api::Code::Unknown, "the response was cut short"));
+                return Err(Error::new(types::Code::Unknown, "the response was cut short"));
             }
             Err(error) if host.is_injected(&error) => return Err(error.into()),
             Err(error) => {

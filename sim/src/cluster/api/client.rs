@@ -5,13 +5,14 @@ use super::host::SimHost;
 use super::world::{Phase, Rpc};
 use super::{World, audit_log};
 use admission::Origin;
-use api::{ApiError, Code, error};
+use api::{ApiError, error};
 use prost::Message;
 use proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use service::wait::unless;
 use service::{Caller, Clock, Credentials, Error, Host, Result, interceptor, overload};
 use std::rc::Rc;
 use std::time::Duration;
+use types::Code;
 
 pub const PASSWORD: &str = "secret";
 /// Longer than the members' request timeout, so that it hides no stall.

@@ -20,12 +20,13 @@ use super::executor::Boxed;
 use super::host::SimHost;
 use crate::cluster::clients::EPISODE_PREFIX;
 pub use aging::{age, set_flags_for_aging};
-use api::{ApiError, Code, error};
+use api::{ApiError, error};
 pub use maintenance::{checked_status, read_backend};
 use proto::etcdserverpb::PutRequest;
 use service::{Caller, Clock, Error, Host, Result};
 use std::rc::Rc;
 use std::time::Duration;
+use types::Code;
 
 pub struct Episode {
     /// The name under which it is counted, if it runs to its end.

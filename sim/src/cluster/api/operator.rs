@@ -6,13 +6,13 @@ use super::episodes;
 use super::host::QUOTA_BYTES;
 use super::world::Phase;
 use crate::cluster::sim_node::TOKEN;
-use api::Code;
 use prost::Message;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use service::corruption::{self, Finding};
 use service::{Error, Host, Result, cluster, downgrade, join, kv, maintenance};
 use std::rc::Rc;
+use types::Code;
 
 /// Members up to which more are added.
 const MEMBERS_MAX: usize = 6;

@@ -146,7 +146,7 @@ async fn run(caller: Caller<SimHost>, pipe: Rc<Pipe>) {
         }
     }));
     if let Some(Some(error)) = unless(served, pipe.until(|| pipe.is_closed.get().then_some(()))).await {
-        if error.code == api::Code::Internal && !caller.is_injected(&error) {
+        if error.code == types::Code::Internal && !caller.is_injected(&error) {
             pipe.world.violate(format!("a watch stream ended with \"{error}\""));
         }
         pipe.world.reach(if error == api::error::NO_LEADER {

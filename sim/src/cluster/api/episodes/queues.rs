@@ -33,7 +33,8 @@ pub async fn contend(mut root: Client) -> Result<()> {
         let (mut client, name, running) = (root.clone(), name.clone(), running.clone());
         world.executor.spawn(async move {
             let result = hold(&mut client, name, id).await;
-            if client.world.is_quiet.get() && result.is_err_and(|it| it.code == api::Code::DeadlineExceeded) {
+            if client.world.is_quiet.get() && result.is_err_and(|it| it.code == types::Code::DeadlineExceeded)
+            {
                 client.world.violate("a waiter does not get a lock that is free".into());
             }
             let _ = send!(client, "LeaseRevoke", lease::revoke, pb::LeaseRevokeRequest { id });

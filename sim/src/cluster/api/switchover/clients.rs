@@ -7,7 +7,6 @@ use crate::cluster::api::client::Client;
 use crate::cluster::api::host::SimHost;
 use crate::cluster::api::rbac::add_user_with_role;
 use crate::request::{put_of, txn_of};
-use api::Code;
 use bytes::Bytes;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
@@ -18,7 +17,7 @@ use service::wait::timeout;
 use service::{Caller, Clock, Credentials, Error, Result, auth, interceptor, kv, lease};
 use std::rc::Rc;
 use std::time::Duration;
-use types::{LeaseId, ServerError};
+use types::{Code, LeaseId, ServerError};
 
 const KEYS: u64 = 8;
 /// Writers wait once so many puts are in flight.
