@@ -1,19 +1,23 @@
 //! Bytes as a private key or a CRL, in PEM or DER, and as a ClientHello whose server name is masked.
 #![no_main]
 
-#[path = "../../shell/utl/src/cert/pem_blocks.rs"]
-mod pem_blocks;
-
 use fuzz::Outcome;
 use rcgen::KeyPair;
+use tls::PemSection;
 
 fuzz::target!(run, seeds);
 
 fn run(bytes: &[u8]) -> Outcome {
     let text = String::from_utf8_lossy(bytes);
-    if let Some(pieces) = pem_blocks::blocks(&text) {
-        let kept: usize = pieces.iter().map(|(_, piece)| piece.lines().count()).sum();
-        assert_eq!(kept, text.lines().count(), "`etcdutl cert` keeps every line of a file that it rewrites");
+    let line_count = |section: &PemSection<'_>| match section {
+        PemSection::Text(_) => Some(1),
+        PemSection::Block { lines, .. } => Some(lines.len()),
+        PemSection::Truncated => None,
+    };
+    if let Some(kept) = tls::pem_sections(&text).iter().map(line_count).sum::<Option<usize>>() {
+        let all =
+            if text.contains('\n') { text.lines().count() } else { text.split_terminator('\r').count() };
+        assert_eq!(kept, all, "`etcdutl cert` keeps every line of a file that it rewrites");
     }
     Outcome::of(tls::fuzz_input(bytes))
 }

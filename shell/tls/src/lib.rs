@@ -62,7 +62,7 @@ pub use error_text::{RejectedCertificate, describe, described, is_untrusted_serv
 pub use files::Identity;
 pub use handshaker::Handshaker;
 pub use parameters::Parameters;
-pub use pem::first_pem_block;
+pub use pem::{PemSection, first_pem_block, pem_sections};
 pub use revocable::Revocable;
 pub use revoked::{Crl, KeyDigest};
 pub use server::{Accepted, ClientAuthentication, Role, Server, ServerOptions};

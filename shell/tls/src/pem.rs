@@ -9,6 +9,10 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true),
 );
 
+const BEGIN: &str = "-----BEGIN ";
+const END: &str = "-----END ";
+const DASHES: &str = "-----";
+
 pub(crate) struct Block {
     pub(crate) label: String,
     pub(crate) is_encrypted: bool,
@@ -26,20 +30,19 @@ pub(crate) struct Pem {
 impl Pem {
     pub(crate) fn parse(bytes: &[u8]) -> Self {
         let text = String::from_utf8_lossy(bytes);
-        let (mut blocks, mut begun, mut open) = (Vec::new(), 0, None);
-        for line in text.split(if text.contains('\n') { '\n' } else { '\r' }) {
-            let line = line.trim_start_matches('\u{feff}').trim_ascii_end();
-            if let Some(label) = line.strip_prefix("-----BEGIN ") {
-                begun += 1;
-                open = Some((label, Vec::new()));
-            } else if let Some(end) = line.strip_prefix("-----END ") {
-                let closed = open.take().filter(|(label, _)| *label == end);
-                blocks.extend(closed.and_then(|(label, lines)| decode(label.strip_suffix("-----")?, &lines)));
-            } else if let Some((_, lines)) = &mut open {
-                lines.push(line);
+        let mut pem = Self { blocks: Vec::new(), damaged: 0, is_blank: text.trim().is_empty() };
+        for section in pem_sections(&text) {
+            let block = match section {
+                PemSection::Text(_) => continue,
+                PemSection::Block { label, lines } => decode(label, &lines),
+                PemSection::Truncated => None,
+            };
+            match block {
+                Some(block) => pem.blocks.push(block),
+                None => pem.damaged += 1,
             }
         }
-        Self { damaged: begun - blocks.len(), blocks, is_blank: text.trim().is_empty() }
+        pem
     }
 
     /// What the file holds in place of the expected block, with the remedy.
@@ -53,6 +56,47 @@ _ if self.is_blank => "the file is empty; restore it".into(),
     }
 }
 
+/// A part of a PEM file, not yet decoded. Lines are without their line ends.
+#[derive(Debug, PartialEq, Eq)]
+pub enum PemSection<'a> {
+    /// A line outside the blocks.
+    Text(&'a str),
+    /// A block.
+    Block {
+        /// As in `CERTIFICATE`.
+        label: &'a str,
+        /// From the `BEGIN` line to the `END` line, both included.
+        lines: Vec<&'a str>,
+    },
+    /// A block without an `END` line, or whose `BEGIN` line is cut short.
+    Truncated,
+}
+
+/// Splits `text` into its blocks and the lines between them.
+pub fn pem_sections(text: &str) -> Vec<PemSection<'_>> {
+    let lines: Vec<_> =
+        if text.contains('\n') { text.lines().collect() } else { text.split_terminator('\r').collect() };
+    let mut lines = lines.into_iter().map(|line| line.trim_start_matches('\u{feff}')).peekable();
+    let mut sections = Vec::new();
+    while let Some(first) = lines.next() {
+        let Some(label) = after(BEGIN, first) else {
+            sections.push(PemSection::Text(first));
+            continue;
+        };
+        let mut block = vec![first];
+        let mut has_end = false;
+        while !has_end && let Some(line) = lines.next_if(|line| after(BEGIN, line).is_none()) {
+            has_end = after(END, line).is_some();
+            block.push(line);
+        }
+        sections.push(match label.strip_suffix(DASHES) {
+            Some(label) if has_end => PemSection::Block { label, lines: block },
+            _ => PemSection::Truncated,
+        });
+    }
+    sections
+}
+
 /// The DER of the first intact PEM block, whatever its label, like Go's `pem.Decode`. A private key is stripped of the
 /// fields that Go ignores.
 pub fn first_pem_block(bytes: &[u8]) -> Option<Vec<u8>> {
@@ -60,11 +104,47 @@ pub fn first_pem_block(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(crate::private_key::normalize(&der).map_or(der, |key| key.secret_der().to_vec()))
 }
 
-fn decode(label: &str, lines: &[&str]) -> Option<Block> {
+fn after<'a>(marker: &str, line: &'a str) -> Option<&'a str> {
+    line.trim_ascii_end().strip_prefix(marker)
+}
+
+fn decode(label: &str, block: &[&str]) -> Option<Block> {
+    let [_, lines @ .., end] = block else { return None };
+    if after(END, end)?.strip_suffix(DASHES)? != label {
+        return None;
+    }
+    let lines: Vec<_> = lines.iter().map(|line| line.trim_ascii_end()).collect();
     let (headers, body) = lines.split_at(lines.iter().take_while(|line| line.contains(':')).count());
     Some(Block {
         label: label.to_owned(),
         is_encrypted: headers.iter().chain([&label]).any(|line| line.contains("ENCRYPTED")),
         der: BASE64.decode(body.concat().replace([' ', '\t', '\r'], "")).ok()?,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sections_keep_the_text_between_blocks_and_mark_truncated_ones() {
+        let lines = [
+            "\u{feff}note",
+            "-----BEGIN A-----",
+            "-----BEGIN B----- ",
+            "AA==",
+            "-----END B-----",
+            "-----BEGIN C-----",
+        ];
+        for line_end in ["\n", "\r\n", "\r"] {
+            let text = lines.join(line_end);
+            let block = PemSection::Block { label: "B", lines: lines[2..5].to_vec() };
+            assert_eq!(
+                pem_sections(&text),
+                [PemSection::Text("note"), PemSection::Truncated, block, PemSection::Truncated]
+            );
+            let pem = Pem::parse(text.as_bytes());
+            assert_eq!((pem.blocks.len(), pem.damaged), (1, 2));
+        }
+    }
 }

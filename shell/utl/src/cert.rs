@@ -16,7 +16,6 @@ mod lifetime;
 mod list;
 mod member;
 mod pem;
-mod pem_blocks;
 mod probe;
 mod probe_targets;
 mod publish;

@@ -5,7 +5,7 @@ use super::text::{bad_file, cannot};
 use cli::Failure;
 use rcgen::{KeyPair, PublicKeyData as _};
 use std::path::{Path, PathBuf};
-use tls::KeyDigest;
+use tls::{KeyDigest, PemSection};
 
 #[derive(Clone)]
 pub(super) struct PemFile {
@@ -165,7 +165,12 @@ pub(super) fn read_at_most(path: &Path, size_mib: u64) -> Result<Vec<u8>, Failur
 
 fn split(text: &str) -> Option<Vec<Part>> {
     let mut parts = Vec::new();
-    for (label, block) in super::pem_blocks::blocks(text)? {
+    for section in tls::pem_sections(text) {
+        let (label, block) = match section {
+            PemSection::Text(line) => ("", format!("{line}\n")),
+            PemSection::Block { label, lines } => (label, lines.join("\n") + "\n"),
+            PemSection::Truncated => return None,
+        };
         parts.push(match label {
             "CERTIFICATE" => {
                 Part::Certificate(Certificate::from_der(tls::first_pem_block(block.as_bytes())?)?)
