@@ -4,10 +4,9 @@
 //!
 //! Each network thread feeds its [`Sample`]s to a [`Meter`]. A [`Summary`] merges the meters into the lists of a
 //! [`report::Report`]. [`Sizes`] sums up a scan of the keys, and [`Stored`] one of all their revisions. They group keys by
-//! [`prefix`]. [`details`] extends the report, and [`trend`] keeps a member's recent figures for plots.
+//! [`prefix`]. [`trend`] keeps a member's recent figures for plots.
 
 mod cost;
-pub mod details;
 mod heavy_hitters;
 mod meter;
 pub mod prefix;

@@ -4,8 +4,6 @@
 //! overrides, backslashes and bytes that are not UTF-8 are escaped as `\xNN`. Fields may be added in later releases.
 //!
 //! The row of a prefix includes the longer prefixes under it, so rows may overlap.
-//!
-//! Callers construct these structs, so further fields of the JSON are in [`crate::details`].
 
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +24,7 @@ pub struct Report {
     /// The period that the rates cover.
     pub window_seconds: f64,
     /// Every member of the cluster, this one included.
-    pub members: Vec<Member>,
+    pub members: Vec<MemberReport>,
     /// Prefixes by the size of their live keys and values plus that of their history.
     pub largest_prefixes: Vec<PrefixSize>,
     /// The revision that `largest_prefixes` describes; 0 until the first scan has ended.
@@ -44,7 +42,7 @@ pub struct Report {
 /// A member of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Member {
+pub struct MemberReport {
     /// In hex.
     pub id: String,
     /// Its `--name`.
@@ -59,8 +57,105 @@ pub struct Member {
     pub alarms: Vec<String>,
     /// Committed entries that it has not applied, against the highest commit index in this report.
     pub lag_entries: Option<u64>,
-    /// `None` if it is unreachable or runs Go etcd; [`crate::details::Reachability`] tells which.
+    /// `None` if it is unreachable or runs Go etcd; [`Reachability`] tells which.
     pub vitals: Option<Vitals>,
+    /// In JSON, these fields are on the same level as the others.
+    #[serde(flatten)]
+    pub details: MemberDetails,
+}
+
+/// The state of a member and of its link to the reporting member. A field is `None` if it is unknown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MemberDetails {
+    /// As the reporting member finds it.
+    pub reachability: Option<Reachability>,
+    /// The round-trip time of the reporting member's last probe.
+    pub rtt_ms: Option<f64>,
+    /// The state of its supervisor, unless it simply serves.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub state: Option<MemberState>,
+    /// Whether it knows a leader.
+    pub has_leader: Option<bool>,
+    /// The leaders that it has seen since it started, the first included.
+    pub leader_changes: Option<u64>,
+    /// The resident memory of its process, including mapped pages of the database.
+    pub rss_bytes: Option<u64>,
+    /// Whether it runs with `--backup-url`.
+    pub has_backup: Option<bool>,
+    /// As the metric `oxetcd_backup_lag_seconds`.
+    pub backup_lag_seconds: Option<f64>,
+    /// Of a standby that has not been promoted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby: Option<crate::standby::StandbyState>,
+    /// As the metric `oxetcd_standby_lag_seconds`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby_lag_seconds: Option<f64>,
+}
+
+/// Whether a member is up, and why it has no vitals.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Reachability {
+    /// It sent its vitals.
+    Ok,
+    /// It is up and runs Go etcd.
+    GoEtcd,
+    /// It is up and runs a release of oxetcd that has no vitals.
+    NoVitals,
+    /// It is starting or being repaired.
+    NotReady,
+    /// Its Raft stream is open, but it did not respond in time.
+    Slow,
+    /// It has no Raft stream and sent no vitals.
+    Unreachable,
+    /// A state of a later release.
+    #[serde(other)]
+    Unknown,
+}
+
+/// A state of the metric `oxetcd_member_state` in which a member sends vitals.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MemberState {
+    /// It has lost its Raft log, and does not vote yet.
+    Recovering,
+    /// It catches up, and compares its history.
+    Starting,
+    /// It serves, but has not compared its keys with a peer's.
+    Unverified,
+    /// No quorum agrees with its history.
+    Suspended,
+    /// It is shutting down.
+    Stopping,
+    /// A switchover has sealed its cluster. In the metrics this is `oxetcd_sealed`.
+    Sealed,
+    /// A state of a later release.
+    #[serde(other)]
+    Unknown,
+}
+
+/// What the peer at the other end of an open Raft stream runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Implementation {
+    /// Go etcd.
+    Go,
+    /// oxetcd.
+    Oxetcd,
+}
+
+impl Reachability {
+    /// That of a peer that sent no vitals, from the HTTP `status` of its response, if any, and its open Raft `stream`, if any.
+    pub fn without_vitals(status: Option<u16>, stream: Option<Implementation>) -> Self {
+        match (status, stream) {
+            (Some(503), _) => Self::NotReady,
+            // Any other process at its URL would respond 404 too.
+            (_, None) => Self::Unreachable,
+            (None, Some(_)) => Self::Slow,
+            (Some(_), Some(Implementation::Go)) => Self::GoEtcd,
+            (Some(_), Some(Implementation::Oxetcd)) => Self::NoVitals,
+        }
+    }
 }
 
 /// The figures of a member that name no key and no client. Peers exchange them.
@@ -109,6 +204,8 @@ pub struct PrefixSize {
     pub keys: u64,
     /// Their stored size, values included.
     pub bytes: u64,
+    /// The size of the overwritten and deleted revisions that are not compacted; `None` if the member does not report it.
+    pub history_bytes: Option<u64>,
 }
 
 /// The requests for keys under a prefix.
@@ -183,4 +280,24 @@ pub struct LaggingWatcher {
     pub watchers: u64,
     /// Revisions that the furthest is behind.
     pub lag_revisions: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_is_up_only_with_a_raft_stream() {
+        let (go, oxetcd) = (Some(Implementation::Go), Some(Implementation::Oxetcd));
+        for (status, stream, expected) in [
+            (Some(404), go, Reachability::GoEtcd),
+            (Some(404), oxetcd, Reachability::NoVitals),
+            (Some(404), None, Reachability::Unreachable),
+            (None, None, Reachability::Unreachable),
+            (None, go, Reachability::Slow),
+            (Some(503), None, Reachability::NotReady),
+        ] {
+            assert_eq!(Reachability::without_vitals(status, stream), expected, "{status:?} {stream:?}");
+        }
+    }
 }

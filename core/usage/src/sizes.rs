@@ -46,7 +46,7 @@ impl Sizes {
     }
 
     /// The largest prefixes, each with the bytes of its history. Each row includes the longer prefixes under it.
-    pub fn finish(mut self) -> Vec<(PrefixSize, u64)> {
+    pub fn finish(mut self) -> Vec<PrefixSize> {
         self.close(0);
         // All keys of these may be deleted.
         for prefix in self.stored.keys() {
@@ -59,7 +59,12 @@ impl Sizes {
         let row = |position: usize| {
             let (prefix, total_bytes) = weights[position];
             let Size { keys, bytes, .. } = self.passed[prefix];
-            (PrefixSize { prefix: text::shorten(prefix), keys, bytes }, total_bytes - bytes)
+            PrefixSize {
+                prefix: text::shorten(prefix),
+                keys,
+                bytes,
+                history_bytes: Some(total_bytes - bytes),
+            }
         };
         prefix::select(&weights, ROWS_MAX).into_iter().map(row).collect()
     }
@@ -110,7 +115,7 @@ mod tests {
                 assert!(sizes.passed.len() < PREFIXES_MAX);
             }
             assert!(sizes.floor_bytes > 0);
-            let rows: Vec<_> = sizes.finish().into_iter().map(|(row, _)| row).collect();
+            let rows = sizes.finish();
             assert!(rows.is_sorted_by(|a, b| a.bytes >= b.bytes) && rows.len() <= ROWS_MAX);
             for row in &rows {
                 let under = keys.iter().filter(|(key, _)| key.starts_with(&row.prefix));
@@ -130,7 +135,7 @@ mod tests {
         keys.sort_unstable();
         let mut sizes = Sizes::default();
         keys.iter().for_each(|key| sizes.add(key, 100));
-        assert_eq!(sizes.finish().iter().take(4).map(|(row, _)| row.keys).sum::<u64>(), 20_000);
+        assert_eq!(sizes.finish().iter().take(4).map(|row| row.keys).sum::<u64>(), 20_000);
     }
 
     #[test]
@@ -145,7 +150,8 @@ mod tests {
         live.iter().for_each(|(key, bytes)| sizes.add(key.as_bytes(), *bytes));
         assert!(sizes.floor_bytes > 1000, "by its live size, the hot prefix would be dropped");
         let rows = sizes.finish();
-        let rows: Vec<_> = rows.iter().map(|(row, old)| (&*row.prefix, row.keys, row.bytes, *old)).collect();
+        let rows: Vec<_> =
+            rows.iter().map(|row| (&*row.prefix, row.keys, row.bytes, row.history_bytes.unwrap())).collect();
         let expected = [
             ("/ns/", 8001, 32_001_000, 153_000_000),
             ("/ns/9hot/", 1, 1000, 153_000_000),

@@ -1,7 +1,7 @@
 //! The lists of a report, from the meters of all threads.
 
 use crate::meter::{ClientCounts, PrefixCounts, Slow, window_seconds};
-use crate::report::{ClientLoad, LaggingWatcher, Member, PrefixLoad, SlowRequest};
+use crate::report::{ClientLoad, LaggingWatcher, MemberReport, PrefixLoad, SlowRequest};
 use crate::text::{shorten, truncate};
 use crate::{Holding, Lag, Meter, ROWS_MAX, cost, prefix};
 use std::cmp::Reverse;
@@ -144,8 +144,8 @@ pub fn lagging_watchers(mut lags: Vec<Lag>) -> Vec<LaggingWatcher> {
     lags.into_iter().take(ROWS_MAX).map(row).collect()
 }
 
-/// Sets [`Member::lag_entries`] of the members that have vitals.
-pub fn set_lags(members: &mut [Member]) {
+/// Sets [`MemberReport::lag_entries`] of the members that have vitals.
+pub fn set_lags(members: &mut [MemberReport]) {
     let commits = members.iter().filter_map(|member| Some(member.vitals.as_ref()?.commit_index));
     let commit = commits.max().unwrap_or(0);
     for member in members {

@@ -1,6 +1,6 @@
 //! A member's figures of the last ten minutes, with which the dashboard's plots begin.
 
-use crate::details::DetailedVitals;
+use crate::report::{MemberDetails, Vitals};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,7 +13,7 @@ pub struct Trends {
     pub members: BTreeMap<String, Vec<Point>>,
 }
 
-/// One member at one time. The fields are those of [`DetailedVitals`].
+/// One member at one time. The fields are those of [`Vitals`] and [`MemberDetails`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Point {
@@ -59,7 +59,7 @@ impl Trend {
     }
 
     /// Adds a point, and drops those that are too old or too many.
-    pub fn record(&mut self, now_ns: u64, DetailedVitals { vitals, details }: &DetailedVitals) {
+    pub fn record(&mut self, now_ns: u64, vitals: &Vitals, details: &MemberDetails) {
         while self.0.len() >= POINTS_MAX || self.0.front().is_some_and(|(at_ns, _)| is_old(*at_ns, now_ns)) {
             self.0.pop_front();
         }
@@ -105,11 +105,11 @@ mod tests {
 
     #[test]
     fn ten_minutes_are_kept_and_a_stall_leaves_a_gap() {
-        let (mut trend, mut vitals) = (Trend::default(), DetailedVitals::default());
+        let mut trend = Trend::default();
         for second in (0..=3600).step_by(2) {
-            vitals.vitals.db_bytes = second;
+            let vitals = Vitals { db_bytes: second, ..Vitals::default() };
             if trend.is_due(second * SECOND_NS) {
-                trend.record(second * SECOND_NS, &vitals);
+                trend.record(second * SECOND_NS, &vitals, &MemberDetails::default());
             }
         }
         let at = |second: u64| -> Vec<_> {
@@ -122,7 +122,9 @@ mod tests {
     #[test]
     fn memory_is_bounded_at_any_rate() {
         let mut trend = Trend::default();
-        (0..1000).for_each(|now_ns| trend.record(now_ns, &DetailedVitals::default()));
+        for now_ns in 0..1000 {
+            trend.record(now_ns, &Vitals::default(), &MemberDetails::default());
+        }
         assert_eq!(trend.points(1000).len(), POINTS_MAX);
     }
 }

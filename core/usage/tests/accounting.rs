@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 use stdx::prng::Prng;
-use usage::report::{Member, Vitals};
+use usage::report::{MemberReport, Vitals};
 use usage::{Holding, Kind, Lag, Meter, ROWS_MAX, Sample, Summary};
 
 const SECOND: u64 = 1_000_000_000;
@@ -179,11 +179,11 @@ fn extreme_figures_saturate() {
 
 #[test]
 fn lags_are_against_the_highest_commit_index_and_the_furthest_stream_is_first() {
-    let member = |commit_index, applied_index| Member {
+    let member = |commit_index, applied_index| MemberReport {
         vitals: Some(Vitals { commit_index, applied_index, ..Vitals::default() }),
-        ..Member::default()
+        ..MemberReport::default()
     };
-    let mut members = [member(90, 80), member(100, 100), Member::default()];
+    let mut members = [member(90, 80), member(100, 100), MemberReport::default()];
     usage::set_lags(&mut members);
     assert_eq!(members.map(|member| member.lag_entries), [Some(20), Some(0), None]);
 

@@ -212,13 +212,12 @@ async fn relayed(
         let relay = cluster.members.iter().find(|member| member.is_oxetcd() && member.status.is_some())?;
         let caller = callers.get(&relay.visit?.url)?;
         let json = caller.call(step, |client| async move { client.usage_report().await }).await.ok()?;
-        let detailed = crate::top::parse_report(&json).ok()?;
-        let of_member = |member: usage::report::Member| {
-            let state = detailed.details.members.get(&member.id).and_then(|details| details.state);
-            let state = serde_json::to_value(state).ok()?.as_str().map(str::to_owned);
+        let report = crate::top::parse_report(&json).ok()?;
+        let of_member = |member: usage::report::MemberReport| {
+            let state = serde_json::to_value(member.details.state).ok()?.as_str().map(str::to_owned);
             Some((u64::from_str_radix(&member.id, 16).ok()?, Relayed { vitals: member.vitals, state }))
         };
-        Some(detailed.report.members.into_iter().filter_map(of_member).collect())
+        Some(report.members.into_iter().filter_map(of_member).collect())
     };
     timeout_at(end, asking).await.ok().flatten().unwrap_or_default()
 }

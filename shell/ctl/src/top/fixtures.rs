@@ -2,14 +2,14 @@
 
 use super::merge::{Outcome, Overview, Sample, merge};
 use super::reading::{ReadError, Reading, parse};
-use usage::details::{DetailedReport, Details, MemberDetails, Reachability};
 use usage::report::{
-    ClientLoad, LaggingWatcher, Member, PrefixLoad, PrefixSize, Report, SlowRequest, Vitals,
+    ClientLoad, LaggingWatcher, MemberDetails, MemberReport, PrefixLoad, PrefixSize, Reachability, Report,
+    SlowRequest, Vitals,
 };
 
 /// The report of the idle member `m1`, `m2` or `m3`; the first leads.
 pub(super) fn report(number: u32) -> Report {
-    let member = |number: u32| Member {
+    let member = |number: u32| MemberReport {
         id: format!("a{number}"),
         name: format!("m{number}"),
         client_urls: vec![format!("http://m{number}:2379")],
@@ -27,7 +27,7 @@ pub(super) fn report(number: u32) -> Report {
             requests_per_second: 12_345.0,
             ..Vitals::default()
         }),
-        ..Member::default()
+        ..MemberReport::default()
     };
     Report {
         member_id: format!("a{number}"),
@@ -43,7 +43,12 @@ pub(super) fn loaded(name: &str) -> Report {
     for number in 0..30 {
         let (client_name, key) = (format!("{name}-client{number}"), format!("{name}/key{number}"));
         report.clients.push(client(&client_name, 100.0, 0.03));
-        report.largest_prefixes.push(PrefixSize { prefix: key.clone(), keys: 1000, bytes: 5_000_000 });
+        report.largest_prefixes.push(PrefixSize {
+            prefix: key.clone(),
+            keys: 1000,
+            bytes: 5_000_000,
+            history_bytes: None,
+        });
         report.busiest_prefixes.push(PrefixLoad {
             prefix: key.clone(),
             reads_per_second: 8.0,
@@ -67,23 +72,24 @@ pub(super) fn client(name: &str, requests_per_second: f64, share: f64) -> Client
 }
 
 /// `report` with the details of the members that have vitals, and 2 MB of history under each prefix.
-pub(super) fn detailed(report: Report) -> DetailedReport {
-    let of = |member: &Member| {
-        let mut details = MemberDetails::default();
-        if member.vitals.is_some() {
-            details.reachability = Some(Reachability::Ok);
-            details.rtt_ms = (member.id != report.member_id).then_some(0.7);
-            details.has_leader = Some(report.members.iter().any(|member| member.is_leader));
-            details.leader_changes = Some(3);
-            details.rss_bytes = Some(210_000_000);
-            details.has_backup = Some(true);
-            details.backup_lag_seconds = Some(1.5);
-        }
-        (member.id.clone(), details)
-    };
-    let history_bytes = vec![2_000_000; report.largest_prefixes.len()];
-    let details = Details::new(report.members.iter().map(of).collect(), history_bytes);
-    DetailedReport::new(report, details)
+pub(super) fn detailed(mut report: Report) -> Report {
+    let has_leader = report.members.iter().any(|member| member.is_leader);
+    for member in report.members.iter_mut().filter(|member| member.vitals.is_some()) {
+        member.details = MemberDetails {
+            reachability: Some(Reachability::Ok),
+            rtt_ms: (member.id != report.member_id).then_some(0.7),
+            has_leader: Some(has_leader),
+            leader_changes: Some(3),
+            rss_bytes: Some(210_000_000),
+            has_backup: Some(true),
+            backup_lag_seconds: Some(1.5),
+            ..MemberDetails::default()
+        };
+    }
+    for prefix in &mut report.largest_prefixes {
+        prefix.history_bytes = Some(2_000_000);
+    }
+    report
 }
 
 /// An endpoint that has sent `report` with details.
@@ -92,7 +98,7 @@ pub(super) fn read(report: Report) -> Sample {
 }
 
 /// An endpoint that has sent `report` as it is.
-pub(super) fn sent(report: &impl serde::Serialize) -> Sample {
+pub(super) fn sent(report: &Report) -> Sample {
     let reading = Reading::of(parse(&serde_json::to_vec(report).unwrap()).unwrap());
     let id = reading.report.member_id.clone();
     Sample {

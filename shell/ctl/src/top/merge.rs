@@ -4,8 +4,9 @@ use super::reading::{ReadError, Reading};
 use serde::Serialize;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use usage::details::MemberDetails;
-use usage::report::{ClientLoad, LaggingWatcher, Member, PrefixLoad, PrefixSize, Report, SlowRequest};
+use usage::report::{
+    ClientLoad, LaggingWatcher, MemberDetails, MemberReport, PrefixLoad, PrefixSize, Report, SlowRequest,
+};
 
 /// The state of one endpoint.
 #[derive(Clone, Debug)]
@@ -37,7 +38,7 @@ pub(super) struct Overview {
     pub has_leader: Option<bool>,
     /// By name.
     pub members: Vec<MemberRow>,
-    pub largest_prefixes: Vec<PrefixRow>,
+    pub largest_prefixes: Vec<PrefixSize>,
     pub prefixes_revision: i64,
     pub busiest_prefixes: Vec<PrefixLoad>,
     pub clients: Vec<ClientRow>,
@@ -59,17 +60,8 @@ pub(super) struct EndpointRow {
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct MemberRow {
     #[serde(flatten)]
-    pub member: Member,
-    #[serde(flatten)]
-    pub details: MemberDetails,
+    pub member: MemberReport,
     pub source: Source,
-}
-
-#[derive(Clone, Debug, Serialize)]
-pub(super) struct PrefixRow {
-    #[serde(flatten)]
-    pub size: PrefixSize,
-    pub history_bytes: Option<u64>,
 }
 
 /// Where the figures of a member come from.
@@ -107,7 +99,7 @@ pub(super) struct OnMember<T> {
 
 impl Sample {
     /// Whether this is an endpoint of `member`. One that has never responded is recognized by its address.
-    pub(super) fn is_of(&self, member: &Member) -> bool {
+    pub(super) fn is_of(&self, member: &MemberReport) -> bool {
         fn address(url: &str) -> &str {
             url.split_once("://").map_or(url, |(_, address)| address)
         }
@@ -129,7 +121,7 @@ impl Sample {
 }
 
 /// The name of `member`, or its ID if it has not started.
-pub(super) fn name_of(member: &Member) -> &str {
+pub(super) fn name_of(member: &MemberReport) -> &str {
     if member.name.is_empty() { &member.id } else { &member.name }
 }
 
@@ -137,8 +129,8 @@ pub(super) fn merge(samples: &[&Sample]) -> Overview {
     let readings = best_first(samples);
     let reports: Vec<&Report> =
         readings.iter().filter(|reading| !reading.is_status_only).map(|reading| &reading.report).collect();
-    let scanned =
-        readings.iter().max_by_key(|it| (!it.details.history_bytes.is_empty(), it.report.prefixes_revision));
+    let has_history = |report: &Report| report.largest_prefixes.iter().any(|row| row.history_bytes.is_some());
+    let scanned = readings.iter().max_by_key(|it| (has_history(&it.report), it.report.prefixes_revision));
     let mut slow_requests = on_members(&reports, |report| &report.slow_requests);
     slow_requests.sort_by(|a, b| b.item.took_ms.total_cmp(&a.item.took_ms));
     let mut lagging_watchers = on_members(&reports, |report| &report.lagging_watchers);
@@ -156,7 +148,7 @@ pub(super) fn merge(samples: &[&Sample]) -> Overview {
         endpoints: samples.iter().map(endpoint).collect(),
         has_leader: readings.first().map(|best| best.has_leader()),
         members: members(&readings, samples),
-        largest_prefixes: scanned.copied().map(largest_prefixes).unwrap_or_default(),
+        largest_prefixes: scanned.map(|reading| reading.report.largest_prefixes.clone()).unwrap_or_default(),
         prefixes_revision: scanned.map_or(0, |reading| reading.report.prefixes_revision),
         busiest_prefixes: busiest_prefixes(&reports),
         clients: clients(&reports),
@@ -184,7 +176,7 @@ fn best_first<'a>(samples: &[&'a Sample]) -> Vec<&'a Reading> {
         .collect()
 }
 
-fn own(report: &Report) -> Option<&Member> {
+fn own(report: &Report) -> Option<&MemberReport> {
     report.members.iter().find(|member| member.id == report.member_id)
 }
 
@@ -197,12 +189,12 @@ fn members(readings: &[&Reading], samples: &[&Sample]) -> Vec<MemberRow> {
     let mut listed = best.report.members.clone();
     for own in readings.iter().filter_map(|reading| own(&reading.report)) {
         if listed.iter().all(|member| member.id != own.id) {
-            listed.push(Member { is_leader: false, ..own.clone() });
+            listed.push(MemberReport { is_leader: false, ..own.clone() });
         }
     }
     let commit_index =
         best.report.members.iter().filter_map(|member| Some(member.vitals.as_ref()?.commit_index)).max();
-    let row = |mut member: Member| {
+    let row = |mut member: MemberReport| {
         let measured = |reading: &&Reading| {
             reading
                 .report
@@ -228,7 +220,8 @@ fn members(readings: &[&Reading], samples: &[&Sample]) -> Vec<MemberRow> {
             None if samples.iter().any(has_failed) => Source::Unreachable,
             None => Source::Unknown,
         };
-        MemberRow { details: details(&member.id, readings), member, source }
+        member.details = details(&member.id, readings);
+        MemberRow { member, source }
     };
     let mut rows: Vec<_> = listed.into_iter().map(row).collect();
     rows.sort_by(|a, b| (&a.member.name, &a.member.id).cmp(&(&b.member.name, &b.member.id)));
@@ -238,23 +231,15 @@ fn members(readings: &[&Reading], samples: &[&Sample]) -> Vec<MemberRow> {
 /// A member's figures from its own reading if it has one, and its reachability and RTT from the best reading of a peer.
 fn details(id: &str, readings: &[&Reading]) -> MemberDetails {
     let own = readings.iter().find(|reading| reading.report.member_id == id);
-    let stated = own.and_then(|reading| reading.details.members.get(id));
+    let stated = own.and_then(|reading| reading.details_of(id));
     let peers = readings.iter().filter(|reading| reading.report.member_id != id);
-    let seen = || peers.clone().filter_map(|reading| reading.details.members.get(id));
+    let seen = || peers.clone().filter_map(|reading| reading.details_of(id));
     let measured = stated.or_else(|| seen().find(|details| details.has_leader.is_some()));
     let mut details = measured.copied().unwrap_or_default();
     details.has_leader = own.map(|reading| reading.has_leader()).or(details.has_leader);
     details.reachability = seen().find_map(|details| details.reachability).or(details.reachability);
     details.rtt_ms = seen().find_map(|details| details.rtt_ms);
     details
-}
-
-fn largest_prefixes(reading: &Reading) -> Vec<PrefixRow> {
-    let row = |(at, size): (usize, &PrefixSize)| PrefixRow {
-        size: size.clone(),
-        history_bytes: reading.details.history_bytes.get(at).copied(),
-    };
-    reading.report.largest_prefixes.iter().enumerate().map(row).collect()
 }
 
 fn on_members<T: Clone>(reports: &[&Report], list: impl Fn(&Report) -> &Vec<T>) -> Vec<OnMember<T>> {
@@ -429,7 +414,7 @@ mod tests {
         let busiest: Vec<_> =
             merged.busiest_prefixes.iter().map(|load| (&*load.prefix, load.reads_per_second)).collect();
         assert_eq!(busiest, [("/both/", 21.0), ("/3/", 13.0), ("/2/", 12.0), ("/1/", 11.0)]);
-        assert_eq!((merged.prefixes_revision, merged.largest_prefixes[0].size.keys), (3, 3));
+        assert_eq!((merged.prefixes_revision, merged.largest_prefixes[0].keys), (3, 3));
         assert!(merged.slow_requests.iter().map(|row| &row.member).eq(["m3", "m2", "m1"]));
         assert!(merged.lagging_watchers.iter().map(|row| &row.member).eq(["m3", "m2", "m1"]));
     }
@@ -484,7 +469,7 @@ mod tests {
         let vitals = go.members[1].vitals.as_mut().unwrap();
         (vitals.commit_index, vitals.applied_index) = (95, 93);
         let go = Sample {
-            outcome: Outcome::Read(Reading { report: go, details: Default::default(), is_status_only: true }),
+            outcome: Outcome::Read(Reading { report: go, is_status_only: true }),
             ..read(report(2))
         };
         let merged = overview(&[go, failed("m3:2379", "connection refused"), read(leader)]);
@@ -498,7 +483,7 @@ mod tests {
         let json = serde_json::to_vec(&overview(&[read(one.clone())])).unwrap();
         assert_eq!(
             serde_json::from_slice::<Report>(&json).unwrap(),
-            Report { member_id: String::new(), ..one }
+            Report { member_id: String::new(), ..super::super::fixtures::detailed(one) }
         );
     }
 

@@ -3,7 +3,7 @@
 use super::merge::{MemberRow, Overview, Source, name_of};
 use super::text::{milliseconds, number, percent};
 use stdx::text::size_text;
-use usage::details::{MemberState, Reachability};
+use usage::report::{MemberState, Reachability};
 use usage::standby::StandbyState;
 
 /// One table.
@@ -109,7 +109,8 @@ const MEMBERS: &[Column] = &[
 ];
 
 fn member(row: &MemberRow, overview: &Overview) -> Vec<Cell> {
-    let (member, details) = (&row.member, &row.details);
+    let member = &row.member;
+    let details = &member.details;
     let role = match (member.is_leader, member.is_learner) {
         _ if details.standby.is_some() => plain("standby"),
         (true, _) => toned("leader".to_owned(), Tone::Good),
@@ -154,11 +155,11 @@ fn member(row: &MemberRow, overview: &Overview) -> Vec<Cell> {
 
 fn state(row: &MemberRow, overview: &Overview) -> Cell {
     let mut endpoints = overview.endpoints.iter().filter(|it| it.member_id.as_ref() == Some(&row.member.id));
-    let has_leader = row.details.has_leader.or(overview.has_leader);
-    let (word, tone) = match (row.source, row.details.reachability) {
+    let has_leader = row.member.details.has_leader.or(overview.has_leader);
+    let (word, tone) = match (row.source, row.member.details.reachability) {
         // Its figures are from an earlier round.
         (Source::Report | Source::Status, _) if endpoints.all(|it| it.is_late) => ("waiting", Tone::Warning),
-        (Source::Report | Source::Peer, _) if let Some(state) = row.details.state => match state {
+        (Source::Report | Source::Peer, _) if let Some(state) = row.member.details.state => match state {
             _ if has_leader == Some(false)
                 && !matches!(state, MemberState::Suspended | MemberState::Recovering) =>
             {
@@ -174,7 +175,7 @@ fn state(row: &MemberRow, overview: &Overview) -> Cell {
         (Source::Report | Source::Peer | Source::Status, _) if has_leader == Some(false) => {
             ("no leader", Tone::Bad)
         }
-        (Source::Report | Source::Peer, _) => match row.details.standby {
+        (Source::Report | Source::Peer, _) => match row.member.details.standby {
             None | Some(StandbyState::Following) => ("ok", Tone::Good),
             Some(StandbyState::Bootstrapping) => ("bootstrapping", Tone::Warning),
             Some(StandbyState::Forked) => ("forked", Tone::Bad),
@@ -236,7 +237,7 @@ const LARGEST: &[Column] = &[text("PREFIX", 0), figure("KEYS", 1), figure("LIVE"
 fn largest(overview: &Overview) -> Vec<Vec<Cell>> {
     rows(&overview.largest_prefixes, |row| {
         let history = row.history_bytes.map_or_else(|| plain(UNKNOWN), size);
-        vec![plain(&row.size.prefix), count(row.size.keys), size(row.size.bytes), history]
+        vec![plain(&row.prefix), count(row.keys), size(row.bytes), history]
     })
 }
 
@@ -388,8 +389,8 @@ mod tests {
             (member.vitals, member.alarms) = (None, vec!["NOSPACE".to_owned()]);
         }
         let mut report = detailed(report);
-        for (id, reachability) in [("a2", Reachability::GoEtcd), ("a3", Reachability::Unreachable)] {
-            report.details.members.get_mut(id).unwrap().reachability = Some(reachability);
+        for (at, reachability) in [(1, Reachability::GoEtcd), (2, Reachability::Unreachable)] {
+            report.members[at].details.reachability = Some(reachability);
         }
         assert_eq!(column(&[sent(&report)], "STATE"), ["ok", "Go etcd,NOSPACE", "unreachable,NOSPACE"]);
     }

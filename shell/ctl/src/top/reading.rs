@@ -4,14 +4,12 @@ use super::text::printable;
 use client::{Client, Code};
 use proto::etcdserverpb as pb;
 use serde_json::Value;
-use usage::details::{DetailedReport, Details};
-use usage::report::{Member, Report, Vitals};
+use usage::report::{MemberDetails, MemberReport, Report, Vitals};
 
 /// One response of an endpoint.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Reading {
     pub report: Report,
-    pub details: Details,
     /// The member lacks the report RPC, as Go etcd does: `report` has only what the Status RPC tells.
     pub is_status_only: bool,
 }
@@ -26,13 +24,18 @@ pub(super) struct ReadError {
 }
 
 impl Reading {
-    pub(super) fn of(detailed: DetailedReport) -> Self {
-        Self { report: detailed.report, details: detailed.details, is_status_only: false }
+    pub(super) fn of(report: Report) -> Self {
+        Self { report, is_status_only: false }
+    }
+
+    /// What the report says of the member with this `id`.
+    pub(super) fn details_of(&self, id: &str) -> Option<&MemberDetails> {
+        self.report.members.iter().find(|member| member.id == id).map(|member| &member.details)
     }
 
     /// Whether the member that responded knows a leader.
     pub(super) fn has_leader(&self) -> bool {
-        let stated = self.details.members.get(&self.report.member_id).and_then(|own| own.has_leader);
+        let stated = self.details_of(&self.report.member_id).and_then(|own| own.has_leader);
         stated.unwrap_or_else(|| self.report.members.iter().any(|member| member.is_leader))
     }
 }
@@ -71,23 +74,19 @@ pub(super) async fn read(client: &Client) -> Result<Reading, ReadError> {
             // A learner rejects this RPC, and is then shown by its ID.
             let list = client.member_list(pb::MemberListRequest { linearizable: false }).await;
             let report = from_status(&status, list.map(|list| list.members).unwrap_or_default());
-            let mut reading = Reading::of(sanitized(serde_json::to_value(report)?)?);
-            // The leader may be missing from the list.
-            let own = reading.details.members.entry(reading.report.member_id.clone()).or_default();
-            own.has_leader = Some(status.leader != 0);
-            Ok(Reading { is_status_only: true, ..reading })
+            Ok(Reading { report: sanitized(serde_json::to_value(report)?)?, is_status_only: true })
         }
         Err(error) => Err(error.into()),
     }
 }
 
 /// The report in `json`.
-pub(crate) fn parse(json: &[u8]) -> serde_json::Result<DetailedReport> {
+pub(crate) fn parse(json: &[u8]) -> serde_json::Result<Report> {
     sanitized(serde_json::from_slice(json)?)
 }
 
 /// Works on the JSON tree, so that no field can be forgotten. The parser bounds its depth.
-fn sanitized(mut report: Value) -> serde_json::Result<DetailedReport> {
+fn sanitized(mut report: Value) -> serde_json::Result<Report> {
     fn sanitize(value: &mut Value) {
         match value {
             Value::String(text) => *text = printable(text),
@@ -110,7 +109,7 @@ fn from_status(status: &pb::StatusResponse, mut listed: Vec<pb::Member>) -> Repo
     }
     let vitals = vitals_of(status);
     let alarms: Vec<_> = status.errors.iter().filter_map(|error| parse_alarm(error)).collect();
-    let member = |member: pb::Member| Member {
+    let member = |member: pb::Member| MemberReport {
         id: format!("{:x}", member.id),
         name: member.name,
         client_urls: member.client_ur_ls,
@@ -119,6 +118,11 @@ fn from_status(status: &pb::StatusResponse, mut listed: Vec<pb::Member>) -> Repo
         alarms: alarms.iter().filter(|(_, id)| *id == member.id).map(|(alarm, _)| alarm.clone()).collect(),
         lag_entries: None,
         vitals: (member.id == header.member_id).then(|| vitals.clone()),
+        details: MemberDetails {
+            // The leader may be missing from the list.
+            has_leader: (member.id == header.member_id).then_some(status.leader != 0),
+            ..MemberDetails::default()
+        },
     };
     let members = listed.into_iter().map(member).collect();
     Report { member_id: format!("{:x}", header.member_id), members, ..Report::default() }
@@ -155,7 +159,7 @@ mod tests {
     #[test]
     fn every_string_of_a_report_is_escaped_and_unknown_fields_are_skipped() {
         let json = br#"{"members":[{"name":"a\u001b","client_urls":["\u009b"],"alarms":["\n"]}],"later":1}"#;
-        let member = parse(json).unwrap().report.members.remove(0);
+        let member = parse(json).unwrap().members.remove(0);
         assert_eq!(
             [&member.name, &member.client_urls[0], &member.alarms[0]],
             [r"a\x1b", r"\xc2\x9b", r"\x0a"]
@@ -163,13 +167,24 @@ mod tests {
     }
 
     #[test]
-    fn details_survive_the_json_and_an_older_reader_skips_them() {
+    fn details_survive_the_json_and_a_later_state_is_unknown() {
         let sent = super::super::fixtures::detailed(super::super::fixtures::loaded("app"));
         let json = serde_json::to_vec(&sent).unwrap();
         assert_eq!(parse(&json).unwrap(), sent);
-        assert_eq!(serde_json::from_slice::<Report>(&json).unwrap(), sent.report);
         let later = parse(br#"{"members":[{"id":"a","reachability":"later"}]}"#).unwrap();
-        assert_eq!(later.details.members["a"].reachability, Some(usage::details::Reachability::Unknown));
+        assert_eq!(later.members[0].details.reachability, Some(usage::report::Reachability::Unknown));
+    }
+
+    #[test]
+    fn details_and_history_are_flat_fields_of_their_rows() {
+        let json = concat!(
+            r#"{"member_id":"a","time_ms":1,"window_seconds":10.0,"members":[{"id":"a","name":"m","client_urls":[],"#,
+            r#""is_leader":true,"is_learner":false,"alarms":[],"lag_entries":0,"vitals":null,"reachability":"ok","#,
+            r#""rtt_ms":null,"state":"sealed","has_leader":true,"leader_changes":1,"rss_bytes":2,"has_backup":false,"#,
+            r#""backup_lag_seconds":null}],"largest_prefixes":[{"prefix":"/","keys":3,"bytes":4,"history_bytes":5}],"#,
+            r#""prefixes_revision":6,"busiest_prefixes":[],"clients":[],"slow_requests":[],"lagging_watchers":[]}"#
+        );
+        assert_eq!(serde_json::to_string(&parse(json.as_bytes()).unwrap()).unwrap(), json);
     }
 
     #[test]

@@ -17,7 +17,7 @@ use usage::text::{NAME_BYTES_MAX, truncate};
 #[derive(Default)]
 pub(super) struct Largest {
     /// The largest prefixes, each with the bytes of its history.
-    rows: Vec<(PrefixSize, u64)>,
+    rows: Vec<PrefixSize>,
     /// The revision at which the last completed scan began; 0 if there is none.
     revision: i64,
     compact_revision: i64,
@@ -30,7 +30,7 @@ pub(super) struct Largest {
 
 /// The largest prefixes with the bytes of their history, and their revision. Starts a scan if one is due, and waits for it
 /// if the store is small.
-pub(super) async fn prefixes(member: &Arc<Member>) -> (Vec<(PrefixSize, u64)>, i64) {
+pub(super) async fn prefixes(member: &Arc<Member>) -> (Vec<PrefixSize>, i64) {
     if let Some(scan) = begin(member) {
         // A task of its own, so that the scan also ends if this request is cancelled.
         let (awaited, waiting) = oneshot::channel();

@@ -11,8 +11,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::Instant;
 use types::MemberId;
-use usage::details::{DetailedVitals, Implementation, MemberDetails, Reachability};
-use usage::report::{Member, Vitals};
+use usage::report::{Implementation, MemberDetails, MemberReport, Reachability, Vitals};
 use usage::text::escape;
 
 /// The vitals of all members at one time. This member's are cached too: against newer ones, its peers would seem to lag.
@@ -20,20 +19,19 @@ use usage::text::escape;
 pub(super) struct Cache {
     fetched: Option<Instant>,
     vitals: BTreeMap<MemberId, Vitals>,
-    details: BTreeMap<String, MemberDetails>,
+    details: BTreeMap<MemberId, MemberDetails>,
 }
 
 impl Cache {
-    /// Every member of the cluster, and their details by ID.
-    pub async fn members(
-        &mut self,
-        local: &Rc<Local>,
-    ) -> Result<(Vec<Member>, BTreeMap<String, MemberDetails>), Status> {
+    /// Every member of the cluster.
+    pub async fn members(&mut self, local: &Rc<Local>) -> Result<Vec<MemberReport>, Status> {
         if self.fetched.is_none_or(|fetched| fetched.elapsed() >= CACHED_FOR) {
             self.refresh(local).await?;
         }
         let view = local.view()?;
-        let row = |member: &membership::Member| Member {
+        // Not from the cache, so that it agrees with `is_leader`.
+        self.details.entry(local.member().id).or_default().has_leader = Some(view.leader.is_some());
+        let row = |member: &membership::Member| MemberReport {
             id: member.id.to_string(),
             name: escape(member.name.as_bytes()),
             client_urls: member.client_urls.iter().map(|url| escape(url.as_bytes())).collect(),
@@ -42,13 +40,11 @@ impl Cache {
             alarms: alarms(&view, member.id),
             lag_entries: None,
             vitals: self.vitals.get(&member.id).cloned(),
+            details: self.details.get(&member.id).copied().unwrap_or_default(),
         };
         let mut members: Vec<_> = view.state.cluster.members().map(row).collect();
         usage::set_lags(&mut members);
-        // Not from the cache, so that it agrees with `is_leader`.
-        self.details.entry(local.member().id.to_string()).or_default().has_leader =
-            Some(view.leader.is_some());
-        Ok((members, self.details.clone()))
+        Ok(members)
     }
 
     async fn refresh(&mut self, local: &Rc<Local>) -> Result<(), Status> {
@@ -58,11 +54,11 @@ impl Cache {
         let responses = responses.await;
         self.fetched = (!responses.is_empty()).then_some(began);
         self.vitals = BTreeMap::from([(member.id, own.vitals)]);
-        self.details = BTreeMap::from([(member.id.to_string(), own.details)]);
+        self.details = BTreeMap::from([(member.id, own.details)]);
         for (id, response) in responses {
             let (vitals, details) = of_peer(id, response, &member.stats.peers);
             self.vitals.extend(vitals.map(|vitals| (id, vitals)));
-            self.details.insert(id.to_string(), details);
+            self.details.insert(id, details);
         }
         Ok(())
     }
@@ -72,7 +68,7 @@ fn of_peer(id: MemberId, response: peers::Response, stats: &PeerStats) -> (Optio
     let is_connected = stats.iter().any(|(peer, counters)| *peer == id && counters.is_active.get() > 0);
     let implementation = if stats.runs_go_etcd(id) { Implementation::Go } else { Implementation::Oxetcd };
     let sent =
-        response.and_then(|json| serde_json::from_slice::<DetailedVitals>(&json).map_err(|_| Some(200)));
+        response.and_then(|json| serde_json::from_slice::<vitals::VitalsBody>(&json).map_err(|_| Some(200)));
     let (vitals, mut details, reachability) = match sent {
         Ok(sent) => (Some(sent.vitals), sent.details, Reachability::Ok),
         Err(status) => {

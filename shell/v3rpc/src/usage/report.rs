@@ -13,7 +13,6 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until, timeout_at};
-use usage::details::{DetailedReport, Details};
 use usage::report::{METHOD, Report, SERVICE};
 use usage::{Lag, Summary};
 
@@ -21,7 +20,7 @@ use usage::{Lag, Summary};
 ///
 /// # Errors
 /// Auth is enabled and the caller lacks the root role, or the member has not started or is being repaired.
-pub async fn usage_report(local: &Rc<Local>, credentials: Credentials) -> Result<DetailedReport, Status> {
+pub async fn usage_report(local: &Rc<Local>, credentials: Credentials) -> Result<Report, Status> {
     Ok(Arc::unwrap_or_clone(report_for(Caller::new(local, credentials)).await?))
 }
 
@@ -47,19 +46,19 @@ pub(super) struct Reports {
 }
 
 struct Last {
-    report: Arc<DetailedReport>,
+    report: Arc<Report>,
     /// When the report was begun. Requests that arrived earlier may share it.
     began: Instant,
 }
 
-async fn report_for(caller: Caller) -> Result<Arc<DetailedReport>, Status> {
+async fn report_for(caller: Caller) -> Result<Arc<Report>, Status> {
     service::usage::permit_report(&caller).await.map_err(status)?;
     // In a task: a handler is not polled while its client does not read, and must not hold the lock then.
     unwind::spawn_local(next_report(caller.host, Instant::now())).await.map_err(internal)?
 }
 
 /// A report that was begun after `asked`. Concurrent requests share one, so a flood of them costs little.
-async fn next_report(local: Rc<Local>, asked: Instant) -> Result<Arc<DetailedReport>, Status> {
+async fn next_report(local: Rc<Local>, asked: Instant) -> Result<Arc<Report>, Status> {
     let mut reports = local.member().attachment::<crate::usage::Usage>().reports.lock().await;
     if let Some(last) = &reports.last {
         if last.began > asked {
@@ -73,9 +72,9 @@ async fn next_report(local: Rc<Local>, asked: Instant) -> Result<Arc<DetailedRep
     Ok(report)
 }
 
-async fn make(local: &Rc<Local>, cluster: &mut members::Cache) -> Result<DetailedReport, Status> {
+async fn make(local: &Rc<Local>, cluster: &mut members::Cache) -> Result<Report, Status> {
     let member = local.member();
-    let (members, (largest, prefixes_revision), lags) =
+    let (members, (largest_prefixes, prefixes_revision), lags) =
         tokio::join!(cluster.members(local), largest::prefixes(member), lags(member));
     let ((started_ns, now_ns), time_ms) = (lifetime_ns(member), os::clock::wall_ms());
     let mut summary = Summary::new(started_ns, now_ns);
@@ -84,21 +83,18 @@ async fn make(local: &Rc<Local>, cluster: &mut members::Cache) -> Result<Detaile
         summary.add(&copy);
         yield_now().await;
     }
-    let (members, member_details) = members?;
-    let (largest_prefixes, history_bytes) = largest.into_iter().unzip();
-    let report = Report {
+    Ok(Report {
         member_id: member.id.to_string(),
         time_ms,
         window_seconds: summary.window_seconds(),
-        members,
+        members: members?,
         largest_prefixes,
         prefixes_revision,
         busiest_prefixes: summary.busiest_prefixes(),
         clients: summary.clients(&levels(member).holdings),
         slow_requests: summary.slow_requests(time_ms),
         lagging_watchers: usage::lagging_watchers(lags),
-    };
-    Ok(DetailedReport::new(report, Details::new(member_details, history_bytes)))
+    })
 }
 
 /// The lagging watch streams of the threads that respond in time.

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use usage::report::Report;
 
 async fn report(harness: &Harness) -> Report {
-    usage_report(&harness.caller.host, Credentials::None).await.unwrap().report
+    usage_report(&harness.caller.host, Credentials::None).await.unwrap()
 }
 
 fn sizes(report: &Report) -> Vec<(&str, u64)> {
@@ -31,9 +31,7 @@ async fn only_root_gets_a_report_while_auth_is_enabled() {
     let local = guarded().await.caller.host;
     let outcome = async |credentials| {
         let report = usage_report(&local, credentials).await;
-        report
-            .map(|found| found.report.members[0].vitals.as_ref().unwrap().leases)
-            .map_err(|status| status.message)
+        report.map(|found| found.members[0].vitals.as_ref().unwrap().leases).map_err(|status| status.message)
     };
     let checks = async {
         assert_eq!(outcome(Credentials::Certificate("root".into())).await, Ok(1));
@@ -143,7 +141,7 @@ async fn history_counts_once_and_until_it_is_compacted() {
     /// Each prefix with its live kilobytes and those of its history.
     async fn rows(harness: &Harness) -> Vec<String> {
         let found = usage_report(&harness.caller.host, Credentials::None).await.unwrap();
-        let rows = found.report.largest_prefixes.iter().zip(found.details.history_bytes);
+        let rows = found.largest_prefixes.iter().map(|row| (row, row.history_bytes.unwrap()));
         rows.map(|(row, history)| format!("{} {} {}", row.prefix, row.bytes / 1000, history / 1000)).collect()
     }
     let mut harness = Harness::new(0);

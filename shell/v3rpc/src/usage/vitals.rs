@@ -10,13 +10,21 @@ use shared::Member;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::time::sleep;
-use usage::details::{DetailedVitals, MemberDetails, MemberState, Reachability};
-use usage::report::Vitals;
+use usage::report::{MemberDetails, MemberState, Reachability, Vitals};
 
 /// The route on the peer port that serves [`vitals_json`]. Go etcd responds 404.
 pub const VITALS_PATH: &str = "/members/vitals";
 
-/// This member's [`DetailedVitals`] in JSON; `None` before it has started, and during a repair.
+/// The body of a response to [`VITALS_PATH`]: one flat object, whereas a report nests the vitals.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(super) struct VitalsBody {
+    #[serde(flatten)]
+    pub vitals: Vitals,
+    #[serde(flatten)]
+    pub details: MemberDetails,
+}
+
+/// This member's [`Vitals`] and [`MemberDetails`] in JSON; `None` before it has started, and during a repair.
 pub fn vitals_json(member: &Member) -> Option<Vec<u8>> {
     serde_json::to_vec(&own(member, &*member.view()?)).ok()
 }
@@ -30,8 +38,8 @@ pub async fn sample_vitals(member: Arc<Member>) {
         let now_ns = member.now();
         let is_due = state.trend.lock().is_due(now_ns);
         if is_due && let Some(view) = member.view() {
-            let vitals = own(&member, &view);
-            state.trend.lock().record(now_ns, &vitals);
+            let VitalsBody { vitals, details } = own(&member, &view);
+            state.trend.lock().record(now_ns, &vitals, &details);
         }
         sleep(usage::WINDOW / FSYNC_SAMPLES).await;
     }
@@ -58,7 +66,7 @@ impl Fsyncs {
 }
 
 /// This member's vitals. This runs on the Raft thread, so its cost must not grow with clients or connections.
-pub(super) fn own(member: &Member, view: &View) -> DetailedVitals {
+pub(super) fn own(member: &Member, view: &View) -> VitalsBody {
     let backup = member.active_backup().map(|feed| feed.status(os::clock::monotonic_ns()));
     let mut details = MemberDetails {
         reachability: Some(Reachability::Ok),
@@ -87,7 +95,7 @@ pub(super) fn own(member: &Member, view: &View) -> DetailedVitals {
         });
         details.standby_lag_seconds = status.lag_ns.map(|ns| ns as f64 / 1e9);
     }
-    DetailedVitals::new(vitals(member, view), details)
+    VitalsBody { vitals: vitals(member, view), details }
 }
 
 fn vitals(member: &Member, view: &View) -> Vitals {
