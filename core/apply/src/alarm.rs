@@ -1,12 +1,8 @@
 //! Alarms: a set of (member, kind), kept in the backend.
 
-use crate::answer::{Answer, Refusal, put_bytes};
-use crate::applier::Applier;
-use crate::receipt::Action;
-use backend::Bucket;
 use bytes::Bytes;
 use prost::Message;
-use proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, alarm_request::AlarmAction};
+use proto::etcdserverpb::{AlarmMember, AlarmType};
 use std::collections::BTreeSet;
 
 /// The kinds that change what is served.
@@ -63,40 +59,4 @@ impl Alarm {
 /// Whether an alarm of `kind` is active on any member.
 pub(crate) fn is_active(alarms: &BTreeSet<Alarm>, kind: AlarmKind) -> bool {
     alarms.iter().any(|alarm| alarm.kind == kind.number())
-}
-
-impl Applier {
-    pub(crate) fn alarm(&mut self, request: &AlarmRequest) -> Result<Answer, Refusal> {
-        let wanted = Alarm { member: request.member_id, kind: request.alarm };
-        let listed: Vec<Alarm> = match AlarmAction::try_from(request.action) {
-            Ok(AlarmAction::Get) => self
-                .alarms
-                .iter()
-                .filter(|alarm| request.alarm == AlarmType::None as i32 || alarm.kind == request.alarm)
-                // Tools disarm whatever is listed.
-                .filter(|alarm| !alarm.is_seal())
-                .copied()
-                .collect(),
-            Ok(AlarmAction::Activate) if request.alarm == AlarmType::None as i32 => Vec::new(),
-            Ok(AlarmAction::Activate) => {
-                if self.alarms.insert(wanted) {
-                    self.buffer.put(Bucket::Alarm, wanted.encode(), Bytes::new());
-                    self.note_action(|| Some(Action::AlarmRaised(wanted)));
-                    self.alarm_changed(wanted);
-                }
-                vec![wanted]
-            }
-            Ok(AlarmAction::Deactivate) if self.alarms.remove(&wanted) => {
-                self.buffer.delete(Bucket::Alarm, wanted.encode());
-                self.note_action(|| Some(Action::AlarmDisarmed(wanted)));
-                self.alarm_changed(wanted);
-                vec![wanted]
-            }
-            Ok(AlarmAction::Deactivate) => Vec::new(),
-            Err(_) => return Err(Refusal::UnknownAlarmAction),
-        };
-        let mut body = Vec::new();
-        listed.iter().for_each(|alarm| put_bytes(2, &alarm.encode(), &mut body));
-        Ok(self.answer(body))
-    }
 }

@@ -7,13 +7,9 @@
 //! A Go member forgets this when it restarts, and then disagrees with those that keep running. Here it is replicated state:
 //! where it does not follow from the active alarms, the backend has a record of it.
 
-use crate::access::{Access, authorise};
 use crate::alarm::{Alarm, AlarmKind, is_active};
 use crate::answer::Refusal;
-use crate::applier::Applier;
-use crate::rules::Rule;
-use auth::Identity;
-use backend::{Bucket, FileState};
+use backend::{Bucket, Buffer, FileState};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
@@ -54,6 +50,34 @@ impl Enforcement {
         let kind = [None, Some(AlarmKind::NoSpace)].into_iter().find(is_stored);
         Self { kind: kind.unwrap_or(strictest(alarms)), has_record: stored.is_some() }
     }
+
+    #[inline]
+    pub fn kind(&self) -> Option<AlarmKind> {
+        self.kind
+    }
+
+    /// To be called when `changed` has been raised or cleared; `alarms` are those after the change.
+    pub fn note_change(&mut self, changed: Alarm, alarms: &BTreeSet<Alarm>) {
+        let kind =
+            [AlarmKind::NoSpace, AlarmKind::Corrupt].into_iter().find(|kind| kind.number() == changed.kind);
+        let has_others = alarms.iter().any(|alarm| alarm.kind == changed.kind && *alarm != changed);
+        if kind.is_some() && !has_others {
+            self.kind = kind.filter(|_| alarms.contains(&changed));
+        }
+    }
+
+    /// Enforces the strictest type if the cluster version `enforces_all` alarms, and writes or deletes the record.
+    pub fn align(&mut self, enforces_all: bool, alarms: &BTreeSet<Alarm>, buffer: &mut Buffer) {
+        let strictest = strictest(alarms);
+        let kind = if enforces_all { strictest } else { self.kind };
+        let has_record = kind != strictest;
+        if has_record {
+            buffer.put(Bucket::Meta, RECORD_KEY, record(kind, alarms));
+        } else if self.has_record {
+            buffer.delete(Bucket::Meta, RECORD_KEY);
+        }
+        *self = Self { kind, has_record };
+    }
 }
 
 /// The number of the enforced type, then the active alarms.
@@ -64,46 +88,4 @@ fn record(enforced: Option<AlarmKind>, alarms: &BTreeSet<Alarm>) -> Bytes {
 
 fn strictest(alarms: &BTreeSet<Alarm>) -> Option<AlarmKind> {
     [AlarmKind::Corrupt, AlarmKind::NoSpace].into_iter().find(|kind| is_active(alarms, *kind))
-}
-
-impl Applier {
-    pub(crate) fn alarm_gate(&self) -> AlarmGate {
-        // At every cluster version: a later change of another alarm must not let writes pass a seal.
-        let enforced = if self.is_sealed() { Some(AlarmKind::Corrupt) } else { self.enforcement.kind };
-        AlarmGate {
-            enforced,
-            checks_auth: enforced.is_none() || self.follows(Rule::CHECKS_PERMISSIONS_UNDER_ALARM),
-        }
-    }
-
-    /// Checks a write against the alarms, then against the user's permissions.
-    pub(crate) fn check_write(&self, who: &Identity, access: Access<'_>, cost: u64) -> Result<(), Refusal> {
-        let gate = self.alarm_gate();
-        gate.admit(cost)?;
-        if gate.checks_auth { authorise(&self.auth, who, access) } else { Ok(()) }
-    }
-
-    /// To be called when `changed` has been raised or cleared.
-    pub(crate) fn alarm_changed(&mut self, changed: Alarm) {
-        let kind =
-            [AlarmKind::NoSpace, AlarmKind::Corrupt].into_iter().find(|kind| kind.number() == changed.kind);
-        let has_others = self.alarms.iter().any(|alarm| alarm.kind == changed.kind && *alarm != changed);
-        if kind.is_some() && !has_others {
-            self.enforcement.kind = kind.filter(|_| self.alarms.contains(&changed));
-        }
-        self.align_enforcement();
-    }
-
-    /// Brings the enforced type and its record in line with the alarms and the cluster version.
-    pub(crate) fn align_enforcement(&mut self) {
-        let strictest = strictest(&self.alarms);
-        let kind = if self.follows(Rule::ENFORCES_ALL_ALARMS) { strictest } else { self.enforcement.kind };
-        let has_record = kind != strictest;
-        if has_record {
-            self.buffer.put(Bucket::Meta, RECORD_KEY, record(kind, &self.alarms));
-        } else if self.enforcement.has_record {
-            self.buffer.delete(Bucket::Meta, RECORD_KEY);
-        }
-        self.enforcement = Enforcement { kind, has_record };
-    }
 }

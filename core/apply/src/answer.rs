@@ -4,6 +4,9 @@ use bytes::Bytes;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 use types::RequestId;
 
+/// The result of a request, unless the member must stop.
+pub(crate) type Outcome = crate::error::Result<Result<Answer, Refusal>>;
+
 /// A success: everything of the response message but its header.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Answer {

@@ -1,33 +1,51 @@
 //! The replicated state machine: applies committed entries, and produces views and backend commits.
+//!
+//! This file has its state, and the dispatch of an entry. Each child module adds the methods for one kind of request or one
+//! concern. Nothing else in the crate imports them.
+
+mod alarm;
+mod auth;
+mod cluster;
+mod compact;
+mod kv;
+mod lease;
+mod outlook;
+mod proposal;
+mod receipts;
+mod releases;
+mod standby;
+mod steps;
+mod v2;
+
+pub use outlook::Outlook;
 
 use crate::alarm::{Alarm, AlarmKind};
 use crate::alarm_gate::Enforcement;
 use crate::answer::{Answer, Refusal, Reply};
-use crate::auth::TokensOf;
 use crate::auth_event::AuthEvent;
 use crate::counts::{Counts, RequestKind};
 use crate::deferred::Deferral;
+use crate::effect::Effect;
 use crate::entry::{Payload, decode_for_apply};
+use crate::error::{Error, Result};
 use crate::flat_txn::FlatTxn;
+use crate::in_progress::InProgress;
 use crate::lease::Leases;
 use crate::quota::Quota;
 use crate::range_guard;
 use crate::receipt::{Receipt, Receipts};
 use crate::release_marker::Markers;
 use crate::standby::{Standby, Step};
-use crate::steps::InProgress;
-use crate::{Error, Result};
-use auth::{Auth, Identity};
+use ::auth::{Auth, Identity};
 use backend::{Buffer, Consistent, Data, FileState, Frozen};
 use bytes::Bytes;
 use membership::Cluster;
 use mvcc::Store;
 use proto::etcdserverpb::InternalRaftRequest;
-use proto::leasepb::Lease;
-use proto::raftpb::{ConfChange, Entry};
+use proto::raftpb::Entry;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
-use types::{Dialect, LeaseId, LogIndex, MemberId, RequestId, Term, Version};
+use types::{Dialect, LogIndex, MemberId, RequestId, Term, Version};
 
 /// Settings that apply needs.
 #[derive(Clone, Debug)]
@@ -69,42 +87,6 @@ pub struct Restored {
     pub file: FileState,
 }
 
-/// Work that an applied entry requires from the rest of the member.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Effect {
-    /// A compaction was accepted: freeze the write buffer, compact the key index, then delete the records from the backend. The reply to
-    /// `waits` is sent after the deletes.
-    Compact {
-        /// The revision compacted at.
-        revision: i64,
-        /// The revision compacted at before, -1 if never.
-        previous: i64,
-        /// The request that waits for the deletes, if one does.
-        waits: Option<RequestId>,
-    },
-    /// The quota was exceeded: propose a NOSPACE alarm for this member.
-    RaiseNoSpace,
-    /// A configuration change must be reported to Raft. Its `node_id` is 0 if apply rejected it.
-    ConfApplied(ConfChange),
-    /// A lease was granted.
-    LeaseGranted(Lease),
-    /// A lease was revoked, and its keys deleted.
-    LeaseRevoked(LeaseId),
-    /// The revocation of a lease was rejected.
-    LeaseKept(LeaseId),
-    /// The remaining TTL of a lease was checkpointed.
-    LeaseCheckpointed(Lease),
-    /// A user has logged in.
-    TokenGiven {
-        /// The prefix of the user's new simple token.
-        letters: String,
-        /// The user's name.
-        user: String,
-    },
-    /// These simple tokens were invalidated.
-    TokensTaken(TokensOf),
-}
-
 /// An immutable snapshot of the applied state, for readers (contract C5).
 #[derive(Clone)]
 pub struct View {
@@ -128,49 +110,49 @@ pub struct View {
 
 /// The state machine.
 pub struct Applier {
-    pub(crate) options: Options,
-    pub(crate) store: Store,
-    pub(crate) buffer: Buffer,
-    pub(crate) data: Arc<Data>,
-    pub(crate) leases: Leases,
-    pub(crate) alarms: BTreeSet<Alarm>,
-    pub(crate) enforcement: Enforcement,
-    pub(crate) markers: Markers,
-    pub(crate) auth: Arc<Auth>,
-    pub(crate) cluster: Cluster,
-    pub(crate) storage_version: Option<Version>,
-    pub(crate) effects: Vec<Effect>,
-    pub(crate) auth_event: Option<Box<AuthEvent>>,
-    pub(crate) receipts: Option<Arc<dyn Receipts>>,
+    options: Options,
+    store: Store,
+    buffer: Buffer,
+    data: Arc<Data>,
+    leases: Leases,
+    alarms: BTreeSet<Alarm>,
+    enforcement: Enforcement,
+    markers: Markers,
+    auth: Arc<Auth>,
+    cluster: Cluster,
+    storage_version: Option<Version>,
+    effects: Vec<Effect>,
+    auth_event: Option<Box<AuthEvent>>,
+    receipts: Option<Arc<dyn Receipts>>,
     /// That of the current entry, if it needs one.
-    pub(crate) receipt: Option<Receipt>,
+    receipt: Option<Receipt>,
     frozen: VecDeque<Arc<Frozen>>,
     frozen_bytes: usize,
     file: FileState,
     durable: LogIndex,
     /// The index and term of the last fully applied entry.
-    pub(crate) applied: (LogIndex, Term),
+    applied: (LogIndex, Term),
     /// The index and term of the last entry that apply has started.
-    pub(crate) begun: (LogIndex, Term),
+    begun: (LogIndex, Term),
     /// The remaining work of that entry, if it is applied in steps.
-    pub(crate) in_progress: Option<Box<InProgress>>,
+    in_progress: Option<Box<InProgress>>,
     /// See [`Applier::take_effort`].
-    pub(crate) effort: usize,
-    pub(crate) conf_state: Option<Bytes>,
+    effort: usize,
+    conf_state: Option<Bytes>,
     published_cluster: Option<Arc<Cluster>>,
     published_alarms: Option<Arc<BTreeSet<Alarm>>>,
-    pub(crate) cluster_changed: bool,
+    cluster_changed: bool,
     /// See [`Applier::ignore_unknown_members`].
-    pub(crate) ignores_unknown_members: bool,
+    ignores_unknown_members: bool,
     /// Whether a local client may be waiting for the response to the current entry.
-    pub(crate) has_waiting_client: bool,
-    pub(crate) deferral: Deferral,
-    pub(crate) v2: crate::v2::State,
-    pub(crate) last_v2: Option<LogIndex>,
+    has_waiting_client: bool,
+    deferral: Deferral,
+    v2: crate::v2::State,
+    last_v2: Option<LogIndex>,
     /// The last entry at or before which the Raft log may hold a cluster version above the present one.
-    pub(crate) last_above: Option<LogIndex>,
-    pub(crate) counts: Counts,
-    pub(crate) standby: Option<Box<Standby>>,
+    last_above: Option<LogIndex>,
+    counts: Counts,
+    standby: Option<Box<Standby>>,
 }
 
 impl Applier {
@@ -260,7 +242,7 @@ impl Applier {
         }
     }
 
-    pub(crate) fn request(
+    fn request(
         &mut self,
         index: LogIndex,
         request: InternalRaftRequest,
@@ -309,17 +291,13 @@ impl Applier {
     }
 
     /// The response with the current revision.
-    pub(crate) fn answer(&self, body: Vec<u8>) -> Answer {
+    fn answer(&self, body: Vec<u8>) -> Answer {
         Answer { revision: self.store.revision(), body: body.into() }
     }
 
     /// Returns the response to an applied write. If the write exceeded the quota, returns `NoSpace` instead and requests an alarm. The
     /// quota check uses the local file, so members may respond differently, but their state is the same (contract C23).
-    pub(crate) fn answer_if_fits(
-        &mut self,
-        fits: bool,
-        body: Vec<u8>,
-    ) -> std::result::Result<Answer, Refusal> {
+    fn answer_if_fits(&mut self, fits: bool, body: Vec<u8>) -> std::result::Result<Answer, Refusal> {
         if fits {
             return Ok(self.answer(body));
         }
@@ -329,7 +307,7 @@ impl Applier {
 
     /// Whether `cost` more bytes fit into the quota. Only the file counts, as in etcd (contract C7). A standby is exempt, because its own
     /// alarm would reject writes that the primary has applied.
-    pub(crate) fn fits(&self, cost: u64) -> bool {
+    fn fits(&self, cost: u64) -> bool {
         self.options.quota.allows(self.file.size_bytes(), cost) || self.is_standby()
     }
 

@@ -1,6 +1,5 @@
 //! Changes of the auth store, for the server log. An event holds no password, hash or token.
 
-use crate::applier::Applier;
 use auth::Auth;
 use bytes::Bytes;
 use proto::authpb::Permission;
@@ -60,13 +59,5 @@ impl AuthEvent {
             let revoke = request.auth_role_revoke_permission.clone()?;
             Self::PermissionRevoked { role: revoke.role, key: revoke.key, range_end: revoke.range_end }
         })
-    }
-}
-
-impl Applier {
-    /// Takes the latest change of the auth store. To see all, call it after each entry.
-    #[inline]
-    pub fn take_auth_event(&mut self) -> Option<Box<AuthEvent>> {
-        self.auth_event.take()
     }
 }

@@ -59,6 +59,30 @@ impl CompareRead {
     }
 }
 
+/// Evaluates compares up to the first that does not hold. Returns whether all hold; `None` if the budget is spent first.
+pub(crate) fn compare_on(
+    view: &View,
+    left: &mut std::vec::IntoIter<Compare>,
+    read: &mut Option<CompareRead>,
+    budget: &mut Budget,
+) -> mvcc::Result<Option<bool>> {
+    loop {
+        let begun = match read {
+            Some(begun) => begun,
+            None => {
+                let Some(compare) = left.next() else { return Ok(Some(true)) };
+                read.insert(CompareRead::new(view, compare))
+            }
+        };
+        match begun.advance(view, budget)? {
+            None => return Ok(None),
+            Some(false) => return Ok(Some(false)),
+            Some(true) => *read = None,
+        }
+        budget.spend(1, 0);
+    }
+}
+
 fn holds_for(
     before: &View,
     compare: &Compare,

@@ -3,7 +3,6 @@
 //! The store keeps every state that a transaction passed through, so its ranges and previous key-values can be read after
 //! it. Apply then neither waits for them nor holds them, and the replicated state does not depend on them.
 
-use crate::applier::Applier;
 use crate::pending_response::PendingResponse;
 use crate::response::Response;
 use mvcc::{CompactionHold, View};
@@ -70,51 +69,37 @@ impl Recipient {
 /// Apply's state for deferred responses: the handlers' claims, and the holds on compaction.
 #[derive(Default)]
 pub(crate) struct Deferral {
-    responses: Option<Arc<DeferredResponses>>,
+    pub responses: Option<Arc<DeferredResponses>>,
     holds: Vec<CompactionHold>,
 }
 
-impl Applier {
-    /// Defers the responses that are claimed in `responses`. The caller must then ask [`Applier::delays_compaction`] before
-    /// each step of an index compaction.
-    pub fn defer_responses(&mut self, responses: Arc<DeferredResponses>) {
-        self.deferral.responses = Some(responses);
-    }
-
-    /// Whether a deferred response still needs what a compaction at `revision` drops from the index. If the compaction
-    /// `is_overdue` such responses fail instead.
+impl Deferral {
+    /// See `Applier::delays_compaction`.
     pub fn delays_compaction(&mut self, revision: i64, is_overdue: bool) -> bool {
-        let holds = &mut self.deferral.holds;
-        holds.retain(|hold| !hold.is_released());
+        self.holds.retain(|hold| !hold.is_released());
         if is_overdue {
-            holds.iter().for_each(|hold| hold.overrule(revision));
+            for hold in &self.holds {
+                hold.overrule(revision);
+            }
         }
-        holds.iter().any(|hold| hold.delays(revision))
+        self.holds.iter().any(|hold| hold.delays(revision))
     }
 
-    pub(crate) fn recipient_of(&self, id: RequestId) -> Recipient {
-        if !self.has_waiting_client {
-            return Recipient::None;
-        }
-        let claim = self.deferral.responses.as_ref().and_then(|responses| responses.0.lock().remove(&id));
+    /// Takes the claim on the response to `id`, for which a local client may be waiting.
+    pub fn take_claim(&self, id: RequestId) -> Recipient {
+        let claim = self.responses.as_ref().and_then(|responses| responses.0.lock().remove(&id));
         claim.map_or(Recipient::Whole, Recipient::Deferring)
     }
 
-    /// Fills the slot of the entry that has just been applied.
-    pub(crate) fn deliver(&mut self, slot: &Weak<Slot>, effort: usize, response: Option<Response>) {
-        let Some(slot) = slot.upgrade() else { return };
-        let response = response.map(|response| {
-            let view = self.store.view(self.data.clone());
-            let (pending, hold) = PendingResponse::held(&view, response);
-            let holds = &mut self.deferral.holds;
-            if holds.len() == holds.capacity() {
-                holds.retain(|hold| !hold.is_released());
-                holds.reserve(holds.len());
-            }
-            holds.push(hold);
-            Box::new(DeferredResponse { pending, view })
-        });
-        *slot.lock() = (effort, response);
+    /// Holds back compactions until the rest of `response` has been read from `view`.
+    pub fn defer(&mut self, view: View, response: Response) -> Box<DeferredResponse> {
+        let (pending, hold) = PendingResponse::held(&view, response);
+        if self.holds.len() == self.holds.capacity() {
+            self.holds.retain(|hold| !hold.is_released());
+            self.holds.reserve(self.holds.len());
+        }
+        self.holds.push(hold);
+        Box::new(DeferredResponse { pending, view })
     }
 }
 

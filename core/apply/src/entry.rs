@@ -1,10 +1,11 @@
 //! Decodes the payload of a Raft entry. Source: `docs/internals/formats/raft-entries.md 2`.
 
+use crate::auth_request;
 use crate::flat_txn::FlatTxn;
 use crate::lenient;
 use crate::nested::decode_raft_request;
 use bytes::Bytes;
-use membership::Change;
+use membership::{Change, Cluster, Rejection, Write};
 use prost::Message;
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{ConfChange, ConfChangeType, Entry, EntryType};
@@ -41,6 +42,19 @@ pub fn change_of(entry: &Entry) -> Option<Change> {
     Change::from_conf_change(&ConfChange::decode(data).ok()?).ok()
 }
 
+/// As [`Cluster::apply`], but keeps the last voter. Two removals that each passed the check before their proposal can
+/// leave none; Go etcd panics then.
+pub(crate) fn apply_change(
+    cluster: &mut Cluster,
+    change: Change,
+    max_learners: usize,
+) -> Result<Vec<Write>, Rejection> {
+    match change {
+        Change::Remove(id) if cluster.voter_set().is_sole(id) => Err(Rejection::IdNotFound),
+        _ => cluster.apply(change, max_learners),
+    }
+}
+
 /// Decodes the payload of `entry` without loss: names are in the form of [`auth::name`], and a transaction may come
 /// separately instead of inside the request.
 pub(crate) fn decode_for_apply(entry: &Entry) -> Result<(Payload, Option<FlatTxn>), String> {
@@ -62,7 +76,7 @@ pub(crate) fn decode_for_apply(entry: &Entry) -> Result<(Payload, Option<FlatTxn
 
 fn may_need_escapes(request: &InternalRaftRequest) -> bool {
     request.header.as_ref().is_some_and(|header| !auth::name::is_plain(&header.username))
-        || request.put.is_none() && (request.authenticate.is_some() || crate::auth::changes(request))
+        || request.put.is_none() && (request.authenticate.is_some() || auth_request::changes(request))
 }
 
 /// `fallback` is for requests that prost rejects.

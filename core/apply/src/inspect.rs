@@ -2,9 +2,9 @@
 //!
 //! Boot inspects all entries to replay before it writes anything, so a rejected data directory stays unchanged.
 
-use crate::cluster::apply_change;
-use crate::entry::Payload;
-use crate::{auth, v2};
+use crate::auth_request;
+use crate::entry::{Payload, apply_change};
+use crate::v2::request::cluster_change;
 use membership::{Change, Cluster, V2Request};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::ConfChange;
@@ -30,8 +30,7 @@ impl Inspection {
         match payload {
             Payload::Empty => Ok(()),
             Payload::V2(request) => {
-                let change =
-                    v2::cluster_change(request).map_err(|reason| format!("a v2 request: {reason}"))?;
+                let change = cluster_change(request).map_err(|reason| format!("a v2 request: {reason}"))?;
                 let Some(change) = change else { return Ok(()) };
                 match change {
                     V2Request::MemberAttributes { id, name, client_urls } => {
@@ -99,7 +98,7 @@ fn is_known(request: &InternalRaftRequest) -> bool {
         || request.alarm.is_some()
         || request.downgrade_info_set.is_some()
         || request.authenticate.is_some()
-        || auth::changes(request)
+        || auth_request::changes(request)
         || changes_nothing(request)
 }
 

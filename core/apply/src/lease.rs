@@ -1,23 +1,12 @@
 //! Leases as replicated state: granted, attached, revoked. Time is not part of it.
 
-use crate::access::Access;
-use crate::answer::{Answer, Refusal, put_int};
-use crate::applier::{Applier, Effect};
-use crate::counts::RequestKind;
-use crate::deletion::LeaseDeletion;
-use crate::quota::LEASE_GRANT_COST;
-use crate::rules::Rule;
-use crate::steps::Work;
-use auth::{Identity, Kind};
-use backend::Bucket;
 use bytes::Bytes;
 use lease::LeaseKeys;
 use prost::Message;
-use proto::etcdserverpb::{LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest};
 use proto::leasepb::Lease;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use types::{LeaseId, RequestId};
+use types::LeaseId;
 
 /// All leases and the keys attached to them.
 ///
@@ -45,17 +34,24 @@ impl Leases {
         Some(())
     }
 
-    fn insert(&mut self, lease: Lease) {
+    pub(crate) fn insert(&mut self, lease: Lease) {
         if self.leases.insert(lease.id, lease).is_none() {
             self.digest = self.digest.wrapping_add(hash_of(lease.id));
         }
     }
 
     /// Removes a lease, and returns its keys.
-    fn remove(&mut self, lease: LeaseId) -> Option<BTreeSet<Bytes>> {
+    pub(crate) fn remove(&mut self, lease: LeaseId) -> Option<BTreeSet<Bytes>> {
         self.leases.remove(&lease.0)?;
         self.digest = self.digest.wrapping_sub(hash_of(lease.0));
         Some(self.attached.replace(lease, BTreeSet::new()))
+    }
+
+    /// Sets the remaining TTL of a lease, in seconds, and returns the lease; `None` if it does not exist.
+    pub(crate) fn checkpoint(&mut self, id: i64, remaining_ttl: i64) -> Option<Lease> {
+        let lease = self.leases.get_mut(&id)?;
+        lease.remaining_ttl = remaining_ttl;
+        Some(*lease)
     }
 
     /// Attaches `key` to `lease` (0: to none) and detaches it from what it had. An unknown lease detaches only.
@@ -126,88 +122,6 @@ impl Leases {
 fn hash_of(id: i64) -> u64 {
     stdx::mix::mix(0, id.cast_unsigned())
 }
-
-impl Applier {
-    pub(crate) fn lease_grant(&mut self, request: &LeaseGrantRequest) -> Result<Answer, Refusal> {
-        self.alarm_gate().admit(LEASE_GRANT_COST)?;
-        // The proposer chooses an ID if the client gave none, so 0 is invalid here.
-        if request.id == 0 {
-            return Err(Refusal::LeaseNotFound);
-        }
-        if request.ttl > LEASE_TTL_MAX {
-            return Err(Refusal::LeaseTtlTooLarge);
-        }
-        if self.leases.contains(request.id) {
-            return Err(Refusal::LeaseExists);
-        }
-        let fits = self.fits(LEASE_GRANT_COST);
-        let ttl = request.ttl.max(self.options.min_lease_ttl);
-        let lease = Lease { id: request.id, ttl, remaining_ttl: 0 };
-        self.write_lease(&lease);
-        self.leases.insert(lease);
-        self.effects.push(Effect::LeaseGranted(lease));
-        self.receipt.iter_mut().for_each(|receipt| receipt.lease = Some(LeaseId(lease.id)));
-        let mut body = Vec::new();
-        put_int(2, request.id, &mut body);
-        put_int(3, ttl, &mut body);
-        self.answer_if_fits(fits, body)
-    }
-
-    /// Checks and starts a lease revocation; [`Applier::go_on`] deletes the keys and returns the response.
-    pub(crate) fn lease_revoke(
-        &mut self,
-        id: RequestId,
-        identity: &Identity,
-        request: &LeaseRevokeRequest,
-    ) -> Result<(), Refusal> {
-        let lease = LeaseId(request.id);
-        let mut checked = self.check_write(identity, Access::Lease(lease.0, &self.leases), 0);
-        if !self.follows(Rule::EXEMPTS_ROOT_FROM_LEASE_CHECK) && self.alarm_gate().checks_auth {
-            checked = checked.and_then(|()| self.permit_lease_keys(identity, lease.0));
-        }
-        if let Err(refusal) = checked {
-            self.effects.push(Effect::LeaseKept(lease));
-            return Err(refusal);
-        }
-        let keys = self.leases.remove(lease).ok_or(Refusal::LeaseNotFound)?;
-        self.buffer.delete(Bucket::Lease, be64(lease.0));
-        self.receipt.iter_mut().for_each(|receipt| receipt.lease = Some(lease));
-        let deletion = LeaseDeletion { lease, keys: keys.into(), last: None };
-        self.begin(id, RequestKind::LeaseRevoke, 0, Work::RevokeLease(deletion));
-        Ok(())
-    }
-
-    /// The check of a revocation, without the exemption for root.
-    pub(crate) fn permit_lease_keys(&self, who: &Identity, lease: i64) -> Result<(), Refusal> {
-        Ok(self.leases.attached.read(LeaseId(lease), |keys| self.auth.permit_keys(who, Kind::Write, keys))?)
-    }
-
-    pub(crate) fn lease_checkpoint(&mut self, request: &LeaseCheckpointRequest) -> Answer {
-        // Persisted if and only if the cluster is at 3.6 or above: a rule all members share (contract C23).
-        let persists = self.cluster.version().is_some_and(|version| version >= types::Version::new(3, 6, 0));
-        for checkpoint in &request.checkpoints {
-            let Some(lease) = self.leases.leases.get_mut(&checkpoint.id) else { continue };
-            lease.remaining_ttl = checkpoint.remaining_ttl;
-            let lease = *lease;
-            if persists {
-                self.write_lease(&lease);
-            }
-            self.effects.push(Effect::LeaseCheckpointed(lease));
-        }
-        self.answer(Vec::new())
-    }
-
-    fn write_lease(&mut self, lease: &Lease) {
-        self.buffer.put(Bucket::Lease, be64(lease.id), lease.encode_to_vec());
-    }
-}
-
-fn be64(id: i64) -> Bytes {
-    Bytes::copy_from_slice(&id.to_be_bytes())
-}
-
-/// The maximum lease TTL in seconds, as in etcd.
-const LEASE_TTL_MAX: i64 = 9_000_000_000;
 
 #[cfg(test)]
 mod tests {

@@ -1,6 +1,9 @@
 //! The replicated state machine: applies committed entries in order, and produces their responses.
 //!
-//! Layer: above `mvcc` and `membership`. One file per kind of request. What an entry does depends on the Raft log and on
+//! `applier/` has one file per kind of request. The other modules hold the data and the decisions that it uses, and none
+//! of them imports the [`Applier`].
+//!
+//! Layer: above `mvcc` and `membership`. What an entry does depends on the Raft log and on
 //! replicated state alone; the few exceptions are named where they occur (contract C23): the quota check, whose result
 //! changes a response and never the state.
 //!
@@ -9,29 +12,28 @@
 //! is a result, the same on every member; an [`Error`] means that this member cannot go on and stops it; a bug panics.
 
 mod access;
-mod admission;
 mod alarm;
 mod alarm_gate;
 mod answer;
 mod applier;
-mod auth;
 mod auth_event;
-mod cluster;
-mod compact;
+mod auth_request;
 mod compare;
 mod counts;
 mod deferred;
 mod deletion;
+mod effect;
 mod entry;
+mod error;
 mod flat_txn;
+mod in_progress;
 mod inspect;
-mod kv;
 mod lease;
 mod lenient;
 mod nested;
-mod outlook;
 mod pending_response;
 mod private_entry;
+mod put;
 mod quota;
 mod range_guard;
 mod read_txn;
@@ -50,19 +52,19 @@ mod txn_access;
 pub mod v2;
 mod written;
 
-pub use self::auth::TokensOf;
 pub use access::{Access, authorise};
 pub use alarm::{Alarm, AlarmKind};
 pub use answer::{Answer, Refusal, Reply};
-pub use applier::{Applier, Effect, Options, Restored, View};
+pub use applier::{Applier, Options, Outlook, Restored, View};
 pub use auth_event::AuthEvent;
 pub use counts::{Counts, Outcomes, RequestKind};
 pub use deferred::{Deferred, DeferredResponse, DeferredResponses};
+pub use effect::{Effect, TokensOf};
 pub use entry::{Payload, change_of, decode_payload};
+pub use error::{Error, Result};
 pub use inspect::Inspection;
 pub use lease::Leases;
 pub use nested::{NestedError, TXN_LEVELS_MAX, TxnEncoder, merge_txn_field};
-pub use outlook::Outlook;
 pub use pending_response::PendingResponse;
 pub use private_entry::PrivateEntry;
 pub use quota::{LEASE_GRANT_COST, Quota, has_only_nested_puts, put_cost, txn_cost};
@@ -71,26 +73,8 @@ pub use receipt::{Action, Applied, ChangedKeys, Receipt, Receipts};
 pub use release_marker::{MarkerSpan, release_marker};
 pub use response_body::ResponseBody;
 pub use revocation::Revocation;
-pub use rules::{client_differences, forgets_learners, newest_known_before, release_differences};
+pub use rules::clients::client_differences;
+pub use rules::{forgets_learners, newest_known_before, release_differences};
 pub use summary::{Summary, summarize, summarize_range, summarize_txn};
 pub use v2::writes_v2_key;
 pub use written::Written;
-
-/// Why a member cannot go on applying.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum Error {
-    /// An error of the MVCC store or the backend.
-    #[error(transparent)]
-    Mvcc(#[from] mvcc::Error),
-    /// The entry is not one that this release can apply.
-    #[error("cannot apply entry {index}: {reason}")]
-    UnknownEntry {
-        /// Index of the entry.
-        index: types::LogIndex,
-        /// What is wrong with it.
-        reason: String,
-    },
-}
-
-/// `Result` of this crate.
-pub type Result<T> = std::result::Result<T, Error>;

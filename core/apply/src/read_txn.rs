@@ -1,8 +1,7 @@
 //! Transactions of ranges only: they need no Raft entry and are read in bounded steps (contract C9).
 
-use crate::answer::{Answer, Refusal};
-use crate::compare::CompareRead;
-use crate::kv::Outcome;
+use crate::answer::{Answer, Outcome, Refusal};
+use crate::compare::{CompareRead, compare_on};
 use crate::pending_response::PendingResponse;
 use crate::response::{DeferredRead, Response, Shape};
 use crate::response_body::ResponseBody;
@@ -27,13 +26,6 @@ enum Phase {
     Read(PendingResponse),
 }
 
-/// Whether a phase has finished within the step's budget.
-pub(crate) enum Turn<T> {
-    /// The budget is spent.
-    Later,
-    Done(T),
-}
-
 impl ReadTxn {
     /// Starts a validated read-only transaction. Operations other than ranges are skipped.
     pub fn new(view: View, request: TxnRequest) -> Self {
@@ -54,7 +46,7 @@ impl ReadTxn {
     /// # Errors
     /// [`crate::Error::Mvcc`] with [`mvcc::Error::Overtaken`] if a compaction has passed the view's revision: restart on a fresh view.
     /// Otherwise an error of the backend.
-    pub fn step(&mut self, keys: usize) -> crate::Result<Option<Result<Answer, Refusal>>> {
+    pub fn step(&mut self, keys: usize) -> crate::error::Result<Option<Result<Answer, Refusal>>> {
         let Some(outcome) = self.advance(&mut Budget::new(keys))? else { return Ok(None) };
         Ok(Some(match outcome {
             Ok(body) => Ok(Answer { revision: self.view.revision(), body: body.into_bytes(&self.view)? }),
@@ -73,9 +65,9 @@ impl ReadTxn {
                 Phase::Compare { left, read } => (left, read),
             };
             let before = left.len();
-            let turn = compare_on(&self.view, left, read, budget)?;
+            let succeeded = compare_on(&self.view, left, read, budget)?;
             self.reads += before - left.len();
-            let Turn::Done(succeeded) = turn else { return Ok(None) };
+            let Some(succeeded) = succeeded else { return Ok(None) };
             if let Err(refusal) = self.take_branch(succeeded) {
                 return Ok(Some(Err(refusal)));
             }
@@ -112,30 +104,6 @@ impl ReadTxn {
         self.phase =
             Phase::Read(PendingResponse::new(self.view.clone(), response).deferring(self.copied_max));
         Ok(())
-    }
-}
-
-/// Evaluates compares up to the first that does not hold.
-pub(crate) fn compare_on(
-    view: &View,
-    left: &mut std::vec::IntoIter<Compare>,
-    read: &mut Option<CompareRead>,
-    budget: &mut Budget,
-) -> mvcc::Result<Turn<bool>> {
-    loop {
-        let begun = match read {
-            Some(begun) => begun,
-            None => {
-                let Some(compare) = left.next() else { return Ok(Turn::Done(true)) };
-                read.insert(CompareRead::new(view, compare))
-            }
-        };
-        match begun.advance(view, budget)? {
-            None => return Ok(Turn::Later),
-            Some(false) => return Ok(Turn::Done(false)),
-            Some(true) => *read = None,
-        }
-        budget.spend(1, 0);
     }
 }
 

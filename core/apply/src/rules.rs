@@ -1,9 +1,7 @@
 //! The apply rules that differ between releases of Go etcd (`docs/internals/formats/raft-entries.md 2.3`).
 
-mod clients;
+pub(crate) mod clients;
 
-use crate::applier::Applier;
-pub use clients::client_differences;
 use membership::PeerRelease;
 use types::Version;
 
@@ -11,9 +9,9 @@ use types::Version;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rule {
     /// All releases from 3.`minor`.0 on have it.
-    minor: u32,
+    pub minor: u32,
     /// For each older minor version that has it, the first patch release that does.
-    backports: &'static [Version],
+    pub backports: &'static [Version],
 }
 
 const fn v3(minor: u32, patch: u32) -> Version {
@@ -91,7 +89,7 @@ impl Rule {
     /// The puts of nested transactions count for the quota.
     pub const COUNTS_NESTED_PUTS: Self = Self { minor: 8, backports: &[v3(5, 33), v3(6, 14), v3(7, 1)] };
 
-    fn holds_in(self, release: Version) -> bool {
+    pub fn holds_in(self, release: Version) -> bool {
         release >= Version::new(3, self.minor, 0)
             || self.backports.iter().any(|first| first.level() == release.level() && *first <= release)
     }
@@ -103,23 +101,6 @@ pub(crate) fn applies_as(peer: PeerRelease) -> Option<Version> {
         PeerRelease::Etcd(release) => Some(release),
         PeerRelease::Oxetcd(release) if release < Version::new(0, 3, 0) => Some(Version::new(3, 5, 33)),
         _ => None,
-    }
-}
-
-impl Applier {
-    /// Whether every release that can run at the cluster version has `rule`.
-    pub(crate) fn all_follow(&self, rule: Rule) -> bool {
-        !self.dialect().applies_as_before(rule.minor)
-    }
-
-    /// Whether the entry that was begun last is applied with `rule`.
-    ///
-    /// A backported rule holds unless the entry's release marker names only releases without it, and so also if the peers
-    /// disagree or are unknown.
-    pub(crate) fn follows(&self, rule: Rule) -> bool {
-        let releases = self.markers.releases_of(self.begun.0);
-        let is_marked = || releases.is_empty() || releases.iter().any(|release| rule.holds_in(*release));
-        self.all_follow(rule) || (!rule.backports.is_empty() && is_marked())
     }
 }
 

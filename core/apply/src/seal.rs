@@ -4,8 +4,6 @@
 //! alarm. So each of them computes the same state from a sealed Raft log, and a sealed directory stays sealed under each.
 
 use crate::alarm::{Alarm, AlarmKind};
-use crate::answer::{Answer, Refusal};
-use crate::applier::Applier;
 use crate::private_entry::PrivateEntry;
 use bytes::Bytes;
 use prost::Message;
@@ -15,11 +13,11 @@ use std::collections::BTreeSet;
 use types::{MemberId, RequestId};
 
 /// The upper halves of the reserved IDs. The lower half is a seal's ID, or the tag of a standby.
-const SEAL: u64 = 0x5ea1_ed00;
-const HANDOVER: u64 = 0x5ea1_ed01;
+pub(crate) const SEAL: u64 = 0x5ea1_ed00;
+pub(crate) const HANDOVER: u64 = 0x5ea1_ed01;
 const COMPLETION: u64 = 0x5ea1_ed02;
 
-fn alarm_of(prefix: u64, value: u32) -> Alarm {
+pub(crate) fn alarm_of(prefix: u64, value: u32) -> Alarm {
     Alarm { member: prefix << 32 | u64::from(value), kind: AlarmKind::Corrupt.number() }
 }
 
@@ -28,7 +26,7 @@ fn values(alarms: &BTreeSet<Alarm>, prefix: u64) -> impl Iterator<Item = u32> {
 }
 
 impl Alarm {
-    fn value_after(&self, prefix: u64) -> Option<u32> {
+    pub(crate) fn value_after(&self, prefix: u64) -> Option<u32> {
         (self.kind == AlarmKind::Corrupt.number() && self.member >> 32 == prefix)
             .then_some(self.member as u32)
     }
@@ -111,32 +109,4 @@ pub fn abort_entry(id: RequestId, seal: u32) -> Bytes {
     let header = Some(RequestHeader { id: id.0, ..RequestHeader::default() });
     let alarm = Some(request(AlarmAction::Deactivate, seal));
     InternalRaftRequest { header, id: id.0, alarm, ..InternalRaftRequest::default() }.encode_to_vec().into()
-}
-
-impl Applier {
-    /// Whether a switchover has sealed the cluster.
-    #[inline]
-    pub fn is_sealed(&self) -> bool {
-        is_sealed(&self.alarms)
-    }
-
-    /// Of a handover and an abort, the first in the Raft log takes effect. The proposer reads the outcome from the state.
-    pub(crate) fn hand_over(&mut self, seal: u32, standby: u32) -> Result<Answer, Refusal> {
-        if self.alarms.contains(&alarm_of(SEAL, seal)) && handed_to(&self.alarms).is_none() {
-            let Alarm { member, kind } = alarm_of(HANDOVER, standby);
-            self.alarm(&AlarmRequest {
-                action: AlarmAction::Activate.into(),
-                member_id: member,
-                alarm: kind,
-            })?;
-        }
-        Ok(self.answer(Vec::new()))
-    }
-
-    /// Whether `request` is an [`abort_entry`] that follows a handover. A plain disarm, which a member of another release can
-    /// propose, must take effect even then: that member applies the writes that follow it (contract C23).
-    pub(crate) fn is_late_abort(&self, request: &AlarmRequest, legacy_id: u64) -> bool {
-        let is_of_seal = Alarm { member: request.member_id, kind: request.alarm }.value_after(SEAL).is_some();
-        legacy_id != 0 && is_of_seal && handed_to(&self.alarms).is_some()
-    }
 }

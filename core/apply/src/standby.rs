@@ -9,169 +9,19 @@ mod step;
 pub use record::{Position, Promotion, Record};
 pub use step::{Source, promotion_entry, wrap};
 
-use crate::Error;
-use crate::answer::{Refusal, Reply};
-use crate::applier::Applier;
-use crate::entry::{Payload, decode_for_apply};
-use backend::Bucket;
-use membership::V2Request;
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmRequest, CompactionRequest, InternalRaftRequest};
-use proto::raftpb::Entry;
 pub(crate) use step::Step;
-use types::{LogIndex, MemberId, RequestId, Revision};
+use types::{LogIndex, MemberId};
 
 /// What the applier of a standby has besides the state of any member.
 pub(crate) struct Standby {
-    record: Record,
+    pub record: Record,
     /// The position after the entry in progress, with the revision that the primary had there, if known.
-    pending: Option<Position>,
+    pub pending: Option<Position>,
 }
 
 impl Standby {
     pub fn restore(root: &backend::FileState, own: MemberId, consistent: LogIndex) -> Option<Box<Self>> {
         let record = Record::of(root, own, consistent)?;
         Some(Box::new(Self { record, pending: None }))
-    }
-}
-
-impl Applier {
-    /// The record of a member that is a standby, or was one.
-    pub fn standby(&self) -> Option<&Record> {
-        self.standby.as_ref().map(|standby| &standby.record)
-    }
-
-    /// Whether it is a standby that has not been promoted.
-    #[inline]
-    pub fn is_standby(&self) -> bool {
-        self.standby().is_some_and(|record| record.promotion.is_none())
-    }
-
-    fn record(&mut self) -> &mut Record {
-        &mut self.standby.as_mut().expect("only a standby takes steps").record
-    }
-
-    /// Adds the record to the write buffer, so that it is committed together with the data (contract C34).
-    pub(crate) fn write_standby_record(&mut self) {
-        self.record().applied = self.begun.0.0;
-        let bytes = self.record().to_bytes();
-        self.buffer.put(Bucket::Meta, Record::KEY, bytes);
-    }
-
-    /// Whether a standby may propose `request` by itself: it must not change what it has from the primary.
-    pub(crate) fn admit_on_standby(request: &InternalRaftRequest) -> Result<(), Refusal> {
-        let lists_alarms = request.alarm.is_some_and(|alarm| alarm.action() == AlarmAction::Get);
-        let is_harmless = request.authenticate.is_some() || request.range.is_some() || lists_alarms;
-        if is_harmless { Ok(()) } else { Err(auth::Refusal::Denied.into()) }
-    }
-
-    pub(crate) fn take_step(&mut self, id: RequestId, step: Step) -> crate::Result<Option<Reply>> {
-        if let Some(promotion) = step.promotion {
-            let result = self.promote(promotion).map(|()| self.answer(Vec::new()));
-            if result.is_ok() {
-                self.report_action(id, || crate::Action::StandbyPromotion);
-            }
-            return Ok(Some(Reply { id, result }));
-        }
-        let record = self.record();
-        let next = record.position.as_ref().filter(|_| !record.is_wrong).map(|at| at.index + 1);
-        // A retried proposal may repeat an entry. Skipping all but the next index applies each entry once.
-        let Some(position) = step.position.clone().filter(|to| Some(to.index) == next) else {
-            return Ok(None);
-        };
-        let (index, term) = (self.begun.0.0, self.begun.1.0);
-        let entry = Entry { r#type: step.kind, term, index, data: Some(step.data.clone()) };
-        if self.depends_on_release(&entry) {
-            let Some(releases) = step.marked_releases() else {
-                self.record().stop(None);
-                return Ok(None);
-            };
-            self.markers.decide(self.begun.0, releases);
-        }
-        let own_ttl = std::mem::replace(&mut self.options.min_lease_ttl, step.min_lease_ttl);
-        self.has_waiting_client = false;
-        // The primary has recorded its entry, and a standby may have the ID of the member that proposed it.
-        let receipts = self.receipts.take();
-        let applied = self.apply_of_primary(&entry, position.index);
-        self.receipts = receipts;
-        self.options.min_lease_ttl = own_ttl;
-        match applied {
-            // The entry has changed nothing. A fatal error would leave a standby that cannot even be promoted.
-            Err(Error::UnknownEntry { reason, .. }) => self.record().stop(Some(reason)),
-            Err(error) => return Err(error),
-            Ok(()) => self.standby.iter_mut().for_each(|standby| standby.pending = Some(position.clone())),
-        }
-        Ok(None)
-    }
-
-    /// The primary's members, logins and v2 keys are not the standby's.
-    fn apply_of_primary(&mut self, entry: &Entry, source_index: u64) -> crate::Result<()> {
-        let index = LogIndex(entry.index);
-        let unknown = |reason| Error::UnknownEntry { index, reason };
-        let (payload, txn) = decode_for_apply(entry).map_err(unknown)?;
-        match payload {
-            Payload::Empty | Payload::ConfChange(_) => {}
-            Payload::V2(request) => {
-                match crate::v2::cluster_change(&request).map_err(|it| unknown(it.to_string()))? {
-                    Some(V2Request::MemberAttributes { id, .. }) => self.record().started(id, source_index),
-                    Some(V2Request::ClusterVersion(version)) => self.set_cluster_version(index, version)?,
-                    None => {}
-                }
-            }
-            Payload::Request(request) if request.authenticate.is_some() => {}
-            Payload::Request(mut request) => {
-                if let Some(set) = &request.cluster_member_attr_set {
-                    self.record().started(MemberId(set.member_id), source_index);
-                    return Ok(());
-                }
-                request.compaction.iter_mut().for_each(|compaction| compaction.physical = false);
-                self.request(index, *request, txn)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Moves the position past an entry of the primary that is complete. Returns whether it was one.
-    #[inline]
-    pub(crate) fn end_step(&mut self) -> bool {
-        let Some(standby) = &mut self.standby else { return false };
-        let Some(position) = standby.pending.take() else { return false };
-        let (record, revision) = (&mut standby.record, self.store.revision());
-        record.is_wrong = position.revision != 0 && position.revision != revision;
-        record.position = Some(Position { revision, ..position });
-        (record.awaits_marker, record.obstacle) = (false, None);
-        true
-    }
-
-    fn promote(&mut self, promotion: Promotion) -> Result<(), Refusal> {
-        let record = self.record();
-        if record.position.is_none() || record.is_wrong {
-            return Err(Refusal::Corrupt);
-        }
-        if promotion.revision != 0 && promotion.revision != self.store.revision() {
-            return Err(Refusal::Compacted);
-        }
-        if promotion.seal.is_some_and(|seal| !crate::seal::seals(&self.alarms).contains(&seal)) {
-            return Err(Refusal::Compacted);
-        }
-        let raised = self.store.revision().checked_add_unsigned(promotion.revisions_added);
-        let revision = raised.filter(|it| *it <= Revision::MAIN_MAX).ok_or(Refusal::FutureRevision)?;
-        // The alarms concern the primary. Clear them in reverse order, because a seal cannot be lifted while its handover exists.
-        for alarm in self.alarms.clone().into_iter().rev() {
-            let action = AlarmAction::Deactivate.into();
-            self.alarm(&AlarmRequest { action, member_id: alarm.member, alarm: alarm.kind })?;
-        }
-        assert!(self.alarms.is_empty(), "a promoted standby has no alarm or seal of its primary");
-        if promotion.revisions_added > 0 {
-            self.store.skip_to(revision);
-            let compacted = self.compaction(&CompactionRequest { revision, physical: false }, RequestId(0));
-            assert!(
-                matches!(compacted, Some(Ok(_))),
-                "nothing keeps the newest revision from being compacted"
-            );
-        }
-        self.record().promotion = Some(promotion);
-        self.write_standby_record();
-        Ok(())
     }
 }

@@ -2,22 +2,16 @@
 //! taken path, then its operations. Nothing can fail after the first change.
 
 use crate::answer::{Refusal, put_bytes, put_inner_header};
-use crate::applier::Applier;
-use crate::compare::CompareRead;
-use crate::counts::RequestKind;
+use crate::compare::{CompareRead, compare_on};
 use crate::deletion::RangeDeletion;
-use crate::flat_txn::{FlatTxn, Op};
-use crate::kv::{put_body, to_put};
-use crate::read_txn::{Turn, compare_on};
+use crate::flat_txn::Op;
+use crate::put::{put_body, to_put};
 use crate::response::{Gap, Shape, put_operation};
-use crate::rules::Rule;
-use crate::steps::{Outcome, Step, Work};
+use crate::steps::{Outcome, Step};
 use crate::txn_access::TxnAccess;
-use auth::Identity;
 use mvcc::{KeyRange, RangeRead, View};
 use prost::encoding::{WireType, encode_key, encode_varint};
 use proto::etcdserverpb::{PutRequest, RangeRequest};
-use types::RequestId;
 
 /// A transaction in progress.
 pub(crate) struct Txn {
@@ -43,11 +37,17 @@ impl Pass {
     const CHOOSE: Self = Self::Choose { compare: None, reads: 0 };
 }
 
+/// Whether a failed check of an outermost range rejects the transaction; see [`crate::range_guard`].
+pub(crate) struct OuterRanges {
+    /// The cluster version applies the writes regardless.
+    pub are_ignored: bool,
+    /// The proposer has added guards, which reject the transaction then too.
+    pub is_guarded: bool,
+}
+
 /// What the checks have found.
 struct Verdict {
-    /// See [`crate::range_guard`].
-    ignores_outer_ranges: bool,
-    is_guarded: bool,
+    ranges: OuterRanges,
     /// The first failed check.
     outcome: Outcome,
     /// Whether a failed check prevents the writes too, and not only the response.
@@ -57,40 +57,20 @@ struct Verdict {
 impl Verdict {
     fn note(&mut self, op: &Op, checked: Outcome, is_guarded: bool) {
         let is_ignored =
-            self.ignores_outer_ranges && !is_guarded && matches!(op, Op::Range { is_nested: false, .. });
+            self.ranges.are_ignored && !is_guarded && matches!(op, Op::Range { is_nested: false, .. });
         self.is_rejected |= checked.is_err() && !is_ignored;
         self.outcome = self.outcome.and(checked);
     }
 }
 
-impl Applier {
-    /// Starts a transaction; [`Applier::go_on`] performs it and returns the response. For `is_guarded`, see [`crate::range_guard`].
-    pub(crate) fn txn(
-        &mut self,
-        id: RequestId,
-        identity: Identity,
-        txn: FlatTxn,
-        is_guarded: bool,
-    ) -> Outcome {
-        let gate = self.alarm_gate();
-        let is_free = !self.follows(Rule::COUNTS_NESTED_PUTS) && txn.has_only_nested_puts();
-        gate.admit(if is_free { 0 } else { txn.cost })?;
-        let checks_auth = gate.checks_auth && self.auth.is_enabled();
-        let pass = if checks_auth {
-            let checks_nested = self.follows(Rule::CHECKS_NESTED_TXNS);
-            let checks_put_options = self.follows(Rule::CHECKS_PUT_OPTIONS_IN_TXNS);
-            Pass::Authorize(TxnAccess { who: identity, checks_nested, checks_put_options, depth: 0 })
-        } else {
-            Pass::CHOOSE
-        };
-        let ignores_outer_ranges = !self.follows(Rule::OUTER_RANGES_REJECT);
-        let verdict = Verdict { ignores_outer_ranges, is_guarded, outcome: Ok(()), is_rejected: false };
-        self.begin(id, RequestKind::Txn, txn.cost, Work::Txn(Txn { ops: txn.ops, at: 0, pass, verdict }));
-        Ok(())
-    }
-}
-
 impl Txn {
+    /// Without `access`, no permissions are checked.
+    #[inline]
+    pub fn new(ops: Vec<Op>, access: Option<TxnAccess>, ranges: OuterRanges) -> Self {
+        let verdict = Verdict { ranges, outcome: Ok(()), is_rejected: false };
+        Self { ops, at: 0, pass: access.map_or(Pass::CHOOSE, Pass::Authorize), verdict }
+    }
+
     /// All that it has written or may still write; `None` before its path is chosen.
     pub fn written(&self) -> Option<impl Iterator<Item = KeyRange>> {
         let Pass::Execute(execution) = &self.pass else { return None };
@@ -106,7 +86,7 @@ impl Txn {
                     return Ok(None);
                 }
                 // Without checks in nested transactions, a guard does not make Go members check permissions.
-                let is_guarded = verdict.is_guarded && access.checks_nested;
+                let is_guarded = verdict.ranges.is_guarded && access.checks_nested;
                 verdict.note(op, authorize(op, access, step), is_guarded);
                 if verdict.is_rejected {
                     return Ok(Some(verdict.outcome));
@@ -123,12 +103,12 @@ impl Txn {
                 }
                 if let Op::If { compares, succeeded, .. } = op {
                     let left = compares.len();
-                    let turn = compare_on(&before, compares, compare, &mut step.budget)?;
+                    let holds = compare_on(&before, compares, compare, &mut step.budget)?;
                     *reads += (left - compares.len()) as u64;
-                    let Turn::Done(holds) = turn else { return Ok(None) };
+                    let Some(holds) = holds else { return Ok(None) };
                     (*succeeded, *compare) = (holds, None);
                 } else if !verdict.is_rejected {
-                    verdict.note(op, check(op, &before, step, reads), verdict.is_guarded);
+                    verdict.note(op, check(op, &before, step, reads), verdict.ranges.is_guarded);
                 }
                 step.budget.spend(1, 0);
                 *at = op.next(*at);

@@ -1,6 +1,6 @@
 //! The key-values that a Raft log can have stored.
 
-use crate::{Payload, decode_payload};
+use crate::entry::{Payload, decode_payload};
 use prost::Message as _;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{PutRequest, TxnRequest};

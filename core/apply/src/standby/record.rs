@@ -73,7 +73,7 @@ pub struct Record {
     member: u64,
     /// The consistent index of the commit that wrote this.
     #[prost(uint64, tag = 2)]
-    pub(super) applied: u64,
+    pub(crate) applied: u64,
     /// `None` before the first base.
     #[prost(message, optional, tag = 3)]
     pub position: Option<Position>,
@@ -168,7 +168,7 @@ impl Record {
         index < self.starts_from || self.starts.get(&member.0).is_some_and(|start| *start > index)
     }
 
-    pub(super) fn started(&mut self, member: MemberId, index: u64) {
+    pub(crate) fn started(&mut self, member: MemberId, index: u64) {
         self.starts.insert(member.0, index);
         if self.starts.len() > STARTS_MAX {
             self.starts_from = self.starts.values().copied().min().unwrap_or(index);
@@ -177,7 +177,7 @@ impl Record {
     }
 
     /// The next entry was not applied, for this `obstacle` or else for want of its marker.
-    pub(super) fn stop(&mut self, obstacle: Option<String>) {
+    pub(crate) fn stop(&mut self, obstacle: Option<String>) {
         (self.stops, self.awaits_marker) = (self.stops.wrapping_add(1), obstacle.is_none());
         self.obstacle = obstacle;
     }

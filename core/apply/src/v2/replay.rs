@@ -1,8 +1,8 @@
 //! Brings the v2 store from a Raft snapshot up to a later entry, without touching the backend.
 
-use super::{State, cluster_change};
-use crate::cluster::apply_change;
-use crate::entry::{Payload, decode_payload};
+use super::request::cluster_change;
+use super::state::State;
+use crate::entry::{Payload, apply_change, decode_payload};
 use membership::{Change, Cluster, V2Membership, V2Request};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::Entry;

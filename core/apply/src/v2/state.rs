@@ -1,7 +1,8 @@
 //! Applies entries to the v2 store and publishes the result.
 
-use super::{ALIGN, Shared, mirror};
-use crate::applier::Applier;
+use super::mirror;
+use super::request::ALIGN;
+use super::shared::Shared;
 use crate::nested::decode_raft_request;
 use membership::{Change, Cluster};
 use prost::Message;
@@ -11,13 +12,13 @@ use types::{LogIndex, MemberId, RequestId, Version};
 use v2store::{Request, Store};
 
 pub(crate) struct State {
-    pub(super) store: Store,
+    pub(crate) store: Store,
     used_since: Option<LogIndex>,
     /// The last [`ALIGN`] entry that took effect. In the WAL, Go etcd 3.5 would skip it and later releases panic.
     pub(crate) last_aligned: Option<LogIndex>,
     /// Unix nanoseconds, until there is a wall clock.
     booted_at: i64,
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 impl State {
@@ -83,6 +84,13 @@ impl State {
         self.publish_membership();
     }
 
+    /// Publishes through `shared` from now on. The store is the state after entry `applied`.
+    pub(crate) fn inherit(&mut self, shared: Arc<Shared>, applied: LogIndex) {
+        self.shared = shared;
+        self.checkpoint(applied);
+        self.publish_membership();
+    }
+
     /// The indexes of unused stores may differ.
     fn checkpoint(&self, applied: LogIndex) {
         self.shared.set_checkpoint((applied, self.used_since.map_or(0, |_| self.store.index())));
@@ -91,34 +99,5 @@ impl State {
     fn publish_membership(&self) {
         self.shared.membership_changed();
         self.shared.publish(&self.store, &[], self.used_since);
-    }
-}
-
-impl Applier {
-    /// The v2 store.
-    pub fn v2_store(&self) -> &Store {
-        &self.v2.store
-    }
-
-    /// The v2 store for other threads.
-    pub fn v2_shared(&self) -> &Arc<Shared> {
-        &self.v2.shared
-    }
-
-    /// Takes the v2 store as of the last applied entry. `now` is in Unix nanoseconds.
-    pub fn restore_v2(&mut self, mut store: Store, now: i64) {
-        // The index must not move outside the Raft log, unless `ALIGN` can still make it equal on all members.
-        let can_align = !store.was_used() && !self.dialect().proposes_v2_requests();
-        if can_align || store.index() == 0 {
-            mirror::reconcile(&mut store, &self.cluster);
-        }
-        self.v2 = State::new(store, self.applied.0, now);
-    }
-
-    /// Publishes through the `shared` of the member before a snapshot install, so that its watchers go on.
-    pub fn inherit_v2(&mut self, shared: Arc<Shared>) {
-        self.v2.shared = shared;
-        self.v2.checkpoint(self.applied.0);
-        self.v2.publish_membership();
     }
 }

@@ -1,7 +1,8 @@
 //! Compaction requests: the part that is decided at apply. Index and file follow in jobs (contract C4).
 
+use super::Applier;
 use crate::answer::{Answer, Refusal};
-use crate::applier::{Applier, Effect};
+use crate::effect::Effect;
 use crate::receipt::Action;
 use backend::{Bucket, META_SCHEDULED_COMPACT};
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use types::{RequestId, Revision};
 
 impl Applier {
     /// Accepts or rejects a compaction. Returns `None` for a physical one, whose reply is sent after the deletes.
-    pub(crate) fn compaction(
+    pub(super) fn compaction(
         &mut self,
         request: &CompactionRequest,
         id: RequestId,

@@ -1,41 +1,24 @@
-//! Put and DeleteRange.
+//! Put, DeleteRange and Txn.
 
+use super::Applier;
 use crate::access::Access;
-use crate::answer::{Answer, Refusal, put_bytes};
-use crate::applier::Applier;
+use crate::answer::{Outcome, Refusal};
 use crate::counts::RequestKind;
 use crate::deletion::RangeDeletion;
+use crate::flat_txn::FlatTxn;
+use crate::in_progress::Work;
+use crate::put::{put_body, to_put};
 use crate::quota::put_cost;
-use crate::steps::{BYTES_PER_KEY, Work};
+use crate::rules::Rule;
+use crate::steps::BYTES_PER_KEY;
+use crate::txn::{OuterRanges, Txn};
+use crate::txn_access::TxnAccess;
 use auth::Identity;
-use bytes::Bytes;
-use mvcc::Put;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
 use types::RequestId;
 
-pub(crate) type Outcome = crate::Result<Result<Answer, Refusal>>;
-
-/// Converts a request into a put of the MVCC store.
-pub(crate) fn to_put(request: PutRequest) -> Put {
-    Put {
-        key: request.key,
-        value: request.value,
-        lease: request.lease,
-        keeps_value: request.ignore_value,
-        keeps_lease: request.ignore_lease,
-        wants_previous: request.prev_kv,
-    }
-}
-
-/// The fields of a `PutResponse` after the header.
-pub(crate) fn put_body(previous: Option<&Bytes>, out: &mut Vec<u8>) {
-    if let Some(previous) = previous {
-        put_bytes(2, previous, out);
-    }
-}
-
 impl Applier {
-    pub(crate) fn put(&mut self, id: RequestId, identity: &Identity, request: PutRequest) -> Outcome {
+    pub(super) fn put(&mut self, id: RequestId, identity: &Identity, request: PutRequest) -> Outcome {
         let cost = put_cost(&request);
         if let Err(refusal) = self.check_write(identity, Access::Put(&request, &self.leases), cost) {
             return Ok(Err(refusal));
@@ -61,7 +44,7 @@ impl Applier {
     }
 
     /// Checks and starts a range deletion; [`Applier::go_on`] performs it and returns the response.
-    pub(crate) fn delete_range(
+    pub(super) fn delete_range(
         &mut self,
         id: RequestId,
         identity: &Identity,
@@ -69,6 +52,29 @@ impl Applier {
     ) -> Result<(), Refusal> {
         self.check_write(identity, Access::Delete(&request), 0)?;
         self.begin(id, RequestKind::DeleteRange, 0, Work::DeleteRange(RangeDeletion::new(request)));
+        Ok(())
+    }
+
+    /// Starts a transaction; [`Applier::go_on`] performs it and returns the response. For `is_guarded`, see [`crate::range_guard`].
+    pub(super) fn txn(
+        &mut self,
+        id: RequestId,
+        identity: Identity,
+        txn: FlatTxn,
+        is_guarded: bool,
+    ) -> Result<(), Refusal> {
+        let gate = self.alarm_gate();
+        let is_free = !self.follows(Rule::COUNTS_NESTED_PUTS) && txn.has_only_nested_puts();
+        gate.admit(if is_free { 0 } else { txn.cost })?;
+        let checks_auth = gate.checks_auth && self.auth.is_enabled();
+        let access = checks_auth.then(|| TxnAccess {
+            who: identity,
+            checks_nested: self.follows(Rule::CHECKS_NESTED_TXNS),
+            checks_put_options: self.follows(Rule::CHECKS_PUT_OPTIONS_IN_TXNS),
+            depth: 0,
+        });
+        let ranges = OuterRanges { are_ignored: !self.follows(Rule::OUTER_RANGES_REJECT), is_guarded };
+        self.begin(id, RequestKind::Txn, txn.cost, Work::Txn(Txn::new(txn.ops, access, ranges)));
         Ok(())
     }
 }

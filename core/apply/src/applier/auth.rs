@@ -1,8 +1,10 @@
 //! Users, roles and permissions: the requests that change them, and logins.
 
+use super::Applier;
 use crate::answer::{Answer, Refusal, put_bytes};
-use crate::applier::{Applier, Effect};
 use crate::auth_event::AuthEvent;
+use crate::auth_request::{changes, sets_empty_password};
+use crate::effect::{Effect, TokensOf};
 use crate::receipt::Action;
 use crate::rules::Rule;
 use crate::steps::STEP_KEYS;
@@ -12,18 +14,9 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use types::LogIndex;
 
-/// Whose simple tokens are invalidated.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TokensOf {
-    /// A user who was deleted, or whose password has changed.
-    User(String),
-    /// All: authentication is off.
-    Everybody,
-}
-
 impl Applier {
     /// Applies a login or a change to the auth store. Returns `None` for any other request.
-    pub(crate) fn auth_request(
+    pub(super) fn auth_request(
         &mut self,
         index: LogIndex,
         identity: &Identity,
@@ -48,6 +41,12 @@ impl Applier {
         })
     }
 
+    /// Takes the latest change of the auth store. To see all, call it after each entry.
+    #[inline]
+    pub fn take_auth_event(&mut self) -> Option<Box<AuthEvent>> {
+        self.auth_event.take()
+    }
+
     /// Issues a simple token. The member that received the request has checked the password.
     fn log_in(&mut self, index: LogIndex, login: &InternalAuthenticateRequest) -> Result<Answer, Refusal> {
         self.auth.stored_password(&login.name).map_err(|refusal| match refusal {
@@ -68,15 +67,21 @@ impl Applier {
     fn change_auth(&mut self, index: LogIndex, request: &InternalRaftRequest) -> Result<(), auth::Refusal> {
         let takes_any_range = !self.follows(Rule::REJECTS_EMPTY_PERMISSIONS);
         let hashes_empty = !self.follows(Rule::TAKES_HASHED_PASSWORDS) && sets_empty_password(request);
-        let (auth, buffer) = (Arc::make_mut(&mut self.auth), &mut self.buffer);
+        let auth = Arc::make_mut(&mut self.auth);
+        let buffer = &mut self.buffer;
         // For passwords in plain text, which are written only below cluster version 3.5.
         let mut salt = [0; 16];
         salt[..8].copy_from_slice(&index.0.to_be_bytes());
         let mut request = Cow::Borrowed(request);
         if hashes_empty {
-            let (request, hash) = (request.to_mut(), Auth::hash_of_empty_password(salt));
-            request.auth_user_add.iter_mut().for_each(|add| add.hashed_password.clone_from(&hash));
-            request.auth_user_change_password.iter_mut().for_each(|it| it.hashed_password.clone_from(&hash));
+            let request = request.to_mut();
+            let hash = Auth::hash_of_empty_password(salt);
+            if let Some(add) = &mut request.auth_user_add {
+                add.hashed_password.clone_from(&hash);
+            }
+            if let Some(change) = &mut request.auth_user_change_password {
+                change.hashed_password = hash;
+            }
         }
         if request.auth_enable.is_some() {
             auth.enable(buffer)?;
@@ -119,32 +124,4 @@ fn change_roles(
         auth.revoke_permission(revoke, buffer)?;
     }
     Ok(())
-}
-
-/// Whether the request sets a password and has none in plain text.
-pub(crate) fn sets_empty_password(request: &InternalRaftRequest) -> bool {
-    let added =
-        request.auth_user_add.as_ref().filter(|add| add.options.is_none_or(|options| !options.no_password));
-    added.is_some_and(|add| add.password.is_empty())
-        || request.auth_user_change_password.as_ref().is_some_and(|change| change.password.is_empty())
-}
-
-/// Whether the request grants a permission whose range has no key.
-pub(crate) fn grants_empty_range(request: &InternalRaftRequest) -> bool {
-    request.auth_role_grant_permission.as_ref().is_some_and(Auth::grants_empty_range)
-}
-
-/// Whether the request is one that [`Applier::change_auth`] carries out.
-pub(crate) fn changes(request: &InternalRaftRequest) -> bool {
-    request.auth_enable.is_some()
-        || request.auth_disable.is_some()
-        || request.auth_user_add.is_some()
-        || request.auth_user_delete.is_some()
-        || request.auth_user_change_password.is_some()
-        || request.auth_user_grant_role.is_some()
-        || request.auth_user_revoke_role.is_some()
-        || request.auth_role_add.is_some()
-        || request.auth_role_delete.is_some()
-        || request.auth_role_grant_permission.is_some()
-        || request.auth_role_revoke_permission.is_some()
 }

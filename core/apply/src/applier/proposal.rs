@@ -3,9 +3,10 @@
 //! Apply must decide as the Go members do, their bugs included. What keeps this member's clients from running into those
 //! bugs, or exploiting them, belongs here: a rejected proposal reaches no member.
 
+use super::Applier;
 use crate::access::{Access, authorise};
 use crate::answer::Refusal;
-use crate::applier::Applier;
+use crate::auth_request;
 use crate::nested::decode_raft_request;
 use crate::quota::{has_only_nested_puts, txn_cost};
 use crate::range_guard;
@@ -31,7 +32,8 @@ impl Applier {
         }
         // While the cluster version is undecided, the other members may be of any release.
         let may_be_before = |minor| self.cluster.version() < Some(Version::new(3, minor, 0));
-        let (gate, tag) = (self.alarm_gate(), data.first().copied());
+        let gate = self.alarm_gate();
+        let tag = data.first().copied();
         let is_txn_under_alarm = tag == Some(TXN_TAG) && gate.enforced.is_some();
         if !(may_be_before(7) || is_txn_under_alarm) || tag == Some(PUT_TAG) {
             return Ok(data);
@@ -75,7 +77,7 @@ impl Applier {
             if request.auth_role_grant_permission.as_ref().is_some_and(|grant| grant.perm.is_none()) {
                 return Err(auth::Refusal::NoPermission.into());
             }
-            if crate::auth::grants_empty_range(&request) {
+            if auth_request::grants_empty_range(&request) {
                 return Err(auth::Refusal::InvalidManagement.into());
             }
         }
@@ -105,7 +107,7 @@ impl Applier {
     }
 
     /// Checks the requests that etcd up to 3.5.35 applies without a permission check while an alarm is enforced.
-    pub(crate) fn authorize_what_alarms_allow(
+    pub(super) fn authorize_what_alarms_allow(
         &self,
         who: &Identity,
         request: &InternalRaftRequest,
@@ -116,7 +118,7 @@ impl Applier {
             authorise(&self.auth, who, Access::Txn(txn, &self.leases))
         } else if let Some(revoke) = &request.lease_revoke {
             authorise(&self.auth, who, Access::Lease(revoke.id, &self.leases))
-        } else if crate::auth::changes(request) {
+        } else if auth_request::changes(request) {
             Ok(self.auth.permit_administration(who)?)
         } else {
             Ok(())

@@ -1,10 +1,10 @@
 //! What committed entries will change, known before a long one among them is applied (contract C30).
 
+use super::Applier;
 use crate::access::Access;
-use crate::applier::Applier;
 use crate::entry::{Payload, decode_for_apply};
+use crate::in_progress::Work;
 use crate::quota::put_cost;
-use crate::steps::Work;
 use auth::Identity;
 use bytes::Bytes;
 use mvcc::KeyRange;
@@ -60,10 +60,10 @@ impl Applier {
             Work::RevokeLease(deletion) => (Vec::new(), deletion.keys.clone()),
             Work::Txn(txn) => (txn.written()?.take(WRITTEN_MAX + 1).collect(), Arc::default()),
         };
-        let (applied, covered, revision_before) = (self.applied.0, self.begun.0, self.revision());
+        let revision_before = self.revision();
         (written.len() <= WRITTEN_MAX).then(|| Outlook {
-            applied,
-            covered,
+            applied: self.applied.0,
+            covered: self.begun.0,
             revision_before,
             revision: revision_before + 1,
             written,

@@ -1,12 +1,16 @@
 //! Members, cluster version, downgrade: configuration changes and the requests that the cluster makes to itself.
 
-use crate::answer::{Answer, Refusal, Reply};
-use crate::applier::{Applier, Effect};
+use super::Applier;
+use crate::answer::{Answer, Outcome, Refusal, Reply};
+use crate::effect::Effect;
+use crate::entry::apply_change;
+use crate::error::{Error, Result};
 use crate::inspect::changes_nothing;
-use crate::kv::Outcome;
-use crate::{Action, Error, PrivateEntry, Result};
+use crate::private_entry::PrivateEntry;
+use crate::receipt::Action;
+use crate::v2::request::cluster_change;
 use backend::{Bucket, META_STORAGE_VERSION};
-use membership::{Change, Cluster, Downgrade, Rejection, V2Request, Write};
+use membership::{Change, Downgrade, Rejection, V2Request, Write};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{ConfChange, Entry};
 use proto::v2pb;
@@ -15,7 +19,7 @@ use types::{Dialect, LogIndex, MemberId, RequestId, Version};
 
 impl Applier {
     /// Applies a request that is not about keys, leases, alarms or auth.
-    pub(crate) fn cluster_request(&mut self, index: LogIndex, request: InternalRaftRequest) -> Outcome {
+    pub(super) fn cluster_request(&mut self, index: LogIndex, request: InternalRaftRequest) -> Outcome {
         if let Some(set) = request.cluster_version_set {
             let version = set.ver.parse().map_err(|error| unknown(index, error))?;
             self.set_cluster_version(index, version)?;
@@ -41,9 +45,9 @@ impl Applier {
         Ok(Ok(self.answer(Vec::new())))
     }
 
-    pub(crate) fn v2_request(&mut self, entry: &Entry, request: &v2pb::Request) -> Result<Option<Reply>> {
+    pub(super) fn v2_request(&mut self, entry: &Entry, request: &v2pb::Request) -> Result<Option<Reply>> {
         let index = LogIndex(entry.index);
-        let change = crate::v2::cluster_change(request).map_err(|reason| unknown(index, reason))?;
+        let change = cluster_change(request).map_err(|reason| unknown(index, reason))?;
         // Clients that use v2 at a later cluster version must not force a snapshot with each request.
         if change.is_some() || self.dialect().proposes_v2_requests() {
             self.last_v2 = self.last_v2.max(Some(index));
@@ -69,7 +73,7 @@ impl Applier {
         Ok(None)
     }
 
-    pub(crate) fn conf_change(&mut self, index: LogIndex, change: &ConfChange) -> Result<Reply> {
+    pub(super) fn conf_change(&mut self, index: LogIndex, change: &ConfChange) -> Result<Reply> {
         let id = RequestId(change.id.unwrap_or_default());
         let mut applied = change.clone();
         let changed = if change.node_id == 0 {
@@ -82,7 +86,9 @@ impl Applier {
         };
         let result = match changed {
             Ok(writes) => {
-                writes.into_iter().for_each(|write| self.write(write));
+                for write in writes {
+                    self.write(write);
+                }
                 let json = membership::conf_state_to_json(&self.cluster.conf_state());
                 self.conf_state = Some(json.into());
                 Ok(Answer { revision: 0, body: Default::default() })
@@ -113,13 +119,15 @@ impl Applier {
             Err(membership::Error::UnknownMember(_)) if self.ignores_unknown_members => return Ok(()),
             outcome => outcome.map_err(|error| unknown(index, error))?,
         };
-        write.into_iter().for_each(|write| self.write(write));
+        if let Some(write) = write {
+            self.write(write);
+        }
         self.v2.published(id, &self.cluster);
         Ok(())
     }
 
     /// Storage version and entry forms follow the cluster version at once, in the same entry (contract C10).
-    pub(crate) fn set_cluster_version(&mut self, index: LogIndex, version: Version) -> Result<()> {
+    pub(super) fn set_cluster_version(&mut self, index: LogIndex, version: Version) -> Result<()> {
         if version.level() > types::ETCD_VERSION.level() {
             // This release may not understand the entries that follow. Go etcd exits here too.
             return Err(unknown(index, format!("it raises the cluster version to {version}")));
@@ -138,7 +146,7 @@ impl Applier {
     }
 
     /// Updates what depends on the cluster version.
-    pub(crate) fn follow_cluster_version(&mut self) {
+    pub(super) fn follow_cluster_version(&mut self) {
         let dialect = self.dialect();
         Arc::make_mut(&mut self.auth).set_dialect(dialect);
         self.align_enforcement();
@@ -161,19 +169,6 @@ impl Applier {
             Some(value) => self.buffer.put(write.bucket, write.key, value),
             None => self.buffer.delete(write.bucket, write.key),
         }
-    }
-}
-
-/// As [`Cluster::apply`], but keeps the last voter. Two removals that each passed the check before their proposal can
-/// leave none; Go etcd panics then.
-pub(crate) fn apply_change(
-    cluster: &mut Cluster,
-    change: Change,
-    max_learners: usize,
-) -> std::result::Result<Vec<Write>, Rejection> {
-    match change {
-        Change::Remove(id) if cluster.voter_set().is_sole(id) => Err(Rejection::IdNotFound),
-        _ => cluster.apply(change, max_learners),
     }
 }
 
