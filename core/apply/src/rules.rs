@@ -99,8 +99,7 @@ impl Rule {
 pub(crate) fn applies_as(peer: PeerRelease) -> Option<Version> {
     match peer {
         PeerRelease::Etcd(release) => Some(release),
-        PeerRelease::Oxetcd(release) if release < Version::new(0, 3, 0) => Some(Version::new(3, 5, 33)),
-        _ => None,
+        PeerRelease::Oxetcd(_) => None,
     }
 }
 

@@ -11,7 +11,7 @@ use auth::Identity;
 use membership::PeerRelease;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::raftpb::{Entry, EntryType};
-use types::LogIndex;
+use types::{LogIndex, Version};
 
 impl Applier {
     /// Whether every release that can run at the cluster version has `rule`.
@@ -131,9 +131,10 @@ impl Applier {
         self.markers.first_unmarked
     }
 
-    /// Applies entries without a marker as `release` does, for a replay of what that release has applied.
-    pub fn apply_unmarked_as(&mut self, release: PeerRelease) {
-        self.markers.fallback = rules::applies_as(release);
+    /// Applies entries without a marker as oxetcd 0.2.0 did, which wrote none and followed the rules of Go etcd 3.5.33.
+    /// For a replay of what that release has archived.
+    pub fn apply_unmarked_as_0_2(&mut self) {
+        self.markers.fallback = Some(Version::new(3, 5, 33));
     }
 
     /// Whether entries that are not applied yet may need a marker, in a cluster with `peers`.

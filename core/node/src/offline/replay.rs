@@ -10,11 +10,10 @@ use crate::member::applying::apply_stage::ApplyStage;
 use crate::recovery::database::restore::Scan;
 use apply::{Applier, Quota};
 use backend::{Bucket, Writer, WriterStep};
-use membership::PeerRelease;
 use proto::raftpb::Entry;
 use std::path::Path;
 use std::sync::Arc;
-use types::{LogIndex, MemberId, Revision, Term, Version};
+use types::{LogIndex, MemberId, Revision, Term};
 use vfs::{Disk, Job, drive};
 
 /// The consistent index and the revision of a committed state.
@@ -119,7 +118,7 @@ impl Replay {
 
     /// Applies entries without a release marker as oxetcd 0.2.0 did, which wrote none.
     pub fn apply_unmarked_as_0_2(&mut self) {
-        self.stage.applier_mut().apply_unmarked_as(PeerRelease::Oxetcd(Version::new(0, 2, 0)));
+        self.stage.applier_mut().apply_unmarked_as_0_2();
     }
 
     /// Applies the entry after [`Replay::index`], as a member with this minimum lease TTL did. It reaches the file no

@@ -64,7 +64,6 @@ fn it_takes_effect_only_if_every_other_release_applies_it_and_replay_agrees() {
     for (peers, takes_effect) in [
         (&[OLD][..], true),
         (&[OLD, OXETCD], true),
-        (&[PeerRelease::Oxetcd(Version::new(0, 1, 0))], true),
         (&[NEW], false),
         (&[OLD, NEW], false),
         (&[OLD, PeerRelease::Etcd(Version::new(3, 6, 0))], false),
