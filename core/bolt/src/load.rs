@@ -1,12 +1,14 @@
 //! The walk that opening a file makes, cut into subtrees for the job's workers (contract C22).
 
 use crate::checksums::records::Salt;
-use crate::db::Visit;
 use crate::error::Result;
 use crate::format::MAX_DEPTH;
 use crate::page::{Content, Kind, NodePage, Pages};
 use crate::walk::{PageSet, Separators, TreeWalk, visit_page};
 use vfs::Cx;
+
+/// A callback that receives the bucket, key and value of each KV.
+pub type Visit<'a> = dyn FnMut(&[u8], &[u8], &[u8]) + Send + 'a;
 
 /// Receives the key-values of a file that is being opened.
 pub trait Loader: Send {

@@ -2,11 +2,11 @@
 
 use crate::checksum_file::{ChecksumFile, Header, Stored};
 use crate::checksums::{Checksums, checksum};
-use crate::db::Visit;
 use crate::error::{Error, Result};
 use crate::format::{META_PAGE_USED, Meta, PAGE_HEADER_LEN, PageId};
 use crate::freelist::StoredFreelist;
 use crate::index_file::IndexBuilder;
+use crate::load::Visit;
 use crate::page::{Content, mismatch};
 use crate::root::{Root, State, newest_meta};
 use crate::seal::{self, HEAD_LEN, MetaPages};
