@@ -17,7 +17,7 @@ fn open(disk: &MemDisk) -> bolt::Result<Option<Rebuild>> {
     drive_job(disk, async move |cx, disk| {
         let (path, checksums, loader) =
             (Path::new(DB), Path::new(CHECKSUMS), &mut Sequential(&mut |_, _, _| {}));
-        let mut db = Db::open_checksummed(&cx, &disk, path, checksums, Options::default(), loader).await?;
+        let mut db = Db::open(&cx, &disk, path, Options::default().with_checksums(checksums), loader).await?;
         db.rebuild_checksums(&cx).await??;
         Ok(db.checksum_rebuild())
     })

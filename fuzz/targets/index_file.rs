@@ -50,7 +50,7 @@ static SAMPLE: LazyLock<[Vec<u8>; 3]> = LazyLock::new(|| {
     let disk = disk_with([(path, &[][..])]);
     let db = drive_job(&disk, async move |cx, disk| {
         let options = Options { page_size: 512, ..Options::default() };
-        let mut db = Db::open_checksummed(&cx, &disk, path, checksums, options, &mut Anything).await?;
+        let mut db = Db::open(&cx, &disk, path, options.with_checksums(checksums), &mut Anything).await?;
         let mut batch = Batch::default();
         batch.ensure_bucket(BUCKET);
         (0..KEYS).for_each(|key| batch.put(BUCKET, vec![key].into(), vec![key; 150].into()));
@@ -79,7 +79,7 @@ fn run(bytes: &[u8]) -> Outcome {
     let [path, checksums, index] = PATHS.map(Path::new);
     let disk = disk_with([(path, &SAMPLE[0][..]), (checksums, &SAMPLE[1][..]), (index, &file[..])]);
     let db = drive_job(&disk, async move |cx, disk| {
-        Db::open_indexed(&cx, &disk, path, (checksums, index), &mut Anything).await
+        Db::open(&cx, &disk, path, Options::default().with_index(checksums, index), &mut Anything).await.ok()
     });
     let Some(db) = db else { return Outcome::Refused };
     let root = db.root();

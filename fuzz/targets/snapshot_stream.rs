@@ -41,7 +41,7 @@ fn seeds() -> Vec<(String, Vec<u8>)> {
     let root = drive_job(&disk_with([(path, &[][..])]), async move |cx, disk| {
         let (options, loader) =
             (Options { page_size: 512, ..Options::default() }, &mut Sequential(&mut |_, _, _| {}));
-        Db::open_checksummed(&cx, &disk, path, Path::new("/data/sums"), options, loader)
+        Db::open(&cx, &disk, path, options.with_checksums(Path::new("/data/sums")), loader)
             .await
             .map(|db| db.root())
     });

@@ -18,7 +18,7 @@
 //! walk visits no page twice, so a corrupt file is an error and never a panic, a hang or an unbounded allocation
 //! (contract C18).
 //!
-//! **Checksums.** A file opened by [`Db::open_checksummed`] has a checksum for every live page. Opening, commits, cursors,
+//! **Checksums.** A file opened with [`SideFiles::Checksums`] has a checksum for every live page. Opening, commits, cursors,
 //! images and a [`Scrub`] verify them; a lookup verifies the key-value that it
 //! returns, against a checksum kept in memory. After the first finding, every read and commit fails.
 //!
@@ -54,7 +54,7 @@ mod walk;
 pub use batch::Batch;
 pub use checksum_file::{Watermark, watermark};
 pub use cursor::Cursor;
-pub use db::open::Options;
+pub use db::open::{Options, SideFiles};
 pub use db::{Db, Stats};
 pub use diagnose::{Affected, Change, Diagnosis, Mismatch, diagnose};
 pub use error::{Error, Result};
@@ -65,4 +65,4 @@ pub use load::{Loader, Sequential, Visit};
 pub use page::Value;
 pub use root::{Bucket, Report, Root};
 pub use scrub::{ReadPages, Scrub, Scrubbed};
-pub use verify::{Rebuild, Verified, verify, verify_indexing};
+pub use verify::{Rebuild, Verified, verify};

@@ -142,22 +142,11 @@ impl Verified {
 }
 
 /// Reads every live page of a file that no writer has open, and changes nothing. `checksums` is its checksum file, if it may
-/// have one. `visit` gets every key-value, and `progress` the bytes read and their upper bound.
+/// have one. `index` gets each leaf, `visit` gets every key-value, and `progress` the bytes read and their upper bound.
 ///
 /// # Errors
 /// As [`Root::open_read_only`].
 pub fn verify(
-    disk: &dyn Disk,
-    path: &Path,
-    checksums: Option<&Path>,
-    visit: &mut Visit<'_>,
-    progress: &mut dyn FnMut(u64, u64),
-) -> Result<Verified> {
-    verify_indexing(disk, path, checksums, None, visit, progress)
-}
-
-/// As [`verify`], with its errors, and gives each leaf to `index`.
-pub fn verify_indexing(
     disk: &dyn Disk,
     path: &Path,
     checksums: Option<&Path>,
@@ -193,7 +182,7 @@ impl Root {
         if !pages.is_sealed {
             return Ok(self);
         }
-        Ok(verify(disk, &pages.path, checksums, &mut |_, _, _| {}, &mut |_, _| {})?.root)
+        Ok(verify(disk, &pages.path, checksums, None, &mut |_, _, _| {}, &mut |_, _| {})?.root)
     }
 }
 

@@ -39,7 +39,7 @@ pub(crate) fn open_to_write(
             let (options, loader) = (bolt::Options::default(), &mut bolt::Sequential(&mut |_, _, _| {}));
             let mut db = match node::checksums_path(&path) {
                 Some(checksums) => {
-                    Db::open_checksummed(&cx, &shared, &path, &checksums, options, loader).await?
+                    Db::open(&cx, &shared, &path, options.with_checksums(&checksums), loader).await?
                 }
                 None => Db::open(&cx, &shared, &path, options, loader).await?,
             };

@@ -18,22 +18,63 @@ use std::path::Path;
 use std::sync::Arc;
 use vfs::{Cx, Disk, File, LockKind, OpenMode};
 
-/// How to create a file that is missing or empty.
+/// How to open a file, and how to create one that is missing or empty.
 #[derive(Clone, Copy, Debug)]
-pub struct Options {
+pub struct Options<'a> {
     /// Bytes in a page, a power of two within 512 and 1 MiB: the operating system's. A file that exists keeps its own.
     pub page_size: u32,
     /// Unix permission bits.
     pub mode: u32,
+    /// Whether pages have checksums, and which other files are used.
+    pub side_files: SideFiles<'a>,
 }
 
-impl Default for Options {
+/// The files that oxetcd keeps alongside a database.
+#[derive(Clone, Copy, Debug)]
+pub enum SideFiles<'a> {
+    /// None, and the pages have no checksums.
+    None,
+    /// Every live page is verified, and this checksum file is maintained. It is only read until the first commit or
+    /// [`Db::rebuild_checksums`].
+    Checksums(&'a Path),
+    /// As [`SideFiles::Checksums`] for a database that exists, but the leaves that the index file summarizes are verified only
+    /// when they are read later.
+    ///
+    /// Any mismatch is an error that need not name its cause. The caller must then drop its loader, and open the database
+    /// without the index file.
+    Indexed {
+        /// The checksum file.
+        checksums: &'a Path,
+        /// The index file.
+        index: &'a Path,
+    },
+}
+
+impl Default for Options<'_> {
     fn default() -> Self {
-        Self { page_size: 4096, mode: 0o600 }
+        Self { page_size: 4096, mode: 0o600, side_files: SideFiles::None }
     }
 }
 
-impl Options {
+impl<'a> Options<'a> {
+    /// The same options with [`SideFiles::Checksums`].
+    pub fn with_checksums(self, checksums: &'a Path) -> Self {
+        Self { side_files: SideFiles::Checksums(checksums), ..self }
+    }
+
+    /// The same options with [`SideFiles::Indexed`].
+    pub fn with_index(self, checksums: &'a Path, index: &'a Path) -> Self {
+        Self { side_files: SideFiles::Indexed { checksums, index }, ..self }
+    }
+
+    fn checksummed(self, disk: &'a Arc<dyn Disk>) -> Checksummed<'a> {
+        match self.side_files {
+            SideFiles::None => Checksummed::No,
+            SideFiles::Checksums(checksums) => Checksummed::InFile(disk, checksums, None),
+            SideFiles::Indexed { checksums, index } => Checksummed::InFile(disk, checksums, Some(index)),
+        }
+    }
+
     fn check(&self) {
         let page_size = self.page_size;
         assert!(
@@ -68,44 +109,14 @@ impl Db {
         cx: &Cx,
         disk: &Arc<dyn Disk>,
         path: &Path,
-        options: Options,
+        options: Options<'_>,
         loader: &mut impl Loader,
     ) -> Result<Self> {
         let (file, is_new) = open_or_create(cx, disk, path, options).await?;
-        Self::load(cx, file, is_new, Checksummed::No, loader).await
+        Self::load(cx, file, is_new, options.checksummed(disk), loader).await
     }
 
-    /// As [`Db::open`], with its errors and panics, but verifies every live page and maintains the checksum file
-    /// `checksums`. That file is only read until the first commit or [`Db::rebuild_checksums`].
-    pub async fn open_checksummed(
-        cx: &Cx,
-        disk: &Arc<dyn Disk>,
-        path: &Path,
-        checksums: &Path,
-        options: Options,
-        loader: &mut impl Loader,
-    ) -> Result<Self> {
-        let (file, is_new) = open_or_create(cx, disk, path, options).await?;
-        Self::load(cx, file, is_new, Checksummed::InFile(disk, checksums, None), loader).await
-    }
-
-    /// As [`Db::open_checksummed`] for a file that exists, but does not read the leaves that the file `index` summarizes. Those
-    /// are verified when they are read later.
-    ///
-    /// Returns `None` on any error or mismatch. The caller must then drop `loader`, and fall back to [`Db::open_checksummed`].
-    pub async fn open_indexed(
-        cx: &Cx,
-        disk: &Arc<dyn Disk>,
-        path: &Path,
-        (checksums, index): (&Path, &Path),
-        loader: &mut impl Loader,
-    ) -> Option<Self> {
-        let file = disk.open(path, OpenMode::ReadWrite).ok()?;
-        cx.lock(&file, LockKind::FlockExclusive).await.ok()?;
-        Self::load(cx, file, false, Checksummed::InFile(disk, checksums, Some(index)), loader).await.ok()
-    }
-
-    /// How much reading the index file saved, after [`Db::open_indexed`].
+    /// How much reading the index file saved, with [`SideFiles::Indexed`].
     pub fn index_use(&self) -> Option<IndexUse> {
         self.index_use
     }
@@ -118,8 +129,8 @@ impl Db {
     ///
     /// # Panics
     /// If the page size in `options` is invalid.
-    pub async fn create(cx: &Cx, disk: &Arc<dyn Disk>, path: &Path, options: Options) -> Result<Self> {
-        Self::create_as(cx, disk, path, options, Checksummed::No).await
+    pub async fn create(cx: &Cx, disk: &Arc<dyn Disk>, path: &Path, options: Options<'_>) -> Result<Self> {
+        Self::create_as(cx, disk, path, options, options.checksummed(disk)).await
     }
 
     /// As [`Db::create`], for a file that will replace this one: it has the same page size, and checksums if this one has.
@@ -136,7 +147,7 @@ impl Db {
         cx: &Cx,
         disk: &Arc<dyn Disk>,
         path: &Path,
-        options: Options,
+        options: Options<'_>,
         how: Checksummed<'_>,
     ) -> Result<Self> {
         options.check();
@@ -232,12 +243,14 @@ async fn open_or_create(
     cx: &Cx,
     disk: &Arc<dyn Disk>,
     path: &Path,
-    options: Options,
+    options: Options<'_>,
 ) -> Result<(Arc<dyn File>, bool)> {
     options.check();
-    let file = disk.open(path, OpenMode::Create { mode: options.mode })?;
+    let may_create = !matches!(options.side_files, SideFiles::Indexed { .. });
+    let file = disk
+        .open(path, if may_create { OpenMode::Create { mode: options.mode } } else { OpenMode::ReadWrite })?;
     cx.lock(&file, LockKind::FlockExclusive).await?;
-    let is_new = create_if_new(cx, &file, options.page_size).await?;
+    let is_new = may_create && create_if_new(cx, &file, options.page_size).await?;
     Ok((file, is_new))
 }
 

@@ -10,7 +10,7 @@ use crate::page::NodePage;
 use std::sync::Arc;
 use vfs::File;
 
-/// Takes the leaves of [`crate::verify_indexing`]. After a failed write it ignores the rest, and the file stays valid.
+/// Takes the leaves of [`crate::verify`]. After a failed write it ignores the rest, and the file stays valid.
 pub struct IndexBuilder {
     file: Arc<dyn File>,
     bucket: &'static [u8],

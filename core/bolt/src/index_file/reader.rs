@@ -20,7 +20,7 @@ use vfs::{Cx, Disk, File, OpenMode};
 /// Blocks that a worker keeps. Neighbouring leaves are in different blocks once a compaction has rewritten some.
 const CACHED_BLOCKS: usize = 8;
 
-/// What the index file did for [`crate::Db::open_indexed`].
+/// What the index file did for [`crate::Db::open`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexUse {
     /// The valid length of the index file.

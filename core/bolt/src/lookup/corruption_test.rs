@@ -33,7 +33,7 @@ fn commit(disk: &MemDisk, batches: Vec<Batch>) -> Root {
     let job = Job::new(|cx| async move {
         let options = Options { page_size: PAGE as u32, ..Options::default() };
         let (path, sums, loader) = (Path::new("/db"), Path::new("/sums"), &mut Sequential(&mut |_, _, _| {}));
-        let mut db = Db::open_checksummed(&cx, &shared, path, sums, options, loader).await.unwrap();
+        let mut db = Db::open(&cx, &shared, path, options.with_checksums(sums), loader).await.unwrap();
         for batch in batches {
             db.commit(&cx, batch).await.unwrap();
         }

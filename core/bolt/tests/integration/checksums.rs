@@ -17,7 +17,7 @@ fn open(disk: &MemDisk) -> Result<Db> {
         let options = Options { page_size: PAGE as u32, ..Options::default() };
         let loader = &mut Sequential(&mut |_, _, _| {});
         let mut db =
-            Db::open_checksummed(&cx, &shared, Path::new(PATH), Path::new(SUMS), options, loader).await?;
+            Db::open(&cx, &shared, Path::new(PATH), options.with_checksums(Path::new(SUMS)), loader).await?;
         if db.checksum_rebuild().is_some() {
             db.rebuild_checksums(&cx).await??;
         }

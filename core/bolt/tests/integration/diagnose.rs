@@ -19,7 +19,7 @@ fn sealed(has_checksum_file: bool) -> (MemDisk, Arc<dyn File>, Vec<u8>) {
     let job = Job::new(async move |cx| {
         let options = Options { page_size: PAGE as u32, ..Options::default() };
         let loader = &mut Sequential(&mut |_, _, _| {});
-        Db::open_checksummed(&cx, &shared, Path::new(PATH), Path::new(SUMS), options, loader).await
+        Db::open(&cx, &shared, Path::new(PATH), options.with_checksums(Path::new(SUMS)), loader).await
     });
     let mut batch = Batch::new();
     batch.ensure_bucket(b"key");
@@ -42,7 +42,8 @@ fn diagnose(disk: &MemDisk, file: &dyn File) -> (Diagnosis, BTreeSet<Vec<u8>>) {
 }
 
 fn is_sound(disk: &MemDisk) -> bool {
-    bolt::verify(disk, Path::new(PATH), Some(Path::new(SUMS)), &mut |_, _, _| {}, &mut |_, _| {}).is_ok()
+    bolt::verify(disk, Path::new(PATH), Some(Path::new(SUMS)), None, &mut |_, _, _| {}, &mut |_, _| {})
+        .is_ok()
 }
 
 #[test]

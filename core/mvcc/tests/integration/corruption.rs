@@ -21,8 +21,13 @@ fn filled() -> (MemDisk, View) {
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let job = Job::new(|cx| async move {
         let (options, loader) = (bolt::Options::default(), &mut bolt::Sequential(&mut |_, _, _| {}));
-        let opened =
-            bolt::Db::open_checksummed(&cx, &shared, Path::new("/db"), Path::new("/sums"), options, loader);
+        let opened = bolt::Db::open(
+            &cx,
+            &shared,
+            Path::new("/db"),
+            options.with_checksums(Path::new("/sums")),
+            loader,
+        );
         let mut db = opened.await.unwrap();
         let mut batch = bolt::Batch::default();
         Bucket::ALL.into_iter().for_each(|bucket| batch.ensure_bucket(bucket.name().as_bytes()));

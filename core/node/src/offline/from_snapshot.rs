@@ -443,7 +443,7 @@ impl Source {
         if self.has_digest || is_removed || self.database_bytes == 0 {
             return Ok(());
         }
-        bolt::verify(disk, copy, checksums.as_deref(), &mut |_, _, _| {}, &mut |_, _| {}).map(drop)
+        bolt::verify(disk, copy, checksums.as_deref(), None, &mut |_, _, _| {}, &mut |_, _| {}).map(drop)
     }
 
     /// Verifies the SHA-256, and writes the database to `copy` without an fsync.

@@ -193,6 +193,6 @@ async fn accept(cx: &Cx, disk: &Arc<dyn Disk>, paths: &Paths) -> Result<(), Boot
     let path = checksums::path(paths);
     disk.open(&path, OpenMode::Create { mode: 0o600 })?.write_at(0, b"accept")?;
     let (options, loader) = (bolt::Options::default(), &mut bolt::Sequential(&mut |_, _, _| {}));
-    let mut db = bolt::Db::open_checksummed(cx, disk, &paths.db, &path, options, loader).await?;
+    let mut db = bolt::Db::open(cx, disk, &paths.db, options.with_checksums(&path), loader).await?;
     Ok(db.rebuild_checksums(cx).await??)
 }

@@ -121,6 +121,7 @@ impl StoredKeys {
             disk,
             path,
             checksums_path(path).as_deref(),
+            None,
             // A fault in a user or a lease does not change the keys.
             &mut |bucket, key, value| {
                 if matches!(Bucket::from_name(bucket), Some(Bucket::Key | Bucket::Meta)) {

@@ -34,9 +34,10 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let path = scratch.place_output_in(directory)?;
     let restoration = point::build(&mut source, target, &path, true)?;
     let mut progress = Progress::new("verifying the snapshot");
-    let verified = bolt::verify(&os::RealDisk::new(), &path, None, &mut |_, _, _| {}, &mut |done, total| {
-        progress.show(done, total)
-    });
+    let verified =
+        bolt::verify(&os::RealDisk::new(), &path, None, None, &mut |_, _, _| {}, &mut |done, total| {
+            progress.show(done, total)
+        });
     drop(progress);
     let image = verified.map_err(Failure::error)?.root.image();
     scratch.open(&path).and_then(|file| make_snapshot(file, &image)).map_err(failed)?;

@@ -60,7 +60,7 @@ async fn change_last_put(cx: &Cx, disk: &Arc<dyn Disk>) -> bolt::Result<bool> {
     let member = Path::new(DATA_DIR).join("member");
     let (path, checksums) = (member.join("snap/db"), member.join("db.checksums"));
     let (options, loader) = (bolt::Options::default(), &mut bolt::Sequential(&mut |_, _, _| {}));
-    let mut db = bolt::Db::open_checksummed(cx, disk, &path, &checksums, options, loader).await?;
+    let mut db = bolt::Db::open(cx, disk, &path, options.with_checksums(&checksums), loader).await?;
     let (name, mut batch) = (Bucket::Key.name().as_bytes(), bolt::Batch::new());
     {
         let root = db.root();

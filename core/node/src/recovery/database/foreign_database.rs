@@ -16,7 +16,7 @@ pub(crate) async fn open(cx: &Cx, disk: &Arc<dyn Disk>, path: &Path) -> bolt::Re
     // Its commits are sealed, so that the first boot verifies it. That boot also writes the checksum file.
     let absent = path.with_extension("checksums");
     let mut db =
-        bolt::Db::open_checksummed(cx, disk, path, &absent, bolt::Options::default(), &mut scan).await?;
+        bolt::Db::open(cx, disk, path, bolt::Options::default().with_checksums(&absent), &mut scan).await?;
     db.detach_checksum_file();
     Ok((db, scan))
 }

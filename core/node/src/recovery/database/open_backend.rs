@@ -20,8 +20,9 @@ pub(crate) async fn open_indexed(
     let has_index = disk.exists(&index).unwrap_or(false);
     if has_index {
         let mut scan = new_scan(cx, config);
-        let db =
-            bolt::Db::open_indexed(cx, disk, &paths.db, (&checksums::path(paths), &index), &mut scan).await;
+        let checksums = checksums::path(paths);
+        let options = bolt::Options::default().with_index(&checksums, &index);
+        let db = bolt::Db::open(cx, disk, &paths.db, options, &mut scan).await.ok();
         if let Some(db) = db.filter(|_| scan.bad.is_none()) {
             let event = db.index_use().map(Event::IndexFileUsed);
             return Ok((db, scan, event));
@@ -39,7 +40,7 @@ pub(crate) async fn open_backend(
 ) -> Result<(bolt::Db, Scan), BootError> {
     let mut scan = new_scan(cx, config);
     let (checksums, options) = (checksums::path(paths), bolt::Options::default());
-    let opened = bolt::Db::open_checksummed(cx, disk, &paths.db, &checksums, options, &mut scan).await;
+    let opened = bolt::Db::open(cx, disk, &paths.db, options.with_checksums(&checksums), &mut scan).await;
     let db = opened.map_err(|error| match error {
         bolt::Error::Disk(error) if error.kind == vfs::ErrorKind::Locked => {
             BootError::InUse(paths.data.clone())

@@ -118,8 +118,7 @@ fn read(
             first_bad.get_or_insert_with(|| (bucket.to_vec(), key.to_vec()));
         }
     };
-    let file =
-        bolt::verify_indexing(disk, db, checksums_path(db).as_deref(), index_file, &mut visit, progress)?;
+    let file = bolt::verify(disk, db, checksums_path(db).as_deref(), index_file, &mut visit, progress)?;
     if let Some(((bucket, key), what)) = first_bad.zip(scan.bad.take()) {
         return Err(file.root.report_bad_record(&bucket, &key, what));
     }

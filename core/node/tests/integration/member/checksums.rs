@@ -89,7 +89,8 @@ fn pages_are_covered_at_every_point_of_a_defragmentation() {
     let job = Job::new(|cx| async move {
         let (options, loader) = (bolt::Options::default(), &mut bolt::Sequential(&mut |_, _, _| {}));
         let mut db =
-            bolt::Db::open_checksummed(&cx, &shared, Path::new(DB), Path::new(SUMS), options, loader).await?;
+            bolt::Db::open(&cx, &shared, Path::new(DB), options.with_checksums(Path::new(SUMS)), loader)
+                .await?;
         backend::defragment(&cx, &shared, &mut db, backend::Defragmentation::default(), || {}).await
     });
     drive(&disk, job).unwrap();

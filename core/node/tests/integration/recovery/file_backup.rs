@@ -154,7 +154,7 @@ fn a_database_keeps_the_lineage_only_with_the_checksums_of_its_own_history() {
             let (path, loader) = (Path::new(CHECKSUMS), &mut bolt::Sequential(&mut |_, _, _| {}));
             let options = bolt::Options::default();
             let mut db =
-                bolt::Db::open_checksummed(&cx, &shared, Path::new(DB), path, options, loader).await?;
+                bolt::Db::open(&cx, &shared, Path::new(DB), options.with_checksums(path), loader).await?;
             db.settle(&cx)
                 .await
                 .map(|()| db.save_watermark(bolt::Watermark { stamp: 0, ..bolt::watermark(&*shared, path) }))

@@ -235,8 +235,9 @@ fn check_in_place(command: impl Fn(&MemDisk), is_done: impl Fn(&MemDisk) -> bool
 async fn open(cx: &Cx, disk: &Arc<dyn Disk>) -> bolt::Db {
     let (path, loader) = (Path::new(DB), &mut bolt::Sequential(&mut |_, _, _| {}));
     let checksums = node::checksums_path(path).unwrap();
-    let mut db =
-        bolt::Db::open_checksummed(cx, disk, path, &checksums, Default::default(), loader).await.unwrap();
+    let mut db = bolt::Db::open(cx, disk, path, bolt::Options::default().with_checksums(&checksums), loader)
+        .await
+        .unwrap();
     db.detach_checksum_file();
     db
 }
