@@ -23,7 +23,7 @@ fn open(disk: &MemDisk) -> bolt::Result<Option<Rebuild>> {
     })
 }
 
-/// A sealed database and its checksum file.
+/// A database with a meta digest, and its checksum file.
 fn sample() -> [Vec<u8>; 2] {
     let disk = disk_with([(Path::new(DB), &[][..])]);
     open(&disk).expect("an empty file is initialized");

@@ -69,7 +69,7 @@ impl Response {
     /// Where the next bytes go.
     pub fn tail(&mut self) -> &mut Vec<u8> {
         if self.tail.len() >= PIECE_BYTES {
-            self.seal();
+            self.close_tail();
         }
         &mut self.tail
     }
@@ -79,14 +79,14 @@ impl Response {
         if range.encoded_len() < PIECE_BYTES {
             return range.encode_body(self.tail());
         }
-        self.seal();
+        self.close_tail();
         self.pieces_len += range.encoded_len();
         self.pieces.extend(std::iter::from_fn(|| range.next_copied()).map(Piece::Bytes));
     }
 
     /// Appends key-values that are read later.
     pub fn defer(&mut self, read: DeferredRead) {
-        self.seal();
+        self.close_tail();
         self.deferred_reads += 1;
         self.pieces.push_back(Piece::Read(Box::new(read)));
     }
@@ -104,13 +104,13 @@ impl Response {
     }
 
     pub fn into_pieces(mut self) -> VecDeque<Piece> {
-        self.seal();
+        self.close_tail();
         self.pieces
     }
 
     /// Leaves a gap. Gaps must be filled last to first.
     pub fn gap(&mut self) -> Gap {
-        self.seal();
+        self.close_tail();
         self.pieces.push_back(Piece::Bytes(Bytes::new()));
         Gap { piece: self.pieces.len() - 1, len_before: self.pieces_len, reads_before: self.deferred_reads }
     }
@@ -123,7 +123,7 @@ impl Response {
     /// Makes `head` and everything after `gap` the message in `field` of a `ResponseOp`.
     pub fn close_operation(&mut self, gap: Gap, field: u32, head: &[u8]) {
         if self.deferred_reads > gap.reads_before {
-            self.seal();
+            self.close_tail();
             self.pieces[gap.piece] = Piece::Open(field, head.to_vec());
             return self.pieces.push_back(Piece::Close);
         }
@@ -137,7 +137,7 @@ impl Response {
         if self.pieces_len == 0 {
             return Some(std::mem::take(&mut self.tail));
         }
-        self.seal();
+        self.close_tail();
         self.joined.reserve_exact(self.pieces_len - self.joined.len());
         while let Some(piece) = self.pieces.pop_front_if(|_| !budget.is_spent()) {
             let Piece::Bytes(piece) = piece else { unreachable!("nothing is deferred") };
@@ -147,7 +147,7 @@ impl Response {
         self.pieces.is_empty().then(|| std::mem::take(&mut self.joined))
     }
 
-    fn seal(&mut self) {
+    fn close_tail(&mut self) {
         if !self.tail.is_empty() {
             self.pieces_len += self.tail.len();
             self.pieces.push_back(Piece::Bytes(std::mem::take(&mut self.tail).into()));

@@ -1,11 +1,11 @@
 //! The checksum file: a header and the table of page checksums, in self-checked blocks.
 //!
-//! It is written after the commit that it describes is durable, so it can lag but never lead. The seal decides whether the
+//! It is written after the commit that it describes is durable, so it can lag but never lead. The meta digest decides whether the
 //! pages are intact; this file tells which one is not. Format: `docs/internals/formats/checksums.md`.
 
 use crate::checksums::{BLOCK_ENTRIES, Checksums, NOT_LIVE};
 use crate::format::{PageId, u32_at, u64_at};
-use crate::seal::{HEAD_LEN, Head, MetaPages};
+use crate::meta_digest::{HEAD_LEN, Head, MetaPages};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use vfs::{Disk, ErrorKind, File, OpenMode};

@@ -1,6 +1,6 @@
-//! Explains why a sealed file fails verification: which pages changed, what lies on them, and what they held before.
+//! Explains why a file with a meta digest fails verification: which pages changed, what lies on them, and what they held before.
 //!
-//! Other readers stop at the first bad page. This one skips what it cannot parse, and trusts only the seal.
+//! Other readers stop at the first bad page. This one skips what it cannot parse, and trusts only the meta digest.
 
 mod tree;
 
@@ -8,8 +8,8 @@ use crate::checksum_file::{Header, Stored};
 use crate::checksums::{Checksums, NOT_LIVE, checksum};
 use crate::error::Result;
 use crate::format::{META_PAGE_USED, Meta, PAGE_HEADER_LEN, PageId};
+use crate::meta_digest::{self, HEAD_LEN, MetaPages};
 use crate::root::newest_meta;
-use crate::seal::{self, HEAD_LEN, MetaPages};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -70,8 +70,8 @@ pub struct Affected<'a> {
 pub struct Diagnosis {
     /// By page.
     pub mismatches: BTreeMap<PageId, Mismatch>,
-    /// Whether every other live page is known to be unchanged. It is not without a seal, with very many mismatches, or if the
-    /// checksum file is outdated and the seal alone does not identify the pages.
+    /// Whether every other live page is known to be unchanged. It is not without a meta digest, with very many mismatches, or if the
+    /// checksum file is outdated and the meta digest alone does not identify the pages.
     pub is_complete: bool,
 }
 
@@ -120,7 +120,7 @@ impl Diagnosis {
     }
 }
 
-/// Compares `file`, which the caller has locked, with its seal and its checksum file `checksums`, and changes nothing.
+/// Compares `file`, which the caller has locked, with its meta digest and its checksum file `checksums`, and changes nothing.
 /// `progress` gets the bytes read and their upper bound, in up to three passes.
 ///
 /// # Errors
@@ -172,7 +172,7 @@ fn committed_meta(metas: &MetaPages, header: &Header) -> Option<(Meta, Vec<u8>)>
     committed.resize(page.len(), 0);
     let is_same_state = page[PAGE_HEADER_LEN..META_PAGE_USED] == head[PAGE_HEADER_LEN..META_PAGE_USED]
         && page[META_PAGE_USED..HEAD_LEN].iter().any(|byte| *byte != 0)
-        && seal::digest_of(page).is_none_or(|digest| Some(digest) == seal::digest_of(head));
+        && meta_digest::digest_of(page).is_none_or(|digest| Some(digest) == meta_digest::digest_of(head));
     let other = 1 - header.newest;
     let has_changed = metas.heads()[other] == header.heads[other]
         && *page != committed

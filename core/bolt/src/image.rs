@@ -3,15 +3,15 @@
 use crate::checksums::Checksums;
 use crate::error::Result;
 use crate::format::{Meta, PageId, TxId};
+use crate::meta_digest::meta_page;
 use crate::root::Root;
-use crate::seal::meta_page;
 use bytes::{Bytes, BytesMut};
 use std::ops::Range;
 
 /// The bytes of a file whose only state is that of a [`Root`]: both metas say so. Pins the root.
 ///
 /// If the root has checksums, free pages are zeros, since they hold deleted values. Live pages are verified as they are read and
-/// the metas are sealed, so that a receiver can verify them again. Without checksums every page is copied as it is.
+/// the metas get their digest, so that a receiver can verify them again. Without checksums every page is copied as it is.
 pub struct Image {
     root: Root,
     metas: Vec<u8>,

@@ -1,6 +1,6 @@
 //! The index file: a summary of each leaf of one bucket, so that opening the database need not read those leaves.
 //!
-//! An entry names its leaf by page and checksums, so it never has to be invalidated: it stops matching. The seal then confirms
+//! An entry names its leaf by page and checksums, so it never has to be invalidated: it stops matching. The meta digest then confirms
 //! the checksums of all pages, read or not. Format: `docs/internals/formats/index-file.md`.
 
 mod builder;

@@ -47,8 +47,8 @@ pub(crate) struct Pages {
     pub checksums: Option<Checksums>,
     pub meta_checksums: Arc<MetaChecksums>,
     pub distrust: Arc<Distrust>,
-    /// Whether the state was sealed when the file was opened.
-    pub is_sealed: bool,
+    /// Whether the state had a meta digest when the file was opened.
+    pub has_digest: bool,
 }
 
 /// Describes a page that fails verification.
@@ -78,7 +78,7 @@ impl Pages {
             checksums,
             meta_checksums: self.meta_checksums.clone(),
             distrust: self.distrust.clone(),
-            is_sealed: self.is_sealed,
+            has_digest: self.has_digest,
         })
     }
 
@@ -368,7 +368,7 @@ impl<'a> NodePage<'a> {
     /// The error that the page uses a feature that etcd's files lack. A file with checksums is known to have had none.
     #[cold]
     fn unsupported(&self, what: &str) -> Error {
-        if self.pages.is_sealed || self.pages.checksums.is_some() {
+        if self.pages.has_digest || self.pages.checksums.is_some() {
             return self.corrupt(format!("element flags changed to those of {what}"));
         }
         Error::Unsupported { path: self.pages.path.to_path_buf(), what: what.into() }

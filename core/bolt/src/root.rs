@@ -9,9 +9,9 @@ use crate::format::{
 };
 use crate::freelist::StoredFreelist;
 use crate::image::Image;
+use crate::meta_digest::MetaPages;
 use crate::page::{Content, Kind, NodePage, Pages, Value};
 use crate::scrub::MetaChecksums;
-use crate::seal::MetaPages;
 use crate::walk::{PageSet, Separators, TreeWalk};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -206,7 +206,7 @@ impl State {
             checksums: None,
             meta_checksums: Arc::new(MetaChecksums::of(metas)),
             distrust: Arc::default(),
-            is_sealed: metas.digest().is_some(),
+            has_digest: metas.digest().is_some(),
         };
         let mut buckets = BTreeMap::new();
         let mut walk = TreeWalk::new(&pages, pages.node(meta.root)?, Content::Buckets, Separators::NotAbove);

@@ -3,9 +3,9 @@
 use crate::checksums::checksum;
 use crate::error::Result;
 use crate::format::{FIRST_DATA_PAGE, PageId};
+use crate::meta_digest::MetaPages;
 use crate::page::mismatch;
 use crate::root::{Root, State};
-use crate::seal::MetaPages;
 use std::sync::{Mutex, PoisonError};
 use vfs::File;
 

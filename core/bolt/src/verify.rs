@@ -1,4 +1,4 @@
-//! Verification of a whole file against its seal and its checksum file (contract C18).
+//! Verification of a whole file against its meta digest and its checksum file (contract C18).
 
 use crate::checksum_file::{ChecksumFile, Header, Stored};
 use crate::checksums::{Checksums, checksum};
@@ -7,9 +7,9 @@ use crate::format::{META_PAGE_USED, Meta, PAGE_HEADER_LEN, PageId};
 use crate::freelist::StoredFreelist;
 use crate::index_file::IndexBuilder;
 use crate::load::Visit;
+use crate::meta_digest::{self, HEAD_LEN, MetaPages};
 use crate::page::{Content, mismatch};
 use crate::root::{Root, State, newest_meta};
-use crate::seal::{self, HEAD_LEN, MetaPages};
 use crate::walk::{PageSet, Separators, TreeWalk};
 use std::fmt;
 use std::path::Path;
@@ -23,7 +23,7 @@ pub enum Rebuild {
     Accepted,
     /// A program without checksums committed last. The pages are accepted as they are.
     ForeignCommit,
-    /// The checksum file is missing, invalid or describes another state. The pages match their seal.
+    /// The checksum file is missing, invalid or describes another state. The pages match their meta digest.
     Outdated,
 }
 
@@ -94,7 +94,8 @@ impl Expected<'_> {
         let is_zero = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);
         let is_another_state = page[PAGE_HEADER_LEN..META_PAGE_USED] != head[PAGE_HEADER_LEN..META_PAGE_USED]
             || is_zero(&page[META_PAGE_USED..HEAD_LEN])
-            || seal::digest_of(page).is_some_and(|digest| Some(digest) != seal::digest_of(head));
+            || meta_digest::digest_of(page)
+                .is_some_and(|digest| Some(digest) != meta_digest::digest_of(head));
         if is_another_state || (page.starts_with(head) && is_zero(&page[HEAD_LEN..])) {
             return Ok(());
         }
@@ -119,16 +120,16 @@ pub struct Verified {
 }
 
 impl Verified {
-    /// Seals the verified state in place through `file`, a writable handle of the same file. Not crash-safe: for a temporary
+    /// Writes the meta digest of the verified state in place through `file`, a writable handle of the same file. Not crash-safe: for a temporary
     /// file, before its fsync.
     ///
     /// # Errors
     /// [`Error::Disk`].
-    pub fn seal(&self, file: &dyn File) -> Result<()> {
+    pub fn write_digest(&self, file: &dyn File) -> Result<()> {
         Ok(file.write_at(0, self.root.image().metas_at(0))?)
     }
 
-    /// After [`Verified::seal`]: writes the file's checksum file to `path`, without an fsync.
+    /// After [`Verified::write_digest`]: writes the file's checksum file to `path`, without an fsync.
     ///
     /// # Errors
     /// [`Error::Disk`].
@@ -172,14 +173,14 @@ pub fn verify(
 }
 
 impl Root {
-    /// For a file from [`Root::open_read_only`]: if it is sealed, verifies all of it as [`verify`] does, and returns a root
+    /// For a file from [`Root::open_read_only`]: if it has a meta digest, verifies all of it as [`verify`] does, and returns a root
     /// whose reads verify too. A file that another program wrote last is returned as it is.
     ///
     /// # Errors
     /// As [`verify`].
     pub fn verified(self, disk: &dyn Disk, checksums: Option<&Path>) -> Result<Self> {
         let pages = &self.state().pages;
-        if !pages.is_sealed {
+        if !pages.has_digest {
             return Ok(self);
         }
         Ok(verify(disk, &pages.path, checksums, None, &mut |_, _, _| {}, &mut |_, _| {})?.root)

@@ -30,12 +30,12 @@ impl Db {
         }
     }
 
-    /// Stops writing the checksum file, for a tool that may run as another user. Commits are still sealed.
+    /// Stops writing the checksum file, for a tool that may run as another user. Commits still get a meta digest.
     pub fn detach_checksum_file(&mut self) {
         self.checksum_file = None;
     }
 
-    /// Seals the state that was found, by an empty commit if necessary, and writes the checksum file durably.
+    /// Gives the state that was found its meta digest, by an empty commit if necessary, and writes the checksum file durably.
     ///
     /// # Errors
     /// The outer one as [`Db::commit`]. The inner one is that of the checksum file: the database stays usable, and each commit
@@ -61,7 +61,7 @@ impl Db {
 
     pub(super) fn update_checksum_file(&mut self) {
         if let (Some(file), Some(table)) = (&mut self.checksum_file, &self.root.state().pages.checksums) {
-            // The commit is durable and its seal covers the pages, so a full disk must not fail it.
+            // The commit is durable and its meta digest covers the pages, so a full disk must not fail it.
             let _retried_by_next_commit = file.write(&self.metas, table);
         }
     }

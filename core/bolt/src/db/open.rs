@@ -8,9 +8,9 @@ use crate::format::{FRESH_PAGES, PAGE_SIZES, PageId, fresh_file, is_interrupted_
 use crate::freelist::StoredFreelist;
 use crate::index_file::{self, IndexUse, LeafIndex};
 use crate::load::{Loader, Sequential, load_bucket};
+use crate::meta_digest::MetaPages;
 use crate::page::Kind;
 use crate::root::{Root, State, newest_meta};
-use crate::seal::MetaPages;
 use crate::space::Space;
 use crate::verify::Expected;
 use crate::walk::PageSet;

@@ -1,7 +1,7 @@
 //! Opening a bucket from its branches and the index file.
 //!
-//! The order of the tree is not checked here. The caller accepts the result only if it matches the seal, and oxetcd seals only
-//! trees that it has checked or written.
+//! The order of the tree is not checked here. The caller accepts the result only if it matches the meta digest, and oxetcd
+//! writes one only for trees that it has checked or written.
 
 use super::{Entry, HEADER, Record, after, has_header, read_block};
 use crate::checksums::Checksums;

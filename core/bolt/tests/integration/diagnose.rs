@@ -13,7 +13,7 @@ const SUMS: &str = "/db.checksums";
 const PAGE: usize = 512;
 
 /// 40 keys, each with a value of its own byte, some with overflow pages.
-fn sealed(has_checksum_file: bool) -> (MemDisk, Arc<dyn File>, Vec<u8>) {
+fn checksummed(has_checksum_file: bool) -> (MemDisk, Arc<dyn File>, Vec<u8>) {
     let disk = MemDisk::new();
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let job = Job::new(async move |cx| {
@@ -49,7 +49,7 @@ fn is_sound(disk: &MemDisk) -> bool {
 #[test]
 fn a_flipped_bit_is_located_and_undone() {
     for has_checksum_file in [true, false] {
-        let (disk, file, original) = sealed(has_checksum_file);
+        let (disk, file, original) = checksummed(has_checksum_file);
         let (mut now, mut seen) = (original.clone(), BTreeSet::new());
         for at in 0..original.len() {
             file.write_at(at as u64, &[original[at] ^ 1 << (at % 8)]).unwrap();
@@ -57,7 +57,7 @@ fn a_flipped_bit_is_located_and_undone() {
                 let (diagnosis, keys) = diagnose(&disk, &*file);
                 let is_value =
                     original[at..].starts_with(&[original[at]; 8]) && (101..=140).contains(&original[at]);
-                // The seal alone does not identify a page whose change hides others.
+                // The meta digest alone does not identify a page whose change hides others.
                 assert!(diagnosis.is_complete || !has_checksum_file && !is_value, "byte {at}");
                 assert!(
                     !is_value || !diagnosis.is_harmless() && keys.contains(&[original[at]][..]),
@@ -85,7 +85,7 @@ fn a_flipped_bit_is_located_and_undone() {
 #[test]
 fn garbage_is_harmless_only_where_the_committed_bytes_come_back() {
     for has_checksum_file in [true, false] {
-        let (disk, file, original) = sealed(has_checksum_file);
+        let (disk, file, original) = checksummed(has_checksum_file);
         let (mut now, mut harmless, mut unknown) = (original.clone(), 0, 0);
         for seed in 0..2000 {
             let mut rng = Prng::new(seed);

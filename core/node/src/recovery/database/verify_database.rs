@@ -95,7 +95,7 @@ fn verify_and_seal(
     if let Some(version) = newest.filter(|version| version.level() > types::ETCD_VERSION.level()) {
         return unsupported(format!("a snapshot of etcd {version}"));
     }
-    file.seal(&*disk.open(path, OpenMode::ReadWrite)?)?;
+    file.write_digest(&*disk.open(path, OpenMode::ReadWrite)?)?;
     Ok(file)
 }
 

@@ -1,4 +1,4 @@
-//! The seal: the digest of a state's checksums, in the padding of its meta page.
+//! The meta digest: the digest of a state's checksums, in the padding of its meta page.
 //!
 //! It shares a sector with the meta, so it is committed atomically and follows the file through renames and copies. Other
 //! writers ignore it and write zeros there, which is how stale checksums are told from corruption.
@@ -10,13 +10,13 @@ use vfs::File;
 const MAGIC: &[u8; 4] = b"oxs1";
 const DIGEST_AT: usize = META_PAGE_USED + MAGIC.len();
 const CRC_AT: usize = DIGEST_AT + 8;
-/// Page header, meta and seal.
+/// Page header, meta and digest.
 pub(crate) const HEAD_LEN: usize = CRC_AT + 4;
 
 /// The used part of a meta page.
 pub(crate) type Head = [u8; HEAD_LEN];
 
-/// The page `slot` with `meta`, sealed if there is a `digest`.
+/// The page `slot` with `meta`, and with `digest` if there is one.
 pub(crate) fn meta_page(meta: &Meta, slot: PageId, digest: Option<u64>) -> Vec<u8> {
     let mut page = meta.encode(slot);
     if let Some(digest) = digest {
@@ -28,7 +28,7 @@ pub(crate) fn meta_page(meta: &Meta, slot: PageId, digest: Option<u64>) -> Vec<u
     page
 }
 
-/// The digest in a meta page, if it has a seal that was made for its meta.
+/// The digest in a meta page, if it has one that was made for its meta.
 pub(crate) fn digest_of(page: &[u8]) -> Option<u64> {
     let is_valid = page.get(META_PAGE_USED..DIGEST_AT)? == MAGIC
         && u32_at(page, CRC_AT)? == crc32fast::hash(&page[PAGE_HEADER_LEN..CRC_AT]);
@@ -56,7 +56,7 @@ impl MetaPages {
         PageId(self.newest as u64)
     }
 
-    /// The digest that the newest meta is sealed with.
+    /// The digest in the newest meta page.
     pub fn digest(&self) -> Option<u64> {
         digest_of(&self.pages[self.newest])
     }
