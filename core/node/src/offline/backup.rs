@@ -9,7 +9,7 @@ use crate::offline::survey::{read_existing_log, read_file};
 use crate::offline::unfinished::{self, Builder};
 use crate::recovery::boot::force_new_cluster::DEFAULT_PEER_URL;
 use crate::recovery::boot::load_cluster;
-use crate::recovery::boot::v2_recovery::Recovery;
+use crate::recovery::boot::v2_recovery::V2Replay;
 use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;
 use apply::Payload;
@@ -70,11 +70,11 @@ pub async fn backup(cx: &Cx, disk: Arc<dyn Disk>, config: BackupConfig) -> Resul
 pub fn lacks_v2_store(disk: &dyn Disk, config: &BackupConfig) -> Result<bool, BootError> {
     let paths = &Paths::new(&config.data_dir, config.wal_dir.as_deref());
     let (log, records) = (&read_existing_log(disk, paths)?, &membership::Cluster::default());
-    has_no_v2_store(&Recovery { disk, paths, log, records, consistent: LogIndex(0), now: config.now })
+    has_no_v2_store(&V2Replay { disk, paths, log, records, consistent: LogIndex(0), now: config.now })
 }
 
 /// Go etcd after 3.7 writes no `.snap` files. A corrupt file, or any sign of v2 keys, remains an error.
-fn has_no_v2_store(recovery: &Recovery<'_>) -> Result<bool, BootError> {
+fn has_no_v2_store(recovery: &V2Replay<'_>) -> Result<bool, BootError> {
     let index = recovery.log.snapshot.index;
     let has_file = recovery.paths.snapshots(recovery.disk)?.iter().any(|name| name.index.0 == index);
     Ok(!has_file && recovery.for_boot()?.is_none())
@@ -86,7 +86,7 @@ fn read(disk: &dyn Disk, paths: &Paths, scan: &Scan, config: &BackupConfig) -> R
         return Err(paths.refused("the member has not installed its last snapshot; start it once"));
     }
     let records = &load_cluster(paths, scan)?;
-    let recovery = Recovery { disk, paths, log: &log, records, consistent, now: config.now };
+    let recovery = V2Replay { disk, paths, log: &log, records, consistent, now: config.now };
     let v2 = match recovery.store_at(u64::MAX) {
         Ok(store) => Some(store),
         Err(_) if config.with_v3 && has_no_v2_store(&recovery)? => None,

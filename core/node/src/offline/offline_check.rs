@@ -2,7 +2,7 @@
 
 use crate::error::BootError;
 use crate::recovery::boot::log_content::{LogContent, read_log};
-use crate::recovery::boot::v2_recovery::Recovery;
+use crate::recovery::boot::v2_recovery::V2Replay;
 use crate::recovery::database::restore::Scan;
 use crate::recovery::database::verify_database::verify_and_scan;
 use crate::recovery::paths::Paths;
@@ -144,7 +144,9 @@ pub fn data_dir(disk: &dyn Disk, dir: &Path, wal_dir: Option<&Path>, progress: P
         Some((scan, _)) if scan.consistent().0 < log.snapshot.index && disk.exists(&received) == Ok(true) => {
             database(disk, &received, REBUILD, &mut pairing, progress);
         }
-        Some((scan, is_sealed)) => pairing.extend(belong_together(disk, &paths, &scan, is_sealed, &mut log)),
+        Some((scan, has_meta_digest)) => {
+            pairing.extend(belong_together(disk, &paths, &scan, has_meta_digest, &mut log))
+        }
         None => {}
     }
     let index = LogIndex(log.snapshot.index);
@@ -186,7 +188,7 @@ fn missing_snap_file(
     }
     let records = &membership::Cluster::default();
     let consequence =
-        match (Recovery { disk, paths, log, records, consistent: LogIndex(0), now: 0 }).for_boot() {
+        match (V2Replay { disk, paths, log, records, consistent: LogIndex(0), now: 0 }).for_boot() {
             Ok(Some(_)) => "the WAL can rebuild it",
             Ok(None) => "v3 data does not need it, but any v2 keys were only there",
             Err(BootError::Inconsistent { .. }) => {
@@ -207,10 +209,10 @@ fn belong_together(
     disk: &dyn Disk,
     paths: &Paths,
     scan: &Scan,
-    is_sealed: bool,
+    has_meta_digest: bool,
     log: &mut LogContent,
 ) -> Option<Check> {
-    if let Err(error) = foreign_wal::check(disk, paths, scan, is_sealed, log) {
+    if let Err(error) = foreign_wal::check(disk, paths, scan, has_meta_digest, log) {
         return Some(Check::corrupt(&paths.wal, error.reason(), OTHER_WAL));
     }
     let resolved = Skew { disk, paths, scan, is_forced: false, now: 0 }.resolve(log);

@@ -188,7 +188,7 @@ async fn keep_original(
     kept
 }
 
-/// Seals the pages as they are, as a boot does whose checksum file says `accept`.
+/// Writes the meta digest of the pages as they are, as a boot does whose checksum file says `accept`.
 async fn accept(cx: &Cx, disk: &Arc<dyn Disk>, paths: &Paths) -> Result<(), BootError> {
     let path = checksums::path(paths);
     disk.open(&path, OpenMode::Create { mode: 0o600 })?.write_at(0, b"accept")?;

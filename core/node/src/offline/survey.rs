@@ -5,7 +5,7 @@ use crate::offline::preflight::{ClientAccess, ClusterFacts, Finding, Grade, Memb
 use crate::offline::unfinished;
 use crate::recovery::boot::inspect::{BootLimits, check};
 use crate::recovery::boot::log_content::{LogContent, read_log};
-use crate::recovery::boot::v2_recovery::Recovery;
+use crate::recovery::boot::v2_recovery::V2Replay;
 use crate::recovery::boot::{check_backend_file, load_cluster, open_to_read, v2_keys};
 use crate::recovery::database::checksums;
 use crate::recovery::database::restore::Scan;
@@ -72,9 +72,9 @@ pub fn survey(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path>) -> Resul
     let (root, scan) = read_backend(disk, &paths, &log)?;
     let v2_data = old_data(disk, &paths, &log)?;
     // Without a checksum file, this is a directory of Go etcd.
-    let is_sealed = disk.exists(&checksums::path(&paths))?;
+    let has_meta_digest = disk.exists(&checksums::path(&paths))?;
     let skew = Skew { disk, paths: &paths, scan: &scan, is_forced: false, now: 0 };
-    let resolved = foreign_wal::check(disk, &paths, &scan, is_sealed, &log)
+    let resolved = foreign_wal::check(disk, &paths, &scan, has_meta_digest, &log)
         .map_err(Into::into)
         .and_then(|()| skew.resolve(&mut log));
     let cluster = match &resolved {
@@ -193,7 +193,7 @@ fn space(disk: &dyn Disk, paths: &Paths, database_bytes: u64) -> Result<Finding,
 
 fn old_data(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Result<Finding, BootError> {
     let records = &Cluster::default();
-    if let Err(error) = (Recovery { disk, paths, log, records, consistent: LogIndex(0), now: 0 }).for_boot() {
+    if let Err(error) = (V2Replay { disk, paths, log, records, consistent: LogIndex(0), now: 0 }).for_boot() {
         return Ok(Finding::new(Grade::Obstacle, error.to_string()));
     }
     let found = if v2_keys::are_in_snapshot(disk, paths)? {

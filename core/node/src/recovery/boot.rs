@@ -22,6 +22,7 @@ use crate::member::durability::reclaiming_disk::{Expendable, ReclaimingDisk};
 use crate::offline::unfinished;
 use crate::recovery::boot::force_new_cluster::{forget_forcing, is_go_backup};
 use crate::recovery::boot::inspect::BootLimits;
+use crate::recovery::boot::v2_recovery::V2Replay;
 use crate::recovery::database::open_backend::open_indexed;
 use crate::recovery::database::restore::Scan;
 use crate::recovery::database::{checksums, index_file, unreadable};
@@ -173,8 +174,8 @@ async fn open(
         let (mut db, mut scan, indexed) = open_indexed(cx, &disk, config, &paths).await?;
         // A received backend replaces one that has passed this check.
         if !log.is_backend_received {
-            let is_sealed = db.checksum_rebuild() != Some(bolt::Rebuild::ForeignCommit);
-            foreign_wal::check(&*disk, &paths, &scan, is_sealed, &log)?;
+            let has_meta_digest = db.checksum_rebuild() != Some(bolt::Rebuild::ForeignCommit);
+            foreign_wal::check(&*disk, &paths, &scan, has_meta_digest, &log)?;
         }
         if is_go_backup(&load_cluster(&paths, &scan)?)
             && db.root().bucket(Bucket::Auth.name().as_bytes()).is_none()

@@ -95,15 +95,15 @@ fn unusable_files_are_rejected_with_cause_and_remedy() {
     (1..good.len())
         .filter(|at| good[*at..].starts_with(b"key-to-find"))
         .for_each(|at| bad_record[at - 1] = 0xff);
-    // Without the seals, as Go etcd leaves a file.
-    let mut unsealed = bad_record.clone();
-    [0x50, 0x1050].into_iter().for_each(|at| unsealed[at..at + 16].fill(0));
+    // Without the meta digests, as Go etcd leaves a file.
+    let mut without_digests = bad_record.clone();
+    [0x50, 0x1050].into_iter().for_each(|at| without_digests[at..at + 16].fill(0));
     let files: [(&[u8], _); 5] = [
         (b"", "not an etcd database"),
         (&[b'x'; 20_000], "not an etcd database"),
         (&good[..9000], "truncated or corrupt"),
         (&bad_record, "checksum mismatch"),
-        (&unsealed, "a revision is malformed"),
+        (&without_digests, "a revision is malformed"),
     ];
     for (bytes, cause) in files {
         std::fs::write(&file, bytes).unwrap();

@@ -1,7 +1,7 @@
 //! The index file and the checksum file of a received database. Its verification writes them, so that the boot on it need not
 //! read it again (contract C22).
 //!
-//! Boot uses them only if they match the database's seal. They therefore need no fsync, files of another transfer are harmless, and any
+//! Boot uses them only if they match the database's meta digest. They therefore need no fsync, files of another transfer are harmless, and any
 //! failure here only costs that boot a full read.
 
 use crate::member::durability::index_file::summarize;
@@ -27,7 +27,7 @@ pub(crate) fn begin(disk: &dyn Disk, database: &Path, policy: IndexPolicy) -> Op
     Some(IndexBuilder::new(file, backend::Bucket::Key.name().as_bytes(), summarize, policy))
 }
 
-/// Completes both files for a database that was verified and sealed, and otherwise removes them.
+/// Completes both files for a database that was verified and has its meta digest, and otherwise removes them.
 pub(crate) fn finish(
     disk: &Arc<dyn Disk>,
     snap_dir: &Path,

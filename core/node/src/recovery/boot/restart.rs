@@ -11,7 +11,7 @@ use crate::member::durability::received_index;
 use crate::member::durability::reclaiming_disk::{Expendable, ReclaimingDisk};
 use crate::recovery::boot::force_new_cluster::{check_is_deliberate, force_new_cluster, record_forcing};
 use crate::recovery::boot::inspect::{BootLimits, check};
-use crate::recovery::boot::v2_recovery::Recovery;
+use crate::recovery::boot::v2_recovery::V2Replay;
 use crate::recovery::database::checksums;
 use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;
@@ -47,7 +47,7 @@ pub(super) async fn restart(
     };
     let v2 = match &mut gap {
         Some(gap) => gap.v2.take(),
-        None => Recovery { disk: &*disk, paths, log: &log, records: &cluster, consistent, now }.for_boot()?,
+        None => V2Replay { disk: &*disk, paths, log: &log, records: &cluster, consistent, now }.for_boot()?,
     };
     let forced_entries = if config.forces_new_cluster {
         Some(force_new_cluster(paths, &mut log, &cluster, scan.consistent().0, config.max_learners)?)

@@ -14,7 +14,7 @@ use v2store::Store;
 use vfs::Disk;
 
 /// The sources of a v2 store.
-pub(crate) struct Recovery<'a> {
+pub(crate) struct V2Replay<'a> {
     pub disk: &'a dyn Disk,
     pub paths: &'a Paths,
     pub log: &'a LogContent,
@@ -25,7 +25,7 @@ pub(crate) struct Recovery<'a> {
     pub now: i64,
 }
 
-impl Recovery<'_> {
+impl V2Replay<'_> {
     /// The store at the consistent index. `None` if it is unreadable and nothing shows that v2 was used: v3 needs no
     /// `.snap` file.
     pub fn for_boot(&self) -> Result<Option<Store>, BootError> {

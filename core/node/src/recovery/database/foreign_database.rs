@@ -13,7 +13,7 @@ const FIRST_REVISION: i64 = 1;
 /// Opens the copy and reads all of it.
 pub(crate) async fn open(cx: &Cx, disk: &Arc<dyn Disk>, path: &Path) -> bolt::Result<(bolt::Db, Scan)> {
     let mut scan = Scan::default();
-    // Its commits are sealed, so that the first boot verifies it. That boot also writes the checksum file.
+    // Its commits have a meta digest, so that the first boot verifies it. That boot also writes the checksum file.
     let absent = path.with_extension("checksums");
     let mut db =
         bolt::Db::open(cx, disk, path, bolt::Options::default().with_checksums(&absent), &mut scan).await?;

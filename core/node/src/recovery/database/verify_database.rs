@@ -58,7 +58,7 @@ pub(crate) fn verify_and_scan(
     Ok((verified, scan))
 }
 
-/// Checks that a member can boot from the temporary file `path`, in its `snap` directory, as the snapshot at `index`. Then seals it,
+/// Checks that a member can boot from the temporary file `path`, in its `snap` directory, as the snapshot at `index`. Then writes its meta digest,
 /// so that checksums cover a Go peer's snapshot too. The caller fsyncs and renames it.
 ///
 /// With a policy for the `index_file`, the same pass writes that, and the member boots on the snapshot without reading it again.
@@ -72,14 +72,14 @@ pub fn verify_received(
     index_file: Option<IndexPolicy>,
 ) -> bolt::Result<()> {
     let mut builder = index_file.and_then(|policy| received_index::begin(&**disk, path, policy));
-    let verified = verify_and_seal(&**disk, path, index, builder.as_mut());
+    let verified = verify_and_write_digest(&**disk, path, index, builder.as_mut());
     if let Some((builder, snap_dir)) = builder.zip(path.parent()) {
         received_index::finish(disk, snap_dir, builder, verified.as_ref().ok());
     }
     verified.map(drop)
 }
 
-fn verify_and_seal(
+fn verify_and_write_digest(
     disk: &dyn Disk,
     path: &Path,
     index: LogIndex,

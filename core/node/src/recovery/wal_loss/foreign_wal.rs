@@ -22,12 +22,12 @@ const REMEDY: &str = "start with the --wal-dir that the restore was given, or wi
 const GO_REMEDY: &str = "if Go etcd ran on these directories and was killed at its first write, the WAL is the right one: \
                          start Go etcd once more and stop it gracefully. Otherwise ";
 
-/// Rejects a WAL that does not belong to the backend of `scan`. `is_sealed` means that oxetcd wrote the backend last.
+/// Rejects a WAL that does not belong to the backend of `scan`. `has_meta_digest` means that oxetcd wrote the backend last.
 pub(crate) fn check(
     disk: &dyn Disk,
     paths: &Paths,
     scan: &Scan,
-    is_sealed: bool,
+    has_meta_digest: bool,
     log: &LogContent,
 ) -> Result<(), BootError> {
     let is_foreign = if is_just_restored(disk, paths, scan)? {
@@ -36,8 +36,8 @@ pub(crate) fn check(
             && scan.load_cluster().is_ok_and(|cluster| cluster.member(log.own()).is_none())
             && !is_in_restored_snapshot(disk, paths, scan, log.own());
         let is_certain = is_stranger || has_run(log) && log.snapshot.term != FIRST_TERM;
-        let is_probable = !is_certain && has_run_elsewhere(disk, paths, is_sealed, log)?;
-        if is_probable && !is_sealed {
+        let is_probable = !is_certain && has_run_elsewhere(disk, paths, has_meta_digest, log)?;
+        if is_probable && !has_meta_digest {
             return Err(old_wal(paths, GO_REMEDY));
         }
         is_certain || is_probable
@@ -138,9 +138,14 @@ fn has_run(log: &LogContent) -> bool {
 }
 
 /// Whether `log` is that of an earlier restore. The alternative is a crash before the first commit of this backend.
-fn has_run_elsewhere(disk: &dyn Disk, paths: &Paths, is_sealed: bool, log: &LogContent) -> vfs::Result<bool> {
-    if is_sealed {
-        // Before its first entry, oxetcd writes the checksum file, and Go etcd removes the seal.
+fn has_run_elsewhere(
+    disk: &dyn Disk,
+    paths: &Paths,
+    has_meta_digest: bool,
+    log: &LogContent,
+) -> vfs::Result<bool> {
+    if has_meta_digest {
+        // Before its first entry, oxetcd writes the checksum file, and Go etcd removes the meta digest.
         return Ok(has_run(log) && !disk.exists(&checksums::path(paths))?);
     }
     // Go etcd leaves no trace of a start, but commits within 100 ms, before most clients have connected.

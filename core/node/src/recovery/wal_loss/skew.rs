@@ -7,7 +7,7 @@
 
 use crate::error::BootError;
 use crate::recovery::boot::log_content::{LogContent, read_log_at};
-use crate::recovery::boot::v2_recovery::Recovery;
+use crate::recovery::boot::v2_recovery::V2Replay;
 use crate::recovery::boot::{load_cluster, membership_repair};
 use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;
@@ -178,7 +178,7 @@ impl Skew<'_> {
                 Err(snap::Error::Corrupt { .. }) => {}
             }
         }
-        Recovery { disk, paths, log, records, consistent, now }.for_boot()
+        V2Replay { disk, paths, log, records, consistent, now }.for_boot()
     }
 }
 

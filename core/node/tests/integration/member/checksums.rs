@@ -123,7 +123,7 @@ fn a_received_snapshot_is_verified_and_covered_from_then_on() {
     };
     assert!(verify(&disk, index).unwrap_err().to_string().contains("checksum mismatch"));
 
-    // Without a seal, as from Go etcd.
+    // Without a meta digest, as from Go etcd.
     let (disk, index, has_checksums) =
         receive(&bolt::Root::open_read_only(&stopped(), Path::new(DB)).unwrap());
     assert!(!has_checksums);

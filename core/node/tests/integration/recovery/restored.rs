@@ -29,7 +29,7 @@ fn restored(was_restored: bool, snapshot_count: u64, new_wal: Option<&str>) -> M
 }
 
 /// Leaves the database as Go's `etcdutl` does.
-fn unseal(disk: &MemDisk) {
+fn remove_meta_digest(disk: &MemDisk) {
     let mut bytes = disk.content(Path::new(DB)).unwrap();
     [0x50, 0x1050].into_iter().for_each(|at| bytes[at..at + 16].fill(0));
     write(disk, Path::new(DB), &bytes);
@@ -61,7 +61,7 @@ fn an_old_wal_is_rejected_and_the_restored_one_still_works() {
         {
             let disk = restored(was_restored, snapshot_count, new_wal);
             if is_from_go {
-                unseal(&disk);
+                remove_meta_digest(&disk);
             }
             check_rejected(&disk, &with_wal("/wal"));
             let config = BootConfig { wal_dir: new_wal.map(Into::into), ..config() };
@@ -113,7 +113,7 @@ fn a_crash_before_the_first_commit_and_a_moved_wal_are_no_mismatch() {
     for is_from_go in [false, true] {
         let disk = restored(false, 10_000, None);
         if is_from_go {
-            unseal(&disk);
+            remove_meta_digest(&disk);
         }
         // The WAL is copied to its own disk, and the old copy stays.
         for name in disk.list(Path::new(WAL)).unwrap() {
@@ -141,7 +141,7 @@ fn a_stale_term_is_no_restore() {
         assert!(!terms.is_empty());
         terms.into_iter().for_each(|at| bytes[at + 11] = 1);
         write(&disk, Path::new(DB), &bytes);
-        unseal(&disk);
+        remove_meta_digest(&disk);
         assert_eq!(count(&Machine::boot(disk, config).unwrap()), 30);
     }
 }
