@@ -4,7 +4,6 @@
 //! Committed entries are equal everywhere and names are never reused, so members need no agreement on who writes.
 
 pub(crate) mod attach;
-mod audit;
 mod chore;
 pub(crate) mod claim;
 mod continuity;
@@ -20,6 +19,7 @@ mod retention;
 mod retirement;
 mod rollback;
 mod survivors;
+mod sweep;
 mod timeline;
 
 use crate::archiving::attach::Head;
@@ -300,8 +300,8 @@ impl Archiver {
             self.survivors.extend_wait(host.now());
             self.pause(host, 2);
             self.fail(host, error);
-            // A full target has room again only after an audit.
-            self.next_audit(host)
+            // A full target has room again only after a sweep.
+            self.next_sweep(host)
         })
     }
 

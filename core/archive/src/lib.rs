@@ -1,14 +1,14 @@
 //! Continuous backup and point-in-time restore (`docs/internals/formats/archive.md`).
 //!
 //! Layer: core, above `node`. An [`Archiver`] copies a member's committed entries and base snapshots to a [`Store`]; a
-//! [`Recovery`] replays them, and a [`Follower`] does so for a standby. All block on the store, so they run on threads of their own.
+//! [`ArchiveReader`] replays them, and a [`Follower`] does so for a standby. All block on the store, so they run on threads of their own.
 //!
 //! | Module | Job |
 //! |---|---|
 //! | `store` | the object store that holds an archive |
 //! | `format` | the names and contents of its objects |
 //! | `timelines` | what those objects say together: which histories exist, their descent and their times |
-//! | `archiving` | writing, auditing and pruning an archive |
+//! | `archiving` | writing, sweeping and pruning an archive |
 //! | `restore` | restoring a point, verifying an archive, listing its changes |
 //! | `standby` | following an archive continuously |
 //! | `takeover` | moving an archive to another owner |
@@ -31,7 +31,7 @@ pub use format::name::{BaseName, Link, Point, SegmentName, TimelineName};
 pub use format::note::is_note;
 pub use format::segment::{Mark, Segment};
 pub use restore::{
-    Cause, Change, Changed, Error, Examination, Plaintext, Recovery, Report, Restoration, RestoreRecord,
+    ArchiveReader, Cause, Change, Changed, Error, Examination, Plaintext, Report, Restoration, RestoreRecord,
 };
 pub use standby::{Follower, FollowerEvent, FollowerHost, FollowerSettings};
 pub use store::check::check_target;
@@ -39,6 +39,6 @@ pub use store::retrying::{Retrying, Waiter};
 pub use store::{Store, StoreError, StoreResult};
 pub use takeover::{Takeover, Ticket, roles};
 pub use timelines::catalog::{Range, Timeline, has_backup, timelines};
-pub use timelines::history::Overview;
 pub use timelines::ownership::Role;
 pub use timelines::select::Target;
+pub use timelines::timeline_branch::Overview;

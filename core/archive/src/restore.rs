@@ -23,9 +23,9 @@ use crate::format::name::{Point, SegmentName};
 use crate::format::note::Departure;
 use crate::store::Store;
 use crate::timelines::dating;
-use crate::timelines::history::History;
 use crate::timelines::ownership::Ownership;
 use crate::timelines::select::Target;
+use crate::timelines::timeline_branch::TimelineBranch;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ pub trait Report {
 }
 
 /// Reads an archive. Its errors are sentences for the operator.
-pub struct Recovery<'a> {
+pub struct ArchiveReader<'a> {
     store: &'a dyn Store,
     disk: Arc<dyn Disk>,
     scratch: &'a Path,
@@ -58,7 +58,7 @@ pub struct Recovery<'a> {
 /// The outer error ends the work. The inner one names a bad object, which others may make up for.
 pub(crate) type Checked<T> = Result<Result<T, Error>, Error>;
 
-impl<'a> Recovery<'a> {
+impl<'a> ArchiveReader<'a> {
     /// Databases are built in the file `scratch`, which the caller removes.
     pub fn new(
         store: &'a dyn Store,
@@ -103,21 +103,21 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    fn point(&self, history: &History, point: Point) -> String {
+    fn point(&self, history: &TimelineBranch, point: Point) -> String {
         let time_us = dating::corrected(history)(point.link.index, point.time_us);
         format!("revision {} at {}", point.revision, self.report.time(time_us))
     }
 
-    fn last_point(&self, history: &History, point: Point) -> String {
+    fn last_point(&self, history: &TimelineBranch, point: Point) -> String {
         format!("the last reachable point is {}", self.point(history, point))
     }
 
     /// One line for each range that can be restored.
-    fn choices(&self, all: &[History]) -> String {
+    fn choices(&self, all: &[TimelineBranch]) -> String {
         self.choices_among(all, &Vec::from_iter(0..all.len()))
     }
 
-    fn choices_among(&self, all: &[History], positions: &[usize]) -> String {
+    fn choices_among(&self, all: &[TimelineBranch], positions: &[usize]) -> String {
         let (ownership, mut lines) = (Ownership::of(all), String::new());
         for &position in positions {
             let history = &all[position];
@@ -145,7 +145,7 @@ impl<'a> Recovery<'a> {
         lines
     }
 
-    fn summary(&self, histories: &[History]) -> String {
+    fn summary(&self, histories: &[TimelineBranch]) -> String {
         let last = histories
             .iter()
             .rev()

@@ -12,7 +12,7 @@ mod window;
 
 use crate::format::cipher::Identities;
 use crate::format::name::{Link, Point, TimelineName};
-use crate::restore::{Cause, Error, Recovery, Report};
+use crate::restore::{ArchiveReader, Cause, Error, Report};
 use crate::store::Store;
 use node::Input;
 use node::standby::{Position, Record, Standby};
@@ -233,7 +233,7 @@ impl Follower {
                 window.forget();
             }
             window.list(&*self.store, link.index, is_survey, host.now())?;
-            self.with_recovery(|recovery| window.find_fork(recovery, link))?;
+            self.with_reader(|reader| window.find_fork(reader, link))?;
         }
         let at = record.position.as_ref().expect("it follows a timeline");
         let neighbours = is_survey.then(|| self.list_neighbours(window, host.now())).transpose()?;
@@ -305,12 +305,12 @@ impl Follower {
         self.settings.snap_dir.join("db.tmp.restore")
     }
 
-    fn with_recovery<T>(&self, work: impl FnOnce(&mut Recovery<'_>) -> T) -> T {
+    fn with_reader<T>(&self, work: impl FnOnce(&mut ArchiveReader<'_>) -> T) -> T {
         let (scratch, mut report) = (self.scratch(), Progress(&self.standby));
         let store = bases::UntilOver(&*self.store, &self.standby);
-        let mut recovery = Recovery::new(&store, self.disk.clone(), &scratch, &mut report);
-        self.settings.identities.iter().for_each(|identities| recovery.decrypt_with(&**identities));
-        work(&mut recovery)
+        let mut reader = ArchiveReader::new(&store, self.disk.clone(), &scratch, &mut report);
+        self.settings.identities.iter().for_each(|identities| reader.decrypt_with(&**identities));
+        work(&mut reader)
     }
 }
 

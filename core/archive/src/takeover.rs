@@ -3,8 +3,8 @@
 use crate::format::name::TimelineName;
 use crate::format::note::Note;
 use crate::store::{Store, StoreError, StoreResult};
-use crate::timelines::history::History;
 use crate::timelines::ownership::{Ownership, Role};
+use crate::timelines::timeline_branch::TimelineBranch;
 use bytes::Bytes;
 
 /// The right to own an archive after its present owner.
@@ -19,7 +19,7 @@ impl Takeover {
     /// # Errors
     /// Those of the store.
     pub fn of(store: &dyn Store) -> StoreResult<Self> {
-        let all = History::outlines(store)?;
+        let all = TimelineBranch::outlines(store)?;
         Ok(Self { epoch: Ownership::of(&all).epoch().saturating_add(1) })
     }
 
@@ -29,7 +29,7 @@ impl Takeover {
     /// Those of the store.
     pub fn grant(self, store: &dyn Store, timeline: TimelineName) -> StoreResult<()> {
         Note::Granted(self.epoch).write(store, timeline)?;
-        Note::Knock(History::outline(store, timeline)?.end().link.index).write(store, timeline)
+        Note::Knock(TimelineBranch::outline(store, timeline)?.end().link.index).write(store, timeline)
     }
 
     /// Takes back the offer. Returns whether a cluster has accepted it before.
@@ -38,7 +38,7 @@ impl Takeover {
     /// Those of the store.
     pub fn withdraw(self, store: &dyn Store, timeline: TimelineName) -> StoreResult<bool> {
         store.delete(&[Note::Granted(self.epoch).path(timeline)])?;
-        Ok(Ownership::of(&History::outlines(store)?).owners(self.epoch).next().is_some())
+        Ok(Ownership::of(&TimelineBranch::outlines(store)?).owners(self.epoch).next().is_some())
     }
 
     /// The first timeline of the cluster that has taken over, once there is one with a base.
@@ -46,10 +46,10 @@ impl Takeover {
     /// # Errors
     /// Those of the store.
     pub fn outcome(self, store: &dyn Store) -> StoreResult<Option<TimelineName>> {
-        let all = History::outlines(store)?;
+        let all = TimelineBranch::outlines(store)?;
         let ownership = Ownership::of(&all);
         let mut owners = ownership.owners(self.epoch).map(|it| &all[it]);
-        Ok(owners.find(|it| !it.timeline.bases.is_empty()).map(History::name))
+        Ok(owners.find(|it| !it.timeline.bases.is_empty()).map(TimelineBranch::name))
     }
 }
 
@@ -58,7 +58,7 @@ impl Takeover {
 /// # Errors
 /// Those of the store.
 pub fn roles(store: &dyn Store) -> StoreResult<Vec<(TimelineName, Role)>> {
-    let all = History::outlines(store)?;
+    let all = TimelineBranch::outlines(store)?;
     let ownership = Ownership::of(&all);
     Ok(all.iter().enumerate().map(|(position, it)| (it.name(), ownership.role(position))).collect())
 }

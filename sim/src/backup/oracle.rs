@@ -4,7 +4,7 @@ use super::site::Site;
 use super::target::{Fault, Mask, Objects};
 use super::{EPOCH_US, MAX_LAG_NS, SECOND_NS, SETTLE_SECONDS, STEP_NS, World, refusals};
 use crate::shape::Shape;
-use archive::{Cause, Error, Recovery, Restoration, Retrying, StoreError, Takeover, Target, Timeline};
+use archive::{ArchiveReader, Cause, Error, Restoration, Retrying, StoreError, Takeover, Target, Timeline};
 use node::{Member, View};
 use prost::Message;
 use proto::mvccpb::KeyValue;
@@ -121,7 +121,7 @@ fn restore_on(
 ) -> Restored {
     let retrying = Retrying::new(store.clone(), Arc::new(Quiet::default()), 300 * SECOND_NS);
     let (path, mut quiet) = (scratch(), Quiet::default());
-    let mut recovery = Recovery::new(&retrying, Arc::new(disk.clone()), &path, &mut quiet);
+    let mut recovery = ArchiveReader::new(&retrying, Arc::new(disk.clone()), &path, &mut quiet);
     recovery.decrypt_with(&Mask);
     if branch > 0 {
         recovery.choose_branch(branch);
@@ -140,7 +140,7 @@ pub(crate) fn restore(store: &Arc<Objects>, timelines: &[Timeline], target: Targ
 /// What `etcdutl backup verify` finds.
 pub(crate) fn verify(store: &Objects, timeline: &Timeline) -> Result<Vec<Error>, String> {
     let mut quiet = Quiet::default();
-    let mut recovery = Recovery::new(store, Arc::new(MemDisk::new()), Path::new("/scratch"), &mut quiet);
+    let mut recovery = ArchiveReader::new(store, Arc::new(MemDisk::new()), Path::new("/scratch"), &mut quiet);
     recovery.decrypt_with(&Mask);
     recovery
         .check_timeline(timeline)

@@ -1,6 +1,6 @@
-//! Slow work that must not delay the log: base snapshots, and the audit that prunes and looks for lost segments.
+//! Slow work that must not delay the log: base snapshots, and the sweep that prunes and looks for lost segments.
 
-use super::audit::{Audit, Findings};
+use super::sweep::{Findings, Sweep};
 use super::{Archiver, Event, Host};
 use crate::archiving::attach::Head;
 use crate::archiving::health::Problem;
@@ -30,7 +30,7 @@ const STEP_DISTRUST_NS: u64 = 24 * AUDIT_INTERVAL_NS;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Running {
     Base,
-    Audit,
+    Sweep,
 }
 
 #[derive(Default)]
@@ -47,9 +47,9 @@ pub(super) struct Schedule {
     pub of_other_key: Option<Point>,
     /// A base whose read-back failed. Nothing is pruned until it succeeds.
     unverified: Option<Uploaded>,
-    audit_at: u64,
-    /// What the last audit knew of this timeline: the ages of its bases, and where its log had gaps.
-    audited: Option<(TimelineName, Births, BTreeSet<u64>)>,
+    sweep_at: u64,
+    /// What the last sweep knew of this timeline: the ages of its bases, and where its log had gaps.
+    sweeped: Option<(TimelineName, Births, BTreeSet<u64>)>,
 }
 
 impl Schedule {
@@ -61,8 +61,8 @@ impl Schedule {
         self.running == Some(Running::Base)
     }
 
-    pub fn audit_soon(&mut self) {
-        self.audit_at = 0;
+    pub fn sweep_soon(&mut self) {
+        self.sweep_at = 0;
     }
 }
 
@@ -75,7 +75,7 @@ pub struct Chore {
 
 enum Work {
     Base(Pinned, Encoding, Option<(Arc<dyn Disk>, PathBuf)>),
-    Audit(Audit, Option<Uploaded>),
+    Sweep(Sweep, Option<Uploaded>),
 }
 
 /// The result of a [`Chore`].
@@ -88,7 +88,7 @@ enum Done {
         error: StoreError,
         was_released: bool,
     },
-    Audit(StoreResult<Findings>),
+    Sweep(StoreResult<Findings>),
 }
 
 impl Chore {
@@ -109,9 +109,9 @@ impl Chore {
                     Err(error) => Done::BaseFailed { error, was_released: pinned.is_released() },
                 }
             }
-            Work::Audit(audit, unverified) => {
+            Work::Sweep(sweep, unverified) => {
                 let verified = unverified.iter().try_for_each(|base| base.read_back(store).map(drop));
-                Done::Audit(verified.and_then(|()| audit.run(store, timeline)))
+                Done::Sweep(verified.and_then(|()| sweep.run(store, timeline)))
             }
         };
         Outcome(timeline, done)
@@ -126,7 +126,7 @@ impl Archiver {
         match done {
             Done::Base(at, base, unread) => {
                 self.settings.is_backend_foreign = false;
-                (self.chores.base_failures, self.chores.audit_at) = (0, 0);
+                (self.chores.base_failures, self.chores.sweep_at) = (0, 0);
                 self.feed.count(|status| status.uploaded_bytes += base.size);
                 if let Some(head) = head {
                     self.set_head(Head { base: Some(at), log_bytes: 0, ..head }, host);
@@ -151,17 +151,17 @@ impl Archiver {
                 self.feed.health(|health| health.raise(Problem::Base, host.now()));
                 self.fail(host, error);
             }
-            Done::Audit(result) => {
-                self.chores.audit_at = host.now() + (self.base_interval_ns() / 2).min(AUDIT_INTERVAL_NS);
+            Done::Sweep(result) => {
+                self.chores.sweep_at = host.now() + (self.base_interval_ns() / 2).min(AUDIT_INTERVAL_NS);
                 match result {
-                    Ok(findings) => self.audit_done(timeline, findings, head, host),
+                    Ok(findings) => self.sweep_done(timeline, findings, head, host),
                     Err(error) => self.fail(host, error),
                 }
             }
         }
     }
 
-    fn audit_done(
+    fn sweep_done(
         &mut self,
         timeline: TimelineName,
         findings: Findings,
@@ -169,7 +169,7 @@ impl Archiver {
         host: &dyn Host,
     ) {
         self.chores.unverified = None;
-        self.chores.audited = Some((timeline, findings.births, findings.gaps));
+        self.chores.sweeped = Some((timeline, findings.births, findings.gaps));
         if let Some(what) = findings.lost {
             self.report_loss(host, what);
         }
@@ -192,8 +192,8 @@ impl Archiver {
             return Ok(None);
         }
         // A new timeline's base comes first: its image is pinned.
-        if let Some(audit) = self.pinned.is_none().then(|| self.next_audit(host)).flatten() {
-            return Ok(Some(audit));
+        if let Some(sweep) = self.pinned.is_none().then(|| self.next_sweep(host)).flatten() {
+            return Ok(Some(sweep));
         }
         if self.pinned.is_none() && !self.is_base_due(host) {
             return Ok(None);
@@ -214,8 +214,8 @@ impl Archiver {
         }))
     }
 
-    /// An audit, if one is due. A member that finds no room for a new timeline or its base audits the one before.
-    pub(super) fn next_audit(&mut self, host: &dyn Host) -> Option<Chore> {
+    /// A sweep, if one is due. A member that finds no room for a new timeline or its base sweeps the one before.
+    pub(super) fn next_sweep(&mut self, host: &dyn Host) -> Option<Chore> {
         // The timeline in the data directory of a copy is its original's.
         let is_copy = self.claim.standing.is_guest() || self.is_displaced || self.departure.is_some();
         let followed = self.origin.filter(|it| it.revision == 0 && !is_copy).map(|it| it.timeline);
@@ -223,7 +223,7 @@ impl Archiver {
         let timeline = baseless.or(self.head.map(|head| head.name)).or(followed)?;
         let is_troubled = self.is_failing() || self.chores.base_failures > 0;
         let is_wanted = is_troubled || self.is_in_charge() && self.head?.base.is_some();
-        if !is_wanted || self.chores.running.is_some() || host.now() < self.chores.audit_at {
+        if !is_wanted || self.chores.running.is_some() || host.now() < self.chores.sweep_at {
             return None;
         }
         let window_ns = self.settings.retention_ns.min(STEP_DISTRUST_NS);
@@ -233,18 +233,18 @@ impl Archiver {
             shown_us: self.time_us(host),
             gap_max_us: self.base_interval_ns().saturating_add(self.settings.max_lag_ns) / 500,
         };
-        let known = self.chores.audited.clone().filter(|known| known.0 == timeline);
-        let audit = Audit {
+        let known = self.chores.sweeped.clone().filter(|known| known.0 == timeline);
+        let sweep = Sweep {
             now,
             retention_us: self.settings.retention_ns / 1000,
             births: known.as_ref().map(|known| known.1.clone()).unwrap_or_default(),
             gaps: known.map(|known| known.2),
         };
-        self.chores.running = Some(Running::Audit);
+        self.chores.running = Some(Running::Sweep);
         Some(Chore {
             store: self.store.clone(),
             timeline,
-            work: Work::Audit(audit, self.chores.unverified.clone()),
+            work: Work::Sweep(sweep, self.chores.unverified.clone()),
         })
     }
 

@@ -13,10 +13,10 @@ use crate::format::note::{Note, Notes};
 use crate::format::origin::Claim;
 use crate::format::standing::Standing;
 use crate::store::StoreResult;
-use crate::timelines::history::History;
-use crate::timelines::lineage::Lineage;
+use crate::timelines::ancestry::Ancestry;
 use crate::timelines::ownership::{Ownership, Role, has_seen};
 use crate::timelines::select::{self, Target};
+use crate::timelines::timeline_branch::TimelineBranch;
 use membership::Cluster;
 
 /// An owner looks at all timelines after so many heartbeats, and whenever there is a new one.
@@ -44,8 +44,8 @@ pub fn hash_of_hosts(urls: &[String]) -> u64 {
 }
 
 /// Whether the timeline `name` alone holds the newest state.
-fn is_newest(all: &[History], name: TimelineName) -> bool {
-    let newest = select::by_position(all, &Lineage::new(all, &[]), Target::Latest);
+fn is_newest(all: &[TimelineBranch], name: TimelineName) -> bool {
+    let newest = select::by_position(all, &Ancestry::new(all, &[]), Target::Latest);
     matches!(newest[..], [only] if all[only].name() == name)
 }
 
@@ -139,12 +139,12 @@ impl Archiver {
     /// written, and `foreign` those that it has not.
     pub(super) fn standing_of_new(
         &self,
-        all: &[History],
+        all: &[TimelineBranch],
         written: &[TimelineName],
         foreign: &[TimelineName],
         host: &dyn Host,
     ) -> Standing {
-        let names: Vec<_> = all.iter().map(History::name).collect();
+        let names: Vec<_> = all.iter().map(TimelineBranch::name).collect();
         let (own, ownership) = (self.standing_at(&names), Ownership::of(all));
         let epoch = ownership.epoch();
         let is_copy = own.is_guest() || self.is_displaced && (own.is_owner() || !all.is_empty());
@@ -174,7 +174,7 @@ impl Archiver {
     }
 
     /// Notes in both timelines that `other` has another history than this member's `own`, although both are the owner's.
-    pub(super) fn dispute(&mut self, own: TimelineName, other: &History) -> StoreResult<()> {
+    pub(super) fn dispute(&mut self, own: TimelineName, other: &TimelineBranch) -> StoreResult<()> {
         Note::Rival(other.name()).write(&*self.store, own)?;
         Note::Rival(own).write(&*self.store, other.name())?;
         Note::Knock(other.end().link.index).write(&*self.store, other.name())
@@ -188,7 +188,7 @@ impl Archiver {
         self.send_notes(host)?;
         // `etcdutl` may have made that directory as another user, which must not stop the backup.
         self.settings.ticket.take_if(|ticket| ticket.use_up(&*self.store).is_ok());
-        let mut all = History::outlines(&*self.store)?;
+        let mut all = TimelineBranch::outlines(&*self.store)?;
         let Some(own) = all.iter().position(|it| it.name() == head.name) else { return Ok(()) };
         let epoch = Ownership::of(&all).epoch();
         if let Some(granted) = all[own].notes.granted().filter(|granted| *granted > epoch) {
@@ -216,14 +216,14 @@ impl Archiver {
         let unaware = owner.filter(|it| ownership.standing(own).is_guest() && !has_seen(it, &all[own]));
         self.survey = Survey {
             knock_ends_at: unaware.map(|owner| self.knock_at_owner(owner, host)).transpose()?,
-            names: all.iter().map(History::name).collect(),
+            names: all.iter().map(TimelineBranch::name).collect(),
             due_at: host.now().saturating_add(SURVEY_ROUNDS * self.round_ns()),
         };
         Ok(())
     }
 
     /// Compares the member's Raft log with the newest other timelines of its epoch.
-    fn find_rivals(&mut self, all: &mut [History], own: usize, host: &dyn Host) -> StoreResult<()> {
+    fn find_rivals(&mut self, all: &mut [TimelineBranch], own: usize, host: &dyn Host) -> StoreResult<()> {
         let Some(standing @ Standing::Owner(_)) = all[own].notes.standing() else { return Ok(()) };
         let is_peer = |it: &usize| *it != own && all[*it].notes.standing() == Some(standing);
         for other in Vec::from_iter((0..all.len()).rev().filter(is_peer).take(COMPARED_MAX)) {
@@ -239,8 +239,8 @@ impl Archiver {
         Ok(())
     }
 
-    fn report_role(&mut self, all: &[History], own: usize, host: &dyn Host) {
-        let (ownership, lineage) = (Ownership::of(all), Lineage::new(all, &[]));
+    fn report_role(&mut self, all: &[TimelineBranch], own: usize, host: &dyn Host) {
+        let (ownership, ancestry) = (Ownership::of(all), Ancestry::new(all, &[]));
         // A timeline of an earlier release is still without a standing only if another one may be the owner's too.
         let role = match ownership.role(own) {
             Role::Owner if ownership.epoch() == 0 => Role::Disputed,
@@ -248,9 +248,9 @@ impl Archiver {
         };
         let is_same_cluster = |it: usize| {
             it == own
-                || role == Role::Owner && !ownership.standing(it).is_guest() && lineage.supersedes(it, own)
+                || role == Role::Owner && !ownership.standing(it).is_guest() && ancestry.supersedes(it, own)
         };
-        let current = lineage.current(&Vec::from_iter(0..all.len())).into_iter();
+        let current = ancestry.current(&Vec::from_iter(0..all.len())).into_iter();
         let is_other = |it: &usize| !is_same_cluster(*it) && ownership.standing(*it) != Standing::Unsure;
         let others: Vec<_> = current.filter(is_other).map(|it| all[it].name()).collect();
         self.feed.count(|status| status.other_histories = others.len() as u64);

@@ -5,7 +5,7 @@ use crate::archiving::attach::Head;
 use crate::format::base::failed;
 use crate::format::note::{Note, Notes};
 use crate::store::{StoreError, StoreResult};
-use crate::timelines::history::History;
+use crate::timelines::timeline_branch::TimelineBranch;
 
 impl Archiver {
     /// Before the member appends to `head`, whose timeline has these `notes`. One whose recipients have changed takes a base.
@@ -30,9 +30,9 @@ impl Archiver {
     }
 
     /// Before the member begins a timeline beside `all`. The newest base decides, but not a guest's.
-    pub(super) fn check_encryption_of(&self, all: &[History]) -> StoreResult<()> {
-        let is_owners = |it: &&History| !it.notes.standing().is_some_and(|it| it.is_guest());
-        let key = |it: &History| Some(it.notes.key_of(it.timeline.bases.last()?.at.link.index));
+    pub(super) fn check_encryption_of(&self, all: &[TimelineBranch]) -> StoreResult<()> {
+        let is_owners = |it: &&TimelineBranch| !it.notes.standing().is_some_and(|it| it.is_guest());
+        let key = |it: &TimelineBranch| Some(it.notes.key_of(it.timeline.bases.last()?.at.link.index));
         let is_encrypted = all.iter().rev().filter(is_owners).find_map(key).flatten().is_some();
         if is_encrypted && self.settings.recipients.is_none() { Err(lacks_recipients()) } else { Ok(()) }
     }

@@ -9,7 +9,7 @@ use crate::archiving::continuity::is_followed_by_peer;
 use crate::format::name::TimelineName;
 use crate::format::note::{Note, Notes};
 use crate::store::StoreResult;
-use crate::timelines::history::History;
+use crate::timelines::timeline_branch::TimelineBranch;
 
 /// The longest time between two polls. A poll is a read, which costs a twelfth of a listing.
 const POLL_NS_MAX: u64 = 1_000_000_000;
@@ -86,7 +86,7 @@ impl Archiver {
     }
 
     /// Asks the `owner` to note this guest. Returns when to look again: the owner misses a knock if it uploads before its next poll.
-    pub(super) fn knock_at_owner(&mut self, owner: &History, host: &dyn Host) -> StoreResult<u64> {
+    pub(super) fn knock_at_owner(&mut self, owner: &TimelineBranch, host: &dyn Host) -> StoreResult<u64> {
         let (name, end) = (owner.name(), owner.end().link.index);
         if self.knocks.at_owner == Some((name, end)) {
             return Ok(u64::MAX);

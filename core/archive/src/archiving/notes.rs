@@ -140,7 +140,7 @@ impl Archiver {
             && previous != path
             && !self.keeps_heartbeat(index, host.now())
         {
-            // One that stays costs a byte, and an audit tries again.
+            // One that stays costs a byte, and a sweep tries again.
             drop(self.store.delete(&[previous]));
         }
         self.note_success(host);

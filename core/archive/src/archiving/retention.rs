@@ -6,14 +6,14 @@ use crate::timelines::branches;
 use crate::timelines::catalog::Timeline;
 use crate::timelines::clock::TOLERANCE_US;
 use crate::timelines::dating;
-use crate::timelines::history::History;
+use crate::timelines::timeline_branch::TimelineBranch;
 use std::collections::BTreeMap;
 
 /// When each base of a timeline was taken at the latest, on this process's monotonic clock, in microseconds.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Births(BTreeMap<BaseName, i64>);
 
-/// The time of an audit.
+/// The time of a sweep.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Now {
     pub monotonic_us: u64,
@@ -28,7 +28,7 @@ pub(crate) struct Now {
 impl Births {
     /// Learns of new bases. A base is as old as both the wall clock and the gaps between the later bases say, and at
     /// least as old as the time since it was first listed.
-    pub fn update(&mut self, history: &History, now: Now) {
+    pub fn update(&mut self, history: &TimelineBranch, now: Now) {
         let known = std::mem::take(&mut self.0);
         let (mut next_us, mut summed_us, mut dated_us) = (now.wall_us, 0_u64, 0);
         let mut birth = now.monotonic_us.cast_signed();
@@ -53,7 +53,7 @@ impl Births {
 
     /// The oldest base to keep. If its time is out of order, an older one stays too, for up to another `retention_us`:
     /// only its neighbours show that the time is wrong. A base that may be a clone's never becomes the oldest.
-    pub fn kept(&self, history: &History, retention_us: u64, now: Now) -> Option<BaseName> {
+    pub fn kept(&self, history: &TimelineBranch, retention_us: u64, now: Now) -> Option<BaseName> {
         let (bases, times) = (&history.timeline.bases, dating::base_times(history));
         let newest = self.newest_of_age(retention_us, now).filter(|_| retention_us > 0)?;
         let is_in_order = |it: &usize| {
@@ -85,7 +85,7 @@ impl Births {
 }
 
 /// The objects of `history` that no restore from the base at index `kept` on needs, in a safe order of deletion.
-pub(crate) fn expired(history: &History, kept: u64) -> [Vec<String>; 3] {
+pub(crate) fn expired(history: &TimelineBranch, kept: u64) -> [Vec<String>; 3] {
     let (timeline, name) = (&history.timeline, history.name());
     let bases = timeline.bases.iter().filter(|base| base.at.link.index < kept);
     // One that ends at the base may be the end of the log, by which members recognize the timeline.

@@ -12,8 +12,8 @@ use crate::format::origin::Origin;
 use crate::format::standing::Standing;
 use crate::store::StoreResult;
 use crate::timelines::catalog;
-use crate::timelines::history::History;
 use crate::timelines::ownership::Ownership;
+use crate::timelines::timeline_branch::TimelineBranch;
 
 /// How many of the cluster's newest timelines a member compares with its log.
 const CANDIDATES: usize = 3;
@@ -190,7 +190,7 @@ impl Archiver {
 
     fn start(&mut self, names: &[TimelineName], mut passed: Passed, host: &dyn Host) -> StoreResult<()> {
         let written = self.find_written(&mut passed, host)?;
-        let all = History::outlines(&*self.store)?;
+        let all = TimelineBranch::outlines(&*self.store)?;
         self.check_encryption_of(&all)?;
         self.ask_who_encrypts(host);
         let reached = written.and_then(|written| all.iter().find(|it| it.name() == written.timeline));
@@ -208,12 +208,12 @@ impl Archiver {
         let has_lost_log = old.is_none_or(|old| old.timeline.segments.is_empty());
         let ownership = Ownership::of(&all);
         let owners = ownership.owners(standing.epoch()).map(|it| &all[it]);
-        let is_rival = |it: &&History| standing.is_owner() && passed.foreign.contains(&it.name());
+        let is_rival = |it: &&TimelineBranch| standing.is_owner() && passed.foreign.contains(&it.name());
         let rivals: Vec<_> = owners.filter(is_rival).collect();
 
         let mut notes = vec![Note::Start, Note::Standing(standing)];
         // Without the old timeline, the cluster has changed its --backup-url. Its standby, and a copy of the old archive, may come after it.
-        let end = old.map_or(first, History::end).link.index;
+        let end = old.map_or(first, TimelineBranch::end).link.index;
         let parent_note = |Origin { timeline, revision, .. }| Note::Parent { timeline, end, revision };
         notes.extend(parent.filter(|it| old.is_some() || it.revision == 0).map(parent_note));
         notes.extend(self.departure.map(Note::Left));
@@ -317,7 +317,7 @@ impl Archiver {
                 host,
                 format!("the base snapshot of revision {} has disappeared", lost.revision),
             );
-            self.chores.audit_soon();
+            self.chores.sweep_soon();
         }
         if base != head.base {
             (head.base, head.log_bytes) = (base, 0);

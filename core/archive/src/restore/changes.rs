@@ -1,12 +1,12 @@
 //! Lists the changes in an archive. They come from a replay, so they are what was applied, not what was requested.
 
-use super::{Cause, Error, Recovery};
+use super::{ArchiveReader, Cause, Error};
 use crate::format::segment::Mark;
+use crate::timelines::ancestry::{Descent, Trust};
 use crate::timelines::catalog::Timeline;
-use crate::timelines::dating::{self, Place};
-use crate::timelines::history::History;
-use crate::timelines::lineage::{Descent, Trust};
+use crate::timelines::dating::{self, TimePosition};
 use crate::timelines::select::Target;
+use crate::timelines::timeline_branch::TimelineBranch;
 use apply::{Payload, Revocation};
 use node::Replay;
 use prost::Message;
@@ -43,7 +43,7 @@ pub struct Changed {
     pub is_deleted: bool,
 }
 
-impl Recovery<'_> {
+impl ArchiveReader<'_> {
     /// Passes the changes to keys with `prefix` to `each`, timeline by timeline, from the time `since_us` on. `each` may
     /// end a timeline's changes. Returns what could not be read.
     ///
@@ -56,17 +56,17 @@ impl Recovery<'_> {
         each: &mut dyn FnMut(&Change<'_>) -> ControlFlow<()>,
     ) -> Result<Vec<Error>, Error> {
         let all = self.histories(timelines)?;
-        let (lineage, mut problems) = (self.lineage(&all)?, Vec::new());
+        let (ancestry, mut problems) = (self.ancestry(&all)?, Vec::new());
         // A drill's changes are not the cluster's.
-        let is_listed = |position: &usize| lineage.trust(*position) != Trust::None;
+        let is_listed = |position: &usize| ancestry.trust(*position) != Trust::None;
         for (position, history) in all.iter().enumerate().filter(|(position, _)| is_listed(position)) {
             let after = match self.locate(history, since_us.saturating_sub(1))?.place {
-                Place::Before => 0,
-                Place::Between(low, _) => low.index,
-                Place::After(_) => continue,
+                TimePosition::Before => 0,
+                TimePosition::Between(low, _) => low.index,
+                TimePosition::After(_) => continue,
             };
             let same = (0..position).filter(is_listed).filter(|old| {
-                [lineage.descent(position, *old), lineage.descent(*old, position)]
+                [ancestry.descent(position, *old), ancestry.descent(*old, position)]
                     .contains(&Descent::Contains)
             });
             let listed =
@@ -118,7 +118,7 @@ struct Lister<'a> {
 }
 
 impl<'a> Lister<'a> {
-    fn new(history: &History, prefix: &'a [u8], replay: &Replay) -> Self {
+    fn new(history: &TimelineBranch, prefix: &'a [u8], replay: &Replay) -> Self {
         Self {
             label: history.label(),
             prefix,

@@ -4,12 +4,12 @@
 //! member's clock or the store's was wrong, unless an outage or a copy of the archive explains the delay.
 
 use super::point::Bounds;
-use super::{Error, Recovery};
+use super::{ArchiveReader, Error};
 use crate::format::name::SegmentName;
 use crate::timelines::clock::{Correction, TOLERANCE_US};
 use crate::timelines::dating::{self, Bound};
-use crate::timelines::history::History;
 use crate::timelines::select::Target;
+use crate::timelines::timeline_branch::TimelineBranch;
 use std::collections::BTreeMap;
 
 /// The `--backup-max-lag` of a member that has noted none.
@@ -75,11 +75,11 @@ impl Uploads {
     }
 }
 
-impl Recovery<'_> {
+impl ArchiveReader<'_> {
     /// Widens `bounds`, between which the members' clocks put `target`, to where the store's clock may put it.
     pub(super) fn check_clocks(
         &mut self,
-        history: &History,
+        history: &TimelineBranch,
         bounds: Bounds,
         target: Target,
     ) -> Result<Bounds, Error> {
@@ -120,7 +120,7 @@ impl Recovery<'_> {
         Ok((low, high))
     }
 
-    fn uploads(&self, history: &History) -> Result<Uploads, Error> {
+    fn uploads(&self, history: &TimelineBranch) -> Result<Uploads, Error> {
         let (name, mut stored) = (history.name(), BTreeMap::new());
         for directory in ["base", "log"] {
             let each = &mut |path: &str, time_us| _ = stored.insert(path.to_owned(), time_us);
@@ -140,7 +140,12 @@ impl Recovery<'_> {
 
     /// Whether the clock that dated the delayed segment at `position` also dated one that was stored on time. A restart or a step
     /// may have changed the clock; a late mark shows the first, and a note the second.
-    fn was_outage(&self, history: &History, uploads: &Uploads, position: usize) -> Result<bool, Error> {
+    fn was_outage(
+        &self,
+        history: &TimelineBranch,
+        uploads: &Uploads,
+        position: usize,
+    ) -> Result<bool, Error> {
         let index = uploads.segments[position].0.to.link.index;
         let covering = || history.notes.corrections().filter(|it| it.after < index && index <= it.last);
         let is_replaced =

@@ -1,18 +1,18 @@
 //! Restores one point exactly, or says why it cannot.
 
 use super::walk::Walk;
-use super::{Cause, Error, Recovery};
+use super::{ArchiveReader, Cause, Error};
 use crate::format::name::{Point, TimelineName};
 use crate::format::note::Note;
 use crate::format::origin::{Claim, Home, Origin};
 use crate::format::standing::Standing;
 use crate::takeover::Takeover;
+use crate::timelines::ancestry::Trust;
 use crate::timelines::catalog::Timeline;
-use crate::timelines::dating::{self, Bound, Place};
-use crate::timelines::history::History;
-use crate::timelines::lineage::Trust;
+use crate::timelines::dating::{self, Bound, TimePosition};
 use crate::timelines::ownership::{Ownership, Role};
 use crate::timelines::select::{self, Target};
+use crate::timelines::timeline_branch::TimelineBranch;
 use node::{Contents, Replay, Restored};
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -60,7 +60,7 @@ impl Restoration {
     }
 }
 
-impl Recovery<'_> {
+impl ArchiveReader<'_> {
     /// Leaves the database at `target` in the scratch file, without a SHA-256.
     ///
     /// # Errors
@@ -91,7 +91,7 @@ impl Recovery<'_> {
     }
 
     /// A guest that ran alongside the owner is not asked about, but may be production all the same.
-    fn name_later_guests(&mut self, all: &[History], chosen: &History) {
+    fn name_later_guests(&mut self, all: &[TimelineBranch], chosen: &TimelineBranch) {
         let ownership = Ownership::of(all);
         for (position, guest) in all.iter().enumerate().filter(|(_, it)| it.name() != chosen.name()) {
             if ownership.role(position) == Role::Guest && guest.end().time_us > dating::last_seen(chosen) {
@@ -117,15 +117,15 @@ impl Recovery<'_> {
     /// The one history that holds `target`, and for a time the entries between which that lies.
     fn choose<'h>(
         &mut self,
-        all: &'h [History],
+        all: &'h [TimelineBranch],
         target: Target,
-    ) -> Result<(&'h History, Option<Bounds>), Error> {
-        let (lineage, mut dated) = (self.lineage(all)?, Vec::new());
+    ) -> Result<(&'h TimelineBranch, Option<Bounds>), Error> {
+        let (ancestry, mut dated) = (self.ancestry(all)?, Vec::new());
         let candidates = if let Target::Time(time_us) = target {
             dated = all.iter().map(|history| self.locate(history, time_us)).collect::<Result<_, _>>()?;
-            select::by_time(all, &lineage, &dated.iter().map(|it| it.place).collect::<Vec<_>>())
+            select::by_time(all, &ancestry, &dated.iter().map(|it| it.place).collect::<Vec<_>>())
         } else {
-            select::by_position(all, &lineage, target)
+            select::by_position(all, &ancestry, target)
         };
         let name = self.name(target);
         let chosen = match candidates[..] {
@@ -135,7 +135,7 @@ impl Recovery<'_> {
                     format!("the archive does not hold {name}; it has:{}", self.choices(all)),
                 ));
             }
-            [chosen] if lineage.trust(chosen) == Trust::Full => chosen,
+            [chosen] if ancestry.trust(chosen) == Trust::Full => chosen,
             _ => return Err(self.ambiguity(all, &candidates, target)),
         };
         let (history, Some(dated)) = (&all[chosen], dated.get(chosen)) else {
@@ -143,14 +143,14 @@ impl Recovery<'_> {
         };
         dated.warning.iter().for_each(|text| self.report.warn(text));
         let complete_us = match dated.place {
-            Place::Between(low, high) => {
+            TimePosition::Between(low, high) => {
                 return Ok((history, Some(self.check_clocks(history, (low, high), target)?)));
             }
-            Place::Before => unreachable!("a history that has not begun is no candidate"),
-            Place::After(complete_us) => complete_us,
+            TimePosition::Before => unreachable!("a history that has not begun is no candidate"),
+            TimePosition::After(complete_us) => complete_us,
         };
         let (end, complete) = (history.end(), self.report.time(complete_us));
-        if (0..all.len()).any(|other| lineage.supersedes(other, chosen)) {
+        if (0..all.len()).any(|other| ancestry.supersedes(other, chosen)) {
             let text = format!(
                 "{name} lies between two timelines; {}{}",
                 self.last_point(history, end),
@@ -182,7 +182,7 @@ impl Recovery<'_> {
     }
 
     /// Asks the operator to choose among `candidates`.
-    fn ambiguity(&self, all: &[History], candidates: &[usize], target: Target) -> Error {
+    fn ambiguity(&self, all: &[TimelineBranch], candidates: &[usize], target: Target) -> Error {
         let (ownership, name) = (Ownership::of(all), self.name(target));
         let cause = if candidates.iter().any(|it| ownership.role(*it) == Role::Guest) {
             "a guest of this archive may be a drill, or production after a restore without --take-over"
@@ -200,7 +200,7 @@ impl Recovery<'_> {
         Error::new(Cause::SeveralHistories, text)
     }
 
-    pub(super) fn locate(&self, history: &History, time_us: u64) -> Result<dating::Dated, Error> {
+    pub(super) fn locate(&self, history: &TimelineBranch, time_us: u64) -> Result<dating::Dated, Error> {
         let timeline = &history.timeline;
         dating::locate(history, time_us, |name| {
             // Another member's segment may date the same entries.
@@ -226,7 +226,12 @@ impl Recovery<'_> {
     }
 
     /// Leaves the scratch file at `goal`, which is no time.
-    fn reach(&mut self, history: &History, goal: Target, all: &[History]) -> Result<Walk, Error> {
+    fn reach(
+        &mut self,
+        history: &TimelineBranch,
+        goal: Target,
+        all: &[TimelineBranch],
+    ) -> Result<Walk, Error> {
         let walk = self.open_newest(history, goal, all)?;
         let (mut walk, walked) = self.walk(history, walk, goal)?;
         let last = self.last_point(history, walk.at);
@@ -264,7 +269,7 @@ impl Recovery<'_> {
     /// The time lies somewhere from `walk` to the upper bound. That is exact enough if no entry there changes the state.
     fn pass_doubt(
         &mut self,
-        history: &History,
+        history: &TimelineBranch,
         walk: &mut Walk,
         (low, high): Bounds,
         target: Target,
@@ -303,9 +308,9 @@ impl Recovery<'_> {
     /// Opens the newest sound base at or before `target`.
     pub(super) fn open_newest(
         &mut self,
-        history: &History,
+        history: &TimelineBranch,
         target: Target,
-        all: &[History],
+        all: &[TimelineBranch],
     ) -> Result<Walk, Error> {
         let (timeline, mut problems, mut sound) = (&history.timeline, Vec::<Error>::new(), all.to_vec());
         for base in timeline.bases.iter().rev().filter(|base| target.is_at_or_after(base.at)) {
@@ -333,7 +338,7 @@ impl Recovery<'_> {
         Err(problem.unwrap_or_else(|| Error::corrupt(absent)).and(&self.summary(&sound)))
     }
 
-    fn unless_expired(&self, history: &History, goal: Target, error: Error) -> Error {
+    fn unless_expired(&self, history: &TimelineBranch, goal: Target, error: Error) -> Error {
         let base = history.timeline.bases.iter().rfind(|base| goal.is_at_or_after(base.at));
         let has_expired = |index| self.has_expired(&history.timeline, index) == Ok(true);
         if error.cause() == Cause::Corrupt && base.is_some_and(|base| has_expired(base.at.link.index)) {

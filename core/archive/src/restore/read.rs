@@ -2,7 +2,7 @@
 
 use super::plaintext::Object;
 use super::walk::Walk;
-use super::{Cause, Checked, Error, Recovery};
+use super::{ArchiveReader, Cause, Checked, Error};
 use crate::format::base::{self, Downloaded, Fault};
 use crate::format::cipher;
 use crate::format::name::{BaseName, SegmentName};
@@ -19,7 +19,7 @@ const BATCH: (usize, u64) = (64, 32 << 20);
 /// A segment's object, or why the store did not deliver it.
 pub(crate) type Fetched = (SegmentName, StoreResult<Bytes>);
 
-impl Recovery<'_> {
+impl ArchiveReader<'_> {
     /// Downloads `base` into the scratch file.
     pub(crate) fn download(&mut self, timeline: &Timeline, base: &BaseName) -> Checked<()> {
         let path = base.path(timeline.name);

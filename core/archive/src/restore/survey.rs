@@ -1,14 +1,14 @@
 //! The histories in an archive and their descent, including what only the content of segments shows.
 
-use super::{Cause, Error, Recovery};
+use super::{ArchiveReader, Cause, Error};
 use crate::format::name::{Link, Point};
 use crate::format::note::Note;
 use crate::format::segment::Segment;
+use crate::timelines::ancestry::{Ancestry, Descent};
 use crate::timelines::branches;
 use crate::timelines::catalog::Timeline;
-use crate::timelines::history::History;
-use crate::timelines::lineage::{Descent, Lineage};
 use crate::timelines::ownership::are_rivals;
+use crate::timelines::timeline_branch::TimelineBranch;
 use std::collections::BTreeMap;
 
 /// The position before and after each entry.
@@ -29,12 +29,12 @@ fn unless_locked<T>(read: Result<Result<T, Error>, Error>) -> Result<Option<T>, 
     }
 }
 
-impl Recovery<'_> {
+impl ArchiveReader<'_> {
     /// The histories in `timelines`, oldest first.
-    pub(crate) fn histories(&mut self, timelines: &[Timeline]) -> Result<Vec<History>, Error> {
+    pub(crate) fn histories(&mut self, timelines: &[Timeline]) -> Result<Vec<TimelineBranch>, Error> {
         let mut all = Vec::new();
         for timeline in timelines {
-            let history = History::of(self.store, timeline.clone())?;
+            let history = TimelineBranch::of(self.store, timeline.clone())?;
             let (suspects, mut read) = (branches::suspects(&history.timeline), BTreeMap::new());
             let (boundaries, mut left) = (branches::boundaries(&history.timeline), suspects.iter());
             while left.len() > 0 {
@@ -66,7 +66,7 @@ impl Recovery<'_> {
     }
 
     /// Notes the timelines of one owner whose logs differ, as their writers do if they run for long enough.
-    fn find_rivals(&self, all: &mut [History]) -> Result<(), Error> {
+    fn find_rivals(&self, all: &mut [TimelineBranch]) -> Result<(), Error> {
         for (one, other) in
             (0..all.len()).flat_map(|one| (0..one).map(move |other| (one, other))).collect::<Vec<_>>()
         {
@@ -89,9 +89,9 @@ impl Recovery<'_> {
     }
 
     /// The last state that `branch` shares with an `older` one. The split knows only the last common segment.
-    fn exact_fork(&self, older: &History, branch: &History) -> Result<Option<Point>, Error> {
+    fn exact_fork(&self, older: &TimelineBranch, branch: &TimelineBranch) -> Result<Option<Point>, Error> {
         let Some(mut fork) = branch.fork else { return Ok(None) };
-        let next = |history: &History, index: u64| {
+        let next = |history: &TimelineBranch, index: u64| {
             let name = history.timeline.after(index).iter().find(|name| name.from_index <= index);
             Ok::<_, Error>(
                 name.map(|name| unless_locked(self.read_one(&history.timeline, name))).transpose()?.flatten(),
@@ -114,8 +114,8 @@ impl Recovery<'_> {
     }
 
     /// Members that start a timeline at the same moment leave two of one history, and perhaps no note on that.
-    pub(crate) fn lineage(&self, all: &[History]) -> Result<Lineage, Error> {
-        let (noted, mut contained) = (Lineage::new(all, &[]), Vec::new());
+    pub(crate) fn ancestry(&self, all: &[TimelineBranch]) -> Result<Ancestry, Error> {
+        let (noted, mut contained) = (Ancestry::new(all, &[]), Vec::new());
         let length = |it: usize| (all[it].end().link.index, !all[it].timeline.bases.is_empty(), it);
         for (one, other) in (0..all.len()).flat_map(|one| (0..one).map(move |other| (one, other))) {
             let (long, short) = if length(one) > length(other) { (one, other) } else { (other, one) };
@@ -129,11 +129,11 @@ impl Recovery<'_> {
                 contained.push((long, short));
             }
         }
-        Ok(Lineage::new(all, &contained))
+        Ok(Ancestry::new(all, &contained))
     }
 
     /// Whether a member of `history` has found entries of `other` to be foreign.
-    fn has_left(&self, history: &History, other: &History) -> Result<bool, Error> {
+    fn has_left(&self, history: &TimelineBranch, other: &TimelineBranch) -> Result<bool, Error> {
         for departure in history.notes.departures(other.name()) {
             if self.holds(other, departure.foreign)? {
                 return Ok(true);
@@ -143,12 +143,16 @@ impl Recovery<'_> {
     }
 
     /// Whether the log of `history` passes through `link`.
-    pub(crate) fn holds(&self, history: &History, link: Link) -> Result<bool, Error> {
+    pub(crate) fn holds(&self, history: &TimelineBranch, link: Link) -> Result<bool, Error> {
         Ok(link.hash != 0 && self.link_at(history, link.index)? == Some(link))
     }
 
     /// The position of `history` after the entry at `index`, if its log has that and can be read.
-    fn link_at(&self, History { timeline, .. }: &History, index: u64) -> Result<Option<Link>, Error> {
+    fn link_at(
+        &self,
+        TimelineBranch { timeline, .. }: &TimelineBranch,
+        index: u64,
+    ) -> Result<Option<Link>, Error> {
         match timeline.segments.iter().find(|name| (name.from_index..=name.to.link.index).contains(&index)) {
             Some(name) if name.to.link.index == index => Ok(Some(name.to.link)),
             Some(name) => Ok(unless_locked(self.read_one(timeline, name))?

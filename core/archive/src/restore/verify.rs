@@ -2,14 +2,14 @@
 
 use super::plaintext::{Forms, Plaintext};
 use super::walk::missing;
-use super::{Cause, Error, Recovery};
+use super::{ArchiveReader, Cause, Error};
 use crate::format::name::BaseName;
 use crate::timelines::catalog::Timeline;
-use crate::timelines::history::History;
 use crate::timelines::select::Target;
+use crate::timelines::timeline_branch::TimelineBranch;
 use node::Contents;
 
-/// The result of [`Recovery::check_timeline`].
+/// The result of [`ArchiveReader::check_timeline`].
 #[derive(Clone, Debug)]
 pub struct Examination {
     /// The objects that are corrupt or missing.
@@ -21,7 +21,7 @@ pub struct Examination {
 /// What is wrong, with the index of the oldest object that it may be about.
 type Problem = (u64, Error);
 
-impl Recovery<'_> {
+impl ArchiveReader<'_> {
     /// Reads every object of `timeline`, replays the log from each base to the next, and compares the result with that. Also finds
     /// unencrypted objects that follow encrypted ones. Objects that expire meanwhile are left out.
     ///
@@ -44,7 +44,7 @@ impl Recovery<'_> {
         Ok(Examination { problems, plaintext: self.forms.late_plaintext(timeline.name) })
     }
 
-    fn check_history(&mut self, history: &History) -> Result<Vec<Problem>, Error> {
+    fn check_history(&mut self, history: &TimelineBranch) -> Result<Vec<Problem>, Error> {
         let (timeline, mut problems) = (&history.timeline, Vec::new());
         let mut replayed: Option<Contents> = None;
         self.seen.clear();

@@ -1,11 +1,11 @@
 //! Replays the log after a base.
 
-use super::{Checked, Error, Recovery};
+use super::{ArchiveReader, Checked, Error};
 use crate::format::name::{BaseName, Link, Point};
 use crate::format::segment::{Mark, Segment};
 use crate::timelines::catalog::{self, Timeline};
-use crate::timelines::history::History;
 use crate::timelines::select::Target;
+use crate::timelines::timeline_branch::TimelineBranch;
 use node::{Replay, ReplayError};
 use proto::raftpb::Entry;
 use std::cell::Cell;
@@ -23,12 +23,12 @@ pub(super) struct Walk {
     ahead: Vec<Entry>,
 }
 
-impl Recovery<'_> {
+impl ArchiveReader<'_> {
     /// As [`Self::replay_log`]. oxetcd 0.2.0 wrote no release markers, so a replay that fails after an unmarked entry is
     /// repeated by the rules of that release.
     pub(super) fn walk(
         &mut self,
-        history: &History,
+        history: &TimelineBranch,
         mut walk: Walk,
         target: Target,
     ) -> Result<(Walk, Result<bool, Error>), Error> {
@@ -56,7 +56,7 @@ impl Recovery<'_> {
     /// ended the replay, and false at the end of the log.
     pub(super) fn replay_log(
         &mut self,
-        history: &History,
+        history: &TimelineBranch,
         walk: &mut Walk,
         target: Target,
         observer: &mut Observer<'_>,
@@ -136,7 +136,7 @@ impl Recovery<'_> {
 }
 
 /// Describes the gap after `index`.
-pub(super) fn missing(history: &History, index: u64) -> Error {
+pub(super) fn missing(history: &TimelineBranch, index: u64) -> Error {
     let timeline = &history.timeline;
     let last = timeline.after(index).iter().map(|name| name.from_index).min().unwrap_or(history.reached());
     let directory = timeline.name.log_prefix(last);

@@ -9,8 +9,8 @@ use crate::restore::{Cause, Error};
 use crate::standby::agreement;
 use crate::store::{Store, StoreResult};
 use crate::timelines::catalog::{self, Timeline};
-use crate::timelines::history::History;
 use crate::timelines::select::{self, Target};
+use crate::timelines::timeline_branch::TimelineBranch;
 use bytes::Bytes;
 use node::standby::{Base, Standby, prepare_base};
 use node::{Input, ReplayError};
@@ -47,15 +47,15 @@ impl Follower {
         for name in catalog::names(&*self.store)? {
             if wanted.is_none() || self.is_chosen(name) {
                 timelines.extend(
-                    Some(History::outline(&*self.store, name)?)
+                    Some(TimelineBranch::outline(&*self.store, name)?)
                         .filter(|it| !it.is_empty())
                         .map(|it| it.timeline),
                 );
             }
         }
-        let current = self.with_recovery(|recovery| {
-            let all = recovery.histories(&timelines)?;
-            let current = select::by_position(&all, &recovery.lineage(&all)?, Target::Latest);
+        let current = self.with_reader(|reader| {
+            let all = reader.histories(&timelines)?;
+            let current = select::by_position(&all, &reader.ancestry(&all)?, Target::Latest);
             Ok::<_, Error>(current.into_iter().map(|it| all[it].timeline.clone()).collect::<Vec<_>>())
         })?;
         let mut names: Vec<_> = current.iter().map(|it| it.name.to_string()).collect();
@@ -171,7 +171,7 @@ impl Follower {
         }
         let path = base.path(timeline.name);
         host.record(FollowerEvent::ReadsBase(path.clone(), base.size));
-        self.with_recovery(|recovery| recovery.download(timeline, base))??;
+        self.with_reader(|reader| reader.download(timeline, base))??;
         let is_other_timeline =
             self.standby.record().position.is_some_and(|at| at.timeline != timeline.name.to_string());
         if is_other_timeline && self.standby.has_data() {

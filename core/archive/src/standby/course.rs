@@ -11,27 +11,27 @@ use crate::format::name::{BaseName, Link, TimelineName};
 use crate::format::note::Note;
 use crate::format::standing::Standing;
 use crate::restore::Error;
+use crate::timelines::ancestry::is_after_outage;
 use crate::timelines::catalog::{self, Timeline};
-use crate::timelines::history::History;
-use crate::timelines::lineage::is_after_outage;
 use crate::timelines::ownership::{are_rivals, has_seen};
+use crate::timelines::timeline_branch::TimelineBranch;
 use node::standby::{Position, Record};
 
 /// The revision that `history` was restored from, if it was.
-fn restored_revision(history: &History) -> Option<i64> {
+fn restored_revision(history: &TimelineBranch) -> Option<i64> {
     history.notes.0.iter().find_map(|note| match note {
         Note::Parent { revision: revision @ 1.., .. } => Some(*revision),
         _ => None,
     })
 }
 
-fn begins_after(new: &History, at: &Position) -> bool {
+fn begins_after(new: &TimelineBranch, at: &Position) -> bool {
     new.start().link.index >= at.index && new.start().revision >= at.revision
 }
 
 /// Whether the notes say that the cluster that wrote `old` went on with `new`, after a gap or none. `old` may have expired,
 /// or be at an earlier URL.
-fn continues(new: &History, old: &History, at: &Position) -> bool {
+fn continues(new: &TimelineBranch, old: &TimelineBranch, at: &Position) -> bool {
     let name = old.name();
     let is_linked = new.notes.parents().any(|parent| parent == name);
     let contains = new.notes.0.iter().any(|note| {
@@ -68,7 +68,7 @@ impl Follower {
         if newer.is_empty() && !has_moved {
             return obstacle.map_or(Ok(()), |error| Err(error.and("waiting for a newer base").into()));
         }
-        let own = History::outline(&*self.store, name)?;
+        let own = TimelineBranch::outline(&*self.store, name)?;
         // Other timelines are compared with the standby's last entry, so it first reads what was archived since `window`
         // was listed.
         if obstacle.is_none() && !own.timeline.after(window.end().link.index.max(at.index)).is_empty() {
@@ -133,7 +133,12 @@ impl Follower {
 
     /// `None` if `other` is not the primary's timeline; otherwise what its base must still show. `line` has the standby's
     /// timeline and those that are known to follow it.
-    fn kinship(&self, other: &History, line: &[History], at: &Position) -> Result<Option<Proof>, Error> {
+    fn kinship(
+        &self,
+        other: &TimelineBranch,
+        line: &[TimelineBranch],
+        at: &Position,
+    ) -> Result<Option<Proof>, Error> {
         let (own, name) = (&line[0], other.name());
         if name.cluster != own.name().cluster || self.bases.foreign.contains(&name) {
             return Ok(None);
@@ -155,7 +160,7 @@ impl Follower {
 
     /// Whether `other` has only states that the standby has passed. A member can begin a timeline while its peers still
     /// extend the old one, which is no evidence of another history.
-    fn trails(&self, other: &History, own: &History, at: &Position) -> Result<bool, Error> {
+    fn trails(&self, other: &TimelineBranch, own: &TimelineBranch, at: &Position) -> Result<bool, Error> {
         let end = other.end().link;
         // An idle cluster that has left its timeline to a clone ends in that timeline's log too.
         let has_parted =
@@ -165,29 +170,30 @@ impl Follower {
     }
 
     /// Whether the log of the timeline that `outline` describes has the standby's last entry.
-    pub(super) fn passes_through(&self, outline: &History, at: &Position) -> Result<bool, Error> {
+    pub(super) fn passes_through(&self, outline: &TimelineBranch, at: &Position) -> Result<bool, Error> {
         self.has_entry(outline, Link { index: at.index, hash: at.hash })
     }
 
-    fn has_entry(&self, outline: &History, link: Link) -> Result<bool, Error> {
+    fn has_entry(&self, outline: &TimelineBranch, link: Link) -> Result<bool, Error> {
         let (mut history, bases) = (outline.clone(), &outline.timeline.bases);
         // An outline has only the log after its newest base.
         if bases.last().is_some_and(|newest| newest.at.link.index > link.index) {
             history.timeline.segments = catalog::segments(&*self.store, history.name(), link.index)?;
         }
-        self.with_recovery(|recovery| recovery.holds(&history, link))
+        self.with_reader(|reader| reader.holds(&history, link))
     }
 }
 
 /// Whether one cluster has written both as the owner. Every archive has an owner 1, so they must be at one URL.
-fn has_same_owner(one: &History, other: &History) -> bool {
+fn has_same_owner(one: &TimelineBranch, other: &TimelineBranch) -> bool {
     let standing = one.notes.standing().filter(|it| it.is_owner());
     standing.is_some() && standing == other.notes.standing() && !are_rivals(one, other)
 }
 
 /// The guests among `newer`, unless the standby was told to follow a guest, or they have since taken over.
-fn barred_guests(own: &History, newer: &[History]) -> Vec<TimelineName> {
-    let is_guest = |it: &History| matches!(it.notes.standing(), Some(Standing::Guest(_) | Standing::Unsure));
+fn barred_guests(own: &TimelineBranch, newer: &[TimelineBranch]) -> Vec<TimelineName> {
+    let is_guest =
+        |it: &TimelineBranch| matches!(it.notes.standing(), Some(Standing::Guest(_) | Standing::Unsure));
     let (mut ancestors, mut barred) = (Vec::new(), Vec::new());
     for other in newer.iter().rev().filter(|_| !is_guest(own)) {
         if !is_guest(other) || ancestors.contains(&other.name()) {
@@ -199,7 +205,7 @@ fn barred_guests(own: &History, newer: &[History]) -> Vec<TimelineName> {
     barred
 }
 
-pub(super) fn describe(rival: &History, at: &Position) -> String {
+pub(super) fn describe(rival: &TimelineBranch, at: &Position) -> String {
     let origin = match restored_revision(rival) {
         Some(revision) => format!("was restored or promoted from revision {revision}"),
         None => format!(

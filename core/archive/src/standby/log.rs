@@ -5,7 +5,7 @@ use super::{Follower, FollowerHost, Halt, RESEND_NS, Sent, stalled};
 use crate::format::name::{Link, Point, SegmentName};
 use crate::format::note::Note;
 use crate::format::segment::Segment;
-use crate::restore::{Error, Recovery};
+use crate::restore::{ArchiveReader, Error};
 use apply::standby::Source;
 use node::Input;
 use node::standby::Record;
@@ -56,7 +56,7 @@ impl Follower {
             None if lacks_marker => return Ok(false),
             _ => {}
         }
-        let batch = self.with_recovery(|recovery| read(recovery, window, at))?;
+        let batch = self.with_reader(|reader| read(reader, window, at))?;
         let Some(first) = batch.sources.first() else {
             return match window.fork {
                 Some(fork) => Err(forked(window, fork.revision)),
@@ -92,7 +92,7 @@ fn forked(window: &Window, revision: i64) -> Halt {
 }
 
 /// The entries after `at`, up to a fork. A bad segment fails it only if no other has the next entry.
-fn read(recovery: &mut Recovery<'_>, window: &Window, at: Link) -> Result<Batch, Halt> {
+fn read(reader: &mut ArchiveReader<'_>, window: &Window, at: Link) -> Result<Batch, Halt> {
     let (timeline, until) = (&window.timeline, window.fork.map_or(u64::MAX, |fork| fork.link.index));
     let (mut batch, mut bad) =
         (Batch { sources: Vec::new(), end: at, bytes: 0 }, Vec::<(SegmentName, Error)>::new());
@@ -104,13 +104,13 @@ fn read(recovery: &mut Recovery<'_>, window: &Window, at: Link) -> Result<Batch,
             reach = if is_next { name.to.link.index } else { reach };
             is_next
         });
-        let fetched = recovery.fetch(timeline, &mut chain);
+        let fetched = reader.fetch(timeline, &mut chain);
         if fetched.is_empty() {
             return bad.pop().map_or(Ok(batch), |(_, error)| Err(error.into()));
         }
         for object in fetched {
             let name = object.0;
-            match recovery.decode(timeline, object) {
+            match reader.decode(timeline, object) {
                 Ok(Ok(segment)) => {
                     if !batch.push(window, segment, until) {
                         return if batch.sources.is_empty() {

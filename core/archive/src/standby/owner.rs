@@ -8,7 +8,7 @@ use crate::format::note::Note;
 use crate::format::standing::Standing;
 use crate::store::StoreResult;
 use crate::timelines::catalog;
-use crate::timelines::history::History;
+use crate::timelines::timeline_branch::TimelineBranch;
 use node::standby::Position;
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ const GUESTS_NS: u64 = 60 * SECOND_NS;
 pub(super) struct Neighbours {
     pub names: Vec<TimelineName>,
     /// Those that may come after the standby's.
-    pub newer: Vec<History>,
+    pub newer: Vec<TimelineBranch>,
     /// The standby's timeline is not at this URL.
     pub has_moved: bool,
 }
@@ -48,9 +48,11 @@ impl Follower {
         let is_known =
             |it: &TimelineName| self.guests.0.contains(it) && window.notes.has(Note::Saw(it.number));
         let unknown = names.iter().filter(is_newer).filter(|it| !is_known(it));
-        let newer = unknown.map(|it| History::outline(&*self.store, *it)).collect::<StoreResult<Vec<_>>>()?;
-        let is_guest = |it: &&History| it.notes.standing().is_some_and(Standing::is_guest) && !it.is_empty();
-        self.guests.0.extend(newer.iter().filter(is_guest).map(History::name));
+        let newer =
+            unknown.map(|it| TimelineBranch::outline(&*self.store, *it)).collect::<StoreResult<Vec<_>>>()?;
+        let is_guest =
+            |it: &&TimelineBranch| it.notes.standing().is_some_and(Standing::is_guest) && !it.is_empty();
+        self.guests.0.extend(newer.iter().filter(is_guest).map(TimelineBranch::name));
         Ok(Neighbours { names, newer, has_moved })
     }
 
@@ -62,7 +64,7 @@ impl Follower {
         at: &Position,
     ) -> Result<(), Halt> {
         let (name, epoch) = (window.timeline.name, window.notes.standing().map_or(0, Standing::epoch));
-        let is_heir = |it: &&History| {
+        let is_heir = |it: &&TimelineBranch| {
             !it.is_empty() && matches!(it.notes.standing(), Some(Standing::Owner(later)) if later > epoch)
         };
         let heir = neighbours.newer.iter().rfind(is_heir);
@@ -73,7 +75,7 @@ impl Follower {
                 Err(Halt::Disputed(describe(heir, at)))
             }
             (None, Some(rival)) if !self.is_chosen(name) => {
-                self.note_other(&History::outline(&*self.store, rival)?);
+                self.note_other(&TimelineBranch::outline(&*self.store, rival)?);
                 Err(Halt::Disputed(dispute(name, rival)))
             }
             _ => Ok(()),
@@ -89,14 +91,14 @@ impl Follower {
     }
 
     /// Clients may have seen the revisions of `other`, so a promotion must skip them.
-    pub(super) fn note_other(&self, other: &History) {
+    pub(super) fn note_other(&self, other: &TimelineBranch) {
         let revision = other.end().revision;
         self.standby.report(|source| source.other_revision = source.other_revision.max(revision));
     }
 }
 
 /// Whether `other` is known not to be of the cluster that writes the timeline of `window`.
-fn is_other_cluster(other: &History, window: &Window) -> bool {
+fn is_other_cluster(other: &TimelineBranch, window: &Window) -> bool {
     let name = window.timeline.name;
     other.name().cluster != name.cluster
         || window.notes.has(Note::Saw(other.name().number))

@@ -3,11 +3,11 @@
 use super::SECOND_NS;
 use crate::format::name::{Link, Point, SegmentName, TimelineName};
 use crate::format::note::{Heartbeat, Note, Notes, Stop};
-use crate::restore::{Error, Recovery};
+use crate::restore::{ArchiveReader, Error};
 use crate::store::{Store, StoreResult};
 use crate::timelines::branches;
 use crate::timelines::catalog::{self, Timeline};
-use crate::timelines::history::History;
+use crate::timelines::timeline_branch::TimelineBranch;
 use node::standby::{Position, Primary, Record, Source};
 use std::collections::{BTreeSet, VecDeque};
 use types::{MemberId, Voters};
@@ -105,13 +105,13 @@ impl Window {
     }
 
     /// Compares the segments that overlap, if there is a new one.
-    pub fn find_fork(&mut self, recovery: &mut Recovery<'_>, at: Link) -> Result<(), Error> {
+    pub fn find_fork(&mut self, reader: &mut ArchiveReader<'_>, at: Link) -> Result<(), Error> {
         let suspects: BTreeSet<_> = branches::suspects(&self.timeline).into_iter().collect();
         if !suspects.is_subset(&self.compared) || self.fork.is_some() && suspects != self.compared {
-            let histories = recovery.histories(std::slice::from_ref(&self.timeline))?;
+            let histories = reader.histories(std::slice::from_ref(&self.timeline))?;
             // Branches that share no segment in the window have no exact point, and fork no later than where they begin.
             let begin = suspects.iter().map(|name| name.from_index).min().unwrap_or(at.index);
-            let exact = |history: &History| {
+            let exact = |history: &TimelineBranch| {
                 let fork = history.fork?;
                 let is_shared = histories[0].timeline.segments.first() == history.timeline.segments.first();
                 Some(if is_shared { fork } else { Point { link: Link { index: begin, hash: 0 }, ..fork } })

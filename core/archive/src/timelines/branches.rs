@@ -5,7 +5,7 @@
 use crate::format::name::{Link, SegmentName};
 use crate::format::note::Note;
 use crate::timelines::catalog::Timeline;
-use crate::timelines::history::History;
+use crate::timelines::timeline_branch::TimelineBranch;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// More than this many are not told apart.
@@ -67,7 +67,7 @@ impl Branch {
 }
 
 /// The branches of `history`, or itself. `read` has the links at the [`boundaries`] in each readable one of the [`suspects`].
-pub(crate) fn split(history: History, read: &BTreeMap<SegmentName, Vec<Link>>) -> Vec<History> {
+pub(crate) fn split(history: TimelineBranch, read: &BTreeMap<SegmentName, Vec<Link>>) -> Vec<TimelineBranch> {
     if read.is_empty() {
         return vec![history];
     }
@@ -109,8 +109,11 @@ pub(crate) fn split(history: History, read: &BTreeMap<SegmentName, Vec<Link>>) -
     };
     let to_history = |(position, branch): (usize, &Branch)| {
         let holds = |link: Link| link.index <= branch.reach() && branch.conflict(&[link]).is_none();
-        let mut own =
-            History { branch: position + 1, fork: (position > 0).then(|| common(branch)), ..history.clone() };
+        let mut own = TimelineBranch {
+            branch: position + 1,
+            fork: (position > 0).then(|| common(branch)),
+            ..history.clone()
+        };
         own.timeline.segments.clone_from(&branch.segments);
         own.timeline.bases.retain(|base| holds(base.at.link));
         own.notes.0.retain(|note| !matches!(note, Note::Alive(beat) if !holds(beat.at)));

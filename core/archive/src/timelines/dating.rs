@@ -9,7 +9,7 @@ mod doubt;
 use crate::format::name::SegmentName;
 use crate::format::segment::Mark;
 use crate::timelines::clock::TOLERANCE_US;
-use crate::timelines::history::History;
+use crate::timelines::timeline_branch::TimelineBranch;
 use doubt::Doubts;
 
 /// After so many segments a search gives up on narrowing its result.
@@ -18,7 +18,7 @@ const OUTLIER_ROUNDS: usize = 16;
 
 /// Where in a history a time lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum TimePosition {
     Before,
     /// The state then is that after one of these entries, or one between them.
     Between(Bound, Bound),
@@ -34,7 +34,7 @@ pub(crate) struct Bound {
 }
 
 pub(crate) struct Dated {
-    pub place: Place,
+    pub place: TimePosition,
     /// What the operator should know about the clock.
     pub warning: Option<String>,
 }
@@ -63,7 +63,7 @@ enum Kind {
 type Interval = (u64, u64);
 
 /// The bases and segments that cover the history, without overlaps.
-fn items(history: &History) -> Vec<Item> {
+fn items(history: &TimelineBranch) -> Vec<Item> {
     let (timeline, mut items) = (&history.timeline, Vec::<Item>::new());
     let mut bases = timeline.bases.iter().map(|base| base.at).peekable();
     let mut lowest: Vec<u64> = timeline.segments.iter().map(|name| name.from_index).collect();
@@ -110,7 +110,7 @@ fn items(history: &History) -> Vec<Item> {
 }
 
 /// A heartbeat is an item without entries: those before it precede its time, and those after it follow.
-fn with_heartbeats(history: &History, items: Vec<Item>) -> Vec<Item> {
+fn with_heartbeats(history: &TimelineBranch, items: Vec<Item>) -> Vec<Item> {
     let mut beats: Vec<_> = history.notes.heartbeats().map(|beat| (beat.at.index, beat.time_us)).collect();
     beats.sort_unstable();
     let (mut beats, mut all, count) = (beats.into_iter().peekable(), Vec::new(), items.len());
@@ -132,7 +132,7 @@ fn with_heartbeats(history: &History, items: Vec<Item>) -> Vec<Item> {
 
 /// Finds `time_us` in `history`. `read` returns the marks of a segment, or `None` if it is corrupt or missing.
 pub(crate) fn locate<E>(
-    history: &History,
+    history: &TimelineBranch,
     time_us: u64,
     mut read: impl FnMut(&SegmentName) -> Result<Option<Vec<Mark>>, E>,
 ) -> Result<Dated, E> {
@@ -163,13 +163,13 @@ pub(crate) fn locate<E>(
 }
 
 /// The time of an entry's mark after the corrections that are certain.
-pub(crate) fn corrected(history: &History) -> impl Fn(u64, u64) -> u64 + use<> {
+pub(crate) fn corrected(history: &TimelineBranch) -> impl Fn(u64, u64) -> u64 + use<> {
     let doubts = Doubts::new(history, &items(history));
     move |index, time_us| doubts.corrected(index, time_us, Kind::Entries)
 }
 
 /// The latest time at which each base can have been taken.
-pub(crate) fn base_times(history: &History) -> Vec<u64> {
+pub(crate) fn base_times(history: &TimelineBranch) -> Vec<u64> {
     let doubts = Doubts::new(history, &items(history));
     history
         .timeline
@@ -180,7 +180,7 @@ pub(crate) fn base_times(history: &History) -> Vec<u64> {
 }
 
 /// The last time at which the archive is known to have been written or complete.
-pub(crate) fn last_seen(history: &History) -> u64 {
+pub(crate) fn last_seen(history: &TimelineBranch) -> u64 {
     let items = items(history);
     let (doubts, end) = (Doubts::new(history, &items), history.end().link.index);
     let last = items.iter().rev().take_while(|item| item.mark.index >= end);
@@ -188,7 +188,7 @@ pub(crate) fn last_seen(history: &History) -> u64 {
 }
 
 struct Search<'a> {
-    history: &'a History,
+    history: &'a TimelineBranch,
     items: &'a [Item],
     doubts: Doubts,
     times: Vec<Interval>,
@@ -204,7 +204,7 @@ struct Search<'a> {
 
 impl<'a> Search<'a> {
     /// Where times go backwards, either clock may be the wrong one, so the items that they overlap in prove nothing.
-    fn new(history: &'a History, items: &'a [Item], time_us: u64) -> Self {
+    fn new(history: &'a TimelineBranch, items: &'a [Item], time_us: u64) -> Self {
         let doubts = Doubts::new(history, items);
         let dated = |item: &Item| {
             let (low, high) = doubts.interval(item.mark.index, item.mark.time_us, item.kind, time_us);
@@ -279,21 +279,21 @@ impl<'a> Search<'a> {
         Dated { place: self.place(), warning: self.doubts.warning(self.time_us).or(fall).or(outlier) }
     }
 
-    fn place(&self) -> Place {
+    fn place(&self) -> TimePosition {
         let next = self.items.get(self.later).map(|item| item.from);
         let end = self.history.end().link.index;
         let Some(earlier) = self.earlier else {
-            let Some(first) = self.items.first() else { return Place::Before };
+            let Some(first) = self.items.first() else { return TimePosition::Before };
             // A clock that was stepped back may have shown the time again, after the first item.
             let last_step = self.doubts.step_back(self.time_us, (0, 0), false).map(|(_, last)| last);
             if last_step.is_none()
                 && self.earliest_start() > self.time_us
                 && self.times.iter().all(|(_, high)| *high > self.time_us)
             {
-                return Place::Before;
+                return TimePosition::Before;
             }
             let high = next.unwrap_or(end).max(last_step.unwrap_or(0));
-            return Place::Between(Bound { index: first.mark.index, revision: 0 }, self.bound(high));
+            return TimePosition::Between(Bound { index: first.mark.index, revision: 0 }, self.bound(high));
         };
         let (mut low, doubtful) = (self.items[earlier].mark.index, &self.items[earlier + 1..self.later]);
         let is_exact = self.times[earlier].1 == self.time_us && self.fall.is_none();
@@ -302,7 +302,7 @@ impl<'a> Search<'a> {
             self.doubts.interval(mark.index, mark.time_us, *kind, self.time_us).0 > self.time_us
         });
         let Some(mut high) = is_exact.then_some(low).or(next).or(reaches.then_some(end.max(low))) else {
-            return Place::After(last_seen(self.history));
+            return TimePosition::After(last_seen(self.history));
         };
         let has_restart = doubtful.iter().any(|item| item.mark.is_late);
         if let Some((step, last_step)) =
@@ -316,6 +316,6 @@ impl<'a> Search<'a> {
             (low, high) =
                 (before.map_or(self.items[0].mark.index, |(item, _)| item.mark.index), high.max(last_step));
         }
-        Place::Between(self.bound(low), self.bound(high))
+        TimePosition::Between(self.bound(low), self.bound(high))
     }
 }

@@ -3,7 +3,7 @@
 use crate::format::note::Note;
 use crate::format::standing::Standing;
 use crate::timelines::dating;
-use crate::timelines::history::History;
+use crate::timelines::timeline_branch::TimelineBranch;
 
 /// The least by which a guest must outlive the owner to be taken for its possible replacement. An idle owner writes only heartbeats.
 const OUTLIVED_US_MIN: u64 = 120_000_000;
@@ -35,15 +35,15 @@ impl Role {
 
 /// The standing of each of some histories.
 pub(crate) struct Ownership<'a> {
-    all: &'a [History],
+    all: &'a [TimelineBranch],
     /// Each with the epoch in which it began.
     standings: Vec<(Standing, u32)>,
 }
 
 impl<'a> Ownership<'a> {
     /// Releases up to 0.5.0 noted no standing. Their timelines are those of owner 0, unless an owner had begun one before.
-    pub fn of(all: &'a [History]) -> Self {
-        let standing = |history: &History| {
+    pub fn of(all: &'a [TimelineBranch]) -> Self {
+        let standing = |history: &TimelineBranch| {
             let older = all.iter().filter(|old| old.name() < history.name());
             let owners = older.filter_map(|old| old.notes.standing()).filter(|it| it.is_owner());
             match (history.notes.standing(), owners.map(Standing::epoch).max()) {
@@ -106,7 +106,7 @@ impl<'a> Ownership<'a> {
         let guest = &self.all[position];
         let mut owners = self.owners(self.epoch_of(position)).map(|it| &self.all[it]);
         let guest_us = dating::last_seen(guest);
-        let has_lasted = |owner: &History| {
+        let has_lasted = |owner: &TimelineBranch| {
             let interval_us = owner.notes.heartbeats().map(|beat| beat.interval_us).max().unwrap_or(0);
             let slack_us = interval_us.saturating_mul(2).max(OUTLIVED_US_MIN);
             guest_us <= dating::last_seen(owner).saturating_add(slack_us)
@@ -116,14 +116,14 @@ impl<'a> Ownership<'a> {
 }
 
 /// Whether the cluster that wrote `own` ran after `other` had begun.
-pub(crate) fn has_seen(own: &History, other: &History) -> bool {
+pub(crate) fn has_seen(own: &TimelineBranch, other: &TimelineBranch) -> bool {
     let is_seen = |note: &Note| matches!(note, Note::Saw(number) if *number >= other.name().number);
     own.name().number > other.name().number || own.notes.0.iter().any(is_seen)
 }
 
 /// Whether two histories are known to be of different clusters.
-pub(crate) fn are_rivals(one: &History, other: &History) -> bool {
-    let accuses = |one: &History, other: &History| {
+pub(crate) fn are_rivals(one: &TimelineBranch, other: &TimelineBranch) -> bool {
+    let accuses = |one: &TimelineBranch, other: &TimelineBranch| {
         one.notes.has(Note::Rival(other.name())) || one.notes.departures(other.name()).next().is_some()
     };
     one.name().cluster != other.name().cluster

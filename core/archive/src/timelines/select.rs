@@ -3,9 +3,9 @@
 use crate::format::name::Point;
 use crate::format::note::Note;
 use crate::format::standing::Standing;
-use crate::timelines::dating::Place;
-use crate::timelines::history::History;
-use crate::timelines::lineage::{Descent, Lineage, Trust, is_after_last_request};
+use crate::timelines::ancestry::{Ancestry, Descent, Trust, is_after_last_request};
+use crate::timelines::dating::TimePosition;
+use crate::timelines::timeline_branch::TimelineBranch;
 
 /// The state to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,8 +32,8 @@ impl Target {
 }
 
 /// The histories that hold different states for the newest one, a revision or an index.
-pub(crate) fn by_position(all: &[History], lineage: &Lineage, target: Target) -> Vec<usize> {
-    let holds = |history: &History| match target {
+pub(crate) fn by_position(all: &[TimelineBranch], ancestry: &Ancestry, target: Target) -> Vec<usize> {
+    let holds = |history: &TimelineBranch| match target {
         Target::Revision(revision) => {
             let first = history.fork.unwrap_or(history.start());
             // A segment's name has a lower bound, and the archive may have lost its last segments.
@@ -48,14 +48,14 @@ pub(crate) fn by_position(all: &[History], lineage: &Lineage, target: Target) ->
         _ => true,
     };
     let mut holders: Vec<_> =
-        (0..all.len()).filter(|it| lineage.trust(*it) != Trust::None && holds(&all[*it])).collect();
+        (0..all.len()).filter(|it| ancestry.trust(*it) != Trust::None && holds(&all[*it])).collect();
     if target == Target::Latest {
-        return lineage.current(&holders);
+        return ancestry.current(&holders);
     }
     let has_base =
         |it: usize| all[it].timeline.bases.first().is_some_and(|base| target.is_at_or_after(base.at));
     let is_duplicate = |own: usize, other: usize| {
-        let continues = |new: usize, old: usize| match lineage.descent(new, old) {
+        let continues = |new: usize, old: usize| match ancestry.descent(new, old) {
             Descent::Contains => true,
             // After a takeover, a cluster that was rolled back may have passed the old one's end too.
             Descent::Replaces => {
@@ -84,15 +84,15 @@ pub(crate) fn by_position(all: &[History], lineage: &Lineage, target: Target) ->
 }
 
 /// The histories that hold different states for a time, given its place in each.
-pub(crate) fn by_time(all: &[History], lineage: &Lineage, places: &[Place]) -> Vec<usize> {
-    let covers = |it: usize| matches!(places[it], Place::Between(..));
-    let eligible = || (0..all.len()).filter(|it| lineage.trust(*it) != Trust::None);
-    let mut left: Vec<_> = eligible().filter(|it| places[*it] != Place::Before).collect();
+pub(crate) fn by_time(all: &[TimelineBranch], ancestry: &Ancestry, places: &[TimePosition]) -> Vec<usize> {
+    let covers = |it: usize| matches!(places[it], TimePosition::Between(..));
+    let eligible = || (0..all.len()).filter(|it| ancestry.trust(*it) != Trust::None);
+    let mut left: Vec<_> = eligible().filter(|it| places[*it] != TimePosition::Before).collect();
     let is_usable = |it: usize| covers(it) && !all[it].timeline.bases.is_empty();
     // Two branches, of which `other` dates the time at least as well.
     let precedes_fork =
         |own: usize, other: usize| match (places[own], places[other], all[own.max(other)].fork) {
-            (Place::Between(low, high), Place::Between(other_low, other_high), Some(fork)) => {
+            (TimePosition::Between(low, high), TimePosition::Between(other_low, other_high), Some(fork)) => {
                 low.index.max(other_low.index) <= fork.link.index
                     && high.revision == other_high.revision
                     && high.index >= other_high.index
@@ -101,12 +101,12 @@ pub(crate) fn by_time(all: &[History], lineage: &Lineage, places: &[Place]) -> V
         };
     // A cluster that left its timeline to another may be the original, and may have run on after its last heartbeat.
     let has_left = |own: usize, other: usize| {
-        let mut ancestry =
-            (0..all.len()).filter(|it| *it == own || lineage.descent(own, *it) != Descent::None);
-        ancestry.any(|it| all[it].notes.departures(all[other].name()).next().is_some())
+        let mut ancestors =
+            (0..all.len()).filter(|it| *it == own || ancestry.descent(own, *it) != Descent::None);
+        ancestors.any(|it| all[it].notes.departures(all[other].name()).next().is_some())
     };
     let gives_way =
-        |own: usize, other: usize| match (lineage.descent(other, own), lineage.descent(own, other)) {
+        |own: usize, other: usize| match (ancestry.descent(other, own), ancestry.descent(own, other)) {
             _ if all[own].name() == all[other].name() => precedes_fork(own, other),
             (Descent::Contains, _) => is_usable(other) || !is_usable(own),
             (_, Descent::Contains) => is_usable(other) && !is_usable(own),
@@ -125,12 +125,12 @@ pub(crate) fn by_time(all: &[History], lineage: &Lineage, places: &[Place]) -> V
     // A cluster that left its timeline to another was running before its next one began. The archive does not date what it
     // changed meanwhile, so every time that may follow their last common entry is in doubt.
     let ran_beside = |other: usize, own: usize| match places[own] {
-        Place::Between(_, high) => {
+        TimePosition::Between(_, high) => {
             all[other].notes.departures(all[own].name()).any(|it| it.index < high.index)
         }
         _ => false,
     };
-    let unborn = eligible().filter(|it| places[*it] == Place::Before);
+    let unborn = eligible().filter(|it| places[*it] == TimePosition::Before);
     let hidden: Vec<_> = unborn.filter(|other| left.iter().any(|own| ran_beside(*other, *own))).collect();
     [left, hidden].concat()
 }
@@ -143,14 +143,14 @@ mod tests {
     use crate::timelines::catalog::Timeline;
 
     /// A base at index 11 and revision 3, and a segment up to `end` that keeps the revision.
-    fn history(number: u32, end: Link, notes: Vec<Note>) -> History {
+    fn history(number: u32, end: Link, notes: Vec<Note>) -> TimelineBranch {
         let point = |link| Point { link, revision: 3, time_us: 0 };
         let timeline = Timeline {
             name: TimelineName { number, cluster: types::ClusterId(7), nonce: 0 },
             bases: vec![BaseName { at: point(Link { index: 11, hash: 0 }), size: 1 }],
             segments: vec![SegmentName { to: point(end), from_index: 11, from_revision: 3, crc: 0, size: 1 }],
         };
-        History { timeline, notes: Notes(notes), branch: 0, fork: None }
+        TimelineBranch { timeline, notes: Notes(notes), branch: 0, fork: None }
     }
 
     #[test]
@@ -159,7 +159,7 @@ mod tests {
             let old = history(1, Link { index: 12, hash }, vec![Note::Start]);
             let parent = Note::Parent { timeline: old.name(), end: 12, revision: 0 };
             let all = [old, history(2, Link { index: 20, hash: 9 }, vec![Note::Start, parent])];
-            assert_eq!(by_position(&all, &Lineage::new(&all, &[]), Target::Revision(3)), expected);
+            assert_eq!(by_position(&all, &Ancestry::new(&all, &[]), Target::Revision(3)), expected);
         }
     }
 }

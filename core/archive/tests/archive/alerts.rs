@@ -103,7 +103,7 @@ fn a_full_target_is_pruned_also_when_the_wal_no_longer_reaches_the_archive() {
     }
 }
 
-/// At $0.005 per 1,000 requests. An hourly audit of a week's segments adds 200 pages, or $0.73.
+/// At $0.005 per 1,000 requests. An hourly sweep of a week's segments adds 200 pages, or $0.73.
 #[test]
 fn three_members_cost_less_than_seven_dollars_a_month_at_any_rate() {
     for fifths_between_puts in [2, 10, 36, 52, 66, 100, 3000] {

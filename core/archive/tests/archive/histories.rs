@@ -1,7 +1,7 @@
 //! Several histories at one URL.
 
 use crate::world::{SECOND, World};
-use archive::{Event, Host, Recovery, Target};
+use archive::{ArchiveReader, Event, Host, Target};
 use std::path::Path;
 use std::sync::Arc;
 use vfs::mem::MemDisk;
@@ -81,7 +81,7 @@ fn two_histories_in_one_timeline_are_told_apart() {
     let mut ends = [1, 2].map(|branch| {
         let mut report = &*first.store;
         let mut recovery =
-            Recovery::new(&*first.store, Arc::new(MemDisk::new()), Path::new("/s"), &mut report);
+            ArchiveReader::new(&*first.store, Arc::new(MemDisk::new()), Path::new("/s"), &mut report);
         recovery.choose_branch(branch);
         recovery.restore_to(&timelines, Target::Latest).unwrap().point.revision
     });

@@ -2,12 +2,12 @@
 #![allow(clippy::unwrap_used)]
 
 mod alerts;
+mod ancestry;
 mod archiving;
 mod clocks;
 #[path = "../../../node/tests/integration/common.rs"]
 mod common;
 mod histories;
-mod lineage;
 mod object_times;
 mod ownership;
 mod plaintext;

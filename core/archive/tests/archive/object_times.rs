@@ -1,7 +1,7 @@
 //! A restore by time checks the members' clocks against the store's.
 
 use crate::world::{Content, Fault, SECOND, World};
-use archive::{Recovery, Target};
+use archive::{ArchiveReader, Target};
 use std::path::Path;
 use std::sync::Arc;
 use vfs::mem::MemDisk;
@@ -27,7 +27,7 @@ fn a_clock_that_is_wrong_throughout_gives_only_an_earlier_revision() {
         let mut world = world(clock_error_s);
         let (time, _, revision) = write_around(&mut world);
         let (store, mut report) = (&*world.store, &*world.store);
-        let mut recovery = Recovery::new(store, Arc::new(MemDisk::new()), Path::new("/s"), &mut report);
+        let mut recovery = ArchiveReader::new(store, Arc::new(MemDisk::new()), Path::new("/s"), &mut report);
         let error = recovery.restore_to(&store.timelines(), time).unwrap_err();
         let (_, earlier) = error.earlier().unwrap();
         assert!((revision - 20..=revision).contains(&earlier), "{earlier} for {revision}: {error}");

@@ -1,7 +1,7 @@
 //! Timelines that members with and without recipients have written.
 
 use crate::world::{SECOND, World};
-use archive::{Encrypting, Identities, Plaintext, Recipients, Recovery};
+use archive::{ArchiveReader, Encrypting, Identities, Plaintext, Recipients};
 use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
@@ -56,7 +56,8 @@ fn run(world: &mut World, encrypts: bool) -> (Vec<String>, Option<Plaintext>) {
     world.write_for(12);
     world.pass(6);
     let (timelines, mut report) = (world.store.timelines(), &*world.store);
-    let mut recovery = Recovery::new(&*world.store, Arc::new(MemDisk::new()), Path::new("/s"), &mut report);
+    let mut recovery =
+        ArchiveReader::new(&*world.store, Arc::new(MemDisk::new()), Path::new("/s"), &mut report);
     recovery.decrypt_with(&Header);
     let found = recovery.check_timeline(&timelines[0]).unwrap();
     assert_eq!((timelines.len(), found.problems), (1, vec![]));

@@ -1,7 +1,7 @@
 //! Targets, and archives with bad objects.
 
 use crate::world::{Fault, SECOND, World};
-use archive::{Cause, Host, Recovery, Segment, Target};
+use archive::{ArchiveReader, Cause, Host, Segment, Target};
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
@@ -147,7 +147,7 @@ fn objects_that_expire_after_the_listing_are_not_called_corrupt() {
     let listed = world.store.timelines();
     world.write_for(15);
     let (disk, mut report) = (Arc::new(MemDisk::new()), &*world.store);
-    let mut recovery = Recovery::new(&*world.store, disk, Path::new("/s"), &mut report);
+    let mut recovery = ArchiveReader::new(&*world.store, disk, Path::new("/s"), &mut report);
     assert_eq!(recovery.check_timeline(&listed[0]).map(|found| found.problems), Ok(vec![]));
     let error = recovery.restore_to(&listed, Target::Revision(listed[0].bases[0].at.revision)).unwrap_err();
     assert_eq!(error.cause(), Cause::Expired, "{error}");
@@ -159,7 +159,8 @@ fn an_unreadable_store_is_not_called_corrupt() {
     world.write_for(10);
     *world.store.fault.lock() = Fault::DeniesReads;
     let (listed, mut report) = (world.store.timelines(), &*world.store);
-    let mut recovery = Recovery::new(&*world.store, Arc::new(MemDisk::new()), Path::new("/s"), &mut report);
+    let mut recovery =
+        ArchiveReader::new(&*world.store, Arc::new(MemDisk::new()), Path::new("/s"), &mut report);
     for error in [
         recovery.restore_to(&listed, Target::Latest).unwrap_err(),
         recovery.check_timeline(&listed[0]).unwrap_err(),
@@ -178,7 +179,7 @@ fn changes_are_listed_once_from_a_time_on_also_across_bases_and_a_gap() {
     let list = |prefix: &str| {
         let (mut revisions, mut report) = (Vec::new(), &*world.store);
         let mut recovery =
-            Recovery::new(&*world.store, Arc::new(MemDisk::new()), Path::new("/s"), &mut report);
+            ArchiveReader::new(&*world.store, Arc::new(MemDisk::new()), Path::new("/s"), &mut report);
         let problems =
             recovery.changes(&world.store.timelines(), (prefix.as_bytes(), since_us), &mut |change| {
                 revisions.push(change.revision);

@@ -2,7 +2,8 @@
 
 use crate::common::{self, Machine};
 use archive::{
-    Archiver, Chore, Event, Feed, Host, Recovery, Report, Store, StoreError, StoreResult, Target, Timeline,
+    ArchiveReader, Archiver, Chore, Event, Feed, Host, Report, Store, StoreError, StoreResult, Target,
+    Timeline,
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -77,7 +78,7 @@ impl Memory {
 
     pub fn restore_from(&self, timelines: &[Timeline], target: Target) -> Result<Content, String> {
         let (disk, path) = (Arc::new(MemDisk::new()), Path::new("/scratch"));
-        Recovery::new(self, disk.clone(), path, &mut &*self)
+        ArchiveReader::new(self, disk.clone(), path, &mut &*self)
             .restore_to(timelines, target)
             .map_err(|error| error.to_string())?;
         Ok(content(&bolt::Root::open_read_only(&*disk, path).unwrap()))
@@ -85,7 +86,7 @@ impl Memory {
 
     pub fn problems(&self) -> Vec<String> {
         let verify = |timeline| {
-            Recovery::new(self, Arc::new(MemDisk::new()), Path::new("/s"), &mut &*self)
+            ArchiveReader::new(self, Arc::new(MemDisk::new()), Path::new("/s"), &mut &*self)
                 .check_timeline(&timeline)
                 .map(|found| found.problems)
         };

@@ -1,6 +1,6 @@
 //! What the commands on an archive share: its URL, keys and timelines, retries, and output on the terminal.
 
-use archive::{Recovery, Retrying, Role, Store, StoreError, Timeline, TimelineName};
+use archive::{ArchiveReader, Retrying, Role, Store, StoreError, Timeline, TimelineName};
 use cli::{Failure, Flag, Flags, Invocation, Kind, Progress, warn};
 use encryption::PrivateKeys;
 use objects::Target;
@@ -131,9 +131,9 @@ impl Source {
     }
 
     /// A reader that builds databases in the file `scratch`, without fsyncs.
-    pub fn recovery<'a>(&'a self, scratch: &'a Path, terminal: &'a mut Terminal) -> Recovery<'a> {
+    pub fn recovery<'a>(&'a self, scratch: &'a Path, terminal: &'a mut Terminal) -> ArchiveReader<'a> {
         let mut recovery =
-            Recovery::new(&*self.store, Arc::new(os::RealDisk::without_syncs()), scratch, terminal);
+            ArchiveReader::new(&*self.store, Arc::new(os::RealDisk::without_syncs()), scratch, terminal);
         self.branch.into_iter().for_each(|branch| recovery.choose_branch(branch));
         self.keys.iter().for_each(|keys| recovery.decrypt_with(keys));
         recovery

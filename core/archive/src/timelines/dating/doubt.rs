@@ -3,7 +3,7 @@
 use super::{Interval, Item, Kind};
 use crate::format::segment::Mark;
 use crate::timelines::clock::{Correction, TOLERANCE_US};
-use crate::timelines::history::History;
+use crate::timelines::timeline_branch::TimelineBranch;
 
 /// A clock that ran this long before it was stepped is believed, with a warning.
 const LONG_US: u64 = 3600 * 1_000_000;
@@ -29,7 +29,7 @@ fn applies(it: &Correction, index: u64, time_us: u64, kind: Kind) -> bool {
 
 impl Doubts {
     /// Settles a doubtful correction if only one of its readings fits what was archived before and after.
-    pub fn new(history: &History, items: &[Item]) -> Self {
+    pub fn new(history: &TimelineBranch, items: &[Item]) -> Self {
         let mut all: Vec<_> = history.notes.corrections().collect();
         let newest = all.clone();
         all.retain(|it| {

@@ -1,4 +1,4 @@
-//! A cluster keeps its lineage whichever member archives, and no other cluster with its ID gets it.
+//! A cluster keeps its ancestry whichever member archives, and no other cluster with its ID gets it.
 
 use crate::standby::Second;
 use crate::world::{Fault, SECOND, World};
@@ -87,7 +87,7 @@ fn assert_keeps_its_data(second: &mut Second) {
 }
 
 #[test]
-fn new_archivers_continue_the_clusters_lineage() {
+fn new_archivers_continue_the_clusters_ancestry() {
     for is_compacted in [false, true] {
         let (mut world, mut second) = pair();
         put_lasting(&mut world, "old");
@@ -114,7 +114,7 @@ fn the_timeline_of_replaced_archivers_expires() {
 }
 
 #[test]
-fn without_a_record_to_compare_only_a_removed_writer_shows_the_lineage() {
+fn without_a_record_to_compare_only_a_removed_writer_shows_the_ancestry() {
     for is_removed in [true, false] {
         let (mut world, mut second) = pair();
         outage(&mut world, |world| {

@@ -1,49 +1,49 @@
-//! The audit of an archive by a member that writes it: what is lost, and what has expired.
+//! The sweep of an archive by a member that writes it: what is lost, and what has expired.
 
 use crate::archiving::retention::{self, Births, Now};
 use crate::format::base::Uploaded;
 use crate::format::name::{BaseName, Point, TimelineName};
 use crate::format::note::Note;
 use crate::store::{Store, StoreResult};
+use crate::timelines::ancestry::{self, Ancestry, Descent};
 use crate::timelines::catalog::{self, Timeline};
 use crate::timelines::dating;
-use crate::timelines::history::History;
-use crate::timelines::lineage::{self, Descent, Lineage};
 use crate::timelines::ownership::{self, Ownership, Role};
+use crate::timelines::timeline_branch::TimelineBranch;
 use std::collections::BTreeSet;
 
 /// A cluster that still writes a timeline has said so within this time of the start of a rival.
 const NOTICE_US: u64 = 3600 * 1_000_000;
 
-pub(super) struct Audit {
+pub(super) struct Sweep {
     pub now: Now,
     pub retention_us: u64,
     pub births: Births,
-    /// The indexes at which the last audit found the log missing or a base changed.
+    /// The indexes at which the last sweep found the log missing or a base changed.
     pub gaps: Option<BTreeSet<u64>>,
 }
 
 pub(super) struct Findings {
     pub births: Births,
     pub gaps: BTreeSet<u64>,
-    /// What has disappeared since the last audit.
+    /// What has disappeared since the last sweep.
     pub lost: Option<String>,
     /// The newest base, if the log after it has a gap.
     pub broken_base: Option<Point>,
     pub deleted: StoreResult<usize>,
 }
 
-impl Audit {
+impl Sweep {
     pub fn run(mut self, store: &dyn Store, name: TimelineName) -> StoreResult<Findings> {
-        let mut own = History::of(store, Timeline::list(store, name)?)?;
+        let mut own = TimelineBranch::of(store, Timeline::list(store, name)?)?;
         if own.timeline.ranges().len() > 1 {
             // Another member may have pruned between the listings of bases and segments.
-            own = History::of(store, Timeline::list(store, name)?)?;
+            own = TimelineBranch::of(store, Timeline::list(store, name)?)?;
         }
         let ends = own.timeline.ranges().into_iter().map(|range| range.last.link.index);
         let mut gaps: BTreeSet<u64> = ends.clone().filter(|end| *end < own.end().link.index).collect();
         let mut is_broken = ends.max().is_none_or(|end| end < own.end().link.index);
-        // The first audit of a process does not repeat an old loss that a later base has made up for.
+        // The first sweep of a process does not repeat an old loss that a later base has made up for.
         let is_new = |gap: &&u64| self.gaps.as_ref().map_or(is_broken, |known| !known.contains(gap));
         let mut lost =
             gaps.iter().find(is_new).map(|gap| format!("log segments after entry {gap} have disappeared"));
@@ -67,7 +67,7 @@ impl Audit {
         let broken_base = own.timeline.bases.last().map(|base| base.at).filter(|_| is_broken);
 
         let others = catalog::names(store)?.into_iter().filter(|it| *it != name);
-        let mut all = others.map(|it| History::outline(store, it)).collect::<StoreResult<Vec<_>>>()?;
+        let mut all = others.map(|it| TimelineBranch::outline(store, it)).collect::<StoreResult<Vec<_>>>()?;
         let position = all.partition_point(|it| it.name() < name);
         all.insert(position, own);
         let deleted = if is_broken { Ok(0) } else { self.prune(store, &all, position, kept) };
@@ -78,7 +78,7 @@ impl Audit {
     fn prune(
         &self,
         store: &dyn Store,
-        all: &[History],
+        all: &[TimelineBranch],
         newest: usize,
         kept: Option<BaseName>,
     ) -> StoreResult<usize> {
@@ -87,9 +87,9 @@ impl Audit {
         assert_keeps_newest_state(&own.timeline, &expired);
         let mut deleted = delete(store, &expired)?;
         // An empty one has no say in who owns the archive.
-        let (empty, all): (Vec<_>, Vec<_>) = all.iter().cloned().partition(History::is_empty);
+        let (empty, all): (Vec<_>, Vec<_>) = all.iter().cloned().partition(TimelineBranch::is_empty);
         let newest = all.partition_point(|it| it.name() < own.name());
-        let (owners, lineage) = (Ownership::of(&all), Lineage::new(&all, &[]));
+        let (owners, ancestry) = (Ownership::of(&all), Ancestry::new(&all, &[]));
         if kept.is_none() || owners.role(newest) != Role::Owner || owners.epoch() == 0 {
             return Ok(deleted);
         }
@@ -98,7 +98,7 @@ impl Audit {
             deleted += delete(store, &retention::expired(old, u64::MAX))?;
         }
         let has_waited = self.births.newest_of_age(NOTICE_US, self.now).is_some();
-        let family = lineage::family(&all, newest);
+        let family = ancestry::family(&all, newest);
         // Oldest first: each one's notes lead to the one before.
         for (position, old) in all[..newest].iter().enumerate() {
             let interval_us = old.notes.heartbeats().map(|beat| beat.interval_us).max().unwrap_or(0);
@@ -106,9 +106,9 @@ impl Audit {
                 dating::last_seen(old).saturating_add(interval_us.saturating_mul(2)) < self.now.wall_us;
             let is_over = has_waited && !ownership::has_seen(old, own)
                 || is_silent
-                || lineage.descent(newest, position) == Descent::Contains;
-            if lineage.supersedes(newest, position) && family.contains(&position) && is_over {
-                let whole = History { timeline: Timeline::list(store, old.name())?, ..old.clone() };
+                || ancestry.descent(newest, position) == Descent::Contains;
+            if ancestry.supersedes(newest, position) && family.contains(&position) && is_over {
+                let whole = TimelineBranch { timeline: Timeline::list(store, old.name())?, ..old.clone() };
                 deleted += delete(store, &retention::expired(&whole, u64::MAX))?;
             }
         }
@@ -117,7 +117,12 @@ impl Audit {
 }
 
 /// Whether `base` is not as it was stored: by its size, and if `reads` also by its content.
-fn has_changed(store: &dyn Store, history: &History, base: &BaseName, reads: bool) -> StoreResult<bool> {
+fn has_changed(
+    store: &dyn Store,
+    history: &TimelineBranch,
+    base: &BaseName,
+    reads: bool,
+) -> StoreResult<bool> {
     // A note does not name the history, so a clone's base may have another one with the same index and time.
     let mut has_note = false;
     for note in &history.notes.0 {

@@ -5,8 +5,8 @@
 
 use crate::format::note::Note;
 use crate::format::standing::Standing;
-use crate::timelines::history::History;
 use crate::timelines::ownership::{Ownership, are_rivals};
+use crate::timelines::timeline_branch::TimelineBranch;
 
 /// How one history relates to another, from the weakest to the strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,15 +32,15 @@ pub(crate) enum Trust {
 }
 
 /// The descent of each of some histories from each other one.
-pub(crate) struct Lineage {
+pub(crate) struct Ancestry {
     table: Vec<Vec<Descent>>,
     trust: Vec<Trust>,
 }
 
-impl Lineage {
+impl Ancestry {
     /// `contained` has pairs of positions whose logs have shown that the first contains the second.
-    pub fn new(all: &[History], contained: &[(usize, usize)]) -> Self {
-        let row = |new: &History| all.iter().map(|old| direct(new, old)).collect();
+    pub fn new(all: &[TimelineBranch], contained: &[(usize, usize)]) -> Self {
+        let row = |new: &TimelineBranch| all.iter().map(|old| direct(new, old)).collect();
         let mut table: Vec<Vec<Descent>> = all.iter().map(row).collect();
         for &(new, old) in contained {
             (table[new][old], table[old][new]) = (Descent::Contains, Descent::None);
@@ -84,7 +84,7 @@ impl Lineage {
 
 /// The descent of the history at `new` from that at `old`, given what their notes or logs have `shown`.
 fn by_ownership(
-    all: &[History],
+    all: &[TimelineBranch],
     ownership: &Ownership<'_>,
     (new, old): (usize, usize),
     is_disputed: bool,
@@ -109,7 +109,7 @@ fn by_ownership(
     }
 }
 
-fn trust(all: &[History], ownership: &Ownership<'_>) -> Vec<Trust> {
+fn trust(all: &[TimelineBranch], ownership: &Ownership<'_>) -> Vec<Trust> {
     let mut trust = vec![Trust::Full; all.len()];
     // Newest first, as a parent is older than its child.
     for guest in (0..all.len()).rev().filter(|it| all.len() > 1 && ownership.standing(*it).is_guest()) {
@@ -124,8 +124,8 @@ fn trust(all: &[History], ownership: &Ownership<'_>) -> Vec<Trust> {
 }
 
 /// The positions of the histories that share data with the one at `own`: its ancestors, and all that descends from those.
-pub(crate) fn family(all: &[History], own: usize) -> Vec<usize> {
-    let is_child = |new: &History, old: &History| {
+pub(crate) fn family(all: &[TimelineBranch], own: usize) -> Vec<usize> {
+    let is_child = |new: &TimelineBranch, old: &TimelineBranch| {
         let is_parent = |note: &Note| matches!(note, Note::Parent { timeline, .. } | Note::Contains { timeline, .. } if *timeline == old.name());
         let has_same_owner =
             new.notes.standing().is_some_and(|it| it.is_owner() && old.notes.standing() == Some(it));
@@ -145,18 +145,18 @@ pub(crate) fn family(all: &[History], own: usize) -> Vec<usize> {
 }
 
 /// Whether `new` is the same cluster's timeline after a gap.
-pub(crate) fn is_after_outage(new: &History, old: &History) -> bool {
+pub(crate) fn is_after_outage(new: &TimelineBranch, old: &TimelineBranch) -> bool {
     begins_after(new, old, old.end().link.index)
 }
 
 /// The same, but `new` may also begin within a log of `old` that has no request, and so has no state that the first base lacks.
 /// A member cannot continue such a log, which has no history hash.
-pub(crate) fn is_after_last_request(new: &History, old: &History) -> bool {
+pub(crate) fn is_after_last_request(new: &TimelineBranch, old: &TimelineBranch) -> bool {
     let last = if old.end().link.hash == 0 { old.start() } else { old.end() };
     begins_after(new, old, last.link.index)
 }
 
-fn begins_after(new: &History, old: &History, index: u64) -> bool {
+fn begins_after(new: &TimelineBranch, old: &TimelineBranch, index: u64) -> bool {
     let is_restored = new.notes.0.iter().any(|note| matches!(note, Note::Parent { revision: 1.., .. }));
     let (start, end) = (new.start(), old.end());
     new.name().cluster == old.name().cluster
@@ -167,7 +167,7 @@ fn begins_after(new: &History, old: &History, index: u64) -> bool {
 
 /// Whether `child` began within the log of `parent` or with the keys of its end, and has no request of its own, while `parent` has
 /// grown since. A member that was sent a snapshot begins such a timeline, and may be lost before it can note its return.
-fn adds_nothing_to_parent(child: &History, parent: &History) -> bool {
+fn adds_nothing_to_parent(child: &TimelineBranch, parent: &TimelineBranch) -> bool {
     let (start, end) = (child.start(), child.end());
     // The name of a segment has only a lower bound of its revision, so equality shows that no key has changed since.
     let has_keys_of = |index: u64| {
@@ -184,7 +184,7 @@ fn adds_nothing_to_parent(child: &History, parent: &History) -> bool {
     has_no_request && is_undisputed && child.notes.0.iter().any(began_within)
 }
 
-fn direct(new: &History, old: &History) -> Descent {
+fn direct(new: &TimelineBranch, old: &TimelineBranch) -> Descent {
     let (end, mut ended_at) = (old.end().link.index, None::<u64>);
     if new.name() <= old.name() {
         // A member may have begun `old` needlessly, and then found that its cluster still writes `new`.
@@ -229,7 +229,7 @@ fn direct(new: &History, old: &History) -> Descent {
 
 /// Format 1 names no parent. A timeline of the same cluster ID that began with data after the other's end is taken as its
 /// successor; one that began empty is a new cluster.
-fn follows_in_format_1(new: &History, old: &History) -> bool {
+fn follows_in_format_1(new: &TimelineBranch, old: &TimelineBranch) -> bool {
     let (start, end) = (new.start(), old.end());
     let is_later = start.link.index >= end.link.index && start.revision >= end.revision;
     let is_restored = start.revision > 1 && start.time_us > end.time_us;
@@ -244,14 +244,14 @@ mod tests {
     use crate::timelines::catalog::Timeline;
 
     /// A timeline with a base at each index and hash.
-    fn history(number: u32, links: &[(u64, u64)], notes: &[Note]) -> History {
+    fn history(number: u32, links: &[(u64, u64)], notes: &[Note]) -> TimelineBranch {
         let name = TimelineName { number, cluster: types::ClusterId(1), nonce: 0 };
         let base = |&(index, hash)| BaseName {
             at: Point { link: Link { index, hash }, revision: 30, time_us: 0 },
             size: 1,
         };
         let timeline = Timeline { name, bases: links.iter().map(base).collect(), segments: Vec::new() };
-        History { timeline, notes: Notes([&[Note::Start], notes].concat()), branch: 0, fork: None }
+        TimelineBranch { timeline, notes: Notes([&[Note::Start], notes].concat()), branch: 0, fork: None }
     }
 
     #[test]
@@ -259,7 +259,7 @@ mod tests {
         let current = |parent_end, child: &[(u64, u64)], revision, other: &[Note]| {
             let parent = history(2, &[(50, 7), (parent_end, 8)], &[]);
             let note = Note::Parent { timeline: parent.name(), end: 95, revision };
-            Lineage::new(&[parent, history(3, child, &[&[note], other].concat())], &[]).current(&[0, 1])
+            Ancestry::new(&[parent, history(3, child, &[&[note], other].concat())], &[]).current(&[0, 1])
         };
         assert_eq!(current(200, &[(95, 0), (96, 0)], 0, &[]), [0]);
         assert_eq!(current(95, &[(95, 0), (96, 0)], 0, &[]), [1], "the parent has ended");
@@ -277,7 +277,7 @@ mod tests {
             let mut child =
                 history(3, &[(99, 0)], &[Note::Parent { timeline: parent.name(), end: 95, revision: 0 }]);
             child.timeline.bases[0].at.revision = revision;
-            Lineage::new(&[parent, child], &[]).current(&[0, 1])
+            Ancestry::new(&[parent, child], &[]).current(&[0, 1])
         };
         assert_eq!(current(30), [0]);
         assert_eq!(current(31), [0, 1]);

@@ -6,7 +6,7 @@ use crate::store::{Store, StoreResult};
 use crate::timelines::catalog::{self, Timeline};
 
 #[derive(Clone, Debug)]
-pub(crate) struct History {
+pub(crate) struct TimelineBranch {
     pub timeline: Timeline,
     pub notes: Notes,
     /// Counts from 1 in a forked timeline; otherwise 0.
@@ -15,7 +15,7 @@ pub(crate) struct History {
     pub fork: Option<Point>,
 }
 
-impl History {
+impl TimelineBranch {
     /// Lists the notes of `timeline`, and the segments that they show to have been added since its listing.
     pub fn of(store: &dyn Store, mut timeline: Timeline) -> StoreResult<Self> {
         let (notes, end) = (Notes::list(store, timeline.name)?, timeline.end().link.index);
@@ -88,7 +88,7 @@ impl Timeline {
     /// # Errors
     /// Those of the store.
     pub fn overview(&self, store: &dyn Store) -> StoreResult<Overview> {
-        let history = History::of(store, self.clone())?;
+        let history = TimelineBranch::of(store, self.clone())?;
         Ok(Overview {
             parent: history.notes.parents().max(),
             last_seen_us: crate::timelines::dating::last_seen(&history),
