@@ -4,7 +4,9 @@
 use fuzz::Outcome;
 use std::cell::RefCell;
 use std::task::{Context, Poll, Waker};
-use v2api::{Backend, Exchange, HttpRequest, Member, MemberError, Passwords, Pending, State, Status, Watch};
+use v2api::{
+    Backend, Exchange, HttpRequest, ListedMember, MemberError, Passwords, Pending, State, Status, Watch,
+};
 use v2store::json::Document;
 use v2store::{Error, Event, Request, Store, Watchers};
 
@@ -76,7 +78,7 @@ impl Backend for Server {
     fn status(&self) -> Status {
         Status::default()
     }
-    fn members(&self) -> Vec<Member> {
+    fn members(&self) -> Vec<ListedMember> {
         Vec::new()
     }
     fn add_member(&self, _: Vec<String>) -> Pending<'_, Result<u64, MemberError>> {

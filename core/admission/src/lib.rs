@@ -10,7 +10,7 @@
 //! its own, beyond which it is rejected. A herd of reads then causes no rejection, and many watchers delay no read.
 
 mod account;
-mod audit;
+mod balance;
 mod bypass;
 mod clients;
 mod fair_queue;
@@ -23,7 +23,7 @@ mod socket;
 mod write_window;
 
 pub use account::{Account, Charge};
-pub use audit::Imbalance;
+pub use balance::Imbalance;
 pub use clients::{Client, Clients, Origin};
 pub use fair_queue::FairQueue;
 pub use pool::{BUDGET_BYTES_MIN, MemoryBudget};

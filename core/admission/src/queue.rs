@@ -57,7 +57,7 @@ struct Waiter {
 }
 
 /// A place in a line. Dropping it leaves the line, or returns memory that was handed over too late.
-struct Place<'a> {
+struct QueueSlot<'a> {
     client: &'a Client,
     class: Class,
     ticket: u64,
@@ -70,7 +70,7 @@ struct Place<'a> {
 /// [`Rejection::Memory`] if the process is so short of memory that they would not fit an idle member.
 pub(crate) async fn take(client: &Arc<Client>, bytes: u64, class: Class) -> Result<Pass, Rejection> {
     let queue = &client.budget.queue;
-    let place = Place { client, class, ticket: queue.join(client, bytes, class), bytes };
+    let place = QueueSlot { client, class, ticket: queue.join(client, bytes, class), bytes };
     queue.serve();
     poll_fn(|cx| {
         let state = &mut *queue.state.lock();
@@ -252,7 +252,7 @@ impl Priority {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for QueueSlot<'_> {
     fn drop(&mut self) {
         let queue = &self.client.budget.queue;
         let (left, outcome) = {

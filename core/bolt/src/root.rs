@@ -40,11 +40,11 @@ pub(crate) struct State {
 pub(crate) struct BucketRoot {
     /// A number that etcd never sets; carried on.
     pub sequence: u64,
-    pub place: Place,
+    pub place: RootLocation,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum Place {
+pub(crate) enum RootLocation {
     /// The root page.
     Page(PageId),
     /// The whole descriptor, in which the one page lies.
@@ -227,8 +227,8 @@ impl BucketRoot {
         let root = PageId(u64_at(descriptor, 0)?);
         let sequence = u64_at(descriptor, 8)?;
         let place = match root {
-            PageId(0) => Place::Inline(Bytes::copy_from_slice(descriptor)),
-            page => Place::Page(page),
+            PageId(0) => RootLocation::Inline(Bytes::copy_from_slice(descriptor)),
+            page => RootLocation::Page(page),
         };
         Some(Self { sequence, place })
     }
@@ -236,16 +236,16 @@ impl BucketRoot {
     /// The value of the bucket's name in the root tree.
     pub fn encode(&self) -> Bytes {
         match &self.place {
-            Place::Inline(descriptor) => descriptor.clone(),
-            Place::Page(id) => [id.0.to_le_bytes(), self.sequence.to_le_bytes()].concat().into(),
+            RootLocation::Inline(descriptor) => descriptor.clone(),
+            RootLocation::Page(id) => [id.0.to_le_bytes(), self.sequence.to_le_bytes()].concat().into(),
         }
     }
 
     /// The root page of the bucket's tree.
     pub fn page<'a>(&'a self, pages: &'a Pages) -> Result<NodePage<'a>> {
         match &self.place {
-            Place::Page(id) => pages.node(*id),
-            Place::Inline(descriptor) => pages.inline_node(&descriptor[BUCKET_HEADER_LEN..]),
+            RootLocation::Page(id) => pages.node(*id),
+            RootLocation::Inline(descriptor) => pages.inline_node(&descriptor[BUCKET_HEADER_LEN..]),
         }
     }
 }
@@ -256,7 +256,7 @@ impl Default for BucketRoot {
         let header = PageHeader { id: PageId(0), flags: FLAG_LEAF, count: 0, overflow: 0 };
         let mut descriptor = vec![0; BUCKET_HEADER_LEN + PAGE_HEADER_LEN];
         descriptor[BUCKET_HEADER_LEN..].copy_from_slice(&header.encode());
-        Self { sequence: 0, place: Place::Inline(descriptor.into()) }
+        Self { sequence: 0, place: RootLocation::Inline(descriptor.into()) }
     }
 }
 
@@ -337,8 +337,8 @@ impl<'a> Bucket<'a> {
     /// The root page, if it is a page of its own.
     pub(crate) fn root_id(&self) -> Option<PageId> {
         match self.root.place {
-            Place::Page(id) => Some(id),
-            Place::Inline(_) => None,
+            RootLocation::Page(id) => Some(id),
+            RootLocation::Inline(_) => None,
         }
     }
 }

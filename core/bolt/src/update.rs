@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::format::{ELEMENT_BUCKET, ELEMENT_LEN, MAX_DEPTH, PAGE_HEADER_LEN, PageId};
 use crate::output::{BranchElement, Output, encode_inline, leaf_element_len, leaf_len};
 use crate::page::{Content, Kind, LeafElement, NodePage, Pages};
-use crate::root::{BucketRoot, Place};
+use crate::root::{BucketRoot, RootLocation};
 use bytes::Bytes;
 
 /// Merges `batch` into a bucket and returns its new root; the pages go to `output`. The leaves `appended` follow the last
@@ -41,9 +41,9 @@ pub(crate) fn update_bucket(
         Draft { content: Nodes::Leaf(elements), .. }
             if appended.is_empty() && leaf_len(&elements) <= update.output.page_size / 4 =>
         {
-            Place::Inline(encode_inline(bucket.sequence, &elements).into())
+            RootLocation::Inline(encode_inline(bucket.sequence, &elements).into())
         }
-        root => Place::Page(update.write_root(root, appended)),
+        root => RootLocation::Page(update.write_root(root, appended)),
     };
     Ok(BucketRoot { sequence: bucket.sequence, place })
 }

@@ -36,13 +36,15 @@ pub fn user(name: &str) -> Cow<'_, str> {
 
 /// Masks the value of the flag or HTTP header `name`. An empty value stays empty.
 pub fn value<'a>(name: &str, value: &'a str) -> Cow<'a, str> {
-    match Place::of(name) {
+    match FlagContent::of(name) {
         _ if value.is_empty() => value.into(),
-        Some(Place::Secret) => MASK.into(),
-        Some(Place::PasswordFile) => secret_file(value),
-        Some(Place::TokenOptions) => Vec::from_iter(value.split(',').map(token_option)).join(",").into(),
-        Some(Place::User) => user(value),
-        Some(Place::Address) if !value.contains("://") => match value.rsplit_once('@') {
+        Some(FlagContent::Secret) => MASK.into(),
+        Some(FlagContent::PasswordFile) => secret_file(value),
+        Some(FlagContent::TokenOptions) => {
+            Vec::from_iter(value.split(',').map(token_option)).join(",").into()
+        }
+        Some(FlagContent::User) => user(value),
+        Some(FlagContent::Address) if !value.contains("://") => match value.rsplit_once('@') {
             Some((credentials, host)) => format!("{}@{host}", user(credentials)).into(),
             None => text(value),
         },
@@ -80,8 +82,8 @@ pub fn stray_word(word: &str, words: impl IntoIterator<Item = impl AsRef<str>>) 
     let before = words.into_iter().take_while(|it| it.as_ref() != word);
     let flag = before.filter(|it| it.as_ref().starts_with('-')).last();
     let name = flag.as_ref().and_then(|flag| flag.as_ref().trim_start_matches('-').split('=').next());
-    match name.and_then(Place::of) {
-        Some(Place::Secret | Place::User) => unknown_value(word).into(),
+    match name.and_then(FlagContent::of) {
+        Some(FlagContent::Secret | FlagContent::User) => unknown_value(word).into(),
         _ => argument(word),
     }
 }
@@ -111,11 +113,11 @@ pub fn arguments(words: impl IntoIterator<Item = impl AsRef<str>>) -> Vec<String
 
 /// Whether [`value`] masks more of the flag `name` than [`text`] would. No such flag is a boolean.
 pub fn takes_secret(name: &str) -> bool {
-    Place::of(name).is_some()
+    FlagContent::of(name).is_some()
 }
 
 /// What a flag may hold.
-enum Place {
+enum FlagContent {
     Secret,
     /// A path, or by mistake the password.
     PasswordFile,
@@ -125,7 +127,7 @@ enum Place {
     Address,
 }
 
-impl Place {
+impl FlagContent {
     fn of(name: &str) -> Option<Self> {
         match name {
             "no-password" => None,

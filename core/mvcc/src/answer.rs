@@ -107,7 +107,9 @@ impl RangeAnswer {
 
     /// The memory that it takes before its first piece is taken.
     pub fn held_bytes(&self) -> usize {
-        self.pairs.len + self.packed.held_bytes() + self.unread.places.capacity() * size_of::<Place>()
+        self.pairs.len
+            + self.packed.held_bytes()
+            + self.unread.places.capacity() * size_of::<RecordLocation>()
     }
 
     /// An upper bound on the size of any remaining piece.
@@ -188,7 +190,7 @@ impl Pairs {
 /// KVs of which only place and length are known, in the order of the response.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Unread {
-    places: VecDeque<Place>,
+    places: VecDeque<RecordLocation>,
     /// Bytes that they will take, each with tag and length of field 2.
     len: usize,
     /// The longest record.
@@ -197,16 +199,16 @@ pub(crate) struct Unread {
 
 /// Where a record is.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct RecordLocation {
     main: i64,
     sub: u32,
     /// The record's length; 0 until it is measured.
     len: u32,
 }
 
-const _: () = assert!(size_of::<Place>() == 16, "a long answer keeps one for each of its pairs");
+const _: () = assert!(size_of::<RecordLocation>() == 16, "a long answer keeps one for each of its pairs");
 
-impl Place {
+impl RecordLocation {
     /// The location of the record that holds the `found` version of a key.
     pub fn of(found: &Found) -> Self {
         let Revision { main, sub } = found.modified;
@@ -233,7 +235,7 @@ impl Place {
 /// Returns the revisions of the next batch of `places`, and their encoded size. The batch ends after `most` records, on reaching `bytes`,
 /// or with a record of unknown length.
 pub(crate) fn next_batch<'a>(
-    places: impl Iterator<Item = &'a Place>,
+    places: impl Iterator<Item = &'a RecordLocation>,
     most: usize,
     bytes: usize,
 ) -> (Vec<Revision>, usize) {
@@ -249,7 +251,7 @@ pub(crate) fn next_batch<'a>(
 }
 
 /// The first of `places` to prefetch together: enough to keep the disk busy, but few enough not to delay other reads.
-pub(crate) fn ahead<'a>(places: impl Iterator<Item = &'a Place>) -> Vec<Revision> {
+pub(crate) fn ahead<'a>(places: impl Iterator<Item = &'a RecordLocation>) -> Vec<Revision> {
     next_batch(places, 1024, crate::STEP_BYTES_MAX).0
 }
 
@@ -259,7 +261,7 @@ impl Unread {
     }
 
     /// The records at `places`, which are measured.
-    pub fn new(mut places: Vec<Place>) -> Self {
+    pub fn new(mut places: Vec<RecordLocation>) -> Self {
         places.shrink_to_fit();
         let lengths = places.iter().map(|place| field_len(place.len as usize));
         let (len, largest) = lengths.fold((0, 0), |(sum, largest), len| (sum + len, len.max(largest)));

@@ -1,6 +1,6 @@
 //! The bounds of one step of a read.
 
-use crate::answer::{Place, ahead, next_batch};
+use crate::answer::{RecordLocation, ahead, next_batch};
 use crate::range::STEP_BYTES_MAX;
 use backend::{Data, Fetch};
 use types::Revision;
@@ -54,7 +54,7 @@ impl Budget {
     pub(crate) fn next_batch<'a>(
         &mut self,
         data: &Data,
-        places: impl Iterator<Item = &'a Place> + Clone,
+        places: impl Iterator<Item = &'a RecordLocation> + Clone,
         bytes: usize,
     ) -> Option<Vec<Revision>> {
         let (batch, _) = next_batch(places.clone(), self.keys, self.bytes.min(bytes));

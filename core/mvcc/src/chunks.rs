@@ -1,7 +1,7 @@
 //! Reads a range in chunks, for `RangeStream`. Each chunk is sent before the next is built.
 
 use crate::Result;
-use crate::answer::{Pairs, Place, RangeAnswer};
+use crate::answer::{Pairs, RangeAnswer, RecordLocation};
 use crate::budget::Budget;
 use crate::index::{Found, KeyRange, Scan, SplitKey};
 use crate::key_pair::KeyPair;
@@ -29,7 +29,7 @@ pub struct RangeChunks {
     /// KVs of the open chunk.
     in_chunk: usize,
     /// Records that are to be copied into the open chunk.
-    places: VecDeque<Place>,
+    places: VecDeque<RecordLocation>,
     pairs: Pairs,
     /// The first KV of the next chunk: the open one is not the last.
     ahead: Option<(Bytes, Found)>,
@@ -151,7 +151,7 @@ impl RangeChunks {
         if self.request.keys_only {
             KeyPair::new(key, found, 0).append_to(&mut self.pairs);
         } else {
-            self.places.push_back(Place::of(found));
+            self.places.push_back(RecordLocation::of(found));
         }
         Ok(())
     }

@@ -12,7 +12,7 @@
 mod changes;
 mod compaction;
 mod deleted;
-mod history;
+mod generations;
 mod key_range;
 mod keys;
 mod leaf;
@@ -33,7 +33,7 @@ mod tree_test;
 
 pub use changes::Changes;
 pub use compaction::{Compaction, HashKeep, KeepSet};
-pub use history::{Found, NotFound};
+pub use generations::{Found, NotFound};
 pub use key_range::KeyRange;
 pub use keys::SplitKey;
 pub use restore::{OutOfOrder, Record, Records, Restorer};

@@ -1,6 +1,6 @@
 //! Reads a range in bounded steps, directly into the encoded response.
 
-use crate::answer::{Pairs, Place, RangeAnswer, Unread};
+use crate::answer::{Pairs, RangeAnswer, RecordLocation, Unread};
 use crate::budget::Budget;
 use crate::index::{Found, KeyRange, Scan, SplitKey};
 use crate::key_pair::{KeyPair, PackedKeys};
@@ -37,7 +37,7 @@ pub struct RangeRead {
     /// KVs to be sorted, or those of which only the keys are wanted.
     found: Vec<(Bytes, Found)>,
     /// Records to be copied, in the order of the response.
-    places: Vec<Place>,
+    places: Vec<RecordLocation>,
     pairs: Pairs,
     packed: PackedKeys,
     unread: Unread,
@@ -146,10 +146,10 @@ impl RangeRead {
     pub fn held_bytes(&self) -> usize {
         let is_sorted = self.request.sort_target() != SortTarget::Key;
         let per_pair = match (is_sorted, self.request.keys_only) {
-            (true, _) => size_of::<(Bytes, Found)>() + RANKED_BYTES + size_of::<Place>(),
+            (true, _) => size_of::<(Bytes, Found)>() + RANKED_BYTES + size_of::<RecordLocation>(),
             (false, true) if self.plan == Plan::Natural => 0,
             (false, true) => size_of::<(Bytes, Found)>(),
-            (false, false) => size_of::<Place>(),
+            (false, false) => size_of::<RecordLocation>(),
         };
         let pairs = self.matched.max(self.expected).min(self.best_max().unwrap_or(usize::MAX));
         pairs * per_pair + self.sorted_bytes + self.pairs.len() + self.packed.held_bytes()
@@ -317,7 +317,7 @@ impl RangeRead {
                 copied += key.len();
                 add_key(&KeyPair::new(key, &state, 0), pairs, packed, *copied_max);
             } else {
-                places.push(Place::of(&state));
+                places.push(RecordLocation::of(&state));
             }
             if copied < STEP_BYTES_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
@@ -378,7 +378,7 @@ impl RangeRead {
             if self.request.keys_only {
                 self.found.push((key, found));
             } else {
-                self.places.push(Place::of(&found));
+                self.places.push(RecordLocation::of(&found));
             }
             budget.spend(1, 0);
         }

@@ -17,7 +17,7 @@ pub trait Backend {
     /// The member's current Raft state.
     fn status(&self) -> Status;
     /// The members, sorted by ID.
-    fn members(&self) -> Vec<Member>;
+    fn members(&self) -> Vec<ListedMember>;
     /// Adds a voter and returns its ID. The URLs are valid and sorted.
     fn add_member(&self, peer_urls: Vec<String>) -> Pending<'_, Result<u64, MemberError>>;
     /// Removes a member.
@@ -92,7 +92,7 @@ pub struct Status {
 
 /// A member as `/v2/members` lists it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Member {
+pub struct ListedMember {
     /// Its ID.
     pub id: u64,
     /// Its name; empty until it has started.

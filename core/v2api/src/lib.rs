@@ -10,7 +10,7 @@ mod members;
 mod message;
 mod routes;
 
-pub use backend::{Backend, Detail, Member, MemberError, Pending, Status, Watch};
+pub use backend::{Backend, Detail, ListedMember, MemberError, Pending, Status, Watch};
 pub use keys::{DEPTH_MAX, Events};
 pub use message::{HttpRequest, HttpResponse};
 pub use routes::{Exchange, Passwords, State, body_limit, serves};

@@ -1,6 +1,6 @@
 //! `/v2/members` and `/v2/machines`.
 
-use crate::backend::{Member, MemberError};
+use crate::backend::{ListedMember, MemberError};
 use crate::message::{HttpRequest, HttpResponse, Outcome};
 use crate::routes::Exchange;
 use v2store::json::{Document, Kind, Object, Value};
@@ -33,7 +33,10 @@ impl Exchange<'_> {
             ("POST", _) => {
                 let peer_urls = peer_urls(&self.request)?;
                 let id = backend.add_member(peer_urls.clone()).await.map_err(|error| rejection(error, 0))?;
-                Ok(HttpResponse::json_line(201, to_json(&Member { id, peer_urls, ..Member::default() })))
+                Ok(HttpResponse::json_line(
+                    201,
+                    to_json(&ListedMember { id, peer_urls, ..ListedMember::default() }),
+                ))
             }
             (_, b"") => Err(HttpResponse::text_error(405, "Method Not Allowed")),
             (method, _) => {
@@ -66,7 +69,7 @@ fn rejection(error: MemberError, id: u64) -> HttpResponse {
     }
 }
 
-fn to_json(member: &Member) -> String {
+fn to_json(member: &ListedMember) -> String {
     Object::new()
         .string("id", format!("{:x}", member.id))
         .string("name", &member.name)

@@ -5,9 +5,9 @@
 
 mod error;
 mod event;
-mod history;
 pub mod json;
 mod path;
+mod recent_events;
 mod request;
 mod snapshot;
 mod stats;

@@ -1,9 +1,9 @@
 //! The store as the JSON in etcd 3.5's Raft snapshots.
 
 use crate::event::{Action, Event, Node};
-use crate::history::{CAPACITY, History};
 use crate::json::{Document, Kind, Object, Value};
 use crate::path::{clean_path, name};
+use crate::recent_events::{CAPACITY, RecentEvents};
 use crate::stats::Stats;
 use crate::store::Store;
 use crate::timestamp::{format_time, parse_time};
@@ -75,7 +75,7 @@ fn write_tree(out: &mut Object, tree: &Tree) {
 }
 
 /// Writes the ring buffer with each event in the slot that Go gives it.
-fn write_history(out: &mut Object, history: &History) {
+fn write_history(out: &mut Object, history: &RecentEvents) {
     let front = (history.first_index().saturating_sub(1) % CAPACITY as u64) as usize;
     let mut slots: Vec<_> = history.since(0).map(Some).collect();
     slots.resize(CAPACITY, None);
@@ -145,12 +145,12 @@ fn read_tree(tree: &mut Tree, root: Value<'_>) -> Result<(), SnapshotError> {
     Ok(())
 }
 
-fn read_history(queue: Value<'_>) -> Result<History, SnapshotError> {
+fn read_history(queue: Value<'_>) -> Result<RecentEvents, SnapshotError> {
     let mut slots: Vec<_> = queue.field("Events").into_iter().flat_map(Value::elements).collect();
     let front = field(queue, "Front", |value| value.number().filter(|front| *front <= slots.len()))?;
     slots.rotate_left(front.unwrap_or(0));
     slots.truncate(field(queue, "Size", Value::number)?.unwrap_or(0));
-    let mut history = History::default();
+    let mut history = RecentEvents::default();
     for slot in slots {
         let action = field(slot, "action", |value| Action::from_name(&value.bytes()?))?;
         let (action, node) = action.zip(slot.field("node")).ok_or_else(|| invalid("Events"))?;

@@ -2,8 +2,8 @@
 
 use crate::error::{Code, Error};
 use crate::event::{Action, Change, Event, Node};
-use crate::history::History;
 use crate::path::{ancestors, clean_path};
+use crate::recent_events::RecentEvents;
 use crate::request::Request;
 use crate::stats::Stats;
 use crate::timestamp::SECOND;
@@ -22,7 +22,7 @@ const EXPIRATION_MIN: i64 = 946_684_800 * SECOND;
 pub struct Store {
     pub(crate) tree: Tree,
     pub(crate) index: u64,
-    pub(crate) history: History,
+    pub(crate) history: RecentEvents,
     pub(crate) stats: Arc<Stats>,
 }
 
@@ -48,7 +48,7 @@ impl Store {
         for path in READ_ONLY {
             tree.insert(Entry::directory(Bytes::from_static(path), 0));
         }
-        Self { tree, index: 0, history: History::default(), stats: Arc::default() }
+        Self { tree, index: 0, history: RecentEvents::default(), stats: Arc::default() }
     }
 
     /// The index of the last change.

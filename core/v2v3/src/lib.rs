@@ -18,7 +18,7 @@ use bytes::Bytes;
 use layout::{Layout, is_root};
 use proto::etcdserverpb::{TxnRequest, TxnResponse};
 use std::ops::Range;
-use v2api::{Backend, Member, MemberError, Pending, Status, Watch};
+use v2api::{Backend, ListedMember, MemberError, Pending, Status, Watch};
 use v2store::{Action, Code, Error, Event, Request};
 
 /// What every Go member reports in this mode. Clients such as python-etcd reject a change of ID.
@@ -96,7 +96,7 @@ impl Backend for Emulation<'_> {
         self.member.describe(detail);
     }
 
-    fn members(&self) -> Vec<Member> {
+    fn members(&self) -> Vec<ListedMember> {
         self.member.members()
     }
 

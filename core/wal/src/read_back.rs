@@ -65,7 +65,7 @@ impl Overwrites {
 
 /// The position at which a read ended. A later read can resume there: the WAL is append-only, so later entries always follow it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct ResumePoint {
     /// The index after the last entry that was read.
     next: LogIndex,
     segment: SegmentName,
@@ -87,7 +87,7 @@ pub(crate) async fn read_back(
     dir: &Path,
     wanted: &Wanted,
     overwrites: &Overwrites,
-    places: &mut VecDeque<Place>,
+    places: &mut VecDeque<ResumePoint>,
 ) -> Result<Vec<Entry>> {
     let mut names = segment::select(disk, dir, wanted.from)?;
     let last = places.iter().copied().filter(|last| last.next <= wanted.from).max_by_key(|last| last.next);
@@ -116,10 +116,10 @@ pub(crate) async fn read_back(
 async fn read_from(
     cx: &Cx,
     segments: &[Segment],
-    start: Option<Place>,
+    start: Option<ResumePoint>,
     wanted: &Wanted,
     overwrites: &Overwrites,
-) -> Result<(Vec<Entry>, Option<Place>, bool)> {
+) -> Result<(Vec<Entry>, Option<ResumePoint>, bool)> {
     let mut reader = Reader::new(segments)?;
     if let Some(start) = start {
         reader.go_to(start.offset, start.crc);
@@ -146,7 +146,7 @@ async fn read_from(
             return Ok((entries, place, true));
         }
         entries.push(entry);
-        place = Some(Place { next: LogIndex(next).next(), segment, offset, crc });
+        place = Some(ResumePoint { next: LogIndex(next).next(), segment, offset, crc });
         if next == wanted.until.0 {
             return Ok((entries, place, true));
         }

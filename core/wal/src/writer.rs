@@ -2,7 +2,7 @@
 
 use crate::error::{Error, Result};
 use crate::order::LogEnd;
-use crate::read_back::{Overwrites, Place, Wanted, read_back};
+use crate::read_back::{Overwrites, ResumePoint, Wanted, read_back};
 use crate::record::Batch;
 use crate::repair::keep_copy;
 use crate::replay::{Replay, replay};
@@ -59,7 +59,7 @@ pub struct Wal {
     synced: Synced,
     is_in_doubt: bool,
     /// Where the recent calls of `read_back` ended.
-    read_to: std::collections::VecDeque<Place>,
+    read_to: std::collections::VecDeque<ResumePoint>,
     overwrites: Overwrites,
 }
 

@@ -136,7 +136,7 @@ pub type Lender<'a> = &'a mut dyn FnMut(StreamId, &Arc<Batch>, bool) -> Option<A
 
 /// Where a watcher is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum WatcherState {
     /// In this watcher group.
     In(GroupId),
     /// In no group, because its stream is blocked. Holds the next revision that it needs.
@@ -149,7 +149,7 @@ enum Place {
 struct Watcher {
     stream: StreamId,
     spec: Spec,
-    place: Place,
+    place: WatcherState,
     mode: Mode,
     /// Events were sent since the last tick.
     is_busy: bool,
@@ -364,7 +364,8 @@ impl Hub {
             state.unsynced += 1;
             self.first_responses.begin(id);
         }
-        self.watchers.insert(id, Watcher { stream, spec, place: Place::Waiting(next), mode, is_busy: false });
+        self.watchers
+            .insert(id, Watcher { stream, spec, place: WatcherState::Waiting(next), mode, is_busy: false });
         self.join(id, next, None);
         Ok(watch_id)
     }
@@ -401,7 +402,7 @@ impl Hub {
             self.resumed.push_back(id);
         }
         for watcher in waiting {
-            if let Some(Watcher { place: Place::Waiting(next), .. }) = self.watchers.get(&watcher) {
+            if let Some(Watcher { place: WatcherState::Waiting(next), .. }) = self.watchers.get(&watcher) {
                 self.join(watcher, *next, has_lane.then_some(id));
             }
         }
@@ -428,7 +429,7 @@ impl Hub {
     fn add_to_group(&mut self, id: WatcherId, group_id: GroupId) {
         if let (Some(watcher), Some(group)) = (self.watchers.get_mut(&id), self.groups.get_mut(&group_id)) {
             self.work += 1;
-            watcher.place = Place::In(group_id);
+            watcher.place = WatcherState::In(group_id);
             group.add(id, watcher.stream, &watcher.spec);
         }
     }
@@ -483,10 +484,10 @@ impl Hub {
         self.future_starts.remove(&(stream, spec.start_revision, id));
         if let Some(stream) = self.streams.get_mut(&stream) {
             stream.waiting.remove(&id);
-            stream.ended -= usize::from(place == Place::Ended);
+            stream.ended -= usize::from(place == WatcherState::Ended);
         }
-        self.ended -= usize::from(place == Place::Ended);
-        let Place::In(group_id) = place else { return };
+        self.ended -= usize::from(place == WatcherState::Ended);
+        let WatcherState::In(group_id) = place else { return };
         let Some(group) = self.groups.get_mut(&group_id) else { return };
         group.remove(id, stream, &spec);
         self.synced -= usize::from(group.keeps_up());

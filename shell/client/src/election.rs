@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::queue::{Place, by_age, prefix, prefix_end};
+use crate::queue::{QueuedKey, by_age, prefix, prefix_end};
 use crate::session::Session;
 use crate::watch::{Watcher, WithoutLeader};
 use bytes::Bytes;
@@ -15,13 +15,13 @@ use std::collections::VecDeque;
 /// A candidate in an election. It uses the same keys as Go's `concurrency.Election`, so both can take part in one election.
 #[derive(Debug)]
 pub struct Candidate<'a> {
-    place: Place<'a>,
+    place: QueuedKey<'a>,
 }
 
 impl<'a> Candidate<'a> {
     /// Creates a candidate for the named election. It does not campaign yet.
     pub fn new(session: &'a Session, election: &[u8]) -> Self {
-        Self { place: Place::new(session, election) }
+        Self { place: QueuedKey::new(session, election) }
     }
 
     /// Campaigns with `value` and waits until elected. Returns the header of the response that confirmed the election.

@@ -1,7 +1,7 @@
 //! Distributed locks.
 
 use crate::error::Result;
-use crate::queue::Place;
+use crate::queue::QueuedKey;
 use crate::session::Session;
 use bytes::Bytes;
 use proto::etcdserverpb::ResponseHeader;
@@ -12,13 +12,13 @@ use proto::etcdserverpb::ResponseHeader;
 /// make its writes conditional on the lock's key.
 #[derive(Debug)]
 pub struct Lock<'a> {
-    place: Place<'a>,
+    place: QueuedKey<'a>,
 }
 
 impl<'a> Lock<'a> {
     /// Creates a handle to the named lock, without acquiring it.
     pub fn new(session: &'a Session, name: &[u8]) -> Self {
-        Self { place: Place::new(session, name) }
+        Self { place: QueuedKey::new(session, name) }
     }
 
     /// Waits until the session holds the lock. Returns the header of the response that confirmed it.

@@ -22,7 +22,7 @@ const DELETION_RETRY_PAUSE: std::time::Duration = std::time::Duration::from_secs
 
 /// The place of one session in a queue.
 #[derive(Debug)]
-pub(crate) struct Place<'a> {
+pub(crate) struct QueuedKey<'a> {
     session: &'a Session,
     /// `NAME/`
     prefix: Bytes,
@@ -31,7 +31,7 @@ pub(crate) struct Place<'a> {
     create_revision: i64,
 }
 
-impl<'a> Place<'a> {
+impl<'a> QueuedKey<'a> {
     pub(crate) fn new(session: &'a Session, name: &[u8]) -> Self {
         let prefix = prefix(name);
         let key = [&prefix[..], format!("{:x}", session.lease()).as_bytes()].concat().into();

@@ -9,7 +9,7 @@ use service::Host;
 use service::v2::V2Host;
 use std::rc::Rc;
 use types::MemberId;
-use v2api::{Backend, Detail, Member, MemberError, Pending, Status, Watch};
+use v2api::{Backend, Detail, ListedMember, MemberError, Pending, Status, Watch};
 use v2store::{Error, Event, Request};
 use v3rpc::{Local, audited};
 
@@ -86,10 +86,10 @@ impl Backend for Replicated<'_> {
         Status { cluster_id: self.0.member().cluster.0, leader, raft_index, raft_term }
     }
 
-    fn members(&self) -> Vec<Member> {
+    fn members(&self) -> Vec<ListedMember> {
         let view = self.0.published();
         let members = view.iter().flat_map(|view| view.state.cluster.members().cloned());
-        let listed = |membership::Member { id, name, peer_urls, client_urls, .. }| Member {
+        let listed = |membership::Member { id, name, peer_urls, client_urls, .. }| ListedMember {
             id: id.0,
             name,
             peer_urls,

@@ -37,8 +37,8 @@ struct Pending {
     limit: ConnectionLimit,
 }
 
-/// A connection's place in the crowd, which it leaves when this is dropped.
-pub(crate) struct Place {
+/// A connection's place among the pending handshakes, which it leaves when this is dropped.
+pub(crate) struct HandshakeSlot {
     handshakes: HandshakeLimit,
     number: u64,
 }
@@ -50,11 +50,16 @@ impl HandshakeLimit {
 
     /// Starts the task of a new connection, which counts towards `limit` and gets its place. Ends the oldest one if there
     /// are more than `most`.
-    pub(crate) fn join(&self, most: usize, limit: ConnectionLimit, start: impl FnOnce(Place) -> AbortHandle) {
+    pub(crate) fn join(
+        &self,
+        most: usize,
+        limit: ConnectionLimit,
+        start: impl FnOnce(HandshakeSlot) -> AbortHandle,
+    ) {
         let number = self.0.borrow().count + 1;
         self.0.borrow_mut().count = number;
         // The task does not begin before this thread is done here. Where it cannot begin at all, its place is given back.
-        let task = start(Place { handshakes: self.clone(), number });
+        let task = start(HandshakeSlot { handshakes: self.clone(), number });
         let mut inner = self.0.borrow_mut();
         inner.tasks.insert(number, Pending { task, grace_end: Instant::now() + GRACE, limit });
         let oldest = inner.tasks.keys().next().copied().filter(|_| inner.tasks.len() > most);
@@ -105,7 +110,7 @@ impl HandshakeLimit {
     }
 }
 
-impl Drop for Place {
+impl Drop for HandshakeSlot {
     fn drop(&mut self) {
         self.handshakes.0.borrow_mut().tasks.remove(&self.number);
     }

@@ -2,7 +2,7 @@
 
 mod passwords;
 
-pub use v2api::{Backend, Member, MemberError, Pending, Status, Watch, serves};
+pub use v2api::{Backend, ListedMember, MemberError, Pending, Status, Watch, serves};
 
 use admission::{Account, Hold, Incoming, Rejection, Reservation};
 use bytes::Bytes;

@@ -8,11 +8,11 @@ use vfs::mem::{Damage, MemDisk, OpKind};
 use vfs::{ErrorKind, Job, drive};
 
 /// The state after each commit, and the operations within which it became so.
-struct History {
+struct Commits {
     states: Vec<(u64, Model)>,
 }
 
-impl History {
+impl Commits {
     /// The states that a crash right after operation `op` may leave.
     fn allowed(&self, op: u64) -> &[(u64, Model)] {
         let acknowledged = self.states.partition_point(|(end, _)| *end <= op).saturating_sub(1);
@@ -20,13 +20,13 @@ impl History {
     }
 }
 
-fn run(disk: &MemDisk, mut db: Db, workload: &mut Workload, commits: usize) -> (Db, History) {
+fn run(disk: &MemDisk, mut db: Db, workload: &mut Workload, commits: usize) -> (Db, Commits) {
     let mut states = vec![(disk.op_count(), read_all(&db.root()).unwrap())];
     for _ in 0..commits {
         db = commit(disk, db, workload.batch()).0;
         states.push((disk.op_count(), workload.model.clone()));
     }
-    (db, History { states })
+    (db, Commits { states })
 }
 
 /// Opens what a crash left, checks it, commits to it; returns its content.
@@ -45,7 +45,7 @@ fn recover(disk: &MemDisk) -> Model {
     found
 }
 
-fn check_images(disk: &MemDisk, history: &History, rng: &mut Prng) {
+fn check_images(disk: &MemDisk, history: &Commits, rng: &mut Prng) {
     for image in disk.take_images() {
         for damage in Damage::ALL {
             let found = recover(&image.disk.crash(damage, rng));
@@ -249,6 +249,6 @@ fn appended_pairs_are_there_with_their_commit_or_not_at_all() {
         let root = drive(&disk, job).unwrap();
         root.check().unwrap();
         assert!(read_all(&root).unwrap() == after);
-        check_images(&disk, &History { states: vec![before, (disk.op_count(), after)] }, &mut Prng::new(1));
+        check_images(&disk, &Commits { states: vec![before, (disk.op_count(), after)] }, &mut Prng::new(1));
     }
 }

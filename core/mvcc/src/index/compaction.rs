@@ -1,7 +1,7 @@
 //! Compaction of the index, and the sets of revisions that compaction and hashing keep.
 
 use super::Index;
-use super::history::History;
+use super::generations::KeyGenerations;
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 use types::Revision;
@@ -129,7 +129,7 @@ impl HashKeep {
         Some(KeepSet::new(self.settled.take().unwrap_or(alive)))
     }
 
-    fn look_at(&mut self, history: &History) {
+    fn look_at(&mut self, history: &KeyGenerations) {
         if let Some(found) = history.get(self.revision) {
             self.settled = None;
             if found.modified.main <= self.compact_revision {

@@ -1,6 +1,6 @@
 //! The history of a deleted key with at most one retained put, packed so that it needs no allocation.
 
-use super::history::Found;
+use super::generations::Found;
 use types::Revision;
 
 /// All numbers are little endian. The main revisions of the put are distances back from the tombstone's.

@@ -1,6 +1,6 @@
 //! A leaf of the key index: adjacent keys with their histories.
 
-use super::history::History;
+use super::generations::KeyGenerations;
 use super::keys::{Keys, common_len, reserve};
 use super::lent_keys::LendableKeys;
 use std::ops::{Bound, Range};
@@ -10,7 +10,7 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub(super) struct Leaf {
     keys: LendableKeys,
-    histories: Vec<History>,
+    histories: Vec<KeyGenerations>,
     /// Keys that are alive.
     live: usize,
     /// An upper bound on the main revisions of all changes in this leaf.
@@ -68,12 +68,12 @@ impl Leaf {
     }
 
     /// The history of the key at `at`.
-    pub fn history(&self, at: usize) -> &History {
+    pub fn history(&self, at: usize) -> &KeyGenerations {
         &self.histories[at]
     }
 
     /// Applies `change` to the history of the key at `at`, and updates the leaf's counters.
-    pub fn change<R>(&mut self, at: usize, change: impl FnOnce(&mut History) -> R) -> R {
+    pub fn change<R>(&mut self, at: usize, change: impl FnOnce(&mut KeyGenerations) -> R) -> R {
         let history = &mut self.histories[at];
         let was_alive = history.is_alive();
         let outcome = change(history);
@@ -83,7 +83,7 @@ impl Leaf {
     }
 
     /// The history of the key at `at`, for a compaction. The caller must not change whether the key is alive.
-    pub fn compact(&mut self, at: usize) -> &mut History {
+    pub fn compact(&mut self, at: usize) -> &mut KeyGenerations {
         &mut self.histories[at]
     }
 
@@ -108,7 +108,7 @@ impl Leaf {
     }
 
     /// Inserts a key at `at`, where the search has missed it.
-    pub fn insert(&mut self, at: usize, key: &[u8], history: History) {
+    pub fn insert(&mut self, at: usize, key: &[u8], history: KeyGenerations) {
         self.keys.insert(at, key);
         self.live += usize::from(history.is_alive());
         self.newest = self.newest.max(history.newest().main);
@@ -117,7 +117,7 @@ impl Leaf {
     }
 
     /// Inserts a key at `at` for which there is no room, and returns the two or three leaves that this makes.
-    pub fn insert_and_split(mut self, at: usize, key: &[u8], history: History) -> Vec<Self> {
+    pub fn insert_and_split(mut self, at: usize, key: &[u8], history: KeyGenerations) -> Vec<Self> {
         let has_bytes = self.keys.byte_len_with(key) <= Self::KEY_BYTES_MAX;
         if has_bytes && (1..self.len()).contains(&at) {
             let half = self.len() / 2;
@@ -195,7 +195,7 @@ pub(super) fn split_leaves(leaves: &mut Vec<Leaf>, key: &[u8]) -> Vec<Leaf> {
     upper
 }
 
-fn live_len(histories: &[History]) -> usize {
+fn live_len(histories: &[KeyGenerations]) -> usize {
     histories.iter().filter(|history| history.is_alive()).count()
 }
 
@@ -205,12 +205,12 @@ pub(super) struct LeafBuilder {
     done: Vec<Leaf>,
     /// Those of the next leaf, with nothing shared.
     keys: Keys,
-    histories: Vec<History>,
+    histories: Vec<KeyGenerations>,
 }
 
 impl LeafBuilder {
     /// Adds a key, which is above all others.
-    pub fn push(&mut self, key: &[u8], history: History) {
+    pub fn push(&mut self, key: &[u8], history: KeyGenerations) {
         let has_bytes = self.keys.byte_len() + key.len() <= Leaf::KEY_BYTES_MAX;
         if !self.histories.is_empty() && (!has_bytes || self.histories.len() >= Leaf::BUILT_KEYS_MAX) {
             self.end_leaf();
@@ -241,7 +241,7 @@ impl LeafBuilder {
 pub(super) struct LeafReader {
     leaves: std::vec::IntoIter<Leaf>,
     keys: Keys,
-    histories: std::vec::IntoIter<History>,
+    histories: std::vec::IntoIter<KeyGenerations>,
     key: Vec<u8>,
     /// `key` is that of the next history, not of the last one taken.
     has_next: bool,
@@ -259,7 +259,7 @@ impl LeafReader {
     }
 
     /// Takes the next key if there is one and `accept` does.
-    pub fn next_if(&mut self, accept: impl FnOnce(&[u8]) -> bool) -> Option<History> {
+    pub fn next_if(&mut self, accept: impl FnOnce(&[u8]) -> bool) -> Option<KeyGenerations> {
         if !self.has_next {
             while self.histories.len() == 0 {
                 let leaf = self.leaves.next()?;

@@ -1,6 +1,6 @@
 //! Building the index from the records on disk (contract C22).
 
-use super::history::History;
+use super::generations::KeyGenerations;
 use super::leaf::{Leaf, LeafBuilder, LeafReader, split_leaves};
 use super::orphans::Orphans;
 use super::restore_sort::order;
@@ -273,7 +273,7 @@ fn merge_shard(mut leaves: Vec<Leaf>, keys: &[&[u8]], records: &[&Gathered]) -> 
                 orphans.push(first.revision);
                 continue;
             }
-            None => History::restored(first.state()),
+            None => KeyGenerations::restored(first.state()),
         };
         while let Some((_, record)) = sorted.next_if(|(other, _)| *other == key) {
             record.add_to(&mut history, &mut orphans);
@@ -293,7 +293,7 @@ impl Gathered {
         Found { modified: self.revision, created, version: self.version, record_len: self.record_len }
     }
 
-    fn add_to(&self, history: &mut History, orphans: &mut Orphans) {
+    fn add_to(&self, history: &mut KeyGenerations, orphans: &mut Orphans) {
         if self.is_tombstone {
             // A tombstone of a key that is already deleted changes nothing. Go etcd logs it and continues.
             if history.tombstone(self.revision).is_err() {

@@ -47,8 +47,8 @@ mod shared {
 }
 
 use super::leaf::LeafBuilder;
-use super::{history, keys, leaf};
-use history::History;
+use super::{generations, keys, leaf};
+use generations::KeyGenerations;
 use shuttle::sync::atomic::{AtomicI64, Ordering};
 use shuttle::thread;
 use std::ops::{Bound, ControlFlow};
@@ -78,7 +78,7 @@ impl Store {
     fn new() -> Self {
         let mut leaves = LeafBuilder::default();
         for number in 0..OLD_KEYS {
-            leaves.push(&key(2 * number + 1), History::new(Revision::new(1, number), 9));
+            leaves.push(&key(2 * number + 1), KeyGenerations::new(Revision::new(1, number), 9));
         }
         Self {
             tree: Tree::build(leaves.finish()),

@@ -13,7 +13,7 @@
 //!
 //! There is no deadlock, because readers hold one lock at a time and only the writer holds several.
 
-use super::history::{Found, History};
+use super::generations::{Found, KeyGenerations};
 use super::keys::Keys;
 use super::leaf::Leaf;
 use super::shared::{Cell, Lock};
@@ -53,7 +53,7 @@ struct Branch {
 
 /// Where a leaf is in a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct LeafPosition {
     branch: usize,
     leaf: usize,
 }
@@ -78,7 +78,7 @@ impl Tree {
     }
 
     /// Hands what is known about `key` to `read`; `None` if there is no such key.
-    pub fn get<R>(&self, key: &[u8], read: impl FnOnce(&History) -> R) -> Option<R> {
+    pub fn get<R>(&self, key: &[u8], read: impl FnOnce(&KeyGenerations) -> R) -> Option<R> {
         loop {
             let directory = self.directory.load();
             let shell = directory.leaf(directory.find(key)).read();
@@ -160,7 +160,7 @@ impl Tree {
                 Bound::Included(key) | Bound::Excluded(key) => Some(directory.find(key)),
                 Bound::Unbounded => None,
             });
-            let mut next = Some(first.unwrap_or(Place { branch: 0, leaf: 0 }));
+            let mut next = Some(first.unwrap_or(LeafPosition { branch: 0, leaf: 0 }));
             while let Some(place) = next {
                 let (is_first, is_last) = (Some(place) == first, last.is_some_and(|last| place >= last));
                 let shell = directory.leaf(place).read();
@@ -184,7 +184,7 @@ impl Tree {
         }
     }
 
-    /// Adds a put of `key` at `revision`, with a record of `record_len` bytes; see [`History::put`].
+    /// Adds a put of `key` at `revision`, with a record of `record_len` bytes; see [`KeyGenerations::put`].
     pub fn put(&self, key: &[u8], revision: Revision, record_len: u32) -> Found {
         let _writer = self.writer.write();
         let directory = self.directory.load();
@@ -195,7 +195,7 @@ impl Tree {
             Ok(at) => return leaf.change(at, |history| history.put(revision, record_len)),
             Err(at) => at,
         };
-        let history = History::new(revision, record_len);
+        let history = KeyGenerations::new(revision, record_len);
         if leaf.has_room(key) {
             leaf.insert(at, key, history);
         } else {
@@ -208,7 +208,7 @@ impl Tree {
     }
 
     /// Changes what is known about `key`; `None` if there is no such key.
-    pub fn change<R>(&self, key: &[u8], change: impl FnOnce(&mut History) -> R) -> Option<R> {
+    pub fn change<R>(&self, key: &[u8], change: impl FnOnce(&mut KeyGenerations) -> R) -> Option<R> {
         self.change_in_leaf(key, |leaf, at| leaf.change(at, change))
     }
 
@@ -229,7 +229,7 @@ impl Tree {
         &self,
         after: Option<&[u8]>,
         keys_max: usize,
-        mut retain: impl FnMut(&mut History) -> bool,
+        mut retain: impl FnMut(&mut KeyGenerations) -> bool,
     ) -> Option<Vec<u8>> {
         let _writer = self.writer.write();
         let mut left = keys_max.max(1);
@@ -256,13 +256,13 @@ impl Tree {
     }
 
     /// Removes a leaf without keys, and joins one with few keys and the one before.
-    fn tidy(&self, directory: &Directory, place: Place, shell: &mut Option<Leaf>) {
+    fn tidy(&self, directory: &Directory, place: LeafPosition, shell: &mut Option<Leaf>) {
         let leaf = in_use(shell);
         if leaf.is_empty() {
             self.directory.store(directory.replaced(place, 1, Vec::new()));
             *shell = None;
         } else if leaf.is_small() && place.leaf > 0 {
-            let before = Place { leaf: place.leaf - 1, ..place };
+            let before = LeafPosition { leaf: place.leaf - 1, ..place };
             let mut before_shell = directory.leaf(before).write();
             let joined = in_use(&mut before_shell);
             match joined.append(std::mem::take(leaf)) {
@@ -307,18 +307,18 @@ impl Directory {
     }
 
     /// The leaf whose range holds `key`.
-    fn find(&self, key: &[u8]) -> Place {
+    fn find(&self, key: &[u8]) -> LeafPosition {
         let branch = self.branches[1..].partition_point(|branch| *branch.lower <= *key);
         let leaf = self.branches[branch].lowers.search(key).unwrap_or_else(|at| at.saturating_sub(1));
-        Place { branch, leaf }
+        LeafPosition { branch, leaf }
     }
 
-    fn leaf(&self, place: Place) -> &Shell {
+    fn leaf(&self, place: LeafPosition) -> &Shell {
         &self.branches[place.branch].leaves[place.leaf]
     }
 
     /// A bound between a leaf and the one before it; `None` for the first.
-    fn lower(&self, Place { branch, leaf }: Place) -> Option<Vec<u8>> {
+    fn lower(&self, LeafPosition { branch, leaf }: LeafPosition) -> Option<Vec<u8>> {
         match (branch, leaf) {
             (0, 0) => None,
             (_, 0) => Some(self.branches[branch].lower.to_vec()),
@@ -326,19 +326,19 @@ impl Directory {
         }
     }
 
-    fn next(&self, place: Place) -> Option<Place> {
-        let Place { branch, leaf } = place;
+    fn next(&self, place: LeafPosition) -> Option<LeafPosition> {
+        let LeafPosition { branch, leaf } = place;
         if leaf + 1 < self.branches[branch].leaves.len() {
-            return Some(Place { branch, leaf: leaf + 1 });
+            return Some(LeafPosition { branch, leaf: leaf + 1 });
         }
-        (branch + 1 < self.branches.len()).then_some(Place { branch: branch + 1, leaf: 0 })
+        (branch + 1 < self.branches.len()).then_some(LeafPosition { branch: branch + 1, leaf: 0 })
     }
 
     /// For the writer: the first leaf with keys after a bound, and where they are.
-    fn first_after(&self, lower: Bound<&[u8]>) -> Option<(Place, Range<usize>)> {
+    fn first_after(&self, lower: Bound<&[u8]>) -> Option<(LeafPosition, Range<usize>)> {
         let mut place = match lower {
             Bound::Included(key) | Bound::Excluded(key) => self.find(key),
-            Bound::Unbounded => Place { branch: 0, leaf: 0 },
+            Bound::Unbounded => LeafPosition { branch: 0, leaf: 0 },
         };
         loop {
             let positions = in_use(&mut self.leaf(place).write()).positions(lower, Bound::Unbounded);
@@ -350,7 +350,7 @@ impl Directory {
     }
 
     /// The same with `leaves` in the place of `count` neighbours, which lie in one branch.
-    fn replaced(&self, place: Place, count: usize, leaves: Vec<Leaf>) -> Self {
+    fn replaced(&self, place: LeafPosition, count: usize, leaves: Vec<Leaf>) -> Self {
         let mut parts = self.branches[place.branch].replaced(place.leaf, count, leaves).halved_if_large();
         let mut branches = Vec::with_capacity(self.branches.len() + 1);
         branches.extend_from_slice(&self.branches[..place.branch]);
@@ -420,7 +420,7 @@ impl Branch {
 #[cfg(test)]
 impl Tree {
     /// Every key with its history.
-    pub fn pairs(&self) -> Vec<(Vec<u8>, History)> {
+    pub fn pairs(&self) -> Vec<(Vec<u8>, KeyGenerations)> {
         let mut pairs = Vec::new();
         self.walk((Bound::Unbounded, Bound::Unbounded), |leaf, positions| {
             pairs.extend(positions.map(|at| (leaf.keys().get(at), leaf.history(at).clone())));

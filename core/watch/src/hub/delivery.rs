@@ -1,6 +1,6 @@
 //! Which messages of a piece are sent, queued or left in history.
 
-use super::{Content, FEW_WATCHERS, Hub, Lender, Message, Place, Room, Sink, Spec, Watcher};
+use super::{Content, FEW_WATCHERS, Hub, Lender, Message, Room, Sink, Spec, Watcher, WatcherState};
 use crate::event::Batch;
 use crate::lane::Mode;
 use crate::long::{EventReader, LongEvents};
@@ -51,7 +51,7 @@ impl Hub {
         for id in outputs.leaving.drain(..) {
             let Watcher { stream, spec, place, .. } = &self.watchers[&id];
             group.remove(id, *stream, spec);
-            if matches!(place, Place::In(_)) {
+            if matches!(place, WatcherState::In(_)) {
                 self.set_mode(id, Mode::Unsynced);
                 self.join(id, group.next, group.owner);
             }
@@ -74,7 +74,9 @@ impl Hub {
         (from, revision): (i64, i64),
         outputs: &mut Outputs<'_>,
     ) {
-        let Some(watcher @ Watcher { place: Place::In(_), .. }) = self.watchers.get_mut(&id) else { return };
+        let Some(watcher @ Watcher { place: WatcherState::In(_), .. }) = self.watchers.get_mut(&id) else {
+            return;
+        };
         let Some(stream) = self.streams.get_mut(&watcher.stream) else { return };
         assert!(from >= watcher.spec.start_revision, "C17: a watcher gets no event from before its start");
         assert!(watcher.mode == Mode::Unsynced || batch.revisions == 1, "C17: one response per revision");
@@ -98,7 +100,7 @@ impl Hub {
         // A message that is sent at once must not overtake the watcher's queued first response.
         let may_send = !stream.is_full && !stream.is_last_pending(id);
         let Some(batch) = lent.filter(|_| is_queued || may_send) else {
-            watcher.place = Place::Waiting(from);
+            watcher.place = WatcherState::Waiting(from);
             stream.waiting.insert(id);
             outputs.leaving.push(id);
             return;
@@ -136,7 +138,7 @@ impl Hub {
             let Some(watcher) = self.watchers.get_mut(&id) else { continue };
             let Some(stream) = self.streams.get_mut(&watcher.stream) else { continue };
             self.work += 1;
-            watcher.place = Place::Ended;
+            watcher.place = WatcherState::Ended;
             stream.ended += 1;
             self.ended += 1;
             let content = Content::Compacted { compact_revision };

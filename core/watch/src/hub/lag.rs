@@ -1,6 +1,6 @@
 //! Which streams are behind, for operators.
 
-use super::{Hub, Place, StreamId, Watcher};
+use super::{Hub, StreamId, Watcher, WatcherState};
 use crate::stream::Stream;
 use std::ops::Bound;
 
@@ -72,11 +72,11 @@ impl Hub {
     /// `None` for a watcher that keeps up, even if the next step has events for it.
     fn revisions_behind(&self, watcher: &Watcher) -> Option<u64> {
         let next = match watcher.place {
-            Place::Waiting(next) => next,
-            Place::In(group) => {
+            WatcherState::Waiting(next) => next,
+            WatcherState::In(group) => {
                 self.groups.get(&group).filter(|group| group.next < self.live || !group.keeps_up())?.next
             }
-            Place::Ended => return None,
+            WatcherState::Ended => return None,
         };
         u64::try_from(self.revision - next + 1).ok().filter(|revisions| *revisions > 0)
     }

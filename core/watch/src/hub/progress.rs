@@ -1,6 +1,6 @@
 //! Progress notifications, on request and periodic.
 
-use super::{Content, Hub, Message, Place, Room, Sink, StreamId, Watcher};
+use super::{Content, Hub, Message, Room, Sink, StreamId, Watcher, WatcherState};
 use crate::stream::Stream;
 
 impl Hub {
@@ -67,7 +67,7 @@ impl Hub {
                     continue;
                 };
                 self.work += 1;
-                let is_synced = spec.start_revision <= revision && Some(*place) == live.map(Place::In);
+                let is_synced = spec.start_revision <= revision && Some(*place) == live.map(WatcherState::In);
                 if std::mem::take(is_busy) || !spec.wants_progress || !is_synced || was_blocked {
                     continue;
                 }

@@ -3,7 +3,7 @@
 //! etcd queues the events of a synced watcher during the write, so a compaction right after it takes none away. The hub
 //! reads them later, and keeps the view from before the compaction until then.
 
-use super::{Hub, Place, Watcher};
+use super::{Hub, Watcher, WatcherState};
 use crate::lane::Mode;
 use crate::stream::Stream;
 use crate::watcher_group::{WatcherGroup, WatcherId};
@@ -52,7 +52,7 @@ impl Hub {
         if deleted.is_empty() {
             return false;
         }
-        let waits_for_it = |id: &WatcherId| matches!(&self.watchers[id], Watcher { mode: Mode::Synced, place: Place::Waiting(next), .. } if deleted.contains(next));
+        let waits_for_it = |id: &WatcherId| matches!(&self.watchers[id], Watcher { mode: Mode::Synced, place: WatcherState::Waiting(next), .. } if deleted.contains(next));
         let needs_it = |stream: &Stream| {
             stream.lane.synced.range(deleted.clone()).next().is_some()
                 || stream.waiting.iter().take(SAMPLE_MAX).any(waits_for_it)

@@ -1,11 +1,14 @@
-use crate::member::{Act, LEARNER, Member, NO_LEADER, Rpc, SERVE, config, connected};
+use crate::member::{Act, LEARNER, NO_LEADER, Rpc, SERVE, ScriptedMember, config, connected};
 use client::Client;
 use proto::etcdserverpb as pb;
 use std::time::Duration;
 
-async fn three() -> ([Member; 3], Client) {
-    let members =
-        [Member::start(|_| SERVE).await, Member::start(|_| SERVE).await, Member::start(|_| SERVE).await];
+async fn three() -> ([ScriptedMember; 3], Client) {
+    let members = [
+        ScriptedMember::start(|_| SERVE).await,
+        ScriptedMember::start(|_| SERVE).await,
+        ScriptedMember::start(|_| SERVE).await,
+    ];
     let client = connected(&members.each_ref()).await;
     (members, client)
 }
@@ -84,7 +87,7 @@ async fn a_cluster_that_is_slow_everywhere_loses_no_write() {
 
 #[tokio::test]
 async fn behind_a_load_balancer_a_new_connection_leaves_a_member_without_a_leader() {
-    let balancer = Member::start(|rpc| if rpc.connection == 0 { NO_LEADER } else { SERVE }).await;
+    let balancer = ScriptedMember::start(|rpc| if rpc.connection == 0 { NO_LEADER } else { SERVE }).await;
     Client::new(config(&[&balancer])).unwrap().range(pb::RangeRequest::default()).await.unwrap();
 }
 
@@ -92,7 +95,7 @@ async fn behind_a_load_balancer_a_new_connection_leaves_a_member_without_a_leade
 fn a_client_outlives_a_runtime() {
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let servers = runtime();
-    let member = servers.block_on(Member::start(|_| SERVE));
+    let member = servers.block_on(ScriptedMember::start(|_| SERVE));
     let client = Client::new(config(&[&member])).unwrap();
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
     let serving = std::thread::spawn(move || servers.block_on(stopped));

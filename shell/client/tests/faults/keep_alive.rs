@@ -1,11 +1,11 @@
-use crate::member::{Act, LEARNER, Member, NO_LEADER, SERVE, config, connected};
+use crate::member::{Act, LEARNER, NO_LEADER, SERVE, ScriptedMember, config, connected};
 use client::Client;
 use std::time::Duration;
 
 #[tokio::test]
 async fn renewals_leave_a_member_that_cannot_serve_them() {
     for trouble in [LEARNER, NO_LEADER, Act::Hang, Act::Disconnect, Act::Http(503), Act::ServeFirst(60)] {
-        let (bad, good) = (Member::start(|_| SERVE).await, Member::start(|_| SERVE).await);
+        let (bad, good) = (ScriptedMember::start(|_| SERVE).await, ScriptedMember::start(|_| SERVE).await);
         let client = connected(&[&bad, &good]).await;
         bad.follow(move |_| trouble);
         // One of two streams begins at each member.
@@ -27,13 +27,13 @@ async fn renewals_leave_a_member_that_cannot_serve_them() {
 #[tokio::test]
 async fn a_slow_renewal_is_not_abandoned() {
     let slow = Act::Serve(Duration::from_secs(2), 60);
-    let member = Member::start(move |rpc| if rpc.number == 0 { slow } else { Act::Hang }).await;
+    let member = ScriptedMember::start(move |rpc| if rpc.number == 0 { slow } else { Act::Hang }).await;
     assert_eq!(Client::new(config(&[&member])).unwrap().lease_renew(7).await.unwrap().ttl, 60);
 }
 
 #[tokio::test]
 async fn a_keep_alive_leaves_the_dead_connection_of_its_only_endpoint() {
-    let member = Member::start(|rpc| match (rpc.connection, rpc.number) {
+    let member = ScriptedMember::start(|rpc| match (rpc.connection, rpc.number) {
         (0, 0) => Act::ServeFirst(9),
         (0, _) => Act::Hang,
         _ => SERVE,
@@ -46,7 +46,8 @@ async fn a_keep_alive_leaves_the_dead_connection_of_its_only_endpoint() {
 
 #[tokio::test]
 async fn a_keep_alive_ends_with_its_lease_when_nobody_responds() {
-    let member = Member::start(|rpc| if rpc.number == 0 { Act::ServeFirst(1) } else { Act::Hang }).await;
+    let member =
+        ScriptedMember::start(|rpc| if rpc.number == 0 { Act::ServeFirst(1) } else { Act::Hang }).await;
     let mut keep_alive = Client::new(config(&[&member])).unwrap().keep_alive(7);
     assert!(keep_alive.next().await.is_some());
     assert_eq!(keep_alive.next().await, None);
@@ -54,14 +55,14 @@ async fn a_keep_alive_ends_with_its_lease_when_nobody_responds() {
 
 #[tokio::test]
 async fn without_a_dial_timeout_a_keep_alive_waits_for_a_slow_first_response() {
-    let member = Member::start(|_| Act::Serve(Duration::from_millis(1100), 60)).await;
+    let member = ScriptedMember::start(|_| Act::Serve(Duration::from_millis(1100), 60)).await;
     let client = Client::new(client::Config { dial_timeout: Duration::ZERO, ..config(&[&member]) }).unwrap();
     assert!(client.keep_alive(7).next().await.is_some());
 }
 
 #[tokio::test]
 async fn the_timeout_of_the_first_renewal_begins_with_its_request() {
-    let (member, dial_timeout) = (Member::start(|_| SERVE).await, Duration::from_secs(3));
+    let (member, dial_timeout) = (ScriptedMember::start(|_| SERVE).await, Duration::from_secs(3));
     let mut keep_alive =
         Client::new(client::Config { dial_timeout, ..config(&[&member]) }).unwrap().keep_alive(7);
     tokio::time::sleep(dial_timeout + Duration::from_millis(1100)).await;

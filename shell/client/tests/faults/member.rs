@@ -50,13 +50,13 @@ pub struct Rpc {
 type Script = Arc<dyn Fn(&Rpc) -> Act + Send + Sync>;
 
 #[derive(Clone)]
-pub struct Member {
+pub struct ScriptedMember {
     pub endpoint: String,
     log: Arc<Mutex<Vec<(Rpc, Act)>>>,
     script: Arc<Mutex<Script>>,
 }
 
-impl Member {
+impl ScriptedMember {
     pub async fn start(script: impl Fn(&Rpc) -> Act + Send + Sync + 'static) -> Self {
         Self::start_after(0, script).await
     }
@@ -189,7 +189,7 @@ async fn go_away(mut socket: TcpStream) -> std::io::Result<()> {
     socket.read_to_end(&mut Vec::new()).await.map(drop)
 }
 
-pub fn config(members: &[&Member]) -> Config {
+pub fn config(members: &[&ScriptedMember]) -> Config {
     let endpoints = members.iter().map(|member| member.endpoint.clone()).collect();
     Config {
         endpoints,
@@ -200,7 +200,7 @@ pub fn config(members: &[&Member]) -> Config {
 }
 
 /// A client that is connected to all of `members`, which must serve Status.
-pub async fn connected(members: &[&Member]) -> Client {
+pub async fn connected(members: &[&ScriptedMember]) -> Client {
     let client = Client::new(config(members)).unwrap();
     while members.iter().any(|member| member.acts("Status").is_empty()) {
         client.status().await.unwrap();

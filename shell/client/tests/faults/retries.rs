@@ -1,4 +1,4 @@
-use crate::member::{Act, LEARNER, Member, NO_LEADER, SERVE, config, connected};
+use crate::member::{Act, LEARNER, NO_LEADER, SERVE, ScriptedMember, config, connected};
 use client::{Client, Config};
 use h2::Reason;
 use proto::etcdserverpb as pb;
@@ -22,7 +22,7 @@ async fn a_write_is_resent_only_if_it_was_not_processed_and_a_read_after_any_out
         (NO_LEADER, Some("etcdserver: no leader"), true),
         (LEARNER, Some("etcdserver: rpc not supported for learner"), false),
     ] {
-        let member = Member::start(move |rpc| if rpc.number == 0 { first } else { SERVE }).await;
+        let member = ScriptedMember::start(move |rpc| if rpc.number == 0 { first } else { SERVE }).await;
         let client = Client::new(config(&[&member])).unwrap();
         let written = client.put(pb::PutRequest::default()).await.map_err(|error| error.to_string());
         match write_error {
@@ -39,10 +39,10 @@ async fn a_write_is_resent_only_if_it_was_not_processed_and_a_read_after_any_out
 
 #[tokio::test]
 async fn a_write_and_a_stream_that_a_goaway_excludes_go_to_a_new_connection() {
-    let member = Member::start_after(3, |_| SERVE).await;
+    let member = ScriptedMember::start_after(3, |_| SERVE).await;
     Client::new(config(&[&member])).unwrap().put(pb::PutRequest::default()).await.unwrap();
     assert_eq!(member.acts("Put"), [SERVE]);
-    let member = Member::start_after(3, |_| SERVE).await;
+    let member = ScriptedMember::start_after(3, |_| SERVE).await;
     let client = Client::new(config(&[&member])).unwrap();
     client.forward_exchange("/etcdserverpb.Watch/Watch", client::Raw::default()).await.unwrap();
     assert_eq!(member.acts("Watch"), [SERVE]);
@@ -50,7 +50,7 @@ async fn a_write_and_a_stream_that_a_goaway_excludes_go_to_a_new_connection() {
 
 #[tokio::test]
 async fn a_caller_that_requires_a_leader_hears_of_its_absence_only_from_the_cluster() {
-    let (a, b) = (Member::start(|_| SERVE).await, Member::start(|_| SERVE).await);
+    let (a, b) = (ScriptedMember::start(|_| SERVE).await, ScriptedMember::start(|_| SERVE).await);
     let client = connected(&[&a, &b]).await.with_require_leader(true);
     a.follow(|_| NO_LEADER);
     for _ in 0..4 {
@@ -111,7 +111,8 @@ async fn a_server_that_sends_every_connection_away_is_not_dialed_in_a_tight_loop
 #[tokio::test]
 async fn a_read_that_times_out_while_it_retries_reports_its_last_failure() {
     static REPORTS: parking_lot::Mutex<Vec<String>> = parking_lot::Mutex::new(Vec::new());
-    let balancer = Member::start(|rpc| if rpc.method == "Status" { SERVE } else { Act::Http(503) }).await;
+    let balancer =
+        ScriptedMember::start(|rpc| if rpc.method == "Status" { SERVE } else { Act::Http(503) }).await;
     let client = connected(&[&balancer]).await.on_behalf(None, Some(std::time::Duration::from_secs(2)));
     client.on_connect_failure(|_, cause| REPORTS.lock().push(cause.to_owned()));
     assert_eq!(client.range(pb::RangeRequest::default()).await, Err(client::Error::DeadlineExceeded));

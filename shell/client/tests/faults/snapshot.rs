@@ -1,13 +1,13 @@
 //! The timeout of a snapshot download.
 
-use crate::member::{Act, Member};
+use crate::member::{Act, ScriptedMember};
 use client::{Client, Config, Error};
 use std::time::Duration;
 
 const STALL_MAX: Duration = Duration::from_secs(2);
 
 async fn client_of(act: Act) -> Client {
-    let member = Member::start(move |_| act).await;
+    let member = ScriptedMember::start(move |_| act).await;
     Client::new(Config { endpoints: vec![member.endpoint], ..Config::default() }).unwrap()
 }
 

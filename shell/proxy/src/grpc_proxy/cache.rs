@@ -53,7 +53,7 @@ struct Entry {
 
 /// What a kept answer is found by.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub(crate) struct CacheTicket {
     key: Bytes,
     invalidations: u64,
     asked_at: Instant,
@@ -81,14 +81,14 @@ impl Cache {
     }
 
     /// The place of a request that has arrived at `asked_at`.
-    pub(crate) fn place(&self, request: &pb::RangeRequest, asked_at: Instant) -> Place {
+    pub(crate) fn place(&self, request: &pb::RangeRequest, asked_at: Instant) -> CacheTicket {
         use prost::Message as _;
         // What was read by consensus answers those who take less.
         let key = pb::RangeRequest { serializable: true, ..request.clone() }.encode_to_vec();
-        Place { key: key.into(), invalidations: self.invalidations, asked_at }
+        CacheTicket { key: key.into(), invalidations: self.invalidations, asked_at }
     }
 
-    pub(crate) fn find(&mut self, place: &Place, revision: i64) -> Found {
+    pub(crate) fn find(&mut self, place: &CacheTicket, revision: i64) -> Found {
         if revision > 0 && revision < self.compacted {
             self.remove(&place.key);
             self.hits += 1;
@@ -108,7 +108,12 @@ impl Cache {
     }
 
     /// Replaces the response at `place`. The old one goes also if the new one cannot be kept.
-    pub(crate) fn add(&mut self, place: Place, request: &pb::RangeRequest, response: &pb::RangeResponse) {
+    pub(crate) fn add(
+        &mut self,
+        place: CacheTicket,
+        request: &pb::RangeRequest,
+        response: &pb::RangeResponse,
+    ) {
         self.remove(&place.key);
         let is_current = !reads_history(request);
         if is_current && (self.may_predate_a_write(&place, response) || may_expire(request, response)) {
@@ -133,7 +138,7 @@ impl Cache {
         self.evict();
     }
 
-    fn add_range(&mut self, place: &Place, request: &pb::RangeRequest) -> (KeyRange, u32) {
+    fn add_range(&mut self, place: &CacheTicket, request: &pb::RangeRequest) -> (KeyRange, u32) {
         while self.by_number.contains_key(&self.last_number) {
             self.last_number = self.last_number.wrapping_add(1);
         }
@@ -144,12 +149,12 @@ impl Cache {
     }
 
     /// Drops the response at `place`.
-    pub(crate) fn forget(&mut self, place: &Place) {
+    pub(crate) fn forget(&mut self, place: &CacheTicket) {
         self.remove(&place.key);
     }
 
     /// Whether a write ended while the read was in flight, or the member that responded has yet to apply one.
-    fn may_predate_a_write(&self, place: &Place, response: &pb::RangeResponse) -> bool {
+    fn may_predate_a_write(&self, place: &CacheTicket, response: &pb::RangeResponse) -> bool {
         place.invalidations != self.invalidations || revision_of(response.header) < self.written
     }
 

@@ -1,7 +1,7 @@
 //! Writes the members' `etcd.yaml`, and reads the cluster back from them.
 
 use super::layout::{CONFIG, PORTS, Port};
-use super::member::{Advertised, Member};
+use super::member::{Advertised, CertifiedMember};
 use super::pem::read_text;
 use super::text::{bad_file, exact, path_word, word};
 use super::transaction::files_below;
@@ -54,7 +54,7 @@ impl Cluster {
     }
 
     /// The `etcd.yaml` of `member`, with `state` as its `initial-cluster-state`. Go etcd knows every key.
-    pub(super) fn config(&self, member: &Member, state: &str) -> Result<String, Failure> {
+    pub(super) fn config(&self, member: &CertifiedMember, state: &str) -> Result<String, Failure> {
         let mut peers = Vec::new();
         for Advertised { name, peer_urls, .. } in &self.members {
             peers.extend(peer_urls.iter().map(|url| format!("{name}={url}")));
@@ -88,7 +88,7 @@ impl Cluster {
     }
 
     /// How to install and start `members`, whose files are in `root`.
-    pub(super) fn start_steps(&self, root: &Path, members: &[Member]) -> Result<String, Failure> {
+    pub(super) fn start_steps(&self, root: &Path, members: &[CertifiedMember]) -> Result<String, Failure> {
         let mut steps = String::new();
         if self.config_dir.canonicalize().is_ok_and(|directory| directory == root) {
             for member in members {

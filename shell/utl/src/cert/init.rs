@@ -3,7 +3,7 @@
 use super::cluster::Cluster;
 use super::layout::{self, ADMIN_DIRECTORY, CA_DIRECTORY, CLIENT_CA, CONFIG, Issuer, PEER_CA, VARIABLES};
 use super::ledger::Ledger;
-use super::member::{self, Member};
+use super::member::{self, CertifiedMember};
 use super::sign::{Identity, random_id};
 use super::text::{cannot, exact, path_word};
 use super::transaction::{self, PUBLIC, SECRET, Transaction};
@@ -40,13 +40,13 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let flags = &invocation.flags;
     let members = member::from_flags(flags)?;
     let cluster = Cluster {
-        members: members.iter().map(Member::advertised).collect(),
+        members: members.iter().map(CertifiedMember::advertised).collect(),
         token: format!("etcd-{}", random_id()?),
         config_dir: absolute(flags, "config-dir")?,
         data_dir: absolute(flags, "data-dir")?,
     };
     member::check_distinct(&cluster.members)?;
-    if members.iter().any(Member::is_loopback) && !members.iter().all(Member::is_loopback) {
+    if members.iter().any(CertifiedMember::is_loopback) && !members.iter().all(CertifiedMember::is_loopback) {
         warning("members on other hosts cannot reach a member at a loopback address");
     }
     member::warn_of_mixed_families(&members);
@@ -59,7 +59,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
 fn plan(
     transaction: &mut Transaction,
     cluster: &Cluster,
-    members: &[Member],
+    members: &[CertifiedMember],
     days: i64,
 ) -> Result<String, Failure> {
     let root = transaction.root.clone();
@@ -84,7 +84,7 @@ fn plan(
     let mut report =
         format!("Wrote {}. Keep it for renewals; give ca/ and admin/ to no member.\n", path_word(&root)?);
     report += &format!("The certificates expire in {days} days.\n");
-    if members.len() > 1 && !members.iter().all(Member::is_loopback) {
+    if members.len() > 1 && !members.iter().all(CertifiedMember::is_loopback) {
         report +=
             "A member that dials its peers from another address than its own needs --san NAME=ADDRESS.\n";
     }

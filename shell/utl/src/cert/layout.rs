@@ -3,7 +3,7 @@
 use super::certificate::Certificate;
 use super::crl;
 use super::ledger::{Ledger, Source};
-use super::member::Member;
+use super::member::CertifiedMember;
 use super::sign::{Identity, Subject};
 use super::text::{bad_file, path_word, word};
 use super::transaction::{PUBLIC, SECRET, Transaction, files_below};
@@ -35,7 +35,7 @@ pub(super) struct Issuer<'a> {
 pub(super) fn add_member(
     transaction: &mut Transaction,
     ledger: &mut Ledger,
-    member: &Member,
+    member: &CertifiedMember,
     issuers: [&Issuer<'_>; 2],
 ) -> Result<(), Failure> {
     let home = transaction.root.join(&member.name);

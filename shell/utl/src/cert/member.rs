@@ -4,7 +4,7 @@ use super::layout::{ADMIN_DIRECTORY, CA_DIRECTORY, USERS_DIRECTORY};
 use cli::{Failure, Flags, warning};
 use std::net::IpAddr;
 
-pub(super) struct Member {
+pub(super) struct CertifiedMember {
     pub name: String,
     /// The advertised host, then those of `--san`.
     pub hosts: Vec<String>,
@@ -26,11 +26,12 @@ impl Advertised {
 }
 
 /// At least one member.
-pub(super) fn from_flags(flags: &Flags) -> Result<Vec<Member>, Failure> {
+pub(super) fn from_flags(flags: &Flags) -> Result<Vec<CertifiedMember>, Failure> {
     let mut members = Vec::new();
     for text in flags.list("member") {
         members.push(
-            Member::parse(&text).map_err(|why| Failure::arguments(format!("--member {text:?}: {why}")))?,
+            CertifiedMember::parse(&text)
+                .map_err(|why| Failure::arguments(format!("--member {text:?}: {why}")))?,
         );
     }
     if members.is_empty() {
@@ -61,7 +62,7 @@ pub(super) fn check_distinct(members: &[Advertised]) -> Result<(), Failure> {
 }
 
 /// A member dials an IPv6 address from an IPv6 address, and its peer rejects a source that is not in the certificate. So with IPv4.
-pub(super) fn warn_of_mixed_families(members: &[Member]) {
+pub(super) fn warn_of_mixed_families(members: &[CertifiedMember]) {
     let is_ipv6 = |host: &String| host.parse::<IpAddr>().ok().map(|ip| ip.is_ipv6());
     for member in members {
         let lacks = |family: &bool| member.hosts.iter().all(|host| is_ipv6(host) == Some(!family));
@@ -76,7 +77,7 @@ pub(super) fn warn_of_mixed_families(members: &[Member]) {
     }
 }
 
-impl Member {
+impl CertifiedMember {
     fn parse(text: &str) -> Result<Self, &'static str> {
         let (name, address) = text.split_once('=').ok_or("write NAME=HOST or NAME=HOST:PORT")?;
         if !name.split('.').all(is_label) || name.len() > NAME_BYTES_MAX {
@@ -125,7 +126,7 @@ impl Member {
     }
 }
 
-fn add_san(members: &mut [Member], text: &str) -> Result<(), &'static str> {
+fn add_san(members: &mut [CertifiedMember], text: &str) -> Result<(), &'static str> {
     let (name, host) = text.split_once('=').ok_or("write NAME=HOST")?;
     let member = members.iter_mut().find(|member| member.name == name).ok_or("no --member has this name")?;
     member.hosts.push(parse_host(host)?);

@@ -39,7 +39,7 @@ pub struct NotFound;
 ///
 /// Source: `docs/internals/formats/backend.md 3.1` and `3.2`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum History {
+pub(super) enum KeyGenerations {
     /// One generation, alive, of which only the newest revision is kept: most keys, and no allocation.
     Single(Single),
     /// The same after its deletion, so that deleting many keys allocates nothing.
@@ -48,7 +48,7 @@ pub(super) enum History {
     Many(Box<Lives>),
 }
 
-const _: () = assert!(size_of::<History>() == 24, "there are millions of these");
+const _: () = assert!(size_of::<KeyGenerations>() == 24, "there are millions of these");
 
 /// The state of a key with one revision, in fewer bytes than [`Found`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ pub(super) struct Single {
     created_main: i64,
 }
 
-/// Its unused values tell the variants of [`History`] apart.
+/// Its unused values tell the variants of [`KeyGenerations`] apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 enum Tag {
@@ -123,7 +123,7 @@ impl Single {
     }
 }
 
-impl History {
+impl KeyGenerations {
     /// A key created at `revision`, with a record of `record_len` bytes.
     pub(super) fn new(revision: Revision, record_len: u32) -> Self {
         Self::restored(Found::created(revision, record_len))

@@ -8,9 +8,9 @@ pub(crate) const CAPACITY: usize = 1000;
 
 /// Events with consecutive indexes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct History(RedBlackTreeMapSync<u64, Arc<Event>>);
+pub(crate) struct RecentEvents(RedBlackTreeMapSync<u64, Arc<Event>>);
 
-impl History {
+impl RecentEvents {
     pub fn push(&mut self, event: Arc<Event>) {
         // Go finds events by their offset, and would crash on a snapshot with a gap.
         if self.last_index().checked_add(1) != Some(event.etcd_index) {
