@@ -1,6 +1,6 @@
 //! Election: the client with the oldest key under a name leads, and the key's value is what it proclaims.
 
-use crate::place::Place;
+use crate::place::QueuedKey;
 use crate::queue::{create_revision_is, first, new_lease, op, plain, prefix_of, txn};
 use crate::{Caller, Error, Host, Result};
 use apply::Access;
@@ -18,7 +18,7 @@ use types::Code;
 pub async fn campaign(caller: &Caller<impl Host>, request: CampaignRequest) -> Result<CampaignResponse> {
     let CampaignRequest { name, lease, value } = request;
     loop {
-        let mut place = Place::take(caller, &name, lease, value.clone()).await.map_err(plain)?;
+        let mut place = QueuedKey::take(caller, &name, lease, value.clone()).await.map_err(plain)?;
         let leader =
             LeaderKey { name: name.clone(), key: place.key(), rev: place.revision, lease: place.lease };
         if place.value != value {

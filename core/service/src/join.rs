@@ -98,7 +98,7 @@ pub async fn ask_for_lists(peers: &impl Peers, urls: Vec<&str>, limit: Duration)
 
 /// The place of a member without data in a cluster that exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct Assignment {
     /// Its identity.
     pub joining: Joining,
     /// All members, this one included.
@@ -109,7 +109,7 @@ pub struct Place {
 ///
 /// # Errors
 /// [`Rejection`], but never [`Rejection::Bootstrapped`].
-pub async fn find_place(peers: &impl Peers, flags: &Flags<'_>) -> Result<Place, Rejection> {
+pub async fn find_place(peers: &impl Peers, flags: &Flags<'_>) -> Result<Assignment, Rejection> {
     // A peer serves this request with a linearizable read. The requests are concurrent, so unreachable peers cost only
     // one timeout.
     let urls = other_urls(flags);
@@ -140,7 +140,7 @@ pub async fn find_place(peers: &impl Peers, flags: &Flags<'_>) -> Result<Place, 
     let (joining, members) = found.ok_or(rejection)?;
     let others: Vec<_> = members.iter().filter(|member| member.id != joining.member).cloned().collect();
     check_versions(peers, &others, downgrades.into_iter().flatten().next() == Some(true)).await?;
-    Ok(Place { joining, members })
+    Ok(Assignment { joining, members })
 }
 
 /// Whether one of `members` is in `--initial-cluster` under its peer URLs, or under names for the same addresses.

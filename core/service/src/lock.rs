@@ -1,6 +1,6 @@
 //! Lock: the client with the oldest key under a name holds the lock.
 
-use crate::place::Place;
+use crate::place::QueuedKey;
 use crate::queue::{delete, plain};
 use crate::{Caller, Error, Host, Result};
 use api::error;
@@ -13,7 +13,7 @@ pub async fn lock(caller: &Caller<impl Host>, request: LockRequest) -> Result<Lo
     let expired = || Error::new(Code::Unknown, "mutex: session is expired");
     let mut has_waited = false;
     loop {
-        let mut place = match Place::take(caller, &request.name, request.lease, Bytes::new()).await {
+        let mut place = match QueuedKey::take(caller, &request.name, request.lease, Bytes::new()).await {
             Err(error) if has_waited && error == error::LEASE_NOT_FOUND => return Err(expired()),
             place => place.map_err(plain)?,
         };

@@ -25,7 +25,7 @@ use std::time::Duration;
 use types::{Code, ServerError};
 
 /// A place in the queue. Dropping it starts the removal of its key, unless `keep` was called.
-pub(crate) struct Place<H: Host> {
+pub(crate) struct QueuedKey<H: Host> {
     claim: Claim<H>,
     state: State,
     /// Its lease.
@@ -62,7 +62,7 @@ enum State {
     Queued,
 }
 
-impl<H: Host> Place<H> {
+impl<H: Host> QueuedKey<H> {
     /// Takes a place under `name` for `lease` (0: a new one), or finds the one that this lease has.
     ///
     /// # Errors
@@ -152,7 +152,7 @@ impl<H: Host> Place<H> {
     }
 }
 
-impl<H: Host> Drop for Place<H> {
+impl<H: Host> Drop for QueuedKey<H> {
     fn drop(&mut self) {
         let (state, revision) = (std::mem::replace(&mut self.state, State::Nothing), self.revision);
         if matches!(state, State::Nothing) {

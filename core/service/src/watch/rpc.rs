@@ -40,7 +40,7 @@ impl<E> StreamError<E> {
 type TransportError<H> = <<H as WatchHost>::Responses as Responses>::Error;
 
 /// What the stream's task does next.
-enum Turn<E> {
+enum Wakeup<E> {
     Request(Result<Option<Box<WatchRequest>>, E>),
     Room(crate::Result<()>),
     Tick,
@@ -68,21 +68,21 @@ pub async fn serve<H: WatchHost>(
                 next_request().await
             });
             poll_fn(|cx| match stream.outlet.poll_room(cx) {
-                Poll::Ready(room) if is_turn_of_room || room.is_err() => Poll::Ready(Turn::Room(room)),
-                _ if tick.as_mut().poll(cx).is_ready() => Poll::Ready(Turn::Tick),
+                Poll::Ready(room) if is_turn_of_room || room.is_err() => Poll::Ready(Wakeup::Room(room)),
+                _ if tick.as_mut().poll(cx).is_ready() => Poll::Ready(Wakeup::Tick),
                 room => match if is_listening { request.as_mut().poll(cx) } else { Poll::Pending } {
                     Poll::Ready(request) => {
-                        Poll::Ready(Turn::Request(request.map(|request| request.map(Box::new))))
+                        Poll::Ready(Wakeup::Request(request.map(|request| request.map(Box::new))))
                     }
-                    Poll::Pending => room.map(Turn::Room),
+                    Poll::Pending => room.map(Wakeup::Room),
                 },
             })
             .await
         };
-        is_turn_of_room = !matches!(turn, Turn::Room(_));
+        is_turn_of_room = !matches!(turn, Wakeup::Room(_));
         // The futures below are boxed, to keep the future of an idle stream small.
         match turn {
-            Turn::Request(request) => {
+            Wakeup::Request(request) => {
                 stream.outlet.check().map_err(StreamError::Member)?;
                 let Some(request) = request.map_err(StreamError::Transport)? else {
                     // As in etcd the watchers continue.
@@ -92,11 +92,11 @@ pub async fn serve<H: WatchHost>(
                 requests = requests.wrapping_add(1);
                 Box::pin(handle(&stream, caller, *request, requests)).await;
             }
-            Turn::Room(room) => {
+            Wakeup::Room(room) => {
                 room.map_err(StreamError::Member)?;
                 Box::pin(send_waiting(&stream)).await.map_err(StreamError::Transport)?;
             }
-            Turn::Tick => {
+            Wakeup::Tick => {
                 let began = caller.now();
                 tick.set(caller.sleep(period));
                 client(&stream).borrower.return_credit();

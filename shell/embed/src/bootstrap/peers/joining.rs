@@ -42,7 +42,7 @@ pub(crate) fn find_place(options: &Options) -> Result<JoinInfo, JoinError> {
     let (boot, client) = (&options.boot, Client::new(options.limits.dialing.clone()));
     let flags = join::Flags { name: &boot.name, initial_cluster: &boot.initial_cluster, token: &boot.token };
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
-    let join::Place { joining, members, .. } = runtime
+    let join::Assignment { joining, members, .. } = runtime
         .block_on(join::find_place(&HttpPeers { client, logs_failures: true }, &flags))
         .map_err(rejected)?;
     Ok(JoinInfo { joining, members })
