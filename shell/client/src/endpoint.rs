@@ -20,12 +20,12 @@ pub struct Endpoint {
     /// Scheme and authority of requests.
     origin: http::Uri,
     /// The TCP address or Unix socket to dial.
-    place: Place,
+    place: SocketAddress,
     encryption: Encryption,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum Place {
+pub(crate) enum SocketAddress {
     Tcp(Address),
     Unix(PathBuf),
 }
@@ -77,11 +77,11 @@ impl Endpoint {
         }
         let scheme = scheme.to_ascii_lowercase();
         let (encryption, place) = match scheme.as_str() {
-            "" => (Encryption::Optional, bare_address(rest).map(Place::Tcp)),
-            "http" => (Encryption::Never, Address::of_url(text, 80).map(Place::Tcp)),
-            "https" => (Encryption::Always, Address::of_url(text, 443).map(Place::Tcp)),
-            "unix" => (Encryption::Optional, Some(Place::Unix(socket_path(rest)))),
-            "unixs" => (Encryption::Always, Some(Place::Unix(socket_path(rest)))),
+            "" => (Encryption::Optional, bare_address(rest).map(SocketAddress::Tcp)),
+            "http" => (Encryption::Never, Address::of_url(text, 80).map(SocketAddress::Tcp)),
+            "https" => (Encryption::Always, Address::of_url(text, 443).map(SocketAddress::Tcp)),
+            "unix" => (Encryption::Optional, Some(SocketAddress::Unix(socket_path(rest)))),
+            "unixs" => (Encryption::Always, Some(SocketAddress::Unix(socket_path(rest)))),
             _ => return Err(bad()),
         };
         let place = place.ok_or_else(bad)?;
@@ -89,20 +89,20 @@ impl Endpoint {
         let scheme = if scheme == "https" { "https" } else { "http" };
         let origin = |authority: &str| http::Uri::try_from(format!("{scheme}://{authority}"));
         let origin = match &place {
-            Place::Tcp(address) => origin(&address.authority()),
+            SocketAddress::Tcp(address) => origin(&address.authority()),
             // Go's client sends the name of the socket.
-            Place::Unix(_) => origin(rest.rsplit('/').next().unwrap_or(rest).trim_start_matches('@'))
+            SocketAddress::Unix(_) => origin(rest.rsplit('/').next().unwrap_or(rest).trim_start_matches('@'))
                 .or_else(|_| origin("localhost")),
         };
         Ok(Self { text: text.into(), origin: origin.map_err(|_| bad())?, place, encryption })
     }
 
-    pub(crate) fn place(&self) -> &Place {
+    pub(crate) fn place(&self) -> &SocketAddress {
         &self.place
     }
 
     pub(crate) fn is_exempt_from_proxy(&self) -> bool {
-        matches!(&self.place, Place::Tcp(address) if Proxies::from_env().is_exempt(address))
+        matches!(&self.place, SocketAddress::Tcp(address) if Proxies::from_env().is_exempt(address))
     }
 
     /// The address as it was written.
@@ -145,8 +145,10 @@ impl Endpoint {
         let proxies = if options.uses_proxy { Proxies::from_env() } else { &Proxies::default() };
         diagnosis.waits_for(&self.text, "the DNS lookup");
         let route = match &self.place {
-            Place::Tcp(address) => Route::grpc(address, tls.is_some(), proxies).await.map_err(text)?,
-            Place::Unix(path) => Route::unix(path, tls.is_some()),
+            SocketAddress::Tcp(address) => {
+                Route::grpc(address, tls.is_some(), proxies).await.map_err(text)?
+            }
+            SocketAddress::Unix(path) => Route::unix(path, tls.is_some()),
         };
         let mut step = if tls.is_some() { "the connection and its TLS handshake" } else { "the connection" };
         let connected = async {

@@ -1,6 +1,6 @@
 //! A member's HTTP pages, such as `/metrics`.
 
-use crate::endpoint::{Endpoint, Place};
+use crate::endpoint::{Endpoint, SocketAddress};
 use dial::{Proxies, Route, SocketOptions};
 use http_body_util::{BodyExt, Limited};
 use hyper_util::rt::TokioIo;
@@ -31,8 +31,8 @@ impl Endpoint {
     pub async fn http_route(&self, has_tls_by_default: bool, proxies: &Proxies) -> io::Result<Route> {
         let is_tls = self.encryption().applies(has_tls_by_default);
         match self.place() {
-            Place::Tcp(address) => Route::http(address, is_tls, proxies).await,
-            Place::Unix(path) => Ok(Route::unix(path, is_tls)),
+            SocketAddress::Tcp(address) => Route::http(address, is_tls, proxies).await,
+            SocketAddress::Unix(path) => Ok(Route::unix(path, is_tls)),
         }
     }
 

@@ -61,7 +61,7 @@ impl Kind {
 
 /// The place in the log that both ends of a msgapp stream have come to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Place {
+struct StreamPosition {
     term: u64,
     index: u64,
 }
@@ -70,13 +70,13 @@ struct Place {
 #[derive(Debug)]
 pub(crate) struct Encoder {
     kind: Kind,
-    place: Place,
+    place: StreamPosition,
 }
 
 impl Encoder {
     /// For a new stream.
     pub fn new(kind: Kind) -> Self {
-        Self { kind, place: Place::default() }
+        Self { kind, place: StreamPosition::default() }
     }
 
     /// Appends a sign of life.
@@ -121,9 +121,9 @@ fn put_sized(message: &impl prost::Message, out: &mut BytesMut) {
     message.encode_raw(out);
 }
 
-fn place_behind(message: &Message) -> Place {
+fn place_behind(message: &Message) -> StreamPosition {
     let last = message.entries.last().map_or(message.index, |entry| entry.index);
-    Place { term: message.term, index: last }
+    StreamPosition { term: message.term, index: last }
 }
 
 /// Reads messages as the other end of a stream.
@@ -132,7 +132,7 @@ pub(crate) struct Decoder {
     kind: Kind,
     own: MemberId,
     peer: MemberId,
-    place: Place,
+    place: StreamPosition,
     buffer: BytesMut,
     /// Entries of a frame that is not complete.
     entries: Option<PartialEntries>,
@@ -148,7 +148,7 @@ struct PartialEntries {
 impl Decoder {
     /// For a new stream from `peer` to `own`.
     pub fn new(kind: Kind, own: MemberId, peer: MemberId) -> Self {
-        Self { kind, own, peer, place: Place::default(), buffer: BytesMut::new(), entries: None }
+        Self { kind, own, peer, place: StreamPosition::default(), buffer: BytesMut::new(), entries: None }
     }
 
     /// Takes what has arrived.
@@ -210,7 +210,7 @@ impl Decoder {
         let Some(commit) = self.peek_u64(0) else { return Ok(None) };
         self.buffer.advance(8);
         let entries = self.entries.take().map(|entries| entries.read).unwrap_or_default();
-        let Place { term, index } = self.place;
+        let StreamPosition { term, index } = self.place;
         self.place.index = index.saturating_add(entries.len() as u64);
         Ok(Some(Message {
             r#type: MessageType::MsgApp as i32,

@@ -84,19 +84,19 @@ pub(crate) fn compress(
 }
 
 /// The right to the unfinished file, which a thread may hold for longer than its request lasts.
-pub(crate) struct Turn {
+pub(crate) struct PartialFileLock {
     is_taken: Arc<AtomicBool>,
     disk: Arc<dyn Disk>,
     dir: PathBuf,
 }
 
-impl Turn {
+impl PartialFileLock {
     pub fn take(transport: &Transport) -> Option<Self> {
         let (is_taken, (disk, dir)) = (transport.is_receiving.clone(), transport.snapshots());
         (!is_taken.swap(true, Ordering::Acquire)).then(|| Self { is_taken, disk, dir })
     }
 
-    /// As [`Turn::take`], for a sender: it also defers the removal of the file.
+    /// As [`PartialFileLock::take`], for a sender: it also defers the removal of the file.
     pub fn for_sender(transport: &Transport) -> Result<Self, Box<HttpResponse>> {
         transport.received_at.set(tokio::time::Instant::now());
         Self::take(transport).ok_or_else(|| Box::new(text_error(BUSY, "another snapshot is being received")))
@@ -107,7 +107,7 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for PartialFileLock {
     fn drop(&mut self) {
         self.is_taken.store(false, Ordering::Release);
     }
@@ -115,7 +115,7 @@ impl Drop for Turn {
 
 /// Responds to a GET.
 pub(crate) async fn tell_held(transport: &Transport) -> HttpResponse {
-    let turn = match Turn::for_sender(transport) {
+    let turn = match PartialFileLock::for_sender(transport) {
         Ok(turn) => turn,
         Err(response) => return *response,
     };
@@ -132,7 +132,7 @@ pub(crate) async fn expire(transport: Weak<Transport>) {
     loop {
         tokio::time::sleep(KEPT_FOR / 10).await;
         let Some(transport): Option<Rc<Transport>> = transport.upgrade() else { return };
-        let Some(turn) = Turn::take(&transport) else {
+        let Some(turn) = PartialFileLock::take(&transport) else {
             transport.received_at.set(tokio::time::Instant::now());
             continue;
         };
@@ -150,7 +150,7 @@ pub(crate) async fn expire(transport: Weak<Transport>) {
 /// The disk work for a POST: returns the size of the stream and the nanoseconds of the fsync. The sender of `completed` is dropped
 /// if the transfer is aborted.
 pub(crate) fn store(
-    turn: &Turn,
+    turn: &PartialFileLock,
     index: LogIndex,
     index_file: Option<bolt::IndexPolicy>,
     arrived: mpsc::Receiver<Bytes>,

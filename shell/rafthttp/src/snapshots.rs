@@ -24,7 +24,7 @@ use vfs::{Disk, Effect, File, OpenMode};
 
 use crate::client::{Error, STALL_TIMEOUT, request, upload};
 use crate::headers::Sender;
-use crate::page_transfer::{self, Turn};
+use crate::page_transfer::{self, PartialFileLock};
 use crate::transport::Transport;
 
 /// What is read from the database at once.
@@ -180,7 +180,7 @@ async fn post(transport: &Transport, url: &str, snapshot: OutgoingSnapshot) -> R
 pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender: Sender) -> HttpResponse {
     transport.meet(&sender);
     let turn = match (request.uri().path() == page_transfer::PATH)
-        .then(|| Turn::for_sender(transport))
+        .then(|| PartialFileLock::for_sender(transport))
         .transpose()
     {
         Ok(turn) => turn,
@@ -275,14 +275,14 @@ fn nanoseconds(since: Instant) -> u64 {
 async fn save(
     transport: &Transport,
     mut metadata: SnapshotMetadata,
-    turn: Option<Turn>,
+    turn: Option<PartialFileLock>,
     body: &mut Arrivals,
 ) -> io::Result<(SnapshotMetadata, (u64, u64))> {
     let (disk, dir) = transport.snapshots();
     let (name, index_file) = (transport.temporary_name(), transport.index_file.get());
     let (frames, arrived) = mpsc::channel(PIECES_AHEAD);
     let (complete, completed) = oneshot::channel();
-    let leftover = Turn::take(transport);
+    let leftover = PartialFileLock::take(transport);
     // Transfers that keep failing here, as on a full disk, are no progress.
     let is_progress = transport.receive_backoff.get().fail() <= Duration::from_secs(1);
     let storing = in_background(move || {

@@ -8,7 +8,7 @@ use tokio::task::{LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 use vfs::OpenMode;
 
-use crate::page_transfer::Turn;
+use crate::page_transfer::PartialFileLock;
 use crate::snapshots::outdated;
 use crate::transport::ToPeers;
 use crate::transport::tests::transport_to;
@@ -45,7 +45,7 @@ async fn an_unfinished_file_is_removed_ten_minutes_after_its_last_sender() {
         disk.open(path, OpenMode::Create { mode: 0o600 }).unwrap();
         spawn_local(transport.expire_transfers());
         sleep(9 * MINUTE).await;
-        let sender = Turn::for_sender(&transport);
+        let sender = PartialFileLock::for_sender(&transport);
         sleep(20 * MINUTE).await;
         drop(sender);
         sleep(8 * MINUTE).await;

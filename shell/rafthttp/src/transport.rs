@@ -104,7 +104,7 @@ pub struct Transport {
     temporaries: Cell<u64>,
     /// Of the responses to snapshots that could not be saved.
     pub(crate) receive_backoff: Cell<node::Backoff>,
-    /// See [`page_transfer::Turn`].
+    /// See [`page_transfer::PartialFileLock`].
     pub(crate) is_receiving: Arc<std::sync::atomic::AtomicBool>,
     /// When a sender last used the unfinished file.
     pub(crate) received_at: Cell<tokio::time::Instant>,

@@ -21,7 +21,7 @@ mod storage;
 mod tests;
 mod volumes;
 
-use super::cluster::{Cluster, Member, Presence};
+use super::cluster::{Cluster, ExaminedMember, Presence};
 use super::commands::Etcdctl;
 use super::facts::Facts;
 use super::report::{Check, Finding, Gap, MemberRow, Report, Severity, Verdict, safe};
@@ -109,7 +109,7 @@ impl Exam<'_> {
     }
 
     /// The command line that sends `command` to the working voters other than `member`.
-    fn command_without(&self, member: &Member, command: &str) -> String {
+    fn command_without(&self, member: &ExaminedMember, command: &str) -> String {
         let mut endpoints = self.cluster.endpoints();
         if endpoints.len() > 1 {
             endpoints.retain(|url| Some(*url) != member.url());
@@ -158,11 +158,11 @@ impl Exam<'_> {
     }
 }
 
-fn row(cluster: &Cluster, member: &Member) -> MemberRow {
+fn row(cluster: &Cluster, member: &ExaminedMember) -> MemberRow {
     let role = match member {
         _ if member.standby_state().is_some() => "standby",
         _ if cluster.leader().is_some_and(|leader| leader.id == member.id) => "leader",
-        Member { is_learner: true, .. } => "learner",
+        ExaminedMember { is_learner: true, .. } => "learner",
         _ if cluster.is_listed || member.presence == Presence::Examined => "voter",
         _ => "unknown",
     };
@@ -181,12 +181,12 @@ fn row(cluster: &Cluster, member: &Member) -> MemberRow {
 }
 
 /// As `m1, m2`.
-fn names(members: &[&Member]) -> String {
+fn names(members: &[&ExaminedMember]) -> String {
     members.iter().map(|member| &*member.name).collect::<Vec<_>>().join(", ")
 }
 
 /// Why `member` did not respond at its advertised client URLs.
-fn why_unreached(cluster: &Cluster, member: &Member) -> String {
+fn why_unreached(cluster: &Cluster, member: &ExaminedMember) -> String {
     match (member.attempts(cluster.facts).next(), member.client_urls.first()) {
         (Some(visit), _) => match visit.fault() {
             Some(fault) => format!("{}: {fault}", visit.url),

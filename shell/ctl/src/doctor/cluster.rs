@@ -20,12 +20,12 @@ pub(super) struct Cluster<'a> {
     /// Unknown if all RPCs were denied.
     pub id: Option<u64>,
     /// By name.
-    pub members: Vec<Member<'a>>,
+    pub members: Vec<ExaminedMember<'a>>,
     /// Whether `members` is the member list. Otherwise it has those that metrics mention, without names or roles.
     pub is_listed: bool,
 }
 
-pub(super) struct Member<'a> {
+pub(super) struct ExaminedMember<'a> {
     pub id: u64,
     /// Its ID in hex if the name is unknown.
     pub name: String,
@@ -78,7 +78,8 @@ impl<'a> Cluster<'a> {
         let (visits, earlier) = (own(&facts.visits), own(&facts.earlier));
         let list = newest_list(&visits);
         let listed = list.map_or_else(|| mentioned(&visits), |list| list.members.clone());
-        let mut members: Vec<_> = listed.iter().map(|it| Member::new(it, &visits, &earlier, facts)).collect();
+        let mut members: Vec<_> =
+            listed.iter().map(|it| ExaminedMember::new(it, &visits, &earlier, facts)).collect();
         let has_witness = members.iter().any(|member| member.metrics.is_some());
         let connected = connected_members(&members);
         for member in members.iter_mut().filter(|member| member.presence != Presence::Examined) {
@@ -106,15 +107,15 @@ impl<'a> Cluster<'a> {
         Self { facts, id, members, is_listed: list.is_some() }
     }
 
-    pub(super) fn voters(&self) -> impl Iterator<Item = &Member<'a>> {
+    pub(super) fn voters(&self) -> impl Iterator<Item = &ExaminedMember<'a>> {
         self.members.iter().filter(|member| !member.is_learner)
     }
 
-    pub(super) fn examined(&self) -> impl Iterator<Item = &Member<'a>> {
+    pub(super) fn examined(&self) -> impl Iterator<Item = &ExaminedMember<'a>> {
         self.members.iter().filter(|member| member.presence == Presence::Examined)
     }
 
-    pub(super) fn member(&self, id: u64) -> Option<&Member<'a>> {
+    pub(super) fn member(&self, id: u64) -> Option<&ExaminedMember<'a>> {
         self.members.iter().find(|member| member.id == id)
     }
 
@@ -125,12 +126,12 @@ impl<'a> Cluster<'a> {
     }
 
     /// The other voters that are not up.
-    pub(super) fn absent_voters_besides(&self, member: &Member) -> Vec<&Member<'a>> {
+    pub(super) fn absent_voters_besides(&self, member: &ExaminedMember) -> Vec<&ExaminedMember<'a>> {
         self.voters().filter(|it| it.id != member.id && !it.is_up()).collect()
     }
 
     /// Whether the members that satisfy `test` are a quorum.
-    pub(super) fn is_quorum(&self, test: impl Fn(&Member<'a>) -> bool) -> bool {
+    pub(super) fn is_quorum(&self, test: impl Fn(&ExaminedMember<'a>) -> bool) -> bool {
         self.voter_set().is_quorum(|id| self.member(id.0).is_some_and(&test))
     }
 
@@ -166,22 +167,23 @@ impl<'a> Cluster<'a> {
         self.examined().filter_map(|it| Some(it.earlier_vitals.as_ref()?.commit_index)).max()
     }
 
-    pub(super) fn leader(&self) -> Option<&Member<'a>> {
+    pub(super) fn leader(&self) -> Option<&ExaminedMember<'a>> {
         if self.has_quorum() == Some(false) {
             return None;
         }
         let informed = self.examined().filter(|member| member.read() != Read::Failed);
-        self.member(informed.filter_map(Member::leader_id).next()?)
+        self.member(informed.filter_map(ExaminedMember::leader_id).next()?)
     }
 
     /// The URLs to send a command to: those of the voters that work, or else of all that responded.
     pub(super) fn endpoints(&self) -> Vec<&'a str> {
-        let working: Vec<_> = self.voters().filter(|it| it.is_working()).filter_map(Member::url).collect();
-        if working.is_empty() { self.examined().filter_map(Member::url).collect() } else { working }
+        let working: Vec<_> =
+            self.voters().filter(|it| it.is_working()).filter_map(ExaminedMember::url).collect();
+        if working.is_empty() { self.examined().filter_map(ExaminedMember::url).collect() } else { working }
     }
 }
 
-impl<'a> Member<'a> {
+impl<'a> ExaminedMember<'a> {
     fn new(listed: &pb::Member, visits: &[&'a Visit], earlier: &[&'a Visit], facts: &Facts) -> Self {
         let id = listed.id;
         let client_urls: Vec<_> = listed.client_ur_ls.iter().map(|url| urls::normalize(url, false)).collect();
@@ -331,7 +333,7 @@ impl<'a> Member<'a> {
 ///
 /// Go etcd can count a connection from its join for the rest of its run, so its word needs traffic. While there is a leader, every
 /// running voter causes some: it responds to heartbeats, or it campaigns.
-fn connected_members(members: &[Member]) -> BTreeSet<u64> {
+fn connected_members(members: &[ExaminedMember]) -> BTreeSet<u64> {
     let leads =
         |metrics: Option<&Metrics>| metrics.and_then(|it| it.value("etcd_server_is_leader")) == Some(1.0);
     let has_leader = members.iter().any(|member| leads(member.earlier_metrics) && leads(member.metrics));

@@ -1,6 +1,6 @@
 //! Looks for the members' processes on this machine, beside the rounds of visits. On a busy machine that takes seconds.
 
-use super::cluster::{Cluster, Member};
+use super::cluster::{Cluster, ExaminedMember};
 use super::facts::{Facts, Host};
 use super::host::Signature;
 use std::collections::BTreeMap;
@@ -44,7 +44,7 @@ impl Lookups {
     }
 }
 
-fn signature(cluster: &Cluster, member: &Member) -> Option<Signature> {
+fn signature(cluster: &Cluster, member: &ExaminedMember) -> Option<Signature> {
     Some(Signature {
         name: member.name.clone(),
         command_line: member.variables_in(&cluster.facts.visits)?.command_line.clone(),

@@ -1,6 +1,6 @@
 //! The result of the diagnosis. Serialized, it is the output of `-w json`. The constructors make all text safe to print.
 
-use super::cluster::{Member, Presence};
+use super::cluster::{ExaminedMember, Presence};
 use serde::Serialize;
 
 #[derive(Clone, Debug, Serialize)]
@@ -209,7 +209,7 @@ impl Finding {
         Self { severity: Severity::Critical, ..Self::warning(check, code, message) }
     }
 
-    pub(super) fn about(mut self, members: &[&Member]) -> Self {
+    pub(super) fn about(mut self, members: &[&ExaminedMember]) -> Self {
         self.members = members.iter().map(|member| safe(&member.name)).collect();
         self
     }
@@ -225,7 +225,7 @@ impl Finding {
     }
 
     /// Adds a step that the operator takes on the hosts of `members`.
-    pub(super) fn act(self, text: impl AsRef<str>, action: Action, members: &[&Member]) -> Self {
+    pub(super) fn act(self, text: impl AsRef<str>, action: Action, members: &[&ExaminedMember]) -> Self {
         let names: Vec<_> = members.iter().map(|member| member.name.clone()).collect();
         self.step(Step::new(text, []).on(action, &names))
     }

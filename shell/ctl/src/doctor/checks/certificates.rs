@@ -1,6 +1,6 @@
 //! Certificates that have expired, or will soon.
 
-use super::super::cluster::{Member, Presence};
+use super::super::cluster::{ExaminedMember, Presence};
 use super::super::facts::{Chain, Facts, Origin};
 use super::super::report::{Check, Finding, Gap, Severity};
 use super::{Exam, names};
@@ -37,18 +37,18 @@ pub(super) fn check(exam: &mut Exam) {
     }
 }
 
-fn is_at(member: &Member, origin: &Origin) -> bool {
+fn is_at(member: &ExaminedMember, origin: &Origin) -> bool {
     matches!(origin, Origin::PeerUrl(url) if member.peer_urls.contains(url))
 }
 
-fn is_spare_url(member: &Member, origin: &Origin) -> bool {
+fn is_spare_url(member: &ExaminedMember, origin: &Origin) -> bool {
     let Origin::ClientUrl(url) = origin else { return false };
     member.client_urls.contains(url)
         && member.url().is_some_and(|used| used != url && super::super::urls::has_tls(used))
 }
 
 /// For the certificates that no handshake from here has shown.
-fn unseen_expiries(member: &Member, facts: &Facts) -> Vec<Finding> {
+fn unseen_expiries(member: &ExaminedMember, facts: &Facts) -> Vec<Finding> {
     let reported = |name| {
         let time = |metric| Some(member.metrics?.labelled(metric, "use", name)? as i64);
         let mut it = Validity::default();
@@ -82,7 +82,7 @@ pub(super) fn is_invalid_at(facts: &Facts, url: &str) -> bool {
 }
 
 /// Whether there is a finding that a certificate of `member` is not valid now, which explains why it seems absent.
-pub(super) fn locks_out(member: &Member, facts: &Facts) -> bool {
+pub(super) fn locks_out(member: &ExaminedMember, facts: &Facts) -> bool {
     let is_own = |chain: &&Chain| match &chain.origin {
         Origin::ClientUrl(url) => member.presence != Presence::Examined && member.client_urls.contains(url),
         origin => is_at(member, origin),
@@ -92,7 +92,7 @@ pub(super) fn locks_out(member: &Member, facts: &Facts) -> bool {
 }
 
 /// Takes the place of the remedies that remove `members` or give up their data.
-pub(super) fn renew_first(finding: Finding, members: &[&Member]) -> Finding {
+pub(super) fn renew_first(finding: Finding, members: &[&ExaminedMember]) -> Finding {
     finding.advise(format!(
         "A certificate of {} is not valid. Keep all data, renew it as above, and run doctor again",
         names(members)

@@ -1,7 +1,7 @@
 //! All advice that takes data out of service. It shows what each side holds, keeps a copy, and offers each side. How many members
 //! agree says nothing about which data the operator wants: two empty members outvote a restored one.
 
-use super::super::cluster::{Member, Presence};
+use super::super::cluster::{ExaminedMember, Presence};
 use super::super::facts::{Read, Visit};
 use super::super::report::{Action, Finding, Step};
 use super::{Exam, certificates};
@@ -26,7 +26,7 @@ const KEYS: &str = "etcd_debugging_mvcc_keys_total";
 const SHOW_DATA: &str = "etcdutl snapshot status -w table DATA_DIR/member/snap/db";
 
 impl<'a> Holder<'a> {
-    pub(super) fn of_member(member: &Member<'a>) -> Self {
+    pub(super) fn of_member(member: &ExaminedMember<'a>) -> Self {
         Self {
             name: member.name.clone(),
             peer_urls: member.moved_to.as_ref().unwrap_or(&member.peer_urls).clone(),
@@ -101,7 +101,7 @@ pub(super) fn between(exam: &Exam, finding: Finding, sides: &[Side]) -> Finding 
 }
 
 /// The choice for a member that does not serve, and whose data cannot be seen from here. `condition` begins the first sentence.
-pub(super) fn for_absent(exam: &Exam, finding: Finding, member: &Member, condition: &str) -> Finding {
+pub(super) fn for_absent(exam: &Exam, finding: Finding, member: &ExaminedMember, condition: &str) -> Finding {
     let (cluster, name) = (exam.cluster, &member.name);
     if exam.has_open_choice {
         return finding.advise(format!("Keep the data of {name} until you have chosen between the others"));
@@ -129,7 +129,7 @@ pub(super) fn for_absent(exam: &Exam, finding: Finding, member: &Member, conditi
     if cluster.has_quorum() != Some(true) || !cluster.is_quorum(|it| it.id != member.id && it.is_working()) {
         return finding.advise(format!("Keep the data of {name}: the others have no quorum without it"));
     }
-    let list: Vec<_> = cluster.members.iter().map(Member::entry).collect();
+    let list: Vec<_> = cluster.members.iter().map(ExaminedMember::entry).collect();
     let compare = format!(
         "{condition}, choose which data to keep. {}. To see what {name} has, stop it and run on its host",
         holdings(&side[..1])
@@ -148,7 +148,7 @@ pub(super) fn for_absent(exam: &Exam, finding: Finding, member: &Member, conditi
 }
 
 /// The last resort without a quorum. `newest` is the running member with the longest Raft log.
-pub(super) fn of_survivor(exam: &Exam, finding: Finding, newest: &Member) -> Finding {
+pub(super) fn of_survivor(exam: &Exam, finding: Finding, newest: &ExaminedMember) -> Finding {
     let all: Side = exam
         .cluster
         .members
@@ -189,7 +189,7 @@ fn compare_disks() -> [String; 2] {
 }
 
 /// The choice for a standby whose primary has gone on with another history.
-pub(super) fn for_forked_standby(exam: &Exam, finding: Finding, member: &Member) -> Finding {
+pub(super) fn for_forked_standby(exam: &Exam, finding: Finding, member: &ExaminedMember) -> Finding {
     let (side, name) = ([Holder::of_member(member)], std::slice::from_ref(&member.name));
     let promote = member.url().map(|url| exam.etcdctl.at(&[url], "standby promote --force"));
     let follow = [
@@ -237,7 +237,7 @@ fn serving_quorum<'a>(side: &[Holder<'a>]) -> Option<&'a [pb::Member]> {
 }
 
 /// A forced start keeps the entries that are only in the WAL.
-fn force(exam: &Exam, survivor: &Member) -> Vec<Step> {
+fn force(exam: &Exam, survivor: &ExaminedMember) -> Vec<Step> {
     let (name, own) = (&survivor.name, std::slice::from_ref(&survivor.name));
     let copy = format!("cp -a DATA_DIR/member DATA_DIR/member.{}", exam.cluster.facts.now);
     let force = "etcd ITS_USUAL_FLAGS --force-new-cluster".to_owned();

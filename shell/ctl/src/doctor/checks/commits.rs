@@ -1,6 +1,6 @@
 //! Whether writes are committed. Heartbeats and reads can work while they are not, as on a link that drops large packets.
 
-use super::super::cluster::{Cluster, Member};
+use super::super::cluster::{Cluster, ExaminedMember};
 use super::super::report::{Action, Check, Finding, Gap};
 use super::Exam;
 use super::stalls::OBSERVATION_TIME;
@@ -46,7 +46,7 @@ fn is_waiting(cluster: &Cluster) -> bool {
 }
 
 /// One round is enough only if nothing waits in it.
-fn lacks_evidence(cluster: &Cluster, leader: &Member) -> bool {
+fn lacks_evidence(cluster: &Cluster, leader: &ExaminedMember) -> bool {
     match (leader.variables_in(&cluster.facts.earlier), leader.variables_in(&cluster.facts.visits)) {
         (Some(_), Some(_)) => false,
         (Some(only), None) | (None, Some(only)) => only.waits_after.is_some(),

@@ -1,6 +1,6 @@
 //! Whether the members hold the same keys.
 
-use super::super::cluster::{Cluster, Member, Presence};
+use super::super::cluster::{Cluster, ExaminedMember, Presence};
 use super::super::facts::{Denial, Fault, Hash, Hashes, Origin, Read, Visit};
 use super::super::report::{Check, Finding, Gap};
 use super::choice::{self, Holder, Side};
@@ -11,7 +11,7 @@ use stdx::text::size_text;
 /// Members that should hold the same data, and do not.
 pub(super) struct Divergence<'a> {
     /// Groups within which no difference is known.
-    sides: Vec<Vec<&'a Member<'a>>>,
+    sides: Vec<Vec<&'a ExaminedMember<'a>>>,
     difference: Difference,
 }
 
@@ -53,7 +53,7 @@ pub(super) fn check(exam: &mut Exam) {
 }
 
 pub(super) fn divergence<'a>(cluster: &'a Cluster<'a>) -> Option<Divergence<'a>> {
-    let (mut sides, mut first) = (Vec::<Vec<&Member>>::new(), None);
+    let (mut sides, mut first) = (Vec::<Vec<&ExaminedMember>>::new(), None);
     for member in cluster.examined() {
         let Some(found) = cluster.examined().find_map(|other| difference(cluster, member, other)) else {
             continue;
@@ -79,7 +79,7 @@ pub(super) fn all_voters_agree(cluster: &Cluster) -> bool {
         && hashes.iter().all(|(_, hash)| *hash == hashes[0].1)
 }
 
-fn hashes<'a>(cluster: &'a Cluster<'a>) -> Vec<(&'a Member<'a>, Hash)> {
+fn hashes<'a>(cluster: &'a Cluster<'a>) -> Vec<(&'a ExaminedMember<'a>, Hash)> {
     let Hashes::Asked(responses) = &cluster.facts.hashes else { return Vec::new() };
     cluster.members.iter().filter_map(|it| Some((it, *responses.get(&it.id)?.as_ref().ok()?))).collect()
 }
@@ -90,7 +90,7 @@ fn is_empty(cluster: &Cluster) -> bool {
 }
 
 /// What shows that two members hold different data.
-fn difference(cluster: &Cluster, a: &Member, b: &Member) -> Option<Difference> {
+fn difference(cluster: &Cluster, a: &ExaminedMember, b: &ExaminedMember) -> Option<Difference> {
     let proven = differing_hashes(cluster, a, b).or_else(|| missed_change(cluster, a, b));
     let may_pass = proven.is_none();
     let evidence = proven.or_else(|| differing_revisions(a, b)).or_else(|| differing_auth(a, b));
@@ -98,14 +98,14 @@ fn difference(cluster: &Cluster, a: &Member, b: &Member) -> Option<Difference> {
     Some(Difference { evidence, may_pass })
 }
 
-fn differing_hashes(cluster: &Cluster, a: &Member, b: &Member) -> Option<String> {
+fn differing_hashes(cluster: &Cluster, a: &ExaminedMember, b: &ExaminedMember) -> Option<String> {
     let Hashes::Asked(responses) = &cluster.facts.hashes else { return None };
     let (a, b) = (responses.get(&a.id)?.as_ref().ok()?, responses.get(&b.id)?.as_ref().ok()?);
     (a.contradicts(b) && !is_empty(cluster))
         .then(|| format!("their hashes of revision {} differ", a.revision))
 }
 
-fn missed_change(cluster: &Cluster, a: &Member, b: &Member) -> Option<String> {
+fn missed_change(cluster: &Cluster, a: &ExaminedMember, b: &ExaminedMember) -> Option<String> {
     let lack = cluster
         .facts
         .lacks
@@ -115,8 +115,8 @@ fn missed_change(cluster: &Cluster, a: &Member, b: &Member) -> Option<String> {
 }
 
 /// The same entries must lead to the same revision. A status is not atomic, so only members that stood still count.
-fn differing_revisions(a: &Member, b: &Member) -> Option<String> {
-    let idle = |member: &Member| {
+fn differing_revisions(a: &ExaminedMember, b: &ExaminedMember) -> Option<String> {
+    let idle = |member: &ExaminedMember| {
         let (now, then) = (member.vitals.as_ref()?, member.earlier_vitals.as_ref()?);
         let position = (now.applied_index, now.revision);
         (member.is_working() && position == (then.applied_index, then.revision)).then_some(position)
@@ -126,9 +126,9 @@ fn differing_revisions(a: &Member, b: &Member) -> Option<String> {
 }
 
 /// A hash does not cover users and roles.
-fn differing_auth(a: &Member, b: &Member) -> Option<String> {
+fn differing_auth(a: &ExaminedMember, b: &ExaminedMember) -> Option<String> {
     const REVISION: &str = "etcd_debugging_auth_revision";
-    let settled = |member: &Member, other: &Member| {
+    let settled = |member: &ExaminedMember, other: &ExaminedMember| {
         let has_caught_up =
             member.vitals.as_ref()?.applied_index >= other.earlier_vitals.as_ref()?.commit_index;
         let revision =
@@ -139,8 +139,8 @@ fn differing_auth(a: &Member, b: &Member) -> Option<String> {
 }
 
 /// `auth enable` raises no revision. A client certificate may be an identity on one member only, so this takes anonymous reads.
-fn differing_auth_switch(cluster: &Cluster, a: &Member, b: &Member) -> Option<String> {
-    let in_both_rounds = |member: &Member, test: fn(&Visit) -> bool| {
+fn differing_auth_switch(cluster: &Cluster, a: &ExaminedMember, b: &ExaminedMember) -> Option<String> {
+    let in_both_rounds = |member: &ExaminedMember, test: fn(&Visit) -> bool| {
         let earlier = member.visit.and_then(|now| cluster.facts.earlier.iter().find(|it| it.url == now.url));
         member.visit.is_some_and(test) && earlier.is_some_and(test)
     };
@@ -162,7 +162,8 @@ fn data_differs(exam: &Exam, Divergence { sides, difference }: &Divergence) -> F
         may_pass: difference.may_pass,
         ..Finding::critical(Check::Hashes, "data-differs", message)
     };
-    let is_missing = |member: &&Member| ![Presence::Examined, Presence::Unstarted].contains(&member.presence);
+    let is_missing =
+        |member: &&ExaminedMember| ![Presence::Examined, Presence::Unstarted].contains(&member.presence);
     let missing: Vec<_> = exam.cluster.voters().filter(is_missing).collect();
     if !missing.is_empty() {
         let remedy = if missing.iter().all(|member| member.is_up()) {
@@ -181,7 +182,7 @@ fn data_differs(exam: &Exam, Divergence { sides, difference }: &Divergence) -> F
 }
 
 /// The reason, if `member` was not asked for a hash because it denied its status.
-fn missing_login(member: &Member) -> Option<String> {
+fn missing_login(member: &ExaminedMember) -> Option<String> {
     let Err(Fault::Denied(_, cause)) = &member.visit?.status else { return None };
     Some(login_reason(cause))
 }
@@ -192,7 +193,7 @@ fn login_reason(cause: &str) -> String {
 
 /// Why not all voters that responded were compared with each other.
 fn uncompared(exam: &Exam, responses: &BTreeMap<u64, Result<Hash, Fault>>) -> Vec<String> {
-    let mut failures = BTreeMap::<String, Vec<&Member>>::new();
+    let mut failures = BTreeMap::<String, Vec<&ExaminedMember>>::new();
     for member in exam.cluster.examined().filter(|member| !member.is_learner) {
         let cause = match responses.get(&member.id) {
             Some(Ok(_)) => continue,

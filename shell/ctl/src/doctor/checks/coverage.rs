@@ -1,6 +1,6 @@
 //! What could not be examined, and what is wrong with the given endpoints.
 
-use super::super::cluster::{Member, Presence};
+use super::super::cluster::{ExaminedMember, Presence};
 use super::super::facts::{Cause, Denial, Fault, Read, Visit};
 use super::super::report::{Action, Check, Finding, Gap, Step};
 use super::super::urls;
@@ -65,7 +65,8 @@ fn unexamined_members(exam: &mut Exam) {
     let remedy = "Add client URLs that work from here to --endpoints";
     for presence in [Presence::Down, Presence::Silent, Presence::SeenByPeers, Presence::Unknown] {
         let members: Vec<_> = cluster.members.iter().filter(|member| member.presence == presence).collect();
-        let cause = |member: &&Member| format!("{} ({})", member.name, why_unreached(cluster, member));
+        let cause =
+            |member: &&ExaminedMember| format!("{} ({})", member.name, why_unreached(cluster, member));
         let causes = members.iter().map(cause).collect::<Vec<_>>().join(", ");
         let mut checks = [&FROM_METRICS[..], &[Check::Versions]].concat();
         checks.extend(members.iter().any(|member| member.vitals.is_none()).then_some(Check::Space));
@@ -87,7 +88,8 @@ fn unexamined_members(exam: &mut Exam) {
 }
 
 fn missing_metrics(exam: &mut Exam) {
-    let lacking: Vec<&Member> = exam.cluster.examined().filter(|member| member.metrics.is_none()).collect();
+    let lacking: Vec<&ExaminedMember> =
+        exam.cluster.examined().filter(|member| member.metrics.is_none()).collect();
     let Some(first) = lacking.first() else { return };
     let cause = match first.visit.map(|visit| &visit.metrics) {
         Some(Err(fault)) => fault.to_string(),
@@ -111,7 +113,7 @@ fn missing_metrics(exam: &mut Exam) {
 fn unconfirmed_reads(exam: &mut Exam) {
     let cluster = exam.cluster;
     // Without any read, the check of the quorum has a gap.
-    let is_unknown = |it: &Member| {
+    let is_unknown = |it: &ExaminedMember| {
         it.read() == Read::Unknown
             && cluster.has_quorum() == Some(true)
             && !it.is_learner
@@ -130,7 +132,7 @@ fn unconfirmed_reads(exam: &mut Exam) {
 
 fn unseen_hosts(exam: &mut Exam) {
     let with_metrics = || exam.cluster.examined().filter(|member| member.metrics.is_some());
-    let is_late = |it: &&Member| {
+    let is_late = |it: &&ExaminedMember| {
         it.host.is_pending || it.visit.is_some_and(|it| matches!(it.variables, Err(Fault::Silent)))
     };
     let (pending, unseen): (Vec<_>, Vec<_>) =
@@ -171,7 +173,7 @@ fn unseen_hosts(exam: &mut Exam) {
 /// An endpoint of a member that is down is covered by the finding about that member.
 fn failed_endpoint(exam: &mut Exam, visit: &Visit, given: &[&Visit]) {
     let Some(fault) = visit.fault() else { return };
-    let is_covered = |member: &Member| {
+    let is_covered = |member: &ExaminedMember| {
         member.client_urls.contains(&visit.url)
             && matches!(member.presence, Presence::Down | Presence::Silent)
     };

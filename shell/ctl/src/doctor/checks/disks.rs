@@ -1,6 +1,6 @@
 //! Slow disks, under the WAL or the database. One slow fsync is normal, so the rules use medians and shares.
 
-use super::super::cluster::{Cluster, Member};
+use super::super::cluster::{Cluster, ExaminedMember};
 use super::super::metrics::Histogram;
 use super::super::report::{Check, Finding, Gap};
 use super::{Exam, names};
@@ -67,12 +67,12 @@ pub(super) fn is_open(cluster: &Cluster) -> bool {
     cluster.examined().any(|member| speed(member) == Speed::Doubtful { is_recent: true })
 }
 
-fn speed(member: &Member) -> Speed {
+fn speed(member: &ExaminedMember) -> Speed {
     OPERATIONS.iter().filter_map(|operation| operation.speed(member)).max().unwrap_or(Speed::Fine)
 }
 
 impl Operation {
-    fn speed(&self, member: &Member) -> Option<Speed> {
+    fn speed(&self, member: &ExaminedMember) -> Option<Speed> {
         let total = member.metrics?.histogram(self.metric, None);
         let recent = member
             .earlier_metrics
@@ -103,7 +103,7 @@ impl Operation {
     }
 }
 
-fn slow_disk(exam: &Exam, member: &Member, evidence: &str) -> Finding {
+fn slow_disk(exam: &Exam, member: &ExaminedMember, evidence: &str) -> Finding {
     let finding = Finding::warning(
         Check::Disks,
         "slow-disk",
@@ -111,8 +111,9 @@ fn slow_disk(exam: &Exam, member: &Member, evidence: &str) -> Finding {
     )
     .about(&[member])
     .advise("Stop other I/O on that disk, or move the data directory or --wal-dir to an SSD");
-    let is_fast =
-        |other: &&Member| other.is_working() && other.metrics.is_some() && speed(other) == Speed::Fine;
+    let is_fast = |other: &&ExaminedMember| {
+        other.is_working() && other.metrics.is_some() && speed(other) == Speed::Fine
+    };
     if exam.cluster.leader().is_some_and(|leader| leader.id == member.id)
         && let Some(target) = exam.cluster.voters().find(is_fast)
     {

@@ -1,6 +1,6 @@
 //! Slow or broken links between members. One slow probe is normal, so the rules use medians.
 
-use super::super::cluster::{Cluster, Member};
+use super::super::cluster::{Cluster, ExaminedMember};
 use super::super::metrics::Histogram;
 use super::super::report::{Action, Check, Finding, Gap};
 use super::{Exam, names};
@@ -57,12 +57,12 @@ pub(super) fn next_look(cluster: &Cluster) -> Option<Duration> {
         !matches!(link(a, b), Link::Broken | Link::Unknown) && !a.has_heard(b.id) && !b.has_heard(a.id)
     });
     // Go etcd does not count keep-alives by peer.
-    let wait = |(a, b): (&Member, &Member)| {
+    let wait = |(a, b): (&ExaminedMember, &ExaminedMember)| {
         if (a.is_oxetcd() || b.is_oxetcd()) && cluster.facts.observed < KEEP_ALIVE {
             KEEP_ALIVE
         } else {
             // The end with the shorter timeout shows the loss first.
-            let of = |member: &Member| {
+            let of = |member: &ExaminedMember| {
                 member.host.duration("raft-read-timeout-ms").unwrap_or(DEFAULT_READ_TIMEOUT)
             };
             of(a).min(of(b)).min(READ_TIMEOUT_MAX) + READ_TIMEOUT_MARGIN
@@ -73,7 +73,7 @@ pub(super) fn next_look(cluster: &Cluster) -> Option<Duration> {
 
 /// The histograms cover a member's whole run, and so miss a link that has just become slow. A read shows it at once.
 fn slow_reads(exam: &Exam) -> Option<Finding> {
-    let delay = |member: &Member| {
+    let delay = |member: &ExaminedMember| {
         let visit = member.visit?;
         let earlier = exam.cluster.facts.earlier.iter().find(|earlier| earlier.url == visit.url)?;
         Some(visit.quorum_delay?.min(earlier.quorum_delay?)).filter(|delay| *delay >= SLOW_READ)
@@ -97,7 +97,7 @@ enum Link {
     Unknown,
 }
 
-fn link(a: &Member, b: &Member) -> Link {
+fn link(a: &ExaminedMember, b: &ExaminedMember) -> Link {
     let views: Vec<_> =
         [(a, b), (b, a)].into_iter().filter_map(|(from, to)| Some((from.metrics?, to.id))).collect();
     if views.is_empty() {
@@ -125,7 +125,7 @@ fn link(a: &Member, b: &Member) -> Link {
     }
 }
 
-fn broken_links(links: &[[&Member; 2]]) -> Option<Finding> {
+fn broken_links(links: &[[&ExaminedMember; 2]]) -> Option<Finding> {
     let mut ends: Vec<_> = links.iter().flatten().copied().collect();
     ends.sort_by_key(|member| (&member.name, member.id));
     ends.dedup_by_key(|member| member.id);
@@ -145,7 +145,7 @@ fn broken_links(links: &[[&Member; 2]]) -> Option<Finding> {
     })
 }
 
-fn slow_link([a, b]: [&Member; 2], seconds: f64) -> Finding {
+fn slow_link([a, b]: [&ExaminedMember; 2], seconds: f64) -> Finding {
     let message =
         format!("the median round trip between {} and {} takes over {:.0} ms", a.name, b.name, seconds * 1e3);
     Finding::warning(Check::Links, "slow-link", message).about(&[a, b]).advise(

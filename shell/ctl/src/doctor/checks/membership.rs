@@ -1,6 +1,6 @@
 //! Members that are down, were never started, are cut off or lag, and members of different versions.
 
-use super::super::cluster::{Member, Presence};
+use super::super::cluster::{ExaminedMember, Presence};
 use super::super::facts::Read;
 use super::super::report::{Action, Check, Finding, Step};
 use super::{Exam, certificates, choice, names, why_unreached};
@@ -24,7 +24,7 @@ pub(super) fn check(exam: &mut Exam) {
     exam.findings.extend(downgrade(exam).or_else(|| mixed_versions(exam)));
 }
 
-fn down(exam: &Exam, member: &Member) -> Finding {
+fn down(exam: &Exam, member: &ExaminedMember) -> Finding {
     let (name, cause) = (&member.name, why_unreached(exam.cluster, member));
     let message = format!("{name} is down or cut off: no peer stays connected to it, and {cause}");
     let finding = Finding::warning(Check::Members, "member-down", message);
@@ -49,12 +49,12 @@ fn down(exam: &Exam, member: &Member) -> Finding {
 pub(super) const COPY_FIRST: &str =
     "If any member was restored or wiped since, copy all data directories first";
 
-fn with_move(exam: &Exam, finding: Finding, member: &Member) -> Finding {
+fn with_move(exam: &Exam, finding: Finding, member: &ExaminedMember) -> Finding {
     let update = exam.command(&format!("member update {:x} --peer-urls=PEER_URL", member.id));
     finding.run(format!("If it has moved away from the peer URL {}", member.peer_urls.join(",")), [update])
 }
 
-fn silent(exam: &Exam, member: &Member) -> Finding {
+fn silent(exam: &Exam, member: &ExaminedMember) -> Finding {
     let name = &member.name;
     let message =
         format!("{name} accepts connections at {} but does not respond", member.client_urls.join(", "));
@@ -73,7 +73,7 @@ fn silent(exam: &Exam, member: &Member) -> Finding {
     choice::for_absent(exam, with_move(exam, finding, member), member, "If it still does not serve")
 }
 
-fn unstarted(exam: &Exam, member: &Member) -> Finding {
+fn unstarted(exam: &Exam, member: &ExaminedMember) -> Finding {
     let effect = if member.is_learner { "as a learner" } else { "as a voter, and counts toward the quorum" };
     let urls = member.peer_urls.join(",");
     let message = format!("{} at {urls} has never started; it was added {effect}", member.name);
@@ -112,7 +112,7 @@ fn unstarted(exam: &Exam, member: &Member) -> Finding {
 }
 
 /// A member that does not serve while others do. The state of an oxetcd member may give the reason instead.
-fn cut_off(exam: &Exam, member: &Member) -> Option<Finding> {
+fn cut_off(exam: &Exam, member: &ExaminedMember) -> Option<Finding> {
     if member.read() != Read::Failed || exam.cluster.has_quorum() != Some(true) || member.is_held_back() {
         return None;
     }
@@ -131,7 +131,7 @@ fn cut_off(exam: &Exam, member: &Member) -> Option<Finding> {
 }
 
 /// Compares with the commit index of the first round, so that entries in flight do not count.
-fn lagging(exam: &Exam, member: &Member) -> Option<Finding> {
+fn lagging(exam: &Exam, member: &ExaminedMember) -> Option<Finding> {
     let lag = exam.cluster.earlier_commit_index()?.saturating_sub(member.vitals.as_ref()?.applied_index);
     (lag > LAG_ENTRIES_MAX).then(|| {
         Finding::warning(
@@ -161,12 +161,12 @@ fn downgrade(exam: &Exam) -> Option<Finding> {
 
 /// oxetcd states the version of etcd that it matches, so its patch number cannot be compared with a Go member's.
 fn mixed_versions(exam: &Exam) -> Option<Finding> {
-    let known: Vec<(Version, &Member)> = exam
+    let known: Vec<(Version, &ExaminedMember)> = exam
         .cluster
         .examined()
         .filter_map(|member| Some((member.version()?.parse().ok()?, member)))
         .collect();
-    let is_older = |(version, member): &&(Version, &Member)| {
+    let is_older = |(version, member): &&(Version, &ExaminedMember)| {
         known.iter().any(|(newer, other)| {
             newer.level() > version.level() || (newer > version && other.is_oxetcd() == member.is_oxetcd())
         })
@@ -175,7 +175,7 @@ fn mixed_versions(exam: &Exam) -> Option<Finding> {
     if older.is_empty() {
         return None;
     }
-    let mut groups = BTreeMap::<Version, Vec<&Member>>::new();
+    let mut groups = BTreeMap::<Version, Vec<&ExaminedMember>>::new();
     known.iter().for_each(|(version, member)| groups.entry(*version).or_default().push(member));
     let parts: Vec<_> =
         groups.iter().map(|(version, members)| format!("{version} on {}", names(members))).collect();

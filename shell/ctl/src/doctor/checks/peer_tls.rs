@@ -1,6 +1,6 @@
 //! Whether the members could connect to each other again. Open connections outlive the certificates that they began with.
 
-use super::super::cluster::{Cluster, Member};
+use super::super::cluster::{Cluster, ExaminedMember};
 use super::super::facts::Origin;
 use super::super::report::{Check, Finding, Gap};
 use super::{Exam, names};
@@ -31,7 +31,7 @@ pub(super) fn check(exam: &mut Exam) {
 }
 
 /// The certificate at each peer URL of `member`, with the URL.
-fn presented<'a>(cluster: &Cluster<'a>, member: &Member) -> Vec<(&'a str, &'a Validity)> {
+fn presented<'a>(cluster: &Cluster<'a>, member: &ExaminedMember) -> Vec<(&'a str, &'a Validity)> {
     let mut found = Vec::new();
     for chain in &cluster.facts.chains {
         if let (Origin::PeerUrl(url), Ok([leaf, ..])) = (&chain.origin, chain.certificates.as_deref())
@@ -44,7 +44,7 @@ fn presented<'a>(cluster: &Cluster<'a>, member: &Member) -> Vec<(&'a str, &'a Va
 }
 
 /// Why peers reject a certificate of `member`. The error says why that is unknown.
-fn defect(cluster: &Cluster, member: &Member) -> Result<Option<String>, &'static str> {
+fn defect(cluster: &Cluster, member: &ExaminedMember) -> Result<Option<String>, &'static str> {
     let (host, certificates) = (&member.host, presented(cluster, member));
     let peers = || cluster.examined().filter(|peer| peer.id != member.id).map(|peer| &peer.host);
     for (url, certificate) in &certificates {
@@ -84,7 +84,7 @@ fn defect(cluster: &Cluster, member: &Member) -> Result<Option<String>, &'static
 
 const NO_CLIENT_AUTH: &str = "its extended key usage lacks clientAuth";
 
-fn rejected(member: &Member, defect: &str) -> Finding {
+fn rejected(member: &ExaminedMember, defect: &str) -> Finding {
     let message =
         format!("only the open connections of {} work, because its peers reject its {defect}", member.name);
     Finding::critical(Check::Certificates, "peer-certificate-rejected", message).about(&[member]).advise(
@@ -97,7 +97,7 @@ fn rejected(member: &Member, defect: &str) -> Finding {
 fn several_issuers(cluster: &Cluster) -> Option<Gap> {
     let all = cluster.members.iter().flat_map(|member| presented(cluster, member));
     let issuers: Vec<_> = all.filter(|(_, it)| it.subject != it.issuer).map(|(_, it)| &it.issuer).collect();
-    let is_tried = cluster.examined().all(Member::reports_host);
+    let is_tried = cluster.examined().all(ExaminedMember::reports_host);
     (!is_tried && issuers.iter().any(|it| *it != issuers[0])).then(|| {
         Gap::new(
             &[Check::Certificates],
@@ -132,7 +132,7 @@ fn failing_redials(cluster: &Cluster) -> Option<Finding> {
     })
 }
 
-fn unusable_files(member: &Member) -> Option<Finding> {
+fn unusable_files(member: &ExaminedMember) -> Option<Finding> {
     let is_unusable = |name: &&str| {
         member.metrics.and_then(|it| it.labelled("oxetcd_tls_files_usable", "use", name)) == Some(0.0)
     };

@@ -1,6 +1,6 @@
 //! Whether the cluster can commit, and how many more failures it survives.
 
-use super::super::cluster::{Member, Presence};
+use super::super::cluster::{ExaminedMember, Presence};
 use super::super::facts::Read;
 use super::super::report::{Action, Check, Finding, Gap};
 use super::membership::COPY_FIRST;
@@ -26,7 +26,7 @@ pub(super) fn check(exam: &mut Exam) {
 fn no_quorum(exam: &Exam) -> Finding {
     let cluster = exam.cluster;
     let all = cluster.voter_set();
-    let (up, missing): (Vec<&Member>, Vec<&Member>) =
+    let (up, missing): (Vec<&ExaminedMember>, Vec<&ExaminedMember>) =
         cluster.voters().partition(|member| member.is_up() && all.may_vote(MemberId(member.id)));
     let (voters, needed) = (all.len(), all.quorum());
     let finding = |detail: String| {
@@ -40,7 +40,7 @@ fn no_quorum(exam: &Exam) -> Finding {
             .advise("Start the members that are down, or restore the network to them");
         return with_last_resort(exam, finding, &up);
     }
-    if cluster.is_quorum(Member::is_up) {
+    if cluster.is_quorum(ExaminedMember::is_up) {
         let urls: Vec<_> = up.iter().flat_map(|member| &member.peer_urls).map(String::as_str).collect();
         let finding = finding(format!("{} of {voters} voters are up, but no leader serves them", up.len())).act(format!(
             "Fix the other findings first. Then check the disks, and that the members reach each other at {}. Their \
@@ -71,12 +71,12 @@ fn no_quorum(exam: &Exam) -> Finding {
 }
 
 /// Membership changes need a quorum, so only a forced new cluster helps if the others do not return.
-fn with_last_resort(exam: &Exam, finding: Finding, up: &[&Member]) -> Finding {
+fn with_last_resort(exam: &Exam, finding: Finding, up: &[&ExaminedMember]) -> Finding {
     if exam.has_open_choice {
         return finding.advise("The survivors hold different data. If the others are lost for good, choose as the finding above says");
     }
     let cluster = exam.cluster;
-    let is_locked_out = |member: &Member| certificates::locks_out(member, cluster.facts);
+    let is_locked_out = |member: &ExaminedMember| certificates::locks_out(member, cluster.facts);
     let locked_out: Vec<_> = cluster.voters().filter(|it| is_locked_out(it)).collect();
     if !locked_out.is_empty()
         && cluster.is_quorum(|it| is_locked_out(it) || up.iter().any(|up| up.id == it.id))
@@ -147,7 +147,7 @@ fn surplus_voters(exam: &Exam, voters: usize) -> Option<Finding> {
     Some(finding.run(format!("To do with fewer, remove one, such as {}", follower.name), [remove]))
 }
 
-fn frequent_elections(member: &Member) -> Option<Finding> {
+fn frequent_elections(member: &ExaminedMember) -> Option<Finding> {
     let changes = member.metric("etcd_server_leader_changes_seen_total")?;
     let hours = member.uptime_seconds? / 3600.0;
     (changes >= LEADER_CHANGES_MIN && changes >= LEADER_CHANGES_PER_HOUR * hours).then(|| {

@@ -1,6 +1,6 @@
 //! What a member says about itself: liveness, resources, and for oxetcd its supervisor's state, backup and standby.
 
-use super::super::cluster::{Cluster, Member};
+use super::super::cluster::{Cluster, ExaminedMember};
 use super::super::facts::Fault;
 use super::super::report::{Action, Check, Finding, Gap};
 use super::{Exam, choice, names};
@@ -55,7 +55,7 @@ fn sealed(cluster: &Cluster) -> Option<Finding> {
         ServerError::parse(error).is_some_and(ServerError::is_seal)
             || crate::top::parse_alarm(error).is_some_and(|(name, _)| name == "SEALED")
     };
-    let is_sealed = |member: &&Member| {
+    let is_sealed = |member: &&ExaminedMember| {
         member.metric("oxetcd_sealed") == Some(1.0)
             || member.status.is_some_and(|status| status.errors.iter().any(reports_seal))
     };
@@ -72,7 +72,7 @@ fn sealed(cluster: &Cluster) -> Option<Finding> {
     })
 }
 
-fn not_live(member: &Member) -> Option<Finding> {
+fn not_live(member: &ExaminedMember) -> Option<Finding> {
     let failure = member.visit?.liveness_failure.as_ref()?;
     let check = if failure.is_disk_stalled { Check::Disks } else { Check::State };
     let finding = Finding::critical(
@@ -87,7 +87,7 @@ fn not_live(member: &Member) -> Option<Finding> {
     )
 }
 
-fn state(exam: &Exam, member: &Member) -> Option<Finding> {
+fn state(exam: &Exam, member: &ExaminedMember) -> Option<Finding> {
     let name = &member.name;
     let warning = |code, what: &str| Finding::warning(Check::State, code, format!("{name} {what}"));
     let critical = |code, what: &str| Finding::critical(Check::State, code, format!("{name} {what}"));
@@ -128,7 +128,7 @@ fn state(exam: &Exam, member: &Member) -> Option<Finding> {
 }
 
 /// It needs a quorum of the other voters, and a connection to each of those.
-fn recovering(exam: &Exam, finding: Finding, member: &Member) -> Finding {
+fn recovering(exam: &Exam, finding: Finding, member: &ExaminedMember) -> Finding {
     let (cluster, name) = (exam.cluster, &member.name);
     let absent = cluster.absent_voters_besides(member);
     if cluster.has_quorum() != Some(true) {
@@ -141,7 +141,7 @@ fn recovering(exam: &Exam, finding: Finding, member: &Member) -> Finding {
             "It recovers only from a quorum of the others. {step} no-quorum, and continue from a member that has data, not from {name}"
         ));
     }
-    let is_apart = |peer: &&Member| {
+    let is_apart = |peer: &&ExaminedMember| {
         peer.id != member.id && peer.metrics.is_some_and(|it| !it.connected_peers().contains(&member.id))
     };
     let apart: Vec<_> = cluster.voters().filter(is_apart).collect();
@@ -158,7 +158,7 @@ fn recovering(exam: &Exam, finding: Finding, member: &Member) -> Finding {
     choice::for_absent(exam, finding, member, "If its server log shows no progress")
 }
 
-fn corruption(member: &Member) -> Option<Finding> {
+fn corruption(member: &ExaminedMember) -> Option<Finding> {
     let count = member.metric("oxetcd_corruption_detected_total").filter(|count| *count > 0.0)?;
     let message =
         format!("{} has found corruption in its files since its start (count: {count})", member.name);
@@ -168,7 +168,7 @@ fn corruption(member: &Member) -> Option<Finding> {
     )
 }
 
-fn memory_full(member: &Member) -> Option<Finding> {
+fn memory_full(member: &ExaminedMember) -> Option<Finding> {
     member
         .visit?
         .health_reason
@@ -180,7 +180,7 @@ fn memory_full(member: &Member) -> Option<Finding> {
     Some(Finding::critical(Check::State, "memory-full", message).advise(advice).if_it_lasts())
 }
 
-fn rejections(exam: &Exam, member: &Member) -> Option<Finding> {
+fn rejections(exam: &Exam, member: &ExaminedMember) -> Option<Finding> {
     const REJECTED: &str = "oxetcd_requests_rejected_total";
     let count = member.metric(REJECTED)? - member.earlier_metrics?.value(REJECTED)?;
     (count > 0.0).then(|| {
@@ -193,7 +193,7 @@ fn rejections(exam: &Exam, member: &Member) -> Option<Finding> {
     })
 }
 
-fn file_descriptors(exam: &Exam, member: &Member) -> Option<Finding> {
+fn file_descriptors(exam: &Exam, member: &ExaminedMember) -> Option<Finding> {
     let (open, limit) = (member.metric("process_open_fds")?, member.metric("process_max_fds")?);
     (limit > 0.0 && open >= 0.9 * limit).then(|| {
         let message = format!("{} uses {open} of its {limit} file descriptors", member.name);
@@ -203,7 +203,7 @@ fn file_descriptors(exam: &Exam, member: &Member) -> Option<Finding> {
     })
 }
 
-fn backup(member: &Member) -> Option<Finding> {
+fn backup(member: &ExaminedMember) -> Option<Finding> {
     let lag = member.metric(BACKUP_LAG)?;
     let log = "Its server log has the cause, as \"failed to archive\"";
     // These count as lag, and have findings of their own.
@@ -238,7 +238,7 @@ fn backup(member: &Member) -> Option<Finding> {
     Some(Finding::warning(Check::Backup, code, message).advise(advice).if_it_lasts())
 }
 
-fn lost_backup_history(member: &Member) -> Option<Finding> {
+fn lost_backup_history(member: &ExaminedMember) -> Option<Finding> {
     backup_problems(member).find(|problem| *problem == HISTORY_LOST)?;
     let message = format!("the continuous backup of {} has lost objects within the last hour", member.name);
     let advice = "Find what deletes or changes objects at its --backup-url, such as a lifecycle rule";
@@ -248,7 +248,7 @@ fn lost_backup_history(member: &Member) -> Option<Finding> {
 const HISTORY_LOST: &str = "history_lost";
 const NOT_OWNER: &str = "not_owner";
 
-fn backup_problems<'a>(member: &Member<'a>) -> impl Iterator<Item = &'a str> {
+fn backup_problems<'a>(member: &ExaminedMember<'a>) -> impl Iterator<Item = &'a str> {
     member.metrics.into_iter().flat_map(|metrics| metrics.all_active("oxetcd_backup_problem", "problem"))
 }
 
@@ -271,7 +271,7 @@ fn standby_backup(exam: &mut Exam, outcome: &Result<(), Fault>) {
     }
 }
 
-fn shared_backup(member: &Member) -> Option<Finding> {
+fn shared_backup(member: &ExaminedMember) -> Option<Finding> {
     if backup_problems(member).any(|problem| problem == NOT_OWNER) {
         let timeline =
             member.metrics?.all_active("oxetcd_backup_timeline", "timeline").pop().unwrap_or("TIMELINE");
@@ -297,7 +297,7 @@ fn shared_backup(member: &Member) -> Option<Finding> {
     )
 }
 
-fn standby(exam: &Exam, member: &Member) -> Option<Finding> {
+fn standby(exam: &Exam, member: &ExaminedMember) -> Option<Finding> {
     let problem = member.visit.and_then(|visit| visit.standby_problem.as_ref());
     let problem = problem.map(|text| format!(": {text}")).unwrap_or_default();
     let message = |what: &str| format!("the standby {} {what}{problem}", member.name);

@@ -1,6 +1,6 @@
 //! Flags and keys with which the cluster works now, and fails at a restart or on another member.
 
-use super::super::cluster::Member;
+use super::super::cluster::ExaminedMember;
 use super::super::facts::{Fault, Tokens};
 use super::super::report::{Action, Check, Finding, Gap, Step};
 use super::super::urls;
@@ -27,7 +27,7 @@ pub(super) fn check(exam: &mut Exam) {
     tokens(exam);
 }
 
-fn changed_files(member: &Member) -> Option<Gap> {
+fn changed_files(member: &ExaminedMember) -> Option<Gap> {
     let flags: Vec<_> = member.host.values("changed-file").collect();
     let check_of = |flag: &&str| {
         if ["auth-token", "config-file"].contains(flag) { Check::Settings } else { Check::Certificates }
@@ -139,8 +139,8 @@ fn differing_audit_logs(exam: &Exam) -> Option<Finding> {
 /// Go etcd may have variables that it ignores.
 fn with_and_without<'a>(
     exam: &Exam<'a>,
-    uses: impl Fn(&Member) -> Option<bool>,
-) -> Option<(Vec<&'a Member<'a>>, Vec<&'a Member<'a>>)> {
+    uses: impl Fn(&ExaminedMember) -> Option<bool>,
+) -> Option<(Vec<&'a ExaminedMember<'a>>, Vec<&'a ExaminedMember<'a>>)> {
     let [with, without]: [Vec<_>; 2] = [true, false].map(|wanted| {
         exam.cluster.examined().filter(|it| it.reports_host() && uses(it) == Some(wanted)).collect()
     });
@@ -148,7 +148,7 @@ fn with_and_without<'a>(
 }
 
 /// A URL that all members advertise is a load balancer's, or local to each host.
-fn borrowed_client_url(exam: &Exam, member: &Member) -> Option<Finding> {
+fn borrowed_client_url(exam: &Exam, member: &ExaminedMember) -> Option<Finding> {
     let (cluster, [url]) = (exam.cluster, &member.client_urls[..]) else { return None };
     let owner = cluster.member(member.attempts(cluster.facts).next()?.member_id()?)?;
     if owner.id == member.id || cluster.examined().all(|it| it.client_urls.contains(url)) {
@@ -163,7 +163,7 @@ fn borrowed_client_url(exam: &Exam, member: &Member) -> Option<Finding> {
     Some(Finding::warning(Check::Settings, "wrong-client-url", message).advise(advice))
 }
 
-fn forced(member: &Member) -> Option<Finding> {
+fn forced(member: &ExaminedMember) -> Option<Finding> {
     member.host.has("force-new-cluster", "true").then(|| {
         let name = &member.name;
         let message = format!("{name} was started with --force-new-cluster; with other members, that flag makes its next start fail or split the cluster");
@@ -173,7 +173,7 @@ fn forced(member: &Member) -> Option<Finding> {
     })
 }
 
-fn without_fsync(member: &Member) -> Option<Finding> {
+fn without_fsync(member: &ExaminedMember) -> Option<Finding> {
     member.host.has("unsafe-no-fsync", "true").then(|| {
         let message = format!(
             "{} runs with --unsafe-no-fsync, so a power failure can lose or corrupt its data",
@@ -184,7 +184,7 @@ fn without_fsync(member: &Member) -> Option<Finding> {
 }
 
 /// The flag counts only at the first start, so it may be the outdated one. The listed URL must be seen to fail.
-fn stale_peer_url(exam: &Exam, member: &Member) -> Option<Finding> {
+fn stale_peer_url(exam: &Exam, member: &ExaminedMember) -> Option<Finding> {
     let (cluster, ports) = (exam.cluster, &exam.cluster.facts.peer_ports);
     let is_open = |url: &String| ports.get(url) == Some(&Ok(()));
     let is_refused = |url: &String| matches!(ports.get(url), Some(Err(Fault::Failed(..))));
@@ -195,7 +195,7 @@ fn stale_peer_url(exam: &Exam, member: &Member) -> Option<Finding> {
     let has_moved = !advertised.is_empty() && advertised.iter().all(|url| !member.peer_urls.contains(url));
     let mut peers = cluster.examined().filter(|peer| peer.id != member.id);
     // oxetcd counts a peer as connected only if it has dialled it. Go etcd does so also if it was dialled.
-    let dials = |peer: &Member| {
+    let dials = |peer: &ExaminedMember| {
         peer.metrics.map(|it| {
             it.connected_peers().contains(&member.id) && !it.undiallable_peers().contains(&member.id)
         })
@@ -269,7 +269,9 @@ fn tokens(exam: &mut Exam) {
     }
 }
 
-fn grouped<'a>(values: impl Iterator<Item = (String, &'a Member<'a>)>) -> Vec<Vec<&'a Member<'a>>> {
+fn grouped<'a>(
+    values: impl Iterator<Item = (String, &'a ExaminedMember<'a>)>,
+) -> Vec<Vec<&'a ExaminedMember<'a>>> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     values.for_each(|(value, member)| groups.entry(value).or_default().push(member));
     groups.into_values().collect()

@@ -1,6 +1,6 @@
 //! Servers that clients may take for one cluster, and that are several.
 
-use super::super::cluster::{Cluster, Member};
+use super::super::cluster::{Cluster, ExaminedMember};
 use super::super::facts::{Read, Visit};
 use super::super::report::{Check, Finding};
 use super::Exam;
@@ -88,14 +88,14 @@ fn split(exam: &Exam, groups: &[Vec<&Visit>]) -> Finding {
 }
 
 /// The members of a cluster dial a lost peer ten times a second.
-fn has_foreign_callers(cluster: &Cluster, member: &Member) -> bool {
+fn has_foreign_callers(cluster: &Cluster, member: &ExaminedMember) -> bool {
     const REQUESTS: &str = "oxetcd_peer_foreign_requests_total";
     let earlier = member.earlier_metrics.and_then(|it| it.value(REQUESTS));
     let is_sole = cluster.is_listed && cluster.members.len() == 1;
     (earlier.is_some() && member.metric(REQUESTS) > earlier) || (is_sole && member.host.has_peer_connections)
 }
 
-fn foreign_callers(exam: &Exam, called: &[&Member]) -> Finding {
+fn foreign_callers(exam: &Exam, called: &[&ExaminedMember]) -> Finding {
     let names = super::names(called);
     let message = format!(
         "servers outside this cluster keep calling the peer port of {names}, so another cluster may count on it"

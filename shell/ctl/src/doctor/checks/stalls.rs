@@ -2,7 +2,7 @@
 //!
 //! The `/livez` of oxetcd reports it after 5 s, as `member-not-live`. Go etcd never does.
 
-use super::super::cluster::{Cluster, Member};
+use super::super::cluster::{Cluster, ExaminedMember};
 use super::super::facts::{Fault, Read};
 use super::super::report::{Check, Gap};
 use super::disks::{self, FSYNC};
@@ -22,7 +22,7 @@ enum Doubt {
 }
 
 pub(super) fn check(exam: &mut Exam) {
-    let mut doubts = BTreeMap::<Doubt, Vec<&Member>>::new();
+    let mut doubts = BTreeMap::<Doubt, Vec<&ExaminedMember>>::new();
     for member in exam.cluster.examined() {
         if let Some(doubt) = doubt(exam.cluster, member) {
             doubts.entry(doubt).or_default().push(member);
@@ -53,7 +53,7 @@ pub(super) fn is_open(cluster: &Cluster) -> bool {
                 .any(|it| matches!(doubt(cluster, it), Some(Doubt::NoProgress | Doubt::Hint))))
 }
 
-fn doubt(cluster: &Cluster, member: &Member) -> Option<Doubt> {
+fn doubt(cluster: &Cluster, member: &ExaminedMember) -> Option<Doubt> {
     if member.visit.and_then(|it| it.liveness_failure.as_ref()).is_some_and(|it| it.is_disk_stalled) {
         // That is a finding.
         return None;

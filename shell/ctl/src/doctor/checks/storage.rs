@@ -1,6 +1,6 @@
 //! Alarms, the quota, fragmentation and missing compaction.
 
-use super::super::cluster::{Member, Presence};
+use super::super::cluster::{ExaminedMember, Presence};
 use super::super::report::{Check, Finding, Gap};
 use super::choice::{self, Holder};
 use super::{Exam, consistency, names};
@@ -11,7 +11,7 @@ use usage::report::Vitals;
 
 pub(super) fn check(exam: &mut Exam) {
     let alarms = alarms(exam);
-    let raised = |kind: &str| -> Option<Vec<&Member>> {
+    let raised = |kind: &str| -> Option<Vec<&ExaminedMember>> {
         let ids: Vec<_> = alarms.iter().filter(|(name, _)| name == kind).map(|(_, id)| *id).collect();
         (!ids.is_empty()).then(|| ids.iter().filter_map(|id| exam.cluster.member(*id)).collect())
     };
@@ -75,7 +75,7 @@ fn alarms(exam: &mut Exam) -> BTreeSet<(String, u64)> {
     alarms
 }
 
-fn corrupt_alarm(exam: &Exam, members: &[&Member]) -> Finding {
+fn corrupt_alarm(exam: &Exam, members: &[&ExaminedMember]) -> Finding {
     let message = format!("the CORRUPT alarm{} blocks requests", raised_for(members));
     let finding =
         after_quorum(exam, Finding::critical(Check::Alarms, "alarm-corrupt", message).about(members));
@@ -101,7 +101,7 @@ fn corrupt_alarm(exam: &Exam, members: &[&Member]) -> Finding {
     finding.run("Then", [disarm])
 }
 
-fn nospace_alarm(exam: &Exam, members: &[&Member]) -> Finding {
+fn nospace_alarm(exam: &Exam, members: &[&ExaminedMember]) -> Finding {
     let sized: Vec<_> = sized(exam).collect();
     let fullest = sized.iter().max_by(|a, b| quota_used(a.1).total_cmp(&quota_used(b.1)));
     let detail = fullest.map(|(member, vitals)| format!("; {}", usage(member, vitals))).unwrap_or_default();
@@ -159,7 +159,7 @@ fn fragmented(exam: &Exam) -> Option<Finding> {
 }
 
 /// Old revisions are normal between two compactions, so they count only when they are many, large or old.
-fn missing_compaction(exam: &Exam, member: &Member) -> Option<Finding> {
+fn missing_compaction(exam: &Exam, member: &ExaminedMember) -> Option<Finding> {
     let vitals =
         member.vitals.as_ref().filter(|_| member.standby_state().is_none() && member.is_working())?;
     let compacted = member.metric("etcd_debugging_mvcc_compact_revision")?.max(0.0);
@@ -185,7 +185,7 @@ fn missing_compaction(exam: &Exam, member: &Member) -> Option<Finding> {
 }
 
 /// Adds the step that must precede a defragmentation of `members`. One that fails can leave the volume of Go etcd full.
-fn with_room(mut finding: Finding, members: &[&Member]) -> Finding {
+fn with_room(mut finding: Finding, members: &[&ExaminedMember]) -> Finding {
     for member in members {
         if let (Some(free), Some(vitals)) = (member.host.free_bytes[0], &member.vitals)
             && free < vitals.db_in_use_bytes
@@ -221,13 +221,13 @@ fn compact(exam: &Exam) -> Option<String> {
 }
 
 /// Names the URLs, because `--cluster` fails at a member that is down or out of reach.
-fn defragment(exam: &Exam, members: &[&Member]) -> Option<String> {
+fn defragment(exam: &Exam, members: &[&ExaminedMember]) -> Option<String> {
     let urls: Vec<_> = members.iter().filter(|member| !member.is_learner).filter_map(|it| it.url()).collect();
     (!urls.is_empty()).then(|| exam.etcdctl.at(&urls, &format!("defrag {LONG_TIMEOUT}")))
 }
 
 /// Adds the steps for the members that [`defragment`] leaves out.
-fn with_other_defragmentations(mut finding: Finding, members: &[&Member]) -> Finding {
+fn with_other_defragmentations(mut finding: Finding, members: &[&ExaminedMember]) -> Finding {
     for member in members {
         if member.is_learner {
             let text = format!("The learner {} rejects defrag. Stop it, and run on its host", member.name);
@@ -242,7 +242,8 @@ fn with_other_defragmentations(mut finding: Finding, members: &[&Member]) -> Fin
 
 /// Adds the steps for members of unknown size. One that is down has to apply the compaction before a defrag frees anything.
 fn with_unmeasured_members(exam: &Exam, mut finding: Finding) -> Finding {
-    let is_absent = |member: &&Member| ![Presence::Examined, Presence::Unstarted].contains(&member.presence);
+    let is_absent =
+        |member: &&ExaminedMember| ![Presence::Examined, Presence::Unstarted].contains(&member.presence);
     for member in exam.cluster.members.iter().filter(is_absent).filter(|member| member.vitals.is_none()) {
         let name = &member.name;
         let (remedy, url) = match member.client_urls.first() {
@@ -277,13 +278,13 @@ fn with_unknown_members(exam: &Exam, finding: Finding) -> Finding {
 fn matching<'a>(
     exam: &Exam<'a>,
     is_wanted: impl Fn(&Vitals) -> bool,
-) -> Option<(Vec<&'a Member<'a>>, String)> {
+) -> Option<(Vec<&'a ExaminedMember<'a>>, String)> {
     let (members, parts): (Vec<_>, Vec<_>) =
         sized(exam).filter(|(_, it)| is_wanted(it)).map(|(member, it)| (member, usage(member, it))).unzip();
     (!members.is_empty()).then(|| (members, parts.join("; ")))
 }
 
-fn sized<'a>(exam: &Exam<'a>) -> impl Iterator<Item = (&'a Member<'a>, &'a Vitals)> + use<'a> {
+fn sized<'a>(exam: &Exam<'a>) -> impl Iterator<Item = (&'a ExaminedMember<'a>, &'a Vitals)> + use<'a> {
     exam.cluster.members.iter().filter_map(|member| Some((member, member.vitals.as_ref()?)))
 }
 
@@ -291,13 +292,13 @@ fn quota_used(vitals: &Vitals) -> f64 {
     if vitals.quota_bytes == 0 { 0.0 } else { vitals.db_bytes as f64 / vitals.quota_bytes as f64 }
 }
 
-fn usage(member: &Member, vitals: &Vitals) -> String {
+fn usage(member: &ExaminedMember, vitals: &Vitals) -> String {
     let [size, used, quota] = [vitals.db_bytes, vitals.db_in_use_bytes, vitals.quota_bytes].map(size_text);
     let quota = if vitals.quota_bytes == 0 { String::new() } else { format!(" of {quota}") };
     format!("{} takes {size}{quota}, with {used} in use", member.name)
 }
 
-fn raised_for(members: &[&Member]) -> String {
+fn raised_for(members: &[&ExaminedMember]) -> String {
     if members.is_empty() { String::new() } else { format!(" of {}", names(members)) }
 }
 

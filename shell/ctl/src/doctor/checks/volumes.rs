@@ -1,6 +1,6 @@
 //! The free space under the database and the WAL. A member exits when a write to either fails.
 
-use super::super::cluster::Member;
+use super::super::cluster::ExaminedMember;
 use super::super::report::{Check, Finding};
 use super::Exam;
 use super::choice::{self, Holder};
@@ -14,7 +14,7 @@ pub(super) fn check(exam: &mut Exam) {
 }
 
 /// A member that recovers or repairs itself moves its own files.
-fn missing_files(exam: &Exam, member: &Member) -> Option<Finding> {
+fn missing_files(exam: &Exam, member: &ExaminedMember) -> Option<Finding> {
     (member.reports_host() && member.host.free_bytes.contains(&None) && !member.is_held_back()).then(|| {
         let message = format!(
             "the database or the WAL of {} is no longer at its path, so it exits at its next write",
@@ -27,7 +27,7 @@ fn missing_files(exam: &Exam, member: &Member) -> Option<Finding> {
     })
 }
 
-fn shortage(member: &Member) -> Option<Finding> {
+fn shortage(member: &ExaminedMember) -> Option<Finding> {
     let [database, wal] = member.host.free_bytes;
     let in_use = member.vitals.as_ref().map_or(0, |it| it.db_in_use_bytes);
     let needs = [
