@@ -163,7 +163,7 @@ pub mod components {
         pub use ::spans::Options;
     }
     pub mod v3rpc {
-        pub use ::shared::{Limits, LoginSettings, Member, TokenKind};
+        pub use ::shared::{Limits, LocalMember, LoginSettings, TokenKind};
     }
     pub mod vfs {
         pub use ::vfs::{Error, ErrorKind};

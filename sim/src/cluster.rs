@@ -542,7 +542,7 @@ impl Cluster {
         leaders.max().map(|(_, place)| place)
     }
 
-    fn leading_member(&self) -> Option<&node::Member> {
+    fn leading_member(&self) -> Option<&node::Node> {
         self.nodes[self.leader()?].member()
     }
 

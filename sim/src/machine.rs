@@ -14,7 +14,7 @@ use node::Submission;
 use backend::{Event, Writer, WriterStep};
 use node::{
     BackendEvent, BootConfig, BootError, BootInfo, Event as MemberEvent, Fatal, HashRequest, HistoryEvent,
-    Input, Links, Member, OutgoingSnapshot, Output, Reply, Runtime, Scrubber, Standing, View, WalTurn,
+    Input, Links, Node, OutgoingSnapshot, Output, Reply, Runtime, Scrubber, Standing, View, WalTurn,
 };
 use proto::raftpb::Message;
 use std::collections::{BTreeMap, VecDeque};
@@ -336,7 +336,7 @@ impl Machine {
     }
 
     /// The member, for looking at.
-    pub fn member(&self) -> &Member {
+    pub fn member(&self) -> &Node {
         self.runtime.member().expect("a machine ends before its member is closed")
     }
 
@@ -392,7 +392,7 @@ impl Machine {
         if self.now < self.slow_wal.1 { self.slow_wal.0 } else { 0 }
     }
 
-    pub(crate) fn member_mut(&mut self) -> &mut Member {
+    pub(crate) fn member_mut(&mut self) -> &mut Node {
         self.runtime.member_mut().expect("a machine ends before its member is closed")
     }
 

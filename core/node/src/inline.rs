@@ -1,6 +1,6 @@
 //! A driver without threads, for tests of one member. It runs the same [`Runtime`] as the server.
 
-use crate::{BackendEvent, BootConfig, BootError, Event, Input, Links, Member, Output, Runtime};
+use crate::{BackendEvent, BootConfig, BootError, Event, Input, Links, Node, Output, Runtime};
 use backend::{Writer, WriterStep};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -51,7 +51,7 @@ impl InlineDriver {
     }
 
     /// Drops the writer, and returns the member with its files still open.
-    pub fn into_member(self) -> Member {
+    pub fn into_member(self) -> Node {
         self.runtime.and_then(Runtime::into_member).expect("a member has booted")
     }
 
@@ -127,15 +127,15 @@ impl InlineDriver {
 }
 
 impl Deref for InlineDriver {
-    type Target = Member;
+    type Target = Node;
 
-    fn deref(&self) -> &Member {
+    fn deref(&self) -> &Node {
         self.runtime().member().expect("a member has booted")
     }
 }
 
 impl DerefMut for InlineDriver {
-    fn deref_mut(&mut self) -> &mut Member {
+    fn deref_mut(&mut self) -> &mut Node {
         self.runtime_mut().member_mut().expect("a member has booted")
     }
 }

@@ -3,7 +3,7 @@
 //! Layer: the top of core's machinery. A driver starts a [`Runtime`] with a [`BootConfig`] and its [`Links`]. From then on everything
 //! is [`Runtime::handle`] with an [`Input`], [`Runtime::poll`] for an [`Output`], and [`Runtime::poll_event`] for an [`Event`].
 //!
-//! The runtime boots a [`Member`], which joins three state machines (contract C12): *Raft* ([`raft::Raft`]), *WAL* (`log.rs`: segments
+//! The runtime boots a [`Node`], which joins three state machines (contract C12): *Raft* ([`raft::Raft`]), *WAL* (`log.rs`: segments
 //! and .snap files) and *apply* (`apply_stage.rs`). The fourth, the backend's writer, is driven on its own, because its fsyncs must
 //! not hold up the WAL.
 //!
@@ -32,7 +32,7 @@ pub use inline::InlineDriver;
 pub use io::{
     BackendEvent, End, Failure, Input, OutgoingSnapshot, Output, Recovery, Reply, Submission, View,
 };
-pub use member::Member;
+pub use member::Node;
 pub use member::carry_over::CarryOver;
 pub use member::durability::log::Retention;
 pub use member::durability::log_retention::{CatchUpLimits, ReleaseReason};

@@ -61,7 +61,7 @@ pub(crate) const UNAPPLIED_BYTES_MAX: u64 = 256 << 20;
 ///
 /// Each part owns its state and borrows the replica while it runs. Their invariants are asserted before anything is published or
 /// acknowledged.
-pub struct Member {
+pub struct Node {
     replica: Replica,
     ticker: Ticker,
     commit_age: std::sync::OnceLock<CommitAge>,
@@ -97,7 +97,7 @@ pub(crate) struct Stages {
     pub history: History,
 }
 
-impl Member {
+impl Node {
     pub(crate) fn new(config: &BootConfig, links: &Links, own: MemberId, stages: Stages) -> Self {
         let Stages { mut raft, log, mut apply, orphaned_alarms, history } = stages;
         raft.enable_pipelining();
@@ -163,7 +163,7 @@ impl Member {
         self.history.take_request()
     }
 
-    /// Takes the WAL's next turn. Call it when [`Member::poll_output`] returns `None`.
+    /// Takes the WAL's next turn. Call it when [`Node::poll_output`] returns `None`.
     pub(crate) fn lend_wal_turn(&mut self) -> Option<WalTurn> {
         if self.replica.is_over() { None } else { self.persistence.lend_turn() }
     }

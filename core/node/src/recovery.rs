@@ -1,4 +1,4 @@
-//! Boot and recovery: turns a data directory into a [`crate::Member`], and repairs it if necessary.
+//! Boot and recovery: turns a data directory into a [`crate::Node`], and repairs it if necessary.
 //!
 //! It imports `member`, and not `offline`.
 

@@ -12,7 +12,7 @@ use crate::config::{BootConfig, Links};
 use crate::error::BootError;
 use crate::event::Event;
 use crate::io::{End, Failure, Input, Output, Recovery, Reply};
-use crate::member::Member;
+use crate::member::Node;
 use crate::member::carry_over::CarryOver;
 use crate::member::supervisor::{Bar, Condition, Defect, Ending, Standing};
 use crate::recovery::boot::{BootInfo, Booted};
@@ -28,9 +28,9 @@ use types::{LogIndex, MemberId};
 use vfs::Disk;
 
 enum State {
-    Running(Box<Member>),
+    Running(Box<Node>),
     /// The member has ended, and holds its locks until the driver has stopped the writer.
-    Closing(Box<Member>, Next),
+    Closing(Box<Node>, Next),
     Repairing(Box<Repairing>),
     Fenced(Box<FenceReview>, CarryOver, BootError),
     Ended,
@@ -131,7 +131,7 @@ impl Runtime {
     }
 
     /// The member of the current boot, until [`Runtime::recover`] closes it.
-    pub fn member(&self) -> Option<&Member> {
+    pub fn member(&self) -> Option<&Node> {
         match &self.state {
             State::Running(member) | State::Closing(member, _) => Some(member),
             _ => None,
@@ -139,7 +139,7 @@ impl Runtime {
     }
 
     /// Mutable access to the member of the current boot, for request IDs and metrics.
-    pub fn member_mut(&mut self) -> Option<&mut Member> {
+    pub fn member_mut(&mut self) -> Option<&mut Node> {
         match &mut self.state {
             State::Running(member) | State::Closing(member, _) => Some(member),
             _ => None,
@@ -147,7 +147,7 @@ impl Runtime {
     }
 
     /// Ends the runtime at once, and returns the member of the current boot.
-    pub(crate) fn into_member(self) -> Option<Member> {
+    pub(crate) fn into_member(self) -> Option<Node> {
         match self.state {
             State::Running(member) | State::Closing(member, _) => Some(*member),
             _ => None,
@@ -224,7 +224,7 @@ impl Runtime {
 
     /// An event for the server log; call it after each [`Runtime::poll`] and [`Runtime::recover`] until it returns `None`.
     pub fn poll_event(&mut self) -> Option<Event> {
-        self.member_mut().and_then(Member::poll_event).or_else(|| self.events.pop_front())
+        self.member_mut().and_then(Node::poll_event).or_else(|| self.events.pop_front())
     }
 
     fn poll_member(&mut self, now: u64) {

@@ -84,7 +84,7 @@ pub enum Seal {
 }
 
 impl Seal {
-    fn of(member: &crate::Member) -> Self {
+    fn of(member: &crate::Node) -> Self {
         let alarms = member.applier().alarms();
         match (apply::seal::seals(alarms).first(), apply::seal::handed_to(alarms)) {
             (None, _) => Self::None,
@@ -255,7 +255,7 @@ impl Standby {
     }
 
     /// To be called after each view of `member` is published.
-    pub fn published(&self, member: &crate::Member) {
+    pub fn published(&self, member: &crate::Node) {
         if let Some(record) = member.applier().standby().filter(|_| !self.is_promoted()) {
             let mut known = self.known.lock();
             known.0.clone_from(record);

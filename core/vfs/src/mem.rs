@@ -34,7 +34,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stdx::fnv;
 use stdx::prng::Prng;
-use tree::{Failure, Node, NodeId, ROOT, Standing, Tree};
+use tree::{Durability, Failure, Node, NodeId, ROOT, Tree};
 
 /// What the device writes whole or not at all.
 pub(crate) const SECTOR_SIZE_BYTES: u64 = 512;
@@ -158,7 +158,7 @@ impl Inner {
         if let Err(error) = self.count("sync", kind, path) {
             if !self.has_crashed() {
                 if !is_dir {
-                    self.tree.sync_file(node, mark, Standing::Doubtful);
+                    self.tree.sync_file(node, mark, Durability::Doubtful);
                 }
                 self.has_failed_sync = true;
             }
@@ -167,7 +167,7 @@ impl Inner {
         if is_dir {
             self.tree.sync_names(node, mark);
         } else {
-            self.tree.sync_file(node, mark, Standing::Durable);
+            self.tree.sync_file(node, mark, Durability::Durable);
         }
         Ok(())
     }

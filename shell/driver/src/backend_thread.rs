@@ -5,7 +5,7 @@ use crate::report::backend_log::BackendLog;
 use backend::{Event, NewestFile, Task, Writer, WriterStep};
 use os::pacing::Pacer;
 use parking_lot::{Condvar, Mutex};
-use shared::Member;
+use shared::LocalMember;
 use shared::stats::{BackendStats, DebuggingStats, Stats, nanoseconds};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -73,7 +73,7 @@ impl BackendQueue {
 pub(crate) fn spawn(
     mut writer: Writer,
     queue: Arc<BackendQueue>,
-    member: Arc<Member>,
+    member: Arc<LocalMember>,
     disk: Arc<dyn Disk>,
     snap_dir: std::path::PathBuf,
     pause: Duration,

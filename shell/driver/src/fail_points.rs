@@ -14,7 +14,7 @@ pub(crate) use writer::WriterPoints;
 use node::{Input, View};
 use parking_lot::Mutex;
 use proto::raftpb::{Message, MessageType};
-use shared::Member;
+use shared::LocalMember;
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::Path;
@@ -153,7 +153,7 @@ pub(crate) fn sends(messages: &[Message]) {
 }
 
 /// Triggers the fail points that precede publishing `view`.
-pub(crate) fn shows(member: &Arc<Member>, view: &View) {
+pub(crate) fn shows(member: &Arc<LocalMember>, view: &View) {
     if !ARE_BUILT {
         return;
     }

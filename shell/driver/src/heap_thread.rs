@@ -4,7 +4,7 @@
 //! The allocator keeps freed pages for ten seconds, separately for each thread. Under a load of large requests, those pages can
 //! add up to the size of the memory budget.
 
-use shared::Member;
+use shared::LocalMember;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -22,10 +22,10 @@ pub fn own_process() {
 }
 
 /// Applies a new memory limit, in bytes, to the member.
-pub type Resize = Box<dyn FnMut(u64, &Member) + Send>;
+pub type Resize = Box<dyn FnMut(u64, &LocalMember) + Send>;
 
 /// Starts the thread, which exits with the member. It wakes when memory use grows, and periodically to poll the limit.
-pub fn spawn(member: &Arc<Member>, mut memory_bytes: u64, mut resize: Resize) -> std::io::Result<()> {
+pub fn spawn(member: &Arc<LocalMember>, mut memory_bytes: u64, mut resize: Resize) -> std::io::Result<()> {
     let (clients, member) = (&member.overload.clients, Arc::downgrade(member));
     if clients.budget().bytes().is_none() {
         return Ok(());
@@ -86,7 +86,7 @@ pub fn spawn(member: &Arc<Member>, mut memory_bytes: u64, mut resize: Resize) ->
 }
 
 /// The memory that a compaction or a hash needs. A member whose memory is full must still be able to run them.
-fn compaction_bytes(member: &Weak<Member>) -> u64 {
+fn compaction_bytes(member: &Weak<LocalMember>) -> u64 {
     let view = member.upgrade().and_then(|member| member.view());
     view.map_or(0, |view| (view.state.store.index().len() * size_of::<types::Revision>()) as u64)
 }

@@ -4,7 +4,7 @@ use crate::backend_thread::BackendQueue;
 use crate::timed_thread::TimedThread;
 use bolt::{IndexStep, IndexWriter};
 use node::Input;
-use shared::Member;
+use shared::LocalMember;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ const ERROR_PAUSE: Duration = Duration::from_secs(60);
 pub(crate) fn spawn(
     mut writer: IndexWriter,
     backend: Arc<BackendQueue>,
-    member: Arc<Member>,
+    member: Arc<LocalMember>,
 ) -> io::Result<TimedThread> {
     TimedThread::spawn("index", move |pause| {
         let (mut next, mut worked_at, mut pacer) = (IDLE_PAUSE, None, os::pacing::Pacer::begin());

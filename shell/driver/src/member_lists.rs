@@ -3,7 +3,7 @@
 use crate::peers::transport;
 use futures_util::future::join_all;
 use node::Input;
-use shared::Member;
+use shared::LocalMember;
 use std::sync::Arc;
 use std::time::Duration;
 use types::MemberId;
@@ -12,7 +12,7 @@ use types::MemberId;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Performs [`node::Output::AskSender`]. Call it on the Raft thread.
-pub(crate) fn spawn(member: &Arc<Member>, sender: MemberId) {
+pub(crate) fn spawn(member: &Arc<LocalMember>, sender: MemberId) {
     let member = member.clone();
     unwind::spawn_local(async move {
         let transport = transport();

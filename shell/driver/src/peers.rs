@@ -3,7 +3,7 @@
 use grpc::{HttpConnection, HttpRequest, HttpResponse, Listener, LocalFuture, NetPool, Server, Services};
 use node::{Input, View};
 use rafthttp::{PeerReleases, Settings, Transport, lowest_release};
-use shared::{Member, ToNode};
+use shared::{LocalMember, ToNode};
 use std::cell::RefCell;
 use std::num::NonZeroUsize;
 use std::rc::Rc;
@@ -33,7 +33,7 @@ pub(crate) fn transport() -> Rc<Transport> {
 }
 
 /// Passes the releases that peers have reported to `node`. Call it only on the Raft thread.
-pub(crate) fn tell_releases(node: &mut node::Member) {
+pub(crate) fn tell_releases(node: &mut node::Node) {
     RELEASES.with_borrow(|releases| node.set_peer_releases(releases.as_slice()));
 }
 
@@ -57,7 +57,7 @@ pub struct Peers {
 
 impl Peers {
     /// Starts the thread.
-    pub fn start(settings: PeerSettings, member: Arc<Member>) -> Result<Self, grpc::Error> {
+    pub fn start(settings: PeerSettings, member: Arc<LocalMember>) -> Result<Self, grpc::Error> {
         let pool = NetPool::start(NonZeroUsize::MIN, "raft")?;
         let PeerSettings { transport, hold, snapshot_bytes_per_second, index_file, pods } = settings;
         let hold = hold.and_then(|version| version.to_string().try_into().ok());
@@ -127,7 +127,7 @@ async fn answer(
 }
 
 /// Polls the peers' versions until the cluster version is decided, and after that while this member leads.
-async fn watch_releases(transport: Rc<Transport>, member: Arc<Member>) {
+async fn watch_releases(transport: Rc<Transport>, member: Arc<LocalMember>) {
     let mut asked_at: Option<tokio::time::Instant> = None;
     let mut is_settled = false;
     loop {

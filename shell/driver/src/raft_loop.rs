@@ -19,7 +19,7 @@ use node::{
     SnapshotInstall, Standing, View,
 };
 use rafthttp::ToPeers;
-use shared::{Member, ToNode};
+use shared::{LocalMember, ToNode};
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -48,7 +48,7 @@ pub enum Notice {
 pub struct Driver {
     pub config: BootConfig,
     pub workers: WorkerSettings,
-    pub member: Arc<Member>,
+    pub member: Arc<LocalMember>,
     pub mailboxes: Vec<Mailbox<ToNet>>,
     pub notices: Sender<Notice>,
     pub hashes: Mailbox<HashRequest>,
@@ -151,7 +151,7 @@ impl RaftLoop {
                     .last_index
                     .store(node.status().last.0, std::sync::atomic::Ordering::Relaxed);
             }
-            self.sleep(timer.as_mut(), runtime.member().is_some_and(node::Member::is_asking_for_reads)).await;
+            self.sleep(timer.as_mut(), runtime.member().is_some_and(node::Node::is_asking_for_reads)).await;
         }
     }
 
@@ -228,7 +228,7 @@ impl RaftLoop {
     }
 
     /// Updates the metrics, the server log and the backup for a view that is about to be published.
-    fn observe(&mut self, view: &View, node: &mut node::Member, began: &mut Instant) {
+    fn observe(&mut self, view: &View, node: &mut node::Node, began: &mut Instant) {
         self.changes.look(&view.state);
         let member = &self.driver.member;
         let now = Instant::now();
@@ -248,7 +248,7 @@ impl RaftLoop {
         }
     }
 
-    fn is_amid_apply(&self, node: &node::Member) -> bool {
+    fn is_amid_apply(&self, node: &node::Node) -> bool {
         let applier = node.applier();
         applier.is_amid_entry()
             || self.driver.member.view().is_some_and(|view| view.state.applied < applier.applied().0)

@@ -3,7 +3,7 @@
 use crate::timed_thread::TimedThread;
 use node::{Input, ScrubProgress, Scrubber};
 use os::clock::{monotonic_ns, wall_ms};
-use shared::Member;
+use shared::LocalMember;
 use shared::stats::ScrubStats;
 use std::io;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use vfs::Disk;
 
 pub(crate) fn spawn(
     mut scrubber: Scrubber,
-    member: Arc<Member>,
+    member: Arc<LocalMember>,
     disk: Arc<dyn Disk>,
 ) -> io::Result<TimedThread> {
     TimedThread::spawn("scrub", move |pause| {
@@ -28,7 +28,7 @@ pub(crate) fn spawn(
     })
 }
 
-fn report(progress: Option<ScrubProgress>, stats: &ScrubStats, member: &Member) {
+fn report(progress: Option<ScrubProgress>, stats: &ScrubStats, member: &LocalMember) {
     let Some(progress) = progress else { return };
     stats.bytes.add(progress.bytes);
     stats.percent.set(progress.percent);

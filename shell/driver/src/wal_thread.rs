@@ -7,7 +7,7 @@ use crate::raft_loop::{Driver, Notice, Pause, RaftLoop};
 use crate::{Ended, recovery};
 use grpc::{Mailbox, NetPool, Received, mailbox};
 use node::{Failure, Input, Runtime, WalTurn};
-use shared::Member;
+use shared::LocalMember;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -165,7 +165,7 @@ impl WalQueue {
 
 struct WalDisk {
     disk: Arc<dyn Disk>,
-    member: Arc<Member>,
+    member: Arc<LocalMember>,
     is_fast: AtomicBool,
 }
 

@@ -6,7 +6,7 @@
 //! threads; [`Running`] awaits readiness and shuts down gracefully.
 //!
 //! Threads (contract C12): one drives the member and its peer connections; one fsyncs the WAL and performs recoveries; one
-//! drives the backend's writer; N serve clients and read views. They meet in [`shared::Member`] and in their mailboxes.
+//! drives the backend's writer; N serve clients and read views. They meet in [`shared::LocalMember`] and in their mailboxes.
 
 mod bootstrap;
 mod configure;

@@ -22,7 +22,7 @@ use listeners::client_limits;
 use local::local;
 use node::BootInfo;
 use parking_lot::Mutex;
-use shared::Member;
+use shared::LocalMember;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
@@ -32,7 +32,7 @@ use unwind::Scope;
 
 /// The low-level handle of a running member. Threads may share it, so that one waits for the member while another shuts it down.
 pub struct Running {
-    member: Arc<Member>,
+    member: Arc<LocalMember>,
     info: BootInfo,
     notices: Mutex<Receiver<Notice>>,
     ended: Mutex<Option<Ended>>,
@@ -86,7 +86,7 @@ impl Running {
     }
 
     /// The state that the member's threads share: its current view, its request queue and its metrics.
-    pub fn member(&self) -> &Arc<Member> {
+    pub fn member(&self) -> &Arc<LocalMember> {
         &self.member
     }
 

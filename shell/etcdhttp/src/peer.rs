@@ -11,7 +11,7 @@ use http_body_util::{BodyExt, Limited};
 use net::{HttpRequest, HttpResponse, LocalFuture, text_error};
 use serde::Deserialize;
 use service::peer::{PeerRequest, PeerResponse, Route, members_json, serve};
-use shared::Member;
+use shared::LocalMember;
 use std::fmt::Write as _;
 use std::rc::Rc;
 use std::time::Duration;
@@ -85,21 +85,21 @@ pub async fn handle(request: HttpRequest, local: &Local) -> HttpResponse {
 }
 
 /// Adds which cluster answers.
-fn signed(member: &Member, mut response: HttpResponse) -> HttpResponse {
+fn signed(member: &LocalMember, mut response: HttpResponse) -> HttpResponse {
     let id = HeaderValue::from_str(&member.cluster.to_string()).expect("hex digits are a header value");
     response.headers_mut().insert(CLUSTER_ID, id);
     response
 }
 
 /// For the usage reports of other members. It names no key and no client.
-fn vitals(member: &Member) -> HttpResponse {
+fn vitals(member: &LocalMember) -> HttpResponse {
     match v3rpc::usage::vitals_json(member) {
         Some(json) => signed(member, reply(200, JSON, json)),
         None => text_error(503, "the member is starting or being repaired"),
     }
 }
 
-fn backup_progress(member: &Member) -> HttpResponse {
+fn backup_progress(member: &LocalMember) -> HttpResponse {
     match member.backup.as_ref().and_then(|feed| feed.progress()) {
         Some(progress) => signed(member, reply(200, TEXT, format!("{progress}\n"))),
         None => text_error(404, "this member follows no backup timeline"),

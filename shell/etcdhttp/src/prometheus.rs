@@ -28,7 +28,7 @@ use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING};
 use http::{HeaderMap, HeaderValue};
 use metrics::{Counter, Distribution, Histogram, Page};
 use net::HttpResponse;
-use shared::Member;
+use shared::LocalMember;
 use shared::stats::ThreadStats;
 use std::io::Write;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ pub fn process_metrics(methods: &[Arc<MethodStats>], scrapes: u64) -> String {
 }
 
 /// Answers with all metrics, compressed if the caller reads that.
-pub(crate) fn respond(headers: &HeaderMap, member: &Member, site: &Site) -> HttpResponse {
+pub(crate) fn respond(headers: &HeaderMap, member: &LocalMember, site: &Site) -> HttpResponse {
     let text = page(member, site).into_text();
     let accepted = headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
     if !accepted.flat_map(|value| value.split(',')).any(accepts_gzip) {
@@ -61,7 +61,7 @@ fn accepts_gzip(word: &str) -> bool {
     parts.next() == Some("gzip") && !parts.any(|part| matches!(part, "q=0" | "q=0.0" | "q=0.00" | "q=0.000"))
 }
 
-fn page(member: &Member, site: &Site) -> Page {
+fn page(member: &LocalMember, site: &Site) -> Page {
     let counts = {
         let mut counts = site.counts.lock();
         counts.scrapes += 1;
@@ -97,7 +97,7 @@ fn page(member: &Member, site: &Site) -> Page {
 
 /// Where the numbers are.
 struct Sources<'a> {
-    member: &'a Member,
+    member: &'a LocalMember,
     site: &'a Site,
     counts: Counts,
     /// `None` before the member has started.

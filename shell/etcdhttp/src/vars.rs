@@ -2,11 +2,11 @@
 
 use crate::reply::reply;
 use net::HttpResponse;
-use shared::Member;
+use shared::LocalMember;
 use std::sync::atomic::Ordering;
 use stdx::json::{push_string, push_strings};
 
-pub(crate) fn vars(member: &Member, command_line: &[String]) -> HttpResponse {
+pub(crate) fn vars(member: &LocalMember, command_line: &[String]) -> HttpResponse {
     let mut body = String::from("{\n\"cmdline\": ");
     push_strings(&mut body, command_line);
     body.push_str(&format!(",\n\"file_descriptor_limit\": {}", os::process::fd_limit()));
@@ -35,7 +35,7 @@ fn memory_stats() -> serde_json::Value {
 
 /// Where consensus stands, in the form of Go's raft library. What a leader knows of others is not in the view: only the
 /// member itself is listed.
-fn raft_status(member: &Member, view: &node::View) -> String {
+fn raft_status(member: &LocalMember, view: &node::View) -> String {
     let leads = view.leader == Some(member.id);
     let own = member.id;
     let lead = view.leader.map_or_else(|| "0".to_owned(), |leader| leader.to_string());

@@ -127,7 +127,7 @@ async fn open(transport: &Transport, peer: &Peer, url: &str, kind: Kind) -> Resu
 /// Hands over what the peer says until it falls silent.
 async fn hear(transport: &Transport, peer: Rc<Peer>, mut body: Incoming, kind: Kind) -> End {
     let (own, id) = (transport.identity().own, peer.id);
-    let mut streams = Standing::begin(transport, peer);
+    let mut streams = OpenStreams::begin(transport, peer);
     tracing::info!(
         "local-member-id" = %own,
         "remote-peer-id" = %id,
@@ -198,14 +198,14 @@ async fn take_all(transport: &Transport, decoder: &mut Decoder) -> Result<(), Fr
 }
 
 /// A stream from a peer that stands.
-struct Standing<'a> {
+struct OpenStreams<'a> {
     transport: &'a Transport,
     peer: Rc<Peer>,
     /// Why it ended.
     error: String,
 }
 
-impl<'a> Standing<'a> {
+impl<'a> OpenStreams<'a> {
     fn begin(transport: &'a Transport, peer: Rc<Peer>) -> Self {
         if peer.stream_begins(os::clock::monotonic_ns()) {
             tracing::info!("peer-id" = %peer.id, "peer became active");
@@ -217,7 +217,7 @@ impl<'a> Standing<'a> {
     }
 }
 
-impl Drop for Standing<'_> {
+impl Drop for OpenStreams<'_> {
     fn drop(&mut self) {
         if self.peer.stream_ends() {
             tracing::warn!(

@@ -198,7 +198,7 @@ impl Logins {
         }
         let unreported = self.checks.without_bcrypt(user, &digest, &password, &stored);
         let mut attempt = Attempt { user: user.to_owned(), unreported, report };
-        let place = Place::take(&self.checks, of);
+        let place = QueueSlot::take(&self.checks, of);
         let _turn_of_address = place.turn.acquire().await.expect("it is never closed");
         // Identical logins that queued behind a successful one do not wait for other addresses again.
         if self.checks.is_known_at_once(user, &digest) {
@@ -254,13 +254,13 @@ struct Queue {
 }
 
 /// A login's entry in `Waiting`, released on drop.
-struct Place<'a> {
+struct QueueSlot<'a> {
     waiting: &'a Waiting,
     address: Option<IpAddr>,
     turn: Arc<Semaphore>,
 }
 
-impl<'a> Place<'a> {
+impl<'a> QueueSlot<'a> {
     fn take(checks: &'a Checks, address: Option<IpAddr>) -> Self {
         let empty = || Queue { turn: Arc::new(Semaphore::new(checks.cpus)), logins: 0 };
         let mut queues = checks.waiting.lock();
@@ -272,7 +272,7 @@ impl<'a> Place<'a> {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for QueueSlot<'_> {
     fn drop(&mut self) {
         let mut queues = self.waiting.lock();
         let queue = queues.get_mut(&self.address).expect("a queue lasts as long as its logins");

@@ -60,7 +60,7 @@ impl Memory {
     }
 
     /// Shares the state of `member`.
-    pub fn of(member: &node::Member) -> Self {
+    pub fn of(member: &node::Node) -> Self {
         Self {
             lessor: member.lessor().clone(),
             tokens: member.tokens().clone(),
@@ -73,7 +73,7 @@ impl Memory {
 pub type Clock = fn() -> u64;
 
 /// A running member, shared by all threads.
-pub struct Member {
+pub struct LocalMember {
     /// This member.
     pub id: MemberId,
     /// Its cluster.
@@ -123,7 +123,7 @@ pub struct Member {
     clock: Clock,
 }
 
-impl Member {
+impl LocalMember {
     /// A member that has not published a view yet. `memory` comes with the clock that its deadlines refer to.
     pub fn new(
         id: MemberId,
@@ -261,7 +261,7 @@ impl Member {
         self.is_suspended.load(Ordering::SeqCst)
     }
 
-    /// Counts a corrupt backend, and serves nothing until the next [`Member::publish`].
+    /// Counts a corrupt backend, and serves nothing until the next [`LocalMember::publish`].
     pub fn quarantine(&self) {
         self.stats.repair.detected.add(1);
         self.was_quarantined.store(true, Ordering::SeqCst);

@@ -79,7 +79,7 @@ pub async fn http<F: Future<Output = HttpResponse>>(
 }
 
 struct Audited {
-    member: Arc<shared::Member>,
+    member: Arc<shared::LocalMember>,
     method: Rc<Method>,
 }
 
@@ -130,7 +130,7 @@ impl Wrapper for Audited {
 }
 
 /// See [`Record::presume_user`].
-pub(crate) fn presumed_user<'a>(member: &shared::Member, account: &'a Account) -> Option<&'a str> {
+pub(crate) fn presumed_user<'a>(member: &shared::LocalMember, account: &'a Account) -> Option<&'a str> {
     account.user().filter(|_| member.view().is_some_and(|view| view.state.auth.is_enabled()))
 }
 

@@ -7,7 +7,7 @@ use backend::{Limits as BufferLimits, Task};
 use grpc::Ticket;
 use node::{BootConfig, Failure, InlineDriver, Input, Links, Output};
 use service::Credentials;
-use shared::{Limits, LoginSettings, Logins, Member, Memory, ToNode};
+use shared::{Limits, LocalMember, LoginSettings, Logins, Memory, ToNode};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::PathBuf;
@@ -77,7 +77,7 @@ impl Harness {
             progress_interval: Duration::from_secs(600),
         };
         let ids = RequestIds::for_clients(info.member, 1_700_000_000_000);
-        let mut member = Member::new(
+        let mut member = LocalMember::new(
             info.member,
             info.cluster,
             limits,

@@ -2,7 +2,7 @@
 //!
 //! Layer: shell, above `grpc` and `service`.
 //!
-//! [`shared::Member`] is what all threads share; [`Local`] is one net thread's access to it.
+//! [`shared::LocalMember`] is what all threads share; [`Local`] is one net thread's access to it.
 
 mod accounting;
 mod admission;

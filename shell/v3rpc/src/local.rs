@@ -13,9 +13,8 @@ use rafthttp::Client;
 use service::kv::ReadKind;
 use service::watch::Sessions;
 use service::{Host, Settings, kv, maintenance, read};
-use shared::Member;
-use shared::TokenKind;
 use shared::stats::{ThreadStats, WatchStats};
+use shared::{LocalMember, TokenKind};
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -35,7 +34,7 @@ pub enum ToNet {
 
 /// One net thread's access to the member.
 pub struct Local {
-    member: Arc<Member>,
+    member: Arc<LocalMember>,
     thread: usize,
     pub(crate) waiters: Waiters<Result<Answer, Failure>>,
     pub(crate) sessions: Sessions<WatchReplies>,
@@ -52,7 +51,7 @@ pub struct Local {
 
 impl Local {
     /// The access of net thread `thread`.
-    pub fn new(member: Arc<Member>, thread: usize) -> Self {
+    pub fn new(member: Arc<LocalMember>, thread: usize) -> Self {
         let stats = member.stats.add_thread();
         let watch_stats = member.stats.add_watches();
         let client = Client::of_cluster(member.limits.dialing.clone(), member.cluster);
@@ -101,7 +100,7 @@ impl Local {
     }
 
     /// The member.
-    pub fn member(&self) -> &Arc<Member> {
+    pub fn member(&self) -> &Arc<LocalMember> {
         &self.member
     }
 
@@ -166,7 +165,7 @@ impl Local {
     }
 }
 
-fn settings_of(member: &Member) -> Settings {
+fn settings_of(member: &LocalMember) -> Settings {
     let limits = &member.limits;
     Settings {
         id: member.id,

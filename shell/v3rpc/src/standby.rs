@@ -86,7 +86,7 @@ fn respond(caller: &Caller, found: service::Result<node::standby::Status>) -> Re
 pub const SEAL_SUPPORT_PATH: &str = "/members/seal";
 
 /// This member's response at `SEAL_SUPPORT_PATH`.
-pub fn seal_support_text(member: &shared::Member) -> &'static str {
+pub fn seal_support_text(member: &shared::LocalMember) -> &'static str {
     if member.backup.is_some() { ARCHIVES } else { DOES_NOT_ARCHIVE }
 }
 

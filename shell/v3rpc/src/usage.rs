@@ -19,7 +19,7 @@ pub use vitals::{VITALS_PATH, sample_vitals, vitals_json};
 use crate::local::Local;
 use ::usage::Meter;
 use parking_lot::Mutex;
-use shared::Member;
+use shared::LocalMember;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +34,7 @@ impl Local {
 }
 
 /// The state of the memory budget.
-fn levels(member: &Member) -> Levels {
+fn levels(member: &LocalMember) -> Levels {
     let (clients, budget) = (&member.overload.clients, member.overload.clients.budget());
     let holdings = clients.holders().into_iter().map(|client| Holding {
         client: client.name().to_string(),
@@ -95,7 +95,7 @@ pub(crate) fn serve_lags(local: &std::rc::Rc<Local>) {
 }
 
 /// When the member started and the time now, on its clock.
-fn lifetime_ns(member: &Member) -> (u64, u64) {
+fn lifetime_ns(member: &LocalMember) -> (u64, u64) {
     let uptime_ns = shared::stats::nanoseconds(member.uptime());
     let now_ns = member.now();
     (now_ns.saturating_sub(uptime_ns), now_ns)

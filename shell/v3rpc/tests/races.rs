@@ -17,7 +17,7 @@ use proto::etcdserverpb::{
     RequestHeader, RequestOp, TxnRequest, TxnResponse,
 };
 use proto::mvccpb::KeyValue;
-use shared::{Limits, LoginSettings, Logins, Member, Memory};
+use shared::{Limits, LocalMember, LoginSettings, Logins, Memory};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -37,12 +37,12 @@ struct Record {
 }
 
 /// Everything that will happen, known beforehand: readers look up what a revision holds.
-struct History {
+struct Workload {
     requests: Vec<InternalRaftRequest>,
     records: Vec<Record>,
 }
 
-impl History {
+impl Workload {
     fn new(seed: u64) -> Self {
         let mut rng = Prng::new(seed);
         let mut history = Self { requests: Vec::new(), records: Vec::new() };
@@ -136,8 +136,8 @@ impl History {
 /// The member's thread: proposes in batches, as a sync makes them, and shows what was applied.
 fn run_member(
     mut node: InlineDriver,
-    member: &Member,
-    history: &History,
+    member: &LocalMember,
+    history: &Workload,
     (tasks, events): (Sender<Task>, Receiver<Event>),
 ) {
     let mut rng = Prng::new(7);
@@ -190,8 +190,8 @@ fn run_writer(mut writer: backend::Writer, disk: &MemDisk, (tasks, events): (Rec
 
 /// A reader's thread.
 struct Reader<'a> {
-    member: &'a Member,
-    history: &'a History,
+    member: &'a LocalMember,
+    history: &'a Workload,
     rng: Prng,
     /// The newest revision seen: views only go forward.
     newest: i64,
@@ -351,7 +351,7 @@ fn readers_on_other_threads_find_whole_revisions() {
         progress_interval: Duration::from_secs(600),
     };
     let ids = RequestIds::for_clients(info.member, 1);
-    let member = Member::new(
+    let member = LocalMember::new(
         info.member,
         info.cluster,
         limits,
@@ -366,7 +366,7 @@ fn readers_on_other_threads_find_whole_revisions() {
             output => drop(node.perform(output, 0)),
         }
     }
-    let history = History::new(1);
+    let history = Workload::new(1);
     let is_over = AtomicBool::new(false);
     let turns = Mutex::new(Vec::new());
     thread::scope(|scope| {

@@ -5,7 +5,7 @@ use super::target::{Fault, Mask, Objects};
 use super::{EPOCH_US, MAX_LAG_NS, SECOND_NS, SETTLE_SECONDS, STEP_NS, World, refusals};
 use crate::shape::Shape;
 use archive::{ArchiveReader, Cause, Error, Restoration, Retrying, StoreError, Takeover, Target, Timeline};
-use node::{Member, View};
+use node::{Node, View};
 use prost::Message;
 use proto::mvccpb::KeyValue;
 use std::collections::BTreeMap;
@@ -41,7 +41,7 @@ pub(crate) struct State {
 }
 
 impl State {
-    pub fn of_member(member: &Member, view: &View) -> Result<Self, String> {
+    pub fn of_member(member: &Node, view: &View) -> Result<Self, String> {
         let auth = &view.state.auth;
         Ok(Self {
             revision: view.state.store.revision(),

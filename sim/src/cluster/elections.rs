@@ -41,7 +41,7 @@ impl Elections {
                 self.pre_vote = self.pre_vote.max(Some(message.term));
             }
             MessageType::MsgVote | MessageType::MsgPreVote => {
-                let has_leader = node.member().map(node::Member::status).is_some_and(|status| {
+                let has_leader = node.member().map(node::Node::status).is_some_and(|status| {
                     let follows = self.followed.0 == status.term.0 && now < self.followed.1 + RECENT_NS;
                     // An entry of a later term shows a leader that it is deposed.
                     let leads = status.role == Role::Leader && message.log_term <= status.term.0;
@@ -62,7 +62,7 @@ impl Elections {
         message: &Message,
         now: u64,
     ) -> Result<(), String> {
-        let Some(raft) = node.member().map(node::Member::raft) else { return Ok(()) };
+        let Some(raft) = node.member().map(node::Node::raft) else { return Ok(()) };
         let wrong = match message.r#type() {
             MessageType::MsgHeartbeatResp => {
                 if self.heard.get(&message.to) == Some(&now) {

@@ -86,7 +86,7 @@ impl Kept {
     }
 
     fn check_files(&mut self, node: &SimNode, index: LogIndex, files: Retention) -> Result<(), String> {
-        let Some(raft) = node.member().map(node::Member::raft) else { return Ok(()) };
+        let Some(raft) = node.member().map(node::Node::raft) else { return Ok(()) };
         let (first, saved) = self.snapshots.get_or_insert((index, 0));
         *saved += usize::from(*saved == 0 || index > *first);
         // Listing the member's own disk would count as one of its operations.

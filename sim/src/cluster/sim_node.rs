@@ -169,7 +169,7 @@ impl SimNode {
         Err(format!("{} shows voters and learners {shown:x?}, and counts {counted:x?}", self.name))
     }
 
-    pub fn member(&self) -> Option<&node::Member> {
+    pub fn member(&self) -> Option<&node::Node> {
         self.machine.as_ref().map(Machine::member)
     }
 

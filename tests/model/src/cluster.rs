@@ -4,8 +4,8 @@
 //! back and released later, enough moves give every interleaving.
 
 use crate::disk::Disk;
-use crate::history::History;
-use crate::member::{Action, Id, Kind, Member};
+use crate::history::Observations;
+use crate::member::{Action, Id, Kind, ModelMember};
 use crate::table::{Input, StateId, Step, Table};
 use proto::raftpb::Entry;
 use std::collections::VecDeque;
@@ -39,7 +39,7 @@ pub struct Cluster {
     pub cut_off: u8,
     writes: u8,
     has_lost_disk: bool,
-    pub history: Rc<History>,
+    pub history: Rc<Observations>,
 }
 
 impl Cluster {
@@ -48,10 +48,10 @@ impl Cluster {
         let boot = |id| {
             let added = Disk { is_recovering: kind_of(id).newcomers & 1 << id != 0, ..Disk::default() };
             let disk = if id <= founders { Disk::bootstrapped(founders) } else { added };
-            table.add_member(&Member::boot(id, kind_of(id), disk, 0).expect("a new disk boots"))
+            table.add_member(&ModelMember::boot(id, kind_of(id), disk, 0).expect("a new disk boots"))
         };
         let (members, history) =
-            ((1..=members).map(boot).collect(), History::new(Disk::bootstrapped(founders).entries));
+            ((1..=members).map(boot).collect(), Observations::new(Disk::bootstrapped(founders).entries));
         Self {
             members,
             queue: VecDeque::new(),
@@ -63,15 +63,15 @@ impl Cluster {
         }
     }
 
-    pub fn member<'a>(&self, table: &'a Table, id: Id) -> &'a Member {
+    pub fn member<'a>(&self, table: &'a Table, id: Id) -> &'a ModelMember {
         table.member(self.members[usize::from(id) - 1])
     }
 
-    pub fn all<'a>(&'a self, table: &'a Table) -> impl Iterator<Item = &'a Member> + Clone {
+    pub fn all<'a>(&'a self, table: &'a Table) -> impl Iterator<Item = &'a ModelMember> + Clone {
         self.members.iter().map(|state| table.member(*state))
     }
 
-    pub fn running<'a>(&'a self, table: &'a Table) -> impl Iterator<Item = &'a Member> + Clone {
+    pub fn running<'a>(&'a self, table: &'a Table) -> impl Iterator<Item = &'a ModelMember> + Clone {
         self.all(table).filter(|member| !member.has_exited())
     }
 
@@ -91,12 +91,12 @@ impl Cluster {
                         self.writes += 1;
                         Action::Write(self.writes - 1)
                     }
-                    Action::Read(_) => Action::Read(History::begin_read(&mut self.history)),
+                    Action::Read(_) => Action::Read(Observations::begin_read(&mut self.history)),
                     other => other,
                 };
                 self.has_lost_disk |= matches!(action, Action::Wipe | Action::WipeAsFounder(_));
                 if action == Action::RestoreCopy {
-                    History::restore_copy(&mut self.history);
+                    Observations::restore_copy(&mut self.history);
                 }
                 self.feed(table, id, Input::Action(action))?;
             }
@@ -181,6 +181,6 @@ impl Cluster {
                 self.queue.push_back(*step);
             }
         }
-        History::record(&mut self.history, id, &outcome)
+        Observations::record(&mut self.history, id, &outcome)
     }
 }

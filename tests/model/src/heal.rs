@@ -3,7 +3,7 @@
 use crate::cluster::{Cluster, Move};
 use crate::fingerprint;
 use crate::limits::{self, Wait};
-use crate::member::{Action, Id, Member};
+use crate::member::{Action, Id, ModelMember};
 use crate::table::Table;
 use std::collections::HashMap;
 
@@ -52,7 +52,7 @@ impl Healer {
     }
 }
 
-fn has_committed_all(member: &Member) -> bool {
+fn has_committed_all(member: &ModelMember) -> bool {
     member.leads() && member.applied == member.raft.status().last.0
 }
 
@@ -93,11 +93,11 @@ fn run_round(table: &mut Table, cluster: &mut Cluster, elections: &mut usize) ->
     if let Some(id) = removed {
         return act(table, cluster, id, Action::Exit);
     }
-    let ids = |is_meant: fn(&Member) -> bool| {
+    let ids = |is_meant: fn(&ModelMember) -> bool| {
         Vec::from_iter(cluster.running(table).filter(|it| is_meant(it)).map(|it| it.id))
     };
     let (leaders, recovering, intact) =
-        (ids(Member::leads), ids(|it| it.disk.is_recovering), ids(|it| !it.disk.is_recovering));
+        (ids(ModelMember::leads), ids(|it| it.disk.is_recovering), ids(|it| !it.disk.is_recovering));
     if leaders.is_empty() && !intact.is_empty() {
         *elections += 1;
         return act(table, cluster, intact[(*elections - 1) % intact.len()], Action::Timeout);

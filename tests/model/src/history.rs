@@ -9,7 +9,7 @@ use std::hash::{Hash, Hasher};
 use std::rc::Rc;
 
 #[derive(Clone, Debug, Default)]
-pub struct History {
+pub struct Observations {
     /// The entries that any member has taken as committed, from index 1.
     pub committed: Vec<Entry>,
     /// Each term that was won, and by whom.
@@ -21,13 +21,13 @@ pub struct History {
     fingerprint: u64,
 }
 
-impl Hash for History {
+impl Hash for Observations {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         self.fingerprint.hash(hasher);
     }
 }
 
-impl History {
+impl Observations {
     pub fn new(committed: Vec<Entry>) -> Rc<Self> {
         Rc::new(Self { committed, ..Self::default() })
     }

@@ -1,7 +1,7 @@
 //! All that the model leaves out or excuses. `docs/guarantees.md` tells users the same.
 
 use crate::cluster::Cluster;
-use crate::member::{Id, Member, change_in};
+use crate::member::{Id, ModelMember, change_in};
 use crate::table::Table;
 use proto::raftpb::{ConfChange, ConfChangeType};
 
@@ -24,7 +24,7 @@ pub fn may_wipe(table: &Table, cluster: &Cluster, id: Id) -> bool {
     let (member, voters) = (cluster.member(table, id), committed_voters(cluster));
     let others = cluster.running(table).filter(|other| other.id != id);
     // A founder that has no entry from a leader counts as lost: a quorum of such members looks like a bootstrap.
-    let is_blank = |other: &Member| other.raft.is_blank() && other.applied > 0;
+    let is_blank = |other: &ModelMember| other.raft.is_blank() && other.applied > 0;
     let lost = others.filter(|other| other.disk.is_recovering || is_blank(other)).count() as u32;
     let has_room = lost == 0 || 2 * (lost + 1) < voters.count_ones();
     // A sole voter commits alone, up to the addition of a second one.
@@ -63,15 +63,15 @@ pub fn reason_to_wait(table: &Table, cluster: &Cluster) -> Option<Wait> {
     doubt_of_survivor(table, cluster, &intact)
 }
 
-fn end_of(member: &Member) -> impl Ord + use<> {
+fn end_of(member: &ModelMember) -> impl Ord + use<> {
     (member.raft.term_of(member.raft.status().last), member.raft.status().last)
 }
 
-fn is_learner(member: &Member) -> bool {
+fn is_learner(member: &ModelMember) -> bool {
     member.list().learners & 1 << member.id != 0
 }
 
-fn misses_removed_voter(table: &Table, cluster: &Cluster, intact: &[&Member]) -> bool {
+fn misses_removed_voter(table: &Table, cluster: &Cluster, intact: &[&ModelMember]) -> bool {
     let candidate = intact.iter().filter(|member| !is_learner(member)).max_by_key(|member| end_of(member));
     let Some((candidate, voters)) = candidate.map(|it| (it, it.raft.voters())) else { return false };
     let has_go = intact.iter().any(|member| member.kind.is_go);
@@ -81,21 +81,23 @@ fn misses_removed_voter(table: &Table, cluster: &Cluster, intact: &[&Member]) ->
             cluster.history.committed.iter().filter(|it| candidate.disk.holds(it)).filter_map(change_in);
         changes.any(|it| it.r#type() == ConfChangeType::ConfChangeRemoveNode && it.node_id == u64::from(id))
     };
-    let can_tell = |member: &Member, id| member.has_removed(id) && (!is_learner(member) || has_removal(id));
+    let can_tell =
+        |member: &ModelMember, id| member.has_removed(id) && (!is_learner(member) || has_removal(id));
     let is_told = |id| !has_go && intact.iter().any(|member| can_tell(member, id));
     voters.iter().any(|id| cluster.member(table, id.0 as Id).has_exited() && !is_told(id.0 as Id))
         && !voters.is_quorum(|id| intact.iter().any(|member| u64::from(member.id) == id.0))
 }
 
 /// Why the only intact voter cannot show that it has every committed entry.
-fn doubt_of_survivor(table: &Table, cluster: &Cluster, intact: &[&Member]) -> Option<Wait> {
+fn doubt_of_survivor(table: &Table, cluster: &Cluster, intact: &[&ModelMember]) -> Option<Wait> {
     let survivor = intact.iter().find(|member| {
         intact.iter().all(|other| other.id == member.id || member.list().voters & 1 << other.id == 0)
     })?;
     let (status, list) = (survivor.raft.status(), survivor.list());
     // A new voter that has gone on without the survivor must get its vote. Only a Go survivor can spoil that by leading.
-    let holds_all = |member: &Member| cluster.history.committed.iter().all(|entry| member.disk.holds(entry));
-    let could_lead = |member: &&Member| member.list().voters & 1 << member.id != 0 && holds_all(member);
+    let holds_all =
+        |member: &ModelMember| cluster.history.committed.iter().all(|entry| member.disk.holds(entry));
+    let could_lead = |member: &&ModelMember| member.list().voters & 1 << member.id != 0 && holds_all(member);
     if !survivor.kind.is_go && !holds_all(survivor) && intact.iter().any(could_lead) {
         return None;
     }
@@ -110,7 +112,7 @@ fn doubt_of_survivor(table: &Table, cluster: &Cluster, intact: &[&Member]) -> Op
 }
 
 /// Whether `survivor` can find out that it has missed no commit because of a `change` to `subject`.
-fn can_settle(survivor: &Member, change: &ConfChange, subject: &Member) -> bool {
+fn can_settle(survivor: &ModelMember, change: &ConfChange, subject: &ModelMember) -> bool {
     match change.r#type() {
         _ if subject.id == survivor.id => false,
         // oxetcd asks a learner. One with a longer log may have helped to commit it.

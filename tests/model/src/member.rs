@@ -106,7 +106,7 @@ pub struct Kind {
 }
 
 #[derive(Clone, Debug)]
-pub struct Member {
+pub struct ModelMember {
     pub id: Id,
     pub kind: Kind,
     pub disk: Disk,
@@ -126,7 +126,7 @@ pub struct Member {
     named: u8,
 }
 
-impl Member {
+impl ModelMember {
     /// Boots from `disk`, and replays it.
     pub fn boot(id: Id, kind: Kind, disk: Disk, nonce: u8) -> Result<Self, Error> {
         let message_bytes_max = if kind.has_small_appends { 0 } else { u64::MAX };

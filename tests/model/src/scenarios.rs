@@ -265,7 +265,7 @@ fn late_founder(stage: &mut Stage<'_>) {
     stage.cross(1).then(2, Timeout).then(2, WRITE).cross(1);
 }
 
-/// Members 1 and 2 have committed a write. Member 1 has lost its disk since, and meets only member 3, which has never heard of it.
+/// Members 1 and 2 have committed a write. ModelMember 1 has lost its disk since, and meets only member 3, which has never heard of it.
 fn unknown_founder(stage: &mut Stage<'_>) {
     late_founder(stage);
     stage.then(2, Timeout).then(2, Timeout).cross(3).then(2, WRITE).then(1, WipeAsFounder(3)).cross(1);
@@ -291,14 +291,14 @@ fn adding_learner(stage: &mut Stage<'_>) {
     stage.running().then(1, Change(AddLearner(2)));
 }
 
-/// Member 3 was added, and has won a term with the vote of member 2. Member 1 has not heard of that, and has removed member 2.
+/// Member 3 was added, and has won a term with the vote of member 2. ModelMember 1 has not heard of that, and has removed member 2.
 fn elected_newcomer(stage: &mut Stage<'_>) {
     with_voter::<3>(stage);
     stage.then(1, Timeout).then(1, Timeout).then(1, Change(Remove(2)));
     stage.cut_before_commit(2).cut_before_commit(3).then(3, Timeout).cross(3);
 }
 
-/// Member 1 has committed its own removal, but has not applied it. Member 2 is cut off, and a write follows.
+/// Member 1 has committed its own removal, but has not applied it. ModelMember 2 is cut off, and a write follows.
 fn go_leader_leaves(stage: &mut Stage<'_>) {
     stage
         .running()
@@ -525,7 +525,7 @@ fn tail_of_newer_copy(stage: &mut Stage<'_>) {
     stage.then(1, RestoreCopy).then(2, RestoreCopy).then(1, Timeout).then(1, WRITE).then(1, Compact).cross(3);
 }
 
-/// Members 1 and 2 have committed a write. Member 2 has reported it to member 3, and was then rolled back.
+/// Members 1 and 2 have committed a write. ModelMember 2 has reported it to member 3, and was then rolled back.
 fn old_copy_of_one(stage: &mut Stage<'_>) {
     stage.running().then(2, SaveCopy).cross(3).then(1, WRITE).then(1, StepDown).cross(1).cross(3);
     stage.then(2, Report(3)).then(2, RestoreCopy);

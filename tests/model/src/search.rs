@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, Move, STEPS_MAX};
 use crate::fingerprint;
 use crate::heal::Healer;
 use crate::limits::{self, Wait};
-use crate::member::{Action, Change, Id, Member};
+use crate::member::{Action, Change, Id, ModelMember};
 use crate::scenarios::Scenario;
 use crate::table::{Step, Table};
 use raft::LogRecovery;
@@ -148,7 +148,7 @@ impl<'a> Search<'a> {
         moves
     }
 
-    fn is_possible(&self, cluster: &Cluster, member: &Member, action: Action) -> bool {
+    fn is_possible(&self, cluster: &Cluster, member: &ModelMember, action: Action) -> bool {
         match action {
             Action::Change(Change::Remove(id)) => {
                 let rest = member.raft.voters().clone().without(MemberId(id.into()));

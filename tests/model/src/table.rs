@@ -2,7 +2,7 @@
 //!
 //! A cluster has far more states than its members, so most steps of the search are lookups.
 
-use crate::member::{Action, Effects, Id, Member, MemberList, Work};
+use crate::member::{Action, Effects, Id, MemberList, ModelMember, Work};
 use prost::Message as _;
 use proto::raftpb::{Entry, Message};
 use std::collections::HashMap;
@@ -41,7 +41,7 @@ pub struct Outcome {
 
 #[derive(Default)]
 pub struct Table {
-    members: Vec<Member>,
+    members: Vec<ModelMember>,
     member_ids: HashMap<u64, StateId>,
     messages: Vec<Message>,
     message_ids: HashMap<Vec<u8>, MessageId>,
@@ -49,7 +49,7 @@ pub struct Table {
 }
 
 impl Table {
-    pub fn member(&self, id: StateId) -> &Member {
+    pub fn member(&self, id: StateId) -> &ModelMember {
         &self.members[id.0 as usize]
     }
 
@@ -57,7 +57,7 @@ impl Table {
         &self.messages[id.0 as usize]
     }
 
-    pub fn add_member(&mut self, member: &Member) -> StateId {
+    pub fn add_member(&mut self, member: &ModelMember) -> StateId {
         *self.member_ids.entry(member.fingerprint()).or_insert_with(|| {
             self.members.push(member.clone());
             StateId(self.members.len() as u32 - 1)
@@ -95,7 +95,7 @@ impl Table {
         Ok(outcome)
     }
 
-    fn run(&self, member: &mut Member, input: Input, effects: &mut Effects) -> Result<(), raft::Error> {
+    fn run(&self, member: &mut ModelMember, input: Input, effects: &mut Effects) -> Result<(), raft::Error> {
         match input {
             Input::Action(action) => member.act(action, effects)?,
             Input::Message(id, list) => member.receive(self.message(id).clone(), list, effects)?,

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, Move, STEPS_MAX};
 use crate::heal::Healer;
-use crate::member::{Action, Change, Member, REPAIR_REQUEST, RESET, Work, change_in};
+use crate::member::{Action, Change, ModelMember, REPAIR_REQUEST, RESET, Work, change_in};
 use crate::search::Violation;
 use crate::table::{Step, Table};
 use proto::raftpb::{ConfChangeType, Entry};
@@ -73,7 +73,7 @@ fn shown_move(table: &Table, cluster: &Cluster, choice: Move) -> String {
     }
 }
 
-fn shown_action(member: &Member, action: Action) -> String {
+fn shown_action(member: &ModelMember, action: Action) -> String {
     match action {
         Action::Timeout if member.leads() => "sends heartbeats".into(),
         Action::Timeout => "times out".into(),
@@ -126,7 +126,7 @@ fn members_in(set: u8) -> Vec<u8> {
     (1..8).filter(|id| set & 1 << id != 0).collect()
 }
 
-fn shown_member(member: &Member) -> String {
+fn shown_member(member: &ModelMember) -> String {
     let (status, entries) = (member.raft.status(), &member.disk.entries);
     format!(
         "     member {}{}: {:?}{} in term {}, voters {:?}, commit {}, WAL ends with [{}]",

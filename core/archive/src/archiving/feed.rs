@@ -8,7 +8,7 @@ use crate::format::segment::Mark;
 use crate::format::standing::Standing;
 use crate::timelines::clock::{Clock, TOLERANCE_US};
 use bolt::Image;
-use node::{LiveWal, Member};
+use node::{LiveWal, Node};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -100,12 +100,12 @@ impl State {
 
 impl Feed {
     /// To be called after each boot.
-    pub fn booted(&self, member: &Member) {
+    pub fn booted(&self, member: &Node) {
         self.0.lock().wal = Some(member.wal());
     }
 
     /// To be called before each view is published, with the monotonic and the Unix time in nanoseconds.
-    pub fn record(&self, member: &Member, now: u64, wall_ns: u64) {
+    pub fn record(&self, member: &Node, now: u64, wall_ns: u64) {
         let (applier, mut state) = (member.applier(), self.0.lock());
         // Its backup begins with its promotion.
         if applier.is_standby() {
@@ -268,7 +268,7 @@ impl Feed {
 ///
 /// Peers forward writes to it as soon as it leads, and those are new. The empty entry that begins its term stays late, as a
 /// restore recognizes a restart by a late mark.
-fn replayed_until(member: &Member) -> u64 {
+fn replayed_until(member: &Node) -> u64 {
     if member.raft().is_sole_voter() { u64::MAX } else { member.status().own_term_start.0 }
 }
 

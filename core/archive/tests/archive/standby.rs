@@ -78,7 +78,7 @@ impl Second {
         assert!(self.status().is_caught_up());
     }
 
-    pub fn member(&self) -> &node::Member {
+    pub fn member(&self) -> &node::Node {
         &self.member
     }
 

@@ -1,6 +1,6 @@
 //! What a driver, a test or the runtime may read from a member.
 
-use super::{Member, durability, internal};
+use super::{Node, durability, internal};
 use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::applying::commit_age::CommitAge;
 use crate::member::integrity::lost_log::LostLog;
@@ -13,7 +13,7 @@ use raft::{Raft, Status};
 use std::sync::Arc;
 use types::{LogIndex, MemberId, RequestIds};
 
-impl Member {
+impl Node {
     pub(crate) fn id(&self) -> MemberId {
         self.replica.own
     }

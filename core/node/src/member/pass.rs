@@ -1,6 +1,6 @@
 //! One pass of a member: runs its parts in order, until there is an output or nothing to do.
 
-use super::{Member, requests};
+use super::{Node, requests};
 use crate::error::Fatal;
 use crate::event::Event;
 use crate::io::{Failure, Output};
@@ -12,7 +12,7 @@ use crate::member::timers::Timer;
 use raft::Status;
 use types::{LogIndex, MemberId, RequestId};
 
-impl Member {
+impl Node {
     /// Runs the parts until there is an output or nothing to do. Replies go out before the next fsync is requested, so that a driver that
     /// blocks in the fsync does not delay them.
     pub(super) fn work(&mut self, now: u64) {

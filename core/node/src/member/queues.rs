@@ -1,8 +1,8 @@
 //! The lengths of a member's queues, so that the simulator can check their bounds (contract C7).
 
-use crate::member::Member;
+use crate::member::Node;
 
-/// See [`Member::queues`].
+/// See [`Node::queues`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Queues {
     /// Data of the committed entries that wait for apply, but for the last one.
@@ -23,7 +23,7 @@ pub struct Queues {
     pub parked_bytes: usize,
 }
 
-impl Member {
+impl Node {
     /// The lengths of its queues, for checks.
     pub fn queues(&self) -> Queues {
         Queues {

@@ -2,7 +2,7 @@
 
 use crate::event::Event;
 use crate::io::{BackendEvent, Failure, Input, Reply, Submission};
-use crate::member::Member;
+use crate::member::Node;
 use crate::member::leadership::arbiter;
 use crate::member::peer_message::PeerMessage;
 use crate::member::supervisor::{Evidence, State};
@@ -10,7 +10,7 @@ use crate::member::timers::Timer;
 use proto::raftpb::{Message, MessageType};
 use types::{MemberId, RequestId};
 
-impl Member {
+impl Node {
     /// Passes a finding of the runtime to the supervisor.
     pub(crate) fn report(&mut self, evidence: Evidence) {
         self.replica.supervisor.report(evidence);

@@ -15,7 +15,7 @@ pub(crate) mod v2_recovery;
 
 use crate::config::{BootConfig, Links};
 use crate::error::BootError;
-use crate::member::Member;
+use crate::member::Node;
 use crate::member::carry_over::CarryOver;
 use crate::member::durability::received_index;
 use crate::member::durability::reclaiming_disk::{Expendable, ReclaimingDisk};
@@ -67,7 +67,7 @@ pub struct BootInfo {
 /// A member ready to run.
 pub struct Booted {
     /// The member.
-    pub member: Member,
+    pub member: Node,
     /// The backend writer, which the caller must drive alongside the member.
     pub writer: Writer,
     /// For the server log.

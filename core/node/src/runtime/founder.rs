@@ -7,7 +7,7 @@ use crate::config::{BootConfig, Joining};
 use crate::error::{BootError, Fatal};
 use crate::event::Event;
 use crate::io::End;
-use crate::member::Member;
+use crate::member::Node;
 use crate::member::supervisor::{Bar, Evidence};
 use crate::recovery::boot::log_content::read_log;
 use crate::recovery::boot::renew;
@@ -27,7 +27,7 @@ pub(super) enum Founder {
 
 impl Founder {
     /// It rests on the directory alone, so a restart changes nothing.
-    pub fn of(member: &Member) -> Option<Self> {
+    pub fn of(member: &Node) -> Option<Self> {
         if member.recovers_among().is_some() {
             None
         } else if member.is_empty_founder() {
@@ -52,7 +52,7 @@ impl Runtime {
 
     /// Whether a stranger takes a lone founder for its peer. The old cluster may have no leader without this member, so any
     /// of its members is evidence.
-    fn is_from_stranger(&self, member: &Member, message: &Message) -> bool {
+    fn is_from_stranger(&self, member: &Node, message: &Message) -> bool {
         // Until then it may not have replayed the sender's addition.
         let has_replayed =
             || member.status().role == Role::Leader && member.applier().applied().1 == member.status().term;
@@ -72,7 +72,7 @@ impl Runtime {
     }
 
     /// Whether `member`, which belongs to a cluster that its directory does not know, recovers instead of being fenced.
-    pub(super) fn starts_over(&self, member: &Member) -> bool {
+    pub(super) fn starts_over(&self, member: &Node) -> bool {
         match self.founder {
             _ if is_blank(member) => true,
             None => false,
@@ -100,7 +100,7 @@ impl Runtime {
 
     /// Sets the member's files aside, and boots it as one that has lost its Raft log. Its bootstrap entries match the cluster's, so the
     /// leader would not send it the cluster's initial state. With an empty Raft log it gets that state as a snapshot.
-    pub(super) async fn start_over(&mut self, cx: &Cx, member: Member) -> Result<(), BootError> {
+    pub(super) async fn start_over(&mut self, cx: &Cx, member: Node) -> Result<(), BootError> {
         let members = match self.founder.take() {
             // The transport learns of the peers when they dial this member.
             Some(Founder::Alone) => Vec::new(),
@@ -130,11 +130,11 @@ impl Runtime {
     }
 }
 
-fn is_blank(member: &Member) -> bool {
+fn is_blank(member: &Node) -> bool {
     member.raft().is_blank() && member.applier().revision() <= 1
 }
 
-fn was_always_alone(member: &Member) -> bool {
+fn was_always_alone(member: &Node) -> bool {
     let cluster = member.applier().cluster();
     cluster.members().len() <= 1 && cluster.removed().next().is_none()
 }

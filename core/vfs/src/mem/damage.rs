@@ -1,6 +1,6 @@
 //! What a power loss leaves of the changes that no sync had covered.
 
-use super::tree::{DataChange, Node, NodeId, Standing, Tree, apply_data};
+use super::tree::{DataChange, Durability, Node, NodeId, Tree, apply_data};
 use super::{PAGE_SIZE_BYTES, SECTOR_SIZE_BYTES};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,7 +64,7 @@ pub(super) fn strike(tree: &mut Tree, damage: Damage, rng: &mut Prng) {
     let pages = if damage == Damage::Reordered { draw_pages(tree, rng) } else { PageHistory::new() };
 
     for pending in std::mem::take(&mut tree.names) {
-        let kept = pending.standing == Standing::Durable || matches!(fates[&pending.seq], Fate::Kept);
+        let kept = pending.standing == Durability::Durable || matches!(fates[&pending.seq], Fate::Kept);
         if kept {
             tree.apply_name(&pending.change);
         }
@@ -99,11 +99,14 @@ pub(super) fn strike(tree: &mut Tree, damage: Damage, rng: &mut Prng) {
 fn loose_changes(tree: &Tree) -> Vec<(u64, bool)> {
     let mut loose: Vec<(u64, bool)> = Vec::new();
     loose.extend(
-        tree.names.iter().filter(|entry| entry.standing != Standing::Durable).map(|entry| (entry.seq, true)),
+        tree.names
+            .iter()
+            .filter(|entry| entry.standing != Durability::Durable)
+            .map(|entry| (entry.seq, true)),
     );
     for node in tree.nodes.values() {
         if let Node::File(file) = node {
-            let open = file.pending.iter().filter(|entry| entry.standing != Standing::Durable);
+            let open = file.pending.iter().filter(|entry| entry.standing != Durability::Durable);
             loose.extend(open.map(|entry| (entry.seq, false)));
         }
     }
@@ -137,7 +140,7 @@ fn draw_pages(tree: &Tree, rng: &mut Prng) -> PageHistory {
     let mut histories: BTreeMap<(NodeId, u64), Vec<u64>> = BTreeMap::new();
     for (id, node) in &tree.nodes {
         let Node::File(file) = node else { continue };
-        for entry in file.pending.iter().filter(|entry| entry.standing != Standing::Durable) {
+        for entry in file.pending.iter().filter(|entry| entry.standing != Durability::Durable) {
             match &entry.change {
                 DataChange::Resize { .. } => histories.entry((*id, LENGTH)).or_default().push(entry.seq),
                 DataChange::Write { start, end, .. } => {

@@ -24,7 +24,7 @@ const LOCKED: Failure = (ErrorKind::Locked, "resource temporarily unavailable");
 
 /// How sure it is that a change is on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum Durability {
     /// Not asked for yet: a power loss may drop it.
     Unsynced,
     /// A sync that covered it failed: no later sync makes it durable.
@@ -38,7 +38,7 @@ pub(super) enum Standing {
 pub(super) struct Pending<C> {
     /// Place in the order of all changes on this disk.
     pub(super) seq: u64,
-    pub(super) standing: Standing,
+    pub(super) standing: Durability,
     pub(super) change: C,
 }
 
@@ -98,7 +98,7 @@ impl FileNode {
     /// What the device holds once the dirty pages are written.
     pub(super) fn without_doubtful(&self) -> Content {
         let mut content = Content::clone(&self.durable);
-        for pending in self.pending.iter().filter(|pending| pending.standing != Standing::Doubtful) {
+        for pending in self.pending.iter().filter(|pending| pending.standing != Durability::Doubtful) {
             apply_data(&mut content, &pending.change, |_| true);
         }
         content
@@ -164,7 +164,7 @@ impl Tree {
 
     /// Omits the writes that are not durable, unless it `keeps_unsynced` ones. A file that is never fsynced has thousands.
     pub(super) fn copy(&self, keeps_unsynced: bool) -> Self {
-        let is_kept = |it: &&Pending<DataChange>| keeps_unsynced || it.standing == Standing::Durable;
+        let is_kept = |it: &&Pending<DataChange>| keeps_unsynced || it.standing == Durability::Durable;
         let copy = |node: &Node| match node {
             Node::File(file) => Node::File(FileNode {
                 cached: file.cached.clone(),
@@ -253,7 +253,7 @@ impl Tree {
             }
         }
         let seq = self.next_seq();
-        self.names.push(Pending { seq, standing: Standing::Unsynced, change });
+        self.names.push(Pending { seq, standing: Durability::Unsynced, change });
     }
 
     fn link(&mut self, dir: NodeId, name: String, node: Node) -> NodeId {
@@ -357,7 +357,7 @@ impl Tree {
             let sectors = cached.copy(start, sectors_end).into();
             let end = sectors_end.min(cached.len());
             let change = DataChange::Write { start, end, sectors };
-            file.pending.push(Pending { seq, standing: Standing::Unsynced, change });
+            file.pending.push(Pending { seq, standing: Durability::Unsynced, change });
         }
         fits == data.len()
     }
@@ -367,7 +367,11 @@ impl Tree {
         let file = self.file_mut(node);
         file.reserved = file.reserved.min(len);
         Arc::make_mut(&mut file.cached).resize(len);
-        file.pending.push(Pending { seq, standing: Standing::Unsynced, change: DataChange::Resize { len } });
+        file.pending.push(Pending {
+            seq,
+            standing: Durability::Unsynced,
+            change: DataChange::Resize { len },
+        });
     }
 
     /// Reserves space up to `len` and extends the file to it; false if the space is missing.
@@ -391,10 +395,10 @@ impl Tree {
     }
 
     /// Settles the fate of what was written to a file up to `mark`: durable, or in doubt for ever.
-    pub(super) fn sync_file(&mut self, node: NodeId, mark: u64, standing: Standing) {
+    pub(super) fn sync_file(&mut self, node: NodeId, mark: u64, standing: Durability) {
         let Some(Node::File(file)) = self.nodes.get_mut(&node) else { return };
         settle(&mut file.pending, mark, standing, |_| true);
-        if file.pending.iter().all(|pending| pending.standing == Standing::Durable) {
+        if file.pending.iter().all(|pending| pending.standing == Durability::Durable) {
             file.durable = file.cached.clone();
             file.pending.clear();
             return;
@@ -409,19 +413,19 @@ impl Tree {
         for node in self.nodes.values_mut() {
             if let Node::File(file) = node {
                 file.cached = Arc::new(file.without_doubtful());
-                file.pending.retain(|pending| pending.standing != Standing::Doubtful);
+                file.pending.retain(|pending| pending.standing != Durability::Doubtful);
             }
         }
     }
 
     /// Makes the changes of names in a directory durable, up to `mark`.
     pub(super) fn sync_names(&mut self, dir: NodeId, mark: u64) {
-        settle(&mut self.names, mark, Standing::Durable, |change| change.directories().contains(&dir));
+        settle(&mut self.names, mark, Durability::Durable, |change| change.directories().contains(&dir));
         // A change waits only for earlier ones of its directories, so that one directory without an fsync does not pile up the rest.
         let mut blocked = std::collections::BTreeSet::new();
         for pending in std::mem::take(&mut self.names) {
             let dirs = pending.change.directories();
-            if pending.standing == Standing::Durable && !dirs.iter().any(|dir| blocked.contains(dir)) {
+            if pending.standing == Durability::Durable && !dirs.iter().any(|dir| blocked.contains(dir)) {
                 self.apply_name(&pending.change);
             } else {
                 blocked.extend(dirs);
@@ -580,16 +584,16 @@ pub(super) fn apply_data(content: &mut Content, change: &DataChange, keep: impl 
     }
 }
 
-fn settle<C>(pending: &mut [Pending<C>], mark: u64, standing: Standing, covers: impl Fn(&C) -> bool) {
+fn settle<C>(pending: &mut [Pending<C>], mark: u64, standing: Durability, covers: impl Fn(&C) -> bool) {
     for entry in pending {
-        if entry.seq <= mark && entry.standing == Standing::Unsynced && covers(&entry.change) {
+        if entry.seq <= mark && entry.standing == Durability::Unsynced && covers(&entry.change) {
             entry.standing = standing;
         }
     }
 }
 
 fn take_durable<C>(pending: &mut Vec<Pending<C>>) -> Vec<C> {
-    let count = pending.iter().take_while(|entry| entry.standing == Standing::Durable).count();
+    let count = pending.iter().take_while(|entry| entry.standing == Durability::Durable).count();
     pending.drain(..count).map(|entry| entry.change).collect()
 }
 

@@ -4,17 +4,17 @@
 //! robustness suite send another write after each successful read, and its checker times out on so many unknown outcomes.
 
 use node::View;
-use shared::Member;
+use shared::LocalMember;
 use std::cell::RefCell;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 thread_local! {
-    static DRIVEN: RefCell<Weak<Member>> = const { RefCell::new(Weak::new()) };
+    static DRIVEN: RefCell<Weak<LocalMember>> = const { RefCell::new(Weak::new()) };
 }
 
 /// This thread runs the Raft loop of `member`, so no other publishes its views.
-pub(super) fn drives(member: &Arc<Member>) {
+pub(super) fn drives(member: &Arc<LocalMember>) {
     DRIVEN.set(Arc::downgrade(member));
 }
 

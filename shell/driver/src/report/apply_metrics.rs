@@ -2,7 +2,7 @@
 
 use apply::{Alarm, Counts, RequestKind};
 use node::View;
-use shared::Member;
+use shared::LocalMember;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ impl ApplyMetrics {
 
     /// Records what is new in `view`; `took` is the time spent applying it. The requests of a batch share that time equally,
     /// because the clock is not read between them. If the batch was slow, its costliest request is logged.
-    pub fn look(&mut self, view: &View, took: Duration, node: &mut node::Member, member: &Member) {
+    pub fn look(&mut self, view: &View, took: Duration, node: &mut node::Node, member: &LocalMember) {
         let (slow, stats) = (member.limits.slow_read, &member.stats.member);
         let (took, costliest) = (took + std::mem::take(&mut self.unshown), node.take_costliest());
         if !Arc::ptr_eq(&self.alarms, &view.state.alarms) {

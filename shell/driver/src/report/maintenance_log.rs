@@ -1,11 +1,11 @@
 //! Log lines and metrics of `--auto-maintenance` and of orphaned alarms.
 
 use node::Event;
-use shared::Member;
+use shared::LocalMember;
 use tracing::{info, warn};
 
 /// Logs a maintenance event. Returns any other event to the caller.
-pub(crate) fn write(event: Event, member: &Member) -> Option<Event> {
+pub(crate) fn write(event: Event, member: &LocalMember) -> Option<Event> {
     let (quota, stats) = (member.limits.quota.reported(), &member.stats.maintenance);
     match event {
         Event::QuotaNearlyFull { size, in_use } => warn!(

@@ -5,7 +5,7 @@ use apply::Refusal;
 use log::Sampler;
 use membership::{Change, StrictRefusal};
 use node::{BootConfig, Event, Failure, SnapshotInstall};
-use shared::Member;
+use shared::LocalMember;
 use shared::stats::nanoseconds;
 use std::time::Duration;
 use stdx::text::size_text;
@@ -20,7 +20,7 @@ const INTERRUPTED_CHANGE_REMEDY: &str = "start all members, including the new on
 static FAILED_REQUESTS: Sampler = Sampler::new();
 
 /// Logs or counts `event`. `took` is the duration of the pass that produced it.
-pub(crate) fn write(event: Event, took: Duration, member: &Member, config: &BootConfig) {
+pub(crate) fn write(event: Event, took: Duration, member: &LocalMember, config: &BootConfig) {
     let event = maintenance_log::write(event, member)
         .and_then(|event| compaction_log::write(event, config.auto_compaction))
         .and_then(|event| repair_log::write(event, member));

@@ -1,11 +1,11 @@
 //! Log lines and metrics for repairs, fences and the comparison of histories.
 
 use node::{Event, HistoryEvent, RepairEvent};
-use shared::Member;
+use shared::LocalMember;
 use tracing::{error, info, warn};
 
 /// Logs `event`, or returns it if it is of another kind.
-pub(crate) fn write(event: Event, member: &Member) -> Option<Event> {
+pub(crate) fn write(event: Event, member: &LocalMember) -> Option<Event> {
     match &event {
         Event::History(event) => history(event, member),
         // The error names file and page.
@@ -53,7 +53,7 @@ pub(crate) fn write(event: Event, member: &Member) -> Option<Event> {
     None
 }
 
-fn history(event: &HistoryEvent, member: &Member) {
+fn history(event: &HistoryEvent, member: &LocalMember) {
     let own = member.id;
     match event {
         HistoryEvent::PeerDiffers(peer, difference) => {

@@ -3,7 +3,7 @@
 use admission::{BUDGET_BYTES_MIN, Clients, MemoryBudget, RateLimits};
 use config::Config;
 use service::overload::Overload;
-use shared::Member;
+use shared::LocalMember;
 
 /// The memory budget, lease limit and rate limits of clients. `None` means no limit.
 #[derive(Clone, Debug, Default)]
@@ -62,7 +62,7 @@ impl ClientLimits {
     }
 
     /// Applies a new memory limit to the budget and buffers that derive from it. `buffer` has the limits that the member booted with.
-    pub(crate) fn resize(&mut self, memory_bytes: u64, member: &Member, buffer: backend::Limits) {
+    pub(crate) fn resize(&mut self, memory_bytes: u64, member: &LocalMember, buffer: backend::Limits) {
         tracing::info!(
             "from-bytes" = self.memory_bytes,
             "to-bytes" = memory_bytes,

@@ -20,7 +20,7 @@ use node::BootError;
 use os::RealDisk;
 use parking_lot::Mutex;
 use shared::stats::LogStats;
-use shared::{Logins, Member, ToNode};
+use shared::{LocalMember, Logins, ToNode};
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
@@ -138,7 +138,7 @@ fn boot_config(options: &Options, joined: Option<joining::JoinInfo>) -> Result<n
 }
 
 /// Makes a panic in the current scope halt the member. The network threads stop by themselves.
-fn halt_on_panic(member: &Arc<Member>) {
+fn halt_on_panic(member: &Arc<LocalMember>) {
     let member = Arc::downgrade(member);
     Scope::current().on_panic(move |panic| {
         if let Some(member) = member.upgrade() {
@@ -150,7 +150,7 @@ fn halt_on_panic(member: &Arc<Member>) {
 /// Starts the Raft thread.
 fn start_peers(
     options: &Options,
-    member: &Arc<Member>,
+    member: &Arc<LocalMember>,
     disk: Arc<dyn vfs::Disk>,
     runtime: &node::Runtime,
 ) -> Result<Peers, grpc::Error> {
@@ -181,11 +181,11 @@ fn start_peers(
 }
 
 /// Starts the network threads, and the work that needs neither peers nor clients.
-fn start_threads(options: &Options, member: &Arc<Member>) -> Result<NetPool, StartError> {
+fn start_threads(options: &Options, member: &Arc<LocalMember>) -> Result<NetPool, StartError> {
     let mut limits = options.client_limits.clone();
     let buffer = options.boot.limits;
     let memory_bytes = limits.memory_bytes;
-    let resize = Box::new(move |bytes, member: &Member| limits.resize(bytes, member, buffer));
+    let resize = Box::new(move |bytes, member: &LocalMember| limits.resize(bytes, member, buffer));
     driver::heap_thread::spawn(member, memory_bytes, resize)?;
     let net = NetPool::start(options.net_threads, "net")?;
     let checker = crate::tasks::self_check::Checker::new(options, member);
@@ -215,13 +215,13 @@ fn new_member(
     options: &Options,
     runtime: &node::Runtime,
     backup: Option<&OpenedBackup>,
-) -> io::Result<Member> {
+) -> io::Result<LocalMember> {
     let info = runtime.info();
     let memory = lifecycle::memory(runtime);
     let ids = RequestIds::for_clients(info.member, os::clock::wall_ms());
     let mut key = [0; 32];
     os::entropy::fill(&mut key)?;
-    let mut member = Member::new(
+    let mut member = LocalMember::new(
         info.member,
         info.cluster,
         options.limits.clone(),
@@ -253,7 +253,7 @@ fn compare_hashes(net: &NetPool) -> Mailbox<node::HashRequest> {
     requests
 }
 
-fn site(options: &Options, member: &Member) -> Arc<Site> {
+fn site(options: &Options, member: &LocalMember) -> Arc<Site> {
     let mut site = Site::new(options.site.clone());
     match &options.v2 {
         V2Api::V3Store(prefix) => site.serve_v2v3(prefix.clone()),

@@ -1,7 +1,7 @@
 //! Each network thread's access to the member.
 
 use grpc::{Mailbox, NetPool, mailbox};
-use shared::Member;
+use shared::LocalMember;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub(crate) fn local() -> Rc<Local> {
 
 /// Opens a mailbox on each thread of a pool, whose messages go to the thread's [`Local`]; the first one has the number
 /// `first` among all threads.
-pub(super) fn open_mailboxes(net: &NetPool, member: &Arc<Member>, first: usize) -> Vec<Mailbox<ToNet>> {
+pub(super) fn open_mailboxes(net: &NetPool, member: &Arc<LocalMember>, first: usize) -> Vec<Mailbox<ToNet>> {
     let open = |thread: usize| {
         let (sender, mut receiver) = mailbox();
         let member = member.clone();

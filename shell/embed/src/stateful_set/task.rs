@@ -7,7 +7,7 @@ use crate::running::local::local;
 use grpc::{Mailbox, MailboxReceiver, NetPool, mailbox};
 use membership::stateful_set::Spec;
 use service::stateful_set::{Kubernetes, Pod, Report, Unreadable};
-use shared::{Member, PodStatus};
+use shared::{LocalMember, PodStatus};
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
@@ -20,7 +20,7 @@ const SELF_DIAL_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Task(Mailbox<Sender<()>>);
 
 impl Task {
-    pub fn start(set: StatefulSet, member: &Arc<Member>, net: &NetPool) -> Self {
+    pub fn start(set: StatefulSet, member: &Arc<LocalMember>, net: &NetPool) -> Self {
         let (stops, received) = mailbox::<Sender<()>>();
         let status = PodStatus {
             unreachable: Some("it has not yet checked that the other pods can reach it".to_owned()),
@@ -74,7 +74,7 @@ async fn run(shell: Shell, mut stops: MailboxReceiver<Sender<()>>) {
 struct Shell {
     set: StatefulSet,
     api: Api,
-    member: Arc<Member>,
+    member: Arc<LocalMember>,
     /// What was last logged about the StatefulSet.
     last_read: RefCell<String>,
     last_delay: RefCell<String>,

@@ -8,7 +8,7 @@ use completion::Completion;
 use config::Config;
 use log::{AuditEnd, AuditFile, AuditLog, Rotation};
 use parking_lot::Mutex;
-use shared::Member;
+use shared::LocalMember;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -148,7 +148,7 @@ pub(crate) struct OpenedAudit {
 }
 
 impl OpenedAudit {
-    pub fn start(self, member: &mut Member, boot: &node::BootInfo) -> io::Result<RunningAudit> {
+    pub fn start(self, member: &mut LocalMember, boot: &node::BootInfo) -> io::Result<RunningAudit> {
         let Self { auditor, log, file, completion, was_completed } = self;
         completion.remove()?;
         let previous =

@@ -5,7 +5,7 @@ mod shutdown;
 
 use archive::{Archiver, Feed};
 use host::{Host, serve};
-use shared::Member;
+use shared::LocalMember;
 use shared::stats::nanoseconds;
 use shutdown::Stage;
 use std::io;
@@ -89,7 +89,7 @@ impl OpenedBackup {
     /// Starts the archiver. The closure must run on a network thread.
     pub fn start(
         self,
-        member: &Arc<Member>,
+        member: &Arc<LocalMember>,
         info: &node::BootInfo,
     ) -> io::Result<(Backup, impl FnOnce(Rc<Local>) + use<>)> {
         let Self { flags: BackupFlags { target, mut settings }, store, feed } = self;

@@ -3,7 +3,7 @@
 
 use crate::configure::options::Options;
 use config::Config;
-use shared::{Member, SelfCheck, TlsFiles, TokenKind};
+use shared::{LocalMember, SelfCheck, TlsFiles, TokenKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,7 +69,7 @@ fn has_data(directory: &Path) -> bool {
 pub(crate) struct Checker {
     /// See [`files_read_at_start`], with the hashes of their contents then.
     read_at_start: Vec<(&'static str, PathBuf, Option<u64>)>,
-    member: Arc<Member>,
+    member: Arc<LocalMember>,
     settings: Vec<(&'static str, String)>,
     directories: [(&'static str, PathBuf); 2],
     clients: Option<Arc<tls::Server>>,
@@ -82,7 +82,7 @@ const USES: [&str; 3] = ["client", "peer", "peer_client"];
 
 impl Checker {
     /// Makes the first check.
-    pub fn new(options: &Options, member: &Arc<Member>) -> Self {
+    pub fn new(options: &Options, member: &Arc<LocalMember>) -> Self {
         let mut settings = options.examined.clone();
         if let TokenKind::Jwt(tokens) = &options.logins.tokens {
             settings.extend(tokens.public_fingerprint().map(|it| ("jwt-public-key", it)));

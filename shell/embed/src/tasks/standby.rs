@@ -2,7 +2,7 @@
 
 use archive::{Follower, FollowerEvent, FollowerHost, FollowerSettings};
 use node::standby::Standby;
-use shared::Member;
+use shared::LocalMember;
 use shared::stats::nanoseconds;
 use std::io;
 use std::sync::{Arc, Weak};
@@ -77,7 +77,7 @@ pub(crate) struct OpenedStandby {
 
 impl OpenedStandby {
     /// Starts the follower's thread. If it is blocked on the target, it outlives the member, but then writes none of the member's files.
-    pub fn start(self, member: &Arc<Member>) -> io::Result<()> {
+    pub fn start(self, member: &Arc<LocalMember>) -> io::Result<()> {
         let Self { flags: StandbyFlags { target, settings, .. }, store, standby } = self;
         if standby.is_promoted() {
             tracing::warn!("this standby was promoted and accepts writes; remove --standby-url");
@@ -113,7 +113,7 @@ pub(crate) fn await_promotion(standby: &Standby) -> bool {
     true
 }
 
-struct Host(Weak<Member>);
+struct Host(Weak<LocalMember>);
 
 impl FollowerHost for Host {
     fn now(&self) -> u64 {

@@ -6,7 +6,7 @@ use crate::tasks::backup::{Backup, OpenedBackup};
 use crate::tasks::root_user;
 use grpc::{Mailbox, NetPool, mailbox};
 use parking_lot::Mutex;
-use shared::{Member, ToNode};
+use shared::{LocalMember, ToNode};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
@@ -49,7 +49,7 @@ impl NetThread {
 }
 
 pub(crate) struct Writers {
-    pub member: Arc<Member>,
+    pub member: Arc<LocalMember>,
     pub info: node::BootInfo,
     pub net: NetThread,
     pub root_password: Option<client::PasswordFile>,

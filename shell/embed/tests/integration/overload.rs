@@ -16,7 +16,7 @@ use tokio::net::{TcpSocket, TcpStream};
 const BUDGET: u64 = 32 << 20;
 const TOO_MANY: &str = "etcdserver: too many requests";
 
-struct Member {
+struct LimitedMember {
     etcd: Etcd,
     _directory: Directory,
 }
@@ -29,14 +29,14 @@ impl Drop for Directory {
     }
 }
 
-fn run(name: &str, flags: &[&str], test: impl AsyncFnOnce(&Member)) {
+fn run(name: &str, flags: &[&str], test: impl AsyncFnOnce(&LimitedMember)) {
     let directory =
         PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("overload-{name}-{}", std::process::id()));
     let own = [format!("--data-dir={}", directory.display()), format!("--memory-budget-bytes={BUDGET}")];
     let urls = ["listen-client", "advertise-client", "listen-peer"]
         .map(|urls| format!("--{urls}-urls=http://127.0.0.1:0"));
     let flags = own.into_iter().chain(urls).chain(flags.iter().map(|flag| (*flag).to_owned()));
-    let member = Member {
+    let member = LimitedMember {
         etcd: Builder::from_flags(flags).unwrap().services(add_echo).start().unwrap(),
         _directory: Directory(directory),
     };
@@ -76,7 +76,7 @@ fn add_echo(services: &mut grpc::Services) {
     );
 }
 
-impl Member {
+impl LimitedMember {
     fn clients(&self) -> &admission::Clients {
         &self.etcd.running().member().overload.clients
     }

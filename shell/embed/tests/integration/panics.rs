@@ -58,12 +58,12 @@ async fn faulty_page(request: grpc::HttpRequest) -> HttpResponse {
 }
 
 /// A data directory and ports, which stay the same across restarts.
-struct Place {
+struct MemberSlot {
     data: PathBuf,
     urls: [String; 3],
 }
 
-impl Place {
+impl MemberSlot {
     fn new(name: &str) -> Self {
         let data =
             PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("panic-{name}-{}", std::process::id()));
@@ -91,7 +91,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for MemberSlot {
     fn drop(&mut self) {
         let _missing = std::fs::remove_dir_all(&self.data);
     }
@@ -136,7 +136,7 @@ async fn provoke(case: &str, client: Client, http: &mut TcpStream, learner: &str
 
 fn fails_and_restarts(case: &str, thread: &str) {
     let (_learner, learner_url) = listen();
-    let place = Place::new(case);
+    let place = MemberSlot::new(case);
     let etcd = place.builder().start().unwrap();
     put(&etcd);
     let mut http = TcpStream::connect(etcd.client_addresses()[0]).unwrap();
@@ -156,7 +156,7 @@ fn fails_and_restarts(case: &str, thread: &str) {
 }
 
 fn fails_to_start() {
-    let place = Place::new("start");
+    let place = MemberSlot::new("start");
     let fails = |builder: Builder| matches!(builder.start(), Err(StartError::Failed(reason)) if reason.ends_with("planted"));
     for words in ["kvstore restored", "became leader"] {
         *TRAP.lock() = Some(words);
@@ -179,7 +179,7 @@ fn a_panic_on_any_thread_stops_only_its_member() {
         tracing::subscriber::set_global_default(Trap).unwrap();
         let (done, finished) = std::sync::mpsc::channel();
         std::thread::spawn(move || {
-            let place = Place::new("bystander");
+            let place = MemberSlot::new("bystander");
             let bystander = place.builder().start().unwrap();
             for (case, thread) in [
                 ("member", "raft-0"),

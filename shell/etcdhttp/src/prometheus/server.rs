@@ -116,7 +116,7 @@ fn consensus(page: &mut Page, sources: &Sources<'_>) {
 }
 
 /// What alerts compare with the number of pods, and between them.
-fn membership(page: &mut Page, member: &shared::Member) {
+fn membership(page: &mut Page, member: &shared::LocalMember) {
     page.gauge("oxetcd_cluster_info", "1, with the ID of the member's cluster.")
         .labelled(&[("cluster_id", &member.cluster.to_string())], 1u64);
     if let Some(view) = member.view() {

@@ -3,7 +3,7 @@
 use super::Usage;
 use super::records::Records;
 use mvcc::{KeyRange, Scan, View};
-use shared::Member;
+use shared::LocalMember;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(super) struct Largest {
 
 /// The largest prefixes with the bytes of their history, and their revision. Starts a scan if one is due, and waits for it
 /// if the store is small.
-pub(super) async fn prefixes(member: &Arc<Member>) -> (Vec<PrefixSize>, i64) {
+pub(super) async fn prefixes(member: &Arc<LocalMember>) -> (Vec<PrefixSize>, i64) {
     if let Some(scan) = begin(member) {
         // A task of its own, so that the scan also ends if this request is cancelled.
         let (awaited, waiting) = oneshot::channel();
@@ -65,7 +65,7 @@ pub(super) fn step_index(scan: &mut Scan, store: &View, mut add: impl FnMut(&[u8
     }
 }
 
-fn begin(member: &Member) -> Option<SizeScan> {
+fn begin(member: &LocalMember) -> Option<SizeScan> {
     let (view, now) = (member.view()?, Instant::now());
     let (revision, compact_revision) = (view.state.store.revision(), view.state.store.compact_revision());
     let mut largest = member.attachment::<Usage>().largest.lock();
@@ -104,7 +104,7 @@ struct SizeScan {
 
 impl SizeScan {
     /// Drops `awaited` at the end of the scan, or once it proves long.
-    async fn run(mut self, member: Arc<Member>, awaited: oneshot::Sender<()>) {
+    async fn run(mut self, member: Arc<LocalMember>, awaited: oneshot::Sender<()>) {
         let (mut awaited, mut pacer) = (Some(awaited), os::pacing::Pacer::begin());
         for number in 1.. {
             let (shared, began) = (member.clone(), Instant::now());
@@ -129,7 +129,7 @@ impl SizeScan {
     }
 
     /// Adds the next records or keys, on a view that is held for this step only. Returns the time that took.
-    fn step(&mut self, member: &Member) -> Duration {
+    fn step(&mut self, member: &LocalMember) -> Duration {
         let Some(view) = member.view() else { return Duration::ZERO };
         let (store, began) = (&view.state.store, Instant::now());
         if let Some(sizes) = &mut self.sizes {
@@ -142,7 +142,7 @@ impl SizeScan {
         took
     }
 
-    fn finish(self, member: &Member) {
+    fn finish(self, member: &LocalMember) {
         let rows = self.sizes.unwrap_or_default().finish();
         let mut largest = member.attachment::<Usage>().largest.lock();
         (largest.rows, largest.revision, largest.is_scanning) = (rows, self.revision, false);

@@ -6,7 +6,7 @@ use crate::local::{Local, status};
 use bytes::Bytes;
 use grpc::{Code, Services, Status};
 use service::Credentials;
-use shared::Member;
+use shared::LocalMember;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,7 +98,7 @@ async fn make(local: &Rc<Local>, cluster: &mut members::Cache) -> Result<Report,
 }
 
 /// The lagging watch streams of the threads that respond in time.
-async fn lags(member: &Member) -> Vec<Lag> {
+async fn lags(member: &LocalMember) -> Vec<Lag> {
     let (sender, mut responses) = mpsc::unbounded_channel();
     for thread in &*member.attachment::<crate::usage::Usage>().lag_requests.lock() {
         let _stalled = thread.try_send(sender.clone());

@@ -6,7 +6,7 @@ use crate::caller::Caller;
 use crate::local::{Local, status};
 use grpc::Status;
 use service::Credentials;
-use shared::Member;
+use shared::LocalMember;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use usage::trend::{Point, Trends};
 pub const TREND_PATH: &str = "/members/trend";
 
 /// This member's [`Point`]s in JSON.
-pub fn trend_json(member: &Member) -> Vec<u8> {
+pub fn trend_json(member: &LocalMember) -> Vec<u8> {
     serde_json::to_vec(&own(member)).expect("numbers always serialize")
 }
 
@@ -52,7 +52,7 @@ async fn collect(local: Rc<Local>) -> Result<Trends, Status> {
     Ok(trends)
 }
 
-fn own(member: &Member) -> Vec<Point> {
+fn own(member: &LocalMember) -> Vec<Point> {
     member.attachment::<Usage>().trend.lock().points(member.now())
 }
 

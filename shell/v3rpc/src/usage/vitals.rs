@@ -6,7 +6,7 @@ use metrics::Distribution;
 use node::View;
 use node::standby::State;
 use parking_lot::Mutex;
-use shared::Member;
+use shared::LocalMember;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::time::sleep;
@@ -25,13 +25,13 @@ pub(super) struct VitalsBody {
 }
 
 /// This member's [`Vitals`] and [`MemberDetails`] in JSON; `None` before it has started, and during a repair.
-pub fn vitals_json(member: &Member) -> Option<Vec<u8>> {
+pub fn vitals_json(member: &LocalMember) -> Option<Vec<u8>> {
     serde_json::to_vec(&own(member, &*member.view()?)).ok()
 }
 
 /// Periodically records the trend and samples the WAL fsync histogram. The histogram is cumulative, so the fsyncs of
 /// the window are the difference from the oldest sample. Never completes.
-pub async fn sample_vitals(member: Arc<Member>) {
+pub async fn sample_vitals(member: Arc<LocalMember>) {
     let state = member.attachment::<Usage>();
     loop {
         state.fsyncs.push((&member.stats.log.syncs).into());
@@ -58,7 +58,7 @@ impl Fsyncs {
         samples.push_back(sample);
     }
 
-    fn of_window(&self, member: &Member) -> Distribution {
+    fn of_window(&self, member: &LocalMember) -> Distribution {
         let samples = self.0.lock();
         let all = Distribution::from(&member.stats.log.syncs);
         samples.front().map_or_else(|| all.clone(), |oldest| all.since(oldest))
@@ -66,7 +66,7 @@ impl Fsyncs {
 }
 
 /// This member's vitals. This runs on the Raft thread, so its cost must not grow with clients or connections.
-pub(super) fn own(member: &Member, view: &View) -> VitalsBody {
+pub(super) fn own(member: &LocalMember, view: &View) -> VitalsBody {
     let backup = member.active_backup().map(|feed| feed.status(os::clock::monotonic_ns()));
     let mut details = MemberDetails {
         reachability: Some(Reachability::Ok),
@@ -98,7 +98,7 @@ pub(super) fn own(member: &Member, view: &View) -> VitalsBody {
     VitalsBody { vitals: vitals(member, view), details }
 }
 
-fn vitals(member: &Member, view: &View) -> Vitals {
+fn vitals(member: &LocalMember, view: &View) -> Vitals {
     let (file, budget) = (view.state.store.data().file(), member.overload.clients.budget());
     let fsyncs = member.attachment::<Usage>().fsyncs.of_window(member);
     let fsync_ms = |quantile| fsyncs.quantile(quantile).map(|ns| ns / 1e6);

@@ -84,7 +84,7 @@ impl SimHost {
         world: &Rc<World>,
         id: MemberId,
         cluster: ClusterId,
-        member: &node::Member,
+        member: &node::Node,
         overload: service::overload::Overload,
     ) -> Self {
         let settings = Settings {
@@ -135,7 +135,7 @@ impl SimHost {
     }
 
     /// Takes an output of its member.
-    pub fn show(self: &Rc<Self>, seen: &Seen, member: &node::Member) {
+    pub fn show(self: &Rc<Self>, seen: &Seen, member: &node::Node) {
         self.note_leader(member);
         match seen {
             Seen::View(view) => self.publish(view, member),
@@ -149,13 +149,13 @@ impl SimHost {
         }
     }
 
-    pub fn note_leader(&self, member: &node::Member) {
+    pub fn note_leader(&self, member: &node::Node) {
         if member.status().leader.is_some() {
             self.parked.borrow_mut().clear();
         }
     }
 
-    pub fn note_acknowledgements(&self, member: &node::Member) {
+    pub fn note_acknowledgements(&self, member: &node::Node) {
         let status = member.raft().status();
         for peer in member
             .raft()
@@ -168,7 +168,7 @@ impl SimHost {
         }
     }
 
-    fn publish(self: &Rc<Self>, view: &View, member: &node::Member) {
+    fn publish(self: &Rc<Self>, view: &View, member: &node::Node) {
         if self.is_installing.take() {
             self.v2.replace(member.applier().v2_shared().clone());
             self.memory.replace((member.lessor().clone(), member.tokens().clone()));

@@ -53,7 +53,7 @@ impl Invariants {
     }
 
     /// A token ends on every member, however that learns of the change.
-    pub fn check_tokens(&self, member: &node::Member, now: u64) -> Result<(), String> {
+    pub fn check_tokens(&self, member: &node::Node, now: u64) -> Result<(), String> {
         let mut dead = self.dead_tokens.iter().filter(|(_, at)| *at <= member.applier().applied().0);
         let user = dead.find_map(|(token, _)| member.tokens().user(token, now));
         user.map_or(Ok(()), |user| Err(format!("a member still accepts an old token of {user}")))

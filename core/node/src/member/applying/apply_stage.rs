@@ -60,7 +60,7 @@ pub struct ApplyStage {
     pub(crate) applied_events: Option<Events>,
     /// The entry that apply has begun and not finished.
     unfinished: Option<Entry>,
-    /// See [`crate::Member::take_costliest`]; with its operations and its size.
+    /// See [`crate::Node::take_costliest`]; with its operations and its size.
     costliest: Option<((usize, usize), Entry, Outcome)>,
     /// What [`ApplyStage::lease_keys`] has encoded since the last run: many requests for a large lease cost as much as one.
     lease_keys: BTreeMap<LeaseId, Answer>,
@@ -244,7 +244,7 @@ impl ApplyStage {
         std::mem::take(&mut self.changes)
     }
 
-    /// Its part of [`crate::Member::queues`].
+    /// Its part of [`crate::Node::queues`].
     pub fn queues(&self) -> Queues {
         let bytes = |entry: &Entry| entry.data.as_ref().map_or(0, |data| data.len() as u64);
         let Defragmentations { in_progress, waiting, .. } = &self.defragmentations;

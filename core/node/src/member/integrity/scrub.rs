@@ -70,7 +70,7 @@ impl Pacer {
     }
 }
 
-/// The scrub of one boot of a member; see [`crate::Member::scrubber`]. It may run on another thread.
+/// The scrub of one boot of a member; see [`crate::Node::scrubber`]. It may run on another thread.
 pub struct Scrubber {
     files: Arc<LogFiles>,
     database: bolt::Scrub,

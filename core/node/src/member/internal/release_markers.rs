@@ -1,6 +1,6 @@
 //! Proposes the release marker that apply waits for (`docs/internals/formats/raft-entries.md 2.4`).
 
-use crate::member::Member;
+use crate::member::Node;
 use crate::member::replica::Replica;
 use crate::member::supervisor::{Defect, Evidence};
 use membership::PeerRelease;
@@ -25,7 +25,7 @@ pub(crate) struct ReleaseMarkers {
     retry_at: Option<u64>,
 }
 
-impl Member {
+impl Node {
     /// Tells the member what its peers run. Call it after each boot and whenever that changes.
     pub fn set_peer_releases(&mut self, peers: &[(MemberId, PeerRelease)]) {
         peers.clone_into(&mut self.replica.marker_guard.releases);

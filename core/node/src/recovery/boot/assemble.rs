@@ -10,7 +10,7 @@ use crate::member::durability::log::LogStage;
 use crate::member::durability::reclaiming_disk::Expendable;
 use crate::member::durability::wal_budget::WalBudget;
 use crate::member::internal::alarms::OrphanedAlarms;
-use crate::member::{Member, Stages};
+use crate::member::{Node, Stages};
 use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;
 use crate::recovery::wal_loss::lost_wal::REMEDY;
@@ -90,5 +90,5 @@ pub(super) fn assemble(
         is_backend_foreign: false,
     };
     let stages = Stages { raft, log: log_stage, apply: stage, orphaned_alarms, history };
-    Ok(Booted { member: Member::new(config, links, own, stages), writer: Writer::new(disk, db), info })
+    Ok(Booted { member: Node::new(config, links, own, stages), writer: Writer::new(disk, db), info })
 }

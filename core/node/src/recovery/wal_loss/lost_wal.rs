@@ -41,7 +41,7 @@ pub struct Fence {
 
 impl Fence {
     /// The fence for the directory of `member`.
-    pub fn of(member: &crate::Member) -> Self {
+    pub fn of(member: &crate::Node) -> Self {
         Self { own: Some(member.id()), members: member.applier().cluster().members().cloned().collect() }
     }
 

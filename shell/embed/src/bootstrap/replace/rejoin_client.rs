@@ -115,7 +115,7 @@ impl Rejoin {
     }
 
     /// Promotes this member if it is a learner, and retries until it is a voter. Call it once the member is ready.
-    pub async fn promote(self, member: Arc<shared::Member>, id: MemberId) {
+    pub async fn promote(self, member: Arc<shared::LocalMember>, id: MemberId) {
         loop {
             let known = member.view().map(|view| view.state.cluster.members().cloned().collect::<Vec<_>>());
             if let Some(known) = known {

@@ -3,7 +3,7 @@
 use archive::{Event, Feed, Problem, Progress, Role, TimelineName};
 use bytes::Bytes;
 use os::clock::monotonic_ns;
-use shared::Member;
+use shared::LocalMember;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -29,7 +29,7 @@ pub(super) enum Request {
 }
 
 pub(super) struct Host {
-    member: Weak<Member>,
+    member: Weak<LocalMember>,
     requests: UnboundedSender<Request>,
     warned_at: Cell<Option<Instant>>,
     ownership_warned_at: Cell<Option<Instant>>,
@@ -37,7 +37,7 @@ pub(super) struct Host {
 }
 
 impl Host {
-    pub fn new(member: &Arc<Member>, requests: UnboundedSender<Request>) -> Self {
+    pub fn new(member: &Arc<LocalMember>, requests: UnboundedSender<Request>) -> Self {
         Self {
             member: Arc::downgrade(member),
             requests,

@@ -7,7 +7,7 @@ use crate::cluster::api::host::SimHost;
 use crate::state::records;
 use apply::seal;
 use bytes::Bytes;
-use node::{Member, View};
+use node::{Node, View};
 use prost::Message;
 use proto::mvccpb::KeyValue;
 use service::{Clock, Host};
@@ -31,19 +31,19 @@ pub enum Write {
 }
 
 /// The state that a seal preserves. A change of the auth store may follow a seal, but is not acknowledged then.
-fn sealed_state(member: &Member, view: &View) -> Result<State, String> {
+fn sealed_state(member: &Node, view: &View) -> Result<State, String> {
     Ok(State { names: Vec::new(), ..State::of_member(member, view)? })
 }
 
 /// The effects of all writes that a member has applied since its last compaction.
 struct Effects<'a> {
-    member: &'a Member,
+    member: &'a Node,
     /// The revision of each value.
     values: BTreeMap<Bytes, i64>,
 }
 
 impl<'a> Effects<'a> {
-    fn of(member: &'a Member, view: &View) -> Result<Self, String> {
+    fn of(member: &'a Node, view: &View) -> Result<Self, String> {
         let pairs = records(view)?.into_iter().map(|(_, record)| KeyValue::decode(record));
         let values =
             pairs.map(|pair| pair.map(|pair| (pair.value, pair.mod_revision))).collect::<Result<_, _>>();
@@ -144,7 +144,7 @@ impl Checks {
         }
     }
 
-    pub fn see_primary(&mut self, member: &Member, view: &View, now: u64) -> Result<(), String> {
+    pub fn see_primary(&mut self, member: &Node, view: &View, now: u64) -> Result<(), String> {
         let (index, active) = (view.state.applied.0, seal::seals(&view.state.alarms));
         if let Some((id, _)) =
             self.seals.iter().find(|(id, (seen, _))| seen.contains(&index) && !active.contains(id))
@@ -195,7 +195,7 @@ impl Checks {
         &mut self,
         number: usize,
         host: &SimHost,
-        member: &Member,
+        member: &Node,
         view: &View,
     ) -> Result<(), String> {
         if service::standby::is_standby(host) {
@@ -219,14 +219,14 @@ impl Checks {
     }
 
     /// Holders cannot renew under a seal, so each lease gets its whole TTL afterwards.
-    fn restart_ttls(&mut self, member: &Member, now: u64) {
+    fn restart_ttls(&mut self, member: &Node, now: u64) {
         for lease in member.applier().leases().iter().filter(|lease| lease.ttl < LONG_TTL) {
             self.hold(lease.id, now + lease.ttl.cast_unsigned() * SECOND_NS);
         }
     }
 
     /// No lease expires within the TTL after its last renewal, at whichever site that was.
-    fn check_leases(&self, member: &Member, now: u64) -> Result<(), String> {
+    fn check_leases(&self, member: &Node, now: u64) -> Result<(), String> {
         match self.held.iter().find(|(id, until)| now < **until && !member.applier().leases().contains(**id))
         {
             Some((id, until)) => Err(format!("lease {id} expired {} ms early", (until - now) / 1_000_000)),
@@ -235,7 +235,7 @@ impl Checks {
     }
 
     /// A standby that has just been promoted has exactly the state of a primary that can never serve again.
-    fn check_takeover(&self, host: &SimHost, member: &Member, view: &View) -> Result<(), String> {
+    fn check_takeover(&self, host: &SimHost, member: &Node, view: &View) -> Result<(), String> {
         self.check_writes(member, view)?;
         if self.handed_to != Some(seal::tag_of(host.settings().id)) {
             return Err("a standby was promoted without a handover to it".into());
@@ -251,7 +251,7 @@ impl Checks {
     }
 
     /// After a site loss, the standby has every put up to the point that it names, and reuses no revision.
-    fn check_prefix(&self, member: &Member, view: &View) -> Result<(), String> {
+    fn check_prefix(&self, member: &Node, view: &View) -> Result<(), String> {
         let position = member.applier().standby().and_then(|record| record.position.as_ref());
         let reached = position.ok_or("a standby was promoted without data")?.revision;
         let state = sealed_state(member, view)?;
@@ -271,7 +271,7 @@ impl Checks {
     }
 
     /// The site that serves has every acknowledged write, and no rejected one.
-    pub fn check_writes(&self, member: &Member, view: &View) -> Result<(), String> {
+    pub fn check_writes(&self, member: &Node, view: &View) -> Result<(), String> {
         let effects = Effects::of(member, view)?;
         match self.acknowledged.iter().find(|(write, revision)| !effects.has(write, Some(*revision))) {
             Some((write, revision)) => {
@@ -281,7 +281,7 @@ impl Checks {
         }
     }
 
-    pub fn check_rejected(&self, member: &Member, view: &View) -> Result<(), String> {
+    pub fn check_rejected(&self, member: &Node, view: &View) -> Result<(), String> {
         self.find_rejected(&Effects::of(member, view)?)
     }
 
