@@ -1,9 +1,9 @@
 //! A member's HTTP pages, such as `/metrics`.
 
 use crate::endpoint::{Endpoint, SocketAddress};
+use dial::http1::Connection;
 use dial::{Proxies, Route, SocketOptions};
 use http_body_util::{BodyExt, Limited};
-use hyper_util::rt::TokioIo;
 use std::io;
 
 /// etcd's metrics are some hundred kilobytes.
@@ -17,7 +17,7 @@ impl Endpoint {
     pub async fn metrics(&self, tls: Option<&tls::Client>, proxies: &Proxies) -> io::Result<String> {
         let route = self.http_route(tls.is_some(), proxies).await?;
         let io = route.connect(SocketOptions::default(), &tls::Handshaker(tls)).await?;
-        let page = get_page(&route, io, "/metrics").await?;
+        let page = Self::page(&route, io, "/metrics").await?;
         if !page.status().is_success() {
             return Err(io::Error::other(format!("GET /metrics: {}", page.status())));
         }
@@ -36,36 +36,20 @@ impl Endpoint {
         }
     }
 
-    /// Sends `GET path` on `io`, a new connection over `route`, and returns the status code and the body. The caller sets the
-    /// timeout.
+    /// Sends `GET path` on `io`, a new connection over `route`. The caller sets the timeout.
     ///
     /// # Errors
     /// The connection fails, or the body exceeds 16 MiB.
-    pub async fn page(route: &Route, io: dial::Stream, path: &str) -> io::Result<(u16, String)> {
-        let page = get_page(route, io, path).await?;
-        Ok((page.status().as_u16(), page.into_body()))
-    }
-
-    /// As [`Endpoint::page`], with the headers.
-    ///
-    /// # Errors
-    /// The same.
     #[doc(hidden)]
-    pub async fn response(route: &Route, io: dial::Stream, path: &str) -> io::Result<http::Response<String>> {
-        get_page(route, io, path).await
+    pub async fn page(route: &Route, io: dial::Stream, path: &str) -> io::Result<http::Response<String>> {
+        let request = http::Request::get(path).body(String::new()).map_err(io::Error::other)?;
+        let (mut connection, driver) = Connection::open(route, io).await.map_err(io::Error::other)?;
+        tokio::spawn(driver);
+        let (head, body) =
+            connection.send(request).await.map_err(|error| with_cause(error.cause))?.into_parts();
+        let body = Limited::new(body, PAGE_BYTES_MAX).collect().await.map_err(io::Error::other)?;
+        Ok(http::Response::from_parts(head, String::from_utf8_lossy(&body.to_bytes()).into_owned()))
     }
-}
-
-async fn get_page(route: &Route, io: dial::Stream, path: &str) -> io::Result<http::Response<String>> {
-    let mut request = http::Request::get(path).body(String::new()).map_err(io::Error::other)?;
-    route.request_target().apply(&mut request);
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(io)).await.map_err(io::Error::other)?;
-    // The task ends when `sender` is dropped. A connection error also fails the request, which reports it.
-    tokio::spawn(connection);
-    let (head, body) = sender.send_request(request).await.map_err(with_cause)?.into_parts();
-    let body = Limited::new(body, PAGE_BYTES_MAX).collect().await.map_err(io::Error::other)?;
-    Ok(http::Response::from_parts(head, String::from_utf8_lossy(&body.to_bytes()).into_owned()))
 }
 
 /// With TLS 1.3, the rejection of a client certificate arrives in place of the response, and hyper's text omits it.

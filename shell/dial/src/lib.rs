@@ -3,11 +3,12 @@
 //! Layer: the lowest of the shell. Nothing here calls the C library's resolver, so it works in a static binary.
 //!
 //! A connection takes two steps. Making a [`Route`] chooses the proxy and resolves the first hop, within the timeouts of
-//! `resolv.conf`. [`Route::connect`] does the rest, within the caller's dial timeout.
+//! `resolv.conf`. [`Route::connect`] does the rest, within the caller's dial timeout. [`http1`] sends requests on the result.
 
 mod address;
 pub mod blocking;
 mod dns;
+pub mod http1;
 mod proxy;
 mod route;
 mod socket;
@@ -16,7 +17,7 @@ mod unreachable;
 pub use address::{Address, unescape};
 pub use dns::{Resolver, Service, services_of_response};
 pub use proxy::Proxies;
-pub use route::{Handshake, Io, RequestTarget, Route, Stream, Tls};
+pub use route::{Handshake, Io, Route, Stream, Tls};
 pub use socket::{SocketOptions, tcp};
 pub use unreachable::is_unreachable;
 

@@ -63,12 +63,29 @@ impl Route {
         Self { hops: Hops::Unix(path.into()), is_tls }
     }
 
-    /// For HTTP/1, as Go's `net/http` connects. Every request must pass through [`Route::request_target`].
+    /// For HTTP/1, as Go's `net/http` connects. Requests are sent with [`crate::http1::Connection`].
     ///
     /// # Errors
     /// The first hop does not resolve.
     pub async fn http(to: &Address, is_tls: bool, proxies: &Proxies) -> io::Result<Self> {
         Ok(Self { hops: hops(to.clone(), proxies.for_http(to, is_tls), is_tls).await?, is_tls })
+    }
+
+    /// For HTTP/1 requests to the server of `url`. `None` unless that is an http, https, unix or unixs URL.
+    ///
+    /// # Errors
+    /// The first hop does not resolve.
+    pub async fn of_url(url: &str, proxies: &Proxies) -> io::Result<Option<Self>> {
+        let Some((scheme, rest)) = url.split_once("://") else { return Ok(None) };
+        let is_tls = match scheme.to_ascii_lowercase().as_str() {
+            "http" => false,
+            "https" => true,
+            "unix" => return Ok(Some(Self::unix(rest, false))),
+            "unixs" => return Ok(Some(Self::unix(rest, true))),
+            _ => return Ok(None),
+        };
+        let Some(to) = Address::of_url(url, if is_tls { 443 } else { 80 }) else { return Ok(None) };
+        Self::http(&to, is_tls, proxies).await.map(Some)
     }
 
     /// For gRPC, as grpc-go connects: through `HTTPS_PROXY`, with or without TLS.
@@ -105,7 +122,7 @@ impl Route {
     }
 
     /// How HTTP/1 requests on this route name their server.
-    pub fn request_target(&self) -> RequestTarget {
+    pub(crate) fn request_target(&self) -> RequestTarget {
         let (authority, forwarder) = match &self.hops {
             Hops::Unix(path) => (socket_name(path).map_or("localhost".into(), |name| name.authority()), None),
             Hops::Direct { to, .. } => (to.authority(), None),
@@ -121,7 +138,7 @@ impl Route {
 
 /// What a route adds to HTTP/1 requests.
 #[derive(Debug)]
-pub struct RequestTarget {
+pub(crate) struct RequestTarget {
     host: HeaderValue,
     origin: Option<String>,
     authorization: Option<HeaderValue>,
@@ -133,9 +150,9 @@ impl RequestTarget {
         self.origin.is_some()
     }
 
-    /// Sets `Host` on a request for a path; for a forwarding proxy also the absolute URL and the credentials.
+    /// Sets `Host` on a request for a path that has none; for a forwarding proxy also the absolute URL and the credentials.
     pub fn apply<B>(&self, request: &mut Request<B>) {
-        request.headers_mut().insert(HOST, self.host.clone());
+        request.headers_mut().entry(HOST).or_insert_with(|| self.host.clone());
         if let Some(origin) = &self.origin
             && let Ok(uri) = format!("{origin}{}", request.uri()).parse()
         {

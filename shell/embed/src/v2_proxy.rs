@@ -44,7 +44,7 @@ fn serve(config: &Config) -> Result<Infallible, String> {
     let file = ClusterFile::open(&config.data_path())?;
     let security = ProxySecurity::new(config)?;
     let milliseconds = |flag| Duration::from_millis(config.settings.uint(flag));
-    let client = |tls| httpclient::Options {
+    let client = |tls| net::client::Options {
         tls,
         proxies: None,
         dial_timeout: milliseconds("proxy-dial-timeout"),

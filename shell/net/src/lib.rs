@@ -9,10 +9,12 @@
 //!   [`serve_http2_stream`] runs the same handler for one stream of an HTTP/2 connection.
 //! * [`Outbox`] collects what the handlers of a thread send to another one, [`Mailbox`] takes it there with one lock and
 //!   one wake-up and brings completions back likewise, [`Waiters`] gives each to its handler.
+//! * [`client`] sends HTTP/1.1 requests from such a thread.
 //!
 //! Nothing here may block a network thread.
 
 mod body;
+pub mod client;
 mod connection;
 mod connection_limit;
 mod cors;

@@ -1,7 +1,5 @@
 //! HTTP/1.1 requests to the peer port of other members.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -9,15 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use dial::{Address, Proxies, RequestTarget, Route, SocketOptions};
+use dial::http1::{Pool, SendError, next_piece};
+use dial::{Proxies, Route, SocketOptions};
 use http::{HeaderMap, Method, Request, Response};
-use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper_util::rt::TokioIo;
-use net::{Body, BodyWriter, Status, WriteTimeout};
+use net::client::Connection;
+use net::{Body, BodyWriter, Status};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use types::ClusterId;
 
 use crate::addressee;
@@ -36,8 +33,13 @@ pub enum Error {
         is_deserted: bool,
     },
     /// The connection broke, or the other end does not speak HTTP.
-    #[error("{}", with_cause(.0))]
-    Http(#[from] hyper::Error),
+    #[error("{}", net::client::describe(source))]
+    Http {
+        /// What hyper reports.
+        source: hyper::Error,
+        /// No byte of the request was written.
+        is_unsent: bool,
+    },
     /// It took too long.
     #[error("timed out")]
     Timeout,
@@ -55,10 +57,16 @@ pub enum Error {
     TooLarge(usize),
 }
 
-/// hyper's own text names only the operation, not the timeout or reset that failed it.
-fn with_cause(error: &hyper::Error) -> String {
-    std::error::Error::source(error)
-        .map_or_else(|| error.to_string(), |cause| format!("{error}: {}", tls::describe(cause)))
+impl From<hyper::Error> for Error {
+    fn from(source: hyper::Error) -> Self {
+        Self::Http { source, is_unsent: false }
+    }
+}
+
+impl From<SendError> for Error {
+    fn from(error: SendError) -> Self {
+        Self::Http { source: error.cause, is_unsent: error.is_unsent }
+    }
 }
 
 /// How connections are made.
@@ -77,20 +85,7 @@ pub struct Dialing {
 pub struct Client {
     dialing: Dialing,
     cluster: Option<ClusterId>,
-    idle: RefCell<BTreeMap<String, Vec<Idle>>>,
-}
-
-/// One connection to a peer, or to the proxy that forwards to it.
-#[derive(Debug)]
-pub(crate) struct Connection {
-    requests: SendRequest<Body>,
-    target: RequestTarget,
-}
-
-#[derive(Debug)]
-struct Idle {
-    sender: Connection,
-    since: Instant,
+    idle: Pool<Connection>,
 }
 
 /// Go closes a connection that was idle for 5 s; one that it may be closing is not used.
@@ -102,12 +97,12 @@ pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 impl Client {
     /// A client without connections.
     pub fn new(dialing: Dialing) -> Rc<Self> {
-        Rc::new(Self { dialing, cluster: None, idle: RefCell::default() })
+        Rc::new(Self { dialing, cluster: None, idle: Pool::new(IDLE_MAX, usize::MAX) })
     }
 
     /// A client that takes no response from another cluster.
     pub fn of_cluster(dialing: Dialing, cluster: ClusterId) -> Rc<Self> {
-        Rc::new(Self { dialing, cluster: Some(cluster), idle: RefCell::default() })
+        Rc::new(Self { dialing, cluster: Some(cluster), idle: Pool::new(IDLE_MAX, usize::MAX) })
     }
 
     /// A new connection to `url`, a peer URL.
@@ -120,7 +115,9 @@ impl Client {
             reason: os::words(&error).trim_start_matches("dial ").to_owned(),
             is_deserted: error.kind() == io::ErrorKind::ConnectionRefused,
         };
-        let route = route(url).await.map_err(failed)?;
+        let Some(route) = Route::of_url(url, Proxies::from_env()).await.map_err(failed)? else {
+            return Err(failed(io::Error::other("expected an http, https, unix or unixs URL")));
+        };
         // Each request that is forwarded to a hung leader holds a connection.
         let options = SocketOptions {
             source: self.dialing.source,
@@ -130,10 +127,7 @@ impl Client {
         let tls = tls::Handshaker(self.dialing.tls.as_deref());
         let io = timeout(route.timeout(self.dialing.timeout), route.connect(options, &tls)).await;
         let io = io.unwrap_or_else(|_| Err(io::Error::other("i/o timeout"))).map_err(failed)?;
-        let (requests, connection) = handshake(TokioIo::new(WriteTimeout::new(io, STALL_TIMEOUT))).await?;
-        // Its failure is also that of the request in flight.
-        unwind::spawn_local(async { drop(connection.await) });
-        Ok(Connection { requests, target: route.request_target() })
+        Ok(net::client::open(route, io, STALL_TIMEOUT).await?)
     }
 
     /// Asks `url`, a peer URL, for `path` and reads the whole answer, of `size_max` bytes at most.
@@ -164,7 +158,7 @@ impl Client {
 
     /// Closes the idle connections to `url`, so that the next request resolves it again.
     pub(crate) fn forget(&self, url: &str) {
-        self.idle.borrow_mut().remove(url);
+        self.idle.forget(url);
     }
 
     async fn exchange(
@@ -173,55 +167,26 @@ impl Client {
         request: Request<Bytes>,
         size_max: usize,
     ) -> Result<Response<Bytes>, Error> {
-        if let Some(mut sender) = self.take_idle(url) {
-            let answered = match send(&mut sender, url, again(&request)).await {
+        if let Some(mut sender) = self.idle.take(url) {
+            let answered = match send(&mut sender, url, request.clone()).await {
                 Ok(response) => read(response, size_max).await,
                 Err(error) => Err(error),
             };
-            let has_not_left = matches!(&answered, Err(Error::Http(error)) if error.is_canceled());
-            if answered.is_ok() {
-                self.keep(url, sender);
-            }
-            if answered.is_ok() || (request.method() != Method::GET && !has_not_left) {
-                return answered;
+            match answered {
+                Ok(response) => {
+                    self.idle.keep(url, sender);
+                    return Ok(response);
+                }
+                Err(Error::Http { is_unsent: true, .. }) => {}
+                Err(_) if request.method() == Method::GET => {}
+                Err(error) => return Err(error),
             }
         }
         let mut sender = Box::pin(self.connect(url)).await?;
         let response = read(send(&mut sender, url, request).await?, size_max).await?;
-        self.keep(url, sender);
+        self.idle.keep(url, sender);
         Ok(response)
     }
-
-    fn take_idle(&self, url: &str) -> Option<Connection> {
-        let mut idle = self.idle.borrow_mut();
-        let connections = idle.get_mut(url)?;
-        while let Some(connection) = connections.pop() {
-            if connection.since.elapsed() < IDLE_MAX && !connection.sender.requests.is_closed() {
-                return Some(connection.sender);
-            }
-        }
-        idle.remove(url);
-        None
-    }
-
-    fn keep(&self, url: &str, sender: Connection) {
-        if sender.requests.is_closed() {
-            return;
-        }
-        let mut idle = self.idle.borrow_mut();
-        let connections = idle.entry(url.to_owned()).or_default();
-        connections.retain(|connection| connection.since.elapsed() < IDLE_MAX);
-        connections.push(Idle { sender, since: Instant::now() });
-    }
-}
-
-/// The same request once more.
-fn again(request: &Request<Bytes>) -> Request<Bytes> {
-    let mut copy = Request::new(request.body().clone());
-    *copy.method_mut() = request.method().clone();
-    *copy.uri_mut() = request.uri().clone();
-    *copy.headers_mut() = request.headers().clone();
-    copy
 }
 
 /// A request for `path` with `headers`.
@@ -240,10 +205,9 @@ pub(crate) async fn send<B: Into<Body>>(
     request: Request<B>,
 ) -> Result<Response<Incoming>, Error> {
     let mut request = request.map(Into::into);
-    let may_be_intercepted = sender.target.is_forwarded() && request.uri().path().starts_with("/raft");
+    let may_be_intercepted = sender.is_forwarded() && request.uri().path().starts_with("/raft");
     addressee::add_url(request.headers_mut(), url);
-    sender.target.apply(&mut request);
-    let response = sender.requests.send_request(request).await?;
+    let response = sender.send(request).await?;
     // From a peer, 403 and 410 mean that this member was removed, and stop it. A proxy's access rules must not.
     let status = response.status();
     if may_be_intercepted
@@ -290,34 +254,19 @@ pub(crate) async fn upload<F: Future<Output = Result<(), Status>> + 'static>(
 pub(crate) async fn read(response: Response<Incoming>, size_max: usize) -> Result<Response<Bytes>, Error> {
     let (parts, mut body) = response.into_parts();
     let mut whole = BytesMut::new();
-    while let Some(frame) = body.frame().await {
-        if let Ok(data) = frame?.into_data() {
-            if whole.len() + data.len() > size_max {
-                return Err(Error::TooLarge(size_max));
-            }
-            whole.extend_from_slice(&data);
+    while let Some(piece) = next_piece(&mut body).await? {
+        if whole.len() + piece.len() > size_max {
+            return Err(Error::TooLarge(size_max));
         }
+        whole.extend_from_slice(&piece);
     }
     Ok(Response::from_parts(parts, whole.freeze()))
-}
-
-async fn route(url: &str) -> io::Result<Route> {
-    let malformed =
-        || io::Error::new(io::ErrorKind::InvalidInput, "expected an http, https, unix or unixs URL");
-    let (scheme, rest) = url.split_once("://").ok_or_else(malformed)?;
-    let (is_tls, default_port) = match scheme.to_ascii_lowercase().as_str() {
-        "http" => (false, 80),
-        "https" => (true, 443),
-        "unix" => return Ok(Route::unix(rest, false)),
-        "unixs" => return Ok(Route::unix(rest, true)),
-        _ => return Err(malformed()),
-    };
-    Route::http(&Address::of_url(url, default_port).ok_or_else(malformed)?, is_tls, Proxies::from_env()).await
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use dial::Address;
     use std::cell::Cell;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
@@ -355,8 +304,7 @@ mod tests {
         let route = Route::http(&to, false, &proxies).await.unwrap();
         for (header, is_from_peer) in [("Via", false), ("X-Etcd-Cluster-ID", true)] {
             let (near, mut far) = tokio::io::duplex(4096);
-            let (requests, connection) = handshake(TokioIo::new(near)).await.unwrap();
-            let mut sender = Connection { requests, target: route.request_target() };
+            let (mut sender, connection) = Connection::open(&route, near).await.unwrap();
             let respond = async {
                 far.read_u8().await.unwrap();
                 let response = format!(

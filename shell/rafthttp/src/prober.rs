@@ -72,7 +72,7 @@ async fn probe_and_judge(transport: &Transport, peer: &Peer) -> Result<Probed, E
     let connected_since = peer.connected_since();
     let shows_failure = |outcome: &Result<Probed, Error>| {
         let has_stayed_connected = connected_since.is_some() && peer.connected_since() == connected_since;
-        has_stayed_connected && matches!(outcome, Err(Error::Dial { .. } | Error::Http(_)))
+        has_stayed_connected && matches!(outcome, Err(Error::Dial { .. } | Error::Http { .. }))
     };
     let mut outcome = probe(transport, &peer.url()).await;
     if shows_failure(&outcome) {

@@ -1,6 +1,6 @@
 //! Bootstrap through a discovery URL (`--discovery`), as in etcd 3.5.
 //!
-//! Layer: shell, above `httpclient`. [`v2edge::discovery`] interprets what the service holds.
+//! Layer: shell, above `net`. [`v2edge::discovery`] interprets what the service holds.
 
 mod service;
 

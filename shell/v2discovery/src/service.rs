@@ -4,7 +4,7 @@ use bytes::Bytes;
 use dial::Proxies;
 use http::header::{CONTENT_TYPE, LOCATION};
 use http::{Method, Request, Response, StatusCode, Uri};
-use httpclient::{Client, Options, within};
+use net::client::{Client, Options, within};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::io;
 use std::rc::Rc;

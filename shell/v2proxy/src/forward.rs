@@ -94,7 +94,7 @@ async fn outgoing(request: HttpRequest, connection: &HttpConnection) -> Result<R
 }
 
 /// Passes each piece on as it arrives, at the client's pace.
-fn relay(mut response: Response<httpclient::Body>) -> HttpResponse {
+fn relay(mut response: Response<net::client::Body>) -> HttpResponse {
     remove_hop_by_hop(response.headers_mut());
     response.map(|mut body| {
         Body::written(|writer| async move {

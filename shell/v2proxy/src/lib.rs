@@ -11,7 +11,7 @@ pub use cluster_file::ClusterFile;
 
 use http::header::{ALLOW, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
-use httpclient::Client;
+use net::client::Client;
 use net::{HttpConnection, HttpRequest, HttpResponse};
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -28,9 +28,9 @@ pub struct Settings {
     /// `--proxy-refresh-interval`.
     pub refresh_interval: Duration,
     /// For forwarded requests.
-    pub to_clients: httpclient::Options,
+    pub to_clients: net::client::Options,
     /// For the member list.
-    pub to_peers: httpclient::Options,
+    pub to_peers: net::client::Options,
     /// `--cors`.
     pub cors: net::Cors,
     /// Where the peer URLs are saved.

@@ -2,8 +2,8 @@
 
 use crate::{Proxy, now};
 use http::{Request, Uri};
-use httpclient::{Client, within};
 use membership::Member;
+use net::client::{Client, within};
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;

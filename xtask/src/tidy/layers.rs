@@ -56,7 +56,6 @@ const SHELL: &[&str] = &[
     "gateway",
     "v2http",
     "etcdhttp",
-    "httpclient",
     "objects",
     "encryption",
     "v2discovery",

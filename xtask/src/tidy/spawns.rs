@@ -12,7 +12,6 @@ const MEMBER_CRATES: &[&str] = &[
     "v3rpc",
     "gateway",
     "etcdhttp",
-    "httpclient",
     "objects",
     "v2discovery",
     "v2proxy",

@@ -321,7 +321,7 @@ impl Access {
             failure = std::io::Error::other(Fault::Silent);
             let options = SocketOptions { timeout: self.step * 9 / 10, ..SocketOptions::default() };
             let io = route.connect(options, &tls::Handshaker(self.page_tls.as_deref())).await?;
-            Endpoint::response(&route, io, path).await
+            Endpoint::page(&route, io, path).await
         };
         let fetched = timeout(self.step, fetching).await;
         fetched.unwrap_or(Err(failure))

@@ -32,7 +32,7 @@ pub(super) fn namespace(token_dir: &Path) -> Result<String, Unreadable> {
 #[derive(Default)]
 pub(super) struct Api {
     /// With the CA certificates that it trusts.
-    client: RefCell<Option<(String, Rc<httpclient::Client>)>>,
+    client: RefCell<Option<(String, Rc<net::client::Client>)>>,
 }
 
 impl Api {
@@ -78,14 +78,14 @@ impl Api {
         }
     }
 
-    fn client(&self, token_dir: &Path) -> Result<Rc<httpclient::Client>, Unreadable> {
+    fn client(&self, token_dir: &Path) -> Result<Rc<net::client::Client>, Unreadable> {
         let (certificates, mut kept) = (file(token_dir, "ca.crt")?, self.client.borrow_mut());
         if let Some((_, client)) = kept.as_ref().filter(|(trusted, _)| *trusted == certificates) {
             return Ok(client.clone());
         }
         let trust = tls::Trust::File(token_dir.join("ca.crt"));
         let tls = tls::Client::new(tls::ClientOptions { trust, ..Default::default() });
-        let client = httpclient::Client::new(httpclient::Options {
+        let client = net::client::Client::new(net::client::Options {
             tls: Some(Arc::new(tls.map_err(|error| Denied(error.to_string()))?)),
             // A proxy in the environment is meant for the backup.
             proxies: Some(Arc::default()),

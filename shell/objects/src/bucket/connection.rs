@@ -1,16 +1,14 @@
-//! An HTTP/1.1 connection that times out when no bytes move. `httpclient`'s timeout would include a whole upload.
+//! An HTTP/1.1 connection that times out when no bytes move. The timeout of `net::client` would include a whole upload.
 
 use super::failure::{Failure, describe};
 use super::timeout::Timeout;
 use crate::activity::Activity;
 use bytes::Bytes;
-use dial::{Address, Proxies, RequestTarget, Route, SocketOptions};
-use http::header::{CONTENT_LENGTH, HOST, USER_AGENT};
+use dial::http1::{self, Reusable};
+use dial::{Address, Proxies, Route, SocketOptions};
+use http::header::{CONTENT_LENGTH, USER_AGENT};
 use http::{HeaderValue, Method, Response, Uri};
-use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper_util::rt::TokioIo;
 use object_store::client::{HttpRequest, HttpRequestBody};
 use parking_lot::Mutex;
 use rustix::net::sockopt::set_tcp_user_timeout;
@@ -23,15 +21,12 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::JoinHandle;
 
-/// AWS closes idle connections after 20 s, and NAT gateways drop them silently.
-const IDLE_MAX: Duration = Duration::from_secs(15);
 /// After so long without an acknowledgement the kernel closes a connection. A large upload has a longer timeout, because a
 /// proxy may have buffered it, but that is no reason to wait for a network that drops packets.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(60);
 
 pub(super) struct Connection {
-    requests: SendRequest<HttpRequestBody>,
-    target: RequestTarget,
+    http: http1::Connection<HttpRequestBody>,
     last_write: Arc<Mutex<Instant>>,
     driver: JoinHandle<()>,
 }
@@ -58,17 +53,11 @@ impl Connection {
             activity: timeout.activity.clone(),
             was_full: false,
         };
-        let (requests, driver) = handshake(TokioIo::new(io)).await?;
-        // The request in flight reports a failure.
-        let driver = unwind::spawn_local(async { drop(driver.await) });
-        Ok(Self { requests, target: route.request_target(), last_write, driver })
+        let (http, driver) = http1::Connection::open(&route, io).await?;
+        Ok(Self { http, last_write, driver: unwind::spawn_local(driver) })
     }
 
-    pub fn is_reusable(&self) -> bool {
-        !self.requests.is_closed() && self.last_write.lock().elapsed() < IDLE_MAX
-    }
-
-    /// Waits for the head of the response.
+    /// Waits for the head of the response. The request keeps its `Host`, whose spelling the signature covers.
     pub async fn send(
         &mut self,
         request: &HttpRequest,
@@ -76,22 +65,25 @@ impl Connection {
     ) -> Result<Response<Incoming>, Failure> {
         let mut outgoing = request.clone();
         *outgoing.uri_mut() = request.uri().path_and_query().cloned().map(Uri::from).unwrap_or_default();
-        self.target.apply(&mut outgoing);
         let headers = outgoing.headers_mut();
         headers.insert(USER_AGENT, HeaderValue::from_static(concat!("oxetcd/", env!("CARGO_PKG_VERSION"))));
-        // The signature covers this spelling of the host.
-        if let Some(host) = request.headers().get(HOST) {
-            headers.insert(HOST, host.clone());
-        }
         if matches!(*request.method(), Method::PUT | Method::POST) {
             headers.insert(CONTENT_LENGTH, request.body().content_length().into());
         }
-        let response = async {
-            self.requests.ready().await?;
-            self.requests.send_request(outgoing).await
-        };
+        let response = self.http.send(outgoing);
         let body_bytes = request.body().content_length() as u64;
-        Ok(timeout.wait_for_response(response, body_bytes, || *self.last_write.lock()).await??)
+        let response = timeout.wait_for_response(response, body_bytes, || *self.last_write.lock()).await?;
+        Ok(response.map_err(|error| error.cause)?)
+    }
+}
+
+impl Reusable for Connection {
+    fn is_ready(&self) -> bool {
+        self.http.is_ready()
+    }
+
+    fn is_closed(&self) -> bool {
+        self.http.is_closed()
     }
 }
 
@@ -103,8 +95,7 @@ impl Drop for Connection {
 }
 
 pub(super) async fn next_piece(body: &mut Incoming, timeout: &Timeout) -> Result<Option<Bytes>, Failure> {
-    let frame = timeout.wait(body.frame()).await?;
-    Ok(frame.transpose()?.map(|frame| frame.into_data().unwrap_or_default()))
+    Ok(timeout.wait(http1::next_piece(body)).await??)
 }
 
 fn socket_options(timeout: &Timeout) -> SocketOptions {

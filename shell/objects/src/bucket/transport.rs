@@ -6,6 +6,7 @@ use super::timeout::Timeout;
 use super::{foreign_keys, response};
 use crate::location::Cloud;
 use dial::Proxies;
+use dial::http1::Pool;
 use http::{Method, StatusCode};
 use http_body_util::StreamBody;
 use hyper::body::{Frame, Incoming};
@@ -13,11 +14,14 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
 };
-use parking_lot::Mutex;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// AWS closes idle connections after 20 s, and NAT gateways drop them silently.
+const IDLE_MAX: Duration = Duration::from_secs(15);
+/// The key of every connection in the pool, because a transport has one server.
+const SERVER: &str = "";
 /// Few, because the archiver retries too.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(250)];
 /// For all but objects. A page of 1,000 of the longest keys fits.
@@ -39,12 +43,12 @@ pub(crate) struct Transport {
     /// Trusts the CAs of `ca-file`.
     tls: Option<Arc<tls::Client>>,
     timeout: Timeout,
-    idle: Arc<Mutex<Vec<Connection>>>,
+    idle: Arc<Pool<Connection>>,
 }
 
 impl Transport {
     pub fn new(cloud: Cloud, service: Service, tls: Option<Arc<tls::Client>>, timeout: Timeout) -> Self {
-        Self { cloud, service, tls, timeout, idle: Arc::default() }
+        Self { cloud, service, tls, timeout, idle: Arc::new(Pool::new(IDLE_MAX, usize::MAX)) }
     }
 
     /// Every request that the store makes is safe to repeat. A timeout is retried once, with twice the time.
@@ -56,7 +60,7 @@ impl Transport {
                 result => return result,
             };
             // The other connections probably share the fault.
-            self.idle.lock().clear();
+            self.idle.forget(SERVER);
             if matches!(failure, Failure::Timeout(_)) {
                 factor *= 2;
             }
@@ -65,8 +69,7 @@ impl Transport {
     }
 
     async fn connection(&self, request: &HttpRequest, timeout: &Timeout) -> Result<Connection, Failure> {
-        self.idle.lock().retain(Connection::is_reusable);
-        if let Some(connection) = self.idle.lock().pop() {
+        if let Some(connection) = self.idle.take(SERVER) {
             return Ok(connection);
         }
         // A proxy would fetch its own host's credentials.
@@ -105,7 +108,7 @@ impl Transport {
             let code = response::error_code(body).filter(|code| !echoes(request, code)).unwrap_or_default();
             // Members poll for missing objects. A rejected upload may have left a part of its body unsent.
             if is_get && head.status == StatusCode::NOT_FOUND {
-                self.idle.lock().push(connection);
+                self.idle.keep(SERVER, connection);
             }
             return Err(Failure::Rejected {
                 cloud: self.cloud,
@@ -116,7 +119,7 @@ impl Transport {
         if !self.is_well_formed(request, body) {
             return Err(Failure::Malformed);
         }
-        self.idle.lock().push(connection);
+        self.idle.keep(SERVER, connection);
         let query = request.uri().query().filter(|_| is_get && is_listing(request));
         let body = query.map_or_else(|| body.to_owned(), |query| foreign_keys::remove(body, query));
         Ok(HttpResponse::from_parts(head, body.into()))
@@ -143,7 +146,7 @@ impl Transport {
         let frames =
             futures_util::stream::try_unfold(state, |(mut incoming, connection, idle, timeout)| async move {
                 let Some(piece) = next_piece(&mut incoming, &timeout).await? else {
-                    idle.lock().push(connection);
+                    idle.keep(SERVER, connection);
                     return Ok::<_, HttpError>(None);
                 };
                 Ok(Some((Frame::data(piece), (incoming, connection, idle, timeout))))
