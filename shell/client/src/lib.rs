@@ -26,6 +26,7 @@ mod metrics;
 mod password_file;
 mod pool;
 mod prefix;
+mod probes;
 mod queue;
 mod renewals;
 mod retry;
@@ -50,6 +51,8 @@ pub use lease::KeepAlive;
 pub use lock::Lock;
 pub use password_file::PasswordFile;
 pub use prefix::prefix_end;
+#[doc(hidden)]
+pub use probes::Probes;
 pub use renewals::Renewals;
 pub use session::Session;
 pub use snapshot::Snapshot;

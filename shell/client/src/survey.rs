@@ -1,10 +1,7 @@
 //! The members of a cluster, and which of them are healthy.
 
-use crate::{Client, Code, Config, Error, Result};
+use crate::{Client, Code, Config, Error, Probes, Result};
 use proto::etcdserverpb as pb;
-use std::collections::BTreeSet;
-use std::future::poll_fn;
-use std::task::Poll;
 use std::time::Duration;
 use types::{MemberId, ServerError};
 
@@ -26,6 +23,13 @@ impl Survey {
         };
         self.statuses.iter().filter(|(.., status)| serves(status)).map(|(_, id, _)| *id).collect()
     }
+
+    /// Whether every member that has a client URL has responded.
+    fn is_complete(&self) -> bool {
+        self.list.members.iter().all(|member| {
+            member.client_ur_ls.is_empty() || self.statuses.iter().any(|(_, id, _)| id.0 == member.id)
+        })
+    }
 }
 
 impl Client {
@@ -40,10 +44,7 @@ impl Client {
     ) -> Result<pb::MemberPromoteResponse> {
         let leader = survey.statuses.iter().find(|(_, id, status)| status.leader == id.0);
         let client = match leader {
-            Some((endpoint, ..)) => Self::build(
-                Config { endpoints: vec![endpoint.clone()], ..(*self.config).clone() },
-                self.may_use_proxy,
-            )?,
+            Some((endpoint, ..)) => Self::build(self.config.at(endpoint), self.may_use_proxy)?,
             None => self.clone(),
         };
         client.member_promote(pb::MemberPromoteRequest { id: learner.0 }).await
@@ -56,46 +57,29 @@ impl Client {
     pub async fn survey(&self, timeout: Duration) -> Result<Survey> {
         let list = self.member_list(pb::MemberListRequest { linearizable: true }).await?;
         let advertised = list.members.iter().flat_map(|member| &member.client_ur_ls);
-        let endpoints: BTreeSet<_> = advertised.chain(&self.config.endpoints).cloned().collect();
-        let probe = |endpoint: String| async move {
-            let endpoints = vec![endpoint.clone()];
-            let client = Self::build(
-                Config { endpoints, call_timeout: Some(timeout), ..(*self.config).clone() },
-                self.may_use_proxy,
-            )?;
-            client.on_connect_failure(|_, _| {});
-            Ok((endpoint, client.status().await?))
-        };
-        let mut probes: Vec<_> = endpoints.into_iter().map(probe).map(Box::pin).collect();
+        let mut probes = Probes::default();
+        probes.ask(advertised.chain(&self.config.endpoints), |endpoint| async move {
+            let config = Config { call_timeout: Some(timeout), ..self.config.at(&endpoint) };
+            let status = Self::build(config, self.may_use_proxy)?.quiet().status().await?;
+            Ok((endpoint, status))
+        });
+        let cluster_id = list.header.unwrap_or_default().cluster_id;
         let mut survey = Survey { list, statuses: Vec::new() };
         let mut denial = None;
-        poll_fn(|cx| {
-            probes.retain_mut(|probe| {
-                let Poll::Ready(result) = probe.as_mut().poll(cx) else { return true };
-                match result {
-                    Ok((endpoint, status)) => {
-                        let header = status.header.unwrap_or_default();
-                        if status.leader != 0
-                            && header.cluster_id == survey.list.header.unwrap_or_default().cluster_id
-                        {
-                            survey.statuses.push((endpoint, MemberId(header.member_id), status));
-                        }
+        while !survey.is_complete()
+            && let Some(result) = probes.join_next().await
+        {
+            match result {
+                Ok((endpoint, status)) => {
+                    let header = status.header.unwrap_or_default();
+                    if status.leader != 0 && header.cluster_id == cluster_id {
+                        survey.statuses.push((endpoint, MemberId(header.member_id), status));
                     }
-                    Err(error @ Error::Status { code: Code::PermissionDenied, .. }) => denial = Some(error),
-                    Err(_) => {}
                 }
-                false
-            });
-            let is_settled = |member: &pb::Member| {
-                member.client_ur_ls.is_empty() || survey.statuses.iter().any(|(_, id, _)| id.0 == member.id)
-            };
-            if probes.is_empty() || survey.list.members.iter().all(is_settled) {
-                Poll::Ready(())
-            } else {
-                Poll::Pending
+                Err(error @ Error::Status { code: Code::PermissionDenied, .. }) => denial = Some(error),
+                Err(_) => {}
             }
-        })
-        .await;
+        }
         denial.filter(|_| survey.statuses.is_empty()).map_or(Ok(survey), Err)
     }
 }

@@ -78,7 +78,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let Security { client: tls, is_default: has_tls_by_default } = Security::new(flags, "dest-")?;
     let config = Config { tls, has_tls_by_default, credentials, ..session.config.clone() };
     let at_destination = Session { config, ..session.clone() };
-    let of_destination = Config { endpoints: vec![destination.clone()], ..at_destination.config.clone() };
+    let of_destination = at_destination.config.at(&destination);
     explain_on_failure(vec![("source: ", session.config.clone()), ("destination: ", of_destination)]);
     let mirror = Mirror {
         source: session.client()?,

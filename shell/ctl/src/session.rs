@@ -125,7 +125,7 @@ impl Session {
 
     /// A client of one endpoint that has yet to log in.
     pub(crate) fn stranger_to(&self, endpoint: &str) -> Result<Client, Failure> {
-        client(Config { endpoints: vec![endpoint.to_owned()], ..self.config.clone() })
+        client(self.config.at(endpoint))
     }
 
     /// Gets the token that all clients share, so that its refusal can be told from that of a request.

@@ -337,8 +337,8 @@ impl Access {
         url: &str,
         credentials: Option<client::Credentials>,
     ) -> Result<Client, Fault> {
-        let config = Config { endpoints: vec![url.to_owned()], credentials, ..self.config.clone() };
-        Client::new(config).inspect(|client| client.on_connect_failure(|_, _| {})).map_err(Fault::other)
+        let config = Config { credentials, ..self.config.at(url) };
+        Client::new(config).map(Client::quiet).map_err(Fault::other)
     }
 }
 

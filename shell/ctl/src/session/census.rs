@@ -1,11 +1,10 @@
 //! A quick count of the members that respond. It needs no quorum, cannot fail, and takes at most [`TIMEOUT`].
 
 use super::block_on;
-use client::{Client, Config, Error, ServerError, WithoutLeader};
+use client::{Client, Config, Error, Probes, ServerError, WithoutLeader};
 use proto::etcdserverpb as pb;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::task::JoinSet;
 use types::{MemberId, Voters};
 
 /// A little more than the default election timeout, for which oxetcd holds the watch of [`leader`] if it has none.
@@ -62,25 +61,23 @@ impl Census {
     }
 
     async fn collect(&mut self, config: &Config, is_enough: impl Fn(&Self) -> bool) {
-        let mut probes = JoinSet::new();
-        let mut asked: BTreeSet<_> = config.endpoints.iter().cloned().collect();
-        for endpoint in &asked {
-            probes.spawn(status(at(config, endpoint)));
-            probes.spawn(member_list(at(config, endpoint)));
+        let config = &Config { call_timeout: None, report: None, ..config.clone() };
+        let mut probes = Probes::default();
+        probes.ask(&config.endpoints, |endpoint| status(config, endpoint));
+        for endpoint in BTreeSet::from_iter(&config.endpoints) {
+            probes.start(member_list(config, endpoint.clone()));
         }
         while let Some(finished) = probes.join_next().await {
-            let Ok(Some((reply, members))) = finished else { continue };
+            let Some((reply, members)) = finished else { continue };
             // A gRPC proxy lists itself, without an ID.
             if self.members.is_empty() && members.iter().any(|member| member.id != 0) {
                 let urls = members.iter().flat_map(|member| &member.client_ur_ls).take(URLS_MAX);
-                for url in urls.filter(|url| asked.insert((*url).clone())) {
-                    probes.spawn(status(at(config, url)));
-                }
+                probes.ask(urls, |url| status(config, url));
                 self.cluster_id = reply.header.unwrap_or_default().cluster_id;
                 self.members = members;
             }
             if reply.header.is_none() && reply.has_leader.is_none() {
-                probes.spawn(leader(at(config, &reply.endpoint)));
+                probes.start(leader(config, reply.endpoint.clone()));
             }
             self.replies.push(reply);
             if is_enough(self) {
@@ -90,21 +87,18 @@ impl Census {
     }
 }
 
-fn at(config: &Config, endpoint: &str) -> Config {
-    Config { endpoints: vec![endpoint.to_owned()], call_timeout: None, report: None, ..config.clone() }
-}
-
-fn quiet_client(config: Config) -> Option<Client> {
-    Client::new(config).ok().inspect(|client| client.on_connect_failure(|_, _| {}))
+fn anonymous_client(config: &Config, endpoint: &str) -> Option<Client> {
+    Client::new(Config { credentials: None, ..config.at(endpoint) }).ok().map(Client::quiet)
 }
 
 /// Sends no password or token: a login needs a quorum, and an advertised URL such as localhost may lead to another server.
-async fn status(config: Config) -> Option<(Reply, Vec<pb::Member>)> {
-    let mut reply = Reply { endpoint: config.endpoints[0].clone(), ..Reply::default() };
-    let client = quiet_client(Config { credentials: None, ..config })?;
+async fn status(config: &Config, endpoint: String) -> Option<(Reply, Vec<pb::Member>)> {
+    let client = anonymous_client(config, &endpoint)?;
+    let mut reply = Reply { endpoint, ..Reply::default() };
     match client.status().await {
         Ok(status) => {
-            (reply.header, reply.is_learner) = (status.header, status.is_learner);
+            reply.header = status.header;
+            reply.is_learner = status.is_learner;
             reply.has_leader = Some(status.leader != 0);
         }
         Err(error) if error.is_access_denied() => {}
@@ -114,9 +108,8 @@ async fn status(config: Config) -> Option<(Reply, Vec<pb::Member>)> {
 }
 
 /// For a member that has denied its status: it rejects a watch for lack of a leader before it checks permissions.
-async fn leader(config: Config) -> Option<(Reply, Vec<pb::Member>)> {
-    let endpoint = config.endpoints[0].clone();
-    let client = quiet_client(Config { credentials: None, ..config })?;
+async fn leader(config: &Config, endpoint: String) -> Option<(Reply, Vec<pb::Member>)> {
+    let client = anonymous_client(config, &endpoint)?;
     let request = pb::WatchCreateRequest { key: crate::get::FIRST_KEY, ..Default::default() };
     let has_leader = match client.watch(request, WithoutLeader::Fail).await {
         Ok(_) | Err(Error::WatchCanceled { .. }) => true,
@@ -126,13 +119,11 @@ async fn leader(config: Config) -> Option<(Reply, Vec<pb::Member>)> {
     Some((Reply { endpoint, has_leader: Some(has_leader), ..Reply::default() }, Vec::new()))
 }
 
-async fn member_list(config: Config) -> Option<(Reply, Vec<pb::Member>)> {
-    let endpoint = config.endpoints[0].clone();
+async fn member_list(config: &Config, endpoint: String) -> Option<(Reply, Vec<pb::Member>)> {
     let request = pb::MemberListRequest { linearizable: false };
-    let list = match quiet_client(Config { credentials: None, ..config.clone() })?.member_list(request).await
-    {
+    let list = match anonymous_client(config, &endpoint)?.member_list(request).await {
         Err(error) if error.is_access_denied() && config.credentials.is_some() => {
-            quiet_client(config)?.member_list(request).await
+            Client::new(config.at(&endpoint)).ok()?.quiet().member_list(request).await
         }
         anonymous => anonymous,
     };

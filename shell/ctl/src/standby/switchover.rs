@@ -123,7 +123,7 @@ struct Connections<'a> {
 
 impl<'a> Connections<'a> {
     fn new(session: &'a Session, standby: String) -> Result<Self, Failure> {
-        let config = client::Config { endpoints: vec![standby], ..session.config.clone() };
+        let config = session.config.at(&standby);
         let credentials = config.credentials.as_ref().map(client::Credentials::for_other_cluster);
         let limit =
             session.flags.is_given("command-timeout").then(|| session.flags.duration("command-timeout"));

@@ -3,7 +3,7 @@
 use crate::member::target::proxy_problem;
 use crate::session::{Session, block_on, reporting_client};
 use cli::{Failure, print, warn};
-use client::{Client, Config, Credentials};
+use client::{Client, Config, Credentials, Probes};
 use membership::InitialCluster;
 use membership::prune::check::{Probe, differences};
 use proto::etcdserverpb as pb;
@@ -40,34 +40,27 @@ pub(super) fn run(session: &Session, keep: &InitialCluster) -> Result<(), Failur
 
 /// Probes the endpoints, then the client URLs that they list.
 async fn probe_cluster(session: &Session) -> Result<Vec<Probe>, Failure> {
-    let endpoints = &session.config.endpoints;
-    let mut probes = probe_all(session, endpoints).await?;
+    let mut in_flight = Probes::default();
+    in_flight.ask(&session.config.endpoints, |url| probe(session, url));
+    let mut probes = in_flight.join_all().await;
     let lists = || probes.iter().filter_map(|probe| probe.list.as_ref());
     if let Some(problem) = lists().find_map(|list| proxy_problem(&list.members)) {
         return Err(Failure::error(problem));
     }
     let advertised = lists().flat_map(|list| &list.members).flat_map(|member| &member.client_ur_ls);
-    let rest: BTreeSet<_> = advertised.filter(|url| !endpoints.contains(url)).cloned().collect();
-    for mut probe in probe_all(session, &Vec::from_iter(rest)).await? {
+    in_flight.ask(BTreeSet::from_iter(advertised), |url| probe(session, url));
+    for mut probe in in_flight.join_all().await {
         // A member may also advertise a proxy. Its status still tells the cluster.
         if let Some(problem) = probe.list.as_ref().and_then(|list| proxy_problem(&list.members)) {
-            (probe.list, probe.error) = (None, Some(problem.to_owned()));
+            probe.list = None;
+            probe.error = Some(problem.to_owned());
         }
         probes.push(probe);
     }
     Ok(probes)
 }
 
-async fn probe_all(session: &Session, urls: &[String]) -> Result<Vec<Probe>, Failure> {
-    let tasks: Vec<_> = urls.iter().map(|url| tokio::spawn(probe(session.clone(), url.clone()))).collect();
-    let mut probes = Vec::new();
-    for task in tasks {
-        probes.push(task.await.map_err(Failure::error)?);
-    }
-    Ok(probes)
-}
-
-async fn probe(session: Session, url: String) -> Probe {
+async fn probe(session: &Session, url: String) -> Probe {
     let mut probe = Probe { url, ..Probe::default() };
     match ask(&session.config, &mut probe).await {
         Ok(()) => {}
@@ -79,14 +72,13 @@ async fn probe(session: Session, url: String) -> Probe {
 
 /// Fills in `probe`, up to the first error.
 async fn ask(config: &Config, probe: &mut Probe) -> client::Result<()> {
-    let config = Config { endpoints: vec![probe.url.clone()], ..config.clone() };
+    let config = config.at(&probe.url);
     // A login needs a leader and the right password. Without one, a server that lacks either may still tell who it is.
     let anonymous = reporting_client(Config { credentials: None, ..config.clone() })?;
     // The server may be in another cluster, so it does not get the token of the others.
     let credentials = config.credentials.as_ref().map(Credentials::for_other_cluster);
     let has_credentials = credentials.is_some();
-    let user = Client::new(Config { credentials, ..config })?;
-    user.on_connect_failure(|_, _| {});
+    let user = Client::new(Config { credentials, ..config })?.quiet();
 
     let status = anonymous.status().await;
     probe.has_responded = status.is_ok() || is_denied(&status);
