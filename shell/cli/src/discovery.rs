@@ -1,6 +1,6 @@
 //! Endpoints that DNS knows (`--discovery-srv`), for all programs that call members.
 
-use os::Service;
+use dial::Service;
 
 /// An endpoint that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ impl Found {
 pub fn look_up(domain: &str, name: &str) -> Result<Vec<Found>, String> {
     let suffix = if name.is_empty() { String::new() } else { format!("-{name}") };
     let look_up = |scheme: &str, service: &str| {
-        let found = os::services(&format!("{service}{suffix}"), domain)?;
+        let found = dial::blocking::services(&format!("{service}{suffix}"), domain)?;
         let endpoint = |service: Service| {
             let url = format!("{scheme}://{}:{}", service.host.trim_end_matches('.'), service.port);
             Found { url, service }

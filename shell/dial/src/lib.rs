@@ -1,6 +1,6 @@
 //! Name resolution and outgoing connections for peers, clients and proxies, by the rules of Go's `net` package.
 //!
-//! Layer: the lowest of the shell. Nothing here calls the C library's resolver, so it works in a static binary.
+//! Layer: shell, below `tls`. Nothing here calls the C library's resolver, so it works in a static binary.
 //!
 //! A connection takes two steps. Making a [`Route`] chooses the proxy and resolves the first hop, within the timeouts of
 //! `resolv.conf`. [`Route::connect`] does the rest, within the caller's dial timeout. [`http1`] sends requests on the result.

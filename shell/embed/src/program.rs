@@ -183,7 +183,7 @@ fn finish(config: &Config, log: &Log, ended: &Ended) -> i32 {
 
 /// Advertises this host's address in place of the default `localhost`, which remote peers and clients could not use.
 fn advertise_own_address(config: &mut Config) {
-    match os::own_address() {
+    match dial::blocking::own_address() {
         Ok(host) => {
             if config.set_default_host(&host.to_string()) {
                 tracing::info!(%host, "detected default host for advertise");

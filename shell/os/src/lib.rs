@@ -1,6 +1,6 @@
 //! The operating system: real disk, clocks, entropy, signals and what the process knows about itself.
 //!
-//! Layer: shell, above `vfs` and `dial`. It decides nothing. The disk is [`RealDisk`], the one that the traits
+//! Layer: shell, above `vfs`. It decides nothing. The disk is [`RealDisk`], the one that the traits
 //! of `vfs` were made for; contract C9 rules its mapped views. The rest are plain functions.
 //!
 //! Linux only. `unsafe` is confined to the modules that say so.
@@ -18,7 +18,6 @@ mod job;
 mod lock;
 mod map;
 pub mod memory;
-mod names;
 pub mod notify;
 pub mod pacing;
 mod page_tail;
@@ -36,11 +35,9 @@ mod workers;
 mod write_back;
 mod zeros_ahead;
 
-pub use dial::Service;
 pub use disk::{RealDisk, usable_bytes};
 pub use errno::words;
 pub use job::{Job, Watchdog};
-pub use names::{addresses, name_of, own_address, resolve, services};
 pub use purge::purge_heap;
 pub use sampler::{Sample, Sampler};
 pub use unnamed::UnnamedFile;

@@ -119,7 +119,7 @@ fn targets(endpoints: &[String], listen: &str) -> Result<Vec<Target>, String> {
 }
 
 fn addresses(host: &str) -> Vec<IpAddr> {
-    os::addresses(&[host.to_owned()])
+    dial::blocking::addresses(&[host.to_owned()])
 }
 
 /// Only bytes are forwarded: what they mean is no matter.

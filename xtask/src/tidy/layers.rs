@@ -39,8 +39,8 @@ const CORE: &[&str] = &[
 /// Crates that touch the world and decide nothing; they stand on all of core.
 const SHELL: &[&str] = &[
     "unwind",
-    "dial",
     "os",
+    "dial",
     "log",
     "metrics",
     "profile",

@@ -62,9 +62,9 @@ fn members_of(config: &Config, scheme: &str, service: &str) -> Result<Vec<String
         own.insert(address(url.address())?, url);
     }
     let asked = |error: String| format!("error querying DNS SRV records for _{service} {error}");
-    let found = os::services(service, config.settings.text("discovery-srv")).map_err(asked)?;
+    let found = dial::blocking::services(service, config.settings.text("discovery-srv")).map_err(asked)?;
     let (mut members, mut numbers, mut problem) = (Vec::new(), 0.., String::new());
-    for os::Service { host, port, .. } in found {
+    for dial::Service { host, port, .. } in found {
         let address = match address(&format!("{host}:{port}")) {
             Ok(address) => address,
             Err(error) => {
