@@ -1,12 +1,11 @@
 //! The listeners for clients and for metrics.
 
 use crate::health::{Checkup, health};
-use crate::profiles::{profiles, traces};
-use crate::query::Query;
-use crate::reply::{not_get, version};
+use crate::reply::{not_get, reply, version};
 use crate::site::Site;
 use crate::vars::vars;
 use crate::{dashboard, prometheus};
+use gostd::Query;
 use grpc::HttpConnection;
 use http::Method;
 use net::{HttpRequest, HttpResponse, normalize_path, text_error};
@@ -108,9 +107,9 @@ async fn answer(request: &HttpRequest, local: &Local, site: &Site) -> HttpRespon
     let (path, settings) = (request.uri().path(), &site.settings);
     let query = request.uri().query().unwrap_or_default();
     if settings.has_profiles
-        && let Some(response) = profiles(path, query, &settings.command_line).await
+        && let Some(response) = profile::page(path, query, &settings.command_line).await
     {
-        return response;
+        return response.map(net::Body::from);
     }
     match path {
         "/debug/requests" | "/debug/events" if settings.has_traces => traces(path),
@@ -145,4 +144,14 @@ async fn monitoring(request: &HttpRequest, local: &Local, site: &Site) -> HttpRe
         Some(checkup) => checkup.run(&query, local, site).await,
         None => health(&query, local, site).await,
     }
+}
+
+/// `/debug/requests` and `/debug/events`, where Go programs list traces of calls; there are none.
+fn traces(path: &str) -> HttpResponse {
+    let text = "No traces are kept. Slow RPCs are in the server log; /metrics counts all RPCs.";
+    reply(
+        200,
+        "text/html; charset=utf-8",
+        format!("<html>\n<head><title>{path}</title></head>\n<body>{text}</body>\n</html>\n"),
+    )
 }

@@ -1,8 +1,8 @@
 //! What orchestrators and load balancers ask: `/health`, `/livez`, `/readyz`.
 
-use crate::query::Query;
 use crate::reply::{TEXT, reply};
 use crate::site::Site;
+use gostd::Query;
 use http::HeaderValue;
 use http::header::X_CONTENT_TYPE_OPTIONS;
 use net::{HttpResponse, text_error};

@@ -4,13 +4,11 @@
 
 mod audit_log;
 mod backup;
-mod calls;
 mod debugging;
 mod disk;
 mod maintenance;
 mod network;
 mod overload;
-mod process;
 mod runtime;
 mod scrub;
 mod self_check;
@@ -32,14 +30,6 @@ use shared::LocalMember;
 use shared::stats::ThreadStats;
 use std::io::Write;
 use std::sync::Arc;
-
-/// The `grpc_server_*` and `process_*` series of a process that serves `methods` and is no member. `scrapes` includes this one.
-pub fn process_metrics(methods: &[Arc<MethodStats>], scrapes: u64) -> String {
-    let mut page = Page::default();
-    calls::write(&mut page, methods);
-    process::write(&mut page, scrapes.max(1));
-    page.into_text()
-}
 
 /// Answers with all metrics, compressed if the caller reads that.
 pub(crate) fn respond(headers: &HeaderMap, member: &LocalMember, site: &Site) -> HttpResponse {
@@ -87,10 +77,10 @@ fn page(member: &LocalMember, site: &Site) -> Page {
     scrub::write(&mut page, &sources);
     self_check::write(&mut page, &sources);
     network::write(&mut page, &sources);
-    calls::write(&mut page, &sources.methods);
+    grpc::write_metrics(&mut page, &sources.methods);
     debugging::write(&mut page, &sources);
     v2::write(&mut page, &sources);
-    process::write(&mut page, sources.counts.scrapes);
+    metrics::write_process(&mut page, sources.counts.scrapes);
     runtime::write(&mut page, &sources);
     page
 }

@@ -38,6 +38,7 @@ mod loopback;
 mod meter;
 mod moved;
 mod pool;
+mod prometheus;
 mod replies;
 mod reply;
 mod requests;
@@ -66,6 +67,8 @@ pub use net::{
     mailbox, prepare_connection, text_error,
 };
 pub use pool::NetPool;
+#[doc(hidden)]
+pub use prometheus::write_metrics;
 pub use replies::Replies;
 pub use reply::{Answer, LongMessage, Reply};
 pub use requests::Requests;

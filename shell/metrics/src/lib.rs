@@ -8,10 +8,12 @@ mod counter;
 mod histogram;
 mod in_flight;
 mod page;
+mod process;
 mod series;
 
 pub use counter::Counter;
 pub use histogram::{Distribution, Histogram, doubling};
 pub use in_flight::{InFlight, Operation};
 pub use page::{Family, Label, Number, Page};
+pub use process::write_process;
 pub use series::Series;

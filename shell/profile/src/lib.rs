@@ -1,4 +1,4 @@
-//! Profiles of this process, in the format that `go tool pprof` reads.
+//! Profiles of this process, in the format that `go tool pprof` reads, and the HTTP [`page`]s that serve them.
 //!
 //! Layer: shell, above `os`. The `os` crate interrupts threads and copies their stacks ([`os::Sampler`]); here callers
 //! are found by the tables that the compiler leaves for panics, and names by those for debuggers. All of it happens on
@@ -11,6 +11,9 @@ mod callers;
 mod files;
 mod format;
 mod names;
+mod pages;
+
+pub use pages::page;
 
 use callers::Callers;
 use format::{Kind, Values, nanoseconds};
@@ -28,7 +31,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 /// Why there is no profile.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+enum Error {
     /// Somebody else is making one.
     #[error("profiling is already in progress; retry when it has finished")]
     Busy,
@@ -42,7 +45,7 @@ pub enum Error {
 
 /// Which value of a profile of memory is shown first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Memory {
+enum Memory {
     /// What is in use.
     InUse,
     /// All that was ever allocated.
@@ -58,7 +61,7 @@ type Counts = BTreeMap<Vec<u64>, i64>;
 ///
 /// # Errors
 /// [`Error::Busy`] while another profile is made; [`Error::System`].
-pub fn processor_time(length: Duration, is_abandoned: &AtomicBool) -> Result<Vec<u8>, Error> {
+fn processor_time(length: Duration, is_abandoned: &AtomicBool) -> Result<Vec<u8>, Error> {
     let sampler = Sampler::new().ok_or(Error::Busy)?;
     let files = files::mapped();
     let mut callers = Callers::new(&files);
@@ -81,7 +84,7 @@ pub fn processor_time(length: Duration, is_abandoned: &AtomicBool) -> Result<Vec
 ///
 /// # Errors
 /// As [`processor_time`].
-pub fn lock_waits(length: Duration, is_abandoned: &AtomicBool) -> Result<Vec<u8>, Error> {
+fn lock_waits(length: Duration, is_abandoned: &AtomicBool) -> Result<Vec<u8>, Error> {
     let sampler = Sampler::new().ok_or(Error::Busy)?;
     let files = files::mapped();
     let mut callers = Callers::new(&files);
@@ -118,7 +121,7 @@ const LOCK_WAITS: [&str; 6] = [
 ///
 /// # Errors
 /// [`Error::NotNoted`] unless [`os::heap::start`] was called and is of use.
-pub fn memory(shown: Memory) -> Result<Vec<u8>, Error> {
+fn memory(shown: Memory) -> Result<Vec<u8>, Error> {
     let sites = os::heap::sites().ok_or(Error::NotNoted)?;
     let files = files::mapped();
     let names = Names::new(&files);
@@ -142,7 +145,7 @@ pub fn memory(shown: Memory) -> Result<Vec<u8>, Error> {
 }
 
 /// A profile of waits that is empty: nobody records waits for anything but locks, as in etcd.
-pub fn no_waits() -> Vec<u8> {
+fn no_waits() -> Vec<u8> {
     format::encode(&Kind::Locks { length: Duration::ZERO }, SystemTime::now(), &Values::new(), &[])
 }
 
@@ -160,7 +163,7 @@ fn with_time(counts: Counts, interval: Duration) -> Values {
 ///
 /// # Errors
 /// As [`processor_time`].
-pub fn threads(what: &'static str) -> Result<Vec<u8>, Error> {
+fn threads(what: &'static str) -> Result<Vec<u8>, Error> {
     let sampler = Sampler::new().ok_or(Error::Busy)?;
     let files = files::mapped();
     let mut callers = Callers::new(&files);
@@ -174,7 +177,7 @@ pub fn threads(what: &'static str) -> Result<Vec<u8>, Error> {
 ///
 /// # Errors
 /// As [`processor_time`].
-pub fn threads_as_text() -> Result<String, Error> {
+fn threads_as_text() -> Result<String, Error> {
     let sampler = Sampler::new().ok_or(Error::Busy)?;
     let files = files::mapped();
     let mut callers = Callers::new(&files);

@@ -4,6 +4,7 @@
 const MEMBER_CRATES: &[&str] = &[
     "dial",
     "os",
+    "profile",
     "tls",
     "net",
     "grpc",

@@ -1,7 +1,7 @@
 //! `etcd_debugging_store_*` and `etcd_http_*`: the v2 store, and requests for its keys.
 
 use super::{SECOND, Sources};
-use crate::query::Query;
+use gostd::Query;
 use http::Method;
 use metrics::{Histogram, Page, doubling};
 use net::HttpRequest;

@@ -20,15 +20,15 @@ const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Answers a request, with the pages of `--enable-pprof` if `has_profiles`.
 pub(super) async fn answer(proxy: Rc<Proxy>, mut request: HttpRequest, has_profiles: bool) -> HttpResponse {
-    if let Some(response) = etcdhttp::normalize_path(&mut request) {
+    if let Some(response) = net::normalize_path(&mut request) {
         return response;
     }
     let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
     if has_profiles {
         let command_line: Vec<_> =
             std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
-        if let Some(response) = etcdhttp::profiles(path, query, &command_line).await {
-            return response;
+        if let Some(response) = profile::page(path, query, &command_line).await {
+            return response.map(Body::from);
         }
     }
     match path {
@@ -116,7 +116,10 @@ impl Proxy {
             let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}");
         }
         self.scrapes.set(self.scrapes.get() + 1);
-        text + &etcdhttp::process_metrics(&self.methods.borrow(), self.scrapes.get())
+        let mut page = metrics::Page::default();
+        grpc::write_metrics(&mut page, &self.methods.borrow());
+        metrics::write_process(&mut page, self.scrapes.get());
+        text + &page.into_text()
     }
 
     async fn metrics_of_member(&self) -> io::Result<String> {

@@ -1,10 +1,12 @@
 //! `grpc_server_*`: calls by method.
 
-use super::SECOND;
-use grpc::{Code, MethodStats};
+use crate::{Code, MethodStats};
 use metrics::{Distribution, Page};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// In nanoseconds, the unit of the durations.
+const SECOND: f64 = 1e9;
 
 /// Methods that are not unary in etcd's API, whatever serves them here.
 const STREAMS: &[(&str, &str)] = &[
@@ -46,7 +48,8 @@ impl<'a> Method<'a> {
     }
 }
 
-pub(super) fn write(page: &mut Page, methods: &[Arc<MethodStats>]) {
+/// Writes the series of `methods`, summed over the network threads.
+pub fn write_metrics(page: &mut Page, methods: &[Arc<MethodStats>]) {
     for method in by_path(methods) {
         let is_late = LATE_SERVICES.contains(&method.service);
         let started = method.sum(MethodStats::started);

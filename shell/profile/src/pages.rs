@@ -1,13 +1,12 @@
-//! `/debug/pprof/` and the other pages that Go programs have for who looks for a fault.
+//! The pages under `/debug/pprof/`.
 //!
 //! Paths, parameters and headers are those of Go's `net/http/pprof`, so that `go tool pprof URL` works. What is counted
 //! are threads of this program, which has no goroutines.
 
-use crate::query::Query;
-use crate::reply::{TEXT, reply};
-use http::HeaderValue;
-use http::header::{CONTENT_DISPOSITION, HeaderName, LOCATION};
-use net::{HttpResponse, text_error};
+use bytes::Bytes;
+use gostd::Query;
+use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName, LOCATION, X_CONTENT_TYPE_OPTIONS};
+use http::{HeaderValue, Response, StatusCode};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -19,6 +18,7 @@ const SECONDS_OF_WAITS: u64 = 1;
 /// The most that a request can ask for.
 const SECONDS_MAX: u64 = 3600;
 
+const TEXT: &str = "text/plain; charset=utf-8";
 const HTML: &str = "text/html; charset=utf-8";
 /// By this header `go tool pprof` knows an error of a profile.
 const GO_PPROF: HeaderName = HeaderName::from_static("x-go-pprof");
@@ -42,41 +42,48 @@ const INDEX: &str = "<html>
 </html>
 ";
 
-/// The answer for `path` with the parameters `query`, if it is one of these; `None` for all others. `command_line` is what
+/// The response for `path` with the parameters `query`, if it is one of these; `None` for all others. `command_line` is what
 /// the program was started with, its own name first.
-pub async fn profiles(path: &str, query: &str, command_line: &[String]) -> Option<HttpResponse> {
+pub async fn page(path: &str, query: &str, command_line: &[String]) -> Option<Response<Bytes>> {
     let query = &Query::new(query);
     if path == "/debug/pprof" {
-        let mut response = reply(307, HTML, "<a href=\"/debug/pprof/\">Temporary Redirect</a>.\n\n");
+        let mut response = reply(
+            StatusCode::TEMPORARY_REDIRECT,
+            HTML,
+            "<a href=\"/debug/pprof/\">Temporary Redirect</a>.\n\n",
+        );
         response.headers_mut().insert(LOCATION, HeaderValue::from_static("/debug/pprof/"));
         return Some(response);
     }
     Some(match path.strip_prefix("/debug/pprof/")? {
-        "" => reply(200, HTML, INDEX),
-        "cmdline" => reply(200, TEXT, gostd::redact::arguments(command_line).join("\0")),
+        "" => reply(StatusCode::OK, HTML, INDEX),
+        "cmdline" => reply(StatusCode::OK, TEXT, gostd::redact::arguments(command_line).join("\0")),
         // Profiles name their functions themselves.
-        "symbol" => reply(200, TEXT, "num_symbols: 0\n"),
+        "symbol" => reply(StatusCode::OK, TEXT, "num_symbols: 0\n"),
         "profile" => {
             let length = Duration::from_secs(seconds(query, SECONDS));
-            made("profile", move |is_abandoned| profile::processor_time(length, is_abandoned)).await
+            made("profile", move |is_abandoned| crate::processor_time(length, is_abandoned)).await
         }
         name @ ("goroutine" | "threadcreate") => {
             let name = if name == "goroutine" { "goroutine" } else { "threadcreate" };
             if query.values("debug").any(|value| !matches!(value.as_ref(), "" | "0")) {
-                let text = off_the_network(|_| profile::threads_as_text()).await;
-                return Some(text.map_or_else(|error| failed(500, &error), |text| reply(200, TEXT, text)));
+                let text = off_the_network(|_| crate::threads_as_text()).await;
+                return Some(text.map_or_else(
+                    |error| failed(StatusCode::INTERNAL_SERVER_ERROR, &error),
+                    |text| reply(StatusCode::OK, TEXT, text),
+                ));
             }
-            made(name, move |_| profile::threads(name)).await
+            made(name, move |_| crate::threads(name)).await
         }
-        "allocs" => made("allocs", |_| profile::memory(profile::Memory::Allocated)).await,
-        "heap" => made("heap", |_| profile::memory(profile::Memory::InUse)).await,
-        "block" => made("block", |_| Ok(profile::no_waits())).await,
+        "allocs" => made("allocs", |_| crate::memory(crate::Memory::Allocated)).await,
+        "heap" => made("heap", |_| crate::memory(crate::Memory::InUse)).await,
+        "block" => made("block", |_| Ok(crate::no_waits())).await,
         "mutex" => {
             let length = Duration::from_secs(seconds(query, SECONDS_OF_WAITS));
-            made("mutex", move |is_abandoned| profile::lock_waits(length, is_abandoned)).await
+            made("mutex", move |is_abandoned| crate::lock_waits(length, is_abandoned)).await
         }
-        "trace" => failed(501, "trace: Go execution traces are not supported"),
-        _ => failed(404, "Unknown profile"),
+        "trace" => failed(StatusCode::NOT_IMPLEMENTED, "trace: Go execution traces are not supported"),
+        _ => failed(StatusCode::NOT_FOUND, "Unknown profile"),
     })
 }
 
@@ -91,23 +98,23 @@ fn seconds(query: &Query<'_>, otherwise: u64) -> u64 {
 /// A profile as a file called `name`.
 async fn made(
     name: &'static str,
-    make: impl FnOnce(&AtomicBool) -> Result<Vec<u8>, profile::Error> + Send + 'static,
-) -> HttpResponse {
+    make: impl FnOnce(&AtomicBool) -> Result<Vec<u8>, crate::Error> + Send + 'static,
+) -> Response<Bytes> {
     match off_the_network(make).await {
         Ok(profile) => {
-            let mut response = reply(200, "application/octet-stream", profile);
+            let mut response = reply(StatusCode::OK, "application/octet-stream", profile);
             let disposition = format!("attachment; filename=\"{name}\"");
             let disposition = HeaderValue::from_str(&disposition).expect("our names are plain letters");
             response.headers_mut().insert(CONTENT_DISPOSITION, disposition);
             response
         }
-        Err(error) => failed(500, &error),
+        Err(error) => failed(StatusCode::INTERNAL_SERVER_ERROR, &error),
     }
 }
 
 /// Runs `work` on a thread that serves nobody; it is told when nobody waits for it any more.
 async fn off_the_network<T: Send + 'static>(
-    work: impl FnOnce(&AtomicBool) -> Result<T, profile::Error> + Send + 'static,
+    work: impl FnOnce(&AtomicBool) -> Result<T, crate::Error> + Send + 'static,
 ) -> Result<T, String> {
     struct Asker(Arc<AtomicBool>);
     impl Drop for Asker {
@@ -124,16 +131,18 @@ async fn off_the_network<T: Send + 'static>(
     }
 }
 
-fn failed(status: u16, text: &str) -> HttpResponse {
-    let mut response = text_error(status, text);
-    response.headers_mut().insert(GO_PPROF, HeaderValue::from_static("1"));
+fn reply(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Response<Bytes> {
+    let mut response = Response::new(body.into());
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }
 
-/// `/debug/requests` and `/debug/events`, where Go programs list traces of calls; there are none.
-pub(crate) fn traces(path: &str) -> HttpResponse {
-    let text = "No traces are kept. Slow RPCs are in the server log; /metrics counts all RPCs.";
-    reply(200, HTML, format!("<html>\n<head><title>{path}</title></head>\n<body>{text}</body>\n</html>\n"))
+fn failed(status: StatusCode, text: &str) -> Response<Bytes> {
+    let mut response = reply(status, TEXT, format!("{text}\n"));
+    response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    response.headers_mut().insert(GO_PPROF, HeaderValue::from_static("1"));
+    response
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! `process_*`, `os_*` and `promhttp_*`: the process, and the look at it.
 
-use metrics::Page;
+use crate::Page;
 
-pub(super) fn write(page: &mut Page, scrape_count: u64) {
+/// Writes the series of this process. `scrape_count` includes the scrape in progress.
+pub fn write_process(page: &mut Page, scrape_count: u64) {
     let usage = os::process::usage();
     page.counter("process_cpu_seconds_total", "User and system CPU time.").value(usage.cpu_ns as f64 / 1e9);
     page.gauge("process_open_fds", "Open file descriptors.").value(usage.fd_count);
@@ -22,7 +23,7 @@ pub(super) fn write(page: &mut Page, scrape_count: u64) {
     page.gauge("promhttp_metric_handler_requests_in_flight", "Placeholder, always 1: this scrape.")
         .value(1_u64);
     let scrapes = page.counter("promhttp_metric_handler_requests_total", "Completed scrapes.");
-    scrapes.labelled(&[("code", "200")], scrape_count - 1);
+    scrapes.labelled(&[("code", "200")], scrape_count.saturating_sub(1));
     scrapes.labelled(&[("code", "500")], 0_u64);
     scrapes.labelled(&[("code", "503")], 0_u64);
 }

@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 
 /// The parameters of a query, in order. What is malformed is passed over.
-pub(crate) struct Query<'a>(&'a str);
+pub struct Query<'a>(&'a str);
 
 impl<'a> Query<'a> {
-    /// The part of a URL behind the question mark.
+    /// The part of a URL after the question mark.
     pub fn new(text: &'a str) -> Self {
         Self(text)
     }
