@@ -9,7 +9,7 @@ mod own;
 mod scalar;
 pub(crate) mod yaml;
 
-pub use encoding::decode_file;
+pub use encoding::{FILE_BYTES_MAX, decode_file};
 pub(crate) use keys::FILE_ONLY;
 pub(crate) use node::Node;
 

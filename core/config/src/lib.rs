@@ -14,6 +14,7 @@ mod config;
 mod deprecated_flags;
 mod environment;
 mod error;
+mod examined;
 mod file;
 mod flag;
 mod flags;
@@ -31,7 +32,8 @@ pub use config::{
     MAX_REQUEST_BYTES_RECOMMENDED, Quota,
 };
 pub use error::Error;
-pub use file::decode_file;
+pub use examined::{examined_settings, files_read_at_start};
+pub use file::{FILE_BYTES_MAX, decode_file};
 pub use flag::{Class, Flag, Kind, Section, Successor};
 pub use flags::{all as all_flags, find as find_flag};
 pub use gates::{GATES, Gate, Gates, Stage};

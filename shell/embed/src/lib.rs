@@ -32,5 +32,3 @@ pub use os::memory::disable_huge_pages;
 pub use program::{read_config_file, run as run_program};
 pub use running::{Running, start};
 pub use tasks::corruption::CorruptionChecks;
-#[doc(hidden)]
-pub use tasks::self_check::{examined_settings, files_read_at_start};

@@ -12,7 +12,7 @@ use config::{Action, Build, Config, Field, Notice};
 use driver::{Ended, fail_points};
 use log::{Log, Value};
 use os::signals::{Signal, Signals};
-use std::io::{Read as _, Write as _};
+use std::io::Write as _;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -49,14 +49,8 @@ pub fn run(args: &[String], env: &[(String, String)], build: Build) -> i32 {
 /// # Errors
 /// The file is unreadable, too large or badly encoded. The message omits the path.
 pub fn read_config_file(path: &str) -> Result<String, String> {
-    const MIB_MAX: u64 = 16;
-    let mut bytes = Vec::new();
-    let file = std::fs::File::open(gostd::arg::to_path(path));
-    let read = file.and_then(|file| file.take(MIB_MAX << 20).read_to_end(&mut bytes));
-    if read.map_err(|error| os::words(&error))? as u64 == MIB_MAX << 20 {
-        return Err(format!("a configuration file must be smaller than {MIB_MAX} MiB; check the path"));
-    }
-    config::decode_file(&bytes)
+    let bytes = os::read_at_most(&gostd::arg::to_path(path), config::FILE_BYTES_MAX);
+    config::decode_file(&bytes.map_err(|error| os::words(&error))?)
 }
 
 fn print(stdout: &str, stderr: &str) -> i32 {

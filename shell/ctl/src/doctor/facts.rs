@@ -41,7 +41,7 @@ pub(super) struct Facts {
 /// What is known of a member's process and machine.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Host {
-    /// See [`embed::examined_settings`].
+    /// See [`config::examined_settings`].
     pub settings: Vec<(String, String)>,
     /// Otherwise only the command line is known, and variables may set more.
     pub has_all_settings: bool,

@@ -85,7 +85,9 @@ fn configuration(process: &Path, signature: &Signature) -> Option<Box<Config>> {
         |entry: &String| entry.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
     let environment: Vec<_> = strings(&process.join("environ"))?.iter().filter_map(variable).collect();
     let read = |file: &str| match regular_file(process, file) {
-        Some(path) => embed::read_config_file(&escape(path.as_os_str().as_encoded_bytes())),
+        Some(path) => config::decode_file(
+            &os::read_at_most(&path, config::FILE_BYTES_MAX).map_err(|error| os::words(&error))?,
+        ),
         None => Err("it is not a regular file".to_owned()),
     };
     parse(&command_line, &environment, &read).filter(|config| config.name == signature.name)
@@ -103,7 +105,7 @@ fn parse(
 }
 
 fn settings(config: &Config) -> Vec<(String, String)> {
-    embed::examined_settings(config).into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+    config::examined_settings(config).into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
 /// The flags whose files are missing, or newer than the process. Nothing shows whether Go etcd's peers accept a new certificate.
@@ -116,7 +118,7 @@ fn changed_files(config: &Config, process: &Path, started: f64) -> Vec<(String, 
         "peer-client-cert-file",
         "peer-client-key-file",
     ];
-    let mut files = embed::files_read_at_start(config);
+    let mut files = config::files_read_at_start(config);
     files.extend(tls.map(|flag| (flag, config.settings.text(flag).to_owned())));
     let modified = |name: &str| {
         regular_file(process, name)?
