@@ -32,6 +32,7 @@ mod streams;
 #[cfg(test)]
 mod transfers_test;
 mod transport;
+mod v2_probe;
 
 pub use addressee::{confirm_addressee, reject_misdirected};
 pub use append_stats::{Latency, PeerAppends};
@@ -41,3 +42,4 @@ pub use peer_api::{HOLD, PeerVersion, WAITING, lowest_release};
 pub use peer_releases::PeerReleases;
 pub use stats::{OnePeer, PeerStats, PeerTransfers};
 pub use transport::{Deliver, PeerTimeouts, Settings, ToPeers, Transport, serves};
+pub use v2_probe::report_v2_store;

@@ -52,5 +52,4 @@ pub use local::{Local, ToNet, error_of};
 pub use register::register;
 pub use service::kv::ReadKind;
 pub use standby::{SEAL_SUPPORT_PATH, seal_support_text};
-pub use v2_host::probe_v2_store;
 pub use v2v3_kv::AnonymousKv;

@@ -83,7 +83,7 @@ pub(super) async fn check(
 }
 
 async fn lacks_v2_store(client: &rafthttp::Client, url: &str) -> bool {
-    let probe = tokio::time::timeout(std::time::Duration::from_secs(5), v3rpc::probe_v2_store(client, url));
+    let probe = tokio::time::timeout(std::time::Duration::from_secs(5), client.probe_v2_store(url));
     matches!(probe.await, Ok(Some(probe)) if !probe.applies_v2())
 }
 
