@@ -20,7 +20,7 @@ pub(crate) fn endpoints(flags: &Flags) -> Result<Vec<String>, Failure> {
 }
 
 /// With `--insecure-discovery=false`, servers need a certificate for the domain: a forged SRV record can name any host.
-pub(crate) fn require_domain(security: utl::Security, flags: &Flags) -> Result<utl::Security, Failure> {
+pub(crate) fn require_domain(security: cli::Security, flags: &Flags) -> Result<cli::Security, Failure> {
     let domain = flags.text("discovery-srv");
     if domain.is_empty() || flags.bool("insecure-discovery") {
         return Ok(security);
@@ -33,5 +33,5 @@ pub(crate) fn require_domain(security: utl::Security, flags: &Flags) -> Result<u
         })
         .map_err(Failure::error)?,
     };
-    Ok(utl::Security { client: Some(client.with_server_name(&domain).into()), is_default: true })
+    Ok(cli::Security { client: Some(client.with_server_name(&domain).into()), is_default: true })
 }

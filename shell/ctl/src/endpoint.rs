@@ -45,7 +45,7 @@ pub(crate) fn endpoints(session: &Session) -> Result<Vec<String>, Failure> {
     if !session.flags.bool("cluster") {
         // As in Go, `--discovery-srv` does not extend a health check or a defragmentation to other members.
         if !session.flags.text("discovery-srv").is_empty() {
-            return utl::endpoints(&session.flags);
+            return cli::endpoints(&session.flags);
         }
         return Ok(session.config.endpoints.clone());
     }
@@ -54,7 +54,7 @@ pub(crate) fn endpoints(session: &Session) -> Result<Vec<String>, Failure> {
     let response = response.map_err(|error| {
         Failure::error(format!("failed to fetch endpoints from etcd cluster member list: {error}"))
     })?;
-    utl::without_passwords(
+    cli::without_passwords(
         &response.members.into_iter().flat_map(|member| member.client_ur_ls).collect::<Vec<_>>(),
     )
 }

@@ -1,18 +1,17 @@
 //! `get`. The flags that select keys are in `utl`, which reads snapshots with them.
 
-pub(crate) use utl::range_flags::{FIRST_KEY, OPEN_END, check_prefix_or_from_key, prefix_range, range};
+pub(crate) use cli::range_flags::{FIRST_KEY, OPEN_END, check_prefix_or_from_key, prefix_range, range};
 
 use crate::print::{Format, answer};
 use crate::session::{Session, block_on};
-use cli::{Command, Failure, Flag, Flags, Invocation, print};
+use cli::{Command, Failure, Flag, Flags, Invocation, print, range_flags};
 use proto::etcdserverpb as pb;
-use utl::range_flags;
 
 pub(crate) const COMMAND: Command = Command {
     name: "get",
     usage: "[options] <key> [range_end]",
     about: "Reads a key or a key range",
-    flags: utl::flags_of_get!(
+    flags: cli::flags_of_get!(
         [Flag::text("consistency", "read consistency: linearizable (l) or serializable (s)")
             .default("l")
             .one_of(&["l", "s"]),],

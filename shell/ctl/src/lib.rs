@@ -28,7 +28,8 @@ mod output;
 mod print;
 mod put;
 mod role;
-mod security;
+#[cfg(test)]
+mod security_test;
 mod session;
 mod snapshot;
 mod standby;

@@ -13,7 +13,7 @@ const INTERRUPTED: u8 = 255;
 /// Who calls by `--user` and `--password`, with `prefix` before their names: `dest-` for the destination of a mirror. A
 /// password that is missing is asked for with `prompt`. Without a name or without a password it is nobody.
 pub(crate) fn credentials(flags: &Flags, prefix: &str, prompt: &str) -> Result<Option<Credentials>, Failure> {
-    utl::credentials(flags, prefix, || ask(prompt))
+    cli::credentials(flags, prefix, || ask(prompt))
 }
 
 /// Asks twice for the password that the user `name` is to have.

@@ -4,11 +4,10 @@ use crate::get::prefix_range;
 use crate::login;
 use crate::output;
 use crate::print::Format;
-use crate::security::Security;
 use crate::session::timeout::explain_on_failure;
 use crate::session::{Session, block_on};
 use bytes::Bytes;
-use cli::{Command, Failure, Flag, IfEmpty, Invocation};
+use cli::{Command, Failure, Flag, IfEmpty, Invocation, Security};
 use client::{Client, Code, Config, Error, WithoutLeader};
 use prost::Message;
 use proto::etcdserverpb as pb;
@@ -62,7 +61,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let destination = invocation.text(0).filter(|_| invocation.args.len() == 1);
     let destination =
         destination.ok_or_else(|| Failure::arguments("make-mirror takes one destination argument"))?;
-    let destination = utl::without_passwords(&[destination.into_owned()])?.concat();
+    let destination = cli::without_passwords(&[destination.into_owned()])?.concat();
     let flags = &invocation.flags;
     let (prefix, new_prefix) = (flags.bytes("prefix"), flags.bytes("dest-prefix"));
     let new_prefix = match (new_prefix.is_empty(), flags.bool("no-dest-prefix")) {

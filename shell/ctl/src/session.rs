@@ -8,10 +8,9 @@ use crate::legacy::{API_VARIABLE, api_note};
 use crate::log::{debug_line, log_line};
 use crate::login::credentials;
 use crate::print::{Format, Style};
-use crate::security::Security;
 use crate::tree::PROGRAM;
 use crate::watch;
-use cli::{Failure, Flags, Invocation, code, warn};
+use cli::{Failure, Flags, Invocation, Security, code, warn};
 use client::{Client, Config, Credentials, PasswordFile};
 use gostd::redact;
 use std::ffi::OsString;
@@ -66,7 +65,7 @@ impl Session {
         };
         let config = Config {
             endpoints: match discovery::endpoints(&flags)? {
-                found if found.is_empty() => utl::endpoints(&flags)?,
+                found if found.is_empty() => cli::endpoints(&flags)?,
                 found => found,
             },
             tls: tls.client,
@@ -76,7 +75,7 @@ impl Session {
                     credentials(&flags, "", "Password: ")?
                 }
                 token if token.is_empty() => {
-                    utl::credentials(&flags, "", || Ok(password_file(&flags)?.password().to_owned()))?
+                    cli::credentials(&flags, "", || Ok(password_file(&flags)?.password().to_owned()))?
                 }
                 token => Some(Credentials::token(&token).map_err(Failure::error)?),
             },
@@ -307,7 +306,7 @@ mod tests {
 
     #[test]
     fn blank_endpoints_are_skipped_and_do_not_mean_the_default() {
-        let endpoints = |line| utl::endpoints(&flags_of(line)).map_err(|failure| failure.code);
+        let endpoints = |line| cli::endpoints(&flags_of(line)).map_err(|failure| failure.code);
         assert_eq!(endpoints("--endpoints= get a"), Err(code::BAD_CONNECTION));
         assert_eq!(endpoints("--endpoints=,b:1, --endpoints c:2 get a").unwrap(), ["b:1", "c:2"]);
     }

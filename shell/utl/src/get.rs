@@ -1,8 +1,8 @@
 //! `snapshot get`: `etcdctl get` on a snapshot or a stopped member's database.
 
-use crate::responses::{Format, Style, answer};
-use crate::{database, range_flags};
-use cli::{Command, Failure, Flag, Flags, Invocation, Progress, warning};
+use crate::database;
+use cli::responses::{Format, Style, answer};
+use cli::{Command, Failure, Flag, Flags, Invocation, Progress, range_flags, warning};
 use node::{StoredKeys, StoredKeysError};
 use os::RealDisk;
 use proto::etcdserverpb::RangeRequest;
@@ -16,7 +16,7 @@ pub(crate) const COMMAND: Command = Command {
     about: "Reads keys from a snapshot file or a stopped member",
     details: "Reads keys from a snapshot file or a stopped member, with the flags and output of `etcdctl get`. Without a key it
 reads all keys. It needs no server and changes no file.",
-    flags: crate::flags_of_get!(
+    flags: cli::flags_of_get!(
         [
             Flag::switch("hex", "show keys and values in hexadecimal"),
         ],

@@ -1,7 +1,7 @@
-//! `etcdutl`: work on the files of a stopped member, and what both command-line tools share.
+//! `etcdutl`: work on the files of a stopped member. `etcdctl` runs a few of these commands too.
 //!
 //! Layer: shell.
-//! Commands that look at a database file open it for reading only, where the original writes to what it hashes. Those that
+//! Commands that look at a database file open it for reading only, where Go etcd writes to what it hashes. Those that
 //! make or change files do it by jobs of core, and report success only when everything is durable.
 
 mod analyze;
@@ -10,23 +10,18 @@ mod cert;
 mod check;
 mod database;
 mod defrag;
-mod endpoints;
 mod get;
 mod hashkv;
 mod log;
-mod login;
 mod migrate;
 mod new_directory;
 mod preflight;
 mod print;
-pub mod range_flags;
-pub mod responses;
 mod restore;
 mod salvage;
 #[cfg(test)]
 mod sample;
 mod sealed;
-mod security;
 mod status;
 mod tree;
 mod verify;
@@ -34,11 +29,8 @@ mod version;
 
 pub use backup::backup as backup_directory;
 pub use defrag::defragment_directory;
-pub use endpoints::{endpoints, without_passwords};
-pub use login::credentials;
 pub use restore::{FLAGS as SNAPSHOT_RESTORE_FLAGS, restore as snapshot_restore};
 pub use sealed::warn_if_sealed;
-pub use security::Security;
 pub use status::status as snapshot_status;
 
 use std::process::ExitCode;

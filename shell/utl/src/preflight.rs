@@ -74,7 +74,7 @@ async fn check(invocation: &Invocation) -> Result<Survey, Failure> {
     let mut survey = match (data_dir.as_str(), endpoints.as_slice()) {
         ("", []) => return Err(Failure::arguments("one of --data-dir and --endpoints is needed")),
         (directory, []) => stopped(directory, wal_dir.as_deref())?,
-        ("", endpoints) => running::ask(&crate::without_passwords(endpoints)?, &invocation.flags).await?,
+        ("", endpoints) => running::ask(&cli::without_passwords(endpoints)?, &invocation.flags).await?,
         _ => return Err(Failure::arguments("--data-dir and --endpoints are mutually exclusive")),
     };
     let Survey { facts, topology, findings, .. } = &mut survey;

@@ -5,8 +5,7 @@ use super::memory::resident_bytes;
 use super::{check_unused, chosen, clean_up, failed, flags, report_errors};
 use crate::print::Format;
 use crate::session::{Session, block_on};
-use cli::{Command, Failure, Invocation, print};
-use utl::Security;
+use cli::{Command, Failure, Invocation, Security, print};
 
 pub(super) const COMMAND: Command = Command {
     name: "datascale",

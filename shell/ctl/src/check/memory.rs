@@ -1,8 +1,8 @@
 //! The memory of a member, as its metrics tell it.
 
+use cli::Security;
 use std::time::Duration;
 use tokio::time::timeout;
-use utl::Security;
 
 const METRIC: &str = "process_resident_memory_bytes";
 const TIMEOUT: Duration = Duration::from_secs(5);

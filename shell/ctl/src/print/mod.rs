@@ -1,19 +1,19 @@
-//! Responses in the five output formats. Those about keys are in `utl`, which prints them too.
+//! Responses in the five output formats. Those about keys are in `cli`, because `etcdutl` prints them too.
 
 mod events;
 
+pub(crate) use cli::responses::{Format, Style, answer};
 pub(crate) use events::watched;
 pub(crate) use fields::{header as fields_header, line as fields_line};
 pub(crate) use json::{
     Object, array, base64, header as json_header, header_object, hex_header as json_hex_header,
     strings as json_strings,
 };
-pub(crate) use utl::responses::{Format, Style, answer};
 
 use cli::format::Table;
+use cli::responses::{fields, json, simple};
 use prost::Message;
 use proto::etcdserverpb::ResponseHeader;
-use utl::responses::{fields, json, simple};
 
 /// An answer that has nothing but a header; `simple` is what people read.
 ///

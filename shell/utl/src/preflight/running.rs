@@ -1,8 +1,7 @@
 //! What the members of a running cluster say.
 
 use super::access;
-use crate::{Security, credentials};
-use cli::{Failure, Flags};
+use cli::{Failure, Flags, Security, credentials};
 use client::{Client, Config, Credentials};
 use node::preflight::{ClientAccess, ClusterFacts, Finding, MemberFacts, Survey, Topology};
 use proto::etcdserverpb as pb;

@@ -1,8 +1,7 @@
 //! The connection to the live cluster, from etcdctl's flags and variables.
 
 use super::rejection::explain;
-use crate::{Security, credentials};
-use cli::{Failure, Flags, code, warn};
+use cli::{Failure, Flags, Security, code, credentials, warn};
 use client::{Client, Config, Credentials, ServerError};
 use proto::etcdserverpb as pb;
 use std::io::{IsTerminal as _, Read as _, stdin};
@@ -33,7 +32,7 @@ pub(super) fn config(flags: &Flags) -> Result<Config, Failure> {
             "name the cluster to write to, with --endpoints or ETCDCTL_ENDPOINTS",
         ));
     }
-    let endpoints = crate::endpoints(&flags)?;
+    let endpoints = cli::endpoints(&flags)?;
     if flags.duration("command-timeout").is_zero() {
         return Err(Failure::arguments("--command-timeout must be positive, such as 5s"));
     }

@@ -1,6 +1,6 @@
 //! The endpoints that a command connects to, and shows in its output.
 
-use cli::{Failure, Flags, code};
+use crate::{Failure, Flags, code};
 use dial::Address;
 use gostd::redact;
 

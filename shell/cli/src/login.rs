@@ -1,6 +1,6 @@
 //! Who calls, as the flags of commands that connect say.
 
-use cli::{Failure, Flags};
+use crate::{Failure, Flags};
 use client::Credentials;
 
 /// Who calls by `--user` and `--password`, with `prefix` before their names: `dest-` for the destination of a mirror. `ask`

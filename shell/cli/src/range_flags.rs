@@ -1,8 +1,8 @@
 //! The flags and arguments that select keys, for `etcdctl` and `etcdutl snapshot get`.
 
 use crate::responses::{Format, Style};
+use crate::{Failure, Flags, Invocation};
 use bytes::Bytes;
-use cli::{Failure, Flags, Invocation};
 use client::prefix_end;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};

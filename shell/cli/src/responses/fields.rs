@@ -1,6 +1,6 @@
 //! The format `"Name" : value`.
 
-use cli::format::quote;
+use crate::format::quote;
 use proto::etcdserverpb::ResponseHeader;
 use proto::etcdserverpb::response_op::Response;
 use proto::mvccpb::KeyValue;

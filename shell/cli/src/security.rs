@@ -1,6 +1,6 @@
 //! The flags of certificates, for commands that connect.
 
-use cli::{Failure, Flags};
+use crate::{Failure, Flags};
 use std::sync::Arc;
 use tls::{Identity, Protocol, Trust};
 

@@ -4,7 +4,7 @@ pub mod fields;
 pub mod json;
 pub mod simple;
 
-use cli::Failure;
+use crate::Failure;
 use prost::Message;
 use proto::etcdserverpb::response_op::Response;
 
@@ -39,7 +39,10 @@ impl Format {
     }
 
     /// The format of that name, which must be among the `supported` ones.
-    pub(crate) fn among(name: &str, supported: &[Self]) -> Result<Self, Failure> {
+    ///
+    /// # Errors
+    /// The name is unknown or not supported.
+    pub fn among(name: &str, supported: &[Self]) -> Result<Self, Failure> {
         let format = Self::parse(name).ok_or_else(|| Failure::feature("unsupported output format"))?;
         if !supported.contains(&format) {
             return Err(Failure::feature(format!("{name} not supported as output format")));
