@@ -4,10 +4,8 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use grpc::{
-    Context, Limits, Listener, Mailbox, MailboxReceiver, NetPool, Outbox, Received, Services, SocketOptions,
-    Status, Ticket, Waiters, mailbox,
-};
+use grpc::{Context, Limits, Listener, NetPool, Services, SocketOptions, Status};
+use net::{Mailbox, MailboxReceiver, Outbox, Received, Ticket, Waiters, mailbox};
 use parking_lot::Mutex;
 use proto::etcdserverpb::{PutRequest, PutResponse, ResponseHeader};
 

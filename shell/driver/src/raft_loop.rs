@@ -12,8 +12,8 @@ use crate::report::node_log;
 use crate::wal_thread::WalQueue;
 use crate::{Ended, member_lists};
 use apply::Answer;
-use grpc::{Mailbox, Ticket};
 use membership::Cluster;
+use net::{Mailbox, Ticket};
 use node::{
     BootConfig, BootError, End, Event, Failure, HashRequest, Input, Output, Recovery, Reply, Runtime,
     SnapshotInstall, Standing, View,

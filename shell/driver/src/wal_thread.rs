@@ -5,7 +5,8 @@
 use crate::lifecycle::Workers;
 use crate::raft_loop::{Driver, Notice, Pause, RaftLoop};
 use crate::{Ended, recovery};
-use grpc::{Mailbox, NetPool, Received, mailbox};
+use grpc::NetPool;
+use net::{Mailbox, Received, mailbox};
 use node::{Failure, Input, Runtime, WalTurn};
 use shared::LocalMember;
 use std::future::poll_fn;

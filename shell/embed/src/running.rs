@@ -17,9 +17,10 @@ use crate::tasks::writers::{NetThread, Writers};
 use driver::Ended;
 use driver::raft_loop::Notice;
 use etcdhttp::Site;
-use grpc::{Draining, Listener, NetPool, Protocols, Server, Services};
+use grpc::{Listener, NetPool, Protocols, Server, Services};
 use listeners::client_limits;
 use local::local;
+use net::{Draining, Mailbox, mailbox};
 use node::BootInfo;
 use parking_lot::Mutex;
 use shared::LocalMember;
@@ -42,7 +43,7 @@ pub struct Running {
     clients: Mutex<Vec<Server>>,
     client_addresses: Vec<SocketAddr>,
     /// Files of unix sockets.
-    socket_files: Mutex<Vec<grpc::SocketFile>>,
+    socket_files: Mutex<Vec<net::SocketFile>>,
     /// The WAL thread.
     thread: Mutex<Option<JoinHandle<()>>>,
     peers: NetPool,

@@ -5,7 +5,8 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
-use grpc::{Code, Drain, Limits, Peer, Phase, Services, Status, Waiters, serve_connection};
+use grpc::{Code, Drain, Limits, Peer, Phase, Services, Status, serve_connection};
+use net::Waiters;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,

@@ -1,4 +1,4 @@
-//! The server side of gRPC, on the listeners and threads of [`net`], whose types it re-exports.
+//! The server side of gRPC, on the listeners and threads of [`net`]. It re-exports the types of `net` that its API has.
 //!
 //! Layer: shell. It moves bytes and decides nothing: what a method does is a closure in [`Services`].
 //!
@@ -61,10 +61,8 @@ pub use http_connection::HttpConnection;
 pub use loopback::{CallAnswers, CallRequests};
 pub use moved::{Move, MovePolicy};
 pub use net::{
-    Body, BodyWriter, ByteStream, Code, ConnectionLimit, Counters, Drain, Draining, Error, HttpRequest,
-    HttpResponse, Listener, LocalFuture, Mailbox, MailboxReceiver, Outbox, Peer, Phase, Received, Reserve,
-    Security, Server, SocketFile, SocketOptions, Status, Ticket, Upgraded, Waiters, Waiting, WriteTimeout,
-    mailbox, prepare_connection, text_error,
+    Body, BodyWriter, Code, Drain, Error, HttpRequest, HttpResponse, Listener, LocalFuture, Peer, Phase,
+    Security, Server, SocketOptions, Status, Upgraded, text_error,
 };
 pub use pool::NetPool;
 #[doc(hidden)]

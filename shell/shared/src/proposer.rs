@@ -1,6 +1,6 @@
 //! The input queue of the Raft thread.
 
-use grpc::Ticket;
+use net::Ticket;
 use node::{Input, Submission};
 use parking_lot::Mutex;
 use std::task::{Context, Poll, Waker};
@@ -96,7 +96,7 @@ impl Proposer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use grpc::Waiters;
+    use net::Waiters;
 
     #[test]
     fn a_read_wakes_the_member_unless_it_is_asking_for_others() {

@@ -33,7 +33,7 @@ pub struct Stats {
     threads: Mutex<Vec<Arc<ThreadStats>>>,
     watches: Mutex<Vec<Arc<WatchStats>>>,
     methods: Mutex<Vec<Arc<MethodStats>>>,
-    connections: Mutex<Vec<Arc<grpc::Counters>>>,
+    connections: Mutex<Vec<Arc<net::Counters>>>,
     /// Counters of the Raft thread.
     pub member: MemberStats,
     /// Counters of the backend thread.
@@ -97,12 +97,12 @@ impl Stats {
     }
 
     /// The client connection counters of each gRPC server.
-    pub fn connections(&self) -> Vec<Arc<grpc::Counters>> {
+    pub fn connections(&self) -> Vec<Arc<net::Counters>> {
         self.connections.lock().clone()
     }
 
     /// Registers the connection counters of a gRPC server.
-    pub fn add_connections(&self, counters: Arc<grpc::Counters>) {
+    pub fn add_connections(&self, counters: Arc<net::Counters>) {
         self.connections.lock().push(counters);
     }
 

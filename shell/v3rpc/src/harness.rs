@@ -4,7 +4,7 @@ use crate::caller::Caller;
 use crate::local::{Local, ToNet};
 use apply::Answer;
 use backend::{Limits as BufferLimits, Task};
-use grpc::Ticket;
+use net::Ticket;
 use node::{BootConfig, Failure, InlineDriver, Input, Links, Output};
 use service::Credentials;
 use shared::{Limits, LocalMember, LoginSettings, Logins, Memory, ToNode};

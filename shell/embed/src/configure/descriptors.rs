@@ -1,6 +1,6 @@
 //! File descriptors: each listener's share, and a warning while there is still time to act on it.
 
-use grpc::{ConnectionLimit, Reserve};
+use net::{ConnectionLimit, Reserve};
 use std::time::Duration;
 
 /// The file descriptors that client connections may not use. Source: etcd's `embed`, `reservedInternalFDNum`.

@@ -20,7 +20,7 @@ const PEER_SLOWNESS_MAX: u32 = 10;
 const STRAGGLER_GRACE: Duration = Duration::from_millis(500);
 
 /// Performs the requests one after the other, for as long as the member runs.
-pub(crate) async fn serve(local: Rc<Local>, mut requests: grpc::MailboxReceiver<HashRequest>) {
+pub(crate) async fn serve(local: Rc<Local>, mut requests: net::MailboxReceiver<HashRequest>) {
     // Only the first round counts as startup progress: later ones repeat for as long as the peers disagree.
     let mut is_progress = true;
     while let Some(batch) = requests.next_batch().await {

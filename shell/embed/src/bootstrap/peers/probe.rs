@@ -3,7 +3,8 @@
 use crate::configure::descriptors;
 use crate::running::listeners::{bind, http_only};
 use crate::{Options, StartError};
-use grpc::{Listener, NetPool, Services, SocketFile, SocketOptions, text_error};
+use grpc::{Listener, NetPool, Services, SocketOptions, text_error};
+use net::SocketFile;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

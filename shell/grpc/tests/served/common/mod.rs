@@ -10,11 +10,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use grpc::{
-    Code, Context, Limits, Listener, NetPool, Server, Services, SocketOptions, Status, Waiters, text_error,
-};
+use grpc::{Code, Context, Limits, Listener, NetPool, Server, Services, SocketOptions, Status, text_error};
 use h2::client::SendRequest;
 use http::{HeaderMap, Request};
+use net::Waiters;
 use prost::Message;
 use proto::etcdserverpb::{PutRequest, PutResponse, RangeRequest, RangeResponse, ResponseHeader};
 use tokio::io::{AsyncRead, AsyncWrite};

@@ -6,7 +6,8 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use grpc::{Code, Drain, Limits, MethodStats, Peer, Services, Waiters, serve_connection};
+use grpc::{Code, Drain, Limits, MethodStats, Peer, Services, serve_connection};
+use net::Waiters;
 use tokio::io::{AsyncReadExt, AsyncWrite, DuplexStream};
 use tokio::task::{JoinHandle, LocalSet};
 
