@@ -1,8 +1,5 @@
 {{/* The members perform a scale-down themselves. These templates cover the cases in which they cannot. */}}
 
-{{/* Not empty if this image is one of releases 0.1 to 0.3, whose members do not read their StatefulSet. */}}
-{{- define "oxetcd.isOldImage" }}{{ regexFind "(:v?|oxetcd\\.)0\\.[123]([^0-9]|$)" . }}{{ end -}}
-
 {{/* Rejects a scale-down that would leave the members of the deleted pods. Takes the root context and the running StatefulSet. */}}
 {{- define "oxetcd.shrinkChecks" -}}
 {{- $root := first . -}}
@@ -10,11 +7,8 @@
 {{- $name := $set.metadata.name -}}
 {{- $wanted := int $root.Values.replicas -}}
 {{- $byHand := printf "or run `etcdctl member prune --keep=%s` and `kubectl scale statefulset %s --replicas=%d` first" (include "oxetcd.members" $root) $name $wanted -}}
-{{- if include "oxetcd.isOldImage" (print ":" $root.Values.image.tag) -}}
-  {{- fail (printf "image.tag=%s cannot remove members in a scale-down; upgrade to a newer image with replicas=%d and scale afterwards, %s" $root.Values.image.tag (int $set.spec.replicas) $byHand) -}}
-{{- end -}}
 {{- range include "oxetcd.runningContainers" $set | fromJsonArray -}}
-  {{- if or (not (include "oxetcd.settingsOf" . | fromJson).ETCD_STATEFUL_SET) (include "oxetcd.isOldImage" .image) -}}
+  {{- if not (include "oxetcd.settingsOf" . | fromJson).ETCD_STATEFUL_SET -}}
     {{- fail (printf "the running pods cannot remove members in a scale-down; upgrade with replicas=%d and scale once the rollout is complete, %s" (int $set.spec.replicas) $byHand) -}}
   {{- end -}}
 {{- end -}}

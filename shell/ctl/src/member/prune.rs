@@ -165,7 +165,7 @@ impl Driver<'_> {
         }
         let names: Vec<_> = unmatched.iter().map(|name| quote(name.as_bytes())).collect();
         let problem = format!("no member has the name or a peer URL of {} in --keep", names.join(", "));
-        // The hook of chart 0.3.0 also runs when the cluster grows.
+        // A hook with `--if-available` also runs when the cluster grows, and then lists members that are yet to join.
         if is_done && self.flags.bool("if-available") {
             cli::warning(problem);
             return Ok(());

@@ -17,8 +17,6 @@ enum Doubt {
     Stuck,
     /// It had work throughout, and has finished none.
     NoProgress,
-    /// A healthy oxetcd member can look the same, and `/livez` cannot tell yet.
-    Hint,
 }
 
 pub(super) fn check(exam: &mut Exam) {
@@ -36,9 +34,6 @@ pub(super) fn check(exam: &mut Exam) {
             Doubt::NoProgress => {
                 "writes waited throughout the examination, or an fsync has not returned. The disk may hang; see dmesg"
             }
-            Doubt::Hint => {
-                "no fsync finished, and the time was too short to rule out one that hangs. Raise --timeout"
-            }
         };
         exam.gaps.push(Gap::new(&[Check::Disks], format!("on {}: {reason}", names(&members))));
     }
@@ -48,9 +43,7 @@ pub(super) fn check(exam: &mut Exam) {
 pub(super) fn is_open(cluster: &Cluster) -> bool {
     cluster.facts.observed < OBSERVATION_TIME
         && (disks::is_open(cluster)
-            || cluster
-                .examined()
-                .any(|it| matches!(doubt(cluster, it), Some(Doubt::NoProgress | Doubt::Hint))))
+            || cluster.examined().any(|it| doubt(cluster, it) == Some(Doubt::NoProgress)))
 }
 
 fn doubt(cluster: &Cluster, member: &ExaminedMember) -> Option<Doubt> {
@@ -74,13 +67,7 @@ fn doubt(cluster: &Cluster, member: &ExaminedMember) -> Option<Doubt> {
     let has_proposals = [first, last].iter().all(|it| it.value("etcd_server_proposals_pending") > Some(0.0));
     // A learner rejects the read that would show that it is stuck.
     let is_behind = member.read() != Read::Served && cluster.earlier_commit_index() > Some(applied);
-    if !has_applied && (has_proposals || is_behind) {
-        return Some(Doubt::NoProgress);
-    }
-    // oxetcd 0.3.0 lacks that gauge. It applies what the others have made durable. A proposal that has timed out is no longer pending, but has failed.
-    let has_hint = has_applied || last.value("etcd_server_proposals_failed_total") > Some(0.0);
-    (member.is_oxetcd() && waited.is_none() && has_hint && cluster.facts.observed < OBSERVATION_TIME)
-        .then_some(Doubt::Hint)
+    (!has_applied && (has_proposals || is_behind)).then_some(Doubt::NoProgress)
 }
 
 /// Less than the pause between two rounds, so a hang that began before the examination is seen.

@@ -139,25 +139,7 @@ fn proposals_that_wait_without_progress_are_observed_and_never_pass() {
 }
 
 #[test]
-fn a_hint_of_a_hanging_fsync_is_observed_until_livez_can_tell() {
-    let timed_out = |seconds| observed(seconds, [("failed_total 1", 9); 2]);
-    let applies_without_fsync = |seconds| {
-        let mut facts = observed(seconds, [("pending 0", 9); 2]);
-        status(&mut facts, 0).raft_applied_index += 5;
-        facts
-    };
-    for facts in [timed_out(1), applies_without_fsync(1)] {
-        assert!(
-            !check(&facts, Verdict::Incomplete, &[]).passed.contains(&Check::Disks) && awaits_disk(&facts)
-        );
-    }
-    for facts in [timed_out(6), applies_without_fsync(6)] {
-        assert!(check(&facts, Verdict::Healthy, &[]).passed.contains(&Check::Disks) && !awaits_disk(&facts));
-    }
-}
-
-#[test]
-fn a_member_that_tells_how_long_its_disk_has_waited_needs_no_hint() {
+fn a_member_tells_how_long_its_disk_has_waited() {
     for (waited, hangs) in [("0.01", false), ("1.2", true)] {
         let metrics = format!("failed_total 1\noxetcd_disk_waiting_seconds {waited}\n");
         let facts = observed(1, [(&metrics, 0), (&metrics, 0)]);
