@@ -449,6 +449,7 @@ impl Cluster {
                 self.kill(place, None);
                 Ok(())
             }
+            End::Halted(error) => Err(format!("{} has halted: {error}", node.name).into()),
             end => Err(format!("{} has ended: {end:?}", node.name).into()),
         }
     }

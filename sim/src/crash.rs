@@ -16,7 +16,7 @@ mod faults;
 pub(crate) use faults::is_one_line;
 pub use faults::{FaultPlan, FaultPoint, enumerate_faults};
 
-use crate::history::{History, Request};
+use crate::request_log::{Request, RequestLog};
 use std::fmt::{self, Debug, Display};
 use std::panic::AssertUnwindSafe;
 use stdx::fnv;
@@ -40,7 +40,7 @@ pub trait Workload {
     ///
     /// # Errors
     /// Why the work stopped early. Without faults that is a finding; with them [`Stop::Halted`] is what should happen.
-    fn run(&self, disk: &MemDisk, history: &mut History<Self::Request>) -> Result<(), Stop>;
+    fn run(&self, disk: &MemDisk, history: &mut RequestLog<Self::Request>) -> Result<(), Stop>;
 
     /// Starts on a disk as it was found, in a manner drawn from `rng`, and stops without a word.
     ///
@@ -263,7 +263,7 @@ pub fn enumerate<W: Workload>(workload: &W, plan: &Plan, watch: Watch<'_>) -> Re
     let disk = workload.prepare();
     disk.record_trace();
     disk.record_images();
-    let mut history = History::default();
+    let mut history = RequestLog::default();
     guarded(|| workload.run(&disk, &mut history)).map_err(Finding::Run)?;
     let trace = disk.trace();
     let images = disk.take_images();

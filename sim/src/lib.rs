@@ -11,20 +11,20 @@
 //! [`cluster`] is several members with a network between them. [`backup`] restores from the archives of clusters and their copies.
 //!
 //! The first two rest on [`session`], in which [`watching`] follows the history and every answer of a member is compared with [`model`], the key space by the book;
-//! [`steps`] says which part of what was asked for a recovered member must hold, and [`audit`] looks at its files.
+//! [`steps`] says which part of what was asked for a recovered member must hold, and [`file_checks`] looks at its files.
 
-pub mod audit;
 pub mod backup;
 pub mod cluster;
 pub mod crash;
 mod excuses;
-pub mod history;
+pub mod file_checks;
 pub mod lives;
 pub mod machine;
 pub mod member;
 pub mod model;
 pub mod modes;
 pub mod request;
+pub mod request_log;
 pub mod session;
 pub mod shape;
 pub mod state;

@@ -4,12 +4,12 @@
 //! some moment of virtual time or at some disk operation, also inside the recovery, or a disk that fails or is full.
 //! The next life begins on what is left, and must hold what was acknowledged in all lives before it.
 
-use crate::audit::audit;
 use crate::cluster::rot::Counts;
 use crate::crash::{Crash, Stop, guarded, is_one_line};
-use crate::history::History;
+use crate::file_checks::check_files;
 use crate::machine::Delay;
 use crate::member::recover;
+use crate::request_log::RequestLog;
 use crate::session::{Digest, Session, Start};
 use crate::shape::{Flags, Shape};
 use crate::steps::{Step, resolve};
@@ -161,7 +161,7 @@ struct Lives {
     rng: Prng,
     shape: Shape,
     disk: MemDisk,
-    history: History<Step>,
+    history: RequestLog<Step>,
     summary: Summary,
     counts: Counts,
 }
@@ -170,7 +170,7 @@ impl Lives {
     fn new(seed: u64) -> Self {
         let mut rng = Prng::new(seed);
         let shape = Shape::draw(&mut rng);
-        let (disk, history) = (MemDisk::new(), History::default());
+        let (disk, history) = (MemDisk::new(), RequestLog::default());
         Self { seed, rng, shape, disk, history, summary: Summary::default(), counts: Counts::new() }
     }
 
@@ -180,7 +180,7 @@ impl Lives {
         let most = [20, 100, 400][self.rng.below(3) as usize];
         let requests = self.rng.below(most);
         let until = Delay { min_ns: 1_000_000, max_ns: 20_000_000_000 }.draw(&mut self.rng);
-        audit(&self.disk).map_err(|what| format!("on the disk as it was found: {what}"))?;
+        check_files(&self.disk).map_err(|what| format!("on the disk as it was found: {what}"))?;
         fate.prepare(&self.disk);
         let start = Start { shape: &self.shape, life: self.summary.lives, seed: self.seed };
         let outcome = match Session::open(&self.disk, &start, &mut self.history) {

@@ -1,9 +1,9 @@
 //! The workload of the enumerations: a member with clients, killed once and stopped once in between.
 
-use crate::audit::audit;
 use crate::crash::{Finding, Stop, Workload};
-use crate::history::{History, Request};
+use crate::file_checks::check_files;
 use crate::machine::{Delay, Pace};
+use crate::request_log::{Request, RequestLog};
 use crate::session::{Session, Start, Started};
 use crate::shape::Shape;
 use crate::state::State;
@@ -54,7 +54,7 @@ impl Workload for MemberWorkload {
         MemDisk::new()
     }
 
-    fn run(&self, disk: &MemDisk, history: &mut History<Step>) -> Result<(), Stop> {
+    fn run(&self, disk: &MemDisk, history: &mut RequestLog<Step>) -> Result<(), Stop> {
         for (life, (requests, ending)) in self.lives().into_iter().enumerate() {
             let start = Start { shape: &self.shape, life: life as u64, seed: self.seed };
             let mut session = Session::open(disk, &start, history)?;
@@ -82,7 +82,7 @@ impl Workload for MemberWorkload {
 /// # Errors
 /// Why it does not start, or what is wrong with its files.
 pub fn recover(disk: &MemDisk, shape: &Shape, rng: &mut Prng) -> Result<State, String> {
-    audit(disk).map_err(|what| format!("on the disk as it was found: {what}"))?;
+    check_files(disk).map_err(|what| format!("on the disk as it was found: {what}"))?;
     let mut shape = Shape { pace: quick(rng), ..*shape };
     if rng.chance(1, 2) {
         // A snapshot is due at once: it must not rest on anything that only the caches hold.
@@ -94,7 +94,7 @@ pub fn recover(disk: &MemDisk, shape: &Shape, rng: &mut Prng) -> Result<State, S
     let start = Start { shape: &shape, life: RECOVERY, seed: rng.next_u64() };
     let Started { mut machine, view, .. } = start.boot(disk).map_err(|stop| stop.to_string())?;
     let newest = if settles { machine.settle(view)? } else { view };
-    audit(disk).map_err(|what| format!("on the disk of the recovered member: {what}"))?;
+    check_files(disk).map_err(|what| format!("on the disk of the recovered member: {what}"))?;
     State::read(&newest, settles)
 }
 

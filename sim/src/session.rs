@@ -7,13 +7,13 @@
 mod client;
 mod upkeep;
 
-use crate::audit::consistent_index_on;
 use crate::cluster::durable::Durable;
 use crate::crash::Stop;
-use crate::history::{History, RequestNumber};
+use crate::file_checks::consistent_index_on;
 use crate::machine::{Driving, End, Machine, Seen};
 use crate::model::{Model, Outcome};
 use crate::request::Request;
+use crate::request_log::{RequestLog, RequestNumber};
 use crate::shape::Shape;
 use crate::state::{self, State};
 use crate::steps::{Step, resolve};
@@ -138,7 +138,7 @@ fn go_on(machine: &mut Machine) -> Result<()> {
 }
 
 /// Something in the log that no view shows yet.
-enum Place {
+enum PendingEntry {
     Request(RequestId),
     Alarm,
 }
@@ -159,7 +159,7 @@ struct Asked {
 pub struct Session<'a> {
     machine: Machine,
     info: BootInfo,
-    history: &'a mut History<Step>,
+    history: &'a mut RequestLog<Step>,
     shape: &'a Shape,
     traffic: Traffic,
     rng: Prng,
@@ -167,7 +167,7 @@ pub struct Session<'a> {
     view: Box<View>,
     watching: Watching,
     durable: Durable,
-    placed: VecDeque<(LogIndex, Place)>,
+    placed: VecDeque<(LogIndex, PendingEntry)>,
     asked: BTreeMap<RequestId, Asked>,
     chores: BTreeMap<RequestId, AskedChore>,
     reads: BTreeMap<RequestId, AskedRead>,
@@ -184,7 +184,7 @@ impl<'a> Session<'a> {
     ///
     /// # Errors
     /// [`Stop::Halted`] if the member does not start, [`Stop::Wrong`] if it holds something else than it must.
-    pub fn open(disk: &MemDisk, start: &Start<'a>, history: &'a mut History<Step>) -> Result<Self> {
+    pub fn open(disk: &MemDisk, start: &Start<'a>, history: &'a mut RequestLog<Step>) -> Result<Self> {
         let Started { mut machine, info, mut view, first_linearizable } = start.boot(disk)?;
         // Its duties may still be under way. Behind them all entries of its own are alarms.
         while view.state.applied < machine.last_index() {
@@ -353,7 +353,7 @@ impl<'a> Session<'a> {
         }
         for index in first.0..=last.0 {
             self.history.begin_at(op, Step::Alarm);
-            self.placed.push_back((LogIndex(index), Place::Alarm));
+            self.placed.push_back((LogIndex(index), PendingEntry::Alarm));
         }
         Ok(())
     }
@@ -371,8 +371,8 @@ impl<'a> Session<'a> {
         }
         while let Some((_, what)) = self.placed.pop_front_if(|(index, _)| *index <= applied) {
             match what {
-                Place::Alarm => self.model.set_no_space_alarm(true),
-                Place::Request(id) => {
+                PendingEntry::Alarm => self.model.set_no_space_alarm(true),
+                PendingEntry::Request(id) => {
                     if let Some(asked) = self.asked.get_mut(&id) {
                         asked.outcome = Some(self.model.apply(&asked.request));
                     }

@@ -4,9 +4,9 @@
 //! it. So what a member may be found with is the model after some number of the requests: at least up to the last one
 //! that was answered, at most all of them. [`resolve`] finds the number.
 
-use crate::history;
 use crate::model::Model;
 use crate::request::Request;
+use crate::request_log;
 use crate::state::State;
 
 /// Something with a place in the log.
@@ -48,12 +48,12 @@ impl Resolved {
 /// # Errors
 /// What is lost or was never asked for.
 pub fn resolve(
-    steps: &[history::Request<'_, Step>],
+    steps: &[request_log::Request<'_, Step>],
     state: &State,
     has_quota: bool,
 ) -> Result<Resolved, String> {
     let mut model = Model::default();
-    let mut open: Vec<&history::Request<'_, Step>> = Vec::new();
+    let mut open: Vec<&request_log::Request<'_, Step>> = Vec::new();
     for step in steps {
         if let Step::Found { kept, has_no_space_alarm } = step.request {
             open.drain(..).take(*kept).for_each(|step| perform(&mut model, step));
@@ -85,7 +85,7 @@ pub fn resolve(
     ))
 }
 
-fn perform(model: &mut Model, step: &history::Request<'_, Step>) {
+fn perform(model: &mut Model, step: &request_log::Request<'_, Step>) {
     match step.request {
         // What it comes to was checked when it was answered.
         Step::Request(request) => drop(model.apply(request)),

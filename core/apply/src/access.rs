@@ -4,7 +4,7 @@
 //! cannot expose later data.
 
 use crate::answer::Refusal;
-use crate::lease::Leases;
+use crate::lease_store::Leases;
 use auth::{Auth, Identity, Kind};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};

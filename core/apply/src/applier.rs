@@ -30,7 +30,7 @@ use crate::entry::{Payload, decode_for_apply};
 use crate::error::{Error, Result};
 use crate::flat_txn::FlatTxn;
 use crate::in_progress::InProgress;
-use crate::lease::Leases;
+use crate::lease_store::Leases;
 use crate::quota::Quota;
 use crate::range_guard;
 use crate::receipt::{Receipt, Receipts};

@@ -2,7 +2,7 @@
 //! No reader sees a part of such an entry.
 
 use crate::answer::Refusal;
-use crate::lease::Leases;
+use crate::lease_store::Leases;
 use crate::receipt::Receipt;
 use crate::response::{DeferredRead, Response, Shape};
 use auth::Auth;

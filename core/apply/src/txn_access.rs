@@ -2,7 +2,7 @@
 
 use crate::access::{Access, authorise};
 use crate::flat_txn::Op;
-use crate::lease::Leases;
+use crate::lease_store::Leases;
 use crate::steps::Outcome;
 use auth::{Auth, Identity, Kind};
 

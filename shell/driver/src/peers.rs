@@ -1,7 +1,6 @@
 //! The peer transport and the peer port, on the Raft thread.
 
 use grpc::{HttpConnection, HttpRequest, HttpResponse, Listener, LocalFuture, NetPool, Server, Services};
-use net::{Mailbox, mailbox};
 use node::{Input, View};
 use rafthttp::{PeerReleases, Settings, Transport, lowest_release};
 use shared::{LocalMember, ToNode};

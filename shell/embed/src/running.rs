@@ -20,7 +20,7 @@ use etcdhttp::Site;
 use grpc::{Listener, NetPool, Protocols, Server, Services};
 use listeners::client_limits;
 use local::local;
-use net::{Draining, Mailbox, mailbox};
+use net::Draining;
 use node::BootInfo;
 use parking_lot::Mutex;
 use shared::LocalMember;

@@ -5,12 +5,12 @@
 //! [`shared::LocalMember`] is what all threads share; [`Local`] is one net thread's access to it.
 
 mod accounting;
-mod admission;
 #[cfg(test)]
 mod advisories_test;
 pub mod audited;
 mod auth;
 mod caller;
+mod client_policy;
 mod cluster;
 mod downgrade;
 mod election;

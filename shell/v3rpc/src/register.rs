@@ -1,8 +1,8 @@
 //! Registers the handler of each gRPC method.
 
 use crate::accounting::{Call, Described};
-use crate::admission::Policy;
 use crate::caller::caller_of;
+use crate::client_policy::Policy;
 use crate::local::{Local, status};
 use crate::range_stream::range_stream;
 use crate::request_stats::Waiting;

@@ -1,7 +1,7 @@
 //! Whether members boot after a power loss, also without their peers (`--force-new-cluster`).
 
-use crate::audit::consistent_index_on;
 use crate::cluster::{Cluster, SECOND_NS, Text, faults};
+use crate::file_checks::consistent_index_on;
 use crate::machine::{Driving, Pace};
 use membership::{Change, Member};
 use node::{Input, Submission};

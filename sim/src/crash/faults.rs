@@ -1,7 +1,7 @@
 //! A failure of every disk operation, once each.
 
 use super::{BOTH, Finding, Report, Stop, Trial, Watch, Workload, guarded};
-use crate::history::History;
+use crate::request_log::RequestLog;
 use std::fmt::{self, Display};
 use stdx::fnv;
 use stdx::prng::Prng;
@@ -73,7 +73,7 @@ pub fn enumerate_faults<W: Workload>(
 ) -> Result<Report, Finding> {
     let disk = workload.prepare();
     disk.record_trace();
-    let mut history = History::default();
+    let mut history = RequestLog::default();
     guarded(|| workload.run(&disk, &mut history)).map_err(Finding::Run)?;
     let mut report =
         Report { ops: disk.trace().len() as u64, requests: history.len() as u64, ..Report::default() };
@@ -93,7 +93,7 @@ pub fn enumerate_faults<W: Workload>(
 fn fail<W: Workload>(workload: &W, op: &Op, point: FaultPoint, report: &mut Report) -> Result<(), String> {
     let disk = workload.prepare();
     disk.fail_at(op.number, point.kind);
-    let mut history = History::default();
+    let mut history = RequestLog::default();
     let outcome = guarded(|| workload.run(&disk, &mut history));
     match &outcome {
         // Stopping is right, and so is going on if nothing needed the operation; the check tells.

@@ -82,7 +82,7 @@ impl Workload for SmallLog {
         disk
     }
 
-    fn run(&self, disk: &MemDisk, history: &mut History<u64>) -> Result<(), Stop> {
+    fn run(&self, disk: &MemDisk, history: &mut RequestLog<u64>) -> Result<(), Stop> {
         let number = history.begin(disk, 1);
         let mut file = self.replace(disk, 1)?;
         history.acknowledge(disk, number);

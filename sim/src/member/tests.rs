@@ -55,7 +55,7 @@ fn the_same_seed_gives_the_same_bytes_and_another_seed_others() {
 fn the_workload_meets_everything_that_a_member_does_on_its_disk() {
     let disk = MemDisk::new();
     disk.record_trace();
-    let mut history = History::default();
+    let mut history = RequestLog::default();
     MemberWorkload::new(SEED, 300).run(&disk, &mut history).unwrap();
     let count = |kind: OpKind, suffix: &str| {
         let is_it = |op: &&Op| op.kind == kind && op.path.to_string_lossy().ends_with(suffix);

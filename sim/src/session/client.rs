@@ -1,6 +1,6 @@
 //! A client's turn: it asks, or it reads a little further.
 
-use super::{Asked, Place, Result, Session, wrong};
+use super::{Asked, PendingEntry, Result, Session, wrong};
 use crate::crash::Stop;
 use crate::model::Model;
 use crate::request::{Request, Response};
@@ -103,11 +103,11 @@ impl Session<'_> {
         let (id, index) = self.machine.propose(&request);
         let place = index.map(|index| {
             let number = self.history.begin(self.machine.disk(), Step::Request(request.clone()));
-            self.placed.push_back((index, Place::Request(id)));
+            self.placed.push_back((index, PendingEntry::Request(id)));
             (index, number)
         });
         let has_alarm = self.model.has_no_space_alarm()
-            || self.placed.iter().any(|(_, what)| matches!(what, Place::Alarm));
+            || self.placed.iter().any(|(_, what)| matches!(what, PendingEntry::Alarm));
         let may_be_capped =
             has_alarm && matches!(&request, Request::Txn(txn) if apply::has_only_nested_puts(txn));
         self.asked.insert(id, Asked { client, request, place, outcome: None, may_be_capped });

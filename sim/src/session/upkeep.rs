@@ -1,8 +1,8 @@
 //! Clients that have the file brought up to date, or made anew.
 
 use super::{Result, Session, wrong};
-use crate::audit::{audit, consistent_index_on};
 use crate::crash::Stop;
+use crate::file_checks::{check_files, consistent_index_on};
 use node::{Failure, Input, Reply, Submission};
 use stdx::prng::Prng;
 use types::LogIndex;
@@ -42,7 +42,7 @@ impl Session<'_> {
         self.digest.add(&format!("{chore:?} {}", reply.result.is_ok()));
         match (chore, reply.result) {
             (Chore::Flush, Ok(_)) => self.verify_flush(acknowledged),
-            (Chore::Defragment, Ok(_)) => audit(self.machine.disk())
+            (Chore::Defragment, Ok(_)) => check_files(self.machine.disk())
                 .map_err(|what| Stop::Wrong(format!("after a defragmentation: {what}"))),
             (_, Err(Failure::Stopped)) if self.is_stopping => Ok(()),
             // The simulator injects these two kinds of error.
@@ -57,7 +57,7 @@ impl Session<'_> {
     /// The newest view shows a file with all that was acknowledged before, and a power loss does not take it back.
     fn verify_flush(&self, acknowledged: LogIndex) -> Result<()> {
         let file = &self.view.state.store.data().file().root;
-        let shown = crate::audit::consistent_index(file).map_err(Stop::Wrong)?;
+        let shown = crate::file_checks::consistent_index(file).map_err(Stop::Wrong)?;
         let left = self.machine.disk().crash(Damage::LoseAll, &mut Prng::new(0));
         let durable = consistent_index_on(&left).map_err(Stop::Wrong)?;
         if shown.min(durable) >= acknowledged.0 {

@@ -22,7 +22,6 @@ use crate::member::durability::reclaiming_disk::{Expendable, ReclaimingDisk};
 use crate::offline::unfinished;
 use crate::recovery::boot::force_new_cluster::{forget_forcing, is_go_backup};
 use crate::recovery::boot::inspect::BootLimits;
-use crate::recovery::boot::v2_recovery::V2Replay;
 use crate::recovery::database::open_backend::open_indexed;
 use crate::recovery::database::restore::Scan;
 use crate::recovery::database::{checksums, index_file, unreadable};

@@ -15,7 +15,8 @@ use driver::measured_disk::MeasuredDisk;
 use driver::peers::{PeerSettings, Peers};
 use driver::raft_loop::{Driver, Notice};
 use etcdhttp::Site;
-use grpc::{Listener, Mailbox, NetPool, mailbox};
+use grpc::{Listener, NetPool};
+use net::{Mailbox, mailbox};
 use node::BootError;
 use os::RealDisk;
 use parking_lot::Mutex;
@@ -82,7 +83,7 @@ pub(crate) fn assemble(
         // A panic was printed by its thread.
         let _ = thread.join();
         net.stop();
-        socket_files.iter().for_each(grpc::SocketFile::remove);
+        socket_files.iter().for_each(net::SocketFile::remove);
         return if let StartError::Boot(error) = error { Ok(Err(error)) } else { Err(error) };
     }
     let data_dir = options.boot.data_dir.clone();

@@ -32,7 +32,7 @@ impl Listeners {
         })
     }
 
-    pub fn socket_files(&self) -> Vec<grpc::SocketFile> {
+    pub fn socket_files(&self) -> Vec<net::SocketFile> {
         let all = [&self.clients, &self.http_clients, &self.monitoring, &self.peers];
         all.into_iter().flatten().filter_map(Listener::socket_file).collect()
     }
@@ -42,7 +42,7 @@ impl Listeners {
 pub(crate) fn bind(
     addresses: &[Address],
     tls: Option<&Arc<tls::Server>>,
-    limit: &grpc::ConnectionLimit,
+    limit: &net::ConnectionLimit,
     socket: SocketOptions,
 ) -> Result<Vec<Listener>, StartError> {
     let mut listeners = Vec::new();

@@ -1,6 +1,7 @@
 //! Each network thread's access to the member.
 
-use grpc::{Mailbox, NetPool, mailbox};
+use grpc::NetPool;
+use net::{Mailbox, mailbox};
 use shared::LocalMember;
 use std::cell::RefCell;
 use std::rc::Rc;

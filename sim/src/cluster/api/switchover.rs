@@ -18,11 +18,10 @@ mod threads;
 
 use super::World;
 use super::host::SimHost;
-use crate::cluster::Plan;
 use crate::cluster::features::Drawn;
 use crate::cluster::rot::Counts;
 use crate::cluster::sim_node::SimNode;
-use crate::cluster::{Cluster, SECOND_NS, Text};
+use crate::cluster::{Cluster, Plan, SECOND_NS, Text};
 use crate::crash::guarded;
 use crate::machine::{Delay, Seen};
 use bucket::{Distance, Target};
@@ -115,7 +114,7 @@ impl Scenario {
 
 /// Where a request goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum Destination {
     Primary,
     Standby(usize),
 }
@@ -140,7 +139,7 @@ pub(in crate::cluster) struct Shared {
     /// By their time.
     incidents: RefCell<BTreeMap<(u64, u64), Incident>>,
     /// The site that has served a client last.
-    serving: Cell<Place>,
+    serving: Cell<Destination>,
     /// Runs with faults are long, so their load is full only around each step of a command.
     full_load_until: Cell<u64>,
     puts_in_flight: Cell<u32>,
@@ -152,16 +151,20 @@ pub(in crate::cluster) struct Shared {
 }
 
 impl Shared {
-    fn places(&self) -> impl Iterator<Item = Place> + use<> {
-        std::iter::once(Place::Primary).chain((0..self.standbys.len()).map(Place::Standby))
+    fn places(&self) -> impl Iterator<Item = Destination> + use<> {
+        std::iter::once(Destination::Primary).chain((0..self.standbys.len()).map(Destination::Standby))
     }
 
     /// Any member at `place` that accepts a connection.
-    fn connect(&self, place: Place) -> Option<Rc<SimHost>> {
+    fn connect(&self, place: Destination) -> Option<Rc<SimHost>> {
         let accepts = |host: &&Rc<SimHost>| host.serves_clients.get();
         match place {
-            Place::Primary => self.world.pick(self.world.hosts.borrow().values().filter(accepts)).cloned(),
-            Place::Standby(number) => self.standbys[number].host.borrow().as_ref().filter(accepts).cloned(),
+            Destination::Primary => {
+                self.world.pick(self.world.hosts.borrow().values().filter(accepts)).cloned()
+            }
+            Destination::Standby(number) => {
+                self.standbys[number].host.borrow().as_ref().filter(accepts).cloned()
+            }
         }
     }
 
@@ -243,7 +246,7 @@ impl TwoSites {
             checks: RefCell::default(),
             has_faults: Cell::default(),
             incidents: RefCell::default(),
-            serving: Cell::new(Place::Primary),
+            serving: Cell::new(Destination::Primary),
             full_load_until: Cell::default(),
             puts_in_flight: Cell::default(),
             commands: Cell::default(),

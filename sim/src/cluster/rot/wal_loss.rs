@@ -130,7 +130,8 @@ impl Cluster {
     /// Raft log too, and the operator of a sole one runs the salvage. No other corruption may have that effect.
     pub(in crate::cluster) fn follow_lost_index(&mut self, place: usize) -> Result<(), Text> {
         let node = &self.nodes[place];
-        let is_readable = || crate::audit::consistent_index_on(&node.disk.kill()).is_ok_and(|it| it > 0);
+        let is_readable =
+            || crate::file_checks::consistent_index_on(&node.disk.kill()).is_ok_and(|it| it > 0);
         if !node.is_damaged {
             return Ok(());
         }

@@ -23,7 +23,7 @@ pub async fn read_backend(root: &mut Client, host: &Rc<SimHost>) -> Result<()> {
             "Hash" => maintenance::hash(caller, pb::HashRequest {}).await.and_then(|_| caller.view())?,
             _ => maintenance::snapshot(caller, |_| {}).await?,
         };
-        match crate::audit::consistent_index(&view.state.store.data().file().root) {
+        match crate::file_checks::consistent_index(&view.state.store.data().file().root) {
             Ok(index) if index < applied => Err(wrong(
                 &caller.world,
                 format!("{method} ends at entry {index}, and {applied} was applied before"),

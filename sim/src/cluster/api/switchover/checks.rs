@@ -1,6 +1,6 @@
 //! What clients were told and what members show, held against the promises of a switchover.
 
-use super::Place;
+use super::Destination;
 use crate::backup::oracle::State;
 use crate::cluster::SECOND_NS;
 use crate::cluster::api::host::SimHost;
@@ -125,19 +125,19 @@ impl Checks {
     }
 
     /// Only one site serves: a write, keep-alive or linearizable read that `began` then has succeeded at `place`.
-    pub fn served(&self, place: Place, what: &str, began: u64) -> Result<(), String> {
+    pub fn served(&self, place: Destination, what: &str, began: u64) -> Result<(), String> {
         match (place, self.promoted) {
-            (Place::Primary, Some(Promoted { at, .. })) if began > at => Err(format!(
+            (Destination::Primary, Some(Promoted { at, .. })) if began > at => Err(format!(
                 "the primary serves {what} that began {} ms after the promotion",
                 (began - at) / 1_000_000
             )),
             // A leader renews leases until it has applied the seal itself.
-            (Place::Primary, _)
+            (Destination::Primary, _)
                 if self.sealed_auth.is_some() && began > self.sealed_at && what != "a LeaseKeepAlive" =>
             {
                 Err(format!("a sealed primary serves {what}"))
             }
-            (Place::Standby(number), promoted) if promoted.is_none_or(|it| it.standby != number) => {
+            (Destination::Standby(number), promoted) if promoted.is_none_or(|it| it.standby != number) => {
                 Err(format!("a standby serves {what} before its promotion"))
             }
             _ => Ok(()),

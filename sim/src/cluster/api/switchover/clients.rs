@@ -1,7 +1,7 @@
 //! Clients that know all sites. Each request goes to the site that served last, and after a rejection to the others.
 
 use super::checks::{LONG_TTL, Write};
-use super::{Place, Shared};
+use super::{Destination, Shared};
 use crate::cluster::SECOND_NS;
 use crate::cluster::api::client::Client;
 use crate::cluster::api::host::SimHost;
@@ -71,7 +71,7 @@ impl Shared {
     /// Sends an RPC that only one site may serve.
     async fn call<T>(
         &self,
-        place: Place,
+        place: Destination,
         method: &str,
         handler: impl AsyncFnOnce(&Caller<SimHost>) -> Result<T>,
     ) -> Result<T> {
@@ -93,13 +93,13 @@ impl Shared {
     }
 
     /// Any site now and then, so that the old one is still tried.
-    fn first_choice(&self) -> Place {
+    fn first_choice(&self) -> Destination {
         let any = (self.world.below(16) == 0).then(|| self.world.pick(self.places())).flatten();
         any.unwrap_or(self.serving.get())
     }
 
     /// Tries one site after another, until one does not reject the request or refuse the connection.
-    async fn anywhere<T>(&self, attempt: impl AsyncFn(Place) -> Result<T>) -> Option<T> {
+    async fn anywhere<T>(&self, attempt: impl AsyncFn(Destination) -> Result<T>) -> Option<T> {
         let first = self.first_choice();
         for place in std::iter::once(first).chain(self.places().filter(|place| *place != first)) {
             match attempt(place).await {
@@ -111,7 +111,7 @@ impl Shared {
     }
 
     /// Sends `write`, and records its outcome if that is certain. Returns its revision.
-    pub(super) async fn write(&self, place: Place, write: Write) -> Result<i64> {
+    pub(super) async fn write(&self, place: Destination, write: Write) -> Result<i64> {
         let is_txn = matches!(write, Write::Put { .. }) && self.world.below(10) == 0;
         let method = match write {
             _ if is_txn => "Txn",
@@ -142,7 +142,7 @@ impl Shared {
     }
 
     /// Puts a new value, which is padded to `bytes`.
-    pub(super) async fn put(&self, place: Place, bytes: usize) -> Result<i64> {
+    pub(super) async fn put(&self, place: Destination, bytes: usize) -> Result<i64> {
         let serial = self.world.serial();
         let mut value = serial.to_string().into_bytes();
         value.resize(bytes.max(value.len()), b' ');
@@ -167,7 +167,7 @@ impl Shared {
     }
 
     /// A linearizable read, which sees every write that either site has acknowledged.
-    pub(super) async fn read(&self, place: Place) -> Result<()> {
+    pub(super) async fn read(&self, place: Destination) -> Result<()> {
         let least = self.checks.borrow().revision;
         let request = RangeRequest { key: key_of(self.world.serial()), ..RangeRequest::default() };
         let revision = self
@@ -235,7 +235,7 @@ impl Shared {
         }
     }
 
-    async fn grant_with_key(&self, place: Place, ttl: u64) -> Result<i64> {
+    async fn grant_with_key(&self, place: Destination, ttl: u64) -> Result<i64> {
         let (id, began) = (self.world.serial().cast_signed(), self.world.now());
         let grant = LeaseGrantRequest { id, ttl: ttl.cast_signed() };
         self.call(place, "LeaseGrant", async |caller| lease::grant(caller, grant).await).await?;
@@ -244,7 +244,7 @@ impl Shared {
         self.call(place, "Put", async |caller| kv::put(caller, &put, |_, _| {}).await).await.map(|_| id)
     }
 
-    async fn renew(&self, place: Place, id: i64) -> Result<()> {
+    async fn renew(&self, place: Destination, id: i64) -> Result<()> {
         let began = self.world.now();
         let renew = async |caller: &Caller<SimHost>| KeepAlive::default().renew(caller, LeaseId(id)).await;
         let ttl = self.call(place, "LeaseKeepAlive", renew).await?.ttl;

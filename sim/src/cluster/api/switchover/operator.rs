@@ -1,6 +1,6 @@
 //! The operator's commands. They die at any request, and their requests and responses are lost or arrive late.
 
-use super::{Place, Shared};
+use super::{Destination, Shared};
 use crate::cluster::api::client::authenticate;
 use crate::cluster::api::host::SimHost;
 use api::error;
@@ -182,7 +182,8 @@ impl Operator {
         handler: impl AsyncFn(&Caller<SimHost>) -> service::Result<T> + 'static,
     ) -> Result<T, String> {
         let (shared, tokens, fate) = (self.shared.clone(), self.tokens.clone(), self.draw_fate(one_in));
-        let place = if site == Site::Primary { Place::Primary } else { Place::Standby(self.standby) };
+        let place =
+            if site == Site::Primary { Destination::Primary } else { Destination::Standby(self.standby) };
         let executor = &self.shared.world.executor;
         let (slot, task) = (Rc::new(RefCell::new(None)), executor.current());
         if !matches!(fate, Fate::RequestLost | Fate::NeverSent) {
@@ -190,7 +191,7 @@ impl Operator {
             shared.requests.update(|count| count + 1);
             executor.spawn(async move {
                 shared.world.think(if fate == Fate::Delayed { 8000 } else { 2 }).await;
-                let token = &tokens[usize::from(place != Place::Primary)];
+                let token = &tokens[usize::from(place != Destination::Primary)];
                 let response = match shared.connect(place) {
                     Some(host) => host.run(Box::pin(serve(&shared, &host, token, handler))).await,
                     None => None,

@@ -4,7 +4,7 @@ use super::bucket::Distance;
 use super::clients::{self, call_at};
 use super::faults::Incident;
 use super::operator::{self, Action, Operator};
-use super::{FULL_LOAD_NS, Place, Scenario, Shared, TwoSites};
+use super::{Destination, FULL_LOAD_NS, Scenario, Shared, TwoSites};
 use crate::backup::oracle::restore;
 use crate::backup::site_loss::forced;
 use crate::backup::target::Fault;
@@ -76,7 +76,7 @@ impl TwoSites {
     /// Whether each standby follows and has applied the primary's entry `index`, or the handover, at which the archive ends.
     fn standbys_follow(&self, index: u64) -> bool {
         (0..self.standbys.len()).all(|number| {
-            let Some(host) = self.shared.connect(Place::Standby(number)) else { return false };
+            let Some(host) = self.shared.connect(Destination::Standby(number)) else { return false };
             let standby = host.standby().expect("it is a standby");
             let status = standby.status(self.cluster.now, host.unix_time_us());
             standby.is_promoted()
@@ -142,7 +142,7 @@ impl TwoSites {
             return Ok(());
         }
         result.map_err(|error| format!("without faults an abort fails: {error}"))?;
-        self.expect_service(Place::Primary)?;
+        self.expect_service(Destination::Primary)?;
         let index = self.cluster.checker.last_committed();
         self.await_state("a standby does not follow after an abort", |sites| sites.standbys_follow(index))
     }
@@ -171,8 +171,9 @@ impl TwoSites {
     /// The standby that the primary was handed over to, or else the first.
     fn successor(&self) -> usize {
         let handed_to = self.shared.checks.borrow().handed_to;
-        let tag =
-            |number| self.shared.connect(Place::Standby(number)).map(|host| seal::tag_of(host.settings().id));
+        let tag = |number| {
+            self.shared.connect(Destination::Standby(number)).map(|host| seal::tag_of(host.settings().id))
+        };
         (0..self.standbys.len()).find(|number| handed_to.is_some() && tag(*number) == handed_to).unwrap_or(0)
     }
 
@@ -236,7 +237,7 @@ impl TwoSites {
             sites.is_primary_up() && sites.standbys_follow(0)
         })?;
         self.complete("the old primary does not respond", expect_sealed(shared.clone()))?;
-        self.expect_service(Place::Standby(number))?;
+        self.expect_service(Destination::Standby(number))?;
         self.complete_switchover()?;
         self.await_state("the old primary does not converge", |sites| sites.cluster.is_converged())?;
         let sealed = range(&self.cluster.agreed_state()?.view, &everything())?.kvs;
@@ -250,12 +251,12 @@ impl TwoSites {
             let (machine, view) = node.machine.as_ref().zip(node.view.as_ref()).expect("it serves");
             checks.check_rejected(machine.member(), view)?;
         }
-        let view = shared.connect(Place::Standby(number)).and_then(|host| host.published());
+        let view = shared.connect(Destination::Standby(number)).and_then(|host| host.published());
         let (machine, view) = self.standbys[number].machine().zip(view).expect("it serves");
         Ok(checks.check_writes(machine.member(), &view)?)
     }
 
-    fn expect_service(&mut self, place: Place) -> Result<(), Text> {
+    fn expect_service(&mut self, place: Destination) -> Result<(), Text> {
         let shared = self.shared.clone();
         self.complete("the site in charge does not respond", async move {
             loop {
@@ -280,7 +281,7 @@ impl TwoSites {
         // A second of download from the slow target.
         for _ in 0..20 {
             let shared = shared.clone();
-            world.executor.spawn(async move { drop(shared.put(Place::Primary, 128 << 10).await) });
+            world.executor.spawn(async move { drop(shared.put(Destination::Primary, 128 << 10).await) });
         }
         self.run_for(world.below(2 * shared.scenario.max_lag_ns + 3 * SECOND_NS))?;
         if world.below(2) == 0 {
@@ -295,7 +296,7 @@ impl TwoSites {
         }
         self.cluster.serve_hosts()?;
         self.standbys[0].starts_at = self.cluster.now;
-        let has_started = |_: &Self| shared.connect(Place::Standby(0)).is_some();
+        let has_started = |_: &Self| shared.connect(Destination::Standby(0)).is_some();
         self.await_state("the standby does not start", has_started)?;
         match shared.scenario.has_faults.then(|| world.below(3)) {
             Some(0) => shared.schedule(shared.draw_delay(), Incident::TargetFails(Fault::Down)),
@@ -313,7 +314,7 @@ impl TwoSites {
         self.await_state("the standby does not restart", |sites| sites.standbys_follow(0))?;
         let operator = Operator::new(&shared, 0);
         self.complete("a second promotion does not end", async move { operator.promote(forced()).await })?;
-        self.expect_service(Place::Standby(0))
+        self.expect_service(Destination::Standby(0))
     }
 
     /// `promote --force`, which leaves out nothing. Returns false if an outage or a power loss has made it fail. After an outage the
@@ -355,7 +356,7 @@ impl TwoSites {
 }
 
 async fn seal_as_app(shared: Rc<Shared>) -> Result<(), String> {
-    let host = shared.connect(Place::Primary).ok_or("the primary is down")?;
+    let host = shared.connect(Destination::Primary).ok_or("the primary is down")?;
     let credentials =
         operator::log_in(&host, "app").await.map_err(|error| format!("a login fails: {error}"))?;
     match service::switchover::serve(&Caller::new(&host, credentials), Request::Seal).await {

@@ -2,7 +2,7 @@
 
 use vfs::mem::MemDisk;
 
-/// A place in a [`History`].
+/// A place in a [`RequestLog`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestNumber(usize);
 
@@ -15,17 +15,17 @@ struct Record<R> {
 
 /// Requests in the order they were begun, each with the disk operation after which it was begun and acknowledged.
 #[derive(Clone, Debug)]
-pub struct History<R> {
+pub struct RequestLog<R> {
     records: Vec<Record<R>>,
 }
 
-impl<R> Default for History<R> {
+impl<R> Default for RequestLog<R> {
     fn default() -> Self {
         Self { records: Vec::new() }
     }
 }
 
-impl<R> History<R> {
+impl<R> RequestLog<R> {
     /// Notes that a client sends `request`. Call it before the request can touch the disk.
     pub fn begin(&mut self, disk: &MemDisk, request: R) -> RequestNumber {
         self.begin_at(disk.op_count(), request)

@@ -12,7 +12,7 @@ use vfs::{Job, drive};
 ///
 /// # Errors
 /// The first thing that does not hold.
-pub fn audit(disk: &MemDisk) -> Result<(), String> {
+pub fn check_files(disk: &MemDisk) -> Result<(), String> {
     // A copy, because looking is not to count as operations, and the locks are the member's.
     let disk = &disk.kill();
     let member = Path::new(DATA_DIR).join("member");
