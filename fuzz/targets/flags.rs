@@ -4,7 +4,8 @@
 #![no_main]
 
 use fuzz::Outcome;
-use gostd::{GoDuration, arg};
+use stdx::gostd;
+use stdx::gostd::{GoDuration, arg};
 
 fuzz::target!(run, seeds);
 

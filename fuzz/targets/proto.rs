@@ -4,7 +4,6 @@
 //! the same.
 #![no_main]
 
-use api::{Command, Identity, TxnMessage, check};
 use apply::{Inspection, Payload, decode_payload};
 use bytes::Bytes;
 use fuzz::Outcome;
@@ -14,6 +13,7 @@ use prost::Message;
 use proto::etcdserverpb::{self as etcd, InternalRaftRequest};
 use proto::raftpb::{ConfChange, Entry, EntryType};
 use proto::{authpb, healthpb, leasepb, membershippb, mvccpb, raftpb, v2pb, v3electionpb, v3lockpb, walpb};
+use service::api::{Command, Identity, TxnMessage, check};
 use types::{MemberId, RequestId, Version};
 
 fuzz::target!(run, seeds);
@@ -117,7 +117,8 @@ fn txn(bytes: &Bytes) -> Outcome {
 /// The payload of a log entry with this request.
 fn propose(command: Command, request: &impl Message) -> Bytes {
     let identity = Identity { user: "u".into(), ..Identity::default() };
-    api::proposal(RequestId(9), identity, command, request, usize::MAX).expect("nothing is too large")
+    service::api::proposal(RequestId(9), identity, command, request, usize::MAX)
+        .expect("nothing is too large")
 }
 
 /// A put from a client: what is accepted can be read from the log, as it was.

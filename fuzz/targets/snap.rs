@@ -9,11 +9,12 @@ use membership::V2Membership;
 use prost::Message as _;
 use proto::raftpb::{ConfState, Snapshot, SnapshotMetadata};
 use proto::walpb;
-use snap::{Error, SnapshotName};
 use std::path::Path;
 use types::{LogIndex, Term};
 use vfs::mem::{Damage, MemDisk};
 use vfs::{Job, drive};
+use wal::snap;
+use wal::snap::{Error, SnapshotName};
 
 fuzz::target!(run, seeds);
 

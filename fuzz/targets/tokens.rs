@@ -4,7 +4,7 @@
 //! simple tokens one after the other, which must be what a plain list of them says.
 #![no_main]
 
-use auth::Tokens as SimpleTokens;
+use apply::auth::Tokens as SimpleTokens;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use fuzz::Outcome;
 use sha2::{Digest as _, Sha256};
@@ -28,7 +28,7 @@ fn run(input: &[u8]) -> Outcome {
 
 /// A valid one says the same when it is made anew.
 fn web_token(token: &str) -> Outcome {
-    let tokens = jwt::Tokens::with_secret(SECRET);
+    let tokens = server::jwt::Tokens::with_secret(SECRET);
     let Ok(claims) = tokens.verify(token, NOW) else { return Outcome::Refused };
     let again = tokens.sign(&claims, NOW).expect("there is a secret");
     let read = tokens.verify(&again, NOW).expect("our own tokens are valid");

@@ -4,11 +4,11 @@
 use fuzz::Outcome;
 use std::cell::RefCell;
 use std::task::{Context, Poll, Waker};
+use v2api::v2store::json::Document;
+use v2api::v2store::{Error, Event, Request, Store, Watchers};
 use v2api::{
     Backend, Exchange, HttpRequest, ListedMember, MemberError, Passwords, Pending, State, Status, Watch,
 };
-use v2store::json::Document;
-use v2store::{Error, Event, Request, Store, Watchers};
 
 fuzz::target!(run, seeds);
 
@@ -62,7 +62,7 @@ fn ready<T: 'static>(value: T) -> Pending<'static, T> {
 impl Backend for Server {
     fn execute(&self, mut request: Request) -> Pending<'_, Result<Event, Error>> {
         assert!(matches!(
-            &*v2store::clean_path(&request.path),
+            &*v2api::v2store::clean_path(&request.path),
             [b'/', b'1' | b'2'] | [b'/', b'1' | b'2', b'/', ..]
         ));
         if request.method == "GET" {

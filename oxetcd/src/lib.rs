@@ -102,7 +102,7 @@ pub mod server {
         Security, StartError, V2Api, disable_huge_pages, options_from, read_config_file, start,
     };
     pub use node::{BootError, BootInfo};
-    pub use unwind::{spawn_blocking, spawn_local, spawn_thread};
+    pub use os::unwind::{spawn_blocking, spawn_local, spawn_thread};
 }
 
 /// The client: KV, watches, leases, locks, elections, auth, membership and maintenance.
@@ -137,7 +137,7 @@ pub mod components {
         pub use ::etcdhttp::{Cors, Feature, Hosts, Pages, SiteSettings};
     }
     pub mod jwt {
-        pub use ::jwt::Tokens;
+        pub use ::server::jwt::Tokens;
     }
     pub mod mvcc {
         pub use ::mvcc::ViewBudget;
@@ -149,7 +149,7 @@ pub mod components {
         };
     }
     pub mod rafthttp {
-        pub use ::rafthttp::{Dialing, PeerTimeouts};
+        pub use ::server::rafthttp::{Dialing, PeerTimeouts};
     }
     pub mod service {
         pub mod join {
@@ -157,13 +157,13 @@ pub mod components {
         }
     }
     pub mod snap {
-        pub use ::snap::Error;
+        pub use ::wal::snap::Error;
     }
     pub mod spans {
-        pub use ::spans::Options;
+        pub use embed::spans::Options;
     }
     pub mod v3rpc {
-        pub use ::shared::{Limits, LocalMember, LoginSettings, TokenKind};
+        pub use ::server::shared::{Limits, LocalMember, LoginSettings, TokenKind};
     }
     pub mod vfs {
         pub use ::vfs::{Error, ErrorKind};

@@ -44,7 +44,7 @@ pub fn check_files(disk: &MemDisk) -> Result<(), String> {
     }
     let shared = disk.clone();
     let job =
-        Job::new(async move |cx| snap::load_newest_available(&cx, &shared, &snap_dir, &snapshots).await);
+        Job::new(async move |cx| wal::snap::load_newest_available(&cx, &shared, &snap_dir, &snapshots).await);
     let loaded = drive(disk, job).map_err(|error| error.to_string())?;
     match loaded.snapshot.map(|snapshot| snapshot.metadata.index) {
         Some(index) if index == newest.index => Ok(()),

@@ -10,6 +10,7 @@ use proto::etcdserverpb::request_op::Request as Operation;
 use proto::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
+use service::api;
 use std::ops::RangeInclusive;
 use stdx::prng::Prng;
 use types::MemberId;

@@ -5,6 +5,7 @@
 //! resumable, bookmarkable, filtered, with the right previous pairs) in one rule.
 
 use crate::model::Model;
+use mvcc::watch::{Content, Hub, Message, Room, Spec, StreamId, Wants};
 use mvcc::{KeyRange, View};
 use prost::Message as _;
 use proto::etcdserverpb::WatchResponse;
@@ -12,7 +13,6 @@ use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
 use std::collections::BTreeMap;
 use stdx::prng::Prng;
-use watch::{Content, Hub, Message, Room, Spec, StreamId, Wants};
 
 /// Most watchers at one time.
 const WATCHERS_MAX: usize = 12;

@@ -75,8 +75,7 @@ pub fn build(targets: &[&str]) -> anyhow::Result<PathBuf> {
 
 /// The command of [`build`].
 pub fn build_command(targets: &[&str]) -> Command {
-    // The programs of `oxetcd` have the same names.
-    let mut command = cargo(&["build", "--workspace", "--exclude=oxetcd", "--profile", PROFILE]);
+    let mut command = cargo(&["build", "--workspace", "--profile", PROFILE]);
     command.args(targets);
     command
 }

@@ -39,7 +39,7 @@ pub struct Options {
     /// Adds Go etcd 3.6: some rounds then run mixed clusters, and some downgrade.
     #[arg(long)]
     mixed: bool,
-    /// Tests this etcd, built with `--features etcd/failpoints`, instead of building one.
+    /// Tests this etcd, built with `--features oxetcd/failpoints`, instead of building one.
     #[arg(long, value_name = "FILE")]
     etcd: Option<PathBuf>,
 }

@@ -239,7 +239,7 @@ pub fn run() -> anyhow::Result<()> {
 /// # Errors
 /// When the build fails.
 pub fn build_with_fail_points() -> anyhow::Result<PathBuf> {
-    let program = process::build(&["--bin=etcd", "--features=etcd/failpoints"])?.join("etcd");
+    let program = process::build(&["--bin=etcd", "--features=oxetcd/failpoints"])?.join("etcd");
     let kept = directory().join("bin/etcd-failpoints");
     std::fs::create_dir_all(directory().join("bin"))?;
     let _missing = std::fs::remove_file(&kept);

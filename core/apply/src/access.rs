@@ -4,8 +4,8 @@
 //! cannot expose later data.
 
 use crate::answer::Refusal;
+use crate::auth::{Auth, Identity, Kind};
 use crate::lease_store::Leases;
-use auth::{Auth, Identity, Kind};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 use types::LeaseId;

@@ -1,5 +1,6 @@
 //! The result of a request, before the API layer adds the response header or the status code.
 
+use crate::auth;
 use bytes::Bytes;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 use types::RequestId;

@@ -22,6 +22,7 @@ pub use outlook::Outlook;
 use crate::alarm::{Alarm, AlarmKind};
 use crate::alarm_gate::Enforcement;
 use crate::answer::{Answer, Refusal, Reply};
+use crate::auth::{Auth, Identity};
 use crate::auth_event::AuthEvent;
 use crate::counts::{Counts, RequestKind};
 use crate::deferred::Deferral;
@@ -36,7 +37,6 @@ use crate::range_guard;
 use crate::receipt::{Receipt, Receipts};
 use crate::release_marker::Markers;
 use crate::standby::{Standby, Step};
-use ::auth::{Auth, Identity};
 use backend::{Buffer, Consistent, Data, FileState, Frozen};
 use bytes::Bytes;
 use membership::Cluster;
@@ -194,7 +194,7 @@ impl Applier {
             ignores_unknown_members: false,
             has_waiting_client: false,
             deferral: Deferral::default(),
-            v2: crate::v2::State::new(v2store::Store::new(), applied.0, 0),
+            v2: crate::v2::State::new(v2api::v2store::Store::new(), applied.0, 0),
             last_v2,
             last_above,
             counts: Counts::default(),

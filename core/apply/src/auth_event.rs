@@ -1,6 +1,6 @@
 //! Changes of the auth store, for the server log. An event holds no password, hash or token.
 
-use auth::Auth;
+use crate::auth::Auth;
 use bytes::Bytes;
 use proto::authpb::Permission;
 use proto::etcdserverpb::InternalRaftRequest;

@@ -1,6 +1,6 @@
 //! What a request does to the auth store, as far as the request alone tells.
 
-use auth::Auth;
+use crate::auth::Auth;
 use proto::etcdserverpb::InternalRaftRequest;
 
 /// Whether the request sets a password and has none in plain text.

@@ -1,9 +1,8 @@
 //! Decodes the payload of a Raft entry. Source: `docs/internals/formats/raft-entries.md 2`.
 
-use crate::auth_request;
 use crate::flat_txn::FlatTxn;
-use crate::lenient;
 use crate::nested::decode_raft_request;
+use crate::{auth, auth_request, lenient};
 use bytes::Bytes;
 use membership::{Change, Cluster, Rejection, Write};
 use prost::Message;
@@ -126,7 +125,7 @@ fn decode_request(
 
 fn decode_v2(data: Bytes) -> Option<Payload> {
     // The store decodes it again: what fails there must fail here, where boot inspects the WAL.
-    v2store::Request::decode(data.clone()).ok()?;
+    v2api::v2store::Request::decode(data.clone()).ok()?;
     let request = v2pb::Request::decode(data.clone()).ok().or_else(|| lenient::v2_request(data))?;
     // Without a method it is a corrupt v3 request, which must not be skipped.
     (!request.method.is_empty()).then(|| Payload::V2(Box::new(request)))
@@ -138,7 +137,7 @@ mod tests {
 
     #[test]
     fn a_v2_request_that_the_store_cannot_decode_is_malformed() {
-        let valid = v2store::Request::new("PUT", b"/1/\xff").encode_to_vec();
+        let valid = v2api::v2store::Request::new("PUT", b"/1/\xff").encode_to_vec();
         assert!(decode_v2(valid.clone().into()).is_some());
         // Field 0, and field 7 with the wrong wire type.
         for tail in [[0, 0], [0x3a, 0]] {

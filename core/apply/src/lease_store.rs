@@ -1,7 +1,7 @@
 //! Leases as replicated state: granted, attached, revoked. Time is not part of it.
 
+use crate::lease::LeaseKeys;
 use bytes::Bytes;
-use lease::LeaseKeys;
 use prost::Message;
 use proto::leasepb::Lease;
 use std::collections::{BTreeMap, BTreeSet};

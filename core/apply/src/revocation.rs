@@ -22,7 +22,7 @@ impl Revocation {
     /// a user.
     pub fn of(request: &InternalRaftRequest) -> Option<Self> {
         let header = request.lease_revoke.and(request.header.as_ref())?;
-        let can_be_leader = header.username.is_empty() || header.username == auth::ROOT;
+        let can_be_leader = header.username.is_empty() || header.username == crate::auth::ROOT;
         if request.id == Self::Expired as u64 {
             Some(Self::Expired)
         } else {

@@ -2,10 +2,10 @@
 //! No reader sees a part of such an entry.
 
 use crate::answer::Refusal;
+use crate::auth::Auth;
 use crate::lease_store::Leases;
 use crate::receipt::Receipt;
 use crate::response::{DeferredRead, Response, Shape};
-use auth::Auth;
 use mvcc::{Budget, PIECE_BYTES, WriteTxn};
 use proto::etcdserverpb::RangeRequest;
 

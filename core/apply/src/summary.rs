@@ -162,7 +162,7 @@ fn auth_subject(request: &InternalRaftRequest) -> Option<std::borrow::Cow<'_, st
         request.auth_role_grant_permission.as_ref().map(|it| &it.name),
         request.auth_role_revoke_permission.as_ref().map(|it| &it.role),
     ];
-    let user = users.into_iter().flatten().next().map(|name| gostd::redact::user(name));
+    let user = users.into_iter().flatten().next().map(|name| stdx::gostd::redact::user(name));
     user.or_else(|| roles.into_iter().flatten().next().map(Into::into))
 }
 

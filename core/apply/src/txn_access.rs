@@ -1,10 +1,10 @@
 //! The permission checks of a transaction in the Raft log, of which older releases make only a part.
 
 use crate::access::{Access, authorise};
+use crate::auth::{Auth, Identity, Kind};
 use crate::flat_txn::Op;
 use crate::lease_store::Leases;
 use crate::steps::Outcome;
-use auth::{Auth, Identity, Kind};
 
 /// Checks the operations of one transaction, in order.
 pub(crate) struct TxnAccess {

@@ -1,8 +1,8 @@
 //! What etcd's advisories about permissions describe, refused here. SECURITY.md lists them.
 #![allow(clippy::unwrap_used, reason = "a failed test says where")]
 
+use apply::auth::{Auth, Identity, Refusal::Denied};
 use apply::{Access, Leases, Refusal, authorise};
-use auth::{Auth, Identity, Refusal::Denied};
 use bytes::Bytes;
 use prost::Message as _;
 use proto::authpb::permission::Type;
@@ -124,5 +124,5 @@ fn what_was_asked_before_users_changed_is_refused() {
     let who = Identity { user: "alice".to_owned(), auth_revision: REVISION - 1 };
     let request = PutRequest { key: "both".into(), ..PutRequest::default() };
     let outcome = authorise(&users(), &who, Access::Put(&request, &leases()));
-    assert_eq!(outcome, Err(auth::Refusal::OldRevision.into()));
+    assert_eq!(outcome, Err(apply::auth::Refusal::OldRevision.into()));
 }

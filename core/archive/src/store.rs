@@ -3,4 +3,4 @@
 pub(crate) mod check;
 pub(crate) mod retrying;
 
-pub use archive_store::{Store, StoreError, StoreResult};
+pub use vfs::archive_store::{Store, StoreError, StoreResult};

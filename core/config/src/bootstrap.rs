@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use crate::config::{ClusterState, Config, DEFAULT_NAME};
 use crate::error::Error;
 use crate::settings::Origin;
-use gostd::arg::quote;
+use stdx::gostd::arg::quote;
 use types::{Url, join_urls};
 
 /// Names of members and their peer URLs.
@@ -224,7 +224,7 @@ fn resolve(url: &Url, addresses: &BTreeMap<String, String>) -> Url {
 /// # Errors
 /// A URL is invalid.
 pub fn parse_members(text: &str) -> Result<Members, Error> {
-    gostd::redact::without_password_in_error(text, members_of).map_err(Error::InitialCluster)
+    stdx::gostd::redact::without_password_in_error(text, members_of).map_err(Error::InitialCluster)
 }
 
 fn members_of(text: &str) -> Result<Members, String> {

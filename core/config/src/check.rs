@@ -7,7 +7,7 @@ use crate::error::Error;
 use crate::flag::Class;
 use crate::notice::Notice;
 use crate::settings::{Origin, Settings};
-use gostd::GoDuration;
+use stdx::gostd::GoDuration;
 use types::{Scheme, Url, join_urls};
 
 /// Checks a configuration, and tells `notices` what is odd about it.

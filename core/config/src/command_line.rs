@@ -3,7 +3,8 @@
 use crate::flag::Kind;
 use crate::flags;
 use crate::settings::{Origin, Setting, Settings};
-use gostd::arg::quote;
+use stdx::gostd;
+use stdx::gostd::arg::quote;
 
 /// How reading ended, when it did not fail.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use types::Version;
 
 use crate::logging::Logging;
 use crate::settings::Settings;
-use gostd::GoDuration;
+use stdx::gostd::GoDuration;
 use types::Url;
 
 /// What a member runs with. Fields carry the name of their flag; their docs say where they differ from what was typed.
@@ -243,7 +243,7 @@ impl Config {
 
     /// The data directory as a path, which need not be UTF-8.
     pub fn data_path(&self) -> PathBuf {
-        gostd::arg::to_path(&self.data_dir)
+        stdx::gostd::arg::to_path(&self.data_dir)
     }
 
     /// When to compact without being asked.

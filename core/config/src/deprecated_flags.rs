@@ -54,7 +54,7 @@ fn is_invalid_leftover(settings: &Settings, flag: &Flag) -> bool {
 
 fn deprecated(flag: &Flag, value: &str, successor: &str) -> Notice {
     let line = Notice::warn("flag is deprecated");
-    let value = gostd::redact::value(flag.name, value);
+    let value = stdx::gostd::redact::value(flag.name, value);
     line.text("flag", format!("--{}", flag.name)).text("value", value).text("successor", successor)
 }
 

@@ -5,7 +5,7 @@ use crate::flags;
 use crate::logging::Level;
 use crate::notice::Notice;
 use crate::settings::{Origin, Settings};
-use gostd::redact;
+use stdx::gostd::redact;
 
 /// What stops the start.
 #[derive(Debug)]
@@ -105,7 +105,7 @@ mod tests {
                     Ok((_, notices)) => format!("{notices:?}"),
                     Err(failure) => format!("{failure:?}"),
                 };
-            assert!(shown.contains(gostd::redact::MASK) && !shown.contains("hunter2"), "{shown}");
+            assert!(shown.contains(stdx::gostd::redact::MASK) && !shown.contains("hunter2"), "{shown}");
         }
     }
 }

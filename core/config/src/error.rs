@@ -1,7 +1,7 @@
 //! What is wrong with a set of flags.
 
-use gostd::GoDuration;
-use gostd::arg::quote;
+use stdx::gostd::GoDuration;
+use stdx::gostd::arg::quote;
 
 /// A setting that the member cannot start with. The texts are those of etcd 3.7.5; operators and tests match them.
 ///

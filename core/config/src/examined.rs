@@ -30,7 +30,8 @@ pub fn examined_settings(config: &Config) -> Vec<(&'static str, String)> {
     ];
     settings.extend(durations.map(|(name, duration)| (name, duration.as_millis().to_string())));
     if flags.is_given("initial-advertise-peer-urls") {
-        let urls = config.initial_advertise_peer_urls.iter().map(|url| gostd::redact::text(url.as_str()));
+        let urls =
+            config.initial_advertise_peer_urls.iter().map(|url| stdx::gostd::redact::text(url.as_str()));
         settings.extend(urls.map(|url| ("peer-url", url.to_string())));
     }
     // Equal series would make the metrics page invalid.

@@ -86,7 +86,7 @@ impl Gates {
                 Some((name, value)) => (name.trim(), value.trim()),
                 None => return Err(format!("missing bool value for {}", pair.trim())),
             };
-            let on = gostd::parse_bool(value)
+            let on = stdx::gostd::parse_bool(value)
                 .map_err(|why| format!("invalid value of {name}={value}, err: {why}"))?;
             added.insert(name, on);
         }

@@ -25,6 +25,7 @@ mod logging;
 mod namespace;
 mod notice;
 mod settings;
+pub mod v2edge;
 
 pub use bootstrap::{Founder, Members, parse_members};
 pub use config::{
@@ -37,16 +38,16 @@ pub use file::{FILE_BYTES_MAX, decode_file};
 pub use flag::{Class, Flag, Kind, Section, Successor};
 pub use flags::{all as all_flags, find as find_flag};
 pub use gates::{GATES, Gate, Gates, Stage};
-pub use gostd::GoDuration;
 pub use help::{Build, SHORT_USAGE, flags_text, version_text};
 pub use logging::{Level, Logging, Rotation, Style};
 pub use notice::{Failure, Field, Notice};
 pub use settings::{Origin, Setting, Settings, Value};
+pub use stdx::gostd::GoDuration;
 pub use types::{Scheme, Url, join_urls};
 
 use command_line::Outcome;
 use environment::Stop;
-use gostd::redact;
+use stdx::gostd::redact;
 
 /// What the program is asked to do.
 #[derive(Clone, Debug)]
@@ -66,7 +67,7 @@ pub type ReadFile<'a> = &'a dyn Fn(&str) -> Result<String, String>;
 /// of [`Section::Own`] and their variables still count.
 ///
 /// `args` come without the program's name; `env` are all variables of the process, in their order. The notices are
-/// to be logged, in order, once logging is set up. Pass strings that may not be UTF-8 through [`gostd::arg::escape`].
+/// to be logged, in order, once logging is set up. Pass strings that may not be UTF-8 through [`stdx::gostd::arg::escape`].
 ///
 /// # Errors
 /// [`Failure`]: what to print and to log instead of starting, and the exit code. Code 2 when the command line cannot be

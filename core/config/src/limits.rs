@@ -6,7 +6,7 @@
 use crate::flag::{Flag, Kind};
 use crate::notice::Notice;
 use crate::settings::{Setting, Settings, Value};
-use gostd::GoDuration;
+use stdx::gostd::GoDuration;
 
 /// The usual range of one flag, in nanoseconds or in the flag's own unit. Zero is always within it.
 pub(crate) struct Limit {

@@ -1,16 +1,17 @@
 //! The value of every flag, and where it came from.
 
 use std::collections::BTreeMap;
+use stdx::gostd;
 
-use gostd::NumberError;
+use stdx::gostd::NumberError;
 use types::Version;
 
 use crate::flag::{Flag, Kind};
 use crate::flags;
 use crate::gates::Gates;
 use crate::limits::Limit;
-use gostd::GoDuration;
-use gostd::arg::quote;
+use stdx::gostd::GoDuration;
+use stdx::gostd::arg::quote;
 use types::Url;
 
 /// The value of a flag.

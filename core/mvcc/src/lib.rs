@@ -21,6 +21,7 @@ mod record;
 mod sort;
 mod txn;
 mod view;
+pub mod watch;
 
 pub use answer::{PIECE_BYTES, RangeAnswer};
 pub use backend::Fetch;
@@ -29,9 +30,9 @@ pub use chunks::{ChunkLimits, RangeChunk, RangeChunks};
 pub use file_hash_read::FileHashRead;
 pub use hash::{BadRevisionKey, DbHash, HASH_OF_NO_RECORDS, HashKv, Skips};
 pub use hash_read::{HashAnswer, HashRead};
-pub use index::{Changes, Record, Records, Restorer, Scan, SplitKey};
 pub use index::{
-    Compaction as IndexCompaction, Found, HashKeep, Index, KeepSet, KeyRange, NotFound, OutOfOrder,
+    Changes, Compaction as IndexCompaction, Found, HashKeep, Index, KeepSet, KeyRange, NotFound, OutOfOrder,
+    Record, Records, Restorer, Scan, SplitKey,
 };
 pub use range::{RangeRead, STEP_BYTES_MAX};
 pub use record::RecordHead;

@@ -2,6 +2,7 @@
 
 use crate::member::integrity::lost_log::LOST_QUORUM_REMEDY;
 use std::path::PathBuf;
+use wal::snap;
 
 /// Why a member does not start. Each `path` is the data directory, and each `reason` ends with a remedy if there is one.
 #[derive(Clone, Debug, thiserror::Error)]

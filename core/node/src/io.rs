@@ -40,7 +40,7 @@ pub enum Input {
 
     /// A message from another member.
     Message(Box<Message>),
-    /// A snapshot from the leader. Its database must already be durable in the `snap` directory, named by [`snap::database_name`].
+    /// A snapshot from the leader. Its database must already be durable in the `snap` directory, named by [`wal::snap::database_name`].
     Snapshot(Box<Message>),
     /// How the delivery of an [`Output::SendSnapshot`] ended.
     SnapshotSent {

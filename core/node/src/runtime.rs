@@ -340,7 +340,7 @@ impl Runtime {
         }
         if applier.is_standby() {
             // Remove any base that a crash left before the WAL recorded it.
-            snap::remove_databases_below(&*self.disk, &paths.snap, LogIndex(u64::MAX))?;
+            wal::snap::remove_databases_below(&*self.disk, &paths.snap, LogIndex(u64::MAX))?;
         }
         if booted.drops_v2_keys() {
             self.events.push_back(Event::V2StoreEmptied);

@@ -2,10 +2,10 @@
 //!
 //! Changes are authorized by apply. Queries are linearizable reads and need no entry in the Raft log.
 
+use crate::api::{Command, Identity, error};
 use crate::{Caller, Event, Host, Login, Result, TokenKind, propose, read};
-use api::{Command, Identity, error};
 use apply::Answer;
-use auth::{Auth, Refusal};
+use apply::auth::{Auth, Refusal};
 use bytes::Bytes;
 use node::View;
 use prost::Message;
@@ -186,7 +186,7 @@ pub async fn role_get(
         key: Bytes::new(),
         range_end: Bytes::from_static(b"\0"),
     };
-    let perm = if name == auth::ROOT { vec![everything()] } else { role.key_permission.clone() };
+    let perm = if name == apply::auth::ROOT { vec![everything()] } else { role.key_permission.clone() };
     Ok(AuthRoleGetResponse { header, perm })
 }
 

@@ -2,12 +2,12 @@
 //!
 //! A write carries the caller's identity and is authorized by apply; a read is authorized inside the view that it reads.
 
+use crate::api::{Command, Identity, error};
 use crate::tenant::Tenant;
 use crate::{Credentials, Host, Login, Result, propose};
 use admission::Account;
-use api::{Command, Identity, error};
+use apply::auth::{Auth, Kind};
 use apply::{Access, Answer, DeferredResponse, authorise};
-use auth::{Auth, Kind};
 use bytes::Bytes;
 use node::View;
 use prost::Message;
@@ -138,7 +138,7 @@ impl<H: Host> Caller<H> {
 
     async fn check(
         &self,
-        check: impl FnOnce(&Auth, &Identity) -> std::result::Result<(), auth::Refusal>,
+        check: impl FnOnce(&Auth, &Identity) -> std::result::Result<(), apply::auth::Refusal>,
     ) -> Result<()> {
         let view = self.view()?;
         if !view.state.auth.is_enabled() {

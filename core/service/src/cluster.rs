@@ -1,8 +1,8 @@
 //! Cluster: listing and changing the membership.
 
+use crate::api::error;
 use crate::promote::promote;
 use crate::{Caller, Event, Host, Result, propose, read};
-use api::error;
 use membership::Change;
 use proto::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse, MemberPromoteRequest,

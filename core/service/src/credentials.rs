@@ -1,9 +1,9 @@
 //! Authentication of a request: from a token or a client certificate to a user.
 
+use crate::api::{Identity, error};
 use crate::wait::{timeout, unless};
 use crate::{Detail, Event, Host, Result, TokenKind};
-use api::{Identity, error};
-use auth::Auth;
+use apply::auth::Auth;
 use node::View;
 use std::rc::Rc;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Maintenance: Downgrade.
 
+use crate::api::{Command, downgrade, error};
 use crate::{Caller, Host, Result, read};
-use api::{Command, downgrade, error};
 use proto::etcdserverpb::downgrade_request::DowngradeAction;
 use proto::etcdserverpb::{DowngradeRequest, DowngradeResponse};
 use proto::membershippb::DowngradeInfoSetRequest;

@@ -1,9 +1,9 @@
 //! The view for a linearizable range, which need not wait for a long entry about other keys (contract C30).
 
+use crate::api::error;
 use crate::read::submit_tracked;
 use crate::wait::timeout;
 use crate::{Event, Host, Result};
-use api::error;
 use node::{Submission, View};
 use proto::etcdserverpb::RangeRequest;
 use std::cell::Cell;

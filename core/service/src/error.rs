@@ -1,6 +1,7 @@
 //! Why a request fails, as its client sees it.
 
-use api::{ApiError, error};
+use crate::api::{ApiError, error};
+use apply::auth;
 use membership::StrictRefusal;
 use node::Failure;
 use std::borrow::Cow;
@@ -9,7 +10,7 @@ use types::{Code, ServerError};
 /// The result of a request.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// A gRPC status: mostly one of [`api::error`], with which it can be compared.
+/// A gRPC status: mostly one of [`crate::api::error`], with which it can be compared.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {

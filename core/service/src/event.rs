@@ -1,7 +1,7 @@
 //! What the request path reports for metrics and the server log.
 
 use crate::Error;
-use api::Command;
+use crate::api::Command;
 use proto::etcdserverpb::{RangeRequest, TxnRequest, WatchCreateRequest};
 use std::time::Duration;
 use types::MemberId;
@@ -89,7 +89,7 @@ pub enum Detail<'a> {
     /// The token of an [`Event::InvalidToken`]. Only its fingerprint may be logged.
     InvalidToken(&'a str),
     /// The request runs as this user, who need not exist in this auth store.
-    User(&'a str, &'a auth::Auth),
+    User(&'a str, &'a apply::auth::Auth),
     /// The error behind an HTTP status of 500.
     Cause(&'a Error),
     /// A watcher was created at this revision, or rejected.

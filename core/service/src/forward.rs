@@ -1,8 +1,8 @@
 //! Routes requests that only the leader can serve to the current leader, which may be this member.
 
+use crate::api::error;
 use crate::wait::{timeout, unless};
 use crate::{Host, Result};
-use api::error;
 use std::time::Duration;
 use types::MemberId;
 

@@ -1,13 +1,13 @@
 //! The request path's access to clock, Raft and peers. The network threads and the simulator implement it.
 
+use crate::api::{Header, error};
 use crate::overload::Overload;
 use crate::peer::{PeerError, PeerRequest, PeerResponse};
 use crate::{Event, Login, Result};
 use admission::Account;
-use api::{Header, error};
 use apply::Answer;
+use apply::lease::Lessor;
 use bytes::Bytes;
-use lease::Lessor;
 use membership::Member;
 use membership::address::Link;
 use node::{Failure, PeerHash, Submission, View};

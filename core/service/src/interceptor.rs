@@ -1,8 +1,8 @@
 //! Checks around every RPC: what a learner serves, and the `hasleader` metadata.
 
+use crate::api::error;
 use crate::wait::{timeout, unless};
 use crate::{Error, Host, Result};
-use api::error;
 
 /// The methods that a learner serves. A range must also be serializable.
 const FOR_LEARNERS: [&str; 3] = ["Status", "Range", "Snapshot"];

@@ -3,15 +3,15 @@
 //! The usual path goes to the leader of the newest view. That view is stale on a member whose disk hangs, so a slow
 //! renewal is also offered to every other member. Only a leader that a quorum confirms accepts it.
 
+use crate::api::{Command, Identity, error};
 use crate::forward::{Leader, to_leader};
 use crate::peer::{PeerRequest, PeerResponse, Route};
 use crate::tenant::Tenant;
 use crate::wait::{first, timeout, unless};
 use crate::{Caller, Event, Host, Result, propose, read};
-use api::{Command, Identity, error};
-use auth::Kind;
+use apply::auth::Kind;
+use apply::lease::Renewal;
 use bytes::Bytes;
-use lease::Renewal;
 use prost::Message;
 use proto::etcdserverpb::{
     LeaseCheckpoint, LeaseCheckpointRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, RequestHeader,

@@ -1,5 +1,6 @@
 //! KV: Range, Put, DeleteRange, Txn, Compact.
 
+use crate::api::{Command, TxnMessage, check, error};
 use crate::forecast::Forecast;
 use crate::interceptor::reject_learner;
 use crate::metered::{self, Stop};
@@ -7,7 +8,6 @@ use crate::propose::check_quota;
 use crate::read::{Restarts, STEP_KEYS, confirmed_view, in_steps, linearizable_view};
 use crate::{Caller, Detail, Event, Host, Result, early_read};
 use admission::Reservation;
-use api::{Command, TxnMessage, check, error};
 use apply::{Access, Answer, DeferredResponse, Leases, ReadTxn, Refusal, ResponseBody, put_cost, txn_cost};
 use bytes::Bytes;
 use mvcc::{RangeAnswer, RangeRead};

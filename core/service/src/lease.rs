@@ -1,12 +1,12 @@
 //! LeaseGrant, LeaseRevoke, LeaseTimeToLive and LeaseLeases.
 
+use crate::api::{Command, error};
 use crate::forward::{Leader, to_leader};
 use crate::peer::{PeerRequest, PeerResponse, Route};
 use crate::{Caller, Error, Event, Host, Result, propose, read};
 use admission::{Account, Charge, Reservation};
-use api::{Command, error};
-use apply::{Answer, LEASE_GRANT_COST};
-use auth::Kind;
+use apply::auth::Kind;
+use apply::{Answer, LEASE_GRANT_COST, lease};
 use bytes::Bytes;
 use prost::Message;
 use proto::etcdserverpb::{

@@ -7,6 +7,8 @@
 //! A write whose outcome is unknown fails with one of etcd's timeout errors. Every error that invites a retry, such as
 //! `no leader` or `too many requests`, means that the write is not in the Raft log (contract C26).
 
+pub mod api;
+pub mod audit;
 pub mod auth;
 mod caller;
 pub mod cluster;

@@ -1,9 +1,9 @@
 //! Lock: the client with the oldest key under a name holds the lock.
 
+use crate::api::error;
 use crate::place::QueuedKey;
 use crate::queue::{delete, plain};
 use crate::{Caller, Error, Host, Result};
-use api::error;
 use bytes::Bytes;
 use proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use types::Code;

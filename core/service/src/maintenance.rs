@@ -1,9 +1,9 @@
 //! Maintenance: Status, Hash, HashKV, Alarm, Defragment, Snapshot, MoveLeader.
 
+use crate::api::{Command, error};
 use crate::read::{self, Restarts};
 use crate::{Caller, Event, Host, Result, scan};
 use admission::Account;
-use api::{Command, error};
 use apply::{Alarm, Answer};
 use backend::CompactionHash;
 use mvcc::{FileHashRead, HashAnswer, HashRead};

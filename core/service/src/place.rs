@@ -5,12 +5,12 @@
 //! was waiting deletes its key unconditionally, in one immediate attempt, as in etcd. Any later deletion spares the
 //! oldest key, and a caller whose adopted key is deleted queues again.
 
+use crate::api::error;
 use crate::queue::{
     create_revision_is, delete, new_lease, oldest, op, prefix_end, prefix_of, range, txn, txn_response,
 };
 use crate::{Caller, Credentials, Error, Host, Result, kv};
 use admission::Charge;
-use api::error;
 use bytes::Bytes;
 use proto::etcdserverpb::compare::CompareResult;
 use proto::etcdserverpb::range_request::SortOrder;

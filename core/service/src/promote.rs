@@ -1,9 +1,9 @@
 //! MemberPromote runs on the leader, which alone knows how far a learner lags.
 
+use crate::api::{ApiError, error};
 use crate::forward::{Leader, to_leader};
 use crate::peer::{PeerError, PeerRequest, PeerResponse, Route, members_json};
 use crate::{Caller, Credentials, Host, Result, propose, read};
-use api::{ApiError, error};
 use bytes::Bytes;
 use membership::{Change, Member};
 use std::rc::Rc;

@@ -1,8 +1,8 @@
 //! Writes: quota admission, proposals and membership changes, and what a client is told when their outcome is unknown.
 
+use crate::api::{Command, Identity, error};
 use crate::wait::{timeout, unless};
-use crate::{Error, Event, Host, Result, seal};
-use api::{Command, Identity, error};
+use crate::{Error, Event, Host, Result, api, seal};
 use apply::{Alarm, Answer};
 use membership::Change;
 use node::{Failure, Submission, View};

@@ -2,8 +2,8 @@
 //!
 //! As in etcd these services are clients of KV and Lease inside the server, and report every error as UNKNOWN.
 
+use crate::api::TxnMessage;
 use crate::{Caller, Error, Host, Result, kv, lease};
-use api::TxnMessage;
 use apply::Answer;
 use bytes::Bytes;
 use prost::Message;

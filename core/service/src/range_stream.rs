@@ -1,8 +1,8 @@
 //! RangeStream: a range in chunks, each read from the newest view, so that a slow client pins nothing.
 
+use crate::api::check;
 use crate::read::{Restarts, STEP_KEYS, linearizable_view};
 use crate::{Caller, Event, Host, Result, kv};
-use api::check;
 use apply::Access;
 use mvcc::{Budget, ChunkLimits, RangeAnswer, RangeChunk, RangeChunks};
 use proto::etcdserverpb::range_request::SortTarget;

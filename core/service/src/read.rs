@@ -1,9 +1,9 @@
 //! Reads: which view they may use, and for how long.
 
+use crate::api::error;
 use crate::wait::timeout;
 use crate::{Event, Host, Result};
 use admission::Account;
-use api::error;
 use apply::{Answer, Refusal};
 use node::{Failure, Submission, View};
 use std::cell::Cell;

@@ -2,8 +2,8 @@
 //!
 //! Apply rejects the changes of keys and leases that follow a seal. These checks tell clients why, and cover the rest.
 
+use crate::api::error;
 use crate::{Credentials, Error, Host, Result, read};
-use api::error;
 use apply::seal::{handed_to, is_sealed};
 use node::View;
 use std::time::Duration;

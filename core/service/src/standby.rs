@@ -5,9 +5,9 @@ mod promotion;
 use node::Submission;
 pub use promotion::{Wish, decide, promote};
 
+use crate::api::error;
 use crate::wait::timeout;
 use crate::{Caller, Error, Host, Result, propose, seal};
-use api::error;
 use node::Failure;
 use node::standby::{Promotion, Standby, Status};
 use types::Code;

@@ -231,7 +231,7 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
     async fn shrink(&self) -> Outcome {
         match read::linearizable_view(self.host).await {
             Ok(_) => {}
-            Err(error) if error == api::error::STOPPED => return Outcome::Settled,
+            Err(error) if error == crate::api::error::STOPPED => return Outcome::Settled,
             Err(error) => {
                 return self
                     .delay(Outcome::Blocked, &format!("the cluster has no quorum: {}", error.message));

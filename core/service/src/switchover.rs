@@ -1,15 +1,15 @@
 //! The requests of a switchover, as the primary and the standby serve them (decision 29).
 
+use crate::api::{Command, Identity, error};
 use crate::standby::{self, refusal};
 use crate::wait::{all, timeout};
 use crate::{Caller, Host, Result, propose, read};
-use api::{Command, Identity, error};
 use apply::seal;
+use extapi::switchover::{Report, Request};
 use node::standby::{Primary, Promotion, State, Status};
 use node::{Submission, View};
 use proto::etcdserverpb::AlarmRequest;
 use proto::etcdserverpb::alarm_request::AlarmAction;
-use switchover::{Report, Request};
 
 /// Whether a member would honour a seal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! The lease permissions of a user who is not root.
 
+use crate::api::Identity;
 use crate::{Host, Result, lease};
-use api::Identity;
-use auth::{Auth, Kind};
+use apply::auth::{Auth, Kind};
 use std::sync::Arc;
 use types::LeaseId;
 

@@ -4,17 +4,18 @@ mod capability;
 
 pub use capability::{Capabilities, Probe, Report};
 use node::Submission;
+use v2api::v2store;
 
+use crate::api::error;
 use crate::wait::{all, timeout};
 use crate::{Error, Host, Result, propose, read};
-use api::error;
 use apply::v2::{ALIGN, Outcome, Shared};
 use membership::{Change, Member};
 use prost::Message;
 use std::sync::Arc;
 use std::time::Duration;
 use types::Code;
-use v2store::{Event, Request};
+use v2api::v2store::{Event, Request};
 
 /// How often the leader checks for expired keys, as in etcd.
 const SYNC_INTERVAL: Duration = Duration::from_millis(500);
@@ -78,7 +79,7 @@ pub async fn prepare_read(host: &impl V2Host, request: &Request) -> std::result:
 /// # Errors
 /// Those of [`propose::change`]. As in etcd it always fails while v3 auth is enabled: a v2 request has no v3 user.
 pub async fn change_membership(host: &impl Host, change: Change) -> Result<()> {
-    host.view()?.state.auth.permit_administration(&api::Identity::default())?;
+    host.view()?.state.auth.permit_administration(&crate::api::Identity::default())?;
     let changed = timeout(host, host.settings().request_timeout, propose::change(host, change));
     changed.await.ok_or(error::TIMEOUT)?
 }

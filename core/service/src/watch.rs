@@ -23,12 +23,12 @@ pub use rpc::{StreamError, serve};
 pub use sessions::Sessions;
 
 use crate::Host;
-use api::Header;
+use crate::api::Header;
+use mvcc::watch::{Counts, Message, StreamId};
 use proto::etcdserverpb::WatchResponse;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use watch::{Counts, Message, StreamId};
 
 /// What watch streams need beyond a [`Host`].
 pub trait WatchHost: Host {
@@ -63,7 +63,7 @@ pub trait Responses: 'static {
     /// Sends a response without events.
     fn send(&self, response: WatchResponse);
 
-    /// Sends a message of the hub, which is never [`watch::Content::LongEvents`]. A [shared](watch::Batch::is_shared) batch
+    /// Sends a message of the hub, which is never [`mvcc::watch::Content::LongEvents`]. A [shared](mvcc::watch::Batch::is_shared) batch
     /// is charged already, as are the pieces of a [`LongResponse`].
     fn send_message(&self, batch: &mut Self::Batch, stream: StreamId, message: Message, header: Header);
 

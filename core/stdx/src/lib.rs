@@ -3,6 +3,7 @@
 //! Layer: the lowest. Never touches clock, randomness, threads or files: what needs a seed takes one.
 
 pub mod fnv;
+pub mod gostd;
 pub mod hex;
 pub mod json;
 pub mod mix;

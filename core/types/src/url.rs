@@ -2,9 +2,10 @@
 
 use std::fmt;
 use std::net::IpAddr;
+use stdx::gostd;
 
-use gostd::arg::quote;
-use gostd::redact::without_password_in_error;
+use stdx::gostd::arg::quote;
+use stdx::gostd::redact::without_password_in_error;
 
 /// How a URL is served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

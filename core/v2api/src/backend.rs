@@ -1,9 +1,9 @@
 //! How the v2 API reaches a server: the Raft-replicated v2 store, or its emulation on v3.
 
+use crate::v2store::{Error, Event, Request, Watcher};
 use bytes::Bytes;
 use std::pin::Pin;
 use std::sync::Arc;
-use v2store::{Error, Event, Request, Watcher};
 
 /// A future that stays on its thread.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;

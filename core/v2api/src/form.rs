@@ -2,6 +2,7 @@
 
 use crate::message::HttpRequest;
 use bytes::Bytes;
+use stdx::gostd;
 
 /// Go's limit, for body and query each.
 const PARAMETERS_MAX: usize = 10_000;

@@ -5,8 +5,9 @@ use crate::backend::{Detail, Watch};
 use crate::form::Form;
 use crate::message::{HttpRequest, HttpResponse, Outcome};
 use crate::routes::Exchange;
-use v2store::json::Object;
-use v2store::{Code, Error, Request, clean_path};
+use crate::v2store::json::Object;
+use crate::v2store::{Code, Error, Request, clean_path};
+use stdx::gostd;
 
 /// The most segments of a key that a client may write. A snapshot grows with the square of the depth, and Go etcd cannot
 /// load one with 5,000 levels.

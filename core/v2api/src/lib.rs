@@ -9,6 +9,8 @@ mod keys;
 mod members;
 mod message;
 mod routes;
+pub mod v2store;
+pub mod v2v3;
 
 pub use backend::{Backend, Detail, ListedMember, MemberError, Pending, Status, Watch};
 pub use keys::{DEPTH_MAX, Events};

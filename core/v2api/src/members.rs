@@ -3,7 +3,7 @@
 use crate::backend::{ListedMember, MemberError};
 use crate::message::{HttpRequest, HttpResponse, Outcome};
 use crate::routes::Exchange;
-use v2store::json::{Document, Kind, Object, Value};
+use crate::v2store::json::{Document, Kind, Object, Value};
 
 impl Exchange<'_> {
     pub(crate) fn machines(&self) -> Outcome {
@@ -40,7 +40,7 @@ impl Exchange<'_> {
             }
             (_, b"") => Err(HttpResponse::text_error(405, "Method Not Allowed")),
             (method, _) => {
-                let id = gostd::unsigned(&String::from_utf8_lossy(name), 16)
+                let id = stdx::gostd::unsigned(&String::from_utf8_lossy(name), 16)
                     .map_err(|_| HttpResponse::error(404, [b"No such member: ", name].concat()))?;
                 let change = if method == "PUT" {
                     backend.update_member(id, peer_urls(&self.request)?)

@@ -1,7 +1,8 @@
 //! HTTP requests and responses as plain values, and the API's error formats.
 
 use crate::keys::Events;
-use v2store::json::Object;
+use crate::v2store;
+use crate::v2store::json::Object;
 
 /// What the API uses of a request. Missing parts are empty.
 #[derive(Clone, Copy)]

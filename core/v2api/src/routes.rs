@@ -2,8 +2,8 @@
 
 use crate::backend::{Backend, Pending};
 use crate::message::{HttpRequest, HttpResponse, Outcome};
+use crate::v2store::clean_path;
 use std::sync::atomic::AtomicBool;
-use v2store::clean_path;
 
 /// bcrypt, which must not run on the caller's thread.
 pub trait Passwords {
@@ -58,7 +58,7 @@ impl Exchange<'_> {
 
     async fn route(&self) -> Outcome {
         let (request, backend) = (&self.request, self.backend);
-        let path = gostd::path_unescape(request.path.as_bytes())
+        let path = stdx::gostd::path_unescape(request.path.as_bytes())
             .ok_or_else(|| HttpResponse::text(400, "400 Bad Request".to_owned()))?;
         require_clean_path(request)?;
         let below = |route: &str| {

@@ -11,6 +11,7 @@
 //! time, or never) and steps again with the result. So a crash or a stall can fall between any two steps.
 //! [`Effect::perform`] is for drivers only. There is no runtime: the future is polled by `step` alone.
 
+pub mod archive_store;
 mod aside;
 mod disk;
 mod error;

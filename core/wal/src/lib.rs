@@ -38,6 +38,7 @@ mod replay;
 mod scrub;
 mod segment;
 mod settle;
+pub mod snap;
 mod tail;
 mod writer;
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use crate::{Failure, Flags, code};
 use dial::Address;
-use gostd::redact;
+use stdx::gostd::redact;
 
 /// The entries of `--endpoints`, as [`without_passwords`] returns them. Blank ones are skipped.
 ///

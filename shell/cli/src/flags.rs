@@ -2,12 +2,13 @@
 
 use super::command::{Command, Flag, HELP_FLAG, IfEmpty, Kind};
 use crate::format::{parse_bool, parse_duration, parse_int, parse_uint, quote};
-use gostd::arg::{escape, to_bytes, to_lossy, to_path};
-use gostd::redact;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
+use stdx::gostd;
+use stdx::gostd::arg::{escape, to_bytes, to_lossy, to_path};
+use stdx::gostd::redact;
 
 /// A command with its flags and arguments.
 #[derive(Clone, Debug)]

@@ -1,7 +1,7 @@
 //! Writing what a command has to say. Secrets are masked on stderr; stdout carries data, and is left as it is.
 
-use gostd::redact;
 use std::io::{ErrorKind, IsTerminal, Write, stderr, stdout};
+use stdx::gostd::redact;
 
 /// Writes to stdout, at once.
 ///

@@ -9,10 +9,10 @@ use super::flags::{Flags, Invocation, path_name};
 use super::help::{help, usage};
 use super::output::{is_interactive, print, warn, warning};
 use crate::format::quote;
-use gostd::redact;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::process::ExitCode;
+use stdx::gostd::redact;
 
 /// What a command line asks for.
 #[derive(Clone, Debug)]

@@ -43,7 +43,7 @@ impl Security {
             trust: match authorities {
                 _ if trusts_anybody => Trust::Anybody,
                 path if path.is_empty() => Trust::System,
-                path => Trust::File(gostd::arg::to_path(&path)),
+                path => Trust::File(stdx::gostd::arg::to_path(&path)),
             },
             protocol: Some(protocol),
             ..tls::ClientOptions::default()

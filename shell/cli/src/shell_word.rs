@@ -1,6 +1,6 @@
 //! Quoting for the commands that a program prints for its user to run.
 
-use gostd::redact::{self, MASK};
+use stdx::gostd::redact::{self, MASK};
 
 /// `text` as one word of a POSIX shell. Names and URLs come from servers, and must not add commands.
 pub fn shell_word(text: &str) -> String {

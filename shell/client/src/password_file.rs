@@ -25,7 +25,7 @@ impl PasswordFile {
             .map_err(|error| {
                 format!(
                     "cannot read --{flag} {}: {error}",
-                    gostd::redact::value(flag, &path.to_string_lossy())
+                    stdx::gostd::redact::value(flag, &path.to_string_lossy())
                 )
             })?;
         let password = decode(&bytes).map_err(|error| format!("{origin} {error}"))?.to_owned();

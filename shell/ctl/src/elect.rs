@@ -106,7 +106,7 @@ async fn print_leaders(client: &Client, election: &[u8], style: Style) -> Failur
             Ok(leader) => leader,
             Err(error) if !has_started && fails_lease_grant(&error) => return Failure::error(error),
             Err(error) => {
-                output::log(format!("Note: {}", usage::text::escape(error.to_string().as_bytes())));
+                output::log(format!("Note: {}", extapi::usage::text::escape(error.to_string().as_bytes())));
                 return Failure::error("elect: observer lost");
             }
         };

@@ -18,7 +18,7 @@ pub(crate) fn credentials(flags: &Flags, prefix: &str, prompt: &str) -> Result<O
 
 /// Asks twice for the password that the user `name` is to have.
 pub(crate) fn new_password(name: &str) -> Result<String, Failure> {
-    let name = gostd::redact::user(name);
+    let name = stdx::gostd::redact::user(name);
     let password = ask(&format!("Password of {name}: "))?;
     if password.is_empty() {
         return Err(Failure::arguments("empty password"));

@@ -49,7 +49,7 @@ pub(crate) fn limit_flush() {
 static STDOUT: Writer = Writer::new(|bytes| cli::print(bytes));
 // A closed standard error must not end `lock`, whose command would keep running without the lock.
 static STDERR: Writer = Writer::new(|bytes| {
-    drop(std::io::stderr().write_all(gostd::redact::text(&String::from_utf8_lossy(bytes)).as_bytes()))
+    drop(std::io::stderr().write_all(stdx::gostd::redact::text(&String::from_utf8_lossy(bytes)).as_bytes()))
 });
 static IS_STOPPING: AtomicBool = AtomicBool::new(false);
 

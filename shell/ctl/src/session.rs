@@ -3,19 +3,19 @@
 pub(crate) mod census;
 pub(crate) mod timeout;
 
-use crate::discovery;
 use crate::legacy::{API_VARIABLE, api_note};
 use crate::log::{debug_line, log_line};
 use crate::login::credentials;
 use crate::print::{Format, Style};
 use crate::tree::PROGRAM;
-use crate::watch;
+use crate::{discovery, watch};
 use cli::{Failure, Flags, Invocation, Security, code, warn};
 use client::{Client, Config, Credentials, PasswordFile};
-use gostd::redact;
 use std::ffi::OsString;
 use std::future::Future;
 use std::os::unix::ffi::OsStrExt;
+use stdx::gostd;
+use stdx::gostd::redact;
 
 /// How a command connects and prints.
 #[derive(Clone, Debug)]

@@ -6,9 +6,9 @@ use crate::print::Format;
 use crate::session::{Session, block_on};
 use bytes::Bytes;
 use cli::{Command, Failure, Flag, Invocation, Progress, print, warn};
+use extapi::usage::standby::{PromoteRequest, StandbyStatus};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-use usage::standby::{PromoteRequest, StandbyStatus};
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {

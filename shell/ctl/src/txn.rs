@@ -11,6 +11,7 @@ use client::Client;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::request_op::Request;
 use std::io::BufRead;
+use stdx::gostd;
 
 pub(crate) const COMMAND: Command = Command {
     name: "txn",

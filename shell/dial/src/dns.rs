@@ -14,6 +14,7 @@ use crate::address::{Address, literal};
 use futures_util::{StreamExt, stream};
 use hickory_proto::op::{Message, MessageType, ResponseCode};
 use lookup::{Lookup, LookupError, Question, Records};
+use os::unwind;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::io;

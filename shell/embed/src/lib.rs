@@ -6,7 +6,7 @@
 //! threads; [`Running`] awaits readiness and shuts down gracefully.
 //!
 //! Threads (contract C12): one drives the member and its peer connections; one fsyncs the WAL and performs recoveries; one
-//! drives the backend's writer; N serve clients and read views. They meet in [`shared::LocalMember`] and in their mailboxes.
+//! drives the backend's writer; N serve clients and read views. They meet in [`server::shared::LocalMember`] and in their mailboxes.
 
 mod bootstrap;
 mod configure;
@@ -14,6 +14,7 @@ mod embedded;
 mod error;
 mod program;
 mod running;
+pub mod spans;
 mod startup_log;
 mod stateful_set;
 mod tasks;
@@ -25,10 +26,10 @@ pub use configure::dry_run;
 pub use configure::from_config::options as options_from;
 pub use configure::options::{Address, Options, V2Api};
 pub use configure::security::Security;
-pub use driver::Ended;
 pub use embedded::{Builder, Etcd, Extensions};
 pub use error::StartError;
 pub use os::memory::disable_huge_pages;
 pub use program::{read_config_file, run as run_program};
 pub use running::{Running, start};
+pub use server::driver::Ended;
 pub use tasks::corruption::CorruptionChecks;

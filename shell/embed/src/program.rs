@@ -9,16 +9,19 @@ use crate::error::StartError;
 use crate::running::Running;
 use crate::v2_proxy;
 use config::{Action, Build, Config, Field, Notice};
-use driver::{Ended, fail_points};
-use log::{Log, Value};
+use observe::log;
+use observe::log::{Log, Value};
 use os::signals::{Signal, Signals};
+use os::unwind;
+use server::driver::{Ended, fail_points};
 use std::io::Write as _;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use stdx::gostd;
 
 /// Runs the program with `args` (without its name) and the variables of its environment; returns the exit code.
 pub fn run(args: &[String], env: &[(String, String)], build: Build) -> i32 {
-    driver::heap_thread::own_process();
+    server::driver::heap_thread::own_process();
     // Before any thread, so that all of them inherit the mask.
     let signals = Signals::block();
     os::process::raise_fd_limit();

@@ -7,29 +7,31 @@ pub(crate) mod local;
 use crate::configure::descriptors;
 use crate::configure::options::Options;
 use crate::error::StartError;
-use crate::stateful_set;
 use crate::tasks::audit_log::RunningAudit;
 use crate::tasks::backup::{Backup, OpenedBackup};
 use crate::tasks::corruption::{self};
 use crate::tasks::defragment;
 use crate::tasks::standby::OpenedStandby;
 use crate::tasks::writers::{NetThread, Writers};
-use driver::Ended;
-use driver::raft_loop::Notice;
+use crate::{spans, stateful_set};
 use etcdhttp::Site;
 use grpc::{Listener, NetPool, Protocols, Server, Services};
 use listeners::client_limits;
 use local::local;
 use net::Draining;
 use node::BootInfo;
+use os::unwind;
+use os::unwind::Scope;
 use parking_lot::Mutex;
-use shared::LocalMember;
+use server::driver::Ended;
+use server::driver::raft_loop::Notice;
+use server::shared::LocalMember;
+use server::v3rpc;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use unwind::Scope;
 
 /// The low-level handle of a running member. Threads may share it, so that one waits for the member while another shuts it down.
 pub struct Running {

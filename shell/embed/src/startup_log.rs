@@ -1,7 +1,7 @@
 //! etcd's log lines that show the configuration at startup and shutdown.
 
 use config::{Build, Config, Url};
-use log::Json;
+use observe::log::Json;
 use stdx::text::size_text;
 use tracing::{info, warn};
 

@@ -36,7 +36,7 @@ impl StatefulSet {
         let urls: Vec<_> =
             config.initial_advertise_peer_urls.iter().map(|url| url.as_str().to_owned()).collect();
         let pods = Pods::new(name, &config.name, &urls).map_err(|error| error.to_string())?;
-        Ok(Some(Self { pods, token_dir: gostd::arg::to_path(flags.text("stateful-set-token-dir")) }))
+        Ok(Some(Self { pods, token_dir: stdx::gostd::arg::to_path(flags.text("stateful-set-token-dir")) }))
     }
 
     async fn read(&self) -> Result<Spec, Unreadable> {

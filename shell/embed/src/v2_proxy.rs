@@ -5,15 +5,15 @@ use crate::configure::security::ProxySecurity;
 use crate::configure::{descriptors, from_config};
 use crate::running::listeners::{bind, http_only};
 use config::Config;
+use etcdhttp::v2proxy::{ClusterFile, Proxy, Settings};
 use grpc::{NetPool, Services};
+use os::unwind::Scope;
 use std::cell::RefCell;
 use std::convert::Infallible;
 use std::num::NonZeroUsize;
 use std::rc::Rc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
-use unwind::Scope;
-use v2proxy::{ClusterFile, Proxy, Settings};
 
 thread_local! {
     static PROXY: RefCell<Option<Rc<Proxy>>> = const { RefCell::new(None) };
@@ -66,7 +66,7 @@ fn serve(config: &Config) -> Result<Infallible, String> {
     let failed = started.clone();
     Scope::current().on_panic(move |panic| drop(failed.send(Err(panic.to_owned()))));
     pool.run_on(0, move || {
-        unwind::spawn_local(async move {
+        os::unwind::spawn_local(async move {
             PROXY.set(Some(Proxy::start(settings).await));
             drop(started.send(Ok(())));
         });
@@ -106,7 +106,7 @@ fn peer_urls(config: &Config, file: &ClusterFile) -> Result<Vec<String>, String>
         tracing::info!("peer-urls" = ?saved, "proxy using peer URLS from cluster file");
         return Ok(saved);
     }
-    let members = if let Some(discovery) = v2discovery::Discovery::of(config) {
+    let members = if let Some(discovery) = etcdhttp::v2discovery::Discovery::of(config) {
         discovery.observe().map_err(|error| error.to_string())?
     } else {
         let has_srv = !config.settings.text("discovery-srv").is_empty();

@@ -1,10 +1,10 @@
 //! An identity file that may change while a server uses it.
 
 use crate::PrivateKeys;
-use archive_store::Identities;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
+use vfs::archive_store::Identities;
 
 /// The keys that a file held when it was last valid. A key rotation needs no restart.
 pub struct IdentityFile {

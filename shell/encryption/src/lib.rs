@@ -8,10 +8,10 @@ mod identity_file;
 pub use identity_file::IdentityFile;
 
 use age::{Decryptor, Encryptor, pq, x25519};
-use archive_store::{Encrypting, Identities, Recipients};
 use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
+use vfs::archive_store::{Encrypting, Identities, Recipients};
 
 /// Each recipient adds to the header of every object.
 const RECIPIENTS_MAX: usize = 32;

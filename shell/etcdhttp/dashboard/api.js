@@ -1,4 +1,4 @@
-// The member's HTTP API. The types are those of report.rs, details.rs and trend.rs in core/usage/src.
+// The member's HTTP API. The types are those of report.rs, details.rs and trend.rs in core/extapi/src/usage.
 
 /**
  * @typedef {object} Report

@@ -4,14 +4,14 @@ use crate::health::{Checkup, health};
 use crate::reply::{not_get, reply, version};
 use crate::site::Site;
 use crate::vars::vars;
-use crate::{dashboard, prometheus};
-use gostd::Query;
+use crate::{dashboard, prometheus, v2http};
 use grpc::HttpConnection;
 use http::Method;
 use net::{HttpRequest, HttpResponse, normalize_path, text_error};
+use server::v3rpc::{Local, audited};
 use std::rc::Rc;
 use std::sync::Arc;
-use v3rpc::{Local, audited};
+use stdx::gostd::Query;
 
 /// Answers a request on a client listener, which came by `connection`.
 pub async fn handle(
@@ -65,7 +65,7 @@ async fn route(
     } else if let Some(page) = settings.pages.find(path) {
         page(request).await
     } else if settings.has_gateway && gateway::serves(path) {
-        audited::note(audit::Record::discard);
+        audited::note(service::audit::Record::discard);
         let cluster_version = local.member().view().and_then(|view| view.state.cluster.version());
         gateway::handle(request, connection, cluster_version).await
     } else if site.v2.is_some() && v2http::serves(path) && local.member().is_suspended() {

@@ -19,10 +19,11 @@ use prost::Message;
 use proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use serde::Serialize;
 use serde_json::json;
+use server::v3rpc;
+use server::v3rpc::Local;
 use service::{Authenticator as _, Credentials};
 use std::rc::Rc;
 use types::ServerError;
-use v3rpc::Local;
 
 /// Whether requests for `path` are for [`handle`].
 pub(crate) fn serves(path: &str) -> bool {
@@ -90,7 +91,7 @@ async fn log_in(headers: &HeaderMap, connection: &HttpConnection) -> Result<Stri
     let request = basic_credentials(headers).ok_or_else(|| {
         Status::new(Code::Unauthenticated, "send the user and password as HTTP Basic credentials")
     })?;
-    v3rpc::audited::note(audit::Record::discard);
+    v3rpc::audited::note(service::audit::Record::discard);
     let (requests, mut responses) =
         connection.call("/etcdserverpb.Auth/Authenticate", HeaderMap::new()).await?;
     requests.send_only(&request.encode_to_vec())?;

@@ -2,17 +2,17 @@
 
 use crate::reply::{TEXT, reply};
 use crate::site::Site;
-use gostd::Query;
 use http::HeaderValue;
 use http::header::X_CONTENT_TYPE_OPTIONS;
 use net::{HttpResponse, text_error};
 use node::standby::State;
 use node::{Condition, Standing};
 use proto::etcdserverpb::AlarmType;
+use server::v3rpc::{Local, ReadKind};
 use std::time::Duration;
+use stdx::gostd::Query;
 use stdx::json::push_string;
 use types::{HealthReason, ProbeLine};
-use v3rpc::{Local, ReadKind};
 
 /// A write or fsync that takes this long fails the read checks. It is the disk's share of etcd's request timeout.
 const DISK_STALL: Duration = Duration::from_secs(5);

@@ -14,6 +14,9 @@ mod reply;
 mod site;
 mod v2;
 mod v2_stats;
+pub mod v2discovery;
+pub mod v2http;
+pub mod v2proxy;
 mod vars;
 
 pub use client::{handle as handle_client, handle_monitoring, serve as serve_clients};

@@ -10,15 +10,16 @@ use http::{HeaderValue, Method};
 use http_body_util::{BodyExt, Limited};
 use net::{HttpRequest, HttpResponse, LocalFuture, text_error};
 use serde::Deserialize;
+use server::shared::LocalMember;
+use server::v3rpc;
+use server::v3rpc::Local;
 use service::peer::{PeerRequest, PeerResponse, Route, members_json, serve};
-use shared::LocalMember;
 use std::fmt::Write as _;
 use std::rc::Rc;
 use std::time::Duration;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use types::MemberId;
-use v3rpc::Local;
 
 /// The route that tells a peer how far this member knows the continuous backup to reach.
 pub const BACKUP_PROGRESS_PATH: &str = "/members/backup";

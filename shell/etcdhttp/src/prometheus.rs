@@ -19,15 +19,15 @@ pub(crate) mod v2;
 
 use crate::reply::reply;
 use crate::site::{Counts, Site};
+use ::server::shared::LocalMember;
+use ::server::shared::stats::ThreadStats;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use grpc::MethodStats;
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING};
 use http::{HeaderMap, HeaderValue};
-use metrics::{Counter, Distribution, Histogram, Page};
 use net::HttpResponse;
-use shared::LocalMember;
-use shared::stats::ThreadStats;
+use observe::metrics::{Counter, Distribution, Histogram, Page};
 use std::io::Write;
 use std::sync::Arc;
 
@@ -80,7 +80,7 @@ fn page(member: &LocalMember, site: &Site) -> Page {
     grpc::write_metrics(&mut page, &sources.methods);
     debugging::write(&mut page, &sources);
     v2::write(&mut page, &sources);
-    metrics::write_process(&mut page, sources.counts.scrapes);
+    observe::metrics::write_process(&mut page, sources.counts.scrapes);
     runtime::write(&mut page, &sources);
     page
 }

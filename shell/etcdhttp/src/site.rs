@@ -3,6 +3,7 @@
 use crate::hosts::Hosts;
 use crate::pages::Pages;
 use crate::prometheus::v2::KeyRequests;
+use crate::v2http;
 use net::Cors;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

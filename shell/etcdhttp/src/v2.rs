@@ -1,17 +1,17 @@
 //! The member as the backend of the v2 API (`--enable-v2`).
 
-use crate::v2_stats;
-use api::error;
+use crate::{v2_stats, v2http};
 use grpc::HttpConnection;
 use membership::Change;
 use net::{HttpRequest, HttpResponse};
+use server::v3rpc::{Local, audited};
 use service::Host;
+use service::api::error;
 use service::v2::V2Host;
 use std::rc::Rc;
 use types::MemberId;
+use v2api::v2store::{Error, Event, Request};
 use v2api::{Backend, Detail, ListedMember, MemberError, Pending, Status, Watch};
-use v2store::{Error, Event, Request};
-use v3rpc::{Local, audited};
 
 pub(crate) async fn handle(
     request: HttpRequest,
@@ -28,8 +28,8 @@ pub(crate) async fn handle(
         connection.yield_when_stalled(&account, grpc::READ_GRACE);
     }
     let response = if let Some(prefix) = v3_prefix {
-        let (kv, member) = (v3rpc::AnonymousKv(local), Replicated(local));
-        let emulation = v2v3::Emulation::new(prefix.clone(), &kv, &member);
+        let (kv, member) = (server::v3rpc::AnonymousKv(local), Replicated(local));
+        let emulation = v2api::v2v3::Emulation::new(prefix.clone(), &kv, &member);
         v2http::handle(&account, request, connection, api, &emulation).await
     } else {
         v2http::handle(&account, request, connection, api, &Replicated(local)).await

@@ -1,16 +1,18 @@
 //! `/v2/stats/self` and `/v2/stats/leader`.
 
 use serde_json::{Map, json};
+use server::v3rpc::Local;
 use service::Host;
 use service::v2::V2Host;
 use std::time::Duration;
+use stdx::gostd;
 use types::MemberId;
-use v3rpc::Local;
 
 pub(crate) fn own(local: &Local) -> String {
     let (member, view) = (local.member(), local.published());
     let (peers, leads) = (&member.stats.peers, local.leader() == Some(member.id));
-    let ago = |age: Duration| v2store::format_time(local.unix_nanos() - gostd::GoDuration::from(age).0);
+    let ago =
+        |age: Duration| v2api::v2store::format_time(local.unix_nanos() - gostd::GoDuration::from(age).0);
     let sent: u64 = peers.appends().map(|(_, peer)| peer.sent.get()).sum();
     let received: u64 = peers.appends().map(|(_, peer)| peer.received.get()).sum();
     let mut stats = json!({

@@ -2,7 +2,7 @@
 
 use crate::reply::reply;
 use net::HttpResponse;
-use shared::LocalMember;
+use server::shared::LocalMember;
 use std::sync::atomic::Ordering;
 use stdx::json::{push_string, push_strings};
 

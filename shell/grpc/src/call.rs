@@ -225,7 +225,7 @@ impl UnaryCall {
                 let (call, activity) = ((self.method.clone(), began), self.activity.clone());
                 let rest =
                     StreamCall::of_long_answer(call, message, responder, self.deadline, activity, charge);
-                unwind::spawn_local(rest);
+                os::unwind::spawn_local(rest);
             }
             Err(status) => {
                 if matches!(&self.stage, Stage::Receiving { partial, .. } if partial.was_rejected()) {

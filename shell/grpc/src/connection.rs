@@ -134,7 +134,7 @@ async fn scrape_within_budget(
     http.yield_when_stalled(&account, READ_GRACE);
     let response = services.answer_http(request, http).await;
     // Released after the first write, by when a blocked socket is charged.
-    unwind::spawn_local(async move { drop(memory) });
+    os::unwind::spawn_local(async move { drop(memory) });
     response
 }
 

@@ -103,7 +103,7 @@ pub(crate) async fn compress(frame: Frame, turn: impl Future<Output = ()>) -> Re
         let _turn = turn;
         compress_now(&frame)
     };
-    let compressed = unwind::spawn_blocking(work).await;
+    let compressed = os::unwind::spawn_blocking(work).await;
     compressed.unwrap_or_else(|_| Err(Status::new(Code::Unavailable, "transport is closing")))
 }
 

@@ -14,7 +14,7 @@ pub(crate) fn show(head: &Parts) {
     }
     let uri = &head.uri;
     let show = |name: &str, value: &str| {
-        let value = gostd::redact::value(name, value);
+        let value = stdx::gostd::redact::value(name, value);
         eprintln!("http2: decoded hpack field header field {name:?} = {value:?}");
     };
     show(":method", head.method.as_str());

@@ -1,5 +1,6 @@
 //! gRPC over one HTTP/2 connection.
 
+use os::unwind;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::pin;
@@ -19,7 +20,6 @@ use crate::activity::{Activity, OpenCall, Outgoing};
 use crate::call::{GRPC_ENCODING, Incoming, MessageLimits, Responder, UnaryCall};
 use crate::connection::Limits;
 use crate::gzip::Encoding;
-use crate::headers;
 use crate::http_streams::HttpStreams;
 use crate::keepalive::{Keepalive, KeepalivePolicy, Stall};
 use crate::meter::{Meter, PingPolicy, Violation};
@@ -27,8 +27,8 @@ use crate::moved::MoveTimer;
 use crate::services::{self, Kind, Life, Services};
 use crate::status::quote;
 use crate::stream::StreamCall;
-use crate::timeout;
 use crate::wire::Wire;
+use crate::{headers, timeout};
 
 /// Serves gRPC on `io`, whose preface was read already, until either side ends. `http` takes the requests that are not gRPC.
 pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(

@@ -61,7 +61,7 @@ impl HttpStreams {
             return stream.send_reset(Reason::REFUSED_STREAM);
         }
         self.in_flight.update(|count| count + 1);
-        unwind::spawn_local(async move {
+        os::unwind::spawn_local(async move {
             let (_open, backlog) = (OpenCall::new(activity.clone()), Backlog::new(activity.clone()));
             let connection = self.idle.borrow_mut().pop().unwrap_or_else(&self.connect);
             let buffer = |piece| Outgoing::of_stream(piece, Vec::new(), backlog.clone());

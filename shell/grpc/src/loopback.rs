@@ -21,9 +21,8 @@ use crate::accounts::Accounts;
 use crate::activity::Activity;
 use crate::connection::Limits;
 use crate::frame::{PREFIX_BYTES, prefix};
-use crate::http2;
 use crate::services::Services;
-use crate::status;
+use crate::{http2, status};
 
 /// One HTTP connection's gRPC client to its own server.
 pub(crate) struct Loopback {
@@ -113,7 +112,7 @@ impl Loopback {
         builder.enable_push(false).data_frame_budget(usize::MAX);
         let (client, connection) = builder.handshake(near).await.map_err(|error| lost(&error))?;
         let served = self.serve(far);
-        unwind::spawn_local(async move {
+        os::unwind::spawn_local(async move {
             // Each end closes the pipe when it is done, which ends the other one.
             let driven = async {
                 if let Err(error) = connection.await {

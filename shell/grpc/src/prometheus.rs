@@ -1,7 +1,7 @@
 //! `grpc_server_*`: calls by method.
 
 use crate::{Code, MethodStats};
-use metrics::{Distribution, Page};
+use observe::metrics::{Distribution, Page};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
-use metrics::{Counter, Histogram};
 use net::Code;
+use observe::metrics::{Counter, Histogram};
 
 use crate::services::EndSpan;
 

@@ -38,7 +38,7 @@ async fn wait(account: &Account, push: fn(&mut FairQueue<Grant>, u64, Grant)) {
     let (sender, granted) = oneshot::channel();
     QUEUE.with_borrow_mut(|queue| push(queue, account.client_id(), sender));
     if !HAS_DISPATCHER.replace(true) {
-        unwind::spawn_local(dispatch(Dispatcher));
+        os::unwind::spawn_local(dispatch(Dispatcher));
     }
     let _thread_is_ending = granted.await;
 }

@@ -101,7 +101,7 @@ pub fn open(
 ) -> LocalFuture<hyper::Result<Connection>> {
     Box::pin(async move {
         let (connection, driver) = Connection::open(&route, WriteTimeout::new(io, write_timeout)).await?;
-        unwind::spawn_local(driver);
+        os::unwind::spawn_local(driver);
         Ok(connection)
     })
 }

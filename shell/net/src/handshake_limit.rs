@@ -69,7 +69,7 @@ impl HandshakeLimit {
             self.close(oldest);
         }
         if !is_watched {
-            unwind::spawn_local(self.clone().watch());
+            os::unwind::spawn_local(self.clone().watch());
         }
     }
 

@@ -23,7 +23,7 @@ impl<T: 'static> Outbox<T> {
     pub fn start(mut deliver: impl FnMut(Vec<T>) + 'static) -> Outbox<T> {
         let outbox = Outbox { pending: Rc::new(RefCell::new(Pending { values: Vec::new(), waker: None })) };
         let pending = outbox.pending.clone();
-        unwind::spawn_local(poll_fn(move |cx| {
+        os::unwind::spawn_local(poll_fn(move |cx| {
             let batch = std::mem::take(&mut pending.borrow_mut().values);
             if !batch.is_empty() {
                 deliver(batch);

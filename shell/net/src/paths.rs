@@ -5,6 +5,7 @@ use http::header::{CONTENT_TYPE, LOCATION};
 use http::uri::PathAndQuery;
 use http::{HeaderValue, Method, Request, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
+use stdx::gostd;
 
 /// Prepares `request` for routing by decoding needless escapes in its path, such as `%61`. Returns the response instead
 /// if the path is `*`, has an invalid escape (400), or `.`, `..` or empty segments (a redirect to the clean path).

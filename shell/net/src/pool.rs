@@ -39,7 +39,7 @@ pub struct AcceptLimits {
 }
 
 /// N threads that share nothing but their mailboxes. Dropping the pool ends the threads and every connection, and so does
-/// a panic in the [`unwind::Scope`] that started it.
+/// a panic in the [`os::unwind::Scope`] that started it.
 #[derive(Debug)]
 pub struct NetPool {
     threads: Vec<Thread>,

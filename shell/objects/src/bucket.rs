@@ -24,7 +24,6 @@ pub(crate) use transport::Transport;
 
 use crate::location::{Bucket, is_relative_name};
 use crate::object::{Pieces, Size};
-use archive_store::{Store, StoreError, StoreResult};
 use bytes::Bytes;
 use download::Download;
 use object_store::path::Path;
@@ -32,6 +31,7 @@ use runtime::{Pending, Runtime};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use vfs::archive_store::{Store, StoreError, StoreResult};
 
 /// Requests in flight for one call of `read_many` or `delete`.
 const CONCURRENCY: usize = 16;

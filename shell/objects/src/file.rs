@@ -8,7 +8,6 @@ mod temporary;
 
 use crate::activity::Activity;
 use crate::object::{self, Pieces, Size};
-use archive_store::{Store, StoreError, StoreResult, is_archive_name};
 use parking_lot::Mutex;
 use rustix::fs::OFlags;
 use rustix::io::Errno;
@@ -19,6 +18,7 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use temporary::Temporary;
+use vfs::archive_store::{Store, StoreError, StoreResult, is_archive_name};
 
 /// Bounds the dirty pages that a WAL fsync on the same device may wait for.
 const WRITEBACK_BYTES: usize = 2 << 20;

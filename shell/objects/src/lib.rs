@@ -1,4 +1,4 @@
-//! Backup targets: [`archive_store::Store`] on a directory, S3, Google Cloud Storage or Azure Blob Storage.
+//! Backup targets: [`vfs::archive_store::Store`] on a directory, S3, Google Cloud Storage or Azure Blob Storage.
 //!
 //! Layer: shell, above `dial`, `tls` and `os`. `docs/backup-targets.md` describes the URLs.
 
@@ -13,12 +13,12 @@ mod s3;
 
 pub use file::reserve::check as check_reserve;
 
-use archive_store::Store;
 use bucket::{BucketStore, Env, Settings};
 use location::{Cloud, Location};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
+use vfs::archive_store::Store;
 
 /// A parsed backup URL. It holds no credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -149,7 +149,7 @@ pub(crate) fn endpoint(text: &str) -> Option<String> {
 }
 
 pub(crate) fn timeout(text: &str) -> Option<Duration> {
-    let timeout = Duration::from_nanos(gostd::parse_duration(text).ok()?.try_into().ok()?);
+    let timeout = Duration::from_nanos(stdx::gostd::parse_duration(text).ok()?.try_into().ok()?);
     (!timeout.is_zero() && timeout <= Duration::from_secs(3600)).then_some(timeout)
 }
 

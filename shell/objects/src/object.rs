@@ -1,8 +1,8 @@
 //! The checks of names and sizes that all stores apply.
 
 use crate::location::is_relative_name;
-use archive_store::{StoreError, StoreResult};
 use bytes::Bytes;
+use vfs::archive_store::{StoreError, StoreResult};
 
 pub(crate) type Pieces<'a> = &'a mut dyn Iterator<Item = StoreResult<Bytes>>;
 

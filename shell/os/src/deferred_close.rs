@@ -109,7 +109,7 @@ fn is_on_local_disk(file: BorrowedFd<'_>) -> bool {
 fn do_aside(work: impl FnOnce() + Send + 'static) {
     let working = Working::begin();
     // Without a thread the closure is dropped here, and what it holds with it.
-    let _thread = unwind::spawn_thread("close", move || {
+    let _thread = crate::unwind::spawn_thread("close", move || {
         let _working = working;
         work();
     });

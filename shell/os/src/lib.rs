@@ -32,6 +32,7 @@ pub mod signals;
 pub mod socket;
 pub mod terminal;
 mod unnamed;
+pub mod unwind;
 mod workers;
 mod write_back;
 mod zeros_ahead;

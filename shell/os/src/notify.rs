@@ -1,11 +1,10 @@
 //! Telling the service manager how far we are (`sd_notify`).
 
 use parking_lot::Mutex;
-use std::env;
-use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
+use std::{env, io};
 
 /// systemd's default start and stop timeout, counted from the last progress. It never shortens the unit's own.
 const EXTENSION: &str = "EXTEND_TIMEOUT_USEC=90000000";
@@ -42,7 +41,7 @@ pub fn extend_start_timeout() -> io::Result<()> {
             }
         }
     };
-    unwind::spawn_thread("notify", extend).map(drop)
+    crate::unwind::spawn_thread("notify", extend).map(drop)
 }
 
 /// Extends the service manager's stop timeout. It does nothing before [`ready`], so nothing in a program that only embeds a

@@ -27,7 +27,7 @@ fn threads_for(cpus: usize, memory_bytes: u64) -> usize {
 
 /// [`thread_count`] threads. They exist only while they have work.
 pub fn workers() -> Workers {
-    Workers::new(thread_count(), |threads, work| unwind::run_on_threads("restore", threads, work))
+    Workers::new(thread_count(), |threads, work| crate::unwind::run_on_threads("restore", threads, work))
 }
 
 #[cfg(test)]

@@ -4,12 +4,12 @@
 //! are threads of this program, which has no goroutines.
 
 use bytes::Bytes;
-use gostd::Query;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName, LOCATION, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderValue, Response, StatusCode};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use stdx::gostd::Query;
 
 /// How long processor time is looked at unless the request says it.
 const SECONDS: u64 = 30;
@@ -57,7 +57,7 @@ pub async fn page(path: &str, query: &str, command_line: &[String]) -> Option<Re
     }
     Some(match path.strip_prefix("/debug/pprof/")? {
         "" => reply(StatusCode::OK, HTML, INDEX),
-        "cmdline" => reply(StatusCode::OK, TEXT, gostd::redact::arguments(command_line).join("\0")),
+        "cmdline" => reply(StatusCode::OK, TEXT, stdx::gostd::redact::arguments(command_line).join("\0")),
         // Profiles name their functions themselves.
         "symbol" => reply(StatusCode::OK, TEXT, "num_symbols: 0\n"),
         "profile" => {
@@ -124,7 +124,7 @@ async fn off_the_network<T: Send + 'static>(
     }
     let asker = Asker(Arc::default());
     let is_abandoned = asker.0.clone();
-    let result = unwind::spawn_blocking(move || work(&is_abandoned)).await;
+    let result = os::unwind::spawn_blocking(move || work(&is_abandoned)).await;
     match result {
         Ok(result) => result.map_err(|error| format!("Could not enable profiling: {error}")),
         Err(_) => Err("Could not enable profiling: the server is shutting down".to_owned()),

@@ -2,7 +2,7 @@
 
 use cli::Flags;
 use cli::discovery::{Found, look_up};
-use log::Json;
+use observe::log::Json;
 use std::time::Duration;
 
 /// How long an attempt to reach a member may take.

@@ -5,10 +5,11 @@ use crate::forward::{Target, forward};
 use cli::discovery::Found;
 use cli::format::quote;
 use cli::{Command, Failure, Flag, Flags, Invocation, Kind, code, print, warn};
-use log::{Json, Log, Options};
+use observe::log::{Json, Log, Options};
 use std::io;
 use std::net::{IpAddr, TcpListener};
 use std::time::Duration;
+use stdx::gostd;
 
 pub(crate) const START: Command = Command {
     name: "start",

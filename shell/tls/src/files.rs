@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use gostd::arg::to_path;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use stdx::gostd::arg::to_path;
 
 use crate::certificate::Certificate;
 use crate::error::Error;
@@ -24,7 +24,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// The identity of two flags, none if both are empty. Bytes that are not UTF-8 are escaped as in [`gostd::arg`].
+    /// The identity of two flags, none if both are empty. Bytes that are not UTF-8 are escaped as in [`stdx::gostd::arg`].
     ///
     /// # Errors
     /// [`Error::HalfIdentity`] if one is.

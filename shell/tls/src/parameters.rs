@@ -47,7 +47,7 @@ impl Parameters {
         }
         if !weak.is_empty() {
             tracing::warn!(
-                "cipher-suites" = log::Json::strings(weak).value(),
+                "cipher-suites" = observe::log::Json::strings(weak).value(),
                 "ignoring unsupported cipher suites (weak cipher or no forward secrecy); using the rest"
             );
         }

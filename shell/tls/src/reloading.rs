@@ -95,7 +95,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
     /// Calls `look` on another thread. The files may be on a volume that hangs, and the caller's thread may be Raft's.
     pub(crate) async fn off_thread<R: Send + 'static>(self: &Arc<Self>, look: fn(&Self) -> R) -> R {
         let this = self.clone();
-        match unwind::spawn_blocking(move || look(&this)).await {
+        match os::unwind::spawn_blocking(move || look(&this)).await {
             Ok(found) => found,
             // The runtime is shutting down.
             Err(_) => look(self),

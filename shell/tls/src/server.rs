@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use log::Json;
+use observe::log::Json;
 use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
 use rustls::server::NoServerSessionStorage;
@@ -13,22 +13,20 @@ use rustls::sign::SingleCertAndKey;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::StartHandshake;
 
-use crate::Protocol;
 use crate::allowed::Allowed;
 use crate::certificate::Certificate;
 use crate::error::Error;
 use crate::error_text::{of_certificate, words};
 use crate::files::Identity;
 use crate::hello::{self, Hello};
-use crate::origin;
 use crate::parameters::Parameters;
 use crate::reloading::{Load, Reloading};
 use crate::revocable::Revocable;
 use crate::revoked::Revoked;
-use crate::sni;
 use crate::validity::{Loaded, Validity};
 use crate::verify::Verifier;
 use crate::x509::path::TrustStore;
+use crate::{Protocol, origin, sni};
 
 /// An encrypted stream of an accepted one.
 pub(crate) type ServerStream<IO> = tokio_rustls::server::TlsStream<IO>;

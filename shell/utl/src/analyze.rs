@@ -8,13 +8,13 @@ use crate::print::Format;
 use backend::{Bucket, META_FINISHED_COMPACT, META_SCHEDULED_COMPACT};
 use bolt::Root;
 use cli::{Arguments, Command, Failure, Flag, Invocation, Progress, print};
+use extapi::usage::text::escape;
 use mvcc::RecordHead;
 use os::RealDisk;
 use std::path::Path;
 use std::time::Duration;
 use tally::{Counts, Grouping, Tally};
 use types::Revision;
-use usage::text::escape;
 
 pub(crate) const COMMAND: Command = Command {
     name: "analyze",

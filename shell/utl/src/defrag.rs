@@ -32,7 +32,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
 /// # Errors
 /// Whatever is wrong with the file or the disk; the file is as it was then.
 pub fn defragment_directory(data_dir: &str, lock_timeout: Duration) -> Result<(), Failure> {
-    let path = gostd::arg::to_path(data_dir).join("member/snap/db");
+    let path = stdx::gostd::arg::to_path(data_dir).join("member/snap/db");
     defragment(&path, lock_timeout)
         .map_err(|failure| Failure::error(format!("Failed to defragment etcd data[{data_dir}] ({failure})")))
 }

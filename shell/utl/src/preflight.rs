@@ -6,10 +6,12 @@ mod running;
 
 use crate::print::Format;
 use cli::{Command, Failure, Flag, Invocation, Kind, code, print};
-use gostd::arg::to_path;
 use node::preflight::{ClusterFacts, Finding, Grade, Survey, Topology};
 use os::RealDisk;
+use server::rafthttp;
 use std::io::IsTerminal as _;
+use stdx::gostd;
+use stdx::gostd::arg::to_path;
 use tokio::runtime::{Builder, LocalOptions};
 
 pub(crate) const COMMAND: Command = Command {

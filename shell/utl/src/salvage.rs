@@ -4,11 +4,11 @@ use crate::database;
 use crate::print::Format;
 use bolt::{Change, Mismatch};
 use cli::{Command, Failure, Flag, Invocation, Progress, print};
-use gostd::quote;
 use node::salvage::{FromWal, MemberSettings, Record, Salvage};
 use os::RealDisk;
 use std::path::Path;
 use std::sync::Arc;
+use stdx::gostd::quote;
 use vfs::{Disk, Job, drive};
 
 pub(crate) const COMMAND: Command = Command {

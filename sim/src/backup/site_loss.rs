@@ -197,7 +197,8 @@ impl Sites {
             _ => {
                 let put = Some(PutRequest { key: "k".into(), ..PutRequest::default() });
                 let request = InternalRaftRequest { put, ..InternalRaftRequest::default() };
-                self.expect_rejection(request, auth::Refusal::Denied.into()).map(|()| "rejected writes")
+                self.expect_rejection(request, apply::auth::Refusal::Denied.into())
+                    .map(|()| "rejected writes")
             }
         }
     }

@@ -8,8 +8,8 @@
 use crate::cluster::sim_node::SimNode;
 use crate::cluster::{Cluster, ELECTION_NS, SECOND_NS, Text, users};
 use crate::state::{range, records};
+use apply::lease::Renewal;
 use bytes::Bytes;
-use lease::Renewal;
 use node::{Input, Reply, Submission, View};
 use prost::Message;
 use proto::etcdserverpb::{

@@ -331,7 +331,7 @@ impl SimNode {
     pub fn receive(&self, index: u64, image: &[u8]) -> bool {
         let dir = snap_dir();
         let unfinished = dir.join("tmp-received");
-        let path = dir.join(snap::database_name(LogIndex(index)));
+        let path = dir.join(wal::snap::database_name(LogIndex(index)));
         let write = || -> vfs::Result<()> {
             let file = self.disk.open(&unfinished, OpenMode::Truncate { mode: 0o600 })?;
             file.write_at(0, image)?;

@@ -5,11 +5,11 @@
 
 use crate::cluster::{Cluster, Text};
 use mvcc::View;
+use mvcc::watch::{Content, Hub, Message, Room, StreamId};
 use prost::Message as _;
 use proto::etcdserverpb::WatchResponse;
 use std::collections::BTreeMap;
 use stdx::fnv::fnv1a_64;
-use watch::{Content, Hub, Message, Room, StreamId};
 
 /// The watcher of one member.
 pub struct Watcher {

@@ -1,6 +1,6 @@
 //! The licence texts of everything that is linked into the binaries.
 
-use super::{Arch, PROGRAMS, files};
+use super::{Arch, files};
 use crate::process;
 use anyhow::ensure;
 use serde::Deserialize;
@@ -33,9 +33,7 @@ pub(super) struct Package {
 pub(super) fn linked(arch: Arch) -> anyhow::Result<Vec<Package>> {
     let triple = arch.triple();
     let mut tree = process::cargo(&["tree", "--locked", "--edges=normal,no-proc-macro", "--prefix=none"]);
-    let linked = process::output(
-        tree.args(["--target", &triple]).args(PROGRAMS.map(|name| format!("--package={name}"))),
-    )?;
+    let linked = process::output(tree.args(["--target", &triple]).arg("--package=oxetcd"))?;
     let mut metadata =
         process::cargo(&["metadata", "--locked", "--format-version=1", "--filter-platform", &triple]);
     let metadata: Metadata = serde_json::from_str(&process::output(&mut metadata)?)?;

@@ -194,7 +194,7 @@ pub fn binaries() -> anyhow::Result<PathBuf> {
 /// When the tools for profile-guided optimization are missing, or a build or the training fails.
 pub fn compile_programs() -> anyhow::Result<()> {
     LLVM_TOOLS.require()?;
-    compile_for_host(&PROGRAMS, &pgo::flags(&[])?)
+    compile_for_host("oxetcd", &pgo::flags(&[])?)
 }
 
 /// Compiles the load generator and returns its path. It is built apart, so that the server gets none of its features.
@@ -202,13 +202,13 @@ pub fn compile_programs() -> anyhow::Result<()> {
 /// # Errors
 /// When the build fails.
 pub fn compile_bench() -> anyhow::Result<PathBuf> {
-    compile_for_host(&["bench"], &[]).map(|()| host_directory().join("bench"))
+    compile_for_host("bench", &[]).map(|()| host_directory().join("bench"))
 }
 
-fn compile_for_host(packages: &[&str], flags: &[String]) -> anyhow::Result<()> {
+fn compile_for_host(package: &str, flags: &[String]) -> anyhow::Result<()> {
     let mut command = process::cargo(&["build", "--release", "--locked"]);
     set_environment(&mut command, Arch::HOST, flags);
-    process::run(command.args(packages.iter().map(|name| format!("--package={name}"))))
+    process::run(command.args(["--package", package]))
 }
 
 /// See [`compile_programs`].
@@ -254,10 +254,10 @@ fn link_test_build(bin: &Path) -> anyhow::Result<()> {
         let mut rustc = Command::new(std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
         rustc.args(["--edition=2024", "-Copt-level=1", RUSTFLAGS]);
         rustc.arg(format!("-Ldependency={}", dependencies.display()));
-        for library in ["etcd", "ctl", "utl"] {
+        for library in ["cli", "config", "ctl", "embed", "os", "proxy", "stdx", "tikv_jemallocator", "utl"] {
             rustc.arg(format!("--extern={library}={}", artifacts.library(library)?.display()));
         }
-        rustc.arg(process::root().join("shell").join(program).join("src/main.rs"));
+        rustc.arg(process::root().join(format!("oxetcd/src/bin/{program}.rs")));
         process::run(rustc.arg("-o").arg(bin.join(program)))?;
     }
     Ok(())

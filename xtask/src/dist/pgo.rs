@@ -1,6 +1,6 @@
 //! Profile-guided optimization: an instrumented server runs benchmark scenarios, and the release is compiled with its counts.
 
-use super::{Arch, PROGRAMS, compile_bench, files, host_directory, set_environment};
+use super::{Arch, compile_bench, files, host_directory, set_environment};
 use crate::process;
 use anyhow::{Context, ensure};
 use std::hash::{DefaultHasher, Hasher};
@@ -38,7 +38,7 @@ fn directory() -> PathBuf {
 fn build_instrumented(cargo: &[String]) -> anyhow::Result<PathBuf> {
     eprintln!("pgo: compiling an instrumented server");
     let mut command = process::cargo(&["build", "--release", "--locked", "--bin=etcd"]);
-    command.args(PROGRAMS.map(|name| format!("--package={name}"))).args(cargo);
+    command.arg("--package=oxetcd").args(cargo);
     let flags = ["-Cprofile-generate", MAPPED_COUNTERS, NO_VALUE_PROFILES, "-Cdebuginfo=0"];
     set_environment(&mut command, Arch::HOST, &flags.map(String::from));
     process::run(&mut command)?;

@@ -1,30 +1,17 @@
 //! A member spawns through `unwind`. A panic in any other thread or task would go unnoticed.
 
 /// The shell crates that run as part of a member.
-const MEMBER_CRATES: &[&str] = &[
-    "dial",
-    "os",
-    "profile",
-    "tls",
-    "net",
-    "grpc",
-    "spans",
-    "rafthttp",
-    "v3rpc",
-    "gateway",
-    "etcdhttp",
-    "objects",
-    "v2discovery",
-    "v2proxy",
-    "driver",
-    "embed",
-];
+const MEMBER_CRATES: &[&str] =
+    &["dial", "os", "profile", "tls", "net", "grpc", "server", "gateway", "etcdhttp", "objects", "embed"];
 
 const UNSUPERVISED: &[&str] = &["tokio::spawn", "task::spawn", "thread::spawn", "thread::Builder", "JoinSet"];
 
 pub(super) fn check(path: &str, text: &str, breaches: &mut Vec<String>) {
     let is_test = path.ends_with("_test.rs") || path.ends_with("/tests.rs");
-    if is_test || !MEMBER_CRATES.iter().any(|name| path.starts_with(&format!("shell/{name}/src/"))) {
+    if is_test
+        || path.starts_with("shell/os/src/unwind")
+        || !MEMBER_CRATES.iter().any(|name| path.starts_with(&format!("shell/{name}/src/")))
+    {
         return;
     }
     for (number, line) in text.lines().take_while(|line| *line != "mod tests {").enumerate() {

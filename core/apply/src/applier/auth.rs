@@ -2,13 +2,14 @@
 
 use super::Applier;
 use crate::answer::{Answer, Refusal, put_bytes};
+use crate::auth;
+use crate::auth::{Auth, Identity};
 use crate::auth_event::AuthEvent;
 use crate::auth_request::{changes, sets_empty_password};
 use crate::effect::{Effect, TokensOf};
 use crate::receipt::Action;
 use crate::rules::Rule;
 use crate::steps::STEP_KEYS;
-use auth::{Auth, Identity};
 use proto::etcdserverpb::{InternalAuthenticateRequest, InternalRaftRequest};
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -3,6 +3,7 @@
 use super::Applier;
 use crate::access::Access;
 use crate::answer::{Outcome, Refusal};
+use crate::auth::Identity;
 use crate::counts::RequestKind;
 use crate::deletion::RangeDeletion;
 use crate::flat_txn::FlatTxn;
@@ -13,7 +14,6 @@ use crate::rules::Rule;
 use crate::steps::BYTES_PER_KEY;
 use crate::txn::{OuterRanges, Txn};
 use crate::txn_access::TxnAccess;
-use auth::Identity;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
 use types::RequestId;
 

@@ -3,13 +3,13 @@
 use super::Applier;
 use crate::access::Access;
 use crate::answer::{Answer, Refusal, put_int};
+use crate::auth::{Identity, Kind};
 use crate::counts::RequestKind;
 use crate::deletion::LeaseDeletion;
 use crate::effect::Effect;
 use crate::in_progress::Work;
 use crate::quota::LEASE_GRANT_COST;
 use crate::rules::Rule;
-use auth::{Identity, Kind};
 use backend::Bucket;
 use bytes::Bytes;
 use prost::Message;

@@ -2,10 +2,10 @@
 
 use super::Applier;
 use crate::access::Access;
+use crate::auth::Identity;
 use crate::entry::{Payload, decode_for_apply};
 use crate::in_progress::Work;
 use crate::quota::put_cost;
-use auth::Identity;
 use bytes::Bytes;
 use mvcc::KeyRange;
 use proto::etcdserverpb::{InternalRaftRequest, RangeRequest};

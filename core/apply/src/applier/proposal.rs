@@ -6,12 +6,11 @@
 use super::Applier;
 use crate::access::{Access, authorise};
 use crate::answer::Refusal;
-use crate::auth_request;
+use crate::auth::Identity;
 use crate::nested::decode_raft_request;
 use crate::quota::{has_only_nested_puts, txn_cost};
-use crate::range_guard;
 use crate::release_marker::{PUT_TAG, TXN_TAG};
-use auth::Identity;
+use crate::{auth, auth_request, range_guard};
 use bytes::Bytes;
 use membership::{Change, Member};
 use prost::Message;

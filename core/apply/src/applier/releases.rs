@@ -1,13 +1,13 @@
 //! Which [rules](crate::rules) an entry is applied with, and the search for its release marker.
 
 use super::Applier;
+use crate::auth::Identity;
 use crate::auth_request;
 use crate::entry::{Payload, decode_for_apply};
 use crate::flat_txn::FlatTxn;
 use crate::release_marker::{ENTRY_OVERHEAD_BYTES, PUT_TAG, SEARCH_BYTES_MAX, TXN_TAG, read_marker};
 use crate::rules::{self, Rule};
 use crate::txn_access::TxnAccess;
-use auth::Identity;
 use membership::PeerRelease;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::raftpb::{Entry, EntryType};

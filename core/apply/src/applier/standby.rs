@@ -46,7 +46,7 @@ impl Applier {
     pub(super) fn admit_on_standby(request: &InternalRaftRequest) -> std::result::Result<(), Refusal> {
         let lists_alarms = request.alarm.is_some_and(|alarm| alarm.action() == AlarmAction::Get);
         let is_harmless = request.authenticate.is_some() || request.range.is_some() || lists_alarms;
-        if is_harmless { Ok(()) } else { Err(auth::Refusal::Denied.into()) }
+        if is_harmless { Ok(()) } else { Err(crate::auth::Refusal::Denied.into()) }
     }
 
     pub(super) fn take_step(&mut self, id: RequestId, step: Step) -> Result<Option<Reply>> {

@@ -3,7 +3,7 @@
 use super::Applier;
 use crate::v2::{Shared, State, reconcile};
 use std::sync::Arc;
-use v2store::Store;
+use v2api::v2store::Store;
 
 impl Applier {
     /// The v2 store.

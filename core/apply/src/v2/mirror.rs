@@ -4,7 +4,7 @@
 
 use membership::{Change, Cluster, Member, attributes_json};
 use types::{MemberId, Version};
-use v2store::Store;
+use v2api::v2store::Store;
 
 const MEMBERS: &str = "/0/members";
 const REMOVED: &str = "/0/removed_members";

@@ -7,7 +7,7 @@ use membership::{Change, Cluster, V2Membership, V2Request};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::Entry;
 use types::{LogIndex, MemberId};
-use v2store::Store;
+use v2api::v2store::Store;
 
 /// A v2 store with the membership of the same entry.
 pub struct Replay {

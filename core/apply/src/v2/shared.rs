@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use types::{LogIndex, RequestId};
-use v2store::{Change, Error, Event, Store, Watchers};
+use v2api::v2store::{Change, Error, Event, Store, Watchers};
 
 /// The result of a v2 entry; `SYNC` has no event.
 pub type Outcome = Result<Option<Event>, Error>;

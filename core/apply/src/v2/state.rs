@@ -9,7 +9,7 @@ use prost::Message;
 use proto::raftpb::Entry;
 use std::sync::Arc;
 use types::{LogIndex, MemberId, RequestId, Version};
-use v2store::{Request, Store};
+use v2api::v2store::{Request, Store};
 
 pub(crate) struct State {
     pub(crate) store: Store,

@@ -1,7 +1,7 @@
 //! Encrypted objects.
 
-pub use archive_store::{Encrypting, Identities, Recipients};
 use std::io;
+pub use vfs::archive_store::{Encrypting, Identities, Recipients};
 
 /// What every encrypted object begins with: the first line of the age format.
 pub(crate) const MAGIC: &[u8] = b"age-encryption.org/";

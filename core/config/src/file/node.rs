@@ -1,8 +1,8 @@
 //! A value in the configuration file, and its conversion to the text of a flag.
 
 use crate::flag::Kind;
-use gostd::GoDuration;
 use std::collections::BTreeMap;
+use stdx::gostd::GoDuration;
 
 /// What a value in the file is.
 #[derive(Clone, Debug, PartialEq)]

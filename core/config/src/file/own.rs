@@ -6,7 +6,7 @@ use crate::flag::{Flag, Kind, Section};
 use crate::limits::Limit;
 use crate::notice::Notice;
 use crate::settings::{Origin, Setting, Settings, Value};
-use gostd::GoDuration;
+use stdx::gostd::GoDuration;
 
 /// Whether [`set`] reads `node`.
 pub(super) fn takes_flag_syntax(flag: &Flag, node: &Node) -> bool {

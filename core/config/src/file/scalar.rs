@@ -2,6 +2,7 @@
 
 use super::node::Node;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use stdx::gostd;
 
 /// The value of a scalar. `is_plain` means that it is neither quoted nor a block.
 pub(super) fn resolve(text: String, tag: Option<&str>, is_plain: bool) -> Result<Node, &'static str> {

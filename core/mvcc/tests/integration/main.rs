@@ -4,3 +4,4 @@
 
 mod corruption;
 mod reads;
+mod watch;

@@ -5,7 +5,7 @@ use crate::member::internal::auto_compaction::AutoCompaction;
 use crate::member::internal::internal_proposals::InternalProposals;
 use crate::member::replica::Replica;
 use crate::member::requests::publisher::Publisher;
-use auth::Tokens;
+use apply::auth::Tokens;
 use std::sync::Arc;
 use types::{LogIndex, RequestIds};
 

@@ -208,8 +208,11 @@ impl Replica {
     /// Encodes an internal proposal. It runs as root, as in etcd, so that a lease can expire whichever keys it has.
     pub fn encode(&self, id: RequestId, request: InternalRaftRequest) -> Bytes {
         let auth = self.apply.applier().auth();
-        let (username, auth_revision) =
-            if auth.is_enabled() { (auth::ROOT.to_owned(), auth.revision()) } else { Default::default() };
+        let (username, auth_revision) = if auth.is_enabled() {
+            (apply::auth::ROOT.to_owned(), auth.revision())
+        } else {
+            Default::default()
+        };
         let header = RequestHeader { id: id.0, username, auth_revision };
         let is_expiry = request.lease_revoke.is_some();
         let data = InternalRaftRequest { header: Some(header), ..request }.encode_to_vec();

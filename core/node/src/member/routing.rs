@@ -88,7 +88,7 @@ impl Node {
         match submission {
             Submission::Propose(data) => self.proposals.propose(replica, id, data),
             Submission::ProposeChange(_) if replica.apply.applier().is_standby() => {
-                replica.outbox.fail(id, Failure::Refused(auth::Refusal::Denied.into()));
+                replica.outbox.fail(id, Failure::Refused(apply::auth::Refusal::Denied.into()));
             }
             Submission::ProposeChange(change) => self.changes.take_change(replica, id, *change),
             Submission::ReadIndex => self.reads.push(id),

@@ -178,7 +178,7 @@ pub async fn restore_database(
 /// What a backup has that a snapshot file lacks.
 #[derive(Default)]
 pub(crate) struct Additions {
-    pub v2: Option<v2store::Store>,
+    pub v2: Option<v2api::v2store::Store>,
     /// Entries that the database has not applied.
     pub entries: Vec<raftpb::Entry>,
     /// Start from an empty database instead.
@@ -315,7 +315,7 @@ async fn make(
         None => membership::v2_snapshot(&cluster).into(),
     });
     let snapshot = raftpb::Snapshot { data, metadata };
-    snap::save(cx, &**disk, &directory.paths.snap, &snapshot).await.map_err(BootError::from)?;
+    wal::snap::save(cx, &**disk, &directory.paths.snap, &snapshot).await.map_err(BootError::from)?;
     make_log(cx, directory, config, identity, &cluster, additions.entries).await?;
     Ok((revision, was_sealed))
 }

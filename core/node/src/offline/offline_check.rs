@@ -10,10 +10,11 @@ use crate::recovery::repair;
 use crate::recovery::wal_loss::skew::Skew;
 use crate::recovery::wal_loss::{foreign_wal, lost_wal, short_wal};
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
-use snap::SnapshotName;
 use std::path::{Path, PathBuf};
 use types::{LogIndex, Term, Version};
 use vfs::{Disk, ErrorKind, OpenMode};
+use wal::snap;
+use wal::snap::SnapshotName;
 
 const STEP_BYTES: u64 = 4 << 20;
 const REBUILD: &str = "start the member with oxetcd, which rebuilds the database from a peer or its own WAL; if it cannot, \

@@ -83,7 +83,7 @@ impl StoredKeys {
                 keys.header.cluster_id = log.metadata.cluster_id;
                 keys.header.member_id = log.metadata.node_id;
                 keys.header.raft_term = log.hard_state.term;
-                let received = paths.snap.join(snap::database_name(LogIndex(log.snapshot.index)));
+                let received = paths.snap.join(wal::snap::database_name(LogIndex(log.snapshot.index)));
                 let received = (disk.exists(&received) == Ok(true)).then_some(received);
                 keys.warnings.extend(lag(keys.consistent_index, &log, received));
             }

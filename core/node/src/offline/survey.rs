@@ -152,7 +152,7 @@ fn fence(disk: &dyn Disk, paths: &Paths) -> Option<Finding> {
 /// The backend, or that of a snapshot from the leader which waits to take its place.
 fn read_backend(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Result<(Root, Scan), BootError> {
     let (root, scan) = read_file(disk, paths, &paths.db)?;
-    let received = paths.snap.join(snap::database_name(LogIndex(log.snapshot.index)));
+    let received = paths.snap.join(wal::snap::database_name(LogIndex(log.snapshot.index)));
     if scan.consistent().0 >= log.snapshot.index || !disk.exists(&received)? {
         return Ok((root, scan));
     }

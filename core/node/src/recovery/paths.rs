@@ -4,6 +4,7 @@ use crate::error::BootError;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use vfs::{Cx, Disk};
+use wal::snap;
 
 /// The parts of a data directory.
 pub(crate) struct Paths {

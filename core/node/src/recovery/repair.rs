@@ -39,7 +39,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use types::{LogIndex, MemberId, RequestIds, Term};
 use vfs::{Aside, Cx, Disk, ErrorKind, LockKind, OpenMode};
-use wal::Wal;
+use wal::{Wal, snap};
 
 /// The result of [`Repair::step`].
 #[derive(Debug)]

@@ -93,7 +93,7 @@ impl Runtime {
         // Up to 3.5, every message of Go etcd has an empty snapshot.
         let is_snapshot = message.r#type() == MessageType::MsgSnap;
         message.snapshot.as_ref().filter(|_| is_snapshot && self.has_started_over).is_some_and(|snapshot| {
-            let name = snap::database_name(types::LogIndex(snapshot.metadata.index));
+            let name = wal::snap::database_name(types::LogIndex(snapshot.metadata.index));
             self.disk.exists(&paths(&self.config).snap.join(name)) == Ok(false)
         })
     }

@@ -164,7 +164,7 @@ impl SnapshotReceiver {
         let finished = async {
             self.disk.remove_file(&self.dir.join(DIGESTS))?;
             cx.sync_data(&self.database).await?;
-            cx.rename(&self.dir.join(DATABASE), &self.dir.join(snap::database_name(index))).await?;
+            cx.rename(&self.dir.join(DATABASE), &self.dir.join(wal::snap::database_name(index))).await?;
             cx.sync_dir(&self.dir).await
         };
         Ok(finished.await.inspect_err(|_| Self::discard(&*self.disk, &self.dir))?)

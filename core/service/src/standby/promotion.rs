@@ -37,7 +37,7 @@ pub async fn promote(caller: &Caller<impl Host>, wish: Wish) -> Result<Status> {
     let status = standby.status(host.now(), host.unix_time_us());
     if status.state != State::Promoted {
         if standby.is_over() {
-            return Err(api::error::STOPPED.into());
+            return Err(crate::api::error::STOPPED.into());
         }
         let promotion = decide(&status, is_fresh, &wish).map_err(refusal)?;
         // The primary's auth rules may have changed meanwhile.

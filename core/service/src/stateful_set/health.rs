@@ -1,10 +1,10 @@
 //! Which members a change of the membership may count on.
 
 use super::{Kubernetes, Pod};
+use crate::api::Command;
 use crate::join::Peers;
 use crate::wait::{all, timeout};
 use crate::{Host, propose};
-use api::Command;
 use membership::Member;
 use membership::stateful_set::Spec;
 use proto::etcdserverpb::AlarmRequest;

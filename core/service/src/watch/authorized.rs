@@ -1,14 +1,14 @@
 //! A hub that reads events only from a view in which all of its watchers are permitted.
 
+use crate::api::{Identity, error};
 use crate::{Error, Login};
-use api::{Identity, error};
-use auth::{Auth, Kind, Refusal, Reliance};
+use apply::auth::{Auth, Kind, Refusal, Reliance};
+use mvcc::watch::{Hub, Message, Refused, Room, Spec, StreamId};
 use node::View;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
 use types::LogIndex;
-use watch::{Hub, Message, Refused, Room, Spec, StreamId};
 
 /// Whose permissions a stream needs.
 pub(super) enum Reader {
@@ -223,7 +223,7 @@ impl AuthorizedHub {
 
     pub fn step(
         &mut self,
-        lend: watch::Lender<'_>,
+        lend: mvcc::watch::Lender<'_>,
         sink: &mut dyn FnMut(StreamId, Message) -> Room,
     ) -> mvcc::Result<bool> {
         self.hub.step(lend, sink)

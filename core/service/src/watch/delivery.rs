@@ -5,9 +5,9 @@ use super::retention::Retention;
 use super::{Activity, Responses, WatchHost};
 use crate::Error;
 use crate::wait::timeout;
+use mvcc::watch::{Content, Room};
 use std::rc::Rc;
 use std::time::Duration;
-use watch::{Content, Room};
 
 /// Runs while the thread has streams, and yields between steps (contract C9).
 ///

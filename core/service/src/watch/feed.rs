@@ -4,15 +4,15 @@ use super::WatchHost;
 use super::authorized::{Reader, Rejection, login_ended};
 use super::outlet::Outlet;
 use super::stream::Stream;
-use crate::{Caller, Error, Login, Result};
+use crate::{Caller, Error, Login, Result, api};
 use bytes::Bytes;
 use mvcc::KeyRange;
+use mvcc::watch::{Message, Spec, Wants};
 use proto::etcdserverpb::WatchCreateRequest;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::Poll;
 use types::Code;
-use watch::{Message, Spec, Wants};
 
 /// The messages of one watcher. It is authorized and revoked like a client's.
 pub struct Feed<H: WatchHost>(Stream<H>);

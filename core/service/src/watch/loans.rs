@@ -1,13 +1,13 @@
 //! The memory of large events: one buffer for all streams, lent to those whose clients have room (contract C29).
 
 use admission::{Account, Reservation, SharedMemory};
+use mvcc::watch::Batch;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use watch::Batch;
 
 /// The loans of the batch that a delivery step is handing out.
 #[derive(Default)]
@@ -40,7 +40,7 @@ enum Credit {
 }
 
 impl Loans {
-    /// See [`watch::Lender`].
+    /// See [`mvcc::watch::Lender`].
     pub fn lend(&mut self, borrower: &Borrower, batch: &Arc<Batch>, is_idle: bool) -> Option<Arc<Batch>> {
         let (account, bytes) = (&borrower.account, batch.encoded_len() as u64);
         self.0.take_if(|lent| !Arc::ptr_eq(&lent.batch, batch));

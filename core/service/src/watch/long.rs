@@ -5,10 +5,10 @@ use super::WatchHost;
 use super::stream::Stream;
 use crate::{Error, Result};
 use bytes::Bytes;
+use mvcc::watch::{Batch, EventReader};
 use proto::etcdserverpb::{ResponseHeader, WatchResponse};
 use std::rc::Rc;
 use types::Code;
-use watch::{Batch, EventReader};
 
 /// A large revision that waits for the stream's task to send it. It holds no view, so it pins no pages.
 pub(super) struct LongEvents {

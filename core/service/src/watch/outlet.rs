@@ -4,9 +4,10 @@ use super::Responses;
 use super::loans::{Borrower, Loans};
 use super::long::LongEvents;
 use crate::Error;
+use crate::api::{ApiError, Header};
 use crate::overload::WatcherMemory;
 use admission::Account;
-use api::{ApiError, Header};
+use mvcc::watch::{Batch, Content, Message, Room, StreamId};
 use proto::etcdserverpb::{ResponseHeader, WatchResponse};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -14,7 +15,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
-use watch::{Batch, Content, Message, Room, StreamId};
 
 /// Invariant: nothing of a watcher is sent after its cancellation, and nothing of a stream after its failure.
 pub(super) struct Outlet<R> {
@@ -65,7 +65,7 @@ impl<R: Responses> Outlet<R> {
         self.client.as_ref()
     }
 
-    /// See [`watch::Lender`]. A handler holds only a few messages, and is not charged.
+    /// See [`mvcc::watch::Lender`]. A handler holds only a few messages, and is not charged.
     pub fn borrow_batch(&self, loans: &mut Loans, batch: &Arc<Batch>, is_idle: bool) -> Option<Arc<Batch>> {
         let Some(client) = &self.client else { return Some(batch.clone()) };
         let loan = loans.lend(&client.borrower, batch, is_idle);
@@ -120,7 +120,7 @@ impl<R: Responses> Outlet<R> {
     pub fn revoke(&self, watch_id: i64, error: ApiError, header: ResponseHeader) {
         self.forget(watch_id);
         let Some(client) = &self.client else { return self.fail(error.into()) };
-        let (header, cancel_reason) = (Some(header), api::watch::denied(error.code, error.text));
+        let (header, cancel_reason) = (Some(header), crate::api::watch::denied(error.code, error.text));
         client.responses.send(WatchResponse {
             header,
             watch_id,

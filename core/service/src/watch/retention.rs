@@ -17,7 +17,7 @@ pub(super) struct Retention(Option<Start>);
 
 #[derive(Clone, Copy)]
 struct Start {
-    /// See [`watch::Hub::retained_history`].
+    /// See [`mvcc::watch::Hub::retained_history`].
     revision: i64,
     at: u64,
     file_bytes: u64,

@@ -6,7 +6,7 @@ use super::outlet::{Client, Outlet};
 use super::stream::Stream;
 use super::{Activity, Responses, WatchHost};
 use crate::overload::reserve_watcher;
-use crate::{Caller, Detail, Error};
+use crate::{Caller, Detail, Error, api};
 use admission::Reservation;
 use bytes::Bytes;
 use proto::etcdserverpb::watch_request::RequestUnion;

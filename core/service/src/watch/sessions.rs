@@ -4,6 +4,7 @@ use super::authorized::{AuthorizedHub, Revoked};
 use super::outlet::Outlet;
 use super::{Activity, Responses, WatchHost, delivery};
 use crate::Error;
+use mvcc::watch::{StreamId, StreamLag};
 use node::View;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -11,7 +12,6 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 use types::Code;
-use watch::{StreamId, StreamLag};
 
 /// The watch streams of one thread.
 ///
@@ -67,7 +67,7 @@ impl<R: Responses> Sessions<R> {
         self.end_all(&crate::interceptor::suspended());
     }
 
-    /// One step of [`watch::Hub::lagging`], over the streams to clients.
+    /// One step of [`mvcc::watch::Hub::lagging`], over the streams to clients.
     pub fn lagging(
         &self,
         after: Option<StreamId>,

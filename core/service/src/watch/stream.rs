@@ -5,8 +5,8 @@ use super::authorized::{AuthorizedHub, Reader, Rejection};
 use super::outlet::Outlet;
 use super::sessions::repairing;
 use crate::Result;
+use mvcc::watch::{Spec, StreamId};
 use std::rc::Rc;
-use watch::{Spec, StreamId};
 
 /// Dropping it ends its watchers.
 pub(super) struct Stream<H: WatchHost> {

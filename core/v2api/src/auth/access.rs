@@ -61,7 +61,7 @@ impl Exchange<'_> {
         self.backend.describe(Detail::Login(&name));
         let Some(user) = self.user(&name, Read::Local).await? else { return Ok(None) };
         let is_right = self.passwords.verify_user(name, password, user.password.clone()).await;
-        Ok(is_right.map_err(v2store::Error::internal)?.then_some(user))
+        Ok(is_right.map_err(crate::v2store::Error::internal)?.then_some(user))
     }
 }
 

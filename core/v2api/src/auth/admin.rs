@@ -5,7 +5,7 @@ use super::storage::Read::{Local, Quorum};
 use super::{GUEST, ROOT, rejection};
 use crate::message::{HttpResponse, Outcome};
 use crate::routes::Exchange;
-use v2store::json::Object;
+use crate::v2store::json::Object;
 
 fn existing<R: Record>(record: Option<R>, name: &str) -> Outcome<R> {
     record.ok_or_else(|| rejection(404, format!("{} {name} does not exist.", R::KIND)))

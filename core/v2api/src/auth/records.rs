@@ -2,8 +2,8 @@
 
 use super::{ROOT, rejection};
 use crate::message::Outcome;
+use crate::v2store::json::{Document, Kind, Object, Value};
 use std::collections::BTreeSet;
-use v2store::json::{Document, Kind, Object, Value};
 
 /// A list. etcd keeps `null` and `[]` apart.
 type Names = Option<Vec<String>>;

@@ -4,8 +4,8 @@ use super::records::{Record, Role, User};
 use super::{ROOT, rejection};
 use crate::message::{HttpResponse, Outcome};
 use crate::routes::Exchange;
+use crate::v2store::{Code, Event, Request};
 use std::sync::atomic::Ordering::Relaxed;
-use v2store::{Code, Event, Request};
 
 pub(super) const ENABLED: &str = "/2/enabled";
 

@@ -10,3 +10,4 @@ mod holes;
 mod log;
 mod read_back;
 mod real;
+mod snap;

@@ -2,5 +2,7 @@
 
 mod table;
 
-pub use gostd::{duration_text, parse_bool, parse_duration, parse_int, parse_uint, quote, unquote_prefix};
+pub use stdx::gostd::{
+    duration_text, parse_bool, parse_duration, parse_int, parse_uint, quote, unquote_prefix,
+};
 pub use table::Table;

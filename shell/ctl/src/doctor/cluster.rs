@@ -4,12 +4,12 @@ use super::facts::{Facts, Fault, Host, Read, Visit};
 use super::metrics::Metrics;
 use super::urls;
 use super::variables::Variables;
+use extapi::usage::report::Vitals;
 use proto::etcdserverpb as pb;
 use serde::Serialize;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use types::{MemberId, Voters};
-use usage::report::Vitals;
 
 /// Bounds the work that a member list can cause.
 pub(super) const MEMBERS_MAX: usize = 32;

@@ -139,7 +139,7 @@ async fn standby_backup(cluster: &Cluster<'_>, callers: &Callers, end: Instant) 
     let Some(caller) = standby.status.and(standby.url()).and_then(|url| callers.get(url)) else {
         return Some(Err(Fault::Denied(Denial::Other, "its status is unavailable".into())));
     };
-    let request = &serde_json::json!(switchover::Request::CheckBackup).to_string();
+    let request = &serde_json::json!(extapi::switchover::Request::CheckBackup).to_string();
     let limit = end.saturating_duration_since(Instant::now());
     let call =
         caller.call(limit, |client| async move { client.standby_switchover(request.clone().into()).await });
@@ -213,7 +213,7 @@ async fn relayed(
         let caller = callers.get(&relay.visit?.url)?;
         let json = caller.call(step, |client| async move { client.usage_report().await }).await.ok()?;
         let report = crate::top::parse_report(&json).ok()?;
-        let of_member = |member: usage::report::MemberReport| {
+        let of_member = |member: extapi::usage::report::MemberReport| {
             let state = serde_json::to_value(member.details.state).ok()?.as_str().map(str::to_owned);
             Some((u64::from_str_radix(&member.id, 16).ok()?, Relayed { vitals: member.vitals, state }))
         };

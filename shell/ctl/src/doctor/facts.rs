@@ -2,12 +2,12 @@
 
 use super::metrics::Metrics;
 use super::variables::Variables;
+use extapi::usage::report::Vitals;
 use proto::etcdserverpb as pb;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tls::Validity;
 use types::{HealthReason, ProbeLine};
-use usage::report::Vitals;
 
 /// The input of the diagnosis.
 #[derive(Clone, Debug, Default)]

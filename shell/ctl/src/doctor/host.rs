@@ -4,10 +4,11 @@
 use super::facts::Host;
 use super::metrics::Metrics;
 use config::{Action, Config};
-use gostd::arg::{escape, to_path};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use stdx::gostd;
+use stdx::gostd::arg::{escape, to_path};
 use tls::Validity;
 
 /// What identifies the process of a member.

@@ -256,5 +256,5 @@ impl Gap {
 
 /// `text` without credentials in URLs, and without anything that a terminal would act on.
 pub(super) fn safe(text: impl AsRef<str>) -> String {
-    crate::top::printable(&gostd::redact::text(text.as_ref()))
+    crate::top::printable(&stdx::gostd::redact::text(text.as_ref()))
 }

@@ -8,6 +8,7 @@ use crate::session::Session;
 use cli::{Failure, Security};
 use client::{Client, Code, Config, Endpoint, ServerError};
 use dial::{Proxies, Route, SocketOptions};
+use extapi::usage::standby::StandbyStatus;
 use proto::etcdserverpb as pb;
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -15,7 +16,6 @@ use std::time::{Duration, Instant, SystemTime};
 use tls::Presented;
 use tokio::time::timeout;
 use types::{HealthReason, ProbeLine};
-use usage::standby::StandbyStatus;
 
 /// How members are reached.
 pub(super) struct Access {

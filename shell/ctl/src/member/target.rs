@@ -5,8 +5,8 @@ use crate::session::{Session, block_on};
 use cli::format::parse_uint;
 use cli::{Failure, note};
 use client::ServerError;
+use extapi::usage::text::escape;
 use proto::etcdserverpb as pb;
-use usage::text::escape;
 
 /// An argument that selects a member. Whatever Go's etcdctl reads as an ID is an ID.
 pub(crate) enum Target {

@@ -71,7 +71,7 @@ fn explain(title: &str, config: &Config) {
     };
     if let Some(cause) = cause(&Census::take(config, is_complete), &config.endpoints) {
         // The endpoints may come from a member list.
-        cli::note(format!("{title}{}", usage::text::escape(cause.as_bytes())));
+        cli::note(format!("{title}{}", extapi::usage::text::escape(cause.as_bytes())));
     }
 }
 

@@ -6,11 +6,12 @@ use crate::print::Format;
 use crate::session::{Session, block_on, reporting_client};
 use cli::{Command, Failure, Flag, Invocation, Progress, print, warning};
 use client::Client;
+use extapi::switchover;
+use extapi::switchover::{Outcome, Report, Request, Site, Sites, Step};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::time::{Duration, Instant};
-use switchover::{Outcome, Report, Request, Site, Sites, Step};
 
 pub(super) const COMMAND: Command = Command {
     name: "switchover",
@@ -69,7 +70,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
 
 /// A closed stderr must not end the command while the primary is sealed. Ctrl-C closes it in a pipeline.
 fn say(line: &str) {
-    let _ = writeln!(std::io::stderr(), "{}", gostd::redact::text(line));
+    let _ = writeln!(std::io::stderr(), "{}", stdx::gostd::redact::text(line));
 }
 
 fn failure(mut error: switchover::Error) -> Failure {

@@ -2,7 +2,7 @@
 
 use super::merge::{Outcome, Overview, Sample, merge};
 use super::reading::{ReadError, Reading, parse};
-use usage::report::{
+use extapi::usage::report::{
     ClientLoad, LaggingWatcher, MemberDetails, MemberReport, PrefixLoad, PrefixSize, Reachability, Report,
     SlowRequest, Vitals,
 };

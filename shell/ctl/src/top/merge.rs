@@ -1,12 +1,12 @@
 //! One overview from the readings of several members. Serialized, it is the output of `-w json`.
 
 use super::reading::{ReadError, Reading};
+use extapi::usage::report::{
+    ClientLoad, LaggingWatcher, MemberDetails, MemberReport, PrefixLoad, PrefixSize, Report, SlowRequest,
+};
 use serde::Serialize;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use usage::report::{
-    ClientLoad, LaggingWatcher, MemberDetails, MemberReport, PrefixLoad, PrefixSize, Report, SlowRequest,
-};
 
 /// The state of one endpoint.
 #[derive(Clone, Debug)]
@@ -136,7 +136,7 @@ pub(super) fn merge(samples: &[&Sample]) -> Overview {
     let mut lagging_watchers = on_members(&reports, |report| &report.lagging_watchers);
     lagging_watchers.sort_by_key(|row| Reverse(row.item.lag_revisions));
     let endpoint = |sample: &&Sample| EndpointRow {
-        endpoint: gostd::redact::text(&sample.urls.join(",")).into_owned(),
+        endpoint: stdx::gostd::redact::text(&sample.urls.join(",")).into_owned(),
         member_id: sample.member_id.clone(),
         error: sample.error().map(|error| error.message.clone()),
         is_denied: sample.error().is_some_and(|error| error.is_denied),
@@ -330,7 +330,7 @@ impl ClientRow {
     }
 }
 
-// Reports have shares but no absolute load. These estimate it from the rates, on the scale of `core/usage/src/cost.rs`.
+// Reports have shares but no absolute load. These estimate it from the rates, on the scale of `core/extapi/src/usage/cost.rs`.
 
 fn client_cost(load: &ClientLoad) -> f64 {
     let writes = ["Put", "DeleteRange", "LeaseRevoke"].contains(&&*load.method);

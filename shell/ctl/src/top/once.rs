@@ -20,7 +20,7 @@ pub(super) fn run(mut poller: Poller, is_cluster: bool, format: Format) -> Resul
     }
     if format == Format::Json {
         let json = serde_json::to_string(&overview).map_err(Failure::error)? + "\n";
-        print(gostd::redact::text(&json).as_bytes());
+        print(stdx::gostd::redact::text(&json).as_bytes());
     } else if !overview.members.is_empty() {
         print(tables(&overview, format));
     }

@@ -2,9 +2,9 @@
 
 use super::merge::{MemberRow, Overview, Source, name_of};
 use super::text::{milliseconds, number, percent};
+use extapi::usage::report::{MemberState, Reachability};
+use extapi::usage::standby::StandbyState;
 use stdx::text::size_text;
-use usage::report::{MemberState, Reachability};
-use usage::standby::StandbyState;
 
 /// One table.
 pub(super) struct Panel {
@@ -349,7 +349,7 @@ mod tests {
     use super::super::fixtures::{detailed, loaded, overview, read, report, sent};
     use super::super::merge::Sample;
     use super::*;
-    use usage::report::Report;
+    use extapi::usage::report::Report;
 
     /// The cells under `header` in the first panel that has it.
     fn column(samples: &[Sample], header: &str) -> Vec<String> {

@@ -77,7 +77,7 @@ impl Poller {
         if members.is_empty() {
             return false;
         }
-        let is_given = |member: &usage::report::MemberReport| {
+        let is_given = |member: &extapi::usage::report::MemberReport| {
             self.targets.iter().any(|target| !target.is_discovered && target.sample.is_of(member))
         };
         let mut wanted: Vec<_> =

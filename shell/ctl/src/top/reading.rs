@@ -2,9 +2,9 @@
 
 use super::text::printable;
 use client::{Client, Code};
+use extapi::usage::report::{MemberDetails, MemberReport, Report, Vitals};
 use proto::etcdserverpb as pb;
 use serde_json::Value;
-use usage::report::{MemberDetails, MemberReport, Report, Vitals};
 
 /// One response of an endpoint.
 #[derive(Clone, Debug, PartialEq)]
@@ -146,7 +146,7 @@ pub(crate) fn vitals_of(status: &pb::StatusResponse) -> Vitals {
 /// The alarm that an entry of `Status.errors` names, and its member. A seal has its own name.
 pub(crate) fn parse_alarm(error: &str) -> Option<(String, u64)> {
     let types::StatusAlarm { member, kind, .. } = types::StatusAlarm::parse(error)?;
-    Some((switchover::alarm_name(kind, member).to_owned(), member))
+    Some((extapi::switchover::alarm_name(kind, member).to_owned(), member))
 }
 
 /// Far more than a member sends.
@@ -172,7 +172,7 @@ mod tests {
         let json = serde_json::to_vec(&sent).unwrap();
         assert_eq!(parse(&json).unwrap(), sent);
         let later = parse(br#"{"members":[{"id":"a","reachability":"later"}]}"#).unwrap();
-        assert_eq!(later.members[0].details.reachability, Some(usage::report::Reachability::Unknown));
+        assert_eq!(later.members[0].details.reachability, Some(extapi::usage::report::Reachability::Unknown));
     }
 
     #[test]

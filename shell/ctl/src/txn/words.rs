@@ -1,7 +1,7 @@
 //! Words of a line of requests: split at blanks, `'single'` quotes raw, `"double"` quotes with Go's escapes.
 
 use cli::format::unquote_prefix;
-use gostd::arg::{to_bytes, to_lossy};
+use stdx::gostd::arg::{to_bytes, to_lossy};
 
 /// The words of `line`; `None` if an escape is not one of Go's. A quote that is never closed is skipped.
 pub(crate) fn split(line: &str) -> Option<Vec<Vec<u8>>> {
@@ -66,7 +66,7 @@ mod tests {
         check("put \"open 'x", &["put", "open", "x"]);
         check("  get\ta  ", &["get", "a"]);
         check("put a\u{a0}b c\u{3000}d", &["put", "a\u{a0}b", "c\u{3000}d"]);
-        assert_eq!(split(&gostd::arg::escape(b"\xff '\xfe'")).unwrap(), [[0xff], [0xfe]]);
+        assert_eq!(split(&stdx::gostd::arg::escape(b"\xff '\xfe'")).unwrap(), [[0xff], [0xfe]]);
         assert_eq!(split("put \"\\q\""), None);
     }
 }

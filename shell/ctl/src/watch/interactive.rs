@@ -54,7 +54,7 @@ fn stdin_lines() -> mpsc::Receiver<String> {
         let mut input = std::io::stdin().lock();
         let mut line = Vec::new();
         while input.read_until(b'\n', &mut line).is_ok() && line.pop() == Some(b'\n') {
-            if sender.blocking_send(gostd::arg::escape(&line)).is_err() {
+            if sender.blocking_send(stdx::gostd::arg::escape(&line)).is_err() {
                 return;
             }
             line.clear();

@@ -62,7 +62,7 @@ pub(crate) fn start(options: &Options) -> Result<Running, NotStarted> {
             }
         }
     };
-    unwind::Scope::default().catch(run).map_err(StartError::Failed)?
+    os::unwind::Scope::default().catch(run).map_err(StartError::Failed)?
 }
 
 struct Starter<'a> {

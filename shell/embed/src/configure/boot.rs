@@ -3,9 +3,9 @@
 use super::from_config::quota_flag;
 use crate::configure::overload::ClientLimits;
 use config::{Config, Url};
-use gostd::arg::to_path;
 use node::{BootConfig, CatchUpLimits, HistoryKept, Retention, ScrubPace, Timing};
 use os::RealDisk;
+use stdx::gostd::arg::to_path;
 
 pub(super) fn boot_config(config: &Config) -> Result<BootConfig, String> {
     let data_dir = config.data_path();
@@ -97,7 +97,8 @@ pub(super) fn boot_config(config: &Config) -> Result<BootConfig, String> {
 }
 
 fn scrub_pace(config: &Config) -> Option<ScrubPace> {
-    let interval_ns = shared::stats::nanoseconds(config.settings.duration("scrub-interval").as_duration());
+    let interval_ns =
+        server::shared::stats::nanoseconds(config.settings.duration("scrub-interval").as_duration());
     let bytes_per_second = config.settings.uint("scrub-bytes-per-second");
     (interval_ns > 0).then_some(ScrubPace { interval_ns, bytes_per_second })
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Logs what does not belong in `directory`, and whether other users can read it.
 pub(crate) fn look_at(directory: &str) {
-    let path = &gostd::arg::to_path(directory);
+    let path = &stdx::gostd::arg::to_path(directory);
     for name in strangers(path) {
         tracing::warn!(filename = name, "data-dir" = directory, "found invalid file under data directory");
     }

@@ -3,6 +3,7 @@
 use crate::configure::from_config::options;
 use crate::configure::options::{Address, Options};
 use config::{Action, Config, Notice};
+use observe::log;
 use rustix::fs::{Access, access};
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -55,7 +56,7 @@ impl DryRun {
     }
 
     /// How the member would connect to its peers.
-    pub fn dialing(&self) -> &rafthttp::Dialing {
+    pub fn dialing(&self) -> &server::rafthttp::Dialing {
         &self.options.limits.dialing
     }
 }
@@ -162,7 +163,7 @@ fn check_audit_log(config: &Config) -> Result<(), String> {
 /// A directory that another user's etcd wrote may be readable and still not writable.
 fn check_data_access(config: &Config) -> Result<(), String> {
     let member = config.data_path().join("member");
-    let wal = config.wal_dir.as_deref().map_or_else(|| member.join("wal"), gostd::arg::to_path);
+    let wal = config.wal_dir.as_deref().map_or_else(|| member.join("wal"), stdx::gostd::arg::to_path);
     let files = std::fs::read_dir(&wal).into_iter().flatten().flatten().map(|entry| entry.path());
     let last_segment = files.filter(|path| path.extension().is_some_and(|it| it == "wal")).max();
     let paths = [member.join("snap"), member.join("snap/db"), wal].into_iter().chain(last_segment);

@@ -8,19 +8,22 @@ use crate::configure::options::{Address, Options, V2Api};
 use crate::configure::overload::ClientLimits;
 use crate::configure::security::Security;
 use crate::embedded::Extensions;
+use crate::spans;
 use crate::stateful_set::StatefulSet;
 use crate::tasks::audit_log::AuditFlags;
 use crate::tasks::backup::BackupFlags;
 use crate::tasks::corruption::CorruptionChecks;
 use crate::tasks::standby::StandbyFlags;
+use apply::auth;
 use config::{ClusterState, Config, Scheme, Url};
 use etcdhttp::{Cors, Feature, Hosts, SiteSettings};
-use gostd::arg::to_path;
-use shared::{LoginSettings, TokenKind};
+use server::rafthttp;
+use server::shared::{LoginSettings, TokenKind};
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::gostd::arg::to_path;
 
 /// Builds the options from parsed flags. It loads the TLS and JWT files, and creates the certificates of auto-TLS. The hosts of
 /// the initial cluster are resolved only for a member without data.
@@ -48,7 +51,7 @@ pub fn options(config: &Config) -> Result<Options, String> {
         peer_addresses: addresses(&config.listen_peer_urls)?,
         security,
         reuse_port: config.settings.bool("socket-reuse-port"),
-        limits: shared::Limits {
+        limits: server::shared::Limits {
             // The length of a gRPC message has 32 bits.
             request_bytes_max: count(config.max_request_bytes.min(u32::MAX.into())),
             txn_ops_max: count(config.max_txn_ops),
@@ -98,7 +101,7 @@ pub fn options(config: &Config) -> Result<Options, String> {
         backup: BackupFlags::of(config)?,
         standby: StandbyFlags::of(config)?,
         audit: AuditFlags::of(config)?,
-        url_discovery: v2discovery::Discovery::of(config),
+        url_discovery: etcdhttp::v2discovery::Discovery::of(config),
         client_limits: ClientLimits::of(config)?,
         read_at_start: config::files_read_at_start(config),
         examined: config::examined_settings(config),
@@ -143,9 +146,9 @@ fn logins(config: &Config) -> Result<LoginSettings, String> {
     let tokens = match kind {
         "simple" => TokenKind::Simple,
         "" => TokenKind::None,
-        "jwt" => {
-            TokenKind::Jwt(Arc::new(jwt::Tokens::from_options(options).map_err(|error| error.to_string())?))
-        }
+        "jwt" => TokenKind::Jwt(Arc::new(
+            server::jwt::Tokens::from_options(options).map_err(|error| error.to_string())?,
+        )),
         _ => {
             return Err(format!(
                 "auth: invalid auth options: --auth-token={kind} is not a token type; use simple or jwt"
@@ -177,7 +180,7 @@ fn site(config: &Config) -> SiteSettings {
         has_profiles: is_debugged || config.settings.bool("enable-pprof"),
         has_traces: is_debugged,
         pages: etcdhttp::Pages::default(),
-        command_line: gostd::redact::arguments(
+        command_line: stdx::gostd::redact::arguments(
             std::env::args_os().map(|word| word.to_string_lossy().into_owned()),
         ),
         compiler: "unknown",

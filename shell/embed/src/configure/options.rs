@@ -11,6 +11,7 @@ use crate::tasks::audit_log::AuditFlags;
 use crate::tasks::backup::BackupFlags;
 use crate::tasks::corruption::CorruptionChecks;
 use crate::tasks::standby::StandbyFlags;
+use server::shared;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -71,7 +72,7 @@ pub struct Options {
     /// Request size limits, timeouts and the backend quota.
     pub limits: shared::Limits,
     /// The timeouts of peer streams (`--raft-read-timeout`, `--raft-write-timeout`).
-    pub peer_timeouts: rafthttp::PeerTimeouts,
+    pub peer_timeouts: server::rafthttp::PeerTimeouts,
     /// How clients authenticate: the token type, the bcrypt cost and client certificates.
     pub logins: shared::LoginSettings,
     /// The HTTP settings of the client listeners: CORS, allowed hosts, the gRPC gateway, debug pages and custom handlers.
@@ -86,7 +87,7 @@ pub struct Options {
     /// Whether RPC latency histograms are recorded (`--metrics=extensive`).
     pub times_calls: bool,
     /// Where RPC traces are exported (`--enable-distributed-tracing`); `None` disables tracing.
-    pub tracing: Option<spans::Options>,
+    pub tracing: Option<crate::spans::Options>,
     /// Streams that one connection may have open (`--max-concurrent-streams`).
     pub concurrent_streams_max: u32,
     /// Which corruption checks run.
@@ -120,7 +121,7 @@ pub struct Options {
     /// `--audit-log` and its companions.
     pub audit: Option<AuditFlags>,
     /// `--discovery`.
-    pub url_discovery: Option<v2discovery::Discovery>,
+    pub url_discovery: Option<etcdhttp::v2discovery::Discovery>,
     /// `--memory-budget-bytes`, `--max-leases` and `--client-rate-limits`.
     pub client_limits: ClientLimits,
     /// `--snapshot-bytes-per-second`.

@@ -2,8 +2,8 @@
 
 use admission::{BUDGET_BYTES_MIN, Clients, MemoryBudget, RateLimits};
 use config::Config;
+use server::shared::LocalMember;
 use service::overload::Overload;
-use shared::LocalMember;
 
 /// The memory budget, lease limit and rate limits of clients. `None` means no limit.
 #[derive(Clone, Debug, Default)]

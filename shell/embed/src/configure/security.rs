@@ -1,7 +1,7 @@
 //! Builds the TLS configuration from the flags.
 
 use config::{Config, Scheme, Url};
-use log::Json;
+use observe::log::Json;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tls::{Allowed, ClientAuthentication, Identity, Parameters, Role, Trust, self_signed};
@@ -334,5 +334,5 @@ impl<'a> Flags<'a> {
 }
 
 fn some_path(text: &str) -> Option<PathBuf> {
-    Some(text).filter(|text| !text.is_empty()).map(gostd::arg::to_path)
+    Some(text).filter(|text| !text.is_empty()).map(stdx::gostd::arg::to_path)
 }

@@ -6,27 +6,28 @@ use super::{Pending, Running};
 use crate::bootstrap::peers::joining;
 use crate::configure::options::{Options, V2Api};
 use crate::error::StartError;
-use crate::stateful_set;
 use crate::tasks::backup::OpenedBackup;
 use crate::tasks::standby::OpenedStandby;
-use driver::Ended;
-use driver::lifecycle::{self, WorkerSettings};
-use driver::measured_disk::MeasuredDisk;
-use driver::peers::{PeerSettings, Peers};
-use driver::raft_loop::{Driver, Notice};
+use crate::{spans, stateful_set};
 use etcdhttp::Site;
 use grpc::{Listener, NetPool};
 use net::{Mailbox, mailbox};
 use node::BootError;
-use os::RealDisk;
+use os::unwind::Scope;
+use os::{RealDisk, unwind};
 use parking_lot::Mutex;
-use shared::stats::LogStats;
-use shared::{LocalMember, Logins, ToNode};
+use server::driver::Ended;
+use server::driver::lifecycle::{self, WorkerSettings};
+use server::driver::measured_disk::MeasuredDisk;
+use server::driver::peers::{PeerSettings, Peers};
+use server::driver::raft_loop::{Driver, Notice};
+use server::shared::stats::LogStats;
+use server::shared::{LocalMember, Logins, ToNode};
+use server::{driver, rafthttp};
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use types::RequestIds;
-use unwind::Scope;
 
 /// Binds the listeners, boots the member and starts its threads. The inner error is a rejection of the data directory.
 pub(crate) fn assemble(

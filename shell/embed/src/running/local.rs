@@ -2,11 +2,11 @@
 
 use grpc::NetPool;
 use net::{Mailbox, mailbox};
-use shared::LocalMember;
+use server::shared::LocalMember;
+use server::v3rpc::{Local, ToNet};
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
-use v3rpc::{Local, ToNet};
 
 thread_local! {
     /// This net thread's access to the member; a pool's threads belong to one member.
@@ -27,7 +27,7 @@ pub(super) fn open_mailboxes(net: &NetPool, member: &Arc<LocalMember>, first: us
         net.run_on(thread, move || {
             let local = Rc::new(Local::new(member, first + thread));
             LOCAL.set(Some(local.clone()));
-            unwind::spawn_local(async move {
+            os::unwind::spawn_local(async move {
                 while let Some(batch) = receiver.next_batch().await {
                     batch.into_iter().for_each(|message| local.deliver(message));
                 }

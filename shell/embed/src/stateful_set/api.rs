@@ -47,7 +47,7 @@ impl Api {
             .map_err(|_| Denied(format!("{} holds no token", token_dir.join("token").display())))?;
         let (client, url) = (self.client(token_dir)?, server.clone());
         // A task of its own: SIGTERM cancels the caller, and a cancelled request would close the connection.
-        let exchange = unwind::spawn_local(tokio::time::timeout(TIMEOUT, async move {
+        let exchange = os::unwind::spawn_local(tokio::time::timeout(TIMEOUT, async move {
             let (head, body) = client.send(&url, &request).await?.into_parts();
             Ok((head, body.whole(RESPONSE_BYTES_MAX).await?))
         }));

@@ -7,8 +7,8 @@ use crate::running::local::local;
 use grpc::NetPool;
 use membership::stateful_set::Spec;
 use net::{Mailbox, MailboxReceiver, mailbox};
+use server::shared::{LocalMember, PodStatus};
 use service::stateful_set::{Kubernetes, Pod, Report, Unreadable};
-use shared::{LocalMember, PodStatus};
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
@@ -36,7 +36,7 @@ impl Task {
             last_read: RefCell::default(),
             last_delay: RefCell::default(),
         };
-        net.run_on(0, move || drop(unwind::spawn_local(run(shell(), received))));
+        net.run_on(0, move || drop(os::unwind::spawn_local(run(shell(), received))));
         Self(stops)
     }
 
@@ -96,7 +96,7 @@ impl Shell {
     /// cost the quorum.
     async fn dial_itself(&self) {
         let (client, url) = (
-            rafthttp::Client::new(self.member.limits.dialing.clone()),
+            server::rafthttp::Client::new(self.member.limits.dialing.clone()),
             self.set.pods.url(self.set.pods.own()),
         );
         let is_alone = || self.member.view().is_some_and(|view| view.state.cluster.members().len() == 1);

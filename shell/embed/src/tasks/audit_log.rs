@@ -3,16 +3,19 @@
 mod completion;
 
 use apply::Receipts as _;
-use audit::{Auditor, Filter, Level, Line};
 use completion::Completion;
 use config::Config;
-use log::{AuditEnd, AuditFile, AuditLog, Rotation};
+use observe::log;
+use observe::log::{AuditEnd, AuditFile, AuditLog, Rotation};
+use os::unwind;
 use parking_lot::Mutex;
-use shared::LocalMember;
+use server::shared::LocalMember;
+use service::audit::{Auditor, Filter, Level, Line};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::gostd;
 
 /// How long the start waits for each check of the path. The writer reports a later failure as dropped lines.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);

@@ -5,8 +5,10 @@ mod shutdown;
 
 use archive::{Archiver, Feed};
 use host::{Host, serve};
-use shared::LocalMember;
-use shared::stats::nanoseconds;
+use os::unwind;
+use server::shared::LocalMember;
+use server::shared::stats::nanoseconds;
+use server::v3rpc::Local;
 use shutdown::Stage;
 use std::io;
 use std::rc::Rc;
@@ -15,7 +17,6 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 use tokio::sync::mpsc::unbounded_channel;
 use tokio::sync::oneshot;
-use v3rpc::Local;
 
 /// How long clients wait for the member's comparison with its archive. A slower target can still cause the alarm later.
 const ROLLBACK_CHECK_WAIT: Duration = Duration::from_secs(1);

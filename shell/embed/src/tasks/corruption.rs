@@ -3,11 +3,12 @@
 use config::GoDuration;
 use mvcc::HashAnswer;
 use node::PeerHash;
+use os::unwind;
+use server::v3rpc::Local;
 use service::corruption::{self, Finding, repeat_as_leader};
 use std::rc::Rc;
 use std::time::Duration;
 use types::MemberId;
-use v3rpc::Local;
 
 /// Which corruption checks run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

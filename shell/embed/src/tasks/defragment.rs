@@ -1,7 +1,7 @@
 //! `--bootstrap-defrag-threshold-megabytes`. etcd defragments before it serves; oxetcd does so while it serves.
 
+use server::v3rpc::Local;
 use std::rc::Rc;
-use v3rpc::Local;
 
 /// Defragments once if that frees at least `threshold_bytes`. 0 disables it.
 pub(crate) fn at_start(local: &Rc<Local>, threshold_bytes: u64) {
@@ -21,7 +21,7 @@ pub(crate) fn at_start(local: &Rc<Local>, threshold_bytes: u64) {
         return;
     }
     let local = local.clone();
-    unwind::spawn_local(async move {
+    os::unwind::spawn_local(async move {
         match local.defragment().await {
             Ok(()) => tracing::info!("current-db-size-bytes" = size, "defragmented at startup"),
             Err(status) => tracing::warn!(error = &*status.message, "failed to defragment at startup"),

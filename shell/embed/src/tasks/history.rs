@@ -2,12 +2,13 @@
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use node::{HashRequest, HashResults, Input, PeerHash};
+use server::rafthttp;
+use server::v3rpc::Local;
 use service::Host;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
-use v3rpc::Local;
 
 /// A round that takes longer is logged.
 const SLOW: Duration = Duration::from_secs(5);

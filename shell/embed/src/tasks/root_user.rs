@@ -2,9 +2,9 @@
 
 use client::PasswordFile;
 use config::Config;
+use server::v3rpc::Local;
 use service::root_user::{self, Outcome};
 use std::rc::Rc;
-use v3rpc::Local;
 
 const FLAG: &str = "root-password-file";
 
@@ -14,7 +14,7 @@ pub(crate) fn password(config: &Config) -> Result<Option<PasswordFile>, String> 
     if path.is_empty() {
         return Ok(None);
     }
-    let file = PasswordFile::read(FLAG, &gostd::arg::to_path(path))?;
+    let file = PasswordFile::read(FLAG, &stdx::gostd::arg::to_path(path))?;
     if file.password().is_empty() {
         return Err(format!("--{FLAG} {path} is empty; write the password into it"));
     }

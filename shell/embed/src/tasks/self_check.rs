@@ -2,7 +2,7 @@
 //! next restart.
 
 use crate::configure::options::Options;
-use shared::{LocalMember, SelfCheck, TlsFiles, TokenKind};
+use server::shared::{LocalMember, SelfCheck, TlsFiles, TokenKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,7 +44,7 @@ impl Checker {
         }
         let data_dir = &options.boot.data_dir;
         let wal_dir = options.boot.wal_dir.clone().unwrap_or_else(|| data_dir.join("member/wal"));
-        let files = options.read_at_start.iter().map(|(flag, file)| (*flag, gostd::arg::to_path(file)));
+        let files = options.read_at_start.iter().map(|(flag, file)| (*flag, stdx::gostd::arg::to_path(file)));
         let checker = Self {
             read_at_start: files.map(|(flag, path)| (flag, path.clone(), content_hash(&path))).collect(),
             member: member.clone(),
@@ -61,7 +61,7 @@ impl Checker {
     pub async fn run(mut self) {
         loop {
             tokio::time::sleep(INTERVAL).await;
-            let Ok(checked) = unwind::spawn_blocking(move || self.check()).await else { return };
+            let Ok(checked) = os::unwind::spawn_blocking(move || self.check()).await else { return };
             self = checked;
         }
     }

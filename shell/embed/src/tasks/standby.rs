@@ -2,8 +2,8 @@
 
 use archive::{Follower, FollowerEvent, FollowerHost, FollowerSettings};
 use node::standby::Standby;
-use shared::LocalMember;
-use shared::stats::nanoseconds;
+use server::shared::LocalMember;
+use server::shared::stats::nanoseconds;
 use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -44,7 +44,7 @@ impl StandbyFlags {
             ..FollowerSettings::default()
         };
         if let Some(path) = Some(flags.text("standby-identity")).filter(|it| !it.is_empty()) {
-            let keys = encryption::IdentityFile::open(&gostd::arg::to_path(path))
+            let keys = encryption::IdentityFile::open(&stdx::gostd::arg::to_path(path))
                 .map_err(|error| format!("--standby-identity: {error}"))?;
             settings.identities = Some(Arc::new(keys));
         }
@@ -92,7 +92,7 @@ impl OpenedStandby {
             }
             follower.finish();
         };
-        unwind::spawn_thread("standby", follow).map(drop)
+        os::unwind::spawn_thread("standby", follow).map(drop)
     }
 }
 

@@ -1,11 +1,12 @@
 //! The background tasks of the v2 store, and the file that remembers which peers have one.
 
+use os::unwind;
+use server::v3rpc::Local;
 use service::v2::{V2Host, expire_keys, track_peers};
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::Path;
 use std::rc::Rc;
-use v3rpc::Local;
 
 const FILE_BYTES_MAX: u64 = 64 << 10;
 

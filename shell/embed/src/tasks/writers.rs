@@ -6,12 +6,13 @@ use crate::tasks::backup::{Backup, OpenedBackup};
 use crate::tasks::root_user;
 use grpc::NetPool;
 use net::{Mailbox, mailbox};
+use os::unwind;
 use parking_lot::Mutex;
-use shared::{LocalMember, ToNode};
+use server::shared::{LocalMember, ToNode};
+use server::v3rpc::Local;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
-use v3rpc::Local;
 
 type Work = Box<dyn FnOnce(Rc<Local>) + Send>;
 

@@ -5,6 +5,7 @@
 use client::{Client, Config, WithoutLeader};
 use embed::{Builder, Ended, Etcd, StartError};
 use grpc::{HttpResponse, Status};
+use os::unwind;
 use parking_lot::Mutex;
 use proto::etcdserverpb::{MemberAddRequest, PutRequest, RangeRequest, WatchCreateRequest};
 use std::io::{Read, Write};

@@ -1,7 +1,7 @@
 //! `oxetcd_audit_*`: the lines of the audit log, with `--audit-log`.
 
 use super::Sources;
-use metrics::Page;
+use observe::metrics::Page;
 
 pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     let Some((_, log)) = &sources.member.audit else { return };

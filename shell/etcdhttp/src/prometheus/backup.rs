@@ -1,7 +1,7 @@
 //! `oxetcd_backup_*`: the continuous backup, if there is one.
 
 use super::Sources;
-use metrics::Page;
+use observe::metrics::Page;
 
 pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     let Some(feed) = sources.member.active_backup() else { return };

@@ -1,8 +1,8 @@
 //! `etcd_debugging_*`: what etcd may rename at any time, and dashboards use all the same.
 
 use super::{MILLISECOND, SECOND, Sources};
-use metrics::{Distribution, Histogram, Page, doubling};
-use shared::stats::WatchStats;
+use observe::metrics::{Distribution, Histogram, Page, doubling};
+use server::shared::stats::WatchStats;
 
 pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     store(page, sources);

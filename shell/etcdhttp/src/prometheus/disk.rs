@@ -1,7 +1,7 @@
 //! `etcd_disk_*` and `etcd_snap_*`: what disks cost.
 
 use super::{SECOND, Sources};
-use metrics::{Distribution, Page, doubling};
+use observe::metrics::{Distribution, Page, doubling};
 
 pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     let (log, backend) = (&sources.member.stats.log, &sources.member.stats.backend);

@@ -1,7 +1,7 @@
 //! `oxetcd_maintenance_*`: the quota warning, and what the member has done about space.
 
 use super::Sources;
-use metrics::Page;
+use observe::metrics::Page;
 
 pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     let size = sources.view.as_ref().map_or(0, |view| view.state.store.data().file().size_bytes());

@@ -1,9 +1,9 @@
 //! `etcd_network_*`: bytes of clients, and other members.
 
 use super::{SECOND, Sources};
-use metrics::{Distribution, Label, Page};
 use net::Counters;
-use rafthttp::{OnePeer, PeerTransfers};
+use observe::metrics::{Distribution, Label, Page};
+use server::rafthttp::{OnePeer, PeerTransfers};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,7 +14,7 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     page.counter("etcd_network_client_grpc_received_bytes_total", "Bytes of messages from clients.")
         .value(received);
     page.counter("etcd_network_client_grpc_sent_bytes_total", "Bytes of messages to clients.").value(sent);
-    for api in shared::stats::StreamApi::ALL {
+    for api in server::shared::stats::StreamApi::ALL {
         if let count @ 1.. = sources.member.stats.debugging.stream_failures(*api) {
             page.counter("etcd_network_server_stream_failures_total", "Streams with an unreadable request.")
                 .labelled(&[("API", api.label()), ("Type", "receive")], count);

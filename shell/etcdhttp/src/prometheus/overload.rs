@@ -1,7 +1,7 @@
 //! The memory budget, and the requests that were not admitted.
 
 use super::Sources;
-use metrics::Page;
+use observe::metrics::Page;
 
 pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     let clients = &sources.member.overload.clients;

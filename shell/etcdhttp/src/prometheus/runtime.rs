@@ -2,7 +2,7 @@
 //! kind it is shown, otherwise 0: nothing here collects garbage.
 
 use super::Sources;
-use metrics::Page;
+use observe::metrics::Page;
 
 /// Parts of Go's memory that have no counterpart.
 const NOTHING: &[&str] = &[

@@ -1,7 +1,7 @@
 //! `oxetcd_scrub_*`: progress of the background scrub.
 
 use super::Sources;
-use metrics::Page;
+use observe::metrics::Page;
 
 pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     let stats = &sources.member.stats;

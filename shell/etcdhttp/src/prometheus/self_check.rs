@@ -1,7 +1,7 @@
 //! What only the member's host can show: its settings, volumes and TLS files, and who fails to connect.
 
 use super::Sources;
-use metrics::Page;
+use observe::metrics::Page;
 
 pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     let found = sources.member.self_check.lock().clone();

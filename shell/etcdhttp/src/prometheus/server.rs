@@ -1,8 +1,9 @@
 //! `etcd_server_*` and `etcd_cluster_*`: the member in its cluster.
 
 use super::{SECOND, Sources, truth};
-use metrics::{Distribution, Histogram, Page};
-use shared::stats::CallKind;
+use observe::metrics::{Distribution, Histogram, Page};
+use server::shared;
+use server::shared::stats::CallKind;
 use std::collections::BTreeMap;
 
 pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {

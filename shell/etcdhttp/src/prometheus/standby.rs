@@ -1,8 +1,8 @@
 //! `oxetcd_standby_*`: with `--standby-url`.
 
 use super::Sources;
-use metrics::Page;
 use node::standby::State;
+use observe::metrics::Page;
 
 pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     let Some(status) = sources.member.standby_status() else { return };

@@ -1,7 +1,7 @@
 //! `etcd_mvcc_*`: the keys and their file.
 
 use super::{SECOND, Sources};
-use metrics::Page;
+use observe::metrics::Page;
 
 /// The help text of the names of etcd 3.4 and 3.5, which Zabbix's template and older dashboards read.
 const OLD_NAME: &str = "The earlier name of the same metric without `debugging`.";
@@ -9,7 +9,7 @@ const OLD_NAME: &str = "The earlier name of the same metric without `debugging`.
 pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     let counts = &sources.member.stats.debugging.applied;
     let reads = sources.threads.iter().flat_map(|thread| thread.reads.iter());
-    let reads: u64 = reads.map(|(_, times)| metrics::Distribution::from(times).count()).sum();
+    let reads: u64 = reads.map(|(_, times)| observe::metrics::Distribution::from(times).count()).sum();
     let reads = reads + counts.ranges.get() + sources.sum(|thread| &thread.txn_reads);
     let txns = counts.txns.get() + sources.sum(|thread| &thread.read_txns);
     for (name, old_name, help, count) in [

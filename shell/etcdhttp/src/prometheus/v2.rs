@@ -1,13 +1,13 @@
 //! `etcd_debugging_store_*` and `etcd_http_*`: the v2 store, and requests for its keys.
 
 use super::{SECOND, Sources};
-use gostd::Query;
 use http::Method;
-use metrics::{Histogram, Page, doubling};
 use net::HttpRequest;
+use observe::metrics::{Histogram, Page, doubling};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use v2store::Action;
+use stdx::gostd::Query;
+use v2api::v2store::Action;
 
 /// The requests of one method for v2 keys.
 #[derive(Debug)]
@@ -29,7 +29,8 @@ impl KeyRequests {
     /// The label `method` of a request for keys; `None` for watches and other paths.
     pub fn method_of(request: &HttpRequest) -> Option<&'static str> {
         let query = Query::new(request.uri().query().unwrap_or_default());
-        let is_set = |name| query.values(name).next().is_some_and(|it| gostd::parse_bool(&it) == Ok(true));
+        let is_set =
+            |name| query.values(name).next().is_some_and(|it| stdx::gostd::parse_bool(&it) == Ok(true));
         if !request.uri().path().starts_with("/v2/keys") || is_set("wait") {
             return None;
         }
@@ -45,7 +46,7 @@ impl KeyRequests {
     pub fn count(&mut self, status: u16, took: Duration) {
         match status {
             400 | 401 => return,
-            ..400 => self.succeeded.observe(shared::stats::nanoseconds(took)),
+            ..400 => self.succeeded.observe(server::shared::stats::nanoseconds(took)),
             _ => *self.failed.entry(status).or_default() += 1,
         }
         self.received += 1;

@@ -1,5 +1,6 @@
 //! The part of a server that runs on one thread: from an accepted socket to its handler, and to its end.
 
+use os::unwind;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 //! One network thread: its runtime, and the commands that it takes from others.
 
+use os::unwind;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;

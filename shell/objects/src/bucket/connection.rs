@@ -54,7 +54,7 @@ impl Connection {
             was_full: false,
         };
         let (http, driver) = http1::Connection::open(&route, io).await?;
-        Ok(Self { http, last_write, driver: unwind::spawn_local(driver) })
+        Ok(Self { http, last_write, driver: os::unwind::spawn_local(driver) })
     }
 
     /// Waits for the head of the response. The request keeps its `Host`, whose spelling the signature covers.

@@ -2,10 +2,10 @@
 //! neither is shown.
 
 use crate::location::Cloud;
-use archive_store::StoreError;
 use object_store::client::{HttpError, HttpErrorKind};
 use std::error::Error;
 use std::time::Duration;
+use vfs::archive_store::StoreError;
 
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{}{}", self.problem(), self.remedy().map(|it| format!("; {it}")).unwrap_or_default())]

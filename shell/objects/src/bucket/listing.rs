@@ -4,11 +4,11 @@ use super::failure::Failure;
 use super::{BucketStore, TOKEN_LEN_MAX};
 use crate::location::{Cloud, is_relative_name};
 use crate::object::prefix_of;
-use archive_store::StoreResult;
 use object_store::list::{PaginatedListOptions, PaginatedListResult};
 use object_store::path::Path;
 use object_store::{ListResult, ObjectMeta};
 use std::sync::atomic::Ordering;
+use vfs::archive_store::StoreResult;
 
 /// As on S3. Azure's default of 5,000 could exceed the limit on a response.
 const AZURE_PAGE_KEYS: usize = 1000;

@@ -2,6 +2,7 @@
 
 use super::failure::Failure;
 use futures_util::future::BoxFuture;
+use os::unwind;
 use std::io;
 use std::sync::mpsc::{Receiver, channel};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};

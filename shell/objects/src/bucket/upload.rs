@@ -4,12 +4,12 @@ use super::failure::Failure;
 use super::runtime::Pending;
 use super::{BucketStore, TOKEN_LEN_MAX};
 use crate::object::{self, Pieces, Size};
-use archive_store::{StoreError, StoreResult};
 use object_store::multipart::PartId;
 use object_store::{ObjectStoreExt, PutMode, PutPayload};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
+use vfs::archive_store::{StoreError, StoreResult};
 
 const PART_BYTES_MIN: u64 = 8 << 20;
 /// Bounds memory whatever size is declared. Enough for objects of 1.2 TiB.

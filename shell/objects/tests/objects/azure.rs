@@ -2,9 +2,9 @@
 
 use crate::script::{closed_port, error, response, serve};
 use crate::{assert_fails, env, kind, put, scratch};
-use archive_store::Store;
 use objects::Target;
 use std::sync::Arc;
+use vfs::archive_store::Store;
 
 fn open(endpoint: &str, more: &[(&str, &str)]) -> Arc<dyn Store> {
     let target = Target::parse(&format!("az://c/p?account=abc&endpoint={endpoint}")).unwrap();

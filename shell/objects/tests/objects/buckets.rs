@@ -2,9 +2,9 @@
 
 use crate::env;
 use crate::script::{NOT_UTF8, error, listing, response, serve, serve_one_connection};
-use archive_store::{Store, StoreError};
 use objects::Target;
 use std::sync::Arc;
+use vfs::archive_store::{Store, StoreError};
 
 const SCHEMES: [&str; 3] = ["s3", "gs", "az"];
 /// 2026-01-01T00:00:07Z, at which every listed object was written.

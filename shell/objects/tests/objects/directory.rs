@@ -1,12 +1,12 @@
 //! The `file://` store.
 
 use crate::{assert_fails, put, scratch};
-use archive_store::{Store, StoreError, StoreResult};
 use objects::Target;
 use std::fs::{self, File};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
+use vfs::archive_store::{Store, StoreError, StoreResult};
 
 fn target(root: &Path) -> Target {
     Target::parse(&format!("file://{}", root.display())).unwrap()

@@ -2,10 +2,10 @@
 
 use crate::script::{error, listing, response, serve};
 use crate::{assert_fails, env, kind, scratch};
-use archive_store::Store;
 use base64::Engine;
 use objects::Target;
 use std::sync::Arc;
+use vfs::archive_store::Store;
 
 fn open(endpoint: &str, more: &[(&str, &str)]) -> Arc<dyn Store> {
     let env = env(&[&[("GOOGLE_OAUTH_ACCESS_TOKEN", "")], more].concat());

@@ -10,8 +10,8 @@ mod script;
 mod settings;
 mod slow_link;
 
-use archive_store::{Store, StoreError, StoreResult};
 use std::path::PathBuf;
+use vfs::archive_store::{Store, StoreError, StoreResult};
 
 fn put(store: &dyn Store, name: &str, size: usize) -> StoreResult<()> {
     store.create(name, size as u64, &mut [Ok(vec![0; size].into())].into_iter())

@@ -2,12 +2,12 @@
 
 use crate::script::{CLOSE, closed_port, error, listing, response, serve};
 use crate::{assert_fails, env, kind, put, scratch};
-use archive_store::Store;
 use objects::Target;
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
+use vfs::archive_store::Store;
 
 fn open(endpoint: &str, query: &str, more: &[(&str, &str)]) -> Arc<dyn Store> {
     Target::parse(&format!("s3://b/p?endpoint={endpoint}&{query}"))

@@ -2,12 +2,12 @@
 
 use crate::script::{listing, response, serve_each};
 use crate::{env, put};
-use archive_store::Store;
 use objects::Target;
 use std::io::Write;
 use std::sync::Arc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
+use vfs::archive_store::Store;
 
 fn open(endpoint: &str, timeout: &str) -> Arc<dyn Store> {
     let target = Target::parse(&format!("s3://b/p?endpoint={endpoint}&timeout={timeout}"));

@@ -3,10 +3,10 @@
 //! The proxy does not see a lease expire, so it keeps no response that an expiry could change.
 
 use bytes::Bytes;
+use mvcc::watch::{KeyRange, Ranges};
 use proto::etcdserverpb as pb;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
-use watch::{KeyRange, Ranges};
 
 /// How long a response is served from memory. The proxy sees neither the writes that bypass it, nor changes of the auth store.
 pub(super) const LIFE: Duration = Duration::from_secs(1);

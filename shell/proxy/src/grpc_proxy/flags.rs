@@ -6,7 +6,7 @@ use super::{Settings, budget, serve};
 use crate::discovery;
 use cli::{Command, Failure, Flag, Flags, Invocation, Kind, code, warn};
 use grpc::{Limits, Listener, Security, SocketOptions};
-use log::{Level, Log, Options};
+use observe::log::{Level, Log, Options};
 use std::sync::Arc;
 use std::time::Duration;
 use tls::{Allowed, ClientAuthentication, Identity, Parameters, Protocol, Role, Trust, self_signed};

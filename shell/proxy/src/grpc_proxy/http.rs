@@ -5,6 +5,7 @@ use client::{Error, ServerError, WithoutLeader};
 use grpc::{Body, HttpRequest, HttpResponse, text_error};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
+use observe::metrics;
 use proto::etcdserverpb as pb;
 use std::fmt::Write as _;
 use std::io;

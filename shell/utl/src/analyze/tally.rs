@@ -59,7 +59,7 @@ impl Grouping {
         // A restore with --bump-revision leaves a record without a key.
         let rest = key.strip_prefix(self.prefix.as_slice()).filter(|_| !key.is_empty())?;
         let rest = &rest[..rest.len().min(PREFIX_BYTES_MAX)];
-        let len = usage::prefix::components(rest).take(self.depth).last().unwrap_or(rest.len());
+        let len = extapi::usage::prefix::components(rest).take(self.depth).last().unwrap_or(rest.len());
         Some(&key[..self.prefix.len() + len])
     }
 }

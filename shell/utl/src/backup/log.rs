@@ -10,6 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cli::{Command, Failure, Flag, Invocation, Progress, print};
 use std::ops::ControlFlow;
+use stdx::gostd;
 use table::Tables;
 
 pub(super) const COMMAND: Command = Command {

@@ -5,6 +5,7 @@ use archive::{Cause, Restoration, Target};
 use cli::{Failure, Flag, Flags, Progress, shell_flag, shell_word, warn};
 use std::path::Path;
 use std::time::Duration;
+use stdx::gostd;
 
 pub(super) const TO_INDEX: Flag =
     Flag::uint("to-index", "use the state after this Raft index, as an earlier restore has printed it");

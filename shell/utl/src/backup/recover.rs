@@ -81,7 +81,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         return Err(Failure::error(format!(
             "no key had the prefix \"{}\" at revision {revision}; check --prefix, or choose a point before the keys \
              were deleted",
-            usage::text::escape(&prefix)
+            extapi::usage::text::escape(&prefix)
         )));
     }
     report.begin(revision, archived.count());

@@ -79,7 +79,7 @@ impl Source {
         let mut keys = None::<PrivateKeys>;
         let identities = if flags.is_given("identity") { flags.list("identity") } else { Vec::new() };
         for path in identities {
-            if gostd::redact::text(&path) != path {
+            if stdx::gostd::redact::text(&path) != path {
                 return Err(Failure::arguments("--identity takes the name of a file, not the key itself"));
             }
             let added = keys.get_or_insert_default().add_file(Path::new(&path));

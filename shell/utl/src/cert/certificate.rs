@@ -2,9 +2,9 @@
 
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use extapi::usage::text::escape;
 use time::OffsetDateTime;
 use tls::{Crl, KeyDigest};
-use usage::text::escape;
 use x509_parser::prelude::{FromDer as _, ParsedExtension, X509Certificate, X509Error, X509Version};
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,9 +9,9 @@ use super::transaction::{RECORD, files_below, resolve};
 use super::trim::warn_of_wide_bundles;
 use crate::print::{Field, Format, records};
 use cli::{Arguments, Command, Failure, Invocation, note, print, warning};
+use extapi::usage::text::escape;
 use std::path::Path;
 use time::OffsetDateTime;
-use usage::text::escape;
 
 pub(super) const COMMAND: Command = Command {
     name: "list",

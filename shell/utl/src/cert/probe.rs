@@ -8,12 +8,12 @@ use super::sign::{Identity, Subject};
 use super::transaction::Transaction;
 use cli::{Failure, Flags, warning};
 use dial::Address;
+use extapi::usage::text::escape;
 use membership::Member;
 use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
-use usage::text::escape;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Expectation {

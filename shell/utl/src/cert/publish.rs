@@ -10,9 +10,9 @@ use super::pem::read_text;
 use super::text::{bad_file, shown};
 use super::transaction::{PUBLIC, Transaction};
 use cli::{Failure, warning};
-use gostd::arg::to_path;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use stdx::gostd::arg::to_path;
 
 /// Returns a line for each file.
 pub(super) fn publish(

@@ -1,11 +1,11 @@
 //! Paths and names as text for terminals, shells and configuration files.
 
 use cli::Failure;
+use extapi::usage::text::escape;
 use std::fmt::Display;
 use std::path::Path;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-use usage::text::escape;
 
 /// `path` without anything that a terminal would act on.
 pub(super) fn shown(path: &Path) -> String {

@@ -3,7 +3,7 @@
 use super::certificate::Certificate;
 use super::sign::Identity;
 use cli::Failure;
-use usage::text::escape;
+use extapi::usage::text::escape;
 use x509_parser::extensions::{GeneralName, GeneralSubtree};
 use x509_parser::x509::X509Name;
 

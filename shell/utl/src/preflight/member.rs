@@ -2,9 +2,10 @@
 
 use config::{Config, Field, Level, Notice};
 use embed::dry_run::{self, DryRun};
-use gostd::arg::{escape, to_path};
 use node::preflight::{ClusterFacts, Finding, Grade, Handshake, Setup, Topology};
 use os::RealDisk;
+use server::rafthttp;
+use stdx::gostd::arg::{escape, to_path};
 
 /// The configuration that `args` and the environment give, with warnings about it.
 pub(super) fn parse(args: &[Vec<u8>]) -> Result<(Box<Config>, Vec<Finding>), Finding> {

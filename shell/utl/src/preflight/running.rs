@@ -5,6 +5,7 @@ use cli::{Failure, Flags, Security, credentials};
 use client::{Client, Config, Credentials};
 use node::preflight::{ClientAccess, ClusterFacts, Finding, MemberFacts, Survey, Topology};
 use proto::etcdserverpb as pb;
+use server::rafthttp;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tls::Protocol;
@@ -94,7 +95,7 @@ async fn gather(endpoints: &[String], way: &Way) -> Result<Survey, Failure> {
         .map(|alarm| {
             let member = names.get(&alarm.member_id).cloned();
             (
-                switchover::alarm_name(alarm.alarm().as_str_name(), alarm.member_id).to_owned(),
+                extapi::switchover::alarm_name(alarm.alarm().as_str_name(), alarm.member_id).to_owned(),
                 member.unwrap_or_else(|| MemberId(alarm.member_id).to_string()),
             )
         })

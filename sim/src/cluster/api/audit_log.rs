@@ -1,7 +1,8 @@
 //! The audit log of one process, compared with the replies of its member.
 
-use audit::{Auditor, Filter, Level, Line, Method, PutRecord};
 use parking_lot::Mutex;
+use service::audit;
+use service::audit::{Auditor, Filter, Level, Line, Method, PutRecord};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -100,7 +101,7 @@ pub fn check_result(method: &str, result: Option<&service::Result<()>>, line: &s
     let expected = match result {
         _ if method.contains(' ') => return Ok(()),
         Some(Ok(())) if is_change || RECORDED.contains(&method) => "ok",
-        Some(Err(error)) if *error == api::error::PERMISSION_DENIED => "denied",
+        Some(Err(error)) if *error == service::api::error::PERMISSION_DENIED => "denied",
         _ => return Ok(()),
     };
     if line == expected {

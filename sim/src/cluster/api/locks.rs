@@ -83,7 +83,7 @@ pub async fn herd(world: Rc<World>) {
                             election::campaign(caller, request).await.map(drop)
                         }
                     };
-                    timeout(caller.host(), deadline, wait).await.ok_or(api::error::TIMEOUT)??;
+                    timeout(caller.host(), deadline, wait).await.ok_or(service::api::error::TIMEOUT)??;
                     caller.world.violate(format!("two clients hold {HERD_NAME}"));
                     Ok(())
                 })

@@ -1,10 +1,9 @@
 //! An operator's requests: maintenance, quota, membership, and the corruption and join checks.
 
-use super::World;
 use super::client::{Client, send};
-use super::episodes;
 use super::host::QUOTA_BYTES;
 use super::world::Phase;
+use super::{World, episodes};
 use crate::cluster::sim_node::TOKEN;
 use prost::Message;
 use proto::etcdserverpb as pb;
@@ -72,8 +71,8 @@ async fn alarms(root: &mut Client) -> Result<()> {
     let mut expects_alarm = false;
     if root.world.below(8) == 0 {
         let put = crate::request::put_of("big", vec![0; QUOTA_BYTES]);
-        expects_alarm =
-            send!(root, "Put", kv::put, &put, |_, _| {}).is_err_and(|error| error == api::error::NO_SPACE);
+        expects_alarm = send!(root, "Put", kv::put, &put, |_, _| {})
+            .is_err_and(|error| error == service::api::error::NO_SPACE);
     }
     disarm(root, expects_alarm).await
 }

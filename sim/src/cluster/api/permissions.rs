@@ -5,10 +5,10 @@
 use super::World;
 use super::client::{Client, PASSWORD, send};
 use super::rbac::{add_user_with_role, grant};
-use api::error;
 use bytes::Bytes;
 use proto::authpb::{Permission, permission::Type};
 use proto::etcdserverpb::{self as pb, request_op::Request};
+use service::api::error;
 use service::keep_alive::KeepAlive;
 use service::{Result, auth, kv, lease, read};
 use std::cell::RefCell;

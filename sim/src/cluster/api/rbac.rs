@@ -1,16 +1,15 @@
 //! Users and roles: an acknowledged grant or revocation holds for the next request, on every member.
 
-use super::World;
 use super::client::{Client, PASSWORD, send};
 use super::episodes::yields;
 use super::host::SimHost;
-use super::watches;
 use super::world::Phase;
-use api::error;
+use super::{World, watches};
 use bytes::Bytes;
 use proto::authpb::Permission;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb as pb;
+use service::api::error;
 use service::{Authenticator, Caller, Credentials, Host, Result, auth};
 use std::rc::Rc;
 

@@ -1,10 +1,9 @@
-use super::single_faults;
-use super::{Summary, run};
+use super::{Summary, run, single_faults};
 use crate::cluster::faults::FAULTS;
 use crate::cluster::features::Drawn;
 use crate::modes::MODES;
 use crate::sweep::{assert_occurred, sweep};
-use api::error;
+use service::api::error;
 
 const SITUATIONS: [&str; 28] = [
     "audited revisions",

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use types::LogIndex;
-use v2store::{Code, Error, Event, Request, Store};
+use v2api::v2store::{Code, Error, Event, Request, Store};
 
 /// Indexes are compared at every entry, keys at every so many.
 const KEYS_EVERY: u64 = 16;

@@ -4,22 +4,22 @@ use super::World;
 use super::client::Client;
 use super::host::SimHost;
 use admission::{Account, Charge};
-use api::Header;
 use bytes::{Bytes, BytesMut};
+use mvcc::watch::{Content, Message, StreamId};
 use prost::Message as _;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use proto::mvccpb::KeyValue;
+use service::api::Header;
 use service::wait::unless;
 use service::watch::{LongResponse, Responses, serve};
-use service::{Caller, Clock, Error, Host, interceptor};
+use service::{Caller, Clock, Error, Host, api, interceptor};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
-use watch::{Content, Message, StreamId};
 
 /// Begins every value that is written after the revocation of all permissions to watch it.
 pub const FORBIDDEN: &str = "forbidden";

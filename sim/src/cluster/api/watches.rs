@@ -230,7 +230,9 @@ async fn revoke_observer(
         match caller.run(Box::pin(observe(&caller, &request, async || _ = world.think(20).await, send))).await
         {
             Some(Ok(what)) => world.violate(what),
-            Some(Err(error)) if error == api::error::PERMISSION_DENIED => world.reach("revoked observer"),
+            Some(Err(error)) if error == service::api::error::PERMISSION_DENIED => {
+                world.reach("revoked observer")
+            }
             _ => {}
         }
         std::future::pending().await

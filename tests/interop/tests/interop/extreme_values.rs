@@ -4,10 +4,10 @@
 //! a test connects to nothing but its own servers.
 
 use config::Kind;
-use gostd::arg::{escape, to_path};
 use interop::{Authority, MemberSlot, Programs, Server};
 use std::process::Command;
 use std::time::{Duration, Instant};
+use stdx::gostd::arg::{escape, to_path};
 
 /// The extreme values of a type, by its name in help texts.
 fn extremes(kind: &str) -> Vec<String> {

@@ -2,6 +2,7 @@
 
 use interop::{Programs, Scratch};
 use serde_json::{Value, json};
+use stdx::gostd;
 use stdx::{hex, prng::Prng};
 
 /// Go's result for each input, as `{"Ok": value}` or `{"Err": text}`.

@@ -1,8 +1,11 @@
 //! JSON web tokens that one program makes and another one checks.
 
 use interop::{MemberSlot, Programs, http};
-use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ECDSA_P521_SHA512, PKCS_ED25519};
-use rcgen::{PKCS_RSA_SHA256, RsaKeySize};
+use rcgen::{
+    KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ECDSA_P521_SHA512, PKCS_ED25519,
+    PKCS_RSA_SHA256, RsaKeySize,
+};
+use server::jwt;
 use std::time::UNIX_EPOCH;
 
 /// The token that a server gives to root.

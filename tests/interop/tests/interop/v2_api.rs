@@ -48,7 +48,7 @@ fn random_v2_requests_get_the_responses_of_go() {
     let json = &text[text.find("{\"Root\"").unwrap()..text.rfind("\"watchers\"").unwrap()];
     let json = format!(r#"{json}"watchers":0}},"CurrentVersion":2}}"#);
     assert_eq!(
-        String::from_utf8(v2store::Store::from_json(json.as_bytes()).unwrap().to_json()).unwrap(),
+        String::from_utf8(v2api::v2store::Store::from_json(json.as_bytes()).unwrap().to_json()).unwrap(),
         json
     );
 }

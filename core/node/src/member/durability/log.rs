@@ -9,13 +9,13 @@ use crate::member::integrity::history::task::{self, Compared};
 use parking_lot::Mutex;
 use proto::raftpb::{self, Entry, HardState, SnapshotMetadata};
 use proto::walpb;
-use snap::SnapshotName;
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use types::{LogIndex, Term};
 use vfs::{Cx, Disk, Job};
-use wal::{SegmentName, Wal};
+use wal::snap::SnapshotName;
+use wal::{SegmentName, Wal, snap};
 
 /// How many old files stay (`--max-wals`, `--max-snapshots`); 0 keeps all.
 #[derive(Clone, Copy, Debug)]

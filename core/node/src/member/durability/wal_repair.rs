@@ -5,11 +5,11 @@ use crate::event::Event;
 use crate::member::durability::log::LogStage;
 use crate::member::replica::Replica;
 use parking_lot::Mutex;
-use snap::SnapshotName;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use types::LogIndex;
-use wal::SegmentName;
+use wal::snap::SnapshotName;
+use wal::{SegmentName, snap};
 
 /// The most snapshots that are taken to repair one finding. If all fail, as on a full disk, the next scrub pass starts over.
 const ATTEMPTS_MAX: u32 = 3;

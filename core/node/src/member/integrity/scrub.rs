@@ -203,7 +203,7 @@ impl Scrubber {
 
     fn read_snapshot(&self, disk: &dyn Disk) -> Result<Option<Finding>, String> {
         let Some(name) = *self.files.snapshot.lock() else { return Ok(None) };
-        match twice(|| snap::verify(disk, &self.files.snap_dir, name)) {
+        match twice(|| wal::snap::verify(disk, &self.files.snap_dir, name)) {
             // Otherwise it was superseded, and may be purged.
             Err(error) if *self.files.snapshot.lock() == Some(name) => {
                 Finding::of_snap(&error).map(Some).ok_or_else(|| error.to_string())

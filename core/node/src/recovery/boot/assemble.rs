@@ -25,13 +25,13 @@ use wal::Wal;
 pub(super) struct Opened {
     pub db: bolt::Db,
     pub scan: Scan,
-    pub auth: auth::Auth,
+    pub auth: apply::auth::Auth,
     pub cluster: Cluster,
     pub log: LogContent,
     pub raft: raft::Raft,
     pub wal: Wal,
     /// The v2 store; `None` if it is unreadable.
-    pub v2: Option<v2store::Store>,
+    pub v2: Option<v2api::v2store::Store>,
     pub corrected_members: Vec<String>,
 }
 

@@ -15,10 +15,10 @@ use crate::recovery::paths::Paths;
 use apply::{Inspection, Payload};
 use membership::{Change, Cluster, Member, V2Membership, Write};
 use proto::raftpb::{Entry, EntryType, Snapshot};
-use snap::SnapshotName;
 use std::collections::{BTreeMap, BTreeSet};
 use types::{LogIndex, MemberId, Term, Version};
 use vfs::{Cx, Disk};
+use wal::snap::SnapshotName;
 
 /// Corrects `cluster`, which was loaded from the backend, and returns the writes that persist the corrections. A record stays unless the
 /// `.snap` file or the WAL contradicts it.
@@ -138,7 +138,7 @@ pub(crate) fn members_in_wal(disk: &dyn Disk, paths: &Paths) -> Option<Vec<Membe
 /// Loads the `.snap` file of the snapshot at which the WAL was opened. As in etcd, a missing or corrupt file is tolerated.
 fn snapshot_file(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Option<Snapshot> {
     let name = SnapshotName { term: Term(log.snapshot.term), index: LogIndex(log.snapshot.index) };
-    snap::load(disk, &paths.snap.join(name.to_string())).ok()
+    wal::snap::load(disk, &paths.snap.join(name.to_string())).ok()
 }
 
 /// Commits the corrections from [`correct`], and returns the IDs of the affected members.

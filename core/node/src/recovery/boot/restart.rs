@@ -23,6 +23,7 @@ use membership::Cluster;
 use std::sync::Arc;
 use types::{LogIndex, Term};
 use vfs::{Cx, Disk};
+use wal::snap;
 
 pub(super) async fn restart(
     cx: &Cx,

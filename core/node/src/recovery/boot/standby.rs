@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use types::{LogIndex, MemberId};
 use vfs::{Cx, Disk};
+use wal::snap;
 
 /// How far the index of a base is ahead of both Raft logs. The standby's log grows while the base is prepared. A simple token of the
 /// primary contains a Raft index, which must not look like a login that is not applied yet.

@@ -6,9 +6,9 @@ use crate::recovery::boot::Booted;
 use crate::recovery::boot::log_content::{LogContent, read_log};
 use crate::recovery::paths::Paths;
 use membership::V2Membership;
-use snap::SnapshotName;
 use std::path::Path;
 use vfs::Disk;
+use wal::snap::SnapshotName;
 
 /// Whether the newest readable snapshot has v2 keys.
 pub(crate) fn are_in_snapshot(disk: &dyn Disk, paths: &Paths) -> vfs::Result<bool> {
@@ -16,7 +16,7 @@ pub(crate) fn are_in_snapshot(disk: &dyn Disk, paths: &Paths) -> vfs::Result<boo
         disk.list(&paths.snap)?.iter().filter_map(|name| SnapshotName::parse(name)).collect();
     names.sort_unstable();
     let snapshot =
-        names.iter().rev().find_map(|name| snap::load(disk, &paths.snap.join(name.to_string())).ok());
+        names.iter().rev().find_map(|name| wal::snap::load(disk, &paths.snap.join(name.to_string())).ok());
     let store = snapshot.and_then(|snapshot| V2Membership::parse(snapshot.data.as_deref()?).ok());
     Ok(store.is_some_and(|store| store.has_keys))
 }

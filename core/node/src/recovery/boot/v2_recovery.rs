@@ -8,10 +8,11 @@ use apply::v2::Replay;
 use membership::Cluster;
 use proto::raftpb::Entry;
 use proto::walpb;
-use snap::SnapshotName;
 use types::{LogIndex, Term};
-use v2store::Store;
+use v2api::v2store::Store;
 use vfs::Disk;
+use wal::snap;
+use wal::snap::SnapshotName;
 
 /// The sources of a v2 store.
 pub(crate) struct V2Replay<'a> {

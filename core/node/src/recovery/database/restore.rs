@@ -1,8 +1,8 @@
 //! Rebuilds the in-memory state from the backend file, in one pass over its leaves (contract C22).
 
 use super::attachments::Attachments;
+use apply::auth::Auth;
 use apply::{Alarm, Leases};
-use auth::Auth;
 use backend::Bucket;
 use bytes::Bytes;
 use membership::Cluster;

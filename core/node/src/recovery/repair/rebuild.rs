@@ -74,7 +74,7 @@ pub(crate) async fn run(
     flags: (BootConfig, apply::Options),
     is_forced: bool,
 ) -> Result<PathBuf, BootError> {
-    let [temporary, path] = ["db.tmp".into(), snap::database_name(LogIndex(log.snapshot.index))]
+    let [temporary, path] = ["db.tmp".into(), wal::snap::database_name(LogIndex(log.snapshot.index))]
         .map(|name| paths.snap.join(name));
     let written = async {
         write(cx, disk, paths, log, flags, is_forced, &temporary).await?;

@@ -13,8 +13,8 @@ use crate::recovery::paths::Paths;
 use apply::Payload;
 use proto::raftpb::Entry;
 use proto::walpb;
-use snap::SnapshotName;
 use vfs::Disk;
+use wal::snap::SnapshotName;
 
 const REMEDY: &str = "start with the --wal-dir that the restore was given, or with none if it had none; or move both \
     directories away and restore again with this --wal-dir. Keep them: an old WAL may have writes that the backup lacks";
@@ -96,7 +96,7 @@ fn is_just_restored(disk: &dyn Disk, paths: &Paths, scan: &Scan) -> vfs::Result<
 
 fn is_in_restored_snapshot(disk: &dyn Disk, paths: &Paths, scan: &Scan, id: types::MemberId) -> bool {
     let name = SnapshotName { term: types::Term(FIRST_TERM), index: scan.consistent() };
-    snap::load(disk, &paths.snap.join(name.to_string()))
+    wal::snap::load(disk, &paths.snap.join(name.to_string()))
         .is_ok_and(|it| it.metadata.conf_state.voters.contains(&id.0))
 }
 

@@ -296,7 +296,7 @@ pub fn is_restored(disk: &dyn Disk, data_dir: &Path, fence: &Fence) -> bool {
     let names = list(disk, &Paths::new(data_dir, None).snap).unwrap_or_default();
     fence.unpublished().is_some()
         && !is_confirmed(disk, &Paths::new(data_dir, None))
-        && names.iter().filter_map(|name| snap::SnapshotName::parse(name)).any(|name| name.term.0 == 1)
+        && names.iter().filter_map(|name| wal::snap::SnapshotName::parse(name)).any(|name| name.term.0 == 1)
 }
 
 /// Moves the member's files, if it has any, to `member/replaced-N`, and returns that.

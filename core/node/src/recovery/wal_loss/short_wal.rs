@@ -28,7 +28,7 @@ pub(crate) fn doubt(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Option<
         Some(index) if index > last => return short(format!("its consistent index reads {index}")),
         Some(_) => return None,
         // The backend was older than this snapshot, and was about to be replaced by it.
-        None if disk.exists(&paths.snap.join(snap::database_name(LogIndex(log.snapshot.index))))
+        None if disk.exists(&paths.snap.join(wal::snap::database_name(LogIndex(log.snapshot.index))))
             == Ok(true) =>
         {
             return None;

@@ -15,11 +15,11 @@ use crate::recovery::wal_loss::lost_wal::{self, Fence, REMEDY};
 use membership::Cluster;
 use proto::raftpb::{HardState, Snapshot, SnapshotMetadata};
 use proto::walpb;
-use snap::SnapshotName;
 use types::{LogIndex, Term};
-use v2store::Store;
+use v2api::v2store::Store;
 use vfs::{Cx, Disk};
-use wal::Wal;
+use wal::snap::SnapshotName;
+use wal::{Wal, snap};
 
 const SOLE_REMEDY: &str = "or start once with --force-new-cluster to continue from the backend, without any later writes and any \
     v2 writes in between";

@@ -150,5 +150,5 @@ fn a_jwt_newer_than_this_member_is_checked_before_the_proposal_at_3_5() {
             .admit(InternalRaftRequest { header, ..grant_role("user", "root") }.encode_to_vec().into())
             .err()
     };
-    assert_eq!((admit("root"), admit("user")), (None, Some(auth::Refusal::OldRevision.into())));
+    assert_eq!((admit("root"), admit("user")), (None, Some(apply::auth::Refusal::OldRevision.into())));
 }

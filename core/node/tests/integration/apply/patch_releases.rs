@@ -2,7 +2,7 @@
 
 use crate::apply::requests::*;
 use crate::common::{Machine, config};
-use apply::Refusal;
+use apply::{Refusal, auth};
 use membership::{Change, PeerRelease};
 use node::BootConfig;
 use proto::authpb::{Permission, permission};

@@ -84,7 +84,7 @@ fn names_that_are_not_utf8_keep_their_bytes_and_permissions() {
     };
     commit(0xfe, "", add_user("???"));
     enable_auth("???").into_iter().for_each(|request| commit(0xff, "", request));
-    let name = auth::name::from_bytes(b"\xff??");
+    let name = apply::auth::name::from_bytes(b"\xff??");
     // Only the first of these has the permission.
     for (byte, user) in [(0xff, "???"), (0xfe, "???"), (0, &name)] {
         commit(byte, user, request!(put: put("own")));

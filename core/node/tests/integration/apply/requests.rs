@@ -20,7 +20,7 @@ macro_rules! request {
 }
 pub(crate) use request;
 
-pub const DENIED: Refusal = Refusal::Auth(auth::Refusal::Denied);
+pub const DENIED: Refusal = Refusal::Auth(apply::auth::Refusal::Denied);
 
 /// Boots a sole member at cluster version 3.`minor`.
 pub fn boot(disk: MemDisk, minor: u32) -> Machine {

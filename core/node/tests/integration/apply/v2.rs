@@ -3,7 +3,7 @@
 use crate::common::{Machine, config};
 use node::{BootConfig, Event};
 use prost::Message;
-use v2store::{Request, Store};
+use v2api::v2store::{Request, Store};
 use vfs::Disk;
 use vfs::mem::MemDisk;
 
@@ -53,7 +53,8 @@ fn an_older_snapshot_replaces_a_missing_one() {
     append(&mut machine, 13);
     let (keys, disk) = (store(&machine).children("/1/queue"), machine.stop());
     let dir = config().data_dir.join("member/snap");
-    let newest = disk.list(&dir).unwrap().iter().filter_map(|name| snap::SnapshotName::parse(name)).max();
+    let newest =
+        disk.list(&dir).unwrap().iter().filter_map(|name| wal::snap::SnapshotName::parse(name)).max();
     disk.remove_file(&dir.join(newest.unwrap().to_string())).unwrap();
     assert_eq!(store(&boot(disk, 4)).children("/1/queue"), keys);
 }

@@ -2,8 +2,8 @@
 
 use crate::common::{Machine, config};
 use apply::Refusal;
+use apply::lease::Renewal;
 use bolt::{Batch, Db};
-use lease::Renewal;
 use node::{BootConfig, Failure};
 use prost::Message;
 use proto::etcdserverpb::{

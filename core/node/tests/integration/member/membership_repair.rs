@@ -10,6 +10,7 @@ use std::sync::Arc;
 use types::{MemberId, Version};
 use vfs::mem::MemDisk;
 use vfs::{Disk, Job, drive};
+use wal::snap;
 
 const DATABASE: &str = "/data/member/snap/db";
 

@@ -8,6 +8,7 @@ use stdx::prng::Prng;
 use types::LogIndex;
 use vfs::mem::{Damage, MemDisk};
 use vfs::{Disk, Job, drive};
+use wal::snap;
 
 const DIR: &str = "/";
 

@@ -10,7 +10,7 @@ use stdx::prng::Prng;
 use types::LogIndex;
 use vfs::mem::{Damage, MemDisk};
 use vfs::{Cx, Disk, ErrorKind, Job, OpenMode, Step, drive};
-use wal::Wal;
+use wal::{Wal, snap};
 
 /// A stopped member with 3 keys, and the same with 6 keys and a snapshot of its last entry.
 fn earlier_and_later() -> (MemDisk, MemDisk) {

@@ -4,10 +4,10 @@ use super::super::cluster::{ExaminedMember, Presence};
 use super::super::report::{Check, Finding, Gap};
 use super::choice::{self, Holder};
 use super::{Exam, consistency, names};
+use extapi::usage::report::Vitals;
 use std::collections::BTreeSet;
 use stdx::text::size_text;
 use types::HealthReason;
-use usage::report::Vitals;
 
 pub(super) fn check(exam: &mut Exam) {
     let alarms = alarms(exam);

@@ -4,12 +4,12 @@ use crate::member::target::proxy_problem;
 use crate::session::{Session, block_on, reporting_client};
 use cli::{Failure, print, warn};
 use client::{Client, Config, Credentials, Probes};
+use extapi::usage::text::escape;
 use membership::InitialCluster;
 use membership::prune::check::{Probe, differences};
 use proto::etcdserverpb as pb;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-use usage::text::escape;
 
 /// Each attempt logs in at every member, which costs a password hash.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

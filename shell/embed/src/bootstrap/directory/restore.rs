@@ -5,7 +5,6 @@
 
 use crate::{Options, StartError};
 use config::Config;
-use gostd::arg::to_path;
 use node::RestoreError;
 use node::unfinished::{self, Builder, Unfinished};
 use os::RealDisk;
@@ -15,6 +14,7 @@ use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
+use stdx::gostd::arg::to_path;
 use types::RestoreNotice;
 use vfs::{Cx, Job, drive};
 

@@ -4,7 +4,7 @@
 //! at an advertised address of this member is the member itself, and the others are numbered.
 
 use config::{Config, Url, join_urls};
-use log::Json;
+use observe::log::Json;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 

@@ -14,7 +14,7 @@ pub(crate) fn complete(options: &mut Options) -> Result<(), NotStarted> {
     let (boot, urls) = (&mut options.boot, &options.advertise_peer_urls);
     let id = membership::member_id(urls, &boot.token, None).to_string();
     let members = discovery.join(&id, &boot.name, urls).map_err(|error| NotStarted {
-        is_discovery_full: matches!(error, v2discovery::Error::Full),
+        is_discovery_full: matches!(error, etcdhttp::v2discovery::Error::Full),
         ..failed(error.to_string())
     })?;
     boot.initial_cluster = members

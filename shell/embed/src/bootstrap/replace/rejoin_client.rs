@@ -4,7 +4,6 @@ use crate::bootstrap::peers::joining::JoinInfo;
 use crate::bootstrap::replace::Rejoin;
 use client::{Client, Credentials, PasswordFile};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use gostd::arg::to_path;
 use membership::Member;
 use membership::replace::{Observation, Replacement, Step};
 use node::Joining;
@@ -12,6 +11,7 @@ use proto::etcdserverpb as pb;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::gostd::arg::to_path;
 use types::{ClusterId, MemberId, ServerError};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -115,7 +115,7 @@ impl Rejoin {
     }
 
     /// Promotes this member if it is a learner, and retries until it is a voter. Call it once the member is ready.
-    pub async fn promote(self, member: Arc<shared::LocalMember>, id: MemberId) {
+    pub async fn promote(self, member: Arc<server::shared::LocalMember>, id: MemberId) {
         loop {
             let known = member.view().map(|view| view.state.cluster.members().cloned().collect::<Vec<_>>());
             if let Some(known) = known {

@@ -3,7 +3,8 @@
 use archive::{Event, Feed, Problem, Progress, Role, TimelineName};
 use bytes::Bytes;
 use os::clock::monotonic_ns;
-use shared::LocalMember;
+use server::shared::LocalMember;
+use server::v3rpc::Local;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -13,7 +14,6 @@ use std::time::{Duration, Instant};
 use stdx::text::size_text;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio::time::timeout;
-use v3rpc::Local;
 
 /// Between two warnings about one lasting problem.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
@@ -226,7 +226,7 @@ async fn peer_progress(local: &Rc<Local>, limit: Duration) -> Vec<Progress> {
     let ask = |url: &String| {
         let (local, url, mut request) = (local.clone(), url.clone(), http::Request::new(Bytes::new()));
         *request.uri_mut() = http::Uri::from_static(etcdhttp::BACKUP_PROGRESS_PATH);
-        unwind::spawn_local(async move {
+        os::unwind::spawn_local(async move {
             let response =
                 timeout(limit, local.client().ask(&url, request, PROGRESS_BYTES_MAX)).await.ok()?.ok()?;
             Progress::parse(std::str::from_utf8(response.body()).ok()?).filter(|_| response.status() == 200)

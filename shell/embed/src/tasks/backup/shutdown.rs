@@ -5,7 +5,7 @@
 use super::host::Host;
 use archive::{Archiver, Feed, Outcome, Problem, Store};
 use os::clock::monotonic_ns;
-use shared::stats::nanoseconds;
+use server::shared::stats::nanoseconds;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 

@@ -93,7 +93,7 @@ fn with_variables(flags: &Flags) -> Result<Flags, Failure> {
     for name in SHARED_WITH_ETCDCTL.into_iter().filter(|name| !flags.is_given(name)) {
         let variable = format!("ETCDCTL_{}", name.to_uppercase().replace('-', "_"));
         if let Some(value) = std::env::var_os(&variable).filter(|value| !value.is_empty()) {
-            all.set(name, &gostd::arg::escape(value.as_bytes())).map_err(|why| {
+            all.set(name, &stdx::gostd::arg::escape(value.as_bytes())).map_err(|why| {
                 Failure::arguments(format!("invalid {variable}: {why}; correct or unset it"))
             })?;
         }

@@ -43,7 +43,7 @@ impl Rejection {
 
 /// `error` with its remedy, safe for a terminal.
 pub(super) fn explain(error: &Error) -> String {
-    let text = usage::text::escape(error.to_string().as_bytes());
+    let text = extapi::usage::text::escape(error.to_string().as_bytes());
     match error.server_error().and_then(remedy) {
         Some(remedy) => format!("{text}; {remedy}"),
         None if Rejection::of(error) == Rejection::Transient => format!(

@@ -4,9 +4,9 @@ use super::plan::Outcome;
 use crate::log;
 use crate::print::Format;
 use cli::{Failure, Flags, Progress, print, warn};
+use extapi::usage::text::escape;
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, stdout};
-use usage::text::escape;
 
 pub(super) struct Report {
     is_json: bool,

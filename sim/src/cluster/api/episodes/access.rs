@@ -5,8 +5,8 @@ use crate::cluster::api::client::Client;
 use crate::cluster::api::host::SimHost;
 use crate::cluster::api::kv::get;
 use crate::request::{put_of, txn_of};
-use api::error;
 use proto::etcdserverpb::{self as pb, alarm_request::AlarmAction, request_op::Request};
+use service::api::error;
 use service::range_stream::range_stream;
 use service::{Caller, Credentials, Error, Result, auth, cluster, downgrade, kv, lease, maintenance, read};
 

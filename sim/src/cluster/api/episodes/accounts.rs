@@ -4,10 +4,10 @@ use super::{fresh_name, same, succeeds, yields};
 use crate::cluster::api::client::{Client, PASSWORD};
 use crate::cluster::api::kv::get;
 use crate::request::put_of;
-use api::error;
 use bytes::Bytes;
 use proto::authpb::{Permission, UserAddOptions, permission::Type};
 use proto::etcdserverpb as pb;
+use service::api::error;
 use service::{Result, auth, kv};
 use std::collections::{BTreeMap, BTreeSet};
 

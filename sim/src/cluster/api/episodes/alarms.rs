@@ -5,9 +5,9 @@ use crate::cluster::api::client::Client;
 use crate::cluster::api::host::QUOTA_BYTES;
 use crate::cluster::api::kv::get;
 use crate::request::{put_of, txn_of};
-use api::error;
 use bytes::Bytes;
 use proto::etcdserverpb::{self as pb, AlarmType, alarm_request::AlarmAction, request_op::Request};
+use service::api::error;
 use service::{Host, Result, kv, lease, maintenance};
 use std::collections::BTreeSet;
 

@@ -4,9 +4,9 @@ use super::{any_voter, decode, fresh_name, same, succeeds, wrong, yields};
 use crate::cluster::api::client::Client;
 use crate::cluster::api::kv::get;
 use crate::request::{put_of, txn_of};
-use api::{ApiError, error};
 use bytes::Bytes;
 use proto::etcdserverpb::{self as pb, request_op::Request};
+use service::api::{ApiError, error};
 use service::{Host, Result, kv, lease};
 
 pub async fn run(mut root: Client) -> Result<()> {
@@ -90,7 +90,7 @@ async fn exhaust_leases(root: &mut Client) -> Result<()> {
             break;
         }
         granted.push(request.id);
-        if host.with_lessor(::lease::Lessor::lease_count) as u64 > limit {
+        if host.with_lessor(apply::lease::Lessor::lease_count) as u64 > limit {
             return Err(wrong(&world, format!("a member grants more than {limit} leases")));
         }
     }

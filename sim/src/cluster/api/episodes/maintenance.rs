@@ -5,9 +5,9 @@ use crate::cluster::api::client::Client;
 use crate::cluster::api::host::SimHost;
 use crate::cluster::api::kv::get;
 use crate::request::put_of;
-use api::error;
 use bytes::Bytes;
 use proto::etcdserverpb::{self as pb, AlarmType};
+use service::api::error;
 use service::{Caller, Host, Result, corruption, kv, maintenance, read};
 use std::rc::Rc;
 

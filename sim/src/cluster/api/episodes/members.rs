@@ -4,8 +4,8 @@ use super::{alarms, same, sleep_ms, succeeds, voting_hosts, wrong, yields};
 use crate::cluster::api::client::Client;
 use crate::cluster::api::host::SimHost;
 use crate::cluster::sim_node::LEARNERS_MAX;
-use api::error;
 use proto::etcdserverpb::{self as pb, AlarmType, downgrade_request::DowngradeAction};
+use service::api::error;
 use service::{Caller, Host, Result, cluster, downgrade, maintenance, read};
 use types::Version;
 

@@ -92,7 +92,7 @@ pub struct Checks {
     /// When the primary was last sealed.
     pub sealed_at: u64,
     /// Its auth store then, while it is sealed.
-    sealed_auth: Option<std::sync::Arc<auth::Auth>>,
+    sealed_auth: Option<std::sync::Arc<apply::auth::Auth>>,
     pub handed_to: Option<u32>,
     /// An `Unseal` request has reached the primary.
     pub may_be_unsealed: bool,

@@ -4,10 +4,10 @@ use super::{FULL_LOAD_NS, Shared, TwoSites};
 use crate::backup::target::Fault;
 use crate::cluster::faults::Family;
 use crate::cluster::{Cluster, Plan, Preset, SECOND_NS, Text};
+use extapi::switchover::Step;
 use service::Clock;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use switchover::Step;
 
 #[derive(Clone, Copy)]
 pub enum Incident {

@@ -3,7 +3,9 @@
 use super::{Destination, Shared};
 use crate::cluster::api::client::authenticate;
 use crate::cluster::api::host::SimHost;
-use api::error;
+use extapi::switchover;
+use extapi::switchover::{Primary, Report, Request, Site, Sites, Step};
+use service::api::error;
 use service::standby::Wish;
 use service::wait::{timeout, unless};
 use service::{Caller, Clock, Credentials};
@@ -12,7 +14,6 @@ use std::future::{pending, poll_fn};
 use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
-use switchover::{Primary, Report, Request, Site, Sites, Step};
 
 /// How long a command waits for a response that was lost.
 const LOSS_TIMEOUT: Duration = Duration::from_secs(1);

@@ -11,16 +11,16 @@ use crate::backup::target::Fault;
 use crate::cluster::sim_node::SimNode;
 use crate::cluster::{SECOND_NS, Text};
 use crate::state::{everything, range};
-use api::error;
 use apply::seal;
+use extapi::switchover::{Request, Site, Step};
 use node::standby::{Seal, State};
 use proto::etcdserverpb::{PutRequest, RangeRequest};
+use service::api::error;
 use service::standby::Wish;
 use service::{Caller, Host, kv};
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use switchover::{Request, Site, Step};
 
 /// The longest pause of writes with a nearby target and without faults.
 const PAUSE_NS_MAX: u64 = 2 * SECOND_NS;

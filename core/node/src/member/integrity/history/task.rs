@@ -31,7 +31,8 @@ impl Task {
                 None
             }
             Self::Compare(own, index) => {
-                let received = Root::open_read_only(disk, &snap_dir.join(snap::database_name(index))).ok();
+                let received =
+                    Root::open_read_only(disk, &snap_dir.join(wal::snap::database_name(index))).ok();
                 Some((index, received.map(|it| compare_databases(&own, &it).unwrap_or(Continuity::Unknown))))
             }
         }

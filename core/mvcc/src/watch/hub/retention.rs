@@ -1,0 +1,66 @@
+//! Which view a group reads after a compaction.
+//!
+//! etcd queues the events of a synced watcher during the write, so a compaction right after it takes none away. The hub
+//! reads them later, and keeps the view from before the compaction until then.
+
+use super::{Hub, Watcher, WatcherState};
+use crate::View;
+use crate::watch::lane::Mode;
+use crate::watch::stream::Stream;
+use crate::watch::watcher_group::{WatcherGroup, WatcherId};
+
+impl Hub {
+    /// The revision of the oldest view that the hub keeps for synced watchers which a compaction has overtaken. That view
+    /// pins backend pages, so the caller should limit its time with [`Hub::release_history`].
+    pub fn retained_history(&self) -> Option<i64> {
+        self.retained.front().map(View::revision)
+    }
+
+    /// Drops the views from before a compaction. The watchers that still need them will be cancelled.
+    pub fn release_history(&mut self) {
+        self.retained.clear();
+    }
+
+    /// The view that has the group's next revision; `None` if its watchers must be cancelled.
+    pub(super) fn view_for(&self, group: &WatcherGroup, newest: &View) -> Option<View> {
+        let has_next = |view: &&View| (view.history_from()..=view.revision()).contains(&group.next);
+        match group.mode {
+            Mode::Unsynced => (group.next >= newest.compact_revision()).then(|| newest.clone()),
+            // Oldest first: a compaction at this very revision removes a put whose key the revision also deletes.
+            Mode::Synced => self.retained.iter().chain([newest]).find(has_next).cloned(),
+        }
+    }
+
+    /// Keeps `old`, whose successor has less history, if a watcher needs it now or after an older view.
+    pub(super) fn retain(&mut self, old: View) {
+        self.retained.push_back(old);
+        if self.retained.len() > RETAINED_MAX {
+            self.retained.pop_front();
+        }
+        self.release_delivered();
+    }
+
+    pub(super) fn release_delivered(&mut self) {
+        while self.retained.front().is_some_and(|oldest| !self.is_needed(oldest)) {
+            self.retained.pop_front();
+        }
+    }
+
+    fn is_needed(&self, old: &View) -> bool {
+        let kept_from = self.retained.get(1).or(self.view.as_ref()).map_or(0, View::history_from);
+        let deleted = old.history_from()..=kept_from.min(old.revision());
+        if deleted.is_empty() {
+            return false;
+        }
+        let waits_for_it = |id: &WatcherId| matches!(&self.watchers[id], Watcher { mode: Mode::Synced, place: WatcherState::Waiting(next), .. } if deleted.contains(next));
+        let needs_it = |stream: &Stream| {
+            stream.lane.synced.range(deleted.clone()).next().is_some()
+                || stream.waiting.iter().take(SAMPLE_MAX).any(waits_for_it)
+        };
+        self.shared.synced.range(deleted.clone()).next().is_some() || self.streams.values().any(needs_it)
+    }
+}
+
+const RETAINED_MAX: usize = 16;
+/// Waiting watchers of one stream that are examined. etcd would have made any further ones unsynced.
+const SAMPLE_MAX: usize = 128;

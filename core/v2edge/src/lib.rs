@@ -1,8 +1,0 @@
-//! The decisions of the v2 proxy and of URL discovery (docs/v2-proxy.md).
-//!
-//! Layer: core, above `config`. The I/O is in `shell/v2proxy` and `shell/v2discovery`.
-
-pub mod discovery;
-mod endpoints;
-
-pub use endpoints::Endpoints;

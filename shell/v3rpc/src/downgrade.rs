@@ -1,8 +1,0 @@
-//! Maintenance: Downgrade.
-
-use crate::handlers::messages;
-use proto::etcdserverpb::{DowngradeRequest, DowngradeResponse};
-
-messages! { downgrade:
-    downgrade(DowngradeRequest) -> DowngradeResponse;
-}
