@@ -4,8 +4,8 @@
 #![no_main]
 
 use fuzz::Outcome;
-use stdx::gostd;
 use stdx::gostd::{GoDuration, arg};
+use stdx::{Instant, gostd};
 
 fuzz::target!(run, seeds);
 
@@ -44,8 +44,8 @@ fn value(bytes: &[u8]) -> Outcome {
     }
     if let Ok(limits) = text.parse::<admission::RateLimits>() {
         let origin = admission::Origin { user: Some("bob"), common_name: Some(&text), ..Default::default() };
-        let account = admission::Clients::new(None, limits, None).open(origin, 0);
-        assert_eq!(account.admit_rate(|| 0), Ok(()), "any limit admits the first request");
+        let account = admission::Clients::new(None, limits, None).open(origin, Instant::ZERO);
+        assert_eq!(account.admit_rate(|| Instant::ZERO), Ok(()), "any limit admits the first request");
     }
     if let Ok(number) = gostd::parse_int(&text, 0) {
         assert_eq!(gostd::parse_int(&number.to_string(), 0), Ok(number));

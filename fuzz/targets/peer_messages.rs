@@ -13,6 +13,7 @@ use fuzz::Outcome;
 use membership::{Change, Member};
 use node::Input;
 use proto::raftpb::{Entry, Message, MessageType};
+use stdx::Instant;
 use types::MemberId;
 use vfs::mem::MemDisk;
 
@@ -37,7 +38,7 @@ fn run(bytes: &[u8]) -> Outcome {
         ..Member::default()
     };
     machine.change(Change::Add(learner)).expect("a sole voter adds a learner");
-    machine.member.handle(Input::Connections(vec![(PEER, 0)]));
+    machine.member.handle(Input::Connections(vec![(PEER, Instant::ZERO)]));
     // No state has that index, so no snapshot is sent.
     let message = Message {
         r#type: kind as i32,

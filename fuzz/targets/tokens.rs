@@ -9,6 +9,7 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use fuzz::Outcome;
 use sha2::{Digest as _, Sha256};
 use std::time::Duration;
+use stdx::Instant;
 
 fuzz::target!(run, seeds);
 
@@ -52,7 +53,7 @@ fn signed(claims: &[u8]) -> String {
 
 /// Each byte is a step: what happens, and to which token or user.
 fn simple_tokens(steps: &[u8]) -> Outcome {
-    let tokens = SimpleTokens::new(LIFE);
+    let tokens = SimpleTokens::new(Duration::from_nanos(LIFE));
     let mut known: Vec<(String, String, u64)> = Vec::new();
     let mut now = 0;
     for step in steps {
@@ -61,7 +62,7 @@ fn simple_tokens(steps: &[u8]) -> Outcome {
             0 | 1 => {
                 known.retain(|(other, ..)| *other != token);
                 known.push((token.clone(), user.clone(), now + LIFE));
-                tokens.add(token, user, now);
+                tokens.add(token, user, Instant::from_nanos(now));
             }
             2 => {
                 known.retain(|(_, of, _)| *of != user);
@@ -78,7 +79,7 @@ fn simple_tokens(steps: &[u8]) -> Outcome {
                     *end = now + LIFE;
                     user.clone()
                 });
-                assert_eq!(tokens.user(&token, now), expected, "{token} at {now}");
+                assert_eq!(tokens.user(&token, Instant::from_nanos(now)), expected, "{token} at {now}");
             }
         }
     }

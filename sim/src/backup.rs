@@ -16,6 +16,7 @@ pub(crate) mod writer;
 use crate::cluster::rot::Counts;
 use site::{Error, Site};
 use std::sync::Arc;
+use std::time::Duration;
 use stdx::prng::Prng;
 use target::{Fault, Objects};
 
@@ -57,7 +58,7 @@ struct World {
 /// In words, the first restore that was wrong, or that failed without the right reason.
 pub fn run(seed: u64) -> Result<Counts, String> {
     let mut world = World::new(seed);
-    world.counts.insert("runs with retention", (world.settings.retention_ns > 0).into());
+    world.counts.insert("runs with retention", (world.settings.retention > Duration::ZERO).into());
     let mut incidents = Vec::new();
     let mut run = || {
         world.found(Site::empty(0))?;
@@ -92,9 +93,10 @@ impl World {
     fn new(seed: u64) -> Self {
         let mut rng = Prng::new(seed);
         let mut settings = archive::Settings::default();
-        (settings.max_lag_ns, settings.min_lease_ttl, settings.target) = (MAX_LAG_NS, 2, 1);
-        settings.base_interval_ns = [20, 60, 3600][rng.below(3) as usize] * SECOND_NS;
-        settings.retention_ns = [0, 0, 150][rng.below(3) as usize] * SECOND_NS;
+        (settings.max_lag, settings.min_lease_ttl, settings.target) =
+            (Duration::from_nanos(MAX_LAG_NS), 2, 1);
+        settings.base_interval = Duration::from_nanos([20, 60, 3600][rng.below(3) as usize] * SECOND_NS);
+        settings.retention = Duration::from_nanos([0, 0, 150][rng.below(3) as usize] * SECOND_NS);
         settings.compresses = rng.chance(3, 4);
         settings.recipients = rng.chance(1, 3).then(|| Arc::new(target::Mask) as _);
         let counts = Counts::from([
@@ -135,7 +137,7 @@ impl World {
 
     fn reboot(&mut self, clock: Error) -> Result<(), String> {
         if clock.seconds > 0 {
-            self.early_expiry_ns = 2 * (self.settings.base_interval_ns + MAX_LAG_NS);
+            self.early_expiry_ns = 2 * (stdx::nanos(self.settings.base_interval) + MAX_LAG_NS);
         }
         self.sites[self.production].boot(self.now, &self.store, &self.settings, clock, &mut self.rng)
     }

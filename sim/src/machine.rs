@@ -10,6 +10,8 @@ mod scrub;
 
 pub(crate) use index_file::index_policy;
 use node::Submission;
+use std::time::Duration;
+use stdx::Instant;
 
 use backend::{Event, Writer, WriterStep};
 use node::{
@@ -147,7 +149,7 @@ pub(crate) fn open(disk: &MemDisk, config: BootConfig, links: Links) -> Result<R
 /// Performs [`Output::Recover`].
 pub(crate) fn recover(disk: &MemDisk, mut runtime: Runtime, now: u64, wall_ms: u64) -> Runtime {
     let job = Job::new(async move |cx| {
-        runtime.recover(&cx, now, wall_ms).await;
+        runtime.recover(&cx, Instant::from_nanos(now), wall_ms).await;
         runtime
     });
     drive(disk, job)
@@ -239,7 +241,7 @@ impl Machine {
         let config = BootConfig {
             index_file: Some(index_policy()),
             // A sole voter then holds no proposal back, and the model learns each one's index as it is made.
-            batch_interval: Some(std::time::Duration::from_millis(3)),
+            batch_interval: Some(Duration::from_millis(3)),
             ..config
         };
         let mut runtime = open(disk, config, Links::default())?;
@@ -265,7 +267,7 @@ impl Machine {
         let config = runtime.config();
         let mut machine = Self {
             disk: disk.clone(),
-            scrubber: config.scrub.map(|pace| member.scrubber(pace, now)),
+            scrubber: config.scrub.map(|pace| member.scrubber(pace, Instant::from_nanos(now))),
             newest_file: writer.newest_file(),
             index_writer: config.index_file.map(|policy| member.index_writer(policy)),
             writer,
@@ -418,7 +420,7 @@ impl Machine {
         while self.seen.is_empty() && self.end.is_none() {
             let (before, op) = (self.last_index(), self.disk.op_count());
             let now = self.now;
-            let output = self.on_raft_thread(|runtime| runtime.poll(now));
+            let output = self.on_raft_thread(|runtime| runtime.poll(Instant::from_nanos(now)));
             self.observe_events();
             let last = self.last_index();
             if last > before {
@@ -503,7 +505,9 @@ impl Machine {
         turn.resume(result);
         self.tell(Input::WalTurn(turn));
         if is_in_doubt && self.end.is_none() {
-            let Some(Output::End(node::End::Failed(reason))) = self.runtime.poll(self.now) else {
+            let Some(Output::End(node::End::Failed(reason))) =
+                self.runtime.poll(Instant::from_nanos(self.now))
+            else {
                 panic!("a member whose WAL is in doubt stops at once");
             };
             self.end = Some(End::Halted(reason));
@@ -567,7 +571,10 @@ impl Machine {
             Output::End(end) => self.end = Some(End::of(end)),
             Output::WakeAt(at) => {
                 let late = self.draw(|pace| pace.wake);
-                self.push(at.max(self.now) + late, Due::Wake);
+                self.push(
+                    (at.max(Instant::from_nanos(self.now)) + Duration::from_nanos(late)).as_nanos(),
+                    Due::Wake,
+                );
             }
             Output::Continue => {
                 let late = self.draw(|pace| pace.wake);
@@ -620,9 +627,9 @@ impl Machine {
                     self.push(self.news_at, Due::News(event));
                 }
                 WriterStep::Pause => {
-                    let configured = std::time::Duration::from_nanos(self.draw(|pace| pace.pause));
+                    let configured = Duration::from_nanos(self.draw(|pace| pace.pause));
                     // A defragmentation pauses for at most as long as a step takes.
-                    let paced = configured.min(std::time::Duration::from_millis(10));
+                    let paced = configured.min(Duration::from_millis(10));
                     let at = self.now + self.writer.pause(configured, paced).as_nanos() as u64;
                     return self.push(at, Due::WriterRested);
                 }

@@ -3,6 +3,7 @@
 use crate::machine::{Delay, Pace};
 use node::{BootConfig, Retention};
 use std::path::PathBuf;
+use std::time::Duration;
 use stdx::prng::Prng;
 
 /// The data directory of every simulated member.
@@ -98,7 +99,7 @@ impl Shape {
                 snapshot_count: 30,
                 retention: Retention { wals: 2, snapshots: 2 },
                 limits: backend::Limits {
-                    interval_ns: 5_000_000,
+                    interval: Duration::from_millis(5),
                     operations: 30,
                     bytes_soft: 8 << 10,
                     bytes_hard: 48 << 10,
@@ -176,7 +177,15 @@ fn draw_flags(rng: &mut Prng) -> Flags {
         snapshot_count: pick(rng, &[1, 5, 20, 60, 200]),
         retention: Retention { wals: pick(rng, &[0, 1, 2, 5]), snapshots: pick(rng, &[0, 1, 2, 5]) },
         limits: backend::Limits {
-            interval_ns: pick(rng, &[0, 1_000_000, 10_000_000, 100_000_000]),
+            interval: pick(
+                rng,
+                &[
+                    Duration::ZERO,
+                    Duration::from_millis(1),
+                    Duration::from_millis(10),
+                    Duration::from_millis(100),
+                ],
+            ),
             operations: pick(rng, &[1, 10, 100, 10_000]),
             bytes_soft,
             // Below the soft limit makes no sense, at it apply waits for every commit.

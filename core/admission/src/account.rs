@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::Instant;
 
 /// What one client does on one connection.
 ///
@@ -112,10 +113,10 @@ impl Account {
     ///
     /// # Errors
     /// [`Rejection::Rate`].
-    pub fn admit_rate(&self, now_ns: impl Fn() -> u64) -> Result<(), Rejection> {
+    pub fn admit_rate(&self, now: impl Fn() -> Instant) -> Result<(), Rejection> {
         let mut limiters =
             [Some(&self.client), self.certificate.as_ref()].into_iter().flatten().flat_map(|it| &it.rate);
-        if limiters.all(|limiter| limiter.admit(now_ns())) { Ok(()) } else { Err(Rejection::Rate) }
+        if limiters.all(|limiter| limiter.admit(now())) { Ok(()) } else { Err(Rejection::Rate) }
     }
 
     /// Whether the connection is charged more than a few small requests, and its client has no room for another.

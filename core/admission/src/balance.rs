@@ -59,12 +59,13 @@ impl Clients {
 #[cfg(test)]
 mod tests {
     use crate::{Clients, Origin, QueuedWrite, Reservation};
+    use stdx::Instant;
 
     #[test]
     fn each_kind_of_leak_is_found() {
         let check = |leak: fn(&Clients, &std::rc::Rc<crate::Account>), text: &str| {
             let clients = Clients::default();
-            let account = clients.open(Origin::default(), 0);
+            let account = clients.open(Origin::default(), Instant::ZERO);
             clients.audit_idle().unwrap();
             leak(&clients, &account);
             let error = clients.audit_idle().unwrap_err().to_string();

@@ -11,6 +11,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use stdx::Instant;
 
 /// What is known about the sender of a request. The first field that is present names the client.
 #[derive(Clone, Copy, Debug, Default)]
@@ -146,7 +147,7 @@ impl Clients {
     }
 
     /// An account for one connection of the client that `origin` names.
-    pub fn open(&self, origin: Origin<'_>, now_ns: u64) -> Rc<Account> {
+    pub fn open(&self, origin: Origin<'_>, now: Instant) -> Rc<Account> {
         let certificate = origin.common_name.map(|name| format!("cn:{name}"));
         let (name, certificate) = match (origin.user, certificate, origin.address) {
             (Some(user), certificate, _) => (format!("user:{user}"), certificate),
@@ -156,18 +157,18 @@ impl Clients {
         };
         // Logging in does not lift a limit on the certificate.
         let certificate =
-            certificate.filter(|name| self.rates.names(name)).map(|name| self.client(&name, now_ns));
-        Account::new(self.client(&name, now_ns), certificate, origin)
+            certificate.filter(|name| self.rates.names(name)).map(|name| self.client(&name, now));
+        Account::new(self.client(&name, now), certificate, origin)
     }
 
-    fn client(&self, name: &str, now_ns: u64) -> Arc<Client> {
+    fn client(&self, name: &str, now: Instant) -> Arc<Client> {
         let table = &mut *self.table.lock();
         if let Some(client) = table.clients.get(name) {
             return client.clone();
         }
         if table.clients.len() >= IDLE_CLIENTS_MAX.max(2 * table.swept_len) {
             // Forgetting a client must not refill its rate limit.
-            let is_limited = |client: &Client| client.rate.as_ref().is_some_and(|rate| !rate.is_full(now_ns));
+            let is_limited = |client: &Client| client.rate.as_ref().is_some_and(|rate| !rate.is_full(now));
             table.clients.retain(|_, client| Arc::strong_count(client) > 1 || is_limited(client));
             table.swept_len = table.clients.len();
         }
@@ -358,7 +359,7 @@ mod tests {
     #[test]
     fn a_client_is_its_user_else_its_certificate_else_its_address() {
         let clients = Clients::default();
-        let name = |origin| clients.open(origin, 0).client().name().to_string();
+        let name = |origin| clients.open(origin, Instant::ZERO).client().name().to_string();
         let address = Some("[::ffff:192.0.2.1]:4000".parse().unwrap());
         let all = Origin { common_name: Some("api"), address, ..user("bob") };
         assert_eq!(name(all), "user:bob");
@@ -370,19 +371,25 @@ mod tests {
     #[test]
     fn a_flood_of_names_is_forgotten_but_not_a_connected_or_limited_client() {
         let clients = Clients::new(None, "user:limited=1".parse().unwrap(), None);
-        let connected = clients.open(user("connected"), 0);
-        clients.open(user("limited"), 0).admit_rate(|| 0).unwrap();
-        (0..10_000).for_each(|number| drop(clients.open(user(&number.to_string()), 0)));
+        let connected = clients.open(user("connected"), Instant::ZERO);
+        clients.open(user("limited"), Instant::ZERO).admit_rate(|| Instant::ZERO).unwrap();
+        (0..10_000).for_each(|number| drop(clients.open(user(&number.to_string()), Instant::ZERO)));
         assert!(clients.table.lock().clients.len() <= IDLE_CLIENTS_MAX);
-        assert_eq!(clients.open(user("connected"), 0).client_id(), connected.client_id());
-        assert_eq!(clients.open(user("limited"), 0).admit_rate(|| 0), Err(Rejection::Rate));
+        assert_eq!(clients.open(user("connected"), Instant::ZERO).client_id(), connected.client_id());
+        assert_eq!(
+            clients.open(user("limited"), Instant::ZERO).admit_rate(|| Instant::ZERO),
+            Err(Rejection::Rate)
+        );
     }
 
     #[test]
     fn logging_in_keeps_the_limit_of_a_named_certificate() {
         let clients = Clients::new(None, "cn:batch=1".parse().unwrap(), None);
-        let admit =
-            |name| clients.open(Origin { common_name: Some("batch"), ..user(name) }, 0).admit_rate(|| 0);
+        let admit = |name| {
+            clients
+                .open(Origin { common_name: Some("batch"), ..user(name) }, Instant::ZERO)
+                .admit_rate(|| Instant::ZERO)
+        };
         assert_eq!((admit("a"), admit("b")), (Ok(()), Err(Rejection::Rate)));
     }
 
@@ -391,7 +398,7 @@ mod tests {
         let clients = Clients::new(None, RateLimits::default(), Some(1000));
         let mut leases = 0;
         let mut flood = |name: &str| {
-            let (account, before) = (clients.open(user(name), 0), leases);
+            let (account, before) = (clients.open(user(name), Instant::ZERO), leases);
             while clients.admit_lease(account.client(), leases).is_ok() {
                 leases += 1;
             }
@@ -401,6 +408,6 @@ mod tests {
         (0..20).for_each(|number| _ = flood(&number.to_string()));
         assert_eq!(leases, 1000);
         // Its leases have expired.
-        assert_eq!(clients.admit_lease(clients.open(user("first"), 0).client(), 760), Ok(()));
+        assert_eq!(clients.admit_lease(clients.open(user("first"), Instant::ZERO).client(), 760), Ok(()));
     }
 }

@@ -1,25 +1,26 @@
 //! Which step of an expensive request runs next on a thread.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 /// Start-time fair queueing: the client that has used the least time goes next, however many requests it has waiting.
 /// One client's requests take turns, and alternate with its [quick](FairQueue::push_quick) ones.
 ///
-/// Invariant: `order` has exactly the clients with a waiting step, none of them before `virtual_ns`.
+/// Invariant: `order` has exactly the clients with a waiting step, none of them before `virtual_time`.
 #[derive(Debug)]
 pub struct FairQueue<T> {
     flows: BTreeMap<u64, Flow<T>>,
     /// Used time and ID of the clients that wait.
-    order: BTreeSet<(u64, u64)>,
+    order: BTreeSet<(Duration, u64)>,
     /// The used time of the client that went last. One that was idle starts here, so it saves up nothing.
-    virtual_ns: u64,
+    virtual_time: Duration,
     /// Flows that the last sweep left.
     swept_len: usize,
 }
 
 #[derive(Debug)]
 struct Flow<T> {
-    used_ns: u64,
+    used: Duration,
     /// Ordinary steps, and quick ones.
     waiting: [VecDeque<T>; 2],
     /// Which of the two went last.
@@ -34,7 +35,7 @@ impl<T> Flow<T> {
 
 impl<T> Default for FairQueue<T> {
     fn default() -> Self {
-        Self { flows: BTreeMap::new(), order: BTreeSet::new(), virtual_ns: 0, swept_len: 0 }
+        Self { flows: BTreeMap::new(), order: BTreeSet::new(), virtual_time: Duration::ZERO, swept_len: 0 }
     }
 }
 
@@ -55,24 +56,24 @@ impl<T> FairQueue<T> {
             self.swept_len = self.flows.len();
         }
         let flow = self.flows.entry(client).or_insert_with(|| Flow {
-            used_ns: 0,
+            used: Duration::ZERO,
             waiting: Default::default(),
             last: 0,
         });
         if flow.len() == 0 {
-            flow.used_ns = flow.used_ns.max(self.virtual_ns);
-            self.order.insert((flow.used_ns, client));
+            flow.used = flow.used.max(self.virtual_time);
+            self.order.insert((flow.used, client));
         }
         flow
     }
 
     /// The next step, with its client.
     pub fn pop(&mut self) -> Option<(u64, T)> {
-        let &(used_ns, client) = self.order.first()?;
+        let &(used, client) = self.order.first()?;
         let flow = self.flows.get_mut(&client).expect("a client that waits is not swept");
         assert!(flow.len() > 0, "only a client with a step is in the order");
-        assert!(used_ns >= self.virtual_ns, "virtual time never goes back");
-        self.virtual_ns = used_ns;
+        assert!(used >= self.virtual_time, "virtual time never goes back");
+        self.virtual_time = used;
         if flow.len() == 1 {
             self.order.pop_first();
         }
@@ -83,19 +84,19 @@ impl<T> FairQueue<T> {
     }
 
     /// Notes how long a step of `client` took.
-    pub fn charge(&mut self, client: u64, took_ns: u64) {
+    pub fn charge(&mut self, client: u64, took: Duration) {
         let Some(flow) = self.flows.get_mut(&client) else { return };
-        let is_waiting = self.order.remove(&(flow.used_ns, client));
-        flow.used_ns += took_ns.clamp(1, STEP_NS_MAX);
+        let is_waiting = self.order.remove(&(flow.used, client));
+        flow.used += took.clamp(Duration::from_nanos(1), STEP_MAX);
         if is_waiting {
-            self.order.insert((flow.used_ns, client));
+            self.order.insert((flow.used, client));
         }
     }
 }
 
 const IDLE_FLOWS_MAX: usize = 256;
 /// A longer step was preempted, which is not its client's doing.
-const STEP_NS_MAX: u64 = 20_000_000;
+const STEP_MAX: Duration = Duration::from_millis(20);
 
 #[cfg(test)]
 mod tests {
@@ -107,7 +108,7 @@ mod tests {
         for _ in 0..steps {
             let (client, took) = queue.pop().unwrap();
             queue.push(client, took);
-            queue.charge(client, took);
+            queue.charge(client, Duration::from_nanos(took));
             *used.entry(client).or_default() += took;
         }
         used

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+use stdx::Instant;
 
 /// Requests per second by client, written as `user:NAME=N,cn:NAME=N,IP=N,user:*=N,cn:*=N,*=N`. Each client that a `*`
 /// matches has its own limit; 0 is none.
@@ -75,28 +77,30 @@ impl RateLimits {
 /// A token bucket that holds one second of requests.
 #[derive(Debug)]
 pub(crate) struct RateLimiter {
-    interval_ns: u64,
+    interval: Duration,
     /// When the bucket is full again.
     full_at: AtomicU64,
 }
 
 impl RateLimiter {
     pub fn new(per_second: u32) -> Self {
-        Self { interval_ns: BURST_NS / u64::from(per_second), full_at: AtomicU64::new(0) }
+        Self { interval: BURST / per_second, full_at: AtomicU64::new(0) }
     }
 
-    pub fn admit(&self, now_ns: u64) -> bool {
-        let take =
-            |full_at: u64| Some(full_at.max(now_ns) + self.interval_ns).filter(|at| at - now_ns <= BURST_NS);
+    pub fn admit(&self, now: Instant) -> bool {
+        let take = |full_at| {
+            let full_at = Instant::from_nanos(full_at).max(now) + self.interval;
+            (full_at - now <= BURST).then_some(full_at.as_nanos())
+        };
         self.full_at.try_update(Relaxed, Relaxed, take).is_ok()
     }
 
-    pub fn is_full(&self, now_ns: u64) -> bool {
-        self.full_at.load(Relaxed) <= now_ns
+    pub fn is_full(&self, now: Instant) -> bool {
+        self.full_at.load(Relaxed) <= now.as_nanos()
     }
 }
 
-const BURST_NS: u64 = 1_000_000_000;
+const BURST: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
@@ -140,8 +144,11 @@ mod tests {
     #[test]
     fn a_client_gets_a_burst_of_one_second_and_then_its_rate() {
         let limiter = RateLimiter::new(100);
-        assert_eq!((0..1000).filter(|_| limiter.admit(0)).count(), 100);
-        assert_eq!((1..=10_000).filter(|ms| limiter.admit(ms * 1_000_000)).count(), 1000);
-        assert_eq!((0..1000).filter(|_| limiter.admit(100 * BURST_NS)).count(), 100);
+        assert_eq!((0..1000).filter(|_| limiter.admit(Instant::ZERO)).count(), 100);
+        assert_eq!(
+            (1..=10_000).filter(|ms| limiter.admit(Instant::from_nanos(ms * 1_000_000))).count(),
+            1000
+        );
+        assert_eq!((0..1000).filter(|_| limiter.admit(Instant::ZERO + 100 * BURST)).count(), 100);
     }
 }

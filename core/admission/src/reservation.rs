@@ -278,6 +278,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::{Charge, Clients, Origin, RateLimits};
     use std::task::{Context, Poll, Waker};
+    use stdx::Instant;
     use stdx::prng::Prng;
 
     pub const MIB: u64 = 1 << 20;
@@ -287,7 +288,7 @@ pub(crate) mod tests {
     }
 
     pub fn account(clients: &Clients, user: &str) -> Rc<Account> {
-        clients.open(Origin { user: Some(user), ..Origin::default() }, 0)
+        clients.open(Origin { user: Some(user), ..Origin::default() }, Instant::ZERO)
     }
 
     pub fn reserve(account: &Rc<Account>, bytes: u64) -> Result<Reservation, Rejection> {

@@ -5,7 +5,7 @@
 //! which leases have run out, and the member proposes that they be revoked.
 //!
 //! It is one of the few objects that threads share (contract C19): network threads renew leases in it directly, so that
-//! keep-alives wait for neither log nor apply (contract C24). It has no clock; times are nanoseconds of the caller's
+//! keep-alives wait for neither log nor apply (contract C24). It has no clock; times are those of the caller's
 //! monotonic one.
 
 mod keys;

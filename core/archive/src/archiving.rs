@@ -35,6 +35,9 @@ use crate::format::origin::{Claim, Home, Origin};
 use crate::store::{Store, StoreError, StoreResult};
 use crate::timelines::ownership::Role;
 use bytes::Bytes;
+use std::time::Duration;
+use stdx::Instant;
+
 pub use chore::{Chore, Outcome};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -42,12 +45,12 @@ use types::{ClusterId, MemberId};
 use vfs::Disk;
 
 /// The longest time between two heartbeats, and between two checks by the member in charge.
-const ROUND_MAX_NS: u64 = 300_000_000_000;
+const ROUND_MAX: Duration = Duration::from_mins(5);
 
 /// What an archiver needs from its member. The methods may block.
 pub trait Host {
-    /// Monotonic nanoseconds.
-    fn now(&self) -> u64;
+    /// The monotonic clock.
+    fn now(&self) -> Instant;
     /// Unix microseconds.
     fn wall_us(&self) -> u64;
     /// The newest view.
@@ -124,11 +127,11 @@ pub struct Settings {
     /// Its minimum lease TTL.
     pub min_lease_ttl: i64,
     /// `--backup-max-lag`.
-    pub max_lag_ns: u64,
+    pub max_lag: Duration,
     /// `--backup-base-interval`.
-    pub base_interval_ns: u64,
+    pub base_interval: Duration,
     /// `--backup-retention`; 0 keeps everything.
-    pub retention_ns: u64,
+    pub retention: Duration,
     /// A hash of `--backup-url`; 0 if unknown.
     pub target: u64,
     /// The [`claim::hash_of_hosts`] of the peer URLs in its flags; 0 if unknown.
@@ -163,11 +166,11 @@ pub struct Archiver {
     /// The timeline being followed.
     head: Option<Head>,
     /// 0 for the leader; followers count from 1.
-    rank: u64,
+    rank: u32,
     /// This member wrote the newest segment.
     is_writer: bool,
     /// How many segments in a row it has written, and when the last.
-    streak: (u32, u64),
+    streak: (u32, Instant),
     /// A listing has shown that the peers write to the same archive, and not to a copy of it.
     trusts_peers: bool,
     /// The timeline that it followed last, or was restored from.
@@ -208,13 +211,13 @@ pub struct Archiver {
     /// The state for the next base.
     pinned: Option<Pinned>,
     /// Since when no timeline fits, and the end of the one that might.
-    unattached: Option<(u64, Option<Link>)>,
+    unattached: Option<(Instant, Option<Link>)>,
     /// The last few archived ends after which the WAL lacks entries, as when the member was sent a snapshot.
     dead_ends: Vec<Link>,
     /// When it may start another timeline, and the pause before the one after that.
-    next_start: (u64, u64),
-    paused_until: u64,
-    check_at: u64,
+    next_start: (Instant, Duration),
+    paused_until: Instant,
+    check_at: Instant,
     chores: chore::Schedule,
 }
 
@@ -246,7 +249,7 @@ impl Archiver {
             head: None,
             rank: 1,
             is_writer: false,
-            streak: (0, 0),
+            streak: (0, Instant::ZERO),
             trusts_peers: false,
             may_be_rolled_back: true,
             predecessor: None,
@@ -263,9 +266,9 @@ impl Archiver {
             pinned: None,
             unattached: None,
             dead_ends: Vec::new(),
-            next_start: (0, 0),
-            paused_until: 0,
-            check_at: 0,
+            next_start: (Instant::ZERO, Duration::ZERO),
+            paused_until: Instant::ZERO,
+            check_at: Instant::ZERO,
             chores: chore::Schedule::default(),
         };
         archiver.share_claim();
@@ -295,7 +298,9 @@ impl Archiver {
             return None;
         }
         self.advance(host).unwrap_or_else(|error| {
-            (self.pinned, self.unattached, self.streak) = (None, None, (0, 0));
+            self.pinned = None;
+            self.unattached = None;
+            self.streak = (0, Instant::ZERO);
             self.feed.health(|health| health.raise(Problem::Target, host.now()));
             self.survivors.extend_wait(host.now());
             self.pause(host, 2);
@@ -306,8 +311,8 @@ impl Archiver {
     }
 
     /// When [`Archiver::finish`] can upload at the earliest: a process that has just started waits for a response to its knock.
-    pub fn can_finish_at(&self) -> u64 {
-        self.knocks.waits_until().unwrap_or(0)
+    pub fn can_finish_at(&self) -> Instant {
+        self.knocks.waits_until().unwrap_or(Instant::ZERO)
     }
 
     /// Uploads the rest of the log of a member that has stopped.
@@ -378,8 +383,8 @@ impl Archiver {
     }
 
     /// The time between two heartbeats.
-    fn round_ns(&self) -> u64 {
-        self.tenths(120).min(ROUND_MAX_NS)
+    fn round_time(&self) -> Duration {
+        self.tenths(120).min(ROUND_MAX)
     }
 
     fn note_success(&self, host: &dyn Host) {
@@ -404,18 +409,18 @@ impl Archiver {
     }
 
     /// So many tenths of the maximum lag.
-    fn tenths(&self, count: u64) -> u64 {
-        (self.settings.max_lag_ns / 10).saturating_mul(count)
+    fn tenths(&self, count: u32) -> Duration {
+        (self.settings.max_lag / 10).saturating_mul(count)
     }
 
-    fn pause(&mut self, host: &dyn Host, tenths: u64) {
-        self.paused_until = host.now().saturating_add(self.tenths(tenths));
+    fn pause(&mut self, host: &dyn Host, tenths: u32) {
+        self.paused_until = host.now() + self.tenths(tenths);
     }
 
     /// How long this member leaves an entry to be batched, or to the members before it.
-    fn delay(&self) -> u64 {
+    fn delay(&self) -> Duration {
         if (self.is_sealed || self.handed_over_at.is_some()) && self.is_in_charge() {
-            return 0;
+            return Duration::ZERO;
         }
         self.tenths(if self.rank == 0 { 6 } else { 7 + self.rank.min(2) })
     }
@@ -426,9 +431,9 @@ impl Archiver {
             self.survivors.extend_wait(host.now());
             self.feed.health(|health| health.clear(Problem::CutOff));
             // Soon after the last change, a heartbeat shows that it was the last.
-            let quiet_ns =
-                if self.is_in_charge() { self.tenths(20).min(self.round_ns()) } else { self.round_ns() };
-            self.notes.heartbeat_at = host.now().saturating_add(quiet_ns);
+            let quiet_for =
+                if self.is_in_charge() { self.tenths(20).min(self.round_time()) } else { self.round_time() };
+            self.notes.heartbeat_at = host.now() + quiet_for;
         }
         let base = head.base.filter(|base| self.chores.trusts(*base));
         self.feed.archived(head.end, base, host.now());
@@ -437,13 +442,14 @@ impl Archiver {
 
     /// The member must find its timeline again.
     fn detach(&mut self) {
-        (self.head, self.streak) = (None, (0, 0));
+        self.head = None;
+        self.streak = (0, Instant::ZERO);
         self.feed.set_progress(None);
     }
 }
 
-fn rank(view: &node::View, own: MemberId) -> u64 {
+fn rank(view: &node::View, own: MemberId) -> u32 {
     let before =
         view.state.cluster.members().filter(|member| member.id < own && Some(member.id) != view.leader);
-    if view.leader == Some(own) { 0 } else { 1 + before.count() as u64 }
+    if view.leader == Some(own) { 0 } else { 1 + before.count() as u32 }
 }

@@ -18,19 +18,21 @@ use node::Input;
 use node::standby::{Position, Record, Standby};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
+use stdx::Instant;
 use vfs::Disk;
 use window::Window;
 
-const SECOND_NS: u64 = 1_000_000_000;
+const SECOND: Duration = Duration::from_secs(1);
 /// After this long without progress, what was given to the member counts as lost.
-const RESEND_NS: u64 = 5 * SECOND_NS;
+const RESEND_AFTER: Duration = Duration::from_secs(5);
 /// How long the archive may fail before the standby counts as stalled.
-const GRACE_NS: u64 = 2 * SECOND_NS;
+const GRACE: Duration = Duration::from_secs(2);
 
 /// What a follower needs from its member.
 pub trait FollowerHost {
-    /// Monotonic nanoseconds.
-    fn now(&self) -> u64;
+    /// The monotonic clock.
+    fn now(&self) -> Instant;
     /// The newest view.
     fn view(&self) -> Option<Arc<node::View>>;
     /// Queues work for the runtime.
@@ -92,7 +94,7 @@ struct Sent {
     /// [`Record::stops`] before.
     stops: u64,
     /// The position last seen, and when to give up without a later one.
-    progress: (u64, u64),
+    progress: (u64, Instant),
     is_base: bool,
 }
 
@@ -108,10 +110,10 @@ pub struct Follower {
     stopped_at: Option<(u64, Option<u64>)>,
     guests: owner::Guests,
     bases: bases::Attempts,
-    look_at: u64,
+    look_at: Instant,
     /// When it also lists notes and timelines.
-    survey_at: u64,
-    failing_since: Option<u64>,
+    survey_at: Instant,
+    failing_since: Option<Instant>,
     /// The last step has met an obstacle, so the next lists everything again.
     is_in_doubt: bool,
 }
@@ -134,8 +136,8 @@ impl Follower {
             stopped_at: None,
             guests: owner::Guests::default(),
             bases: bases::Attempts::default(),
-            look_at: 0,
-            survey_at: 0,
+            look_at: Instant::ZERO,
+            survey_at: Instant::ZERO,
             failing_since: None,
             is_in_doubt: false,
         }
@@ -149,11 +151,12 @@ impl Follower {
             return !self.standby.is_over();
         }
         if self.standby.take_question() {
-            (self.look_at, self.survey_at) = (0, 0);
+            self.look_at = Instant::ZERO;
+            self.survey_at = Instant::ZERO;
             self.guests.forget();
         }
         if self.standby.take_hurry() {
-            self.look_at = 0;
+            self.look_at = Instant::ZERO;
         }
         let has_backlog = self.window.as_ref().zip(record.position.as_ref()).is_some_and(|(window, at)| {
             !self.is_in_doubt && self.stopped_at.is_none() && at.index < window.end().link.index
@@ -185,7 +188,7 @@ impl Follower {
         let (index, now) = (record.position.as_ref().map(|at| at.index), host.now());
         let is_done = index >= Some(sent.until) && !(sent.is_base && record.is_wrong);
         if let Some(index) = index.filter(|index| *index > sent.progress.0) {
-            sent.progress = (index, now + RESEND_NS);
+            sent.progress = (index, now + RESEND_AFTER);
         }
         let has_stopped = !sent.is_base && (record.stops != sent.stops || record.is_wrong);
         // The member opens a base however long that takes.
@@ -228,7 +231,7 @@ impl Follower {
         host: &dyn FollowerHost,
     ) -> Result<(), Halt> {
         if host.now() >= self.look_at || is_survey {
-            self.look_at = host.now() + window.pause_ns();
+            self.look_at = host.now() + window.pause();
             if self.is_in_doubt {
                 window.forget();
             }
@@ -254,18 +257,18 @@ impl Follower {
         }
     }
 
-    fn conclude(&mut self, outcome: Result<(), Halt>, surveyed_at: Option<u64>, host: &dyn FollowerHost) {
-        let (now, pause_ns) = (host.now(), self.window.as_ref().map_or(SECOND_NS / 5, Window::pause_ns));
+    fn conclude(&mut self, outcome: Result<(), Halt>, surveyed_at: Option<Instant>, host: &dyn FollowerHost) {
+        let (now, pause) = (host.now(), self.window.as_ref().map_or(SECOND / 5, Window::pause));
         if surveyed_at.is_some() {
-            self.survey_at = self.survey_at.max(now + 5 * pause_ns);
+            self.survey_at = self.survey_at.max(now + 5 * pause);
         }
         let is_failing = matches!(&outcome, Err(Halt::Stalled(error)) if error.cause() == Cause::Store);
         // A listing that races with an upload can show a gap too.
         let is_final = std::mem::replace(&mut self.is_in_doubt, outcome.is_err());
         self.failing_since = is_failing.then(|| self.failing_since.unwrap_or(now));
-        let is_final = self.failing_since.map_or(is_final, |since| now >= since + GRACE_NS);
+        let is_final = self.failing_since.map_or(is_final, |since| now >= since + GRACE);
         if outcome.is_err() {
-            self.look_at = now + if is_final { SECOND_NS } else { pause_ns };
+            self.look_at = now + if is_final { SECOND } else { pause };
         }
         let is_disputed = matches!(outcome, Err(Halt::Disputed(_)));
         let (problem, is_fork) = match outcome {

@@ -7,13 +7,14 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::time::Duration;
 use types::{LogIndex, Revision, Term};
 
 /// When to freeze and commit the write buffer. The default interval and number of operations are etcd's.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Longest time that a change stays in the buffer, in nanoseconds (`--backend-batch-interval`).
-    pub interval_ns: u64,
+    /// Longest time that a change stays in the buffer (`--backend-batch-interval`).
+    pub interval: Duration,
     /// The number of changes at which the buffer is frozen early (`--backend-batch-limit`).
     pub operations: usize,
     /// The size in bytes at which it is frozen early.
@@ -24,7 +25,12 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { interval_ns: 100_000_000, operations: 10_000, bytes_soft: 16 << 20, bytes_hard: 256 << 20 }
+        Self {
+            interval: Duration::from_millis(100),
+            operations: 10_000,
+            bytes_soft: 16 << 20,
+            bytes_hard: 256 << 20,
+        }
     }
 }
 

@@ -5,6 +5,7 @@ use extapi::usage::report::{MemberReport, Vitals};
 use extapi::usage::{Holding, Kind, Lag, Meter, ROWS_MAX, Sample, Summary};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use stdx::Instant;
 use stdx::prng::Prng;
 
 const SECOND: u64 = 1_000_000_000;
@@ -20,13 +21,13 @@ fn get<'a>(client: &'a str, key: &'a str, now_ns: u64) -> Sample<'a> {
         received_bytes: 30,
         sent_bytes: 1000,
         keys: 1,
-        now_ns,
+        now: Instant::from_nanos(now_ns),
         ..Sample::default()
     }
 }
 
 fn summary(meters: &[Meter], now_ns: u64) -> Summary {
-    let mut summary = Summary::new(0, now_ns);
+    let mut summary = Summary::new(Instant::ZERO, Instant::from_nanos(now_ns));
     meters.iter().for_each(|meter| summary.add(meter));
     summary
 }
@@ -77,7 +78,10 @@ fn a_few_clients_and_prefixes_are_counted_exactly_within_the_window() {
             let rows = summary.busiest_prefixes().into_iter();
             let counted = rows.map(|row| (row.prefix, total(&summary, row.reads_per_second)));
             assert_eq!(counted.collect::<BTreeMap<_, _>>(), prefixes, "seed {seed}");
-            let requests = meters.iter().map(|meter| meter.rates(0, at_ns).requests).sum();
+            let requests = meters
+                .iter()
+                .map(|meter| meter.rates(Instant::ZERO, Instant::from_nanos(at_ns)).requests)
+                .sum();
             assert_eq!(total(&summary, requests), prefixes.values().sum::<u64>(), "seed {seed}");
         }
     }

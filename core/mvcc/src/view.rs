@@ -7,6 +7,7 @@ use backend::Data;
 use proto::mvccpb::KeyValue;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 /// The compacted revision, or -1 before the first compaction. Apply raises it, and readers check it (contract C4).
 #[derive(Debug)]
@@ -71,8 +72,8 @@ pub struct View {
 /// Limits how long a read may hold a view, because a view keeps its pages from being reused (contract C4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ViewBudget {
-    /// The maximum age, in nanoseconds.
-    pub age_ns: u64,
+    /// The maximum age.
+    pub age: Duration,
     /// Bytes that the file may grow by meanwhile.
     pub growth_bytes: u64,
 }
@@ -80,19 +81,19 @@ pub struct ViewBudget {
 impl Default for ViewBudget {
     /// 30 seconds, which is longer than the default request timeout, and 256 MiB.
     fn default() -> Self {
-        Self { age_ns: 30_000_000_000, growth_bytes: 256 << 20 }
+        Self { age: Duration::from_secs(30), growth_bytes: 256 << 20 }
     }
 }
 
 impl ViewBudget {
-    /// Checks a view that has been read for `age_ns`; `newest` is the newest one.
+    /// Checks a view that has been read for `age`; `newest` is the newest one.
     ///
     /// # Errors
     /// [`Error::Outlived`] if the view has exceeded either limit.
-    pub fn check(&self, age_ns: u64, view: &View, newest: &View) -> Result<()> {
+    pub fn check(&self, age: Duration, view: &View, newest: &View) -> Result<()> {
         let size = |view: &View| view.data.file().size_bytes();
         let growth = size(newest).saturating_sub(size(view));
-        let is_within = age_ns <= self.age_ns && growth <= self.growth_bytes;
+        let is_within = age <= self.age && growth <= self.growth_bytes;
         if is_within { Ok(()) } else { Err(Error::Outlived) }
     }
 }

@@ -1,6 +1,7 @@
 //! Pauses between attempts that copy a whole database and may fail again, as on a full disk.
 
 use std::time::Duration;
+use stdx::Instant;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 /// Bounds the wait after the cause is gone.
@@ -19,8 +20,8 @@ impl Backoff {
         self.last
     }
 
-    /// [`Backoff::fail`], as the time of the next attempt in nanoseconds.
-    pub(crate) fn retry_at(&mut self, now: u64) -> u64 {
-        now + self.fail().as_nanos() as u64
+    /// [`Backoff::fail`], as the time of the next attempt.
+    pub(crate) fn retry_at(&mut self, now: Instant) -> Instant {
+        now + self.fail()
     }
 }

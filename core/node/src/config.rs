@@ -56,8 +56,8 @@ pub struct BootConfig {
     pub auto_compaction: Option<HistoryKept>,
     /// Whether long leases keep their remaining TTL across a leader change (feature gate `LeaseCheckpoint`).
     pub checkpoints_leases: bool,
-    /// Nanoseconds after which an unused simple token expires (`--auth-token-ttl`).
-    pub token_life_ns: u64,
+    /// The time after which an unused simple token expires (`--auth-token-ttl`).
+    pub token_ttl: Duration,
     /// The leader runs one of etcd's periodic corruption checks (`--corrupt-check-time`, gate `CompactHashCheck`).
     pub has_corruption_checks: bool,
     /// Report each applied entry as an [`crate::Event::Applied`] (log level `debug`).
@@ -128,7 +128,7 @@ impl Default for BootConfig {
             checks_reconfiguration: true,
             auto_compaction: None,
             checkpoints_leases: false,
-            token_life_ns: TOKEN_LIFE_NS,
+            token_ttl: TOKEN_TTL,
             has_corruption_checks: false,
             reports_applied: false,
             segment_size_bytes: wal::DEFAULT_SEGMENT_SIZE_BYTES,
@@ -168,7 +168,7 @@ impl BootConfig {
         }
     }
 
-    pub(crate) fn now_ns(&self) -> i64 {
+    pub(crate) fn wall_ns(&self) -> i64 {
         self.now_ms.cast_signed().saturating_mul(1_000_000)
     }
 }
@@ -196,8 +196,8 @@ pub struct Joining {
 /// Raft's heartbeat and election settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// Nanoseconds of one tick, which is the time between two heartbeats (`--heartbeat-interval`).
-    pub tick_ns: u64,
+    /// One tick, which is the time between two heartbeats (`--heartbeat-interval`).
+    pub tick_interval: Duration,
     /// The election timeout in ticks (`--election-timeout`). Raft randomizes it up to twice this value.
     pub election_ticks: u64,
     /// Whether a pre-vote precedes each election (`--pre-vote`).
@@ -207,23 +207,28 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// Nanoseconds without a leader before an election.
-    pub(crate) fn election_ns(&self) -> u64 {
-        self.tick_ns.saturating_mul(self.election_ticks)
+    /// The time without a leader before an election.
+    pub(crate) fn election_timeout(&self) -> Duration {
+        self.tick_interval.saturating_mul(u32::try_from(self.election_ticks).unwrap_or(u32::MAX))
     }
 
-    /// Nanoseconds that a request may wait for a leader: a second more than etcd's `ReqTimeout`, so that its handler times out first.
-    pub(crate) fn leader_wait_ns(&self) -> u64 {
-        self.election_ns().saturating_mul(2).saturating_add(6_000_000_000)
+    /// The time that a request may wait for a leader: a second more than etcd's `ReqTimeout`, so that its handler times out first.
+    pub(crate) fn leader_wait(&self) -> Duration {
+        self.election_timeout().saturating_mul(2).saturating_add(Duration::from_secs(6))
     }
 }
 
 impl Default for Timing {
     /// etcd's defaults: a heartbeat interval of 100 ms and an election timeout of one second.
     fn default() -> Self {
-        Self { tick_ns: 100_000_000, election_ticks: 10, has_pre_vote: true, skips_first_wait: true }
+        Self {
+            tick_interval: Duration::from_millis(100),
+            election_ticks: 10,
+            has_pre_vote: true,
+            skips_first_wait: true,
+        }
     }
 }
 
 /// Source: etcd's server, `simpleTokenTTLDefault`.
-const TOKEN_LIFE_NS: u64 = 300_000_000_000;
+const TOKEN_TTL: Duration = Duration::from_mins(5);

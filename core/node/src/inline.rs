@@ -4,6 +4,7 @@ use crate::{BackendEvent, BootConfig, BootError, Event, Input, Links, Node, Outp
 use backend::{Writer, WriterStep};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
+use stdx::Instant;
 use vfs::{Disk, Job, drive};
 
 /// Does the disk work of a runtime on the calling thread, and leaves its other outputs to the test.
@@ -61,7 +62,7 @@ impl InlineDriver {
     }
 
     /// See [`Runtime::poll`]. Pass the output to [`InlineDriver::perform`] unless the test does that work itself.
-    pub fn poll(&mut self, now: u64) -> Option<Output> {
+    pub fn poll(&mut self, now: Instant) -> Option<Output> {
         self.runtime_mut().poll(now)
     }
 
@@ -71,7 +72,7 @@ impl InlineDriver {
     }
 
     /// Runs a WAL turn or a recovery, or queues a task for [`InlineDriver::write_backend`]. Returns any other output.
-    pub fn perform(&mut self, output: Output, now: u64) -> Option<Output> {
+    pub fn perform(&mut self, output: Output, now: Instant) -> Option<Output> {
         match output {
             Output::Backend(task) => self.writer().submit(task),
             Output::Wal(mut turn) => {
@@ -81,7 +82,7 @@ impl InlineDriver {
             Output::Recover(_) => {
                 self.writer = None;
                 let mut runtime = self.runtime.take()?;
-                let wall_ms = runtime.config().now_ms + now / 1_000_000;
+                let wall_ms = runtime.config().now_ms + now.as_nanos() / 1_000_000;
                 let job = Job::new(async move |cx| {
                     runtime.recover(&cx, now, wall_ms).await;
                     runtime
@@ -94,13 +95,13 @@ impl InlineDriver {
     }
 
     /// Polls and performs one output. The outer `None` means that there was none; the inner value is as for [`InlineDriver::perform`].
-    pub fn step(&mut self, now: u64) -> Option<Option<Output>> {
+    pub fn step(&mut self, now: Instant) -> Option<Option<Output>> {
         let output = self.poll(now)?;
         Some(self.perform(output, now))
     }
 
     /// Performs outputs up to the next one that is left to the test.
-    pub fn next_output(&mut self, now: u64) -> Option<Output> {
+    pub fn next_output(&mut self, now: Instant) -> Option<Output> {
         std::iter::from_fn(|| self.step(now)).flatten().next()
     }
 

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use membership::{Change, StrictRefusal};
 use proto::raftpb::Message;
 use std::sync::Arc;
+use stdx::Instant;
 use types::{LeaseId, LogIndex, MemberId, RequestId, Term, Version};
 
 /// An input to a [`crate::Runtime`]. Results of work for an earlier boot are dropped.
@@ -56,7 +57,7 @@ pub enum Input {
     /// This peer's process has exited: its connections are closed, and nothing listens on its address. Repeated while that holds.
     Gone(MemberId),
     /// The connected peers, and when each connected on the clock of [`crate::Runtime::poll`].
-    Connections(Vec<(MemberId, u64)>),
+    Connections(Vec<(MemberId, Instant)>),
     /// Another member rejects this one because it was removed from the cluster.
     Removed,
     /// The lowest version that the peers report.
@@ -175,7 +176,7 @@ pub enum Output {
     /// The member may open its client URLs. Returned at most once per boot.
     Ready,
     /// Send [`Input::Wake`] at this time, on the clock of [`crate::Runtime::poll`].
-    WakeAt(u64),
+    WakeAt(Instant),
     /// The member has yielded with work left: send [`Input::Wake`] soon.
     Continue,
     /// Stop the writer and the scrub, drop what they have reported, and call [`crate::Runtime::recover`], which blocks.

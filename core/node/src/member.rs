@@ -52,6 +52,7 @@ use crate::member::requests::reads::Reads;
 use crate::member::requests::write_batch::WriteBatch;
 use crate::member::supervisor::Ending;
 use raft::Raft;
+use stdx::Instant;
 use types::MemberId;
 
 /// Bytes proposed and not yet applied at which proposals are rejected (contract C7).
@@ -191,7 +192,7 @@ impl Node {
 
     /// Works until nothing more can be done without an input, then returns the outputs one by one. Once there are none, the
     /// supervisor tells whether the member has ended.
-    pub(crate) fn poll_output(&mut self, now: u64) -> Option<Output> {
+    pub(crate) fn poll_output(&mut self, now: Instant) -> Option<Output> {
         if let Some(message) = self.history.compared_snapshot(&mut self.replica) {
             self.handle(Input::Snapshot(Box::new(message)));
             self.history.forget_snapshot();

@@ -24,6 +24,7 @@ use backend::Writer;
 use founder::Founder;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use stdx::Instant;
 use types::{LogIndex, MemberId};
 use vfs::Disk;
 
@@ -53,8 +54,8 @@ struct Repairing {
     carry_over: CarryOver,
     cause: BootError,
     inputs: Vec<Input>,
-    began_at: Option<u64>,
-    step_at: u64,
+    began_at: Option<Instant>,
+    step_at: Instant,
     /// False if the backend is intact, and the member only needs a peer's state.
     is_corrupt: bool,
 }
@@ -75,14 +76,14 @@ pub struct Runtime {
     founder: Option<Founder>,
     inquiries: BTreeMap<MemberId, inquiry::Inquiry>,
     /// The last `Input::Connections`. Like `is_stopping`, it is passed to the member again after each boot.
-    connections: Vec<(MemberId, u64)>,
+    connections: Vec<(MemberId, Instant)>,
     is_stopping: bool,
     was_ready: bool,
     /// It has set a founder's files aside.
     has_started_over: bool,
     /// No view has been published since the backend was found corrupt.
     is_withdrawn: bool,
-    wake_at: Option<u64>,
+    wake_at: Option<Instant>,
 }
 
 impl Runtime {
@@ -213,9 +214,9 @@ impl Runtime {
         }
     }
 
-    /// The next output; `None` if nothing is to be done before the next input. `now` is in nanoseconds of the driver's monotonic
+    /// The next output; `None` if nothing is to be done before the next input. `now` is on the driver's monotonic
     /// clock. Polling reads and writes no file.
-    pub fn poll(&mut self, now: u64) -> Option<Output> {
+    pub fn poll(&mut self, now: Instant) -> Option<Output> {
         if self.outputs.is_empty() {
             self.poll_member(now);
         }
@@ -227,7 +228,7 @@ impl Runtime {
         self.member_mut().and_then(Node::poll_event).or_else(|| self.events.pop_front())
     }
 
-    fn poll_member(&mut self, now: u64) {
+    fn poll_member(&mut self, now: Instant) {
         let State::Running(member) = &mut self.state else { return };
         let output = member.poll_output(now).or_else(|| member.lend_wal_turn().map(Output::Wal));
         let request = member.take_hash_request();
@@ -250,7 +251,7 @@ impl Runtime {
         }
     }
 
-    fn poll_without_member(&mut self, now: u64) -> Option<Output> {
+    fn poll_without_member(&mut self, now: Instant) -> Option<Output> {
         let recovery = match &mut self.state {
             State::Running(_) | State::Closing(_, Next::Exit) | State::Ended => return None,
             State::Closing(_, Next::Install) => Recovery::Install,
@@ -278,7 +279,7 @@ impl Runtime {
                         self.output(Output::Send(reports));
                     }
                     self.wake_at(
-                        self.wake_at.filter(|at| *at > now).unwrap_or(now + self.config.timing.tick_ns),
+                        self.wake_at.filter(|at| *at > now).unwrap_or(now + self.config.timing.tick_interval),
                     );
                     return self.outputs.pop_front();
                 }
@@ -378,7 +379,7 @@ impl Runtime {
         self.outputs.push_back(output);
     }
 
-    fn wake_at(&mut self, at: u64) {
+    fn wake_at(&mut self, at: Instant) {
         if self.wake_at.replace(at) != Some(at) {
             self.output(Output::WakeAt(at));
         }

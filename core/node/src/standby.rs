@@ -2,6 +2,9 @@
 //!
 //! A standby is a cluster of one member from its first start, so a promotion has nothing to rebuild (decision 23).
 
+use std::time::Duration;
+use stdx::Instant;
+
 pub use crate::recovery::boot::standby::{Base, Own, prepare_base};
 pub use apply::standby::{Position, Promotion, Record};
 
@@ -103,7 +106,7 @@ const HANDED_TO_OTHER: &str = "a switchover has handed the primary over to anoth
 #[derive(Clone, Debug, Default)]
 pub struct Source {
     /// When the last complete look at the archive began.
-    pub checked_at: Option<u64>,
+    pub checked_at: Option<Instant>,
     /// The newest state in the archive.
     pub end: Position,
     /// The index and revision of the newest state that it has seen in a base, or in a timeline that continues its own.
@@ -113,9 +116,9 @@ pub struct Source {
     /// The newest heartbeat: its index, its time, and the time until the next.
     pub heartbeat: Option<(u64, u64, u64)>,
     /// When it last saw something new, or began to look.
-    pub active_at: u64,
+    pub active_at: Instant,
     /// How long a running primary may write nothing after that.
-    pub quiet_ns_max: u64,
+    pub quiet_max: Duration,
     /// [`Primary::Stopped`] or [`Primary::PartlyStopped`], if the end of the archive shows that.
     pub stop: Option<Primary>,
     /// Members that archive have not noted a shutdown, and enough voters are left for a quorum.
@@ -135,7 +138,7 @@ pub struct Source {
     /// The last request to the archive has failed.
     pub is_failing: bool,
     /// When the archive last counted as unreachable.
-    pub outage_at: Option<u64>,
+    pub outage_at: Option<Instant>,
     /// The newest timeline after its own, whether or not that has taken its place.
     pub newer_timeline: Option<String>,
     /// The highest revision of the other clusters that have begun a timeline after its own.
@@ -170,11 +173,11 @@ pub struct Status {
     /// How far a switchover has come.
     pub seal: Seal,
     /// The age of the oldest change that it may lack; `None` before the first base and after the promotion.
-    pub lag_ns: Option<u64>,
+    pub lag: Option<Duration>,
     /// How long the archive has had nothing new.
-    pub quiet_ns: u64,
+    pub quiet_for: Duration,
     /// How long ago the primary had the state that it has.
-    pub position_age_ns: u64,
+    pub position_age: Duration,
 }
 
 impl Status {
@@ -209,26 +212,26 @@ impl Status {
             .collect()
     }
 
-    fn lag(&self, at: &Position, wall_us: u64) -> u64 {
-        let (source, age_ns) =
-            (&self.source, |time_us: u64| wall_us.saturating_sub(time_us).saturating_mul(1000));
+    fn lag(&self, at: &Position, wall_us: u64) -> Duration {
+        let source = &self.source;
+        let age = |time_us: u64| Duration::from_micros(wall_us.saturating_sub(time_us));
         let heartbeat = source.heartbeat.filter(|(index, ..)| *index == at.index);
         let is_idle = heartbeat.is_some_and(|(_, time_us, interval_us)| {
-            self.primary == Primary::Archiving && age_ns(time_us) <= interval_us.saturating_mul(1500)
+            self.primary == Primary::Archiving && age(time_us) <= Duration::from_micros(interval_us) * 3 / 2
         });
         if self.state == State::Following && self.is_caught_up() {
             match self.primary {
                 // It may have been started again without the archive, as Go etcd for example.
-                Primary::Stopped => return age_ns(source.stop_time_us).max(self.quiet_ns),
-                _ if is_idle => return 0,
+                Primary::Stopped => return age(source.stop_time_us).max(self.quiet_for),
+                _ if is_idle => return Duration::ZERO,
                 _ => {}
             }
         }
         let next_us = source.next.filter(|(index, _)| *index == at.index + 1).map(|(_, time_us)| time_us);
         let known_us = heartbeat.map(|(_, time_us, _)| time_us).max(next_us).unwrap_or(0).max(at.time_us);
         // These two hold whatever this host's clock says.
-        let backlog_ns = source.end.time_us.saturating_sub(known_us).saturating_mul(1000);
-        age_ns(known_us).max(backlog_ns.saturating_add(self.quiet_ns))
+        let backlog = Duration::from_micros(source.end.time_us.saturating_sub(known_us));
+        age(known_us).max(backlog.saturating_add(self.quiet_for))
     }
 }
 
@@ -240,7 +243,7 @@ pub struct Standby {
     /// Makes the IDs of a new standby differ from all others.
     pub nonce: u64,
     /// `--standby-max-lag`; 0 if there is none.
-    pub lag_ns_max: u64,
+    pub lag_max: Duration,
     is_promoted: AtomicBool,
     is_closed: AtomicBool,
     is_asked: AtomicBool,
@@ -250,8 +253,8 @@ pub struct Standby {
 
 impl Standby {
     /// With these fields.
-    pub fn new(source: u64, nonce: u64, lag_ns_max: u64) -> Self {
-        Self { source, nonce, lag_ns_max, ..Self::default() }
+    pub fn new(source: u64, nonce: u64, lag_max: Duration) -> Self {
+        Self { source, nonce, lag_max, ..Self::default() }
     }
 
     /// To be called after each view of `member` is published.
@@ -316,7 +319,7 @@ impl Standby {
     }
 
     /// At `now` on the member's clock, which is `wall_us` in Unix microseconds.
-    pub fn status(&self, now: u64, wall_us: u64) -> Status {
+    pub fn status(&self, now: Instant, wall_us: u64) -> Status {
         let (record, mut source, seal) = self.known.lock().clone();
         if seal == Seal::HandedToOther {
             (source.problem, source.is_fork) = (Some(HANDED_TO_OTHER.into()), true);
@@ -330,10 +333,10 @@ impl Standby {
         };
         let primary = match source.checked_at.filter(|_| !source.is_failing && record.position.is_some()) {
             // A request that hangs has not failed yet.
-            Some(at) if now.saturating_sub(at) <= source.quiet_ns_max.max(CHECK_AGE_NS_MIN) => {
+            Some(at) if now - at <= source.quiet_max.max(CHECK_AGE_MIN) => {
                 // An outage of the archive silences a running primary too.
-                let silent_since = source.active_at.max(source.outage_at.unwrap_or(0));
-                let is_silent = at.saturating_sub(silent_since) > source.quiet_ns_max;
+                let silent_since = source.active_at.max(source.outage_at.unwrap_or(Instant::ZERO));
+                let is_silent = at - silent_since > source.quiet_max;
                 match source.stop {
                     Some(Primary::PartlyStopped) if source.may_have_quorum && !is_silent => {
                         Primary::Archiving
@@ -347,16 +350,15 @@ impl Standby {
             }
             _ => Primary::Unknown,
         };
-        let quiet_ns = source.checked_at.map_or(0, |_| now.saturating_sub(source.active_at));
+        let quiet_for = source.checked_at.map_or(Duration::ZERO, |_| now - source.active_at);
         let position_us = record.position.as_ref().map_or(wall_us, |at| at.time_us);
-        let position_age_ns = wall_us.saturating_sub(position_us).saturating_mul(1000).max(quiet_ns);
-        let mut status =
-            Status { state, record, source, primary, seal, lag_ns: None, quiet_ns, position_age_ns };
+        let position_age = Duration::from_micros(wall_us.saturating_sub(position_us)).max(quiet_for);
+        let mut status = Status { state, record, source, primary, seal, lag: None, quiet_for, position_age };
         let position = status.record.position.as_ref().filter(|_| state != State::Promoted);
-        status.lag_ns = position.map(|at| status.lag(at, wall_us));
+        status.lag = position.map(|at| status.lag(at, wall_us));
         status
     }
 }
 
 /// The follower looks at everything more often than this.
-const CHECK_AGE_NS_MIN: u64 = 30_000_000_000;
+const CHECK_AGE_MIN: Duration = Duration::from_secs(30);

@@ -15,6 +15,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::Instant;
 use types::{ClusterId, MemberId, RequestId};
 
 /// A member's identity and the limits of its requests.
@@ -55,15 +56,15 @@ pub enum TokenKind {
 
 /// Monotonic time.
 pub trait Clock {
-    /// Nanoseconds on the clock that drives the member.
-    fn now(&self) -> u64;
+    /// The time on the clock that drives the member.
+    fn now(&self) -> Instant;
 
     /// Completes after `duration`.
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()>;
 
     /// The time since an earlier [`Clock::now`].
-    fn since(&self, earlier: u64) -> Duration {
-        Duration::from_nanos(self.now().saturating_sub(earlier))
+    fn since(&self, earlier: Instant) -> Duration {
+        self.now() - earlier
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::api::error;
 use crate::wait::{timeout, unless};
 use crate::{Error, Host, Result};
+use stdx::Instant;
 
 /// The methods that a learner serves. A range must also be serializable.
 const FOR_LEARNERS: [&str; 3] = ["Status", "Range", "Snapshot"];
@@ -58,7 +59,7 @@ pub async fn require_leader(host: &impl Host) -> Result<()> {
 }
 
 /// Whether the member has known no leader since the time `began`.
-pub(crate) fn is_leaderless_since(host: &impl Host, began: u64) -> bool {
+pub(crate) fn is_leaderless_since(host: &impl Host, began: Instant) -> bool {
     host.published().is_some_and(|view| view.leader.is_none())
         && host.since(began) <= host.since_leader_change()
 }

@@ -218,7 +218,7 @@ async fn find_own(peers: &impl Peers, flags: &Flags<'_>, members: &[Member]) -> 
         return Err("member count is unequal".into());
     }
     let (mut own, start) = (None, peers.now());
-    let may_retry = || Duration::from_nanos(peers.now() - start) < RESOLVE_TIMEOUT;
+    let may_retry = || peers.now() - start < RESOLVE_TIMEOUT;
     for member in members {
         let name = loop {
             match name_of(peers, flags, &member.peer_urls).await {
@@ -272,6 +272,7 @@ mod tests {
     use super::*;
     use std::cell::Cell;
     use std::task::{Context, Poll, Waker};
+    use stdx::Instant;
 
     /// A cluster of which only `b` responds.
     struct Scripted {
@@ -282,8 +283,8 @@ mod tests {
     }
 
     impl Clock for Scripted {
-        fn now(&self) -> u64 {
-            self.seconds.get() * 1_000_000_000
+        fn now(&self) -> Instant {
+            Instant::from_nanos(self.seconds.get() * 1_000_000_000)
         }
 
         async fn sleep(&self, duration: Duration) {

@@ -17,6 +17,7 @@ use proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest, request_op,
 };
 use std::sync::Arc;
+use stdx::Instant;
 
 /// The result of a range.
 pub struct FoundRange {
@@ -97,7 +98,7 @@ pub async fn range(
     let (is_ok, took) = (found.is_ok(), caller.since(began));
     caller.record(Event::Range { request, is_ok, took });
     caller.describe(Detail::Range(request, &found, took));
-    let waited = std::time::Duration::from_nanos(read_began - began);
+    let waited = read_began - began;
     caller.record(Event::Read { is_ok, took: took.saturating_sub(waited) });
     found
 }
@@ -116,7 +117,7 @@ async fn find(
     caller: &Caller<impl Host>,
     request: &RangeRequest,
     copied_max: usize,
-    began: &mut u64,
+    began: &mut Instant,
 ) -> Result<FoundRange> {
     let (host, mut restarts) = (caller.host(), Restarts::default());
     let mut memory = Reservation::new(&caller.account);

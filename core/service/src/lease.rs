@@ -15,6 +15,7 @@ use proto::etcdserverpb::{
 };
 use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use std::rc::Rc;
+use stdx::Instant;
 use types::LeaseId;
 
 /// Leases listed before yielding to other requests.
@@ -190,7 +191,7 @@ pub async fn leases(caller: &Caller<impl Host>, _: LeaseLeasesRequest) -> Result
     let leases = caller.with_lessor(lease::Lessor::lease_count);
     let _memory = caller.reserve(caller.account.in_transit(leases * LISTED_LEASE_BYTES)).await?;
     caller.account.count_keys(leases);
-    let mut listed: Vec<(u64, LeaseId)> = Vec::new();
+    let mut listed: Vec<(Instant, LeaseId)> = Vec::new();
     loop {
         let last = listed.last().map(|(_, id)| *id);
         let part = caller.with_lessor(|lessor| lessor.list(last, STEP_LEASES));

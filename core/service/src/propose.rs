@@ -10,6 +10,7 @@ use prost::Message;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType};
 use std::pin::pin;
+use stdx::Instant;
 use types::{MemberId, RequestId};
 
 /// Proposes a request of the member's own, without a user, and waits for its result.
@@ -87,7 +88,7 @@ impl<H: Host> Drop for Withdrawal<'_, H> {
 }
 
 /// The error for a write that has timed out, with the likely cause as etcd names it.
-fn timeout_error(host: &impl Host, began: u64) -> api::ApiError {
+fn timeout_error(host: &impl Host, began: Instant) -> api::ApiError {
     if crate::interceptor::is_leaderless_since(host, began) {
         return error::TIMEOUT_WITHOUT_LEADER;
     }

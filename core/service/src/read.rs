@@ -10,6 +10,7 @@ use std::cell::Cell;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::Instant;
 use types::{LeaseId, RequestId};
 
 /// Keys that a read handles before it yields to other requests.
@@ -131,7 +132,7 @@ pub(crate) async fn between_steps(
     host: &impl Host,
     account: Option<&Account>,
     view: &mvcc::View,
-    began: &mut Option<u64>,
+    began: &mut Option<Instant>,
 ) -> mvcc::Result<()> {
     let began = *began.get_or_insert_with(|| host.now());
     match account {
@@ -139,7 +140,7 @@ pub(crate) async fn between_steps(
         None => host.yield_now().await,
     }
     let Some(newest) = host.published() else { return Ok(()) };
-    host.settings().view.check(host.now().saturating_sub(began), view, &newest.state.store)
+    host.settings().view.check(host.now() - began, view, &newest.state.store)
 }
 
 /// If the last step stopped at uncached pages, fetches them on another thread and returns true (contract C33).

@@ -3,6 +3,7 @@
 use crate::Host;
 use admission::Account;
 use mvcc::{FileHashRead, HashAnswer, HashRead, View, ViewBudget};
+use std::time::Duration;
 
 const STEP_RECORDS: usize = 4000;
 /// A scan that keeps its view may let the file grow by its size divided by this, or by the usual view budget if that is
@@ -47,7 +48,7 @@ pub(crate) async fn run<S: Scan>(
         if scan.move_to(&newest.state.store) {
             view = newest.state.store.clone();
         }
-        budget.check(0, &view, &newest.state.store)?;
+        budget.check(Duration::ZERO, &view, &newest.state.store)?;
     }
 }
 

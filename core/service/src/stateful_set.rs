@@ -10,6 +10,8 @@ mod reachability;
 mod siblings;
 mod stopping;
 
+use stdx::Instant;
+
 pub use growth::find_learner;
 
 use crate::join::Peers;
@@ -92,9 +94,9 @@ pub struct Pod<'a, H, P, K> {
     /// The spec from the last successful read.
     spec: Cell<Option<Spec>>,
     /// When that read ended, and the members from before it began.
-    last_read: RefCell<(u64, Vec<MemberId>)>,
+    last_read: RefCell<(Instant, Vec<MemberId>)>,
     /// When the API server last asked for a pause, and its length.
-    pause: Cell<(u64, Duration)>,
+    pause: Cell<(Instant, Duration)>,
     has_reached_api: Cell<bool>,
     is_stopping: Cell<bool>,
 }

@@ -139,7 +139,7 @@ impl<H: Host> Source<H> {
         if self.memory.try_add((self.left + self.left / 8) as u64).is_ok() {
             return Renewal::Copy;
         }
-        if !self.is_write && self.view_budget(view).check(0, view, &newest).is_err() {
+        if !self.is_write && self.view_budget(view).check(Duration::ZERO, view, &newest).is_err() {
             self.records = Records::Lost(None);
         }
         Renewal::Done

@@ -5,8 +5,11 @@
 pub mod fnv;
 pub mod gostd;
 pub mod hex;
+mod instant;
 pub mod json;
 pub mod mix;
 pub mod password_file;
 pub mod prng;
 pub mod text;
+
+pub use instant::{Instant, nanos};

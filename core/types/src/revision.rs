@@ -1,6 +1,7 @@
 //! Revisions and their keys in the `key` bucket.
 
 use std::fmt;
+use std::time::Duration;
 
 /// Bytes of a revision key: main (8, big endian), `_`, sub (8, big endian).
 pub const REVISION_KEY_LEN: usize = 17;
@@ -68,9 +69,9 @@ impl fmt::Display for Revision {
 /// The least by which a restore or a promotion raises the revision when writes may be missing: more than a cluster makes in a week.
 pub const REVISIONS_ADDED: u64 = 1_000_000_000;
 
-/// More revisions than a cluster can make in `duration_ns`. Another restore or promotion of a state that old may have taken writes.
-pub fn revisions_in(duration_ns: u64) -> u64 {
-    duration_ns / 1_000_000_000 * 100_000
+/// More revisions than a cluster can make in `duration`. Another restore or promotion of a state that old may have taken writes.
+pub fn revisions_in(duration: Duration) -> u64 {
+    duration.as_secs().saturating_mul(100_000)
 }
 
 #[cfg(test)]

@@ -4,50 +4,52 @@
 //! So it never needs more than twice its time, whatever the cause was, and a disk that is always slow causes no pause.
 
 use std::collections::VecDeque;
+use std::time::Duration;
+use stdx::Instant;
 
-const SECOND_NS: u64 = 1_000_000_000;
+const SECOND: Duration = Duration::from_secs(1);
 /// An fsync is slow if it takes this many times the usual latency, and at least this long.
-const SLOW_FACTOR: u64 = 4;
-const SLOW_NS_MIN: u64 = 2_000_000;
+const SLOW_FACTOR: u32 = 4;
+const SLOW_MIN: Duration = Duration::from_millis(2);
 /// For how long a slow fsync makes jobs pause.
-const BACK_OFF_NS: u64 = 5 * SECOND_NS;
+const BACK_OFF: Duration = Duration::from_secs(5);
 /// The usual latency is the lowest mean of so many seconds with an fsync. If pauses have not brought it back by then, they end.
 const USUAL_SECONDS: usize = 60;
 /// Shorter pauses are added up, to save wake-ups.
-const PAUSE_NS_MIN: u64 = 2_000_000;
+const PAUSE_MIN: Duration = Duration::from_millis(2);
 /// A step that has stalled must not stall its job a second time: a peer or a client may be waiting for a sign of progress.
-const PAUSE_NS_MAX: u64 = SECOND_NS / 2;
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// The recent fsyncs of a WAL. Times are nanoseconds of a monotonic clock.
+/// The recent fsyncs of a WAL.
 #[derive(Debug, Default)]
 pub struct FsyncLatency {
     /// Of the seconds before `current`, oldest first.
-    means_ns: VecDeque<u64>,
-    usual_ns: Option<u64>,
+    means: VecDeque<Duration>,
+    usual: Option<Duration>,
     current: Second,
-    last_slow_at: Option<u64>,
+    last_slow_at: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
 struct Second {
-    number: u64,
-    fsyncs: u64,
-    total_ns: u64,
+    began_at: Instant,
+    fsyncs: u32,
+    total: Duration,
 }
 
 impl FsyncLatency {
     /// Takes an fsync that has just ended.
-    pub fn record(&mut self, took_ns: u64, now: u64) {
-        let number = now / SECOND_NS;
-        if number != self.current.number {
-            let ended = std::mem::replace(&mut self.current, Second { number, ..Second::default() });
-            self.means_ns.extend(ended.total_ns.checked_div(ended.fsyncs));
-            self.means_ns.drain(..self.means_ns.len().saturating_sub(USUAL_SECONDS));
-            self.usual_ns = self.means_ns.iter().copied().min();
+    pub fn record(&mut self, took: Duration, now: Instant) {
+        let began_at = now.rounded_down(SECOND);
+        if began_at != self.current.began_at {
+            let ended = std::mem::replace(&mut self.current, Second { began_at, ..Second::default() });
+            self.means.extend(ended.total.checked_div(ended.fsyncs));
+            self.means.drain(..self.means.len().saturating_sub(USUAL_SECONDS));
+            self.usual = self.means.iter().copied().min();
         }
         self.current.fsyncs += 1;
-        self.current.total_ns = self.current.total_ns.saturating_add(took_ns);
-        if self.usual_ns.is_some_and(|usual| took_ns >= SLOW_NS_MIN && took_ns / SLOW_FACTOR >= usual) {
+        self.current.total = self.current.total.saturating_add(took);
+        if self.usual.is_some_and(|usual| took >= SLOW_MIN && took / SLOW_FACTOR >= usual) {
             self.last_slow_at = Some(now);
         }
     }
@@ -58,21 +60,21 @@ impl FsyncLatency {
 /// Invariant: they add up to no more than its steps.
 #[derive(Debug)]
 pub struct Pacer {
-    began_at: u64,
-    owed_ns: u64,
+    began_at: Instant,
+    owed: Duration,
 }
 
 impl Pacer {
     /// For a job that begins `now`. It cannot have caused earlier slow fsyncs.
-    pub fn new(now: u64) -> Self {
-        Self { began_at: now, owed_ns: 0 }
+    pub fn new(now: Instant) -> Self {
+        Self { began_at: now, owed: Duration::ZERO }
     }
 
-    /// The pause after a step that took `step_ns`, not counting waits for the network.
-    pub fn pause_ns(&mut self, step_ns: u64, wal: &FsyncLatency, now: u64) -> u64 {
-        let backs_off = wal.last_slow_at.is_some_and(|at| at >= self.began_at && now < at + BACK_OFF_NS);
-        self.owed_ns = if backs_off { self.owed_ns.saturating_add(step_ns) } else { 0 };
-        if self.owed_ns < PAUSE_NS_MIN { 0 } else { std::mem::take(&mut self.owed_ns).min(PAUSE_NS_MAX) }
+    /// The pause after a step that took `step_time`, not counting waits for the network.
+    pub fn pause(&mut self, step_time: Duration, wal: &FsyncLatency, now: Instant) -> Duration {
+        let backs_off = wal.last_slow_at.is_some_and(|at| at >= self.began_at && now < at + BACK_OFF);
+        self.owed = if backs_off { self.owed.saturating_add(step_time) } else { Duration::ZERO };
+        if self.owed < PAUSE_MIN { Duration::ZERO } else { std::mem::take(&mut self.owed).min(PAUSE_MAX) }
     }
 }
 
@@ -80,17 +82,18 @@ impl Pacer {
 mod tests {
     use super::*;
 
-    const MS: u64 = 1_000_000;
+    const MS: Duration = Duration::from_millis(1);
 
     /// The seconds in which a job that begins at `began` pauses, with ten fsyncs and ten steps in each.
-    fn paused_seconds(began: u64, fsync_ns: impl Fn(u64) -> u64) -> Vec<u64> {
+    fn paused_seconds(began: u32, fsync_time: impl Fn(u32) -> Duration) -> Vec<u32> {
         let (mut wal, mut pacer, mut paused) =
-            (FsyncLatency::default(), Pacer::new(began * SECOND_NS), Vec::new());
-        for now in (0..200 * SECOND_NS).step_by(100 * MS as usize) {
-            wal.record(fsync_ns(now / SECOND_NS), now);
-            let pause = pacer.pause_ns(30 * MS, &wal, now);
-            assert!(pause == 0 || pause == 30 * MS);
-            paused.extend((pause > 0).then_some(now / SECOND_NS));
+            (FsyncLatency::default(), Pacer::new(Instant::ZERO + began * SECOND), Vec::new());
+        for tenth in 0..2000 {
+            let now = Instant::ZERO + tenth * 100 * MS;
+            wal.record(fsync_time(tenth / 10), now);
+            let pause = pacer.pause(30 * MS, &wal, now);
+            assert!(pause == Duration::ZERO || pause == 30 * MS);
+            paused.extend((pause > Duration::ZERO).then_some(tenth / 10));
         }
         paused.dedup();
         paused
@@ -114,10 +117,10 @@ mod tests {
 
     #[test]
     fn short_steps_share_a_pause_and_a_stall_is_not_repeated() {
-        let (mut wal, mut pacer) = (FsyncLatency::default(), Pacer::new(0));
-        wal.record(MS, 0);
-        wal.record(9 * MS, SECOND_NS);
-        let pauses = [MS, MS, MS, 20 * SECOND_NS].map(|step| pacer.pause_ns(step, &wal, SECOND_NS));
-        assert_eq!(pauses, [0, 2 * MS, 0, PAUSE_NS_MAX]);
+        let (mut wal, mut pacer) = (FsyncLatency::default(), Pacer::new(Instant::ZERO));
+        wal.record(MS, Instant::ZERO);
+        wal.record(9 * MS, Instant::ZERO + SECOND);
+        let pauses = [MS, MS, MS, 20 * SECOND].map(|step| pacer.pause(step, &wal, Instant::ZERO + SECOND));
+        assert_eq!(pauses, [Duration::ZERO, 2 * MS, Duration::ZERO, PAUSE_MAX]);
     }
 }

@@ -198,9 +198,9 @@ async fn read(local: &Local, kind: ReadKind) -> Result<(), String> {
 fn check_standby(local: &Local) -> Result<(), String> {
     let member = local.member();
     let Some((standby, status)) = member.standby.as_ref().zip(member.standby_status()) else { return Ok(()) };
-    let lag_max = Duration::from_nanos(standby.lag_ns_max);
+    let lag_max = standby.lag_max;
     // The cause may name the bucket, and this page needs no login.
-    match (status.state, status.lag_ns.map(Duration::from_nanos)) {
+    match (status.state, status.lag) {
         (State::Bootstrapping, _) => Err("the first base snapshot is not complete".to_owned()),
         (State::Forked, _) => Err("stopped at a fork; see etcdctl standby status".to_owned()),
         _ if !standby.has_data() => Err("its state differs from the primary's".to_owned()),
@@ -267,9 +267,9 @@ impl Checkup {
             site.counts.lock().checks.entry(label).or_default().count(outcome.is_ok());
             match outcome {
                 Ok(()) => {
-                    let lag_ns =
-                        (check == Check::Standby).then(|| local.member().standby_status()?.lag_ns).flatten();
-                    let lag = lag_ns.map(|ns| format!(": lag {:.1}s", ns as f64 / 1e9)).unwrap_or_default();
+                    let lag =
+                        (check == Check::Standby).then(|| local.member().standby_status()?.lag).flatten();
+                    let lag = lag.map(|lag| format!(": lag {:.1}s", lag.as_secs_f64())).unwrap_or_default();
                     lines.push_str(&format!("{}{lag}\n", ProbeLine::Passed(name)));
                 }
                 Err(reason) => {

@@ -107,5 +107,5 @@ fn reply(status: StatusCode, content_type: &'static str, body: String) -> HttpRe
 }
 
 fn now() -> Duration {
-    Duration::from_nanos(os::clock::monotonic_ns())
+    Duration::from_nanos(os::clock::monotonic().as_nanos())
 }

@@ -106,8 +106,8 @@ async fn dispatch(_dispatcher: Dispatcher) {
         if step.send(()).is_ok() {
             let began = Instant::now();
             yield_now().await;
-            let took_ns = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
-            QUEUE.with_borrow_mut(|queue| queue.charge(client, took_ns));
+            let took = began.elapsed();
+            QUEUE.with_borrow_mut(|queue| queue.charge(client, took));
         }
     }
 }
@@ -123,7 +123,8 @@ mod tests {
     async fn a_client_with_one_request_does_not_queue_after_one_with_a_hundred() {
         let test = async {
             let clients = Clients::default();
-            let open = |user| clients.open(Origin { user: Some(user), ..Origin::default() }, 0);
+            let open =
+                |user| clients.open(Origin { user: Some(user), ..Origin::default() }, stdx::Instant::ZERO);
             let (greedy, steps) = (open("greedy"), Rc::new(Cell::new(0)));
             for _ in 0..100 {
                 let (account, steps) = (greedy.clone(), steps.clone());

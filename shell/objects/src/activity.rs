@@ -30,9 +30,9 @@ impl Activity {
         *self.last_progress.lock()
     }
 
-    /// For how long there was no progress, within the last `waited_ns`.
-    pub fn silence(&self, waited_ns: u64) -> Duration {
-        self.last_progress().elapsed().min(Duration::from_nanos(waited_ns))
+    /// For how long there was no progress, within the last `waited`.
+    pub fn silence(&self, waited: Duration) -> Duration {
+        self.last_progress().elapsed().min(waited)
     }
 
     /// `bytes` are on their way to the target. Buffers of the kernel or of a proxy may hide how far they are.

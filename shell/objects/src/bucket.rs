@@ -19,6 +19,7 @@ pub(crate) use client::{Api, Client};
 pub(crate) use failure::Failure;
 pub(crate) use issuer::{Credential, Issuer};
 pub(crate) use settings::{Env, Settings, no_retries, read_credentials};
+use std::time::Duration;
 pub(crate) use timeout::Timeout;
 pub(crate) use transport::Transport;
 
@@ -162,8 +163,8 @@ impl Store for BucketStore {
         })
     }
 
-    fn is_stalled(&self, waited_ns: u64) -> bool {
-        self.has_stalled(waited_ns)
+    fn is_stalled(&self, waited: Duration) -> bool {
+        self.has_stalled(waited)
     }
 }
 

@@ -242,8 +242,8 @@ impl Store for FileStore {
         publish::sync_directory(&self.root).map_err(|error| failure("fsync", &self.root, &error))
     }
 
-    fn is_stalled(&self, waited_ns: u64) -> bool {
-        self.activity.silence(waited_ns) > STALL_TIMEOUT + self.activity.drain_time()
+    fn is_stalled(&self, waited: Duration) -> bool {
+        self.activity.silence(waited) > STALL_TIMEOUT + self.activity.drain_time()
     }
 }
 

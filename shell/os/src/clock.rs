@@ -1,12 +1,13 @@
-//! What time it is, as numbers.
+//! What time it is.
 
 use rustix::time::{ClockId, Timespec, clock_gettime};
+use stdx::Instant;
 
 const NS_PER_S: u64 = 1_000_000_000;
 
-/// Nanoseconds of the monotonic clock, which counts from the start of the machine and never goes back.
-pub fn monotonic_ns() -> u64 {
-    nanoseconds(clock_gettime(ClockId::Monotonic))
+/// The monotonic clock, which counts from the start of the machine and never goes back.
+pub fn monotonic() -> Instant {
+    Instant::from_nanos(nanoseconds(clock_gettime(ClockId::Monotonic)))
 }
 
 /// Nanoseconds since 1970 by the wall clock, which can jump; 0 before that.
@@ -36,9 +37,9 @@ mod tests {
 
     #[test]
     fn clocks_move_forward_and_the_wall_clock_is_this_century() {
-        let (first, cpu) = (monotonic_ns(), process_cpu_ns());
+        let (first, cpu) = (monotonic(), process_cpu_ns());
         while process_cpu_ns() == cpu {}
-        assert!(monotonic_ns() > first);
+        assert!(monotonic() > first);
         assert!(wall_ms() > 1_700_000_000_000);
     }
 }

@@ -490,7 +490,7 @@ impl File for RealFile {
     fn sync_data(&self) -> Result<()> {
         self.unsynced.take();
         if let Some(check) = self.path_check.as_ref().and_then(OnceLock::get) {
-            check.run_if_due(self.open.fd(), self.path(), crate::clock::monotonic_ns())?;
+            check.run_if_due(self.open.fd(), self.path(), crate::clock::monotonic().as_nanos())?;
         }
         if !self.syncs {
             return Ok(());

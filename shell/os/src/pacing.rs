@@ -1,6 +1,6 @@
 //! [`vfs::pacing`] on the real clock. The members of one process count as sharing a disk.
 
-use crate::clock::monotonic_ns;
+use crate::clock::monotonic;
 use parking_lot::Mutex;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ static WAL: LazyLock<Mutex<FsyncLatency>> = LazyLock::new(Mutex::default);
 
 /// Reports an fsync of a WAL that has just ended.
 pub fn record_wal_fsync(took: Duration) {
-    WAL.lock().record(nanoseconds(took), monotonic_ns());
+    WAL.lock().record(took, monotonic());
 }
 
 /// The pauses of one background job.
@@ -20,12 +20,12 @@ pub struct Pacer(vfs::pacing::Pacer);
 impl Pacer {
     /// For a job that begins now.
     pub fn begin() -> Self {
-        Self(vfs::pacing::Pacer::new(monotonic_ns()))
+        Self(vfs::pacing::Pacer::new(monotonic()))
     }
 
     /// The pause after a step that `took` so long.
     pub fn pause_after(&mut self, took: Duration) -> Duration {
-        Duration::from_nanos(self.0.pause_ns(nanoseconds(took), &WAL.lock(), monotonic_ns()))
+        self.0.pause(took, &WAL.lock(), monotonic())
     }
 }
 
@@ -38,8 +38,4 @@ pub fn paced<T>(mut reads: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
         std::thread::sleep(pacer.pause_after(began.elapsed()));
         Some(item)
     })
-}
-
-fn nanoseconds(duration: Duration) -> u64 {
-    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

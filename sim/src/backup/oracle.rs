@@ -13,6 +13,8 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use stdx::Instant;
 use vfs::mem::MemDisk;
 use vfs::{Job, drive};
 
@@ -97,12 +99,12 @@ impl archive::Report for Quiet {
 }
 
 impl archive::Waiter for Quiet {
-    fn now(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+    fn now(&self) -> Instant {
+        Instant::from_nanos(self.0.load(Ordering::Relaxed))
     }
 
-    fn wait(&self, _: &StoreError, pause_ns: u64, _: u64, _: u64) {
-        self.0.fetch_add(pause_ns, Ordering::Relaxed);
+    fn wait(&self, _: &StoreError, pause: Duration, _: Duration, _: Duration) {
+        self.0.fetch_add(stdx::nanos(pause), Ordering::Relaxed);
     }
 }
 
@@ -119,7 +121,7 @@ fn restore_on(
     (timelines, branch): (&[Timeline], usize),
     target: Target,
 ) -> Restored {
-    let retrying = Retrying::new(store.clone(), Arc::new(Quiet::default()), 300 * SECOND_NS);
+    let retrying = Retrying::new(store.clone(), Arc::new(Quiet::default()), Duration::from_secs(300));
     let (path, mut quiet) = (scratch(), Quiet::default());
     let mut recovery = ArchiveReader::new(&retrying, Arc::new(disk.clone()), &path, &mut quiet);
     recovery.decrypt_with(&Mask);
@@ -230,13 +232,14 @@ impl World {
     /// The other checks take from the listing which points must restore. So that must have what the members report as archived,
     /// what `--backup-max-lag` promises, and what `--backup-retention` keeps.
     pub(super) fn check_listing(&mut self) -> Result<(), String> {
-        let (all, now, retention_ns) = (self.store.timelines(), self.now, self.settings.retention_ns);
+        let (all, now, retention) = (self.store.timelines(), self.now, self.settings.retention);
         let due_at = now.saturating_sub(MAX_LAG_NS + STEP_NS);
         for site in &mut self.sites {
             let due = state_at(site, due_at).filter(|_| site.is_running() && site.undisturbed_at < due_at);
             site.archived.extend(due.map(|state| (due_at, state.revision)));
-            site.archived
-                .retain(|(at, _)| retention_ns == 0 || now - at + self.early_expiry_ns < retention_ns);
+            site.archived.retain(|(at, _)| {
+                retention.is_zero() || now - at + self.early_expiry_ns < stdx::nanos(retention)
+            });
             let reported = site.statuses(now).map(|it| (now, it.revision)).max().filter(|it| it.1 > 0);
             for (at, revision) in site.archived.iter().chain(&reported) {
                 if !all.iter().any(|it| site.timelines.contains(&it.name) && holds(it, *revision)) {
@@ -251,7 +254,7 @@ impl World {
     /// Production is idle, and has had time to archive everything.
     pub(super) fn check_restores(&mut self) -> Result<(), String> {
         let (all, production) = (self.store.timelines(), &self.sites[self.production]);
-        if production.statuses(self.now).any(|status| status.lag_ns > 0) {
+        if production.statuses(self.now).any(|status| status.lag > Duration::ZERO) {
             return Err("production reports lag although its target is healthy".into());
         }
         let current = state_at(production, self.now).expect("it runs");
@@ -320,7 +323,7 @@ impl World {
     /// Whether the archive may lack the evidence that an owner has outlasted its guest: a clock was wrong, or that owner's
     /// timelines have expired after a takeover.
     fn may_doubt_guests(&self) -> bool {
-        self.has_had_wrong_clock || self.settings.retention_ns > 0 && self.production > 0
+        self.has_had_wrong_clock || self.settings.retention > Duration::ZERO && self.production > 0
     }
 
     /// Whether a restore among `timelines` must leave out `site`.

@@ -19,6 +19,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use stdx::Instant;
 use stdx::prng::Prng;
 use types::MemberId;
 use vfs::mem::MemDisk;
@@ -201,7 +203,7 @@ impl Site {
             settings.snap_dir = member_dir(rank).join("snap");
             vfs::Disk::create_dir_all(&self.disk, &settings.snap_dir, 0o700).expect("the disk has no faults");
             writer.feed.booted(machine.member());
-            writer.feed.record(machine.member(), now, clock.wall_us(now) * 1000);
+            writer.feed.record(machine.member(), Instant::from_nanos(now), clock.wall_us(now) * 1000);
             let route = Route { objects: store.clone(), is_cut: self.is_cut_off.clone() };
             writer.start(settings, Arc::new(route), &self.disk, &clock.host(now, &view));
             writer
@@ -225,7 +227,7 @@ impl Site {
         let status = self
             .statuses(u64::MAX)
             .max_by_key(|status| status.revision)
-            .filter(|status| status.lag_ns > 0)?;
+            .filter(|status| status.lag > Duration::ZERO)?;
         let archived = self.states.iter().rfind(|(_, state)| state.revision < status.revision);
         Some(archived.map_or(0, |(at, _)| *at))
     }
@@ -309,7 +311,7 @@ impl Site {
         machine.tell(Input::Request(id, Submission::Propose(encode(id, request))));
         *view = drive(machine).ok_or("a request is not applied")?;
         for writer in writers {
-            writer.feed.record(machine.member(), now, self.clock.wall_us(now) * 1000);
+            writer.feed.record(machine.member(), Instant::from_nanos(now), self.clock.wall_us(now) * 1000);
         }
         self.note_state(now)
     }
@@ -352,6 +354,9 @@ impl Site {
 
     /// What its members report.
     pub fn statuses(&self, now: u64) -> impl Iterator<Item = Status> {
-        self.process.iter().flat_map(|it| &it.writers).map(move |writer| writer.feed.status(now))
+        self.process
+            .iter()
+            .flat_map(|it| &it.writers)
+            .map(move |writer| writer.feed.status(Instant::from_nanos(now)))
     }
 }

@@ -12,6 +12,7 @@ use node::standby::{Primary, State};
 use node::{Failure, Input, Submission};
 use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest, PutRequest};
 use service::standby::Wish;
+use std::time::Duration;
 use types::REVISIONS_ADDED;
 
 const INCIDENTS: u64 = 4;
@@ -27,9 +28,9 @@ struct Sites {
 /// In words, the first promise that the standby broke.
 pub fn run(seed: u64) -> Result<Counts, String> {
     let mut world = World::new(seed);
-    world.settings.base_interval_ns = 20 * SECOND_NS;
-    world.settings.retention_ns = [0, 30][world.rng.below(2) as usize] * SECOND_NS;
-    world.counts.insert("runs with retention", (world.settings.retention_ns > 0).into());
+    world.settings.base_interval = Duration::from_secs(20);
+    world.settings.retention = Duration::from_nanos([0, 30][world.rng.below(2) as usize] * SECOND_NS);
+    world.counts.insert("runs with retention", (world.settings.retention > Duration::ZERO).into());
     let second = Second::new(world.store.clone(), world.rng.next_u64());
     let (mut sites, mut incidents) = (Sites { world, second }, Vec::new());
     let mut run = || {
@@ -98,7 +99,7 @@ impl Sites {
             let status = self.second.status(now).filter(|status| status.state == State::Following);
             // No lag at all means that the primary seems idle, as it may until its next heartbeat is overdue.
             let is_close = |lag_ns| (1..2 * MAX_LAG_NS).contains(&lag_ns);
-            if status.and_then(|it| it.lag_ns).is_some_and(is_close)
+            if status.and_then(|it| it.lag).map(stdx::nanos).is_some_and(is_close)
                 && self.second.volume.fails_after.is_none()
             {
                 let (state, _) = self.second.state()?;
@@ -154,7 +155,7 @@ impl Sites {
                 self.second.skipped_ns += 2_000_000 * SECOND_NS;
                 self.pass(30 + seconds)?;
                 let status = self.second.status(self.world.now).ok_or("the standby does not run")?;
-                if (status.lag_ns, status.primary) != (Some(0), Primary::Archiving) {
+                if (status.lag, status.primary) != (Some(Duration::ZERO), Primary::Archiving) {
                     return Err(format!("an idle primary is no lag: {status:?}"));
                 }
                 self.expect_refusal(&Wish::default(), "still archiving").map(|()| "idle primaries")
@@ -283,7 +284,7 @@ impl Sites {
             self.pass(3)?;
         }
         let status = self.second.status(self.world.now).ok_or("the standby does not run")?;
-        if status.lag_ns < Some(300 * SECOND_NS) {
+        if status.lag < Some(Duration::from_secs(300)) {
             return Err(format!("the lag must grow while the primary is stopped: {status:?}"));
         }
         self.expect_refusal(&Wish::default(), "may be running")?;

@@ -15,6 +15,8 @@ use service::standby::Wish;
 use std::cell::RefCell;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
+use stdx::Instant;
 use types::ClusterId;
 
 struct Process {
@@ -33,8 +35,8 @@ struct Host {
 }
 
 impl FollowerHost for Host {
-    fn now(&self) -> u64 {
-        self.now
+    fn now(&self) -> Instant {
+        Instant::from_nanos(self.now)
     }
 
     fn view(&self) -> Option<Arc<View>> {
@@ -110,7 +112,7 @@ impl Second {
         config.quota_bytes = 1;
         config.min_lease_ttl = 5;
         config.auto_compaction = Some(node::HistoryKept::Revisions(1));
-        let shared = Arc::new(Standby::new(1, self.volume.rng.next_u64(), 0));
+        let shared = Arc::new(Standby::new(1, self.volume.rng.next_u64(), Duration::ZERO));
         config.auto_maintenance = true;
         config.index_file = Some(machine::index_policy());
         let runtime = machine::open(
@@ -187,7 +189,7 @@ impl Second {
     }
 
     pub fn status(&self, now: u64) -> Option<Status> {
-        Some(self.process.as_ref()?.shared.status(now, EPOCH_US + now / 1000))
+        Some(self.process.as_ref()?.shared.status(Instant::from_nanos(now), EPOCH_US + now / 1000))
     }
 
     /// Its state and its compacted revision.
@@ -206,11 +208,14 @@ impl Second {
         }
         let status = self.status(now).expect("it runs");
         if status.record.promotion.is_none() {
-            let mut promotion =
-                match service::standby::decide(&status, status.source.checked_at >= Some(now), wish) {
-                    Ok(promotion) => promotion,
-                    Err(refusal) => return Ok(Err(refusal)),
-                };
+            let mut promotion = match service::standby::decide(
+                &status,
+                status.source.checked_at >= Some(Instant::from_nanos(now)),
+                wish,
+            ) {
+                Ok(promotion) => promotion,
+                Err(refusal) => return Ok(Err(refusal)),
+            };
             promotion.source = 1;
             let entry =
                 |id| Input::Request(id, Submission::Propose(apply::standby::promotion_entry(id, promotion)));

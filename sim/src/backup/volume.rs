@@ -2,6 +2,7 @@
 
 use crate::machine::{Driving, Machine, Pace, recover};
 use node::{BootInfo, Output, Runtime};
+use stdx::Instant;
 use stdx::prng::Prng;
 use vfs::mem::{Damage, MemDisk};
 
@@ -62,7 +63,7 @@ impl Volume {
                 let info = runtime.info().clone();
                 return Ok((Machine::drive(&self.disk, runtime, writer, driving, now), info));
             }
-            match runtime.poll(now).ok_or("it does not boot")? {
+            match runtime.poll(Instant::from_nanos(now)).ok_or("it does not boot")? {
                 Output::Recover(_) => runtime = recover(&self.disk, runtime, now, now / 1_000_000),
                 Output::End(end) => return Err(format!("{end:?}").into()),
                 _ => {}

@@ -6,6 +6,7 @@ use node::View;
 use proto::etcdserverpb::{AlarmRequest, InternalRaftRequest};
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
+use stdx::Instant;
 use vfs::mem::MemDisk;
 
 #[derive(Default)]
@@ -54,8 +55,8 @@ pub(crate) struct Host {
 }
 
 impl archive::Host for Host {
-    fn now(&self) -> u64 {
-        self.now
+    fn now(&self) -> Instant {
+        Instant::from_nanos(self.now)
     }
 
     fn wall_us(&self) -> u64 {

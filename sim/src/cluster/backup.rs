@@ -17,6 +17,8 @@ use proto::raftpb::Entry;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
+use stdx::Instant;
 use types::{LogIndex, Term};
 
 /// The archive reaches any state within this time, also if failed bases have made the members back off.
@@ -73,7 +75,7 @@ impl Cluster {
         archive.shown_at.resize(count, self.now);
         let Backup { feed, .. } = node.backup.get_or_insert_default();
         feed.booted(machine.member());
-        feed.record(machine.member(), self.now, 1000 * wall_us(self.now, place));
+        feed.record(machine.member(), Instant::from_nanos(self.now), 1000 * wall_us(self.now, place));
         let (first, member) = (node.shown.max(machine.member().late_until()).next(), machine.member());
         let is_dated = first <= member.applier().applied().0 && node.serves();
         if is_dated && self.now - archive.shown_at[first.0 as usize] > DATING_ERROR_MS_MAX * 1_000_000 {
@@ -89,17 +91,24 @@ impl Cluster {
                 && self.members().all(|it| it.serves() && !it.is_impaired() && it.paused_until <= self.now)
         });
         let (Some(archive), rng) = (&mut self.archive, &mut self.rng) else { return Ok(()) };
-        let (archive::Settings { max_lag_ns, .. }, outage_ns_max) = *archive.drawn.get_or_insert_with(|| {
-            let mut seconds = |choices: [u64; 3]| choices[rng.below(3) as usize] * SECOND_NS;
-            let mut settings = archive::Settings::default();
-            (settings.max_lag_ns, settings.base_interval_ns) = (seconds([1, 2, 5]), seconds([4, 15, 3600]));
-            (settings.compresses, settings.snap_dir) = (true, snap_dir());
-            (settings, seconds([0, 1, 8]))
-        });
+        let (archive::Settings { max_lag: max_lag_ns, .. }, outage_ns_max) =
+            *archive.drawn.get_or_insert_with(|| {
+                let mut seconds = |choices: [u64; 3]| Duration::from_secs(choices[rng.below(3) as usize]);
+                let mut settings = archive::Settings::default();
+                settings.max_lag = seconds([1, 2, 5]);
+                settings.base_interval = seconds([4, 15, 3600]);
+                (settings.compresses, settings.snap_dir) = (true, snap_dir());
+                (settings, stdx::nanos(seconds([0, 1, 8])))
+            });
         // Only failures justify a back-off.
-        let status = leader.and_then(|place| Some(self.nodes[place].backup.as_ref()?.feed.status(self.now)));
+        let status = leader.and_then(|place| {
+            Some(self.nodes[place].backup.as_ref()?.feed.status(Instant::from_nanos(self.now)))
+        });
         match status.filter(|status| outage_ns_max == 0 && status.failures == 0) {
-            Some(status) if status.lag_ns.min(self.now - archive.calm_since) > 2 * max_lag_ns + SECOND_NS => {
+            Some(status)
+                if status.lag.min(Duration::from_nanos(self.now - archive.calm_since))
+                    > 2 * max_lag_ns + Duration::from_secs(1) =>
+            {
                 return Err(format!("the backup lags without a fault: {status:?}").into());
             }
             Some(_) => {}
@@ -150,7 +159,7 @@ impl Cluster {
             writer.start(settings, archive.store.clone(), &node.disk, &host);
         }
         writer.step(&host);
-        let reported = node.backup.insert(writer).feed.status(now).revision;
+        let reported = node.backup.insert(writer).feed.status(Instant::from_nanos(now)).revision;
         archive.was_claimed = archive.was_claimed || has_owners_claim(node);
         let events = host.events.take();
         let checked = archive.check_report(reported, &events);
@@ -176,8 +185,11 @@ impl Cluster {
     fn await_archive(&mut self, store: &Objects, index: u64) -> Result<(), Text> {
         let (began, mut has_taken_over) = (self.now, false);
         loop {
-            let statuses =
-                Vec::from_iter(self.members().flat_map(|it| &it.backup).map(|it| it.feed.status(self.now)));
+            let statuses = Vec::from_iter(
+                self.members()
+                    .flat_map(|it| &it.backup)
+                    .map(|it| it.feed.status(Instant::from_nanos(self.now))),
+            );
             // All members that knew of the ownership were emptied before a peer had learnt of it. The operator follows the manual.
             let is_claim_lost = self.archive.as_ref().is_some_and(|it| it.was_claimed)
                 && !self.members().any(has_owners_claim)
@@ -188,7 +200,7 @@ impl Cluster {
                 has_taken_over = true;
                 self.count("takeovers after the loss of every claim");
             }
-            if statuses.iter().all(|it| it.lag_ns <= self.now - began)
+            if statuses.iter().all(|it| stdx::nanos(it.lag) <= self.now - began)
                 && spans(&store.timelines()).iter().any(|span| *span.end() >= index)
             {
                 return Ok(());

@@ -6,7 +6,7 @@ use node::{BootConfig, ScrubPace};
 use std::time::Duration;
 use stdx::prng::Prng;
 
-const SCRUB: ScrubPace = ScrubPace { interval_ns: 2 * SECOND_NS, bytes_per_second: 4 << 20 };
+const SCRUB: ScrubPace = ScrubPace { interval: Duration::from_secs(2), bytes_per_second: 4 << 20 };
 const BATCH_INTERVAL: Duration = Duration::from_millis(3);
 
 /// Each setting has its default, the name under which other values are counted, and how a seed draws it.

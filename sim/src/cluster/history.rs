@@ -169,7 +169,7 @@ impl Cluster {
             self.run_for(SECOND_NS / 20)?;
         }
         // No member could tell an acknowledged write from an abandoned one before its commit index is on some disk.
-        self.run_for(SECOND_NS + self.plan.flags.limits.interval_ns)?;
+        self.run_for(SECOND_NS + stdx::nanos(self.plan.flags.limits.interval))?;
         if self.oracle().acknowledged > 0 {
             self.count("blackouts after acknowledged writes");
         }

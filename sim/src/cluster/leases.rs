@@ -18,6 +18,7 @@ use proto::etcdserverpb::{
 use proto::raftpb;
 use raft::Role;
 use std::collections::{BTreeMap, BTreeSet};
+use stdx::Instant;
 use stdx::prng::Prng;
 use types::{LeaseId, LogIndex, RequestId, Revision, Term};
 
@@ -241,7 +242,7 @@ impl Cluster {
         let Some(leader) = self.nodes[place].member().filter(|it| it.status().role == Role::Leader) else {
             return Ok(());
         };
-        match leader.lessor().renew(LeaseId(lease), self.now, false) {
+        match leader.lessor().renew(LeaseId(lease), Instant::from_nanos(self.now), false) {
             Renewal::Renewed { .. } => {
                 self.holders.renewed(lease, self.now).and_then(|()| self.check_deadlines())?
             }
@@ -292,13 +293,17 @@ impl Cluster {
                 Some(world) => world.invariants.borrow().leases.get(&id).map_or(0, |it| it.lives_until),
                 None => self.holders.promises.get(&id).map_or(0, |it| it.lives_until),
             };
-            if status.term == self.holders.term && deadline < promised {
-                return Err(format!("the leader would revoke lease {id} {} ns early", promised - deadline));
+            if status.term == self.holders.term && deadline < Instant::from_nanos(promised) {
+                return Err(format!(
+                    "the leader would revoke lease {id} {} ns early",
+                    promised - deadline.as_nanos()
+                ));
             }
-            if matches!(lessor.lifetime(LeaseId(id), self.now), Ok(Some(it)) if it.left > it.granted + 1) {
+            if matches!(lessor.lifetime(LeaseId(id), Instant::from_nanos(self.now)), Ok(Some(it)) if it.left > it.granted + 1)
+            {
                 return Err(format!("lease {id} has more time left than its TTL and an election timeout"));
             }
-            if is_idle && lessor.due_at().unwrap_or(u64::MAX) > deadline {
+            if is_idle && lessor.due_at().unwrap_or(Instant::MAX) > deadline {
                 return Err(format!("the leader has no timer for the expiry of lease {id}"));
             }
         }

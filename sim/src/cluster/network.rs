@@ -6,6 +6,7 @@ use crate::cluster::promises::Heard;
 use crate::cluster::{Cluster, SECOND_NS, SimNode, Text};
 use node::{HashRequest, Input, OutgoingSnapshot};
 use proto::raftpb::{Message, MessageType};
+use stdx::Instant;
 use types::{ETCD_VERSION, MemberId};
 
 /// How long it takes at most until a member hears of a new connection or of the end of one.
@@ -299,7 +300,10 @@ impl Cluster {
             if node.recovering.is_some() {
                 let reached = self.nodes.iter().map(|other| other.id).filter(|id| *id != node.id);
                 let reached = reached.filter(|id| self.place_of(node.id, *id).is_some()).map(since);
-                self.tell(place, Input::Connections(reached.collect()))?;
+                self.tell(
+                    place,
+                    Input::Connections(reached.map(|(id, since)| (id, Instant::from_nanos(since))).collect()),
+                )?;
                 continue;
             }
             let (Some(machine), false) = (&node.machine, node.paused_until > self.now) else { continue };
@@ -319,7 +323,12 @@ impl Cluster {
             gone.retain(|id| !is_connected(id) || self.rng.chance(1, 50) && self.plan.has_false_alarms);
             if connected != node.connected {
                 self.nodes[place].connected.clone_from(&connected);
-                self.tell(place, Input::Connections(connected))?;
+                self.tell(
+                    place,
+                    Input::Connections(
+                        connected.into_iter().map(|(id, since)| (id, Instant::from_nanos(since))).collect(),
+                    ),
+                )?;
             }
             for id in gone {
                 self.tell(place, Input::Gone(id))?;

@@ -9,6 +9,7 @@ use super::faults::{FAULTS, Family, Moment};
 use super::features::Drawn;
 use crate::machine::{Delay, Pace};
 use crate::shape::{Flags, Shape, pick};
+use std::time::Duration;
 use stdx::prng::Prng;
 
 const MS: u64 = 1_000_000;
@@ -153,7 +154,7 @@ impl Plan {
             return;
         }
         (self.snapshots, self.flags.retention.wals, self.flags.segment_size_bytes) = ((1, 0), 1, 1 << 10);
-        self.flags.limits.interval_ns = SECOND_NS;
+        self.flags.limits.interval = Duration::from_secs(1);
         self.moments.push(Moment::LocalSnapshot);
         // Either the peers ignore repair requests, or nothing commits without the damaged member.
         let are_go = rng.chance(1, 2);
@@ -165,7 +166,7 @@ impl Plan {
         self.members = pick(rng, &[1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5]);
         self.features = Drawn::draw(rng.next_u64());
         self.snapshots = pick(rng, &[(4, 0), (10, 0), (10, 5), (40, 10), (200, 50), (1_000_000, 0)]);
-        self.flags.limits.interval_ns = pick(rng, &[5, 100, 100, 500, 500]) * MS;
+        self.flags.limits.interval = Duration::from_nanos(pick(rng, &[5, 100, 100, 500, 500]) * MS);
         if rng.chance(1, 6) {
             // Apply waits for the backend, and falls behind the commit index.
             (self.flags.limits.bytes_soft, self.flags.limits.bytes_hard) = (256, 256);
@@ -181,7 +182,7 @@ impl Plan {
             (self.timing.has_pre_vote, self.timing.skips_first_wait) = (rng.chance(2, 3), rng.chance(3, 4));
             // With fewer ticks in the same election timeout, more members campaign at once.
             self.timing.election_ticks = pick(rng, &[5, 5, 10]);
-            self.timing.tick_ns = super::ELECTION_NS / self.timing.election_ticks;
+            self.timing.tick_interval = Duration::from_nanos(super::ELECTION_NS / self.timing.election_ticks);
         }
     }
 

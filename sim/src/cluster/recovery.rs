@@ -3,6 +3,7 @@
 use super::{Cluster, Text};
 use crate::machine::{End, Machine, recover};
 use node::{Event, Output, Recovery, RepairSource, Runtime};
+use stdx::Instant;
 
 impl Cluster {
     /// The member has ended, and its runtime has blocking work to do.
@@ -22,7 +23,7 @@ impl Cluster {
         let now = self.now;
         let Some(mut runtime) = self.nodes[place].recovering.take() else { return Ok(()) };
         self.nodes[place].recovers_at.take_if(|at| *at <= now);
-        while let Some(output) = runtime.poll(now) {
+        while let Some(output) = runtime.poll(Instant::from_nanos(now)) {
             self.count_events(place, &mut runtime)?;
             match output {
                 Output::Recover(kind) => {
@@ -44,7 +45,7 @@ impl Cluster {
                 }
                 Output::Standing(standing) => self.nodes[place].standing = standing,
                 Output::Send(messages) => self.send_all(place, messages)?,
-                Output::WakeAt(at) => self.nodes[place].recovers_at = Some(at),
+                Output::WakeAt(at) => self.nodes[place].recovers_at = Some(at.as_nanos()),
                 Output::Replies(_) => {}
                 Output::End(end) => return self.end_recovery(place, end),
                 _ => return Err("a runtime without a member asks for a member's work".to_owned().into()),

@@ -2,48 +2,50 @@
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::time::Duration;
+use stdx::Instant;
 
-/// How often tokens are looked through for those that are over, in nanoseconds.
-const LOOK_NS: u64 = 1_000_000_000;
+/// How often tokens are looked through for those that are over.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Tokens, as the random letters that they begin with, and whom they stand for; each ends when nobody has shown it for a while.
 /// Threads share it (contract C19).
 ///
-/// Every member remembers them by the same entries, and lets them end by its own clock, whose nanoseconds come in.
+/// Every member remembers them by the same entries, and lets them end by its own clock.
 #[derive(Debug)]
 pub struct Tokens {
-    life_ns: u64,
+    ttl: Duration,
     known: Mutex<Known>,
 }
 
 #[derive(Debug, Default)]
 struct Known {
     /// With the time at which each one ends.
-    tokens: BTreeMap<String, (String, u64)>,
-    next_look: u64,
+    tokens: BTreeMap<String, (String, Instant)>,
+    next_look: Instant,
 }
 
 impl Tokens {
-    /// None yet; each will end when it was not shown for `life_ns` nanoseconds.
-    pub fn new(life_ns: u64) -> Self {
-        Self { life_ns, known: Mutex::default() }
+    /// None yet; each will end when it was not shown for `ttl`.
+    pub fn new(ttl: Duration) -> Self {
+        Self { ttl, known: Mutex::default() }
     }
 
     /// Remembers that `token` stands for `user`.
-    pub fn add(&self, token: String, user: String, now: u64) {
+    pub fn add(&self, token: String, user: String, now: Instant) {
         let mut known = self.known.lock();
         if now >= known.next_look {
             known.tokens.retain(|_, (_, end)| *end > now);
-            known.next_look = now + LOOK_NS;
+            known.next_look = now + SWEEP_INTERVAL;
         }
-        known.tokens.insert(token, (user, now.saturating_add(self.life_ns)));
+        known.tokens.insert(token, (user, now + self.ttl));
     }
 
     /// Whom `token` stands for, if anybody; its time begins anew.
-    pub fn user(&self, token: &str, now: u64) -> Option<String> {
+    pub fn user(&self, token: &str, now: Instant) -> Option<String> {
         let mut known = self.known.lock();
         let (user, end) = known.tokens.get_mut(token).filter(|(_, end)| *end > now)?;
-        *end = now.saturating_add(self.life_ns);
+        *end = now + self.ttl;
         Some(user.clone())
     }
 
@@ -64,25 +66,31 @@ mod tests {
 
     #[test]
     fn a_token_lives_as_long_as_it_is_used() {
-        let tokens = Tokens::new(100);
-        tokens.add("a1".to_owned(), "alice".to_owned(), 0);
-        tokens.add("b2".to_owned(), "bob".to_owned(), 0);
-        assert_eq!(tokens.user("a1", 99).as_deref(), Some("alice"));
-        assert_eq!((tokens.user("b2", 100), tokens.user("a", 0)), (None, None));
-        assert_eq!(tokens.user("a1", 198).as_deref(), Some("alice"));
-        tokens.add("c3".to_owned(), "carol".to_owned(), LOOK_NS);
+        let tokens = Tokens::new(Duration::from_nanos(100));
+        tokens.add("a1".to_owned(), "alice".to_owned(), Instant::ZERO);
+        tokens.add("b2".to_owned(), "bob".to_owned(), Instant::ZERO);
+        assert_eq!(tokens.user("a1", Instant::from_nanos(99)).as_deref(), Some("alice"));
+        assert_eq!(
+            (tokens.user("b2", Instant::from_nanos(100)), tokens.user("a", Instant::ZERO)),
+            (None, None)
+        );
+        assert_eq!(tokens.user("a1", Instant::from_nanos(198)).as_deref(), Some("alice"));
+        tokens.add("c3".to_owned(), "carol".to_owned(), Instant::ZERO + SWEEP_INTERVAL);
         assert_eq!(tokens.known.lock().tokens.len(), 1, "those that are over take no memory");
     }
 
     #[test]
     fn tokens_end_with_their_user() {
-        let tokens = Tokens::new(100);
+        let tokens = Tokens::new(Duration::from_nanos(100));
         for (token, user) in [("a1", "alice"), ("a2", "alice"), ("b3", "bob")] {
-            tokens.add(token.to_owned(), user.to_owned(), 0);
+            tokens.add(token.to_owned(), user.to_owned(), Instant::ZERO);
         }
         tokens.forget("alice");
-        assert_eq!((tokens.user("a2", 0), tokens.user("b3", 0).as_deref()), (None, Some("bob")));
+        assert_eq!(
+            (tokens.user("a2", Instant::ZERO), tokens.user("b3", Instant::ZERO).as_deref()),
+            (None, Some("bob"))
+        );
         tokens.clear();
-        assert_eq!(tokens.user("b3", 0), None);
+        assert_eq!(tokens.user("b3", Instant::ZERO), None);
     }
 }

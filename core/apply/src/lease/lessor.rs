@@ -8,16 +8,17 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
+use std::time::Duration;
+use stdx::Instant;
 use types::LeaseId;
 
-const SECOND_NS: u64 = 1_000_000_000;
 /// Between two checkpoints of a lease; one with less time left gets none.
 ///
 /// Source: etcd's lessor, `defaultLeaseCheckpointInterval`.
-const CHECKPOINT_INTERVAL_NS: u64 = 300 * SECOND_NS;
+const CHECKPOINT_INTERVAL: Duration = Duration::from_mins(5);
 /// A lease that could not be revoked is due again after this time. No lease lives for less, so that a new leader does
 /// not come upon one too late.
-const RETRY_NS: u64 = SECOND_NS;
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Leases that are revoked and not gone yet: what a write may find in front of it, at most.
 const REVOKING_MAX: usize = 500;
 /// Leases in an entry of checkpoints, as in etcd.
@@ -63,7 +64,7 @@ pub struct Due {
 }
 
 /// A lease in a list, with its deadline as far as there is one.
-pub type Listed = (u64, LeaseId);
+pub type Listed = (Instant, LeaseId);
 
 /// One lease.
 #[derive(Clone, Copy, Debug)]
@@ -73,15 +74,15 @@ struct Timer {
     /// Seconds left at the last checkpoint; 0 without one.
     remaining_ttl: i64,
     /// When it ends, as of promotion number `primary`; under a later one it is never sooner.
-    deadline: u64,
+    deadline: Instant,
     primary: u64,
     /// The promotion in which it was found to have run out; it cannot be renewed in that one any more.
     ended_in: u64,
-    checkpoint_at: u64,
+    checkpoint_at: Instant,
     /// The promotion in which a checkpoint was handed out: a renewal has to clear it, applied or not.
     checkpointed_in: u64,
     /// Its place in the order; none while it is being revoked.
-    queued_at: Option<u64>,
+    queued_at: Option<Instant>,
 }
 
 impl Timer {
@@ -90,11 +91,11 @@ impl Timer {
         if self.remaining_ttl > 0 { self.remaining_ttl } else { self.ttl }
     }
 
-    fn deadline(&self, primary: &Primary) -> u64 {
+    fn deadline(&self, primary: &Primary) -> Instant {
         if self.primary == primary.number {
             self.deadline
         } else {
-            after(primary.began_at, self.remaining()).saturating_add(primary.extension_ns)
+            after(primary.began_at, self.remaining()) + primary.extension
         }
     }
 
@@ -103,7 +104,7 @@ impl Timer {
         if self.primary != primary.number {
             self.deadline = self.deadline(primary);
             self.primary = primary.number;
-            self.checkpoint_at = primary.began_at.saturating_add(CHECKPOINT_INTERVAL_NS);
+            self.checkpoint_at = primary.began_at + CHECKPOINT_INTERVAL;
         }
     }
 }
@@ -113,9 +114,9 @@ impl Timer {
 struct Primary {
     /// From 1.
     number: u64,
-    began_at: u64,
-    extension_ns: u64,
-    confirmed_until: u64,
+    began_at: Instant,
+    extension: Duration,
+    confirmed_until: Instant,
 }
 
 /// Invariant: `order` holds `(queued_at, id)` of each lease that is not in `revoking`, and nothing else.
@@ -125,7 +126,7 @@ struct Primary {
 #[derive(Debug, Default)]
 struct State {
     timers: BTreeMap<LeaseId, Timer>,
-    order: BTreeSet<(u64, LeaseId)>,
+    order: BTreeSet<(Instant, LeaseId)>,
     revoking: BTreeSet<LeaseId>,
     promotions: u64,
     leads: Option<Primary>,
@@ -136,7 +137,8 @@ struct State {
 
 impl State {
     fn insert(&mut self, id: LeaseId, timer: Timer) {
-        let has_checkpoints = self.makes_checkpoints && after(0, timer.ttl) > CHECKPOINT_INTERVAL_NS;
+        let has_checkpoints =
+            self.makes_checkpoints && timer.ttl > CHECKPOINT_INTERVAL.as_secs().cast_signed();
         let at = if has_checkpoints { timer.deadline.min(timer.checkpoint_at) } else { timer.deadline };
         self.order.insert((at, id));
         self.timers.insert(id, Timer { queued_at: Some(at), ..timer });
@@ -161,7 +163,7 @@ impl State {
         }
     }
 
-    fn take_due(&mut self, now: u64) -> Due {
+    fn take_due(&mut self, now: Instant) -> Due {
         let mut due = Due::default();
         let Some(primary) = self.leads else { return due };
         for _ in 0..LOOKED_AT_MAX {
@@ -180,10 +182,10 @@ impl State {
                 continue;
             }
             if self.makes_checkpoints && timer.checkpoint_at <= now {
-                timer.checkpoint_at = now.saturating_add(CHECKPOINT_INTERVAL_NS);
-                let left_ns = timer.deadline - now;
-                let left = left_ns.div_ceil(SECOND_NS).cast_signed();
-                if left_ns > CHECKPOINT_INTERVAL_NS && left < timer.remaining() {
+                timer.checkpoint_at = now + CHECKPOINT_INTERVAL;
+                let time_left = timer.deadline - now;
+                let left = (time_left.as_secs() + u64::from(time_left.subsec_nanos() > 0)).cast_signed();
+                if time_left > CHECKPOINT_INTERVAL && left < timer.remaining() {
                     timer.checkpointed_in = primary.number;
                     due.checkpoints.push((id, left));
                 }
@@ -227,15 +229,15 @@ impl Lessor {
 
     /// A lease was granted, or found in the database: for `ttl` seconds, of which `remaining_ttl` were left at its last
     /// checkpoint (0: it has none).
-    pub fn grant(&self, id: LeaseId, ttl: i64, remaining_ttl: i64, now: u64) {
+    pub fn grant(&self, id: LeaseId, ttl: i64, remaining_ttl: i64, now: Instant) {
         let mut state = self.state.lock();
         let mut timer = Timer {
             ttl,
             remaining_ttl,
-            deadline: 0,
+            deadline: Instant::ZERO,
             primary: state.leads.map_or(0, |primary| primary.number),
             ended_in: 0,
-            checkpoint_at: now.saturating_add(CHECKPOINT_INTERVAL_NS),
+            checkpoint_at: now + CHECKPOINT_INTERVAL,
             checkpointed_in: 0,
             queued_at: None,
         };
@@ -251,17 +253,17 @@ impl Lessor {
 
     /// The revocation of an expired lease did not come about. It is due again after a while; nothing brings it back to
     /// life until then.
-    pub fn retry(&self, id: LeaseId, now: u64) {
+    pub fn retry(&self, id: LeaseId, now: Instant) {
         let mut state = self.state.lock();
         if state.revoking.contains(&id)
             && let Some(timer) = state.remove(id)
         {
-            state.insert(id, Timer { deadline: now.saturating_add(RETRY_NS), ..timer });
+            state.insert(id, Timer { deadline: now + RETRY_INTERVAL, ..timer });
         }
     }
 
     /// A checkpoint of a lease was applied; 0 seconds take it back.
-    pub fn checkpoint(&self, id: LeaseId, remaining_ttl: i64, now: u64) {
+    pub fn checkpoint(&self, id: LeaseId, remaining_ttl: i64, now: Instant) {
         let mut state = self.state.lock();
         let leads = state.leads;
         let Some(kept) = state.timers.get_mut(&id) else { return };
@@ -280,18 +282,18 @@ impl Lessor {
         }
     }
 
-    /// The member leads from now on. Leases get `extension_ns` more than their time, once. Renewals wait for
+    /// The member leads from now on. Leases get `extension` more than their time, once. Renewals wait for
     /// [`Lessor::confirm`].
-    pub fn promote(&self, now: u64, extension_ns: u64) {
+    pub fn promote(&self, now: Instant, extension: Duration) {
         let mut state = self.state.lock();
         state.step_down();
         state.promotions += 1;
         let number = state.promotions;
-        state.leads = Some(Primary { number, began_at: now, extension_ns, confirmed_until: 0 });
+        state.leads = Some(Primary { number, began_at: now, extension, confirmed_until: Instant::ZERO });
     }
 
     /// Renewals are safe until then: whoever leads next gives each lease at least as much time.
-    pub fn confirm(&self, until: u64) {
+    pub fn confirm(&self, until: Instant) {
         if let Some(primary) = &mut self.state.lock().leads {
             primary.confirmed_until = until;
         }
@@ -306,7 +308,7 @@ impl Lessor {
     ///
     /// `is_confirmed` is true for whoever has waited for a majority that confirms this member since it was asked. If that took long,
     /// the lease's time begins at the last moment that is covered, which a later leader gives it as well.
-    pub fn renew(&self, id: LeaseId, now: u64, is_confirmed: bool) -> Renewal {
+    pub fn renew(&self, id: LeaseId, now: Instant, is_confirmed: bool) -> Renewal {
         let mut state = self.state.lock();
         let Some(primary) = state.leads.filter(|primary| is_confirmed || now <= primary.confirmed_until)
         else {
@@ -328,7 +330,7 @@ impl Lessor {
 
     /// A renewal has arrived that cannot be acknowledged yet: the lease must not expire while it waits for a quorum. This
     /// promises nothing, and does not revive an expired lease.
-    pub fn postpone(&self, id: LeaseId, now: u64) {
+    pub fn postpone(&self, id: LeaseId, now: Instant) {
         let mut state = self.state.lock();
         let (Some(primary), Some(timer)) = (state.leads, state.timers.get_mut(&id)) else { return };
         timer.enter(&primary);
@@ -341,13 +343,13 @@ impl Lessor {
     ///
     /// # Errors
     /// [`NotPrimary`]: only the leader knows.
-    pub fn lifetime(&self, id: LeaseId, now: u64) -> Result<Option<Lifetime>, NotPrimary> {
+    pub fn lifetime(&self, id: LeaseId, now: Instant) -> Result<Option<Lifetime>, NotPrimary> {
         let state = self.state.lock();
         let primary = state.leads.ok_or(NotPrimary)?;
         Ok(state.timers.get(&id).map(|timer| {
             let has_ended = timer.ended_in == primary.number;
-            let left_ns = if has_ended { 0 } else { timer.deadline(&primary).saturating_sub(now) };
-            Lifetime { granted: timer.ttl, left: (left_ns / SECOND_NS).cast_signed() }
+            let time_left = if has_ended { Duration::ZERO } else { timer.deadline(&primary) - now };
+            Lifetime { granted: timer.ttl, left: time_left.as_secs().cast_signed() }
         }))
     }
 
@@ -356,12 +358,12 @@ impl Lessor {
     pub fn list(&self, last: Option<LeaseId>, max: usize) -> Vec<Listed> {
         let state = self.state.lock();
         let behind = (last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        let ends_at = |timer: &Timer| state.leads.map_or(u64::MAX, |primary| timer.deadline(&primary));
+        let ends_at = |timer: &Timer| state.leads.map_or(Instant::MAX, |primary| timer.deadline(&primary));
         state.timers.range(behind).take(max).map(|(id, timer)| (ends_at(timer), *id)).collect()
     }
 
     /// Takes what the leader has to propose at `now`; a part of it, if that is much.
-    pub fn take_due(&self, now: u64) -> Due {
+    pub fn take_due(&self, now: Instant) -> Due {
         self.state.lock().take_due(now)
     }
 
@@ -377,7 +379,7 @@ impl Lessor {
 
     /// When [`Lessor::take_due`] may have something, which may be a time gone by. None while nothing can be due before
     /// some lease is gone.
-    pub fn due_at(&self) -> Option<u64> {
+    pub fn due_at(&self) -> Option<Instant> {
         let state = self.state.lock();
         let has_room = state.leads.is_some() && state.revoking.len() < REVOKING_MAX;
         state.order.first().filter(|_| has_room).map(|(at, _)| *at)
@@ -389,6 +391,6 @@ impl Lessor {
 pub struct NotPrimary;
 
 /// `seconds` after `now`.
-fn after(now: u64, seconds: i64) -> u64 {
-    now.saturating_add(u64::try_from(seconds).unwrap_or(0).saturating_mul(SECOND_NS))
+fn after(now: Instant, seconds: i64) -> Instant {
+    now + Duration::from_secs(u64::try_from(seconds).unwrap_or(0))
 }

@@ -14,6 +14,8 @@ use node::standby::Record;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
+use stdx::Instant;
 use vfs::Disk;
 
 /// A base is due after this much log, or twice the database if that is more, which bounds the time of a restore.
@@ -22,10 +24,10 @@ const LOG_BYTES_MIN: u64 = 512 << 20;
 const GROWTH_BYTES_MIN: u64 = 256 << 20;
 /// How long a follower expects another member's upload of a base to take: 10 MB/s.
 const UPLOAD_NS_PER_BYTE: u64 = 100;
-const AUDIT_INTERVAL_NS: u64 = 3600 * 1_000_000_000;
+const AUDIT_INTERVAL: Duration = Duration::from_hours(1);
 
 /// For so long after a clock has jumped ahead, retention goes by its earlier setting.
-const STEP_DISTRUST_NS: u64 = 24 * AUDIT_INTERVAL_NS;
+const STEP_DISTRUST: Duration = AUDIT_INTERVAL.saturating_mul(24);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Running {
@@ -36,8 +38,8 @@ enum Running {
 #[derive(Default)]
 pub(super) struct Schedule {
     running: Option<Running>,
-    base_due_since: Option<u64>,
-    base_retry_at: u64,
+    base_due_since: Option<Instant>,
+    base_retry_at: Instant,
     base_failures: u32,
     /// An upload once lost its image, so later ones go through a local copy.
     spools: bool,
@@ -47,7 +49,7 @@ pub(super) struct Schedule {
     pub of_other_key: Option<Point>,
     /// A base whose read-back failed. Nothing is pruned until it succeeds.
     unverified: Option<Uploaded>,
-    sweep_at: u64,
+    sweep_at: Instant,
     /// What the last sweep knew of this timeline: the ages of its bases, and where its log had gaps.
     sweeped: Option<(TimelineName, Births, BTreeSet<u64>)>,
 }
@@ -62,7 +64,7 @@ impl Schedule {
     }
 
     pub fn sweep_soon(&mut self) {
-        self.sweep_at = 0;
+        self.sweep_at = Instant::ZERO;
     }
 }
 
@@ -126,7 +128,8 @@ impl Archiver {
         match done {
             Done::Base(at, base, unread) => {
                 self.settings.is_backend_foreign = false;
-                (self.chores.base_failures, self.chores.sweep_at) = (0, 0);
+                self.chores.base_failures = 0;
+                self.chores.sweep_at = Instant::ZERO;
                 self.feed.count(|status| status.uploaded_bytes += base.size);
                 if let Some(head) = head {
                     self.set_head(Head { base: Some(at), log_bytes: 0, ..head }, host);
@@ -146,13 +149,12 @@ impl Archiver {
             Done::BaseFailed { error, was_released } => {
                 self.chores.spools |= was_released;
                 self.chores.base_failures = (self.chores.base_failures + 1).min(9);
-                self.chores.base_retry_at =
-                    host.now().saturating_add(self.tenths(1 << self.chores.base_failures));
+                self.chores.base_retry_at = host.now() + self.tenths(1 << self.chores.base_failures);
                 self.feed.health(|health| health.raise(Problem::Base, host.now()));
                 self.fail(host, error);
             }
             Done::Sweep(result) => {
-                self.chores.sweep_at = host.now() + (self.base_interval_ns() / 2).min(AUDIT_INTERVAL_NS);
+                self.chores.sweep_at = host.now() + (self.base_interval() / 2).min(AUDIT_INTERVAL);
                 match result {
                     Ok(findings) => self.sweep_done(timeline, findings, head, host),
                     Err(error) => self.fail(host, error),
@@ -180,7 +182,7 @@ impl Archiver {
         match findings.deleted {
             Ok(0) => {}
             Ok(deleted) => {
-                self.chores.base_retry_at = 0;
+                self.chores.base_retry_at = Instant::ZERO;
                 host.record(Event::Pruned(deleted));
             }
             Err(error) => self.fail(host, error),
@@ -226,17 +228,17 @@ impl Archiver {
         if !is_wanted || self.chores.running.is_some() || host.now() < self.chores.sweep_at {
             return None;
         }
-        let window_ns = self.settings.retention_ns.min(STEP_DISTRUST_NS);
+        let lookback = self.settings.retention.min(STEP_DISTRUST);
         let now = Now {
-            monotonic_us: host.now() / 1000,
-            wall_us: self.time_us(host).min(self.feed.clock(|clock| clock.earliest(host.now(), window_ns))),
+            monotonic_us: host.now().as_nanos() / 1000,
+            wall_us: self.time_us(host).min(self.feed.clock(|clock| clock.earliest(host.now(), lookback))),
             shown_us: self.time_us(host),
-            gap_max_us: self.base_interval_ns().saturating_add(self.settings.max_lag_ns) / 500,
+            gap_max_us: stdx::nanos(self.base_interval() + self.settings.max_lag) / 500,
         };
         let known = self.chores.sweeped.clone().filter(|known| known.0 == timeline);
         let sweep = Sweep {
             now,
-            retention_us: self.settings.retention_ns / 1000,
+            retention_us: self.settings.retention.as_micros() as u64,
             births: known.as_ref().map(|known| known.1.clone()).unwrap_or_default(),
             gaps: known.map(|known| known.2),
         };
@@ -253,9 +255,9 @@ impl Archiver {
     }
 
     /// Nothing expires without a newer base.
-    fn base_interval_ns(&self) -> u64 {
-        let retention = Some(self.settings.retention_ns).filter(|ns| *ns > 0);
-        self.settings.base_interval_ns.min(retention.unwrap_or(u64::MAX))
+    fn base_interval(&self) -> Duration {
+        let retention = Some(self.settings.retention).filter(|it| !it.is_zero());
+        self.settings.base_interval.min(retention.unwrap_or(Duration::MAX))
     }
 
     fn is_base_due(&mut self, host: &dyn Host) -> bool {
@@ -263,7 +265,7 @@ impl Archiver {
         let size = view.state.store.data().file().size_bytes();
         let time_us = self.time_us(host);
         let is_outdated = |base: Point| {
-            let is_old = time_us.abs_diff(base.time_us) >= self.base_interval_ns() / 1000;
+            let is_old = time_us.abs_diff(base.time_us) >= self.base_interval().as_micros() as u64;
             let has_long_log = head.log_bytes >= LOG_BYTES_MIN.max(2 * size);
             // Only a leader's database is known to be what the cluster serves.
             let may_differ =
@@ -277,14 +279,17 @@ impl Archiver {
             return false;
         }
         let since = *self.chores.base_due_since.get_or_insert(host.now());
-        let grace =
-            self.settings.max_lag_ns.saturating_add(size * UPLOAD_NS_PER_BYTE).saturating_mul(self.rank);
+        let grace = self
+            .settings
+            .max_lag
+            .saturating_add(Duration::from_nanos(size * UPLOAD_NS_PER_BYTE))
+            .saturating_mul(self.rank);
         host.now() >= self.chores.base_retry_at && (self.is_in_charge() || host.now() - since >= grace)
     }
 
     /// Pins the database, and brings the archived log up to it.
     fn prepare_base(&mut self, host: &dyn Host) -> StoreResult<Option<Pinned>> {
-        self.chores.base_retry_at = host.now().saturating_add(self.tenths(2));
+        self.chores.base_retry_at = host.now() + self.tenths(2);
         let mut pinned = if let Some(pinned) = self.pinned.take() {
             pinned
         } else {

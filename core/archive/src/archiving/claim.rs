@@ -18,9 +18,10 @@ use crate::timelines::ownership::{Ownership, Role, has_seen};
 use crate::timelines::select::{self, Target};
 use crate::timelines::timeline_branch::TimelineBranch;
 use membership::Cluster;
+use stdx::Instant;
 
 /// An owner looks at all timelines after so many heartbeats, and whenever there is a new one.
-const SURVEY_ROUNDS: u64 = 60;
+const SURVEY_ROUNDS: u32 = 60;
 /// How many of the owner's other timelines a member compares with its Raft log.
 const COMPARED_MAX: usize = 3;
 
@@ -28,9 +29,9 @@ const COMPARED_MAX: usize = 3;
 #[derive(Default)]
 pub(super) struct Survey {
     names: Vec<TimelineName>,
-    pub due_at: u64,
+    pub due_at: Instant,
     /// When a guest looks whether the owner has noted it.
-    pub knock_ends_at: Option<u64>,
+    pub knock_ends_at: Option<Instant>,
 }
 
 /// Identifies the hosts of some peer URLs. Turning on TLS changes schemes and ports, and moves no member.
@@ -217,7 +218,7 @@ impl Archiver {
         self.survey = Survey {
             knock_ends_at: unaware.map(|owner| self.knock_at_owner(owner, host)).transpose()?,
             names: all.iter().map(TimelineBranch::name).collect(),
-            due_at: host.now().saturating_add(SURVEY_ROUNDS * self.round_ns()),
+            due_at: host.now() + SURVEY_ROUNDS * self.round_time(),
         };
         Ok(())
     }

@@ -12,6 +12,8 @@ use node::{LiveWal, Node};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
+use stdx::Instant;
 use types::{LogIndex, Term};
 
 /// Beyond this, as in an outage, marks are thinned evenly.
@@ -21,7 +23,7 @@ const MARKS_MAX: usize = 1 << 16;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Status {
     /// The age of the oldest applied entry that is not known to be restorable, or of the oldest [`Problem`].
-    pub lag_ns: u64,
+    pub lag: Duration,
     /// The newest revision known to be restorable, or 0.
     pub revision: i64,
     /// When the newest base was taken, in Unix microseconds, or 0.
@@ -53,7 +55,7 @@ struct State {
     wal: Option<LiveWal>,
     applied: (LogIndex, Term),
     /// Each with its monotonic time. Some that are archived stay, as another timeline may need them.
-    marks: VecDeque<(Mark, u64)>,
+    marks: VecDeque<(Mark, Instant)>,
     /// The end of the archived log.
     archived: u64,
     /// The backup has ended, so nothing is owed to the archive.
@@ -63,7 +65,7 @@ struct State {
     /// The last entry that was applied late.
     last_late: u64,
     /// When the oldest entry was applied that is archived but has no base.
-    baseless_since: Option<u64>,
+    baseless_since: Option<Instant>,
     /// The image of a base, and the database size at which it is given up.
     pinned: Option<(Arc<Image>, u64)>,
     status: Status,
@@ -79,7 +81,7 @@ impl State {
         self.marks.partition_point(|(mark, _)| mark.index <= self.archived)
     }
 
-    fn unarchived_since(&self) -> Option<u64> {
+    fn unarchived_since(&self) -> Option<Instant> {
         self.marks.get(self.archived_marks()).map(|(_, at)| *at)
     }
 
@@ -104,8 +106,8 @@ impl Feed {
         self.0.lock().wal = Some(member.wal());
     }
 
-    /// To be called before each view is published, with the monotonic and the Unix time in nanoseconds.
-    pub fn record(&self, member: &Node, now: u64, wall_ns: u64) {
+    /// To be called before each view is published, with the Unix time in nanoseconds.
+    pub fn record(&self, member: &Node, now: Instant, wall_ns: u64) {
         let (applier, mut state) = (member.applier(), self.0.lock());
         // Its backup begins with its promotion.
         if applier.is_standby() {
@@ -135,14 +137,14 @@ impl Feed {
     }
 
     /// The state at the monotonic time `now`; it is current also while the archiver is blocked.
-    pub fn status(&self, now: u64) -> Status {
+    pub fn status(&self, now: Instant) -> Status {
         let state = self.0.lock();
         let problem = state.health.oldest(now);
         let since = [state.baseless_since, state.unarchived_since(), problem.map(|(since, _)| since)];
-        let lag_ns = since.into_iter().flatten().min().map_or(0, |since| now.saturating_sub(since));
+        let lag = since.into_iter().flatten().min().map_or(Duration::ZERO, |since| now - since);
         let (problem, has_lost_history) = (state.health.most_urgent(now), state.health.has_lost_history(now));
         Status {
-            lag_ns,
+            lag,
             problem,
             has_lost_history,
             is_not_owner: state.health.has(Problem::NotOwner),
@@ -192,7 +194,7 @@ impl Feed {
     }
 
     /// The time for the archive, from the monotonic and the host's wall clock.
-    pub(crate) fn time_us(&self, now: u64, wall_us: u64) -> u64 {
+    pub(crate) fn time_us(&self, now: Instant, wall_us: u64) -> u64 {
         let mut state = self.0.lock();
         let applied = state.applied.0.0;
         state.clock.read(now, wall_us, applied)
@@ -221,7 +223,7 @@ impl Feed {
     }
 
     /// When the oldest entry was applied that is not known to be in a segment.
-    pub(crate) fn unarchived_since(&self) -> Option<u64> {
+    pub(crate) fn unarchived_since(&self) -> Option<Instant> {
         self.0.lock().unarchived_since()
     }
 
@@ -240,7 +242,7 @@ impl Feed {
     }
 
     /// The log is archived up to `end`, and `base` is the newest base.
-    pub(crate) fn archived(&self, end: Point, base: Option<Point>, now: u64) {
+    pub(crate) fn archived(&self, end: Point, base: Option<Point>, now: Instant) {
         let mut state = self.0.lock();
         let oldest = state.baseless_since.or(state.unarchived_since());
         state.baseless_since = base.is_none().then_some(oldest.unwrap_or(now));
@@ -274,10 +276,10 @@ fn replayed_until(member: &Node) -> u64 {
 
 /// Leaves at most half: the first mark, and the last of each equal span of time. That is late if it now dates much older
 /// entries.
-fn thin(marks: &mut VecDeque<(Mark, u64)>, now: u64) {
+fn thin(marks: &mut VecDeque<(Mark, Instant)>, now: Instant) {
     let Some(first) = marks.pop_front() else { return };
-    let span = now.saturating_sub(first.1) / (MARKS_MAX as u64 / 2) + 1;
-    let spans = marks.make_contiguous().chunk_by(|a, b| a.1 / span == b.1 / span);
+    let span_ns = stdx::nanos(now - first.1) / (MARKS_MAX as u64 / 2) + 1;
+    let spans = marks.make_contiguous().chunk_by(|a, b| a.1.as_nanos() / span_ns == b.1.as_nanos() / span_ns);
     let merged = spans.filter_map(|span| {
         let (last, at) = *span.last()?;
         let is_late =
@@ -294,8 +296,8 @@ mod tests {
     #[test]
     fn a_member_behind_the_first_base_reports_no_revision_before_that() {
         let (feed, at) = (Feed::default(), |revision| Point { revision, ..Point::default() });
-        feed.archived(at(7), Some(at(20)), 0);
-        assert_eq!(feed.status(0).revision, 20);
+        feed.archived(at(7), Some(at(20)), Instant::ZERO);
+        assert_eq!(feed.status(Instant::ZERO).revision, 20);
     }
 
     #[test]
@@ -303,9 +305,12 @@ mod tests {
         let mut marks = VecDeque::new();
         for index in 0..1_000_000 {
             if marks.len() >= MARKS_MAX {
-                thin(&mut marks, index * 1000);
+                thin(&mut marks, Instant::from_nanos(index * 1000));
             }
-            marks.push_back((Mark { index, revision: 1, time_us: 0, is_late: false }, index * 1000));
+            marks.push_back((
+                Mark { index, revision: 1, time_us: 0, is_late: false },
+                Instant::from_nanos(index * 1000),
+            ));
         }
         let widest = marks.make_contiguous().windows(2).map(|pair| pair[1].0.index - pair[0].0.index).max();
         assert!(marks.len() <= MARKS_MAX && marks[0].0.index == 0 && widest < Some(200), "{widest:?}");

@@ -1,7 +1,10 @@
 //! What is wrong with a backup besides its lag. Each problem counts as lag, so that one alert covers all.
 
+use std::time::Duration;
+use stdx::Instant;
+
 /// For how long a loss is reported: it cannot be undone, and an operator must get to see it.
-const LOSS_NS: u64 = 3600 * 1_000_000_000;
+const LOSS_SHOWN_FOR: Duration = Duration::from_hours(1);
 
 /// Why a backup needs attention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,10 +43,10 @@ impl Problem {
 
 /// For each problem, when it was first and last raised.
 #[derive(Default)]
-pub(crate) struct Health([Option<(u64, u64)>; Problem::ALL.len()]);
+pub(crate) struct Health([Option<(Instant, Instant)>; Problem::ALL.len()]);
 
 impl Health {
-    pub fn raise(&mut self, problem: Problem, now: u64) {
+    pub fn raise(&mut self, problem: Problem, now: Instant) {
         let since = self.since(problem, now).unwrap_or(now);
         self.0[problem as usize] = Some((since, now));
     }
@@ -57,13 +60,13 @@ impl Health {
         self.0[problem as usize].is_some()
     }
 
-    fn since(&self, problem: Problem, now: u64) -> Option<u64> {
+    fn since(&self, problem: Problem, now: Instant) -> Option<Instant> {
         let (since, last) = self.0[problem as usize]?;
-        (problem != Problem::HistoryLost || now < last.saturating_add(LOSS_NS)).then_some(since)
+        (problem != Problem::HistoryLost || now < last + LOSS_SHOWN_FOR).then_some(since)
     }
 
     /// The oldest problem that stops uploads. The others are named only if there is none, because they would hide it for long.
-    pub fn most_urgent(&self, now: u64) -> Option<Problem> {
+    pub fn most_urgent(&self, now: Instant) -> Option<Problem> {
         let rank = |problem: &Problem| {
             Some((
                 *problem == Problem::HistoryLost,
@@ -75,11 +78,11 @@ impl Health {
         Problem::ALL.iter().filter_map(rank).min().map(|(.., problem)| problem)
     }
 
-    pub fn has_lost_history(&self, now: u64) -> bool {
+    pub fn has_lost_history(&self, now: Instant) -> bool {
         self.since(Problem::HistoryLost, now).is_some()
     }
 
-    pub fn oldest(&self, now: u64) -> Option<(u64, Problem)> {
+    pub fn oldest(&self, now: Instant) -> Option<(Instant, Problem)> {
         Problem::ALL.iter().filter_map(|problem| Some((self.since(*problem, now)?, *problem))).min()
     }
 }

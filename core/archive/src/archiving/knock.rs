@@ -10,20 +10,22 @@ use crate::format::name::TimelineName;
 use crate::format::note::{Note, Notes};
 use crate::store::StoreResult;
 use crate::timelines::timeline_branch::TimelineBranch;
+use std::time::Duration;
+use stdx::Instant;
 
 /// The longest time between two polls. A poll is a read, which costs a twelfth of a listing.
-const POLL_NS_MAX: u64 = 1_000_000_000;
+const POLL_MAX: Duration = Duration::from_secs(1);
 /// A process waits for so many polls, and for so many requests as slow as its knock.
-const WAIT_POLLS: u64 = 3;
-const WAIT_REQUESTS: u64 = 6;
+const WAIT_POLLS: u32 = 3;
+const WAIT_REQUESTS: u32 = 6;
 
 #[derive(Default)]
 pub(super) struct Knocks {
     /// This process has followed a timeline.
     has_entered: bool,
     /// Where it has knocked, and until when it waits for a response.
-    own: Option<(TimelineName, u64, u64)>,
-    poll_at: u64,
+    own: Option<(TimelineName, u64, Instant)>,
+    poll_at: Instant,
     /// The end of the archived log at the last knock that it has responded to.
     responded: Option<(TimelineName, u64)>,
     /// Where it has last knocked as a guest.
@@ -51,7 +53,7 @@ impl Knocks {
     }
 
     /// When the wait for a response ends, if one has begun.
-    pub fn waits_until(&self) -> Option<u64> {
+    pub fn waits_until(&self) -> Option<Instant> {
         self.own.map(|(.., until)| until)
     }
 
@@ -62,8 +64,8 @@ impl Knocks {
 }
 
 impl Archiver {
-    fn poll_ns(&self) -> u64 {
-        self.tenths(2).min(POLL_NS_MAX)
+    fn poll_interval(&self) -> Duration {
+        self.tenths(2).min(POLL_MAX)
     }
 
     /// `head` was listed after the end of any earlier wait.
@@ -80,20 +82,20 @@ impl Archiver {
         }
         let began = host.now();
         Note::Knock(end).write(&*self.store, head.name)?;
-        let wait_ns = WAIT_POLLS * self.poll_ns() + WAIT_REQUESTS * (host.now() - began);
-        self.knocks.own = Some((head.name, end, host.now() + wait_ns));
+        let wait = WAIT_POLLS * self.poll_interval() + WAIT_REQUESTS * (host.now() - began);
+        self.knocks.own = Some((head.name, end, host.now() + wait));
         Ok(Entry::Later)
     }
 
     /// Asks the `owner` to note this guest. Returns when to look again: the owner misses a knock if it uploads before its next poll.
-    pub(super) fn knock_at_owner(&mut self, owner: &TimelineBranch, host: &dyn Host) -> StoreResult<u64> {
+    pub(super) fn knock_at_owner(&mut self, owner: &TimelineBranch, host: &dyn Host) -> StoreResult<Instant> {
         let (name, end) = (owner.name(), owner.end().link.index);
         if self.knocks.at_owner == Some((name, end)) {
-            return Ok(u64::MAX);
+            return Ok(Instant::MAX);
         }
         Note::Knock(end).write(&*self.store, name)?;
         self.knocks.at_owner = Some((name, end));
-        Ok(host.now() + WAIT_POLLS * self.poll_ns())
+        Ok(host.now() + WAIT_POLLS * self.poll_interval())
     }
 
     /// Responds to a knock at the end of the archived log. A new guest and `etcdutl backup take-over` knock too, to be noticed at once.
@@ -102,9 +104,9 @@ impl Archiver {
             return;
         };
         if !self.is_in_charge() && self.is_not_owner() {
-            self.knocks.poll_at = host.now() + self.poll_ns();
+            self.knocks.poll_at = host.now() + self.poll_interval();
             if self.has_peer_taken_over(host) {
-                self.check_at = 0;
+                self.check_at = Instant::ZERO;
             }
         }
         let end = head.end.link.index;
@@ -116,10 +118,11 @@ impl Archiver {
         // Any failure of the target shows in the next upload or listing.
         let has_knock = self.store.read(&Note::Knock(end).path(head.name), &mut |_| Ok(())).is_ok();
         // A distant target must leave most of the time to uploads.
-        self.knocks.poll_at = host.now() + self.poll_ns().max(2 * (host.now() - began));
+        self.knocks.poll_at = host.now() + self.poll_interval().max(2 * (host.now() - began));
         if has_knock && host.commit_no_op() {
             self.knocks.responded = Some((head.name, end));
-            (self.check_at, self.survey.due_at) = (0, 0);
+            self.check_at = Instant::ZERO;
+            self.survey.due_at = Instant::ZERO;
         }
     }
 }

@@ -3,13 +3,13 @@
 use super::{Archiver, Event, Host};
 use crate::archiving::attach::{Head, Relation, relate};
 use crate::format::base::failed;
-use crate::format::cipher;
 use crate::format::name::{Point, SegmentName};
 use crate::format::note::Departure;
 use crate::format::segment::Segment;
-use crate::format::tokens;
+use crate::format::{cipher, tokens};
 use crate::store::StoreResult;
 use crate::timelines::catalog;
+use stdx::Instant;
 
 /// After so many uploads in a row, each soon after the last, a member no longer lists the log before the next.
 const STREAK_MIN: u32 = 3;
@@ -27,8 +27,8 @@ impl Archiver {
         })
     }
 
-    fn is_old(&self, since: u64, host: &dyn Host) -> bool {
-        host.now().saturating_sub(since) >= self.delay()
+    fn is_old(&self, since: Instant, host: &dyn Host) -> bool {
+        host.now() - since >= self.delay()
     }
 
     /// Whether the WAL may soon lose entries that this member is to archive.
@@ -74,7 +74,7 @@ impl Archiver {
             self.streak = (self.streak.0.saturating_add(1), host.now());
             if left_after.is_some() {
                 // A peer writes next, so this member must look before it continues.
-                self.streak = (0, 0);
+                self.streak = (0, Instant::ZERO);
                 self.pause_briefly(host);
             }
         }
@@ -92,7 +92,9 @@ impl Archiver {
 
     /// Another member has extended the log to `head`.
     fn overtaken(&mut self, head: Head, host: &dyn Host) {
-        (self.unsent, self.is_writer, self.streak) = (None, false, (0, 0));
+        self.unsent = None;
+        self.is_writer = false;
+        self.streak = (0, Instant::ZERO);
         self.set_head(head, host);
     }
 

@@ -8,6 +8,8 @@ use crate::store::StoreResult;
 use crate::timelines::catalog;
 use crate::timelines::clock::Correction;
 use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+use stdx::Instant;
 
 /// The notes for the timeline being followed. They go out before the next segment.
 #[derive(Default)]
@@ -23,11 +25,11 @@ pub(super) struct Outbox {
     added: BTreeSet<Note>,
     /// As last added, without their serials.
     corrections: Vec<Correction>,
-    pub heartbeat_at: u64,
+    pub heartbeat_at: Instant,
     /// This process's last heartbeat with its index, which the next one replaces.
     heartbeat: Option<(String, u64)>,
     /// From when on another heartbeat may stay for good.
-    keeps_from: u64,
+    keeps_from: Instant,
     /// The clock's steps and skew as last logged.
     logged: (u64, bool),
 }
@@ -52,10 +54,10 @@ impl Outbox {
 }
 
 /// The `--backup-max-lag` that a standby allows for without a note.
-const MAX_LAG_NS_ASSUMED: u64 = 5_000_000_000;
+const MAX_LAG_ASSUMED: Duration = Duration::from_secs(5);
 
 /// A member that is always late must not fill the listing with heartbeats.
-const KEPT_HEARTBEAT_PAUSE_NS: u64 = 3600 * 1_000_000_000;
+const KEPT_HEARTBEAT_PAUSE: Duration = Duration::from_hours(1);
 
 /// Identifies a set of voters, given in ascending order.
 pub(super) fn hash_of(voters: impl Iterator<Item = types::MemberId>) -> u64 {
@@ -94,8 +96,8 @@ impl Archiver {
             self.notes.add(note);
         }
         self.notes.corrections = plain;
-        if self.settings.max_lag_ns > MAX_LAG_NS_ASSUMED {
-            self.notes.add(Note::MaxLag(self.settings.max_lag_ns / 1000));
+        if self.settings.max_lag > MAX_LAG_ASSUMED {
+            self.notes.add(Note::MaxLag(self.settings.max_lag.as_micros() as u64));
         }
         if !self.is_alone {
             self.notes.add(Note::Archives { member: self.settings.member.0, voters: self.voters });
@@ -117,24 +119,26 @@ impl Archiver {
         // After a linearizable read the member has applied all that was committed by that time.
         if host.catch_up() {
             self.feed.health(|health| health.clear(Problem::CutOff));
-            self.write_heartbeat(time_us, self.round_ns(), host)
+            self.write_heartbeat(time_us, self.round_time(), host)
         } else {
             self.feed.health(|health| health.raise(Problem::CutOff, host.now()));
-            self.notes.heartbeat_at = host.now().saturating_add(self.tenths(10));
+            self.notes.heartbeat_at = host.now() + self.tenths(10);
             Ok(())
         }
     }
 
-    fn write_heartbeat(&mut self, time_us: u64, interval_ns: u64, host: &dyn Host) -> StoreResult<()> {
+    fn write_heartbeat(&mut self, time_us: u64, interval: Duration, host: &dyn Host) -> StoreResult<()> {
         let Some(head) = self.head.filter(|head| head.end.link.index >= self.feed.applied().0.0) else {
             return Ok(());
         };
-        let (at, interval_us, member) = (head.end.link, interval_ns / 1000, self.settings.member.0);
+        let at = head.end.link;
+        let interval_us = interval.as_micros() as u64;
+        let member = self.settings.member.0;
         let note = Note::Alive(Heartbeat { at, time_us, interval_us, member });
         self.feed.clock(|clock| clock.dates(at.index, at.index));
         self.send_notes(host)?;
         note.write(&*self.store, head.name)?;
-        self.notes.heartbeat_at = host.now().saturating_add(self.round_ns());
+        self.notes.heartbeat_at = host.now() + self.round_time();
         let path = note.path(head.name);
         if let Some((previous, index)) = self.notes.heartbeat.replace((path.clone(), at.index))
             && previous != path
@@ -148,10 +152,10 @@ impl Archiver {
     }
 
     /// A late mark has no earliest time. Only the heartbeat before it, at `index`, shows until when the cluster was idle.
-    fn keeps_heartbeat(&mut self, index: u64, now: u64) -> bool {
+    fn keeps_heartbeat(&mut self, index: u64, now: Instant) -> bool {
         let is_kept = index < self.feed.last_late() && now >= self.notes.keeps_from;
         if is_kept {
-            self.notes.keeps_from = now.saturating_add(KEPT_HEARTBEAT_PAUSE_NS);
+            self.notes.keeps_from = now + KEPT_HEARTBEAT_PAUSE;
         }
         is_kept
     }
@@ -179,6 +183,6 @@ impl Archiver {
         self.check_newer(head, &catalog::names(&*self.store)?, false, host)?;
         self.send_notes(host)?;
         // Without this member, no other can have committed anything.
-        if self.is_alone { self.write_heartbeat(time_us, 0, host) } else { Ok(()) }
+        if self.is_alone { self.write_heartbeat(time_us, Duration::ZERO, host) } else { Ok(()) }
     }
 }

@@ -7,25 +7,27 @@ use super::{Archiver, Host};
 use crate::archiving::attach::Head;
 use membership::Cluster;
 use std::sync::Arc;
+use std::time::Duration;
+use stdx::Instant;
 
 /// How long a member waits for a peer, in tenths of the maximum lag. The last follower uploads after nine.
-const WAIT_TENTHS: u64 = 10;
+const WAIT_TENTHS: u32 = 10;
 /// After a restart, members upload this far apart, the leader first. A slower target gets overlapping segments.
-const TURN_NS: u64 = 200_000_000;
+const RANK_DELAY: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
 pub(super) struct Survivors {
     /// The members at the last step.
     cluster: Option<Arc<Cluster>>,
     /// When a member last started. It stays until the entries before it are archived.
-    restarted_at: Option<u64>,
+    restarted_at: Option<Instant>,
     /// When the archived log last grew, or the target last failed.
-    waits_from: u64,
+    waits_from: Instant,
 }
 
 impl Survivors {
     /// Peers get their time again, because they are working through a backlog or could not reach the target either.
-    pub fn extend_wait(&mut self, now: u64) {
+    pub fn extend_wait(&mut self, now: Instant) {
         self.waits_from = now;
     }
 }
@@ -38,22 +40,22 @@ impl Archiver {
         restarted_at.take_if(|at| self.feed.unarchived_since().is_none_or(|since| since > *at));
         if known.replace(cluster.clone()).is_some_and(|known| !Arc::ptr_eq(&known, &cluster)) {
             restarted_at.get_or_insert(host.now());
-            self.paused_until = 0;
+            self.paused_until = Instant::ZERO;
         }
     }
 
     /// A restart ends the batch that began at `since`: in a rolling restart, the last member that knows its times may be next.
-    pub(super) fn is_due_after_restart(&self, since: u64, host: &dyn Host) -> bool {
-        let turn_ns = self.rank * TURN_NS;
-        self.survivors.restarted_at.is_some_and(|at| since <= at && host.now() - at >= turn_ns)
+    pub(super) fn is_due_after_restart(&self, since: Instant, host: &dyn Host) -> bool {
+        let turn_delay = self.rank * RANK_DELAY;
+        self.survivors.restarted_at.is_some_and(|at| since <= at && host.now() - at >= turn_delay)
     }
 
     /// Waits for a peer's upload or for the WAL. Right after a restart, a tenth of a long maximum lag would be too much.
     pub(super) fn pause_briefly(&mut self, host: &dyn Host) {
         self.pause(host, 1);
         if let Some(at) = self.survivors.restarted_at {
-            let backoff_ns = TURN_NS.max((host.now() - at) / 2);
-            self.paused_until = self.paused_until.min(host.now() + backoff_ns);
+            let backoff = RANK_DELAY.max((host.now() - at) / 2);
+            self.paused_until = self.paused_until.min(host.now() + backoff);
         }
     }
 
@@ -65,7 +67,7 @@ impl Archiver {
         let cannot_wait = self.may_be_purged() || self.is_sealed || self.handed_over_at.is_some();
         // The peer may be unable to reach the target.
         let since = self.feed.unarchived_since()?.max(self.survivors.waits_from);
-        let has_waited = host.now().saturating_sub(since) >= self.tenths(WAIT_TENTHS);
+        let has_waited = host.now() - since >= self.tenths(WAIT_TENTHS);
         let late = self.feed.late_runs();
         if late.is_empty() || cannot_wait || has_waited {
             return None;

@@ -14,6 +14,8 @@ use crate::store::StoreResult;
 use crate::timelines::catalog;
 use crate::timelines::ownership::Ownership;
 use crate::timelines::timeline_branch::TimelineBranch;
+use std::time::Duration;
+use stdx::Instant;
 
 /// How many of the cluster's newest timelines a member compares with its log.
 const CANDIDATES: usize = 3;
@@ -148,7 +150,7 @@ impl Archiver {
         {
             self.feed.archived(head.end, head.base, host.now());
             (self.unattached, self.pinned) = (None, None);
-            self.check_at = host.now().saturating_add(self.tenths(600));
+            self.check_at = host.now() + self.tenths(600);
             return true;
         }
         let end = unknown.map(|head| head.end.link);
@@ -220,7 +222,10 @@ impl Archiver {
         notes.extend(rivals.iter().map(|it| Note::Rival(it.name())));
         self.set_standing(standing, host);
         self.notes.switch_to(name, notes.into_iter());
-        (self.unattached, self.unsent, self.check_at, self.notes.is_unborn) = (None, None, 0, true);
+        self.unattached = None;
+        self.unsent = None;
+        self.check_at = Instant::ZERO;
+        self.notes.is_unborn = true;
         let predecessor = parent.filter(|it| self.is_own(it)).map(|it| it.timeline);
         self.notes.lost_parent = predecessor.filter(|_| has_lost_log);
         // The first segment, even if empty, shows the timeline to the other members while its base is uploaded.
@@ -230,10 +235,11 @@ impl Archiver {
             host.record(Event::TimelineStarted(name, head.end));
             // A target that lists nothing would otherwise get a timeline at each step. If the previous one is listed, a
             // longer pause would only leave changes unarchived.
-            let is_repeated = has_lost_log && host.now() < self.next_start.0.saturating_add(self.round_ns());
-            let pause_ns =
-                if is_repeated { 2 * self.next_start.1 } else { 0 }.max(self.tenths(10)).min(self.round_ns());
-            self.next_start = (host.now().saturating_add(pause_ns), pause_ns);
+            let is_repeated = has_lost_log && host.now() < self.next_start.0 + self.round_time();
+            let pause = if is_repeated { 2 * self.next_start.1 } else { Duration::ZERO }
+                .max(self.tenths(10))
+                .min(self.round_time());
+            self.next_start = (host.now() + pause, pause);
             self.predecessor = predecessor.filter(|_| standing.is_owner() && rivals.is_empty());
             self.follow(name, host);
             rivals.into_iter().try_for_each(|rival| self.dispute(name, rival))?;
@@ -277,7 +283,9 @@ impl Archiver {
         notes.extend(self.departure.take().filter(|it| it.timeline < head.name).map(Note::Left));
         self.notes.switch_to(head.name, notes.into_iter().filter(|note| !known.has(*note)));
         (self.unattached, self.unsent, self.pinned, self.is_writer) = (None, None, None, false);
-        (self.check_at, self.streak, self.trusts_peers) = (0, (0, 0), false);
+        self.check_at = Instant::ZERO;
+        self.streak = (0, Instant::ZERO);
+        self.trusts_peers = false;
         let followed = known.0.iter().filter_map(|note| match *note {
             Note::Parent { timeline, revision: 0, .. } => Some(timeline),
             _ => None,
@@ -297,7 +305,7 @@ impl Archiver {
         }
         let origin = Origin { timeline, revision: 0, target: self.settings.target };
         self.knocks.enter();
-        self.survey.due_at = 0;
+        self.survey.due_at = Instant::ZERO;
         if self.origin.replace(origin) != Some(origin)
             && let Err(error) = origin.save(self.settings.home(&*self.disk))
         {
@@ -325,9 +333,9 @@ impl Archiver {
         }
         let rounds = if self.trusts_peers && !self.is_in_charge() && !self.is_not_owner() { 5 } else { 1 };
         // Without a base: soon, but less often the longer that lasts.
-        let baseless_ns = (self.feed.status(host.now()).lag_ns / 8).max(self.tenths(2));
-        let pause_ns = base.map_or(baseless_ns, |_| u64::MAX).min(rounds * self.round_ns());
-        let mut due_at = host.now().saturating_add(pause_ns);
+        let baseless_pause = (self.feed.status(host.now()).lag / 8).max(self.tenths(2));
+        let pause = base.map_or(baseless_pause, |_| Duration::MAX).min(rounds * self.round_time());
+        let mut due_at = host.now() + pause;
         // Only the scheduled check also lists the log, where a clone shows. One before a base must not postpone it.
         if host.now() < self.check_at {
             due_at = due_at.min(self.check_at);
@@ -336,9 +344,9 @@ impl Archiver {
         let has_moved = self.check_newer(head, &names, true, host)?;
         if !has_moved {
             self.survey(head, &names, host)?;
-            due_at = due_at.min(self.survey.knock_ends_at.take().unwrap_or(u64::MAX));
+            due_at = due_at.min(self.survey.knock_ends_at.take().unwrap_or(Instant::MAX));
         }
-        self.check_at = if has_moved || self.head.is_none() { 0 } else { due_at };
+        self.check_at = if has_moved || self.head.is_none() { Instant::ZERO } else { due_at };
         Ok(())
     }
 
@@ -351,7 +359,7 @@ impl Archiver {
         may_move: bool,
         host: &dyn Host,
     ) -> StoreResult<bool> {
-        let quiet_since = self.time_us(host).saturating_sub(self.tenths(600) / 1000);
+        let quiet_since = self.time_us(host).saturating_sub(self.tenths(600).as_micros() as u64);
         let mut is_first = true;
         for &name in names.iter().rev().take_while(|name| **name > head.name) {
             if self.notes.seen.contains(&name) {

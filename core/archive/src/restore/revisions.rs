@@ -7,6 +7,7 @@ use crate::store::{Store, StoreResult};
 use bytes::Bytes;
 use node::RestoreConfig;
 use std::collections::BTreeSet;
+use std::time::Duration;
 use stdx::fnv::fnv1a_64;
 use types::{REVISIONS_ADDED, revisions_in};
 
@@ -70,7 +71,7 @@ impl RestoreRecord {
         let highest =
             earlier.iter().map(|it| it.revision).fold(newest.unsigned_abs().max(self.revision), u64::max);
         let rounded = (highest / REVISIONS_ADDED + 2).saturating_mul(REVISIONS_ADDED);
-        rounded.saturating_add(revisions_in(age_us.unwrap_or(0).saturating_mul(1000)))
+        rounded.saturating_add(revisions_in(Duration::from_micros(age_us.unwrap_or(0))))
     }
 
     fn path(&self) -> String {

@@ -1,7 +1,7 @@
 //! Reads a base for a standby: its first, or one that bridges a gap.
 
 use super::window::{Window, position};
-use super::{Follower, FollowerEvent, FollowerHost, Halt, SECOND_NS, Sent, stalled};
+use super::{Follower, FollowerEvent, FollowerHost, Halt, SECOND, Sent, stalled};
 use crate::archiving::attach::Relation;
 use crate::format::base::failed;
 use crate::format::name::{BaseName, TimelineName};
@@ -15,9 +15,11 @@ use bytes::Bytes;
 use node::standby::{Base, Standby, prepare_base};
 use node::{Input, ReplayError};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use stdx::Instant;
 
 /// The longest pause before a base is read again.
-const PAUSE_NS_MAX: u64 = 300 * SECOND_NS;
+const PAUSE_MAX: Duration = Duration::from_mins(5);
 /// What must stay free for the WAL while a base is read.
 const SPARE_BYTES: u64 = 192 << 20;
 
@@ -25,7 +27,7 @@ const SPARE_BYTES: u64 = 192 << 20;
 #[derive(Default)]
 pub(super) struct Attempts {
     /// For each that has failed: why, when to try again, and the pause before that.
-    failed: BTreeMap<BaseName, (Error, u64, u64)>,
+    failed: BTreeMap<BaseName, (Error, Instant, Duration)>,
     /// The timelines whose base does not continue the standby's data.
     pub foreign: BTreeSet<TimelineName>,
 }
@@ -97,14 +99,14 @@ impl Follower {
         self.bases.failed.retain(|base, _| timeline.bases.contains(base));
         let mut first = None;
         for base in timeline.bases.iter().rev() {
-            let pause_ns = match self.bases.failed.get(base) {
+            let pause = match self.bases.failed.get(base) {
                 Some((error, at, _)) if host.now() < *at && error.cause() == Cause::Corrupt => {
                     first.get_or_insert(error.clone());
                     continue;
                 }
                 Some((error, at, _)) if host.now() < *at => return Err(error.clone().into()),
-                Some((.., pause_ns)) => (2 * pause_ns).min(PAUSE_NS_MAX),
-                None => SECOND_NS,
+                Some((.., pause)) => (2 * *pause).min(PAUSE_MAX),
+                None => SECOND,
             };
             self.standby.report(|source| source.download = Some((0, base.size)));
             let prepared = self.prepare(&timeline, base, proof, host);
@@ -118,8 +120,8 @@ impl Follower {
             let Err(error) = prepared else { return Err(self.reject(timeline.name)) };
             // An outage of the target, or a missing key, must not delay the base beyond its end.
             let is_passing = matches!(error.cause(), Cause::Store | Cause::Key);
-            let pause_ns = if is_passing { pause_ns.min(4 * SECOND_NS) } else { pause_ns };
-            self.bases.failed.insert(*base, (error.clone(), host.now() + pause_ns, pause_ns));
+            let pause = if is_passing { pause.min(4 * SECOND) } else { pause };
+            self.bases.failed.insert(*base, (error.clone(), host.now() + pause, pause));
             if error.cause() != Cause::Corrupt {
                 return Err(error.into());
             }
@@ -141,9 +143,11 @@ impl Follower {
 
     fn send_base(&mut self, timeline: &Timeline, base: &BaseName, prepared: Base, host: &dyn FollowerHost) {
         host.record(FollowerEvent::Follows(timeline.name, base.at.revision));
-        self.sent = Some(Sent { until: base.at.link.index, stops: 0, progress: (0, 0), is_base: true });
+        self.sent =
+            Some(Sent { until: base.at.link.index, stops: 0, progress: (0, Instant::ZERO), is_base: true });
         (self.window, self.stopped_at) = (Some(Window::new(timeline.name, host.now())), None);
-        (self.look_at, self.survey_at) = (0, 0);
+        self.look_at = Instant::ZERO;
+        self.survey_at = Instant::ZERO;
         self.standby.report(|source| source.bases += 1);
         host.submit(Input::Base(Box::new(prepared)));
     }

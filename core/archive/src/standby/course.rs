@@ -16,6 +16,7 @@ use crate::timelines::catalog::{self, Timeline};
 use crate::timelines::ownership::{are_rivals, has_seen};
 use crate::timelines::timeline_branch::TimelineBranch;
 use node::standby::{Position, Record};
+use stdx::Instant;
 
 /// The revision that `history` was restored from, if it was.
 fn restored_revision(history: &TimelineBranch) -> Option<i64> {
@@ -74,7 +75,8 @@ impl Follower {
         if obstacle.is_none() && !own.timeline.after(window.end().link.index.max(at.index)).is_empty() {
             self.note_listed(own.end());
             window.forget();
-            (self.look_at, self.survey_at) = (0, 0);
+            self.look_at = Instant::ZERO;
+            self.survey_at = Instant::ZERO;
             return Ok(());
         }
         let (mut line, mut proof, mut rival) = (vec![own.clone()], Proof::NoConflict, None);
@@ -105,7 +107,8 @@ impl Follower {
             if has_log && obstacle.is_none() || next.bases.is_empty() {
                 host.record(FollowerEvent::Follows(next.name, at.revision));
                 self.window = Some(Window::new(next.name, host.now()));
-                (self.look_at, self.survey_at) = (0, 0);
+                self.look_at = Instant::ZERO;
+                self.survey_at = Instant::ZERO;
                 return Ok(());
             }
             return self.take_base(next, proof, host);

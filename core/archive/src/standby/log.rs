@@ -1,7 +1,7 @@
 //! Gives the member the next entries of the archived log.
 
 use super::window::{Window, position};
-use super::{Follower, FollowerHost, Halt, RESEND_NS, Sent, stalled};
+use super::{Follower, FollowerHost, Halt, RESEND_AFTER, Sent, stalled};
 use crate::format::name::{Link, Point, SegmentName};
 use crate::format::note::Note;
 use crate::format::segment::Segment;
@@ -74,7 +74,7 @@ impl Follower {
             if window.notes.has(Note::Start) { has_no_marker.then_some(&[][..]) } else { Some(&AS_0_2[..]) };
         let next = Some((first.position.index, first.position.time_us));
         self.standby.report(|source| source.next = next);
-        let progress = (at.index, host.now() + RESEND_NS);
+        let progress = (at.index, host.now() + RESEND_AFTER);
         self.sent = Some(Sent { until: batch.end.index, stops: record.stops, progress, is_base: false });
         let entries = apply::standby::wrap(batch.sources, unmarked.filter(|_| record.awaits_marker));
         host.submit(Input::PrimaryEntries(entries));

@@ -2,7 +2,7 @@
 
 use super::course::describe;
 use super::window::Window;
-use super::{Follower, Halt, SECOND_NS};
+use super::{Follower, Halt};
 use crate::format::name::TimelineName;
 use crate::format::note::Note;
 use crate::format::standing::Standing;
@@ -11,9 +11,11 @@ use crate::timelines::catalog;
 use crate::timelines::timeline_branch::TimelineBranch;
 use node::standby::Position;
 use std::collections::BTreeSet;
+use std::time::Duration;
+use stdx::Instant;
 
 /// How often a standby looks again at the guests that its running primary has noted.
-const GUESTS_NS: u64 = 60 * SECOND_NS;
+const GUESTS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The other timelines of the archive.
 pub(super) struct Neighbours {
@@ -26,21 +28,21 @@ pub(super) struct Neighbours {
 
 /// The guests that were last listed, and when that is to be repeated.
 #[derive(Default)]
-pub(super) struct Guests(BTreeSet<TimelineName>, u64);
+pub(super) struct Guests(BTreeSet<TimelineName>, Instant);
 
 impl Guests {
     pub fn forget(&mut self) {
-        self.1 = 0;
+        self.1 = Instant::ZERO;
     }
 }
 
 impl Follower {
-    pub(super) fn list_neighbours(&mut self, window: &Window, now: u64) -> StoreResult<Neighbours> {
+    pub(super) fn list_neighbours(&mut self, window: &Window, now: Instant) -> StoreResult<Neighbours> {
         let (name, names) = (window.timeline.name, catalog::names(&*self.store)?);
         let newest = names.last().filter(|it| **it > name).map(ToString::to_string);
         self.standby.report(|source| source.newer_timeline = newest);
         if now >= self.guests.1 {
-            self.guests = Guests(BTreeSet::new(), now + GUESTS_NS);
+            self.guests = Guests(BTreeSet::new(), now + GUESTS_INTERVAL);
         }
         // At a new URL, release 0.3.0 numbers timelines from 1 again.
         let has_moved = !names.contains(&name);

@@ -1,6 +1,6 @@
 //! The end of the timeline that a standby follows, and what that says about the primary.
 
-use super::SECOND_NS;
+use super::SECOND;
 use crate::format::name::{Link, Point, SegmentName, TimelineName};
 use crate::format::note::{Heartbeat, Note, Notes, Stop};
 use crate::restore::{ArchiveReader, Error};
@@ -10,15 +10,17 @@ use crate::timelines::catalog::{self, Timeline};
 use crate::timelines::timeline_branch::TimelineBranch;
 use node::standby::{Position, Primary, Record, Source};
 use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+use stdx::Instant;
 use types::{MemberId, Voters};
 
 /// How late an upload of another history may arrive and still show the fork.
-const OVERLAP_NS: u64 = 5 * SECOND_NS;
+const OVERLAP: Duration = Duration::from_secs(5);
 /// The same in entries, for the first listing.
 const OVERLAP_ENTRIES: u64 = 10_000;
 /// How long a primary that has never written a heartbeat may be quiet: six times the default `--backup-max-lag`.
-const QUIET_NS_DEFAULT: u64 = 30 * SECOND_NS;
-const QUIET_NS_MIN: u64 = 3 * SECOND_NS;
+const QUIET_DEFAULT: Duration = Duration::from_secs(30);
+const QUIET_MIN: Duration = Duration::from_secs(3);
 
 pub(super) fn position(timeline: TimelineName, point: Point) -> Position {
     let mut position = Position::default();
@@ -37,14 +39,14 @@ pub(super) struct Window {
     /// The overlapping segments that have been compared.
     compared: BTreeSet<SegmentName>,
     /// When the log was listed, and where it ended then.
-    ends: VecDeque<(u64, u64)>,
+    ends: VecDeque<(Instant, u64)>,
     /// The furthest that it has reached, and the newest heartbeat or stop.
     newest: (Point, Option<Heartbeat>, usize),
-    pub active_at: u64,
+    pub active_at: Instant,
 }
 
 impl Window {
-    pub fn new(name: TimelineName, now: u64) -> Self {
+    pub fn new(name: TimelineName, now: Instant) -> Self {
         Self {
             timeline: Timeline { name, bases: Vec::new(), segments: Vec::new() },
             notes: Notes::default(),
@@ -71,7 +73,7 @@ impl Window {
     }
 
     /// Lists what is new for a standby at `index`.
-    pub fn list(&mut self, store: &dyn Store, index: u64, with_notes: bool, now: u64) -> StoreResult<()> {
+    pub fn list(&mut self, store: &dyn Store, index: u64, with_notes: bool, now: Instant) -> StoreResult<()> {
         let name = self.timeline.name;
         // First, so that the log reaches as far as they say.
         if with_notes {
@@ -79,7 +81,7 @@ impl Window {
             self.notes = Notes::list(store, name).inspect_err(|_| self.notes.clone_from(&known))?;
             self.take_new_heartbeats(&known, now);
         }
-        while self.ends.get(1).is_some_and(|(at, _)| at + OVERLAP_NS <= now) {
+        while self.ends.get(1).is_some_and(|(at, _)| *at + OVERLAP <= now) {
             self.ends.pop_front();
         }
         let from = self.ends.front().map_or(index.saturating_sub(OVERLAP_ENTRIES), |(_, end)| *end);
@@ -95,7 +97,7 @@ impl Window {
     }
 
     /// A heartbeat is new if it was not listed before. Its time may be lower, after the primary's clock was set back.
-    fn take_new_heartbeats(&mut self, known: &Notes, now: u64) {
+    fn take_new_heartbeats(&mut self, known: &Notes, now: Instant) {
         let is_new = |beat: &Heartbeat| beat.interval_us > 0 && !known.has(Note::Alive(*beat));
         let Some(beat) = self.notes.heartbeats().filter(is_new).max() else { return };
         self.active_at = now;
@@ -127,26 +129,28 @@ impl Window {
     }
 
     /// Between two listings of the log: a fifth of `--backup-max-lag`, which is a twelfth of the heartbeat interval.
-    pub fn pause_ns(&self) -> u64 {
-        let fifth = self.newest.1.map_or(SECOND_NS / 5, |beat| beat.interval_us.saturating_mul(1000) / 60);
-        fifth.clamp(SECOND_NS / 20, SECOND_NS)
+    pub fn pause(&self) -> Duration {
+        let fifth = self.newest.1.map_or(SECOND / 5, |beat| Duration::from_micros(beat.interval_us) / 60);
+        fifth.clamp(SECOND / 20, SECOND)
     }
 
     /// How long a running primary may write nothing. Its first heartbeat follows a change after a sixth of the interval.
-    pub fn quiet_ns_max(&self) -> u64 {
-        let quiet_ns = match self.newest.1 {
-            Some(beat) if beat.at.index >= self.newest.0.link.index => beat.interval_us.saturating_mul(1500),
-            Some(beat) => beat.interval_us.saturating_mul(500),
+    pub fn quiet_max(&self) -> Duration {
+        let quiet_for = match self.newest.1 {
+            Some(beat) if beat.at.index >= self.newest.0.link.index => {
+                Duration::from_micros(beat.interval_us) * 3 / 2
+            }
+            Some(beat) => Duration::from_micros(beat.interval_us) / 2,
             None => {
                 let mut times = self.timeline.segments.iter().rev().map(|name| name.to.time_us);
                 let step_us =
                     times.next().zip(times.next()).map_or(0, |(last, before)| last.saturating_sub(before));
-                QUIET_NS_DEFAULT.max(step_us.saturating_mul(6000))
+                QUIET_DEFAULT.max(6 * Duration::from_micros(step_us))
             }
         };
         // A busy primary writes no heartbeat, and their interval is capped, so heartbeats do not reveal a long `--backup-max-lag`.
         // A change just before the first heartbeat, which is due after two lags, postpones the next object by another.
-        quiet_ns.max(QUIET_NS_MIN).saturating_add(self.notes.max_lag_us().saturating_mul(3000))
+        quiet_for.max(QUIET_MIN).saturating_add(3 * Duration::from_micros(self.notes.max_lag_us()))
     }
 
     /// Whether the log ends because members have shut down. They may have been started again without the archive.
@@ -183,7 +187,7 @@ impl Window {
     pub fn describe(&self, record: &Record, source: &mut Source) {
         source.end = position(self.timeline.name, self.newest.0);
         source.heartbeat = self.newest.1.map(|beat| (beat.at.index, beat.time_us, beat.interval_us));
-        (source.active_at, source.quiet_ns_max) = (self.active_at, self.quiet_ns_max());
+        (source.active_at, source.quiet_max) = (self.active_at, self.quiet_max());
         // Only the entries that it has applied tell of restarts.
         let is_caught_up = record.position.as_ref().is_some_and(|at| at.index >= source.end.index);
         source.stop = self.stop(record).filter(|_| is_caught_up);

@@ -4,33 +4,34 @@ use crate::store::{Store, StoreError, StoreResult};
 use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use stdx::Instant;
 
-const SECOND_NS: u64 = 1_000_000_000;
-const PAUSE_MIN_NS: u64 = SECOND_NS / 5;
-const PAUSE_MAX_NS: u64 = 10 * SECOND_NS;
+const PAUSE_MIN: Duration = Duration::from_millis(200);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// How long an address that has never responded is tried. It is more likely wrong than down.
-const FIRST_CONTACT_NS: u64 = 10 * SECOND_NS;
+const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The clock of a [`Retrying`] store.
 pub trait Waiter: Send + Sync {
-    /// Monotonic nanoseconds.
-    fn now(&self) -> u64;
-    /// Sleeps for `pause_ns` after `error`, which has lasted for `waited_ns` of at most `limit_ns`.
-    fn wait(&self, error: &StoreError, pause_ns: u64, waited_ns: u64, limit_ns: u64);
+    /// The monotonic clock.
+    fn now(&self) -> Instant;
+    /// Sleeps for `pause` after `error`, which has lasted for `waited` of at most `limit`.
+    fn wait(&self, error: &StoreError, pause: Duration, waited: Duration, limit: Duration);
 }
 
 /// Repeats listings and reads that fail as unavailable or unreachable, each for up to a time without progress.
 pub struct Retrying {
     store: Arc<dyn Store>,
     waiter: Arc<dyn Waiter>,
-    limit_ns: u64,
+    limit: Duration,
     has_responded: AtomicBool,
 }
 
 impl Retrying {
-    /// `limit_ns` may be 0, for a single attempt.
-    pub fn new(store: Arc<dyn Store>, waiter: Arc<dyn Waiter>, limit_ns: u64) -> Self {
-        Self { store, waiter, limit_ns, has_responded: AtomicBool::new(false) }
+    /// `limit` may be 0, for a single attempt.
+    pub fn new(store: Arc<dyn Store>, waiter: Arc<dyn Waiter>, limit: Duration) -> Self {
+        Self { store, waiter, limit, has_responded: AtomicBool::new(false) }
     }
 
     /// Passes on only the attempt that succeeds.
@@ -50,20 +51,20 @@ impl Retrying {
 
     /// `attempt` also returns whether it made progress.
     fn repeat<T>(&self, mut attempt: impl FnMut() -> (StoreResult<T>, bool)) -> StoreResult<T> {
-        let (mut since, mut pause_ns) = (self.waiter.now(), PAUSE_MIN_NS);
+        let (mut since, mut pause) = (self.waiter.now(), PAUSE_MIN);
         loop {
             let (result, has_progressed) = attempt();
             if has_progressed {
-                (since, pause_ns) = (self.waiter.now(), PAUSE_MIN_NS);
+                (since, pause) = (self.waiter.now(), PAUSE_MIN);
             }
             let is_unreachable = matches!(result, Err(StoreError::Unreachable(_)));
             let is_known = self.has_responded.fetch_or(!is_unreachable, Ordering::Relaxed) || !is_unreachable;
-            let limit_ns = if is_known { self.limit_ns } else { self.limit_ns.min(FIRST_CONTACT_NS) };
-            let waited_ns = self.waiter.now().saturating_sub(since);
+            let limit = if is_known { self.limit } else { self.limit.min(FIRST_CONTACT_TIMEOUT) };
+            let waited = self.waiter.now() - since;
             match result {
-                Err(error) if error.is_transient() && waited_ns < limit_ns => {
-                    self.waiter.wait(&error, pause_ns.min(limit_ns - waited_ns), waited_ns, limit_ns);
-                    pause_ns = (2 * pause_ns).min(PAUSE_MAX_NS);
+                Err(error) if error.is_transient() && waited < limit => {
+                    self.waiter.wait(&error, pause.min(limit - waited), waited, limit);
+                    pause = (2 * pause).min(PAUSE_MAX);
                 }
                 other => return other,
             }

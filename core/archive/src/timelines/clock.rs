@@ -4,12 +4,14 @@
 //! [`Correction`] tells a restore about those that a later step has put in doubt.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
+use stdx::Instant;
 use types::Voters;
 
 /// Clocks that differ by less are taken as equal.
 pub(crate) const TOLERANCE_US: u64 = 1_000_000;
 /// More than two probes.
-const PEERS_SETTLE_NS: u64 = 10_000_000_000;
+const PEERS_SETTLE_TIME: Duration = Duration::from_secs(10);
 /// Steps within this time may be attempts at one correction, as from a saved time and then from NTP.
 const SERIES_US: u64 = 3600 * 1_000_000;
 const SPANS_MAX: usize = 64;
@@ -57,7 +59,7 @@ pub(crate) struct Clock {
     /// The offset that most peers agree on, if they are a quorum.
     peers_us: Option<i64>,
     /// From when on that is believed: probes take a while to show that the peers were stepped again.
-    peers_from_ns: u64,
+    peers_from: Instant,
     /// How far this host's clock is ahead of that.
     skew_us: i64,
     /// The index ranges whose objects carry this clock's times.
@@ -66,12 +68,12 @@ pub(crate) struct Clock {
 
 impl Clock {
     /// The time for what follows the entry `applied`: the host's, unless a quorum of the members has another.
-    pub fn read(&mut self, now_ns: u64, wall_us: u64, applied: u64) -> u64 {
-        let now_us = now_ns / 1000;
+    pub fn read(&mut self, now: Instant, wall_us: u64, applied: u64) -> u64 {
+        let now_us = now.as_nanos() / 1000;
         let own_us = wall_us.cast_signed().saturating_sub_unsigned(now_us);
         let offset_us = self
             .peers_us
-            .filter(|peers_us| peers_us.abs_diff(own_us) > 2 * TOLERANCE_US && now_ns >= self.peers_from_ns)
+            .filter(|peers_us| peers_us.abs_diff(own_us) > 2 * TOLERANCE_US && now >= self.peers_from)
             .unwrap_or(own_us);
         self.skew_us = own_us.saturating_sub(offset_us);
         let time_us = now_us.saturating_add_signed(offset_us);
@@ -93,7 +95,7 @@ impl Clock {
     }
 
     /// Takes the peers' wall clocks minus this host's monotonic one, in a cluster of so many `members`.
-    pub fn set_peers(&mut self, offsets_us: &[i64], members: usize, now_ns: u64) {
+    pub fn set_peers(&mut self, offsets_us: &[i64], members: usize, now: Instant) {
         // Every member has a clock, whether or not it may vote in Raft.
         let is_shared = |offset_us: &&i64| {
             offsets_us.iter().filter(|other_us| are_equal(**other_us, **offset_us)).count()
@@ -101,7 +103,7 @@ impl Clock {
         };
         let shared = offsets_us.iter().find(is_shared).copied();
         if self.peers_us.is_some_and(|old_us| shared.is_none_or(|new_us| !are_equal(old_us, new_us))) {
-            self.peers_from_ns = now_ns.saturating_add(PEERS_SETTLE_NS);
+            self.peers_from = now + PEERS_SETTLE_TIME;
         }
         self.peers_us = shared;
     }
@@ -117,12 +119,11 @@ impl Clock {
         (self.steps, after.offset_us.saturating_sub(before.offset_us))
     }
 
-    /// The earliest time that `now_ns` has by any setting of the clock within the last `window_ns`.
-    pub fn earliest(&self, now_ns: u64, window_ns: u64) -> u64 {
-        let recent =
-            self.spans.iter().filter(|span| span.ended_us >= now_ns.saturating_sub(window_ns) / 1000);
+    /// The earliest time that `now` has by any setting of the clock within the last `lookback`.
+    pub fn earliest(&self, now: Instant, lookback: Duration) -> u64 {
+        let recent = self.spans.iter().filter(|span| span.ended_us >= (now - lookback).as_nanos() / 1000);
         let offsets = recent.chain(self.spans.last()).map(|span| span.offset_us);
-        (now_ns / 1000).saturating_add_signed(offsets.min().unwrap_or(0))
+        (now.as_nanos() / 1000).saturating_add_signed(offsets.min().unwrap_or(0))
     }
 
     /// The first entry after `index` that a step follows. A segment ends there, so that its name dates all of it.
@@ -211,7 +212,7 @@ mod tests {
             for _ in 0..*seconds {
                 now += 1;
                 let wall_us = (now + 1_000_000_u64).saturating_add_signed(*error) * SECOND_US;
-                clock.read(now * SECOND_US * 1000, wall_us, now);
+                clock.read(Instant::from_nanos(now * SECOND_US * 1000), wall_us, now);
             }
         }
         clock.dates(0, now);
@@ -235,8 +236,12 @@ mod tests {
     fn a_quorum_of_clocks_overrules_the_hosts() {
         let read = |peers: &[i64], members| {
             let mut clock = Clock::default();
-            clock.set_peers(&peers.iter().map(|it| it * 1_000_000).collect::<Vec<_>>(), members, 0);
-            clock.read(0, 500 * SECOND_US, 0) / SECOND_US
+            clock.set_peers(
+                &peers.iter().map(|it| it * 1_000_000).collect::<Vec<_>>(),
+                members,
+                Instant::ZERO,
+            );
+            clock.read(Instant::ZERO, 500 * SECOND_US, 0) / SECOND_US
         };
         assert_eq!([read(&[90, 90], 3), read(&[90, 90, 7, 90], 5)], [90, 90]);
         assert_eq!([read(&[90], 2), read(&[90, 70], 3), read(&[90, 90], 5), read(&[501, 501], 3)], [500; 4]);

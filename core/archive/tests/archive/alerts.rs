@@ -1,7 +1,8 @@
 //! A backup that stops or loses data shows as lag; one that works is cheap.
 
-use crate::world::{Fault, SECOND, World};
+use crate::world::{Fault, World};
 use archive::{Event, Problem, Store, Target};
+use std::time::Duration;
 
 /// The documented alert: over a minute of lag, for five minutes.
 fn alerts_with(world: &mut World, problem: Problem) {
@@ -9,7 +10,7 @@ fn alerts_with(world: &mut World, problem: Problem) {
         world.put("v");
         world.pass(60);
         let status = world.status(0);
-        assert!(status.lag_ns > 60 * SECOND && status.problem == Some(problem), "{status:?}");
+        assert!(status.lag > Duration::from_secs(60) && status.problem == Some(problem), "{status:?}");
     }
 }
 
@@ -32,7 +33,7 @@ fn a_vanished_archive_raises_the_alert_for_an_hour_also_across_a_restart() {
         assert_eq!(world.store.restore(Target::Latest).map(drop), Ok(()));
         alerts_with(&mut world, Problem::HistoryLost);
         world.pass(3600);
-        assert_eq!(world.status(0).lag_ns, 0);
+        assert_eq!(world.status(0).lag, Duration::ZERO);
     }
 }
 
@@ -54,7 +55,8 @@ fn a_lost_response_to_the_next_first_segment_does_not_hide_a_vanished_archive() 
 #[test]
 fn old_bases_that_a_lifecycle_rule_deletes_raise_the_alert() {
     let mut world = World::new(|it| {
-        (it.settings.base_interval_ns, it.settings.retention_ns) = (20 * SECOND, 9000 * SECOND)
+        (it.settings.base_interval, it.settings.retention) =
+            (Duration::from_secs(20), Duration::from_secs(9000))
     });
     world.write_for(70);
     world.store.delete(&world.store.names(".db")[..1]).unwrap();
@@ -64,7 +66,7 @@ fn old_bases_that_a_lifecycle_rule_deletes_raise_the_alert() {
 
 #[test]
 fn failing_bases_beside_good_segments_raise_the_alert_until_one_succeeds() {
-    let mut world = World::new(|it| it.settings.base_interval_ns = 20 * SECOND);
+    let mut world = World::new(|it| it.settings.base_interval = Duration::from_secs(20));
     world.write_for(5);
     *world.store.fault.lock() = Fault::RejectsBases;
     world.write_for(90);
@@ -72,7 +74,7 @@ fn failing_bases_beside_good_segments_raise_the_alert_until_one_succeeds() {
     world.assert_restores([world.revision()]);
     *world.store.fault.lock() = Fault::None;
     world.pass(400);
-    assert_eq!([0, 1, 2].map(|member| world.status(member).lag_ns), [0; 3]);
+    assert_eq!([0, 1, 2].map(|member| world.status(member).lag), [Duration::ZERO; 3]);
 }
 
 #[test]
@@ -81,17 +83,20 @@ fn an_idle_cluster_notices_a_target_that_takes_no_writes() {
     world.pass(30);
     *world.store.fault.lock() = Fault::Full;
     world.pass(130);
-    assert!(world.status(0).lag_ns > 60 * SECOND && world.status(0).problem == Some(Problem::Target));
+    assert!(
+        world.status(0).lag > Duration::from_secs(60) && world.status(0).problem == Some(Problem::Target)
+    );
     *world.store.fault.lock() = Fault::None;
     world.pass(3);
-    assert_eq!(world.status(0).lag_ns, 0);
+    assert_eq!(world.status(0).lag, Duration::ZERO);
 }
 
 #[test]
 fn a_full_target_is_pruned_also_when_the_wal_no_longer_reaches_the_archive() {
     for wals in [0, 2] {
         let mut world = World::new(|it| {
-            (it.settings.base_interval_ns, it.settings.retention_ns) = (10 * SECOND, 100 * SECOND);
+            (it.settings.base_interval, it.settings.retention) =
+                (Duration::from_secs(10), Duration::from_secs(100));
             (it.config.snapshot_count, it.config.retention.wals) = (5, wals);
         });
         world.write_for(60);
@@ -151,7 +156,8 @@ fn a_recent_loss_does_not_hide_a_failing_target() {
 fn a_base_that_has_changed_raises_the_alert_and_does_not_outlive_the_sound_ones() {
     for is_truncated in [true, false] {
         let mut world = World::new(|it| {
-            (it.settings.base_interval_ns, it.settings.retention_ns) = (20 * SECOND, 100 * SECOND)
+            (it.settings.base_interval, it.settings.retention) =
+                (Duration::from_secs(20), Duration::from_secs(100))
         });
         world.write_for(10);
         world.pass(30);

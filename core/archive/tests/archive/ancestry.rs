@@ -1,12 +1,13 @@
 //! A cluster keeps its ancestry whichever member archives, and no other cluster with its ID gets it.
 
 use crate::standby::Second;
-use crate::world::{Fault, SECOND, World};
+use crate::world::{Fault, World};
 use archive::{Event, Target};
 use membership::{Change, Member};
 use node::standby::State;
 use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 use std::path::Path;
+use std::time::Duration;
 use types::MemberId;
 use vfs::Disk;
 use vfs::mem::MemDisk;
@@ -106,7 +107,7 @@ fn new_archivers_continue_the_clusters_ancestry() {
 #[test]
 fn the_timeline_of_replaced_archivers_expires() {
     let (mut world, _) = pair();
-    world.settings.retention_ns = 20 * SECOND;
+    world.settings.retention = Duration::from_secs(20);
     outage(&mut world, |_| {});
     replace_archivers(&mut world);
     world.write_for(200);

@@ -6,6 +6,7 @@ use proto::etcdserverpb::{
     AuthRoleAddRequest, CompactionRequest, DeleteRangeRequest, InternalRaftRequest, LeaseGrantRequest,
     LeaseRevokeRequest, PutRequest,
 };
+use std::time::Duration;
 use stdx::prng::Prng;
 use vfs::mem::{Op, OpKind};
 
@@ -28,7 +29,7 @@ fn every_revision_restores_exactly_after_crashes_pauses_and_store_faults() {
     for seed in 0..30 {
         println!("seed {seed}");
         let (mut world, mut random) =
-            (World::new(|it| it.settings.base_interval_ns = 20 * SECOND), Prng::new(seed));
+            (World::new(|it| it.settings.base_interval = Duration::from_secs(20)), Prng::new(seed));
         world.pass(1);
         for _ in 0..150 {
             let number = random.below(3) as usize;
@@ -49,7 +50,7 @@ fn every_revision_restores_exactly_after_crashes_pauses_and_store_faults() {
         world.archivers[1].is_paused = false;
         world.pass(10);
         assert_eq!((world.store.timelines().len(), world.store.problems()), (1, vec![]));
-        assert_eq!((world.status(1).lag_ns, world.status(1).revision), (0, world.revision()));
+        assert_eq!((world.status(1).lag, world.status(1).revision), (Duration::ZERO, world.revision()));
         world.assert_restores(world.history.keys().copied());
     }
 }
@@ -63,7 +64,7 @@ fn followers_upload_only_what_the_leader_does_not_and_the_lag_stays_in_bounds() 
             world.archivers[0].is_paused = true;
         }
         world.write_for(1);
-        assert!(world.status(2).lag_ns <= 5 * SECOND, "{second}: {:?}", world.status(2));
+        assert!(world.status(2).lag <= Duration::from_secs(5), "{second}: {:?}", world.status(2));
         assert!(world.store.timelines()[0].ranges()[0].last.revision >= world.revision() - 4);
     }
     world.pass(5);
@@ -138,12 +139,12 @@ fn an_outage_longer_than_the_wal_shows_as_lag_and_ends_in_a_new_timeline() {
     world.write_for(10);
     *world.store.fault.lock() = Fault::Unreachable;
     world.write_for(100);
-    assert!(world.status(0).lag_ns >= 100 * SECOND && world.status(0).failures > 0);
+    assert!(world.status(0).lag >= Duration::from_secs(100) && world.status(0).failures > 0);
     let in_outage = world.node.wall_us() - 50_000_000;
     *world.store.fault.lock() = Fault::None;
     world.write_for(10);
     world.pass(5);
-    assert_eq!((world.store.timelines().len(), world.status(2).lag_ns), (2, 0));
+    assert_eq!((world.store.timelines().len(), world.status(2).lag), (2, Duration::ZERO));
     world.assert_restores([5, 115, 121]);
     assert!(world.store.restore(Target::Revision(50)).unwrap_err().contains("does not hold revision 50"));
     assert!(world.store.restore(Target::Time(in_outage)).unwrap_err().contains("between two timelines"));
@@ -199,7 +200,7 @@ fn a_clone_that_runs_at_the_same_time_never_mixes_into_the_original() {
     first.write_for(5);
     first.pass(5);
     let mut second = World::new(|it| (it.store, it.config.now_ms) = (first.store.clone(), 7));
-    second.node.now.set(first.node.now());
+    second.node.now.set(first.node.now().as_nanos());
     second.boot(first.disk());
     for _ in 0..50 {
         first.write_for(1);
@@ -220,7 +221,7 @@ fn retention_keeps_the_whole_window_and_the_last_base_and_other_clusters() {
     other.write_for(5);
     let foreign = other.store.names("");
     let mut world =
-        World::new(|it| (it.store, it.settings.retention_ns) = (other.store.clone(), 30 * SECOND));
+        World::new(|it| (it.store, it.settings.retention) = (other.store.clone(), Duration::from_secs(30)));
     world.node.now.set(2000 * SECOND);
     world.restart();
     world.write_for(5);
@@ -262,7 +263,7 @@ fn lost_objects_are_made_up_for_by_a_new_base() {
 fn a_base_that_reads_back_wrong_is_not_kept() {
     let mut world = World::new(|it| *it.store.fault.lock() = Fault::CorruptsBases);
     world.write_for(10);
-    assert!(world.store.names(".db").is_empty() && world.status(0).lag_ns >= 10 * SECOND);
+    assert!(world.store.names(".db").is_empty() && world.status(0).lag >= Duration::from_secs(10));
     assert_eq!(world.status(0).revision, 0);
     *world.store.fault.lock() = Fault::None;
     world.pass(20);
@@ -311,7 +312,8 @@ fn a_base_that_cannot_be_read_back_is_reported_and_not_uploaded_again() {
 #[test]
 fn a_clock_that_jumps_ahead_neither_hastens_nor_ends_expiry() {
     let mut world = World::new(|it| {
-        (it.settings.base_interval_ns, it.settings.retention_ns) = (10 * SECOND, 60 * SECOND)
+        (it.settings.base_interval, it.settings.retention) =
+            (Duration::from_secs(10), Duration::from_secs(60))
     });
     world.write_for(30);
     world.node.clock_error_us = 1 << 40;

@@ -3,6 +3,7 @@
 use crate::world::{Content, Fault, SECOND, World};
 use archive::{Host, Target};
 use proto::etcdserverpb::{DeleteRangeRequest, InternalRaftRequest};
+use std::time::Duration;
 
 const HOUR_US: i64 = 3_600_000_000;
 
@@ -15,7 +16,7 @@ fn write(world: &mut World, error_us: i64, seconds: u64) -> Vec<(u64, Content)> 
     world.node.clock_error_us = error_us;
     let second = |_| {
         world.write_for(1);
-        (world.node.now() / 1000 - 500_000, world.content())
+        (world.node.now().as_nanos() / 1000 - 500_000, world.content())
     };
     (0..seconds).map(second).collect()
 }
@@ -110,7 +111,8 @@ fn a_change_soon_after_a_step_back_counts_although_its_time_is_close_to_the_prev
 fn retention_is_neither_stopped_by_a_clock_set_after_boot_nor_hastened_by_a_boot_in_the_future() {
     let retaining = |error_us| {
         World::new(|it| {
-            (it.settings.base_interval_ns, it.settings.retention_ns) = (10 * SECOND, 60 * SECOND);
+            (it.settings.base_interval, it.settings.retention) =
+                (Duration::from_secs(10), Duration::from_secs(60));
             it.node.now.set(1_000_000 * SECOND);
             it.node.clock_error_us = error_us;
         })

@@ -1,9 +1,10 @@
 //! Several histories at one URL.
 
-use crate::world::{SECOND, World};
+use crate::world::World;
 use archive::{ArchiveReader, Event, Host, Target};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use vfs::mem::MemDisk;
 
 fn has_warned(world: &World) -> bool {
@@ -13,7 +14,7 @@ fn has_warned(world: &World) -> bool {
 #[test]
 fn an_empty_restart_neither_hides_nor_expires_the_old_data() {
     for is_format_1 in [false, true] {
-        let mut world = World::new(|it| it.settings.retention_ns = 20 * SECOND);
+        let mut world = World::new(|it| it.settings.retention = Duration::from_secs(20));
         world.write_for(5);
         world.pass(5);
         let old = world.content();
@@ -41,7 +42,7 @@ fn a_copy_never_becomes_the_newest_state_of_an_original_that_was_only_idle() {
     original.write_for(5);
     original.pass(5);
     let mut copy = World::new(|it| (it.store, it.config.now_ms) = (original.store.clone(), 7));
-    copy.node.now.set(original.node.now());
+    copy.node.now.set(original.node.now().as_nanos());
     copy.boot(disk);
     for _ in 0..70 {
         copy.write_for(1);
@@ -60,7 +61,7 @@ fn two_histories_in_one_timeline_are_told_apart() {
     // Neither sees what the other appends, as in a race.
     let mut second = World::new(|it| it.config.now_ms = 7);
     *second.store.objects.lock() = first.store.objects.lock().clone();
-    second.node.now.set(first.node.now());
+    second.node.now.set(first.node.now().as_nanos());
     second.boot(first.disk());
     first.write_for(9);
     for _ in 0..7 {
@@ -96,11 +97,11 @@ fn idle_original_and_clone(unarchived: usize) -> (World, World) {
     original.pass(15);
     (0..unarchived).for_each(|_| original.put("shared"));
     let mut clone = World::new(|it| (it.store, it.config.now_ms) = (original.store.clone(), 7));
-    clone.node.now.set(original.node.now());
+    clone.node.now.set(original.node.now().as_nanos());
     clone.boot(original.disk());
     clone.write_for(10);
     clone.pass(5);
-    original.node.now.set(clone.node.now());
+    original.node.now.set(clone.node.now().as_nanos());
     (original, clone)
 }
 
@@ -124,17 +125,19 @@ fn a_clone_that_has_stopped_does_not_take_the_place_of_an_idle_original() {
 #[test]
 fn the_bases_of_a_clone_do_not_keep_an_idle_original_from_noticing_it() {
     let mut original = World::new(|it| {
-        (it.settings.base_interval_ns, it.settings.retention_ns) = (40 * SECOND, 9000 * SECOND);
+        (it.settings.base_interval, it.settings.retention) =
+            (Duration::from_secs(40), Duration::from_secs(9000));
     });
     original.write_for(10);
     original.pass(10);
     let mut clone = World::new(|it| {
-        (it.store, it.config.now_ms, it.settings.base_interval_ns) = (original.store.clone(), 7, 10 * SECOND);
+        (it.store, it.config.now_ms, it.settings.base_interval) =
+            (original.store.clone(), 7, Duration::from_secs(10));
     });
-    clone.node.now.set(original.node.now());
+    clone.node.now.set(original.node.now().as_nanos());
     clone.boot(original.disk());
     clone.write_for(12);
-    original.node.now.set(clone.node.now());
+    original.node.now.set(clone.node.now().as_nanos());
     for _ in 0..50 {
         clone.write_for(1);
         original.pass(1);

@@ -1,9 +1,10 @@
 //! Only a takeover or a promotion moves an archive, and whatever cannot be told apart is left to the operator.
 
 use crate::standby::{Second, pair};
-use crate::world::{Fault, SECOND, World};
+use crate::world::{Fault, World};
 use archive::{Event, Problem, Role, Takeover, Target, Ticket};
 use node::standby::State;
+use std::time::Duration;
 use vfs::mem::MemDisk;
 
 /// A cluster on a copy of the volumes of `original`.
@@ -77,11 +78,12 @@ fn a_copy_on_another_host_is_a_guest_while_the_original_is_down() {
 fn a_guest_expires_nothing_of_the_owner() {
     for fault in [Fault::None, Fault::Full] {
         let mut original =
-            World::new(|it| (it.settings.hosts, it.settings.base_interval_ns) = (1, 10 * SECOND));
+            World::new(|it| (it.settings.hosts, it.settings.base_interval) = (1, Duration::from_secs(10)));
         original.write_for(60);
         let objects = original.store.names("");
-        let mut copy =
-            clone_of(&original, |it| (it.settings.hosts, it.settings.retention_ns) = (2, 5 * SECOND));
+        let mut copy = clone_of(&original, |it| {
+            (it.settings.hosts, it.settings.retention) = (2, Duration::from_secs(5))
+        });
         *copy.store.fault.lock() = fault;
         copy.write_for(200);
         let left = copy.store.names("");

@@ -1,10 +1,11 @@
 //! Timelines that members with and without recipients have written.
 
-use crate::world::{SECOND, World};
+use crate::world::World;
 use archive::{ArchiveReader, Encrypting, Identities, Plaintext, Recipients};
 use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use vfs::mem::MemDisk;
 
 /// A cipher that only puts the header of age in front.
@@ -66,7 +67,7 @@ fn run(world: &mut World, encrypts: bool) -> (Vec<String>, Option<Plaintext>) {
 
 #[test]
 fn plaintext_is_reported_only_where_it_follows_encrypted_objects() {
-    let mut world = World::new(|it| it.settings.base_interval_ns = 8 * SECOND);
+    let mut world = World::new(|it| it.settings.base_interval = Duration::from_secs(8));
     assert_eq!(run(&mut world, false).1, None);
     assert_eq!(run(&mut world, true).1, None);
 

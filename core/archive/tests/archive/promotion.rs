@@ -8,15 +8,16 @@ use node::{Input, Submission};
 use proto::etcdserverpb::{DeleteRangeRequest, InternalRaftRequest, LeaseGrantRequest};
 use std::cell::RefCell;
 use std::sync::Arc;
+use stdx::Instant;
 
 struct Promoted(RefCell<Second>);
 
 impl Host for Promoted {
-    fn now(&self) -> u64 {
-        self.0.borrow().host.now
+    fn now(&self) -> Instant {
+        Instant::from_nanos(self.0.borrow().host.now)
     }
     fn wall_us(&self) -> u64 {
-        2_000_000_000 + self.now() / 1000
+        2_000_000_000 + self.now().as_nanos() / 1000
     }
     fn view(&self) -> Option<Arc<node::View>> {
         self.0.borrow().host.view.clone()

@@ -1,15 +1,16 @@
 //! Targets, and archives with bad objects.
 
-use crate::world::{Fault, SECOND, World};
+use crate::world::{Fault, World};
 use archive::{ArchiveReader, Cause, Host, Segment, Target};
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use vfs::mem::MemDisk;
 
 #[test]
 fn a_time_includes_exactly_the_writes_before_it() {
-    let mut world = World::new(|it| it.settings.base_interval_ns = 4 * SECOND);
+    let mut world = World::new(|it| it.settings.base_interval = Duration::from_secs(4));
     let mut times = Vec::new();
     for step in 0..40 {
         world.put("v");
@@ -56,7 +57,7 @@ fn a_bad_segment_is_named_with_a_point_that_does_restore() {
 
 #[test]
 fn a_corrupt_base_falls_back_to_an_older_one() {
-    let mut world = World::new(|it| it.settings.base_interval_ns = 5 * SECOND);
+    let mut world = World::new(|it| it.settings.base_interval = Duration::from_secs(5));
     world.write_for(12);
     world.pass(5);
     let bases = world.store.names(".db");
@@ -125,7 +126,7 @@ fn a_heartbeat_shows_that_the_newest_segments_were_lost() {
 #[test]
 fn verify_finds_a_base_whose_keys_are_not_what_the_log_gives() {
     let [ours, theirs] = ["ours", "them"].map(|value| {
-        let mut world = World::new(|it| it.settings.base_interval_ns = 8 * SECOND);
+        let mut world = World::new(|it| it.settings.base_interval = Duration::from_secs(8));
         world.pass(1);
         world.put(value);
         world.pass(15);
@@ -141,8 +142,9 @@ fn verify_finds_a_base_whose_keys_are_not_what_the_log_gives() {
 
 #[test]
 fn objects_that_expire_after_the_listing_are_not_called_corrupt() {
-    let mut world =
-        World::new(|it| (it.settings.base_interval_ns, it.settings.retention_ns) = (5 * SECOND, 20 * SECOND));
+    let mut world = World::new(|it| {
+        (it.settings.base_interval, it.settings.retention) = (Duration::from_secs(5), Duration::from_secs(20))
+    });
     world.write_for(30);
     let listed = world.store.timelines();
     world.write_for(15);
@@ -171,7 +173,7 @@ fn an_unreadable_store_is_not_called_corrupt() {
 
 #[test]
 fn changes_are_listed_once_from_a_time_on_also_across_bases_and_a_gap() {
-    let mut world = World::new(|it| it.settings.base_interval_ns = 8 * SECOND);
+    let mut world = World::new(|it| it.settings.base_interval = Duration::from_secs(8));
     world.write_for(10);
     let since_us = world.node.wall_us();
     world.write_for(30);

@@ -1,15 +1,17 @@
 //! A cluster that is put back on an old copy of its data directories.
 
-use crate::world::{Fault, SECOND, World};
+use crate::world::{Fault, World};
 use archive::{Host, Problem, Target};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use std::path::Path;
+use std::time::Duration;
 use vfs::mem::MemDisk;
 use vfs::{Disk, OpenMode};
 
 /// A cluster, and a copy of its disk that lacks five archived writes.
 fn cluster_and_old_copy() -> (World, MemDisk) {
-    let mut world = World::new(|it| (it.node.keeps_alarms, it.settings.retention_ns) = (true, 20 * SECOND));
+    let mut world =
+        World::new(|it| (it.node.keeps_alarms, it.settings.retention) = (true, Duration::from_secs(20)));
     world.write_for(5);
     world.pass(5);
     let copy = world.disk();
@@ -71,7 +73,7 @@ fn a_target_that_is_down_is_no_evidence_until_it_returns() {
 fn a_restart_raises_no_alarm_although_a_clone_has_taken_the_old_timeline() {
     let (mut original, _) = cluster_and_old_copy();
     let mut clone = World::new(|it| (it.store, it.config.now_ms) = (original.store.clone(), 7));
-    clone.node.now.set(original.node.now());
+    clone.node.now.set(original.node.now().as_nanos());
     clone.boot(original.disk());
     clone.write_for(10);
     original.write_for(20);

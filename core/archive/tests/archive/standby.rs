@@ -9,6 +9,8 @@ use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest};
 use std::cell::RefCell;
 use std::sync::Arc;
+use std::time::Duration;
+use stdx::Instant;
 use vfs::mem::MemDisk;
 
 #[derive(Default)]
@@ -19,8 +21,8 @@ pub struct Host {
 }
 
 impl FollowerHost for Host {
-    fn now(&self) -> u64 {
-        self.now
+    fn now(&self) -> Instant {
+        Instant::from_nanos(self.now)
     }
     fn view(&self) -> Option<Arc<View>> {
         self.view.clone()
@@ -48,7 +50,7 @@ impl Second {
     /// A standby that has all of the archive so far.
     pub fn of(world: &World) -> Self {
         let disk = MemDisk::new();
-        let standby = Arc::new(Standby::new(1, 2, 0));
+        let standby = Arc::new(Standby::new(1, 2, Duration::ZERO));
         let config = node::BootConfig { min_lease_ttl: 9, ..common::config() };
         let links = Links { standby: Some(standby.clone()), ..Links::default() };
         let member = InlineDriver::start(Arc::new(disk.clone()), config, links).unwrap();
@@ -93,7 +95,7 @@ impl Second {
             self.member.handle(input);
         }
         self.member.handle(Input::Wake);
-        while let Some(output) = self.member.step(self.host.now) {
+        while let Some(output) = self.member.step(Instant::from_nanos(self.host.now)) {
             while self.member.write_backend() {}
             match output {
                 Some(Output::Publish(view)) => {
@@ -108,7 +110,7 @@ impl Second {
     }
 
     pub fn status(&self) -> Status {
-        self.standby.status(self.host.now, 0)
+        self.standby.status(Instant::from_nanos(self.host.now), 0)
     }
 
     pub fn revision(&self) -> i64 {
@@ -264,7 +266,7 @@ fn a_log_that_grows_between_two_listings_is_read_before_a_newer_timeline_is_judg
     let source = second.status().source;
     assert_eq!((source.problem, source.other_revision), (None, 0));
     // A promotion must wait for the rest.
-    assert!(source.checked_at < Some(second.host.now));
+    assert!(source.checked_at < Some(Instant::from_nanos(second.host.now)));
     assert_eq!(source.listed.1, world.revision());
 
     second.pass(10);
@@ -329,7 +331,7 @@ fn a_primary_that_returns_beside_its_successor_is_not_followed() {
 
 #[test]
 fn a_primary_with_a_long_backup_lag_is_not_silent_between_uploads() {
-    let mut world = World::new(|it| it.settings.max_lag_ns = 600 * SECOND);
+    let mut world = World::new(|it| it.settings.max_lag = Duration::from_secs(600));
     world.pass(2);
     let mut second = Second::of(&world);
     second.pass(3 * 600);

@@ -13,6 +13,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
+use stdx::Instant;
 use types::MemberId;
 use vfs::Disk;
 use vfs::mem::MemDisk;
@@ -219,8 +221,8 @@ impl Node {
 }
 
 impl Host for Node {
-    fn now(&self) -> u64 {
-        self.now.get()
+    fn now(&self) -> Instant {
+        Instant::from_nanos(self.now.get())
     }
     fn wall_us(&self) -> u64 {
         (self.now.get() / 1000).saturating_add_signed(self.clock_error_us)
@@ -279,7 +281,7 @@ pub struct World {
 impl World {
     pub fn new(adjust: impl FnOnce(&mut Self)) -> Self {
         let mut settings = archive::Settings::default();
-        (settings.max_lag_ns, settings.base_interval_ns) = (5 * SECOND, 3600 * SECOND);
+        (settings.max_lag, settings.base_interval) = (Duration::from_secs(5), Duration::from_secs(3600));
         (settings.snap_dir, settings.min_lease_ttl) = ("/data/member/snap".into(), 2);
         settings.compresses = true;
         let config = node::BootConfig { segment_size_bytes: 2048, ..common::config() };
@@ -410,7 +412,7 @@ impl World {
     /// One put a second.
     pub fn write_for(&mut self, seconds: u64) {
         for _ in 0..seconds {
-            self.put(&format!("{:0100}", self.node.now()));
+            self.put(&format!("{:0100}", self.node.now().as_nanos()));
             self.pass(1);
         }
     }
@@ -423,7 +425,8 @@ impl World {
     pub fn step(&mut self, count: u64) {
         for _ in 0..count {
             *self.node.now.get_mut() += SECOND / 5;
-            self.store.times.lock().0 = self.dates_objects.then(|| self.node.now() / SECOND * 1_000_000);
+            self.store.times.lock().0 =
+                self.dates_objects.then(|| self.node.now().as_nanos() / SECOND * 1_000_000);
             for driver in self.archivers.iter_mut().filter(|driver| !driver.is_paused) {
                 if let Some(chore) = driver.chore.take_if(|_| !self.stalls_chores) {
                     driver.archiver.chore_done(chore.run(), &self.node);

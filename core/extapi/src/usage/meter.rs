@@ -6,6 +6,7 @@ use crate::usage::window::{self, Window};
 use crate::usage::{Kind, Sample, WINDOW, cost, prefix};
 use std::net::SocketAddr;
 use std::time::Duration;
+use stdx::Instant;
 
 /// The recent requests of one thread, by client and by prefix.
 #[derive(Clone, Debug)]
@@ -65,7 +66,7 @@ pub(crate) struct PrefixCounts {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Slow {
-    pub ended_ns: u64,
+    pub ended_at: Instant,
     pub client: Name,
     pub method: &'static str,
     pub key: Name,
@@ -83,15 +84,15 @@ impl Meter {
             clients: HeavyHitters::new(seed),
             prefixes: HeavyHitters::new(seed),
         };
-        let slow = Window::new(SLOW_WINDOW_NS, || Vec::with_capacity(SLOW_PER_SLOT));
-        Self { load: Window::new(WINDOW_NS, slot), slow, slow_from, random: seed }
+        let slow = Window::new(SLOW_WINDOW, || Vec::with_capacity(SLOW_PER_SLOT));
+        Self { load: Window::new(WINDOW, slot), slow, slow_from, random: seed }
     }
 
     /// Counts a request, in constant time.
     pub fn account(&mut self, sample: &Sample<'_>) {
         let work = cost::of_work(sample);
         let cost = work.saturating_add(if sample.is_rejected { cost::REJECTION } else { 0 });
-        let slot = self.load.at(sample.now_ns, Slot::clear);
+        let slot = self.load.at(sample.now, Slot::clear);
         slot.requests += 1;
         slot.rejected += u64::from(sample.is_rejected);
         slot.cost = slot.cost.saturating_add(cost);
@@ -116,24 +117,24 @@ impl Meter {
         }
     }
 
-    /// This thread's rates at `now_ns`, on a member that started at `started_ns`.
-    pub fn rates(&self, started_ns: u64, now_ns: u64) -> Rates {
-        let seconds = window_seconds(started_ns, now_ns);
-        let rate = |count: fn(&Slot) -> u64| self.load.slots(now_ns).map(count).sum::<u64>() as f64 / seconds;
+    /// This thread's rates at `now`, on a member that started at `started_at`.
+    pub fn rates(&self, started_at: Instant, now: Instant) -> Rates {
+        let seconds = window_seconds(started_at, now);
+        let rate = |count: fn(&Slot) -> u64| self.load.slots(now).map(count).sum::<u64>() as f64 / seconds;
         Rates { requests: rate(|slot| slot.requests), rejected: rate(|slot| slot.rejected) }
     }
 
     #[cold]
     fn list_slow(&mut self, sample: &Sample<'_>) {
         let slow = Slow {
-            ended_ns: sample.now_ns,
+            ended_at: sample.now,
             client: Name::new(sample.client.as_bytes()),
             method: sample.method,
             key: Name::new(sample.key),
             took: sample.took,
             response_bytes: sample.sent_bytes,
         };
-        let slowest = self.slow.at(sample.now_ns, Vec::clear);
+        let slowest = self.slow.at(sample.now, Vec::clear);
         if slowest.len() < SLOW_PER_SLOT {
             slowest.push(slow);
         } else if let Some(fastest) = slowest.iter_mut().min_by_key(|known| known.took)
@@ -145,9 +146,9 @@ impl Meter {
 }
 
 /// The period that rates cover. At least a second, so that the first requests of a member do not look like a burst.
-pub(crate) fn window_seconds(started_ns: u64, now_ns: u64) -> f64 {
-    let begins_ns = window::begins_ns(WINDOW_NS, now_ns).max(started_ns);
-    Duration::from_nanos(now_ns.saturating_sub(begins_ns)).as_secs_f64().max(1.0)
+pub(crate) fn window_seconds(started_at: Instant, now: Instant) -> f64 {
+    let begins_at = window::begins_at(WINDOW, now).max(started_at);
+    (now - begins_at).as_secs_f64().max(1.0)
 }
 
 impl Slot {
@@ -198,9 +199,8 @@ impl PrefixCounts {
     }
 }
 
-const WINDOW_NS: u64 = WINDOW.as_nanos() as u64;
 /// Slow requests stay long enough for an operator to look after an alert.
-const SLOW_WINDOW_NS: u64 = 60_000_000_000;
+const SLOW_WINDOW: Duration = Duration::from_secs(60);
 const SLOW_PER_SLOT: usize = 16;
 /// One in this many cheap requests is counted by prefix.
 const SAMPLING: u64 = 32;

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::time::Duration;
+use stdx::Instant;
 
 /// A finished unary RPC, or messages on a stream.
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,7 +28,7 @@ pub struct Sample<'a> {
     /// The memory budget or a rate limit rejected it.
     pub is_rejected: bool,
     /// When it ended, on the member's clock.
-    pub now_ns: u64,
+    pub now: Instant,
 }
 
 /// What a request does to keys.

@@ -6,11 +6,12 @@ use crate::usage::text::{shorten, truncate};
 use crate::usage::{Holding, Lag, Meter, ROWS_MAX, cost, prefix};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use stdx::Instant;
 
 /// The sum of several [`Meter`]s at one time. Its figures are lower bounds where a table has overflowed.
 #[derive(Debug)]
 pub struct Summary {
-    now_ns: u64,
+    now: Instant,
     seconds: f64,
     cost: u64,
     clients: BTreeMap<Vec<u8>, ClientCounts>,
@@ -28,22 +29,15 @@ struct Client {
 }
 
 impl Summary {
-    /// An empty summary at `now_ns`, of a member that started at `started_ns`.
-    pub fn new(started_ns: u64, now_ns: u64) -> Self {
-        let seconds = window_seconds(started_ns, now_ns);
-        Self {
-            now_ns,
-            seconds,
-            cost: 0,
-            clients: BTreeMap::new(),
-            prefixes: BTreeMap::new(),
-            slow: Vec::new(),
-        }
+    /// An empty summary at `now`, of a member that started at `started_at`.
+    pub fn new(started_at: Instant, now: Instant) -> Self {
+        let seconds = window_seconds(started_at, now);
+        Self { now, seconds, cost: 0, clients: BTreeMap::new(), prefixes: BTreeMap::new(), slow: Vec::new() }
     }
 
     /// Adds one thread.
     pub fn add(&mut self, meter: &Meter) {
-        for slot in meter.load.slots(self.now_ns) {
+        for slot in meter.load.slots(self.now) {
             self.cost = self.cost.saturating_add(slot.cost);
             for (client, counts) in slot.clients.iter() {
                 self.clients.entry(client.to_vec()).or_default().add(counts);
@@ -52,7 +46,7 @@ impl Summary {
                 self.prefixes.entry(prefix.to_vec()).or_default().add(counts);
             }
         }
-        self.slow.extend(meter.slow.slots(self.now_ns).flatten());
+        self.slow.extend(meter.slow.slots(self.now).flatten());
         self.slow.sort_by_key(|slow| Reverse(slow.took));
         self.slow.truncate(ROWS_MAX);
     }
@@ -117,7 +111,7 @@ impl Summary {
     /// The slowest requests of about the last minute; `time_ms` is the wall clock now.
     pub fn slow_requests(&self, time_ms: u64) -> Vec<SlowRequest> {
         let row = |slow: &Slow| SlowRequest {
-            time_ms: time_ms.saturating_sub(self.now_ns.saturating_sub(slow.ended_ns) / 1_000_000),
+            time_ms: time_ms.saturating_sub((self.now - slow.ended_at).as_millis() as u64),
             client: shorten(slow.client.as_bytes()),
             method: slow.method.to_owned(),
             key: shorten(slow.key.as_bytes()),

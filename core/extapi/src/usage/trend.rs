@@ -3,6 +3,8 @@
 use crate::usage::report::{MemberDetails, Vitals};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+use stdx::Instant;
 
 /// The recent figures of the members that sent them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -43,7 +45,7 @@ pub struct Point {
 
 /// The newest points of one member, each with its time on the member's clock.
 #[derive(Debug, Default)]
-pub struct Trend(VecDeque<(u64, Point)>);
+pub struct Trend(VecDeque<(Instant, Point)>);
 
 impl Trends {
     /// See the fields.
@@ -54,13 +56,13 @@ impl Trends {
 
 impl Trend {
     /// Whether it is time for another point.
-    pub fn is_due(&self, now_ns: u64) -> bool {
-        self.0.back().is_none_or(|(last_ns, _)| now_ns.saturating_sub(*last_ns) >= SPACING_MIN_NS)
+    pub fn is_due(&self, now: Instant) -> bool {
+        self.0.back().is_none_or(|(last_at, _)| now - *last_at >= SPACING_MIN)
     }
 
     /// Adds a point, and drops those that are too old or too many.
-    pub fn record(&mut self, now_ns: u64, vitals: &Vitals, details: &MemberDetails) {
-        while self.0.len() >= POINTS_MAX || self.0.front().is_some_and(|(at_ns, _)| is_old(*at_ns, now_ns)) {
+    pub fn record(&mut self, now: Instant, vitals: &Vitals, details: &MemberDetails) {
+        while self.0.len() >= POINTS_MAX || self.0.front().is_some_and(|(at, _)| is_old(*at, now)) {
             self.0.pop_front();
         }
         let point = Point {
@@ -76,28 +78,25 @@ impl Trend {
             rss_bytes: details.rss_bytes,
             leader_changes: details.leader_changes,
         };
-        self.0.push_back((now_ns, point));
+        self.0.push_back((now, point));
     }
 
     /// Those of the last ten minutes, oldest first.
-    pub fn points(&self, now_ns: u64) -> Vec<Point> {
-        let aged = |(at_ns, point): &(u64, Point)| Point {
-            age_ms: now_ns.saturating_sub(*at_ns) / 1_000_000,
-            ..*point
-        };
-        self.0.iter().filter(|(at_ns, _)| !is_old(*at_ns, now_ns)).map(aged).collect()
+    pub fn points(&self, now: Instant) -> Vec<Point> {
+        let aged =
+            |(at, point): &(Instant, Point)| Point { age_ms: (now - *at).as_millis() as u64, ..*point };
+        self.0.iter().filter(|(at, _)| !is_old(*at, now)).map(aged).collect()
     }
 }
 
-fn is_old(at_ns: u64, now_ns: u64) -> bool {
-    now_ns.saturating_sub(at_ns) > LENGTH_NS
+fn is_old(at: Instant, now: Instant) -> bool {
+    now - at > LENGTH
 }
 
-const SECOND_NS: u64 = 1_000_000_000;
-const LENGTH_NS: u64 = 600 * SECOND_NS;
+const LENGTH: Duration = Duration::from_mins(10);
 /// Every other tick of a timer of two seconds, whatever its jitter.
-const SPACING_MIN_NS: u64 = 3 * SECOND_NS;
-const POINTS_MAX: usize = (LENGTH_NS / SPACING_MIN_NS) as usize + 1;
+const SPACING_MIN: Duration = Duration::from_secs(3);
+const POINTS_MAX: usize = (LENGTH.as_secs() / SPACING_MIN.as_secs()) as usize + 1;
 
 #[cfg(test)]
 mod tests {
@@ -108,12 +107,16 @@ mod tests {
         let mut trend = Trend::default();
         for second in (0..=3600).step_by(2) {
             let vitals = Vitals { db_bytes: second, ..Vitals::default() };
-            if trend.is_due(second * SECOND_NS) {
-                trend.record(second * SECOND_NS, &vitals, &MemberDetails::default());
+            if trend.is_due(Instant::ZERO + Duration::from_secs(second)) {
+                trend.record(Instant::ZERO + Duration::from_secs(second), &vitals, &MemberDetails::default());
             }
         }
         let at = |second: u64| -> Vec<_> {
-            trend.points(second * SECOND_NS).iter().map(|point| (point.age_ms, point.db_bytes)).collect()
+            trend
+                .points(Instant::ZERO + Duration::from_secs(second))
+                .iter()
+                .map(|point| (point.age_ms, point.db_bytes))
+                .collect()
         };
         assert_eq!((trend.0.len(), at(3600)[0], at(3600)[150]), (151, (600_000, 3000), (0, 3600)));
         assert_eq!(at(4195), [(599_000, 3596), (595_000, 3600)]);
@@ -122,9 +125,9 @@ mod tests {
     #[test]
     fn memory_is_bounded_at_any_rate() {
         let mut trend = Trend::default();
-        for now_ns in 0..1000 {
-            trend.record(now_ns, &Vitals::default(), &MemberDetails::default());
+        for now in 0..1000 {
+            trend.record(Instant::from_nanos(now), &Vitals::default(), &MemberDetails::default());
         }
-        assert_eq!(trend.points(1000).len(), POINTS_MAX);
+        assert_eq!(trend.points(Instant::from_nanos(1000)).len(), POINTS_MAX);
     }
 }

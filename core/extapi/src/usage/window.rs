@@ -1,47 +1,50 @@
 //! A sliding window as a ring of time slots.
 
+use std::time::Duration;
+use stdx::Instant;
+
 /// The current slot and the [`FULL_SLOTS`] before it. Slots begin at multiples of their length, so those of all
 /// threads line up.
 #[derive(Clone, Debug)]
 pub(crate) struct Window<T> {
-    slot_ns: u64,
+    slot_length: Duration,
     /// Each with the time at which it begins.
-    slots: [(u64, T); SLOTS],
+    slots: [(Instant, T); SLOTS],
     current: usize,
-    current_ends_ns: u64,
+    current_ends_at: Instant,
 }
 
 impl<T> Window<T> {
-    /// A window of at least `length_ns`.
-    pub fn new(length_ns: u64, empty: impl Fn() -> T) -> Self {
-        let slots = std::array::from_fn(|_| (0, empty()));
-        Self { slot_ns: length_ns / FULL_SLOTS, slots, current: 0, current_ends_ns: 0 }
+    /// A window of at least `length`.
+    pub fn new(length: Duration, empty: impl Fn() -> T) -> Self {
+        let slots = std::array::from_fn(|_| (Instant::ZERO, empty()));
+        Self { slot_length: length / FULL_SLOTS, slots, current: 0, current_ends_at: Instant::ZERO }
     }
 
-    /// The slot of `now_ns`, which `clear` empties when it is reused. An earlier time counts as the latest.
+    /// The slot of `now`, which `clear` empties when it is reused. An earlier time counts as the latest.
     #[inline]
-    pub fn at(&mut self, now_ns: u64, clear: impl FnOnce(&mut T)) -> &mut T {
-        if now_ns >= self.current_ends_ns {
-            let begins_ns = now_ns - now_ns % self.slot_ns;
+    pub fn at(&mut self, now: Instant, clear: impl FnOnce(&mut T)) -> &mut T {
+        if now >= self.current_ends_at {
+            let begins_at = now.rounded_down(self.slot_length);
             self.current = (self.current + 1) % SLOTS;
-            self.current_ends_ns = begins_ns.saturating_add(self.slot_ns);
-            self.slots[self.current].0 = begins_ns;
+            self.current_ends_at = begins_at + self.slot_length;
+            self.slots[self.current].0 = begins_at;
             clear(&mut self.slots[self.current].1);
         }
         &mut self.slots[self.current].1
     }
 
-    /// The slots that are in the window at `now_ns`.
-    pub fn slots(&self, now_ns: u64) -> impl Iterator<Item = &T> {
-        let begins_ns = begins_ns(self.slot_ns * FULL_SLOTS, now_ns);
-        self.slots.iter().filter(move |(at, _)| *at >= begins_ns).map(|(_, slot)| slot)
+    /// The slots that are in the window at `now`.
+    pub fn slots(&self, now: Instant) -> impl Iterator<Item = &T> {
+        let begins_at = begins_at(self.slot_length * FULL_SLOTS, now);
+        self.slots.iter().filter(move |(at, _)| *at >= begins_at).map(|(_, slot)| slot)
     }
 }
 
-/// When a window of `length_ns` begins, as of `now_ns`.
-pub(crate) fn begins_ns(length_ns: u64, now_ns: u64) -> u64 {
-    (now_ns - now_ns % (length_ns / FULL_SLOTS)).saturating_sub(length_ns)
+/// When a window of `length` begins, as of `now`.
+pub(crate) fn begins_at(length: Duration, now: Instant) -> Instant {
+    now.rounded_down(length / FULL_SLOTS) - length
 }
 
-const FULL_SLOTS: u64 = 5;
+const FULL_SLOTS: u32 = 5;
 const SLOTS: usize = FULL_SLOTS as usize + 1;

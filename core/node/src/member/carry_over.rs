@@ -31,7 +31,7 @@ impl CarryOver {
         Self {
             ids,
             auto_compaction: InternalProposals::new(config).auto_compaction,
-            tokens: Arc::new(Tokens::new(config.token_life_ns)),
+            tokens: Arc::new(Tokens::new(config.token_ttl)),
             auth_revision: 0,
             v2: Arc::default(),
             shown: LogIndex(0),

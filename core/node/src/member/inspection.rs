@@ -11,6 +11,7 @@ use apply::lease::Lessor;
 use proto::raftpb::Entry;
 use raft::{Raft, Status};
 use std::sync::Arc;
+use stdx::Instant;
 use types::{LogIndex, MemberId, RequestIds};
 
 impl Node {
@@ -75,7 +76,7 @@ impl Node {
     }
 
     /// The background scrub of this boot's files. Send [`Input::Wake`] when it finds corruption.
-    pub fn scrubber(&self, pace: ScrubPace, now: u64) -> Scrubber {
+    pub fn scrubber(&self, pace: ScrubPace, now: Instant) -> Scrubber {
         Scrubber::new(self.persistence.files(), pace, now)
     }
 

@@ -2,6 +2,7 @@
 
 use crate::io::{Failure, Output, Reply};
 use std::collections::VecDeque;
+use stdx::Instant;
 use types::RequestId;
 
 /// Replies are held back until the view that shows their effects is queued (contract C5).
@@ -13,7 +14,7 @@ pub(crate) struct Outbox {
     held: Option<Vec<Output>>,
     /// [`Output::Continue`] was queued since the last input.
     has_yielded: bool,
-    wake_at: Option<u64>,
+    wake_at: Option<Instant>,
 }
 
 impl Outbox {
@@ -76,7 +77,7 @@ impl Outbox {
     }
 
     /// Sets the driver's timer, unless it is set to that time already.
-    pub fn wake_at(&mut self, at: Option<u64>) {
+    pub fn wake_at(&mut self, at: Option<Instant>) {
         if std::mem::replace(&mut self.wake_at, at) != at {
             self.outputs.extend(at.map(Output::WakeAt));
         }

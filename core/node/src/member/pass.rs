@@ -10,12 +10,13 @@ use crate::member::leadership::arbiter;
 use crate::member::supervisor::{Defect, Evidence, State, shutdown};
 use crate::member::timers::Timer;
 use raft::Status;
+use stdx::Instant;
 use types::{LogIndex, MemberId, RequestId};
 
 impl Node {
     /// Runs the parts until there is an output or nothing to do. Replies go out before the next fsync is requested, so that a driver that
     /// blocks in the fsync does not delay them.
-    pub(super) fn work(&mut self, now: u64) {
+    pub(super) fn work(&mut self, now: Instant) {
         loop {
             self.quarantine_if_corrupt();
             if self.supervisor().state().is_quarantined() {
@@ -63,7 +64,7 @@ impl Node {
     }
 
     /// Lets log recovery, history comparison and shutdown report to the supervisor, based on what this pass has applied.
-    fn gather_evidence(&mut self, now: u64) {
+    fn gather_evidence(&mut self, now: Instant) {
         let replica = &mut self.replica;
         if let Some(task) =
             self.lost_log.as_mut().and_then(|lost_log| lost_log.advance(replica, &self.internal, now))
@@ -77,7 +78,7 @@ impl Node {
     }
 
     /// Runs only Raft and the WAL, until a quarantined member can end.
-    fn wind_down(&mut self, now: u64) {
+    fn wind_down(&mut self, now: Instant) {
         self.lessor().demote();
         self.release_write_batch();
         shutdown::hand_over(&mut self.replica, now);
@@ -97,7 +98,7 @@ impl Node {
         }
     }
 
-    fn feed_raft(&mut self, now: u64) {
+    fn feed_raft(&mut self, now: Instant) {
         self.write_batch.take_due(now).into_iter().for_each(|proposal| self.route(proposal));
         let replica = &mut self.replica;
         arbiter::follow_supervisor(replica);
@@ -118,17 +119,17 @@ impl Node {
         self.commit_age.get_mut().into_iter().for_each(|age| age.probe(replica, now));
         self.history.recheck().into_iter().for_each(|recheck| recheck.ask(replica, now));
         self.write_batch.time_round(&replica.raft.status(), now);
-        let fsync_ns = self.persistence.waited_ns(now);
-        self.slow_disk.check(replica, fsync_ns, now);
+        let fsync_age = self.persistence.waited(now);
+        self.slow_disk.check(replica, fsync_age, now);
         if let Some(priority) = &mut self.priority {
-            priority.advance(replica, self.persistence.load(now), fsync_ns, now);
+            priority.advance(replica, self.persistence.load(now), fsync_age, now);
         }
         // A follower's watchers wait for every commit index, so none is left to the next append.
         replica.raft.flush();
     }
 
     /// Routes Raft's messages, committed entries, WAL work and read indexes. Returns whether there were any.
-    fn take_from_raft(&mut self, now: u64) -> bool {
+    fn take_from_raft(&mut self, now: Instant) -> bool {
         let replica = &mut self.replica;
         let mut messages = replica.raft.take_messages();
         self.slow_disk.withhold(replica, &mut messages);
@@ -164,7 +165,7 @@ impl Node {
         }
     }
 
-    fn run_apply(&mut self, now: u64) -> Result<(), Fatal> {
+    fn run_apply(&mut self, now: Instant) -> Result<(), Fatal> {
         let replica = &mut self.replica;
         // The backend has had its last commit.
         if replica.supervisor.state() >= State::Closing {
@@ -210,7 +211,7 @@ impl Node {
     }
 
     /// Has the WAL record a local snapshot, once the backend holds its state (contract C2).
-    fn save_snapshot(&mut self, now: u64) {
+    fn save_snapshot(&mut self, now: Instant) {
         let replica = &mut self.replica;
         if self.persistence.stage().has_queued_snapshot() {
             return;
@@ -228,7 +229,7 @@ impl Node {
     }
 
     /// Publishes the new view, and only then releases replies and reads, so that a client can read its own write (contract C5).
-    fn finish_pass(&mut self, now: u64) {
+    fn finish_pass(&mut self, now: Instant) {
         let replica = &mut self.replica;
         let status = replica.raft.status();
         replica.assert_invariants(&status);
@@ -272,7 +273,7 @@ impl Node {
     }
 
     /// Updates each part's deadline, and asks the driver for a wake-up at the earliest timer.
-    fn set_timers(&mut self, now: u64) {
+    fn set_timers(&mut self, now: Instant) {
         let replica = &mut self.replica;
         for (timer, at) in [
             (Timer::WriteBatch, self.write_batch.wake_at()),

@@ -6,10 +6,12 @@ use crate::member::peer_message::{PeerMessage, PeerStatus};
 use crate::member::replica::Replica;
 use crate::member::timers::Timer;
 use std::collections::BTreeMap;
+use std::time::Duration;
+use stdx::Instant;
 use types::{LogIndex, MemberId, Voters};
 
 /// Election timeouts after which an announcement is stale, and a peer that has made none is taken to make none.
-const SILENT_ELECTIONS: u64 = 3;
+const SILENT_ELECTIONS: u32 = 3;
 
 /// Whether two members can exchange messages. The order is from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,7 +27,7 @@ pub(crate) enum Link {
 struct Heard<T> {
     last: Option<T>,
     /// Set by the first pass after the announcement, or after the connection if there was none.
-    at: Option<u64>,
+    at: Option<Instant>,
     is_stale: bool,
 }
 
@@ -34,8 +36,8 @@ impl<T> Heard<T> {
         *self = Self { last: Some(announcement), at: None, is_stale: false };
     }
 
-    fn age(&mut self, now: u64, silent_ns: u64) {
-        self.is_stale = now >= *self.at.get_or_insert(now) + silent_ns;
+    fn age(&mut self, now: Instant, silence_max: Duration) {
+        self.is_stale = now >= *self.at.get_or_insert(now) + silence_max;
     }
 
     fn fresh(&self) -> Option<&T> {
@@ -45,7 +47,7 @@ impl<T> Heard<T> {
 
 #[derive(Debug, Default)]
 struct Peer {
-    connected_since: u64,
+    connected_since: Instant,
     status: Heard<PeerStatus>,
     /// Its priority, and whether it is fit to lead.
     priority: Heard<(i64, bool)>,
@@ -58,7 +60,7 @@ struct Peer {
 pub(crate) struct Peers(BTreeMap<MemberId, Peer>);
 
 impl Peers {
-    pub fn connections_changed(&mut self, connections: &[(MemberId, u64)]) {
+    pub fn connections_changed(&mut self, connections: &[(MemberId, Instant)]) {
         self.0.retain(|id, peer| connections.contains(&(*id, peer.connected_since)));
         for &(id, connected_since) in connections {
             self.0.entry(id).or_insert(Peer { connected_since, ..Peer::default() });
@@ -150,13 +152,13 @@ impl Peers {
 
 impl Replica {
     /// Ages what the peers have announced, and announces this member's status if that is due.
-    pub fn exchange_status(&mut self, lost_log: Option<&LostLog>, now: u64) {
-        let election_ns = self.config.timing.election_ns();
+    pub fn exchange_status(&mut self, lost_log: Option<&LostLog>, now: Instant) {
+        let election_timeout = self.config.timing.election_timeout();
         for peer in self.peers.0.values_mut() {
-            peer.status.age(now, SILENT_ELECTIONS * election_ns);
-            peer.priority.age(now, SILENT_ELECTIONS * election_ns);
+            peer.status.age(now, SILENT_ELECTIONS * election_timeout);
+            peer.priority.age(now, SILENT_ELECTIONS * election_timeout);
         }
-        if !self.ignores_peers() && self.timers.restart_if_due(Timer::Status, now, election_ns) {
+        if !self.ignores_peers() && self.timers.restart_if_due(Timer::Status, now, election_timeout) {
             let connected = self.connections.iter().map(|(id, _)| id.0).collect();
             let is_recovering = self.supervisor.state().is_recovering();
             let voters = voters_in(lost_log.map_or(&[], LostLog::members)).iter().map(|id| id.0).collect();
@@ -191,15 +193,20 @@ mod tests {
             PeerMessage::Status(PeerStatus { connected: connected.to_vec(), ..PeerStatus::default() })
         };
         assert_eq!(peers.link(own, two, own), Link::Down);
-        peers.connections_changed(&[(two, 0), (three, 0)]);
+        peers.connections_changed(&[(two, Instant::ZERO), (three, Instant::ZERO)]);
         assert_eq!([peers.link(own, two, own), peers.link(own, two, three)], [Link::Up, Link::Unknown]);
         peers.hear(two, &status(&[1, 3]));
         assert_eq!(peers.link(own, three, two), Link::Up);
         peers.hear(three, &status(&[1]));
         assert_eq!(peers.link(own, two, three), Link::Down);
-        peers.connections_changed(&[(two, 0), (three, 5)]);
+        peers.connections_changed(&[(two, Instant::ZERO), (three, Instant::from_nanos(5))]);
         assert_eq!(peers.link(own, two, three), Link::Up, "another process has not said anything");
-        [0, 9].into_iter().for_each(|now| peers.0.values_mut().for_each(|peer| peer.status.age(now, 9)));
+        [0, 9].into_iter().for_each(|now| {
+            peers
+                .0
+                .values_mut()
+                .for_each(|peer| peer.status.age(Instant::from_nanos(now), Duration::from_nanos(9)))
+        });
         assert_eq!(peers.link(own, two, three), Link::Down, "a stale status vouches for nothing");
         assert!(peers.is_mute(three) && !peers.is_mute(two));
     }

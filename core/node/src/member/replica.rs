@@ -21,6 +21,7 @@ use prost::Message;
 use proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
 use proto::raftpb::{ConfChange, EntryType, MessageType};
 use raft::{Raft, Role, Status};
+use stdx::Instant;
 use types::{LogIndex, MemberId, RequestId, RequestIds, Voters};
 
 /// Entries committed and not applied at which proposals are rejected, as in etcd.
@@ -42,7 +43,7 @@ pub(crate) struct Replica {
     pub compared_snapshot: Option<Compared>,
     pub events: Events,
     /// The connected peers, and since when.
-    pub connections: Vec<(MemberId, u64)>,
+    pub connections: Vec<(MemberId, Instant)>,
     pub peers: Peers,
     pub ack_times: AckTimes,
     pub handover: Handover,
@@ -138,7 +139,7 @@ impl Replica {
         self.is_established_leader(status) && !applier.is_standby() && !applier.is_sealed()
     }
 
-    pub fn connected_since(&self, peer: MemberId) -> Option<u64> {
+    pub fn connected_since(&self, peer: MemberId) -> Option<Instant> {
         self.connections.iter().find(|(id, _)| *id == peer).map(|(_, since)| *since)
     }
 

@@ -8,6 +8,7 @@ use crate::member::peer_message::PeerMessage;
 use crate::member::supervisor::{Evidence, State};
 use crate::member::timers::Timer;
 use proto::raftpb::{Message, MessageType};
+use stdx::Instant;
 use types::{MemberId, RequestId};
 
 impl Node {
@@ -37,7 +38,7 @@ impl Node {
                 self.history.connections_changed();
             }
             // A peer has reported the removal, so the member need not wait to replicate that entry.
-            Input::Removed => replica.timers.set(Timer::Leave, 0),
+            Input::Removed => replica.timers.set(Timer::Leave, Instant::ZERO),
             Input::SnapshotSent { to, is_delivered } => {
                 self.transfers.snapshot_sent(replica, to, is_delivered)
             }

@@ -1,5 +1,8 @@
 //! All timers of a member in one table, from which the driver's single timer is set.
 
+use std::time::Duration;
+use stdx::Instant;
+
 /// What a member waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Timer {
@@ -41,35 +44,35 @@ impl Timer {
     const COUNT: usize = Self::RecoveryReminder as usize + 1;
 }
 
-/// When each timer expires, in nanoseconds of the driver's clock.
+/// When each timer expires.
 #[derive(Debug, Default)]
-pub(crate) struct Timers([Option<u64>; Timer::COUNT]);
+pub(crate) struct Timers([Option<Instant>; Timer::COUNT]);
 
 impl Timers {
     /// Starts a timer, or stops it with `None`.
-    pub fn set(&mut self, timer: Timer, at: impl Into<Option<u64>>) {
+    pub fn set(&mut self, timer: Timer, at: impl Into<Option<Instant>>) {
         self.0[timer as usize] = at.into();
     }
 
-    pub fn get(&self, timer: Timer) -> Option<u64> {
+    pub fn get(&self, timer: Timer) -> Option<Instant> {
         self.0[timer as usize]
     }
 
-    pub fn is_expired(&self, timer: Timer, now: u64) -> bool {
+    pub fn is_expired(&self, timer: Timer, now: Instant) -> bool {
         self.get(timer).is_some_and(|at| at <= now)
     }
 
     /// For periodic work: unless the timer is still running, starts it and returns true.
-    pub fn restart_if_due(&mut self, timer: Timer, now: u64, period_ns: u64) -> bool {
+    pub fn restart_if_due(&mut self, timer: Timer, now: Instant, period: Duration) -> bool {
         let is_due = self.get(timer).is_none_or(|at| at <= now);
         if is_due {
-            self.set(timer, now + period_ns);
+            self.set(timer, now + period);
         }
         is_due
     }
 
     /// When the driver must wake the member. Work whose timer has expired waits for an input.
-    pub fn next(&self, now: u64) -> Option<u64> {
+    pub fn next(&self, now: Instant) -> Option<Instant> {
         self.0[..Timer::FIRST_LAZY].iter().flatten().copied().filter(|at| *at > now).min()
     }
 }
@@ -83,8 +86,14 @@ mod tests {
         let mut timers = Timers::default();
         [(Timer::Tick, 30), (Timer::Leases, 20), (Timer::Apply, 10)]
             .into_iter()
-            .for_each(|(it, at)| timers.set(it, at));
-        assert!(timers.restart_if_due(Timer::Status, 10, 5) && !timers.restart_if_due(Timer::Status, 14, 5));
-        assert_eq!([9, 10, 20, 30].map(|now| timers.next(now)), [Some(10), Some(20), Some(30), None]);
+            .for_each(|(it, at)| timers.set(it, Instant::from_nanos(at)));
+        assert!(
+            timers.restart_if_due(Timer::Status, Instant::from_nanos(10), Duration::from_nanos(5))
+                && !timers.restart_if_due(Timer::Status, Instant::from_nanos(14), Duration::from_nanos(5))
+        );
+        assert_eq!(
+            [9, 10, 20, 30].map(|now| timers.next(Instant::from_nanos(now)).map(Instant::as_nanos)),
+            [Some(10), Some(20), Some(30), None]
+        );
     }
 }

@@ -2,6 +2,8 @@
 
 mod inspect;
 
+use stdx::Instant;
+
 pub use inspect::Contents;
 
 use crate::config::BootConfig;
@@ -128,7 +130,7 @@ impl Replay {
         self.stage.set_min_lease_ttl(min_lease_ttl);
         self.stage.take(vec![entry]);
         while self.stage.has_entries() {
-            self.stage.run(0).map_err(invalid)?;
+            self.stage.run(Instant::ZERO).map_err(invalid)?;
             self.stage.applier_mut().end_marker_search();
         }
         Ok(())
@@ -141,7 +143,7 @@ impl Replay {
     }
 
     fn write(&mut self) -> Result<(), ReplayError> {
-        while self.stage.step_compaction(0) {}
+        while self.stage.step_compaction(Instant::ZERO) {}
         self.stage.events = Events::default();
         self.stage.take_tasks(LogIndex(u64::MAX)).into_iter().for_each(|task| self.writer.submit(task));
         let mut result = Ok(());

@@ -10,6 +10,8 @@ mod pacing;
 pub(crate) mod rebuild;
 mod sources;
 
+use stdx::Instant;
+
 pub use event::RepairEvent;
 
 use crate::config::BootConfig;
@@ -74,7 +76,7 @@ pub struct Repair {
     received: Option<PathBuf>,
     /// Corruption that has touched no data, and can be undone in place.
     harmless: Option<bolt::Diagnosis>,
-    tick_at: u64,
+    tick_at: Instant,
     pacing: Pacing,
     events: Events,
 }
@@ -200,7 +202,7 @@ impl Repair {
     ///
     /// # Errors
     /// The member must stop.
-    pub async fn step(&mut self, cx: &Cx, input: Input, now: u64) -> Result<RepairStep, BootError> {
+    pub async fn step(&mut self, cx: &Cx, input: Input, now: Instant) -> Result<RepairStep, BootError> {
         if let Some(received) = &self.received {
             self.replace_backend(cx, received).await?;
             return Ok(RepairStep::Repaired { from: None });
@@ -235,8 +237,8 @@ impl Repair {
         Ok(RepairStep::Send(outgoing))
     }
 
-    fn tick(&mut self, now: u64) -> Result<Option<Message>, BootError> {
-        self.tick_at = now + self.config.timing.tick_ns;
+    fn tick(&mut self, now: Instant) -> Result<Option<Message>, BootError> {
+        self.tick_at = now + self.config.timing.tick_interval;
         self.raft.tick();
         if self.disk.list(&self.paths.snap)?.iter().any(|name| name.starts_with("tmp-received")) {
             return Ok(None);
@@ -251,7 +253,7 @@ impl Repair {
     }
 
     /// Rebuilds the backend from the WAL. Returns false if the disk is full. A failed attempt removes its temporary file.
-    async fn rebuild(&mut self, cx: &Cx, now: u64) -> Result<bool, BootError> {
+    async fn rebuild(&mut self, cx: &Cx, now: Instant) -> Result<bool, BootError> {
         let end = (LogIndex(self.log.snapshot.index), Term(self.log.snapshot.term));
         let flags = (self.config.clone(), self.config.apply_options(self.log.own(), end));
         let is_forced = self.config.forces_new_cluster;

@@ -14,7 +14,7 @@ use crate::recovery::repair::{Repair, RepairEvent, RepairStep};
 use crate::recovery::start::Directory;
 use crate::recovery::wal_loss::loss_record::LossRecord;
 use crate::recovery::wal_loss::lost_wal::{self, Fence, Finding};
-use std::time::Duration;
+use stdx::Instant;
 use vfs::Cx;
 
 pub(super) fn paths(config: &BootConfig) -> Paths {
@@ -24,14 +24,14 @@ pub(super) fn paths(config: &BootConfig) -> Paths {
 impl Runtime {
     /// Performs [`Output::Recover`]. `now` is as for [`Runtime::poll`], and `wall_ms` as
     /// [`BootConfig::now_ms`]. A failure comes out as [`End::Failed`].
-    pub async fn recover(&mut self, cx: &Cx, now: u64, wall_ms: u64) {
+    pub async fn recover(&mut self, cx: &Cx, now: Instant, wall_ms: u64) {
         self.config.now_ms = wall_ms;
         if let Err(error) = self.step(cx, now).await {
             self.end(End::Failed(error.into()));
         }
     }
 
-    async fn step(&mut self, cx: &Cx, now: u64) -> Result<(), BootError> {
+    async fn step(&mut self, cx: &Cx, now: Instant) -> Result<(), BootError> {
         match std::mem::replace(&mut self.state, State::Ended) {
             State::Closing(member, Next::Install) => self.install(cx, member.into_carry_over()).await?,
             State::Closing(member, Next::Base(base)) => {
@@ -131,7 +131,7 @@ impl Runtime {
             cause,
             inputs,
             began_at: None,
-            step_at: 0,
+            step_at: Instant::ZERO,
             is_corrupt,
         }));
         if self.is_stopping {
@@ -144,11 +144,11 @@ impl Runtime {
         &mut self,
         cx: &Cx,
         mut repairing: Box<Repairing>,
-        now: u64,
+        now: Instant,
     ) -> Result<(), BootError> {
         let began_at = *repairing.began_at.get_or_insert(now);
         if now >= repairing.step_at {
-            repairing.step_at = now + self.config.timing.tick_ns;
+            repairing.step_at = now + self.config.timing.tick_interval;
         }
         for input in std::mem::take(&mut repairing.inputs).into_iter().chain([Input::Wake]) {
             let step = repairing.repair.step(cx, input, now).await;
@@ -167,7 +167,7 @@ impl Runtime {
                     // It holds the WAL's lock.
                     drop(repair);
                     self.boot_again(cx, carry_over).await?;
-                    let took = Duration::from_nanos(now - began_at);
+                    let took = now - began_at;
                     let source = from.map_or(own_source, RepairSource::Peer);
                     if is_corrupt {
                         self.events.push_back(Event::Repaired { source, took });

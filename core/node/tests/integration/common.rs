@@ -13,6 +13,7 @@ use proto::etcdserverpb::{CompactionRequest, InternalRaftRequest, PutRequest, Ra
 use proto::raftpb::MessageType;
 use std::path::PathBuf;
 use std::sync::Arc;
+use stdx::Instant;
 use types::{MemberId, RequestId};
 use vfs::mem::MemDisk;
 use vfs::{Disk, Job};
@@ -100,7 +101,7 @@ impl Machine {
     pub fn run(&mut self) {
         loop {
             let mut did_something = false;
-            while let Some(output) = self.member.poll(self.now) {
+            while let Some(output) = self.member.poll(Instant::from_nanos(self.now)) {
                 did_something = true;
                 self.take(output);
             }
@@ -144,7 +145,7 @@ impl Machine {
             Output::End(End::Stopped) => {}
             Output::End(_) | Output::Recover(_) => panic!("the member ends: {output:?}"),
             output => {
-                self.member.perform(output, self.now);
+                self.member.perform(output, Instant::from_nanos(self.now));
             }
         }
     }

@@ -254,7 +254,7 @@ fn check_primary_has_stopped(
         (_, Primary::Archiving) => format!(
             "the primary is still archiving: it wrote {}s ago; use etcdctl standby switchover, or stop all its members and \
              give --final-revision",
-            status.quiet_ns / 1_000_000_000
+            status.quiet_for.as_secs()
         ),
         _ if !status.is_caught_up() => format!(
             "the archive reaches revision {}, and the standby has not caught up; run the command again",
@@ -275,19 +275,20 @@ fn revisions_to_skip(status: &Status, revision: i64) -> u64 {
     let source = &status.source;
     let archived =
         source.end.revision.max(source.listed.1).max(source.other_revision).max(revision).abs_diff(revision);
-    archived.saturating_add(REVISIONS_ADDED + revisions_in(status.position_age_ns))
+    archived.saturating_add(REVISIONS_ADDED + revisions_in(status.position_age))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use stdx::Instant;
 
-    const SECOND_NS: u64 = 1_000_000_000;
+    const SECOND: Duration = Duration::from_secs(1);
 
     /// A standby at revision 7, which is the end of the archive.
     fn caught_up(primary: Primary) -> Status {
-        let (mut status, mut at) = (Standby::default().status(0, 0), Position::default());
-        (at.revision, status.source.checked_at) = (7, Some(0));
+        let (mut status, mut at) = (Standby::default().status(Instant::ZERO, 0), Position::default());
+        (at.revision, status.source.checked_at) = (7, Some(Instant::ZERO));
         (status.state, status.primary, status.record.position) = (State::Following, primary, Some(at));
         status.source.stop =
             Some(primary).filter(|it| matches!(it, Primary::Stopped | Primary::PartlyStopped));
@@ -324,10 +325,10 @@ mod tests {
         let mut status = caught_up(Primary::Silent);
         let bump = |status: &Status| decide(status, true, &forced()).unwrap().revisions_added;
         let first = bump(&status);
-        status.position_age_ns += 60 * SECOND_NS;
+        status.position_age += 60 * SECOND;
         assert!(first >= REVISIONS_ADDED && bump(&status) > first + 60 * 50_000);
         // Whatever the clocks say.
-        (status.position_age_ns, status.source.other_revision) = (0, 5_000_000_000);
+        (status.position_age, status.source.other_revision) = (Duration::ZERO, 5_000_000_000);
         assert!(7 + bump(&status) >= 5_000_000_000 + REVISIONS_ADDED);
     }
 

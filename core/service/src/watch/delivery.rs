@@ -8,6 +8,7 @@ use crate::wait::timeout;
 use mvcc::watch::{Content, Room};
 use std::rc::Rc;
 use std::time::Duration;
+use stdx::Instant;
 
 /// Runs while the thread has streams, and yields between steps (contract C9).
 ///
@@ -15,15 +16,17 @@ use std::time::Duration;
 /// many streams the task pauses, so that the responses of several revisions share a write.
 pub(super) async fn run(host: Rc<impl WatchHost>) {
     let (host, sessions) = (&*host, host.sessions());
-    let (mut paused_until, mut round, mut retention) = (0, 1, Retention::default());
+    let mut paused_until = Instant::ZERO;
+    let mut round = 1;
+    let mut retention = Retention::default();
     loop {
         let (began, mut sent) = (host.now(), Sent::default());
         let outcome = step(host, round, &mut sent);
         let retained_for = retention.limit(host);
         let took = host.since(began);
         host.observe(Activity::Delivered(sent.events, took));
-        paused_until = (paused_until.max(began) + nanoseconds(pause_after(took, sent.streams)))
-            .min(began + nanoseconds(took + PAUSE_MAX));
+        paused_until =
+            (paused_until.max(began) + pause_after(took, sent.streams)).min(began + took + PAUSE_MAX);
         match outcome {
             Ok(true) => {
                 let fetch = sessions.hub.borrow_mut().as_mut().and_then(|hub| hub.take_fetch());
@@ -47,7 +50,7 @@ pub(super) async fn run(host: Rc<impl WatchHost>) {
             return;
         }
         round += 1;
-        let pause = Duration::from_nanos(paused_until.saturating_sub(host.now()));
+        let pause = paused_until - host.now();
         if pause > PAUSE_MIN {
             host.sleep(pause).await;
         }
@@ -84,10 +87,6 @@ fn step<H: WatchHost>(host: &H, round: u64, sent: &mut Sent) -> mvcc::Result<boo
 /// estimate of their cost. Preemption, disk waits and reads of history must not lengthen the pause.
 fn pause_after(took: Duration, streams: u32) -> Duration {
     took.min(STREAM_COST_MAX * streams) * PAUSE_FACTOR
-}
-
-fn nanoseconds(duration: Duration) -> u64 {
-    u64::try_from(duration.as_nanos()).expect("no step takes centuries")
 }
 
 /// The most that one write to a stream is taken to cost.

@@ -6,6 +6,7 @@
 use super::WatchHost;
 use apply::Quota;
 use std::time::Duration;
+use stdx::Instant;
 
 const AGE_MAX: Duration = Duration::from_secs(120);
 const GROWTH_BYTES_MAX: u64 = 16 << 20;
@@ -19,7 +20,7 @@ pub(super) struct Retention(Option<Start>);
 struct Start {
     /// See [`mvcc::watch::Hub::retained_history`].
     revision: i64,
-    at: u64,
+    at: Instant,
     file_bytes: u64,
 }
 

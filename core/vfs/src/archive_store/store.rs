@@ -1,6 +1,7 @@
 //! Where an archive is kept.
 
 use bytes::Bytes;
+use std::time::Duration;
 
 /// A failure of the store. The text names cause and remedy, and holds no credentials.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -89,9 +90,9 @@ pub trait Store: Send + Sync {
     /// Deletes objects. One that is missing is no error.
     fn delete(&self, names: &[String]) -> StoreResult<()>;
 
-    /// Whether the target has stopped making progress, for a caller that has waited `waited_ns` for another thread's calls.
+    /// Whether the target has stopped making progress, for a caller that has waited `waited` for another thread's calls.
     /// It does not block, and is to be polled several times a second. The default is for a store that cannot stall.
-    fn is_stalled(&self, _waited_ns: u64) -> bool {
+    fn is_stalled(&self, _waited: Duration) -> bool {
         false
     }
 }

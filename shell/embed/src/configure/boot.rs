@@ -5,6 +5,7 @@ use crate::configure::overload::ClientLimits;
 use config::{Config, Url};
 use node::{BootConfig, CatchUpLimits, HistoryKept, Retention, ScrubPace, Timing};
 use os::RealDisk;
+use std::time::Duration;
 use stdx::gostd::arg::to_path;
 
 pub(super) fn boot_config(config: &Config) -> Result<BootConfig, String> {
@@ -55,7 +56,7 @@ pub(super) fn boot_config(config: &Config) -> Result<BootConfig, String> {
         catch_up_entries: config.snapshot_catchup_entries,
         forces_new_cluster: config.settings.bool("force-new-cluster"),
         timing: Timing {
-            tick_ns: u64::try_from(config.heartbeat_interval.as_nanos()).unwrap_or(u64::MAX),
+            tick_interval: config.heartbeat_interval,
             election_ticks: config.election_ticks(),
             has_pre_vote: config.settings.bool("pre-vote"),
             skips_first_wait: config.initial_election_tick_advance,
@@ -63,7 +64,7 @@ pub(super) fn boot_config(config: &Config) -> Result<BootConfig, String> {
         snapshot_count: config.snapshot_count,
         retention: Retention { wals: count(config.max_wals), snapshots: count(config.max_snapshots) },
         limits: backend::Limits {
-            interval_ns: u64::try_from(config.backend_batch_interval.as_nanos()).unwrap_or(u64::MAX),
+            interval: config.backend_batch_interval,
             operations: count(config.backend_batch_limit),
             ..client_limits.buffer_limits()
         },
@@ -73,7 +74,7 @@ pub(super) fn boot_config(config: &Config) -> Result<BootConfig, String> {
         max_learners: count(u64::try_from(config.settings.int("max-learners")).unwrap_or(0)),
         checkpoints_leases: flags.gates().is_on("LeaseCheckpoint"),
         checks_reconfiguration: config.strict_reconfig_check,
-        token_life_ns: token_life_ns(config),
+        token_ttl: token_ttl(config),
         auto_compaction: match config.auto_compaction() {
             config::AutoCompaction::Off => None,
             config::AutoCompaction::Period(period) => Some(HistoryKept::Period(period)),
@@ -97,10 +98,9 @@ pub(super) fn boot_config(config: &Config) -> Result<BootConfig, String> {
 }
 
 fn scrub_pace(config: &Config) -> Option<ScrubPace> {
-    let interval_ns =
-        server::shared::stats::nanoseconds(config.settings.duration("scrub-interval").as_duration());
+    let interval = config.settings.duration("scrub-interval").as_duration();
     let bytes_per_second = config.settings.uint("scrub-bytes-per-second");
-    (interval_ns > 0).then_some(ScrubPace { interval_ns, bytes_per_second })
+    (!interval.is_zero()).then_some(ScrubPace { interval, bytes_per_second })
 }
 
 fn catch_up_limits(config: &Config) -> Option<CatchUpLimits> {
@@ -112,9 +112,9 @@ fn catch_up_limits(config: &Config) -> Option<CatchUpLimits> {
 }
 
 /// The TTL of simple tokens. Zero means the default, as in etcd.
-fn token_life_ns(config: &Config) -> u64 {
+fn token_ttl(config: &Config) -> Duration {
     match config.settings.uint("auth-token-ttl") {
-        0 => BootConfig::default().token_life_ns,
-        seconds => seconds.saturating_mul(1_000_000_000),
+        0 => BootConfig::default().token_ttl,
+        seconds => Duration::from_secs(seconds),
     }
 }

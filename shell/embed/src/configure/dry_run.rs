@@ -195,7 +195,7 @@ struct Scratch(PathBuf);
 
 impl Scratch {
     fn new() -> Result<Self, String> {
-        let name = format!("etcd-preflight-{}-{}", std::process::id(), os::clock::monotonic_ns());
+        let name = format!("etcd-preflight-{}-{}", std::process::id(), os::clock::monotonic().as_nanos());
         let path = std::env::temp_dir().join(name);
         match std::fs::DirBuilder::new().mode(0o700).create(&path) {
             Ok(()) => Ok(Self(path)),

@@ -229,7 +229,7 @@ fn new_member(
         options.limits.clone(),
         ids,
         Logins::new(options.logins.clone(), key),
-        (memory, os::clock::monotonic_ns),
+        (memory, os::clock::monotonic),
     );
     member.backup = backup.map(|backup| backup.feed.clone());
     member.backup_target = backup.map(|backup| backup.store.clone());

@@ -7,7 +7,6 @@ use archive::{Archiver, Feed};
 use host::{Host, serve};
 use os::unwind;
 use server::shared::LocalMember;
-use server::shared::stats::nanoseconds;
 use server::v3rpc::Local;
 use shutdown::Stage;
 use std::io;
@@ -43,12 +42,12 @@ impl BackupFlags {
                     .into(),
             );
         }
-        let duration = |name: &str| nanoseconds(config.settings.duration(name).as_duration());
+        let duration = |name: &str| config.settings.duration(name).as_duration();
         let takeover = config.settings.text("initial-restore-take-over-once");
         let settings = archive::Settings {
-            max_lag_ns: duration("backup-max-lag"),
-            base_interval_ns: duration("backup-base-interval"),
-            retention_ns: duration("backup-retention"),
+            max_lag: duration("backup-max-lag"),
+            base_interval: duration("backup-base-interval"),
+            retention: duration("backup-retention"),
             target: stdx::fnv::fnv1a_64(target.to_string().as_bytes()),
             ticket: (!takeover.is_empty()).then(|| archive::Ticket::new(takeover)),
             recipients: encryption::recipients(config.settings.text("backup-recipients"))
@@ -96,7 +95,7 @@ impl OpenedBackup {
         let Self { flags: BackupFlags { target, mut settings }, store, feed } = self;
         (settings.member, settings.cluster) = (info.member, info.cluster);
         settings.is_backend_foreign = info.is_backend_foreign;
-        let max_lag = Duration::from_nanos(settings.max_lag_ns);
+        let max_lag = settings.max_lag;
         tracing::info!(url = %target, "max-lag" = ?max_lag, encrypted = settings.recipients.is_some(), "starting continuous backup");
         if target.is_missing_directory() {
             tracing::warn!(url = %target, "creating the backup directory; if it should exist, stop this member and mount its disk");

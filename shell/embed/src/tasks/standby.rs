@@ -3,7 +3,6 @@
 use archive::{Follower, FollowerEvent, FollowerHost, FollowerSettings};
 use node::standby::Standby;
 use server::shared::LocalMember;
-use server::shared::stats::nanoseconds;
 use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -17,7 +16,7 @@ const PAUSES: [Duration; 2] = [Duration::from_millis(2), Duration::from_millis(2
 pub struct StandbyFlags {
     target: objects::Target,
     settings: FollowerSettings,
-    lag_ns_max: u64,
+    lag_max: Duration,
     drops_encryption: bool,
 }
 
@@ -48,11 +47,11 @@ impl StandbyFlags {
                 .map_err(|error| format!("--standby-identity: {error}"))?;
             settings.identities = Some(Arc::new(keys));
         }
-        let lag_ns_max = nanoseconds(flags.duration("standby-max-lag").as_duration());
+        let lag_max = flags.duration("standby-max-lag").as_duration();
         let is_plain =
             !flags.text("backup-url").is_empty() && flags.text("backup-recipients").trim().is_empty();
         let drops_encryption = is_plain && settings.identities.is_some();
-        Ok(Some(Self { target, settings, lag_ns_max, drops_encryption }))
+        Ok(Some(Self { target, settings, lag_max, drops_encryption }))
     }
 
     /// Opens the target, which needs no network.
@@ -62,7 +61,7 @@ impl StandbyFlags {
         flags.settings.snap_dir = boot.data_dir.join("member/snap");
         os::entropy::fill(&mut nonce).map_err(|error| format!("cannot read random bytes: {error}"))?;
         let source = stdx::fnv::fnv1a_64(self.target.to_string().as_bytes());
-        let standby = Arc::new(Standby::new(source, u64::from_le_bytes(nonce), self.lag_ns_max));
+        let standby = Arc::new(Standby::new(source, u64::from_le_bytes(nonce), self.lag_max));
         standby.report(|source| source.drops_encryption = self.drops_encryption);
         Ok(OpenedStandby { flags, store, standby })
     }
@@ -116,8 +115,8 @@ pub(crate) fn await_promotion(standby: &Standby) -> bool {
 struct Host(Weak<LocalMember>);
 
 impl FollowerHost for Host {
-    fn now(&self) -> u64 {
-        os::clock::monotonic_ns()
+    fn now(&self) -> stdx::Instant {
+        os::clock::monotonic()
     }
 
     fn view(&self) -> Option<Arc<node::View>> {

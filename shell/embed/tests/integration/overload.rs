@@ -10,6 +10,7 @@ use proto::etcdserverpb::*;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
+use stdx::Instant;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
@@ -310,7 +311,8 @@ fn a_flood_of_connections_is_refused_and_leaves_room_for_other_clients() {
     run("connections", &[], async |member| {
         // Instead of a thousand sockets.
         let address = Some(SocketAddr::from(([127, 0, 0, 2], 0)));
-        let account = member.clients().open(admission::Origin { address, ..Default::default() }, 0);
+        let account =
+            member.clients().open(admission::Origin { address, ..Default::default() }, Instant::ZERO);
         let mut watchers = admission::Reservation::intake(&account);
         watchers.try_add(BUDGET / 8 * 7 - (1 << 20)).unwrap();
         let mut idle = Vec::new();
@@ -553,7 +555,8 @@ fn while_sockets_are_full_a_stalled_grpc_connection_buffers_little_and_others_ar
             return;
         }
         member.fill(5).await;
-        let mut others = admission::SocketCharge::new(&member.clients().open(Default::default(), 0));
+        let mut others =
+            admission::SocketCharge::new(&member.clients().open(Default::default(), Instant::ZERO));
         others.set(BUDGET / 8);
         let mut builder = h2::client::Builder::new();
         builder.initial_connection_window_size(1 << 30).initial_window_size(1 << 30);

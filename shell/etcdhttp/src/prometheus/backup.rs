@@ -5,12 +5,12 @@ use observe::metrics::Page;
 
 pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     let Some(feed) = sources.member.active_backup() else { return };
-    let status = feed.status(os::clock::monotonic_ns());
+    let status = feed.status(os::clock::monotonic());
     page.gauge(
         "oxetcd_backup_lag_seconds",
         "Age of the oldest applied entry that is not known to be restorable, or of the oldest problem.",
     )
-    .value(status.lag_ns as f64 / 1e9);
+    .value(status.lag.as_secs_f64());
     page.gauge("oxetcd_backup_revision", "The newest revision known to be restorable; 0 if none.")
         .value(status.revision.cast_unsigned());
     page.gauge(

@@ -10,12 +10,12 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     for state in State::ALL {
         states.labelled(&[("state", state.name())], u64::from(status.state == *state));
     }
-    if let Some(lag_ns) = status.lag_ns {
+    if let Some(lag) = status.lag {
         page.gauge(
             "oxetcd_standby_lag_seconds",
             "Age of the oldest change of the primary that the standby may lack.",
         )
-        .value(lag_ns as f64 / 1e9);
+        .value(lag.as_secs_f64());
     }
     let is_sealed = sources.member.view().is_some_and(|view| service::seal::reason(&view).is_some());
     page.gauge(

@@ -46,7 +46,7 @@ impl KeyRequests {
     pub fn count(&mut self, status: u16, took: Duration) {
         match status {
             400 | 401 => return,
-            ..400 => self.succeeded.observe(server::shared::stats::nanoseconds(took)),
+            ..400 => self.succeeded.observe(stdx::nanos(took)),
             _ => *self.failed.entry(status).or_default() += 1,
         }
         self.received += 1;

@@ -11,7 +11,7 @@ use crate::Upgraded;
 /// Skips the test where sockets cannot be measured.
 fn run(test: impl AsyncFnOnce(&Rc<Account>)) {
     let clients = Clients::new(Some(BUDGET_BYTES_MIN), RateLimits::default(), None);
-    let account = clients.open(Origin::default(), 0);
+    let account = clients.open(Origin::default(), stdx::Instant::ZERO);
     tokio::runtime::LocalRuntime::new().unwrap().block_on(async {
         if os::socket::queues(tcp().await.0.as_fd()).is_some() {
             tokio::time::timeout(Duration::from_secs(60), test(&account)).await.expect("the test hangs");

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 impl BucketStore {
     /// Whether nothing has moved for as long as the retry of a small request may take.
-    pub(super) fn has_stalled(&self, waited_ns: u64) -> bool {
-        let (silence, timeout) = (self.timeout.activity.silence(waited_ns), self.timeout.duration);
+    pub(super) fn has_stalled(&self, waited: Duration) -> bool {
+        let (silence, timeout) = (self.timeout.activity.silence(waited), self.timeout.duration);
         // Buffers can hide the progress of a large upload for minutes. While the server responds to other requests, that
         // upload is left to its own timeout.
         if silence > timeout / 5 && self.timeout.activity.drain_time() > Duration::ZERO {

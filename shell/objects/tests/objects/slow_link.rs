@@ -56,7 +56,7 @@ fn stalls(endpoint: &str, size: usize) -> bool {
     let uploading = store.clone();
     let upload = std::thread::spawn(move || put(&*uploading, "t/x", size));
     while !upload.is_finished() {
-        if store.is_stalled(began.elapsed().as_nanos() as u64) {
+        if store.is_stalled(began.elapsed()) {
             return true;
         }
         sleep(Duration::from_millis(50));

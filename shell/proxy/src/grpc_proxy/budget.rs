@@ -6,6 +6,7 @@ use admission::{
 use grpc::{Admission, Admitted, Code, Peer, Status};
 use proto::etcdserverpb as pb;
 use std::rc::Rc;
+use stdx::Instant;
 
 /// A client is a certificate CN or an IP address: only members know whose a token is.
 pub(super) struct Budget(Clients);
@@ -76,7 +77,7 @@ impl Budget {
 
     /// For what belongs to no single client.
     pub(super) fn common_account(&self) -> Rc<Account> {
-        self.0.open(Origin { user: Some("grpc-proxy"), ..Origin::default() }, 0)
+        self.0.open(Origin { user: Some("grpc-proxy"), ..Origin::default() }, Instant::ZERO)
     }
 
     /// Makes it the default for `memory_bytes`, and returns that if it is a change.
@@ -101,7 +102,7 @@ impl Admission for Budget {
     fn open(&self, peer: &Peer, _user: Option<&str>, _is_translated: bool) -> Rc<Account> {
         let common_name = peer.common_name.as_deref().filter(|name| !name.is_empty());
         // Only rate limits need the time.
-        self.0.open(Origin { common_name, address: peer.address, ..Origin::default() }, 0)
+        self.0.open(Origin { common_name, address: peer.address, ..Origin::default() }, Instant::ZERO)
     }
 
     fn admit(&self, account: &Account, path: &str, in_flight: usize) -> Result<(), Status> {

@@ -3,7 +3,7 @@
 use crate::driver::fail_points::WriterPoints;
 use crate::driver::report::backend_log::BackendLog;
 use crate::shared::LocalMember;
-use crate::shared::stats::{BackendStats, DebuggingStats, Stats, nanoseconds};
+use crate::shared::stats::{BackendStats, DebuggingStats, Stats};
 use backend::{Event, NewestFile, Task, Writer, WriterStep};
 use os::pacing::Pacer;
 use parking_lot::{Condvar, Mutex};
@@ -180,11 +180,11 @@ impl<'a> Times<'a> {
 
     /// Records the step that produced `event`, and starts timing the next one.
     fn ended(&mut self, event: &Event) {
-        let step = nanoseconds(self.step.elapsed());
+        let step = stdx::nanos(self.step.elapsed());
         let mut took = Duration::ZERO;
         let mut since = |began: Option<Instant>| {
             took = began.map_or(Duration::ZERO, |began| began.elapsed());
-            nanoseconds(took)
+            stdx::nanos(took)
         };
         match event {
             Event::Committed { .. } => self.commit_ended(step),
@@ -205,7 +205,7 @@ impl<'a> Times<'a> {
     }
 
     fn commit_ended(&self, step: u64) {
-        let on_disk = nanoseconds(self.on_disk);
+        let on_disk = stdx::nanos(self.on_disk);
         self.stats.commits.observe(step);
         self.debugging.commit_spills.observe(step.saturating_sub(on_disk));
         self.debugging.commit_writes.observe(on_disk);

@@ -55,7 +55,7 @@ impl Workers {
         os::purge_heap();
         let config = runtime.config();
         let scrub = config.scrub.map(|pace| {
-            let mut scrubber = node.scrubber(pace, os::clock::monotonic_ns());
+            let mut scrubber = node.scrubber(pace, os::clock::monotonic());
             if config.scrub_follows_size {
                 scrubber.follow_size();
             }

@@ -1,7 +1,7 @@
 //! The disk, with timers around the WAL's writes and fsyncs.
 
 use crate::driver::fail_points::{self, reach};
-use crate::shared::stats::{DebuggingStats, LogStats, nanoseconds};
+use crate::shared::stats::{DebuggingStats, LogStats};
 use observe::metrics::{Histogram, InFlight};
 use std::path::Path;
 use std::sync::Arc;
@@ -148,7 +148,7 @@ impl MeasuredFile {
         let _operation = self.in_flight.begin(began);
         let written = write();
         if self.part == Part::Log {
-            self.stats.writes.observe(nanoseconds(began.elapsed()));
+            self.stats.writes.observe(stdx::nanos(began.elapsed()));
             self.stats.written_bytes.add(data.len() as u64);
         }
         written
@@ -226,9 +226,9 @@ impl File for MeasuredFile {
             Part::Snapshot => (&self.stats.snapshot_syncs, "raftBeforeWALSaveSnaphot"),
         };
         let took = began.elapsed();
-        syncs.observe(nanoseconds(took));
+        syncs.observe(stdx::nanos(took));
         if self.part == Part::Snapshot {
-            self.snapshot_saves.observe(nanoseconds(self.opened.elapsed()));
+            self.snapshot_saves.observe(stdx::nanos(self.opened.elapsed()));
         } else if took > SLOW_FSYNC {
             tracing::warn!(?took, "expected-duration" = ?SLOW_FSYNC, "slow fdatasync");
         }

@@ -67,7 +67,7 @@ pub(crate) struct RaftLoop {
     leader_changes: LeaderChanges,
     /// The members as the transport knows them.
     cluster: Option<Arc<Cluster>>,
-    wake_at: Option<u64>,
+    wake_at: Option<stdx::Instant>,
     /// For each network thread, whether it has watchers and so needs every view.
     shows_views: Vec<bool>,
     /// A view that these threads have not been sent yet: it goes with the replies, so that they are woken once.
@@ -130,7 +130,7 @@ impl RaftLoop {
             self.take_messages(runtime)?;
             let mut began = Instant::now();
             let mut polled_at = began;
-            while let Some(output) = runtime.poll(os::clock::monotonic_ns()) {
+            while let Some(output) = runtime.poll(os::clock::monotonic()) {
                 self.log_events(runtime, began);
                 if let Some(pause) = self.perform(output, runtime, wal, &mut began).await? {
                     return Ok(pause);
@@ -189,7 +189,7 @@ impl RaftLoop {
             // Sending during an fsync is safe: core holds back each message that depends on it (contract C3).
             Output::Send(messages) => {
                 fail_points::sends(&messages);
-                let interval = Duration::from_nanos(self.driver.config.timing.tick_ns);
+                let interval = self.driver.config.timing.tick_interval;
                 let stats = &self.driver.member.stats.member;
                 self.heartbeats.look(&messages, Instant::now(), interval, stats);
                 transport().obey(ToPeers::Send(messages));
@@ -234,7 +234,7 @@ impl RaftLoop {
         let now = Instant::now();
         self.apply_metrics.look(view, now - *began, node, member);
         if let Some(feed) = &member.backup {
-            feed.record(node, os::clock::monotonic_ns(), os::clock::wall_ns());
+            feed.record(node, os::clock::monotonic(), os::clock::wall_ns());
         }
         *began = now;
         // Once it has caught up, new entries bring a member no closer to readiness.
@@ -335,13 +335,13 @@ impl RaftLoop {
     async fn sleep(&mut self, mut timer: Pin<&mut Sleep>, is_asking: bool) {
         // A queue that is never empty must not keep the sockets waiting.
         run_other_tasks().await;
-        let now = os::clock::monotonic_ns();
+        let now = os::clock::monotonic();
         // The wake-up may have become due since the member last read the clock, and the member requests it only once.
         if self.wake_at.take_if(|at| *at <= now).is_some() {
             return;
         }
         if let Some(at) = self.wake_at {
-            let deadline = tokio::time::Instant::now() + Duration::from_nanos(at - now);
+            let deadline = tokio::time::Instant::now() + (at - now);
             // Setting a timer can cost system calls, and waking early is harmless.
             if timer.is_elapsed() || deadline + TIMER_SLACK < timer.deadline() {
                 timer.as_mut().reset(deadline);

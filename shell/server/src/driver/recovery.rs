@@ -4,7 +4,7 @@ use crate::driver::fail_points::reach;
 use crate::driver::raft_loop::RaftLoop;
 use crate::driver::report::node_log;
 use node::{Recovery, Runtime};
-use os::clock::{monotonic_ns, wall_ms};
+use os::clock::{monotonic, wall_ms};
 use std::time::Instant;
 use vfs::Job;
 
@@ -15,7 +15,7 @@ pub(crate) fn perform(recovery: Recovery, raft_loop: &mut RaftLoop, runtime: Run
 
 fn recover(raft_loop: &RaftLoop, mut runtime: Runtime) -> Runtime {
     let job = Job::new(async move |cx| {
-        runtime.recover(&cx.with_workers(os::workers()), monotonic_ns(), wall_ms()).await;
+        runtime.recover(&cx.with_workers(os::workers()), monotonic(), wall_ms()).await;
         runtime
     });
     let _task = os::progress::Task::of_this_thread();

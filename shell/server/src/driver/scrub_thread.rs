@@ -4,7 +4,7 @@ use crate::driver::timed_thread::TimedThread;
 use crate::shared::LocalMember;
 use crate::shared::stats::ScrubStats;
 use node::{Input, ScrubProgress, Scrubber};
-use os::clock::{monotonic_ns, wall_ms};
+use os::clock::{monotonic, wall_ms};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,12 +18,12 @@ pub(crate) fn spawn(
     TimedThread::spawn("scrub", move |pause| {
         os::process::give_way();
         let (mut pacer, mut paced) = (os::pacing::Pacer::begin(), Duration::ZERO);
-        while pause(paced.max(Duration::from_nanos(scrubber.wake_at().saturating_sub(monotonic_ns())))) {
-            let now = monotonic_ns();
+        while pause(paced.max(scrubber.wake_at() - monotonic())) {
+            let now = monotonic();
             report(scrubber.step_wal(&*disk, now), &member.stats.wal_scrub, &member);
             let root = member.view().map(|view| view.state.store.data().file().root.clone());
             report(scrubber.step_database(root.as_ref(), now), &member.stats.database_scrub, &member);
-            paced = pacer.pause_after(Duration::from_nanos(monotonic_ns() - now));
+            paced = pacer.pause_after(monotonic() - now);
         }
     })
 }

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use stdx::Instant;
 
 use proto::raftpb::{Message, MessageType};
 use tokio::sync::Notify;
@@ -27,7 +28,7 @@ pub(crate) struct Peer {
     /// Streams from it that stand.
     heard: Cell<usize>,
     /// Since when any has stood.
-    since: Cell<Option<u64>>,
+    since: Cell<Option<Instant>>,
     /// Its release, as it said with its last request, and whether that is of Go etcd.
     pub release: Cell<Option<(Version, bool)>>,
     pub tasks: RefCell<Vec<AbortHandle>>,
@@ -94,7 +95,7 @@ impl Peer {
     }
 
     /// A stream from it stands; returns whether that is news.
-    pub fn stream_begins(&self, now: u64) -> bool {
+    pub fn stream_begins(&self, now: Instant) -> bool {
         self.heard.set(self.heard.get() + 1);
         let is_first = self.heard.get() == 1;
         if is_first {
@@ -121,7 +122,7 @@ impl Peer {
     }
 
     /// Since when it is connected, in nanoseconds of the monotonic clock.
-    pub fn connected_since(&self) -> Option<u64> {
+    pub fn connected_since(&self) -> Option<Instant> {
         self.since.get()
     }
 }

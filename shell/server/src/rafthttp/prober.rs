@@ -34,7 +34,8 @@ pub(crate) async fn run(transport: Rc<Transport>, peer: Rc<Peer>) {
                 transport.settings.stats.count_appends(peer.id, |peer| peer.latency.lock().observe(rtt_ns));
                 // A slow response says little about the time.
                 if let Some(theirs) = time_of(&body).filter(|_| rtt < DRIFT_MAX / 2) {
-                    let offset_ns = theirs.unix_timestamp_nanos() - i128::from(os::clock::monotonic_ns())
+                    let offset_ns = theirs.unix_timestamp_nanos()
+                        - i128::from(os::clock::monotonic().as_nanos())
                         + i128::from(rtt_ns / 2);
                     transport.settings.stats.set_clock(peer.id, (offset_ns / 1000).try_into().unwrap_or(0));
                 }

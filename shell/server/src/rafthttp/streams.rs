@@ -207,7 +207,7 @@ struct OpenStreams<'a> {
 
 impl<'a> OpenStreams<'a> {
     fn begin(transport: &'a Transport, peer: Rc<Peer>) -> Self {
-        if peer.stream_begins(os::clock::monotonic_ns()) {
+        if peer.stream_begins(os::clock::monotonic()) {
             tracing::info!("peer-id" = %peer.id, "peer became active");
             transport.count(peer.id, |peer| peer.is_active.set(1));
             transport.update_link(peer.id, |link| link.is_dialled = true);

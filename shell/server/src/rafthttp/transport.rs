@@ -525,7 +525,7 @@ pub(crate) mod tests {
                 let url = format!("http://{}", deserted.local_addr().unwrap());
                 let (transport, told) = transport_to(vec![url]);
                 let peer = transport.peer(MemberId(2)).expect("it is an acquaintance");
-                peer.stream_begins(7);
+                peer.stream_begins(stdx::Instant::from_nanos(7));
                 tokio::time::sleep(Duration::from_millis(250)).await;
                 assert!(told.borrow().is_empty(), "a stream stands");
                 peer.stream_ends();
@@ -570,11 +570,11 @@ pub(crate) mod tests {
         tokio::task::LocalSet::new()
             .run_until(async {
                 let (transport, told) = transport_to(Vec::new());
-                transport.peer(MemberId(2)).expect("it is an acquaintance").stream_begins(7);
+                transport.peer(MemberId(2)).expect("it is an acquaintance").stream_begins(stdx::Instant::from_nanos(7));
                 transport.obey(ToPeers::Members(Arc::default()));
                 let told = told.borrow();
                 assert!(
-                    matches!(&told[..], [Input::Connections(now)] if now[..] == [(MemberId(2), 7)]),
+                    matches!(&told[..], [Input::Connections(now)] if now[..] == [(MemberId(2), stdx::Instant::from_nanos(7))]),
                     "{told:?}"
                 );
             })

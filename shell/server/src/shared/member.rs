@@ -54,7 +54,7 @@ impl Memory {
     pub fn before_boot(carry_over: &node::CarryOver) -> Self {
         Self {
             lessor: Arc::new(Lessor::new(false)),
-            tokens: Arc::new(Tokens::new(0)),
+            tokens: Arc::new(Tokens::new(Duration::ZERO)),
             v2: carry_over.v2_shared().clone(),
         }
     }
@@ -69,8 +69,8 @@ impl Memory {
     }
 }
 
-/// The monotonic clock that the member is driven by, in nanoseconds.
-pub type Clock = fn() -> u64;
+/// The monotonic clock that the member is driven by.
+pub type Clock = fn() -> stdx::Instant;
 
 /// A running member, shared by all threads.
 pub struct LocalMember {
@@ -106,7 +106,7 @@ pub struct LocalMember {
     pub self_check: Mutex<crate::shared::SelfCheck>,
     attachment: OnceLock<Box<dyn Any + Send + Sync>>,
     /// When the member started, and when its leader last changed, on `clock`.
-    started_at: u64,
+    started_at: stdx::Instant,
     leader_changed_at: AtomicU64,
     view: ArcSwapOption<View>,
     standing: Mutex<Standing>,
@@ -152,7 +152,7 @@ impl LocalMember {
             self_check: Mutex::default(),
             attachment: OnceLock::new(),
             started_at: memory.1(),
-            leader_changed_at: AtomicU64::new(memory.1()),
+            leader_changed_at: AtomicU64::new(memory.1().as_nanos()),
             view: ArcSwapOption::empty(),
             standing: Mutex::default(),
             is_suspended: AtomicBool::new(false),
@@ -179,7 +179,7 @@ impl LocalMember {
         // first, so that a reader that sees the new leader sees it too.
         let has_other_leader = self.view.load().as_ref().and_then(|old| old.leader) != view.leader;
         if has_other_leader {
-            self.leader_changed_at.store(self.now(), Ordering::Relaxed);
+            self.leader_changed_at.store(self.now().as_nanos(), Ordering::Relaxed);
         }
         self.view.store(Some(view.clone()));
         if has_other_leader {
@@ -266,7 +266,7 @@ impl LocalMember {
         self.stats.repair.detected.add(1);
         self.was_quarantined.store(true, Ordering::SeqCst);
         self.view.store(None);
-        self.leader_changed_at.store(self.now(), Ordering::Relaxed);
+        self.leader_changed_at.store(self.now().as_nanos(), Ordering::Relaxed);
         self.leader_changed.notify_waiters();
     }
 
@@ -287,12 +287,12 @@ impl LocalMember {
 
     /// The time since the member started.
     pub fn uptime(&self) -> Duration {
-        Duration::from_nanos(self.now().saturating_sub(self.started_at))
+        self.now() - self.started_at
     }
 
     /// The time since its leader last changed.
     pub fn leader_uptime(&self) -> Duration {
-        Duration::from_nanos(self.now().saturating_sub(self.leader_changed_at.load(Ordering::Relaxed)))
+        self.now() - stdx::Instant::from_nanos(self.leader_changed_at.load(Ordering::Relaxed))
     }
 
     /// The newest view; `None` before the member has started, and during a repair.
@@ -327,8 +327,8 @@ impl LocalMember {
         *earlier + self.with_lessor(|lessor| lessor.expired())
     }
 
-    /// Nanoseconds on the clock that drives the member.
-    pub fn now(&self) -> u64 {
+    /// The time on the clock that drives the member.
+    pub fn now(&self) -> stdx::Instant {
         (self.clock)()
     }
 

@@ -214,7 +214,7 @@ impl ThreadStats {
     pub fn count_request(&self, kind: RequestKind, has_succeeded: bool, took: Duration) {
         let label = (kind, has_succeeded);
         let histogram = self.requests.find(|known| *known == label, || (label, Histogram::new(&REQUEST_NS)));
-        histogram.into_iter().for_each(|histogram| histogram.observe(nanoseconds(took)));
+        histogram.into_iter().for_each(|histogram| histogram.observe(stdx::nanos(took)));
     }
 
     /// Counts a learner that was promoted, or was not for that reason.
@@ -228,7 +228,7 @@ impl ThreadStats {
     pub fn count_read(&self, has_succeeded: bool, took: Duration) {
         let make = || (has_succeeded, Histogram::new(&APPLY_NS));
         let histogram = self.reads.find(|known| *known == has_succeeded, make);
-        histogram.into_iter().for_each(|histogram| histogram.observe(nanoseconds(took)));
+        histogram.into_iter().for_each(|histogram| histogram.observe(stdx::nanos(took)));
     }
 }
 
@@ -263,7 +263,7 @@ impl MemberStats {
     pub fn count_applied(&self, kind: apply::RequestKind, has_succeeded: bool, times: u64, each: Duration) {
         let label = (kind, has_succeeded);
         let histogram = self.applied.find(|known| *known == label, || (label, Histogram::new(&APPLY_NS)));
-        histogram.into_iter().for_each(|histogram| histogram.observe_many(nanoseconds(each), times));
+        histogram.into_iter().for_each(|histogram| histogram.observe_many(stdx::nanos(each), times));
     }
 }
 
@@ -352,11 +352,6 @@ impl RequestKind {
             own => format!("{own:?}"),
         }
     }
-}
-
-/// `span` in nanoseconds; the range ends after 584 years.
-pub fn nanoseconds(span: Duration) -> u64 {
-    u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// A longer client API version is counted as `unknown`.

@@ -13,7 +13,6 @@ use proto::{v3electionpb, v3lockpb};
 use service::api::{TxnMessage, check};
 use service::audit;
 use std::rc::Rc;
-use std::time::Duration;
 use types::ServerError;
 
 /// A unary RPC in flight. It is counted and logged on drop, so also when its client gives up.
@@ -28,7 +27,7 @@ pub(crate) struct Call<Q: Logged> {
     path: &'static str,
     method: &'static str,
     subject: Subject,
-    began_ns: u64,
+    began_at: stdx::Instant,
     received_bytes: usize,
     is_rejected: bool,
 }
@@ -49,7 +48,7 @@ impl<Q: Logged> Call<Q> {
             path,
             method,
             subject,
-            began_ns: local.member().now(),
+            began_at: local.member().now(),
             received_bytes: admitted.request_bytes,
             request,
             outcome: Outcome::default(),
@@ -76,8 +75,8 @@ impl<Q: Logged> Call<Q> {
 
 impl<Q: Logged> Drop for Call<Q> {
     fn drop(&mut self) {
-        let now_ns = self.local.member().now();
-        let took = Duration::from_nanos(now_ns.saturating_sub(self.began_ns));
+        let now = self.local.member().now();
+        let took = now - self.began_at;
         self.local.account(&Sample {
             client: self.account.client().name(),
             address: self.account.address(),
@@ -89,7 +88,7 @@ impl<Q: Logged> Drop for Call<Q> {
             keys: self.account.take_keys(),
             took,
             is_rejected: self.is_rejected,
-            now_ns,
+            now,
         });
         if let Some(request) = self.request.as_put()
             && let Some(record) = self.record.take()
@@ -107,7 +106,7 @@ fn sample<'a>(local: &Local, account: &'a Account, method: &'static str) -> Samp
         client: account.client().name(),
         address: account.address(),
         method,
-        now_ns: local.member().now(),
+        now: local.member().now(),
         ..Sample::default()
     }
 }

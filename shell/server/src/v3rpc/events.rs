@@ -1,7 +1,7 @@
 //! Metrics and log lines for the events of the request path.
 
 use crate::shared;
-use crate::shared::stats::{RequestKind, nanoseconds};
+use crate::shared::stats::RequestKind;
 use crate::v3rpc::local::Local;
 use observe::log::Sampler;
 use service::Event;
@@ -42,8 +42,8 @@ pub(crate) fn record(local: &Local, event: Event<'_>) {
         Event::LeaseGranted(ttl) => stats.lease_ttls.observe(u64::try_from(ttl).unwrap_or(0)),
         Event::LeaseRenewed => stats.lease_renewals.add(1),
         Event::Promotion(failure) => stats.count_promotion(failure.map(reason_of)),
-        Event::FileHashed(took) => stats.file_hashes.observe(nanoseconds(took)),
-        Event::HistoryHashed(took) => stats.history_hashes.observe(nanoseconds(took)),
+        Event::FileHashed(took) => stats.file_hashes.observe(stdx::nanos(took)),
+        Event::HistoryHashed(took) => stats.history_hashes.observe(stdx::nanos(took)),
         // `request_log` logs it, with the token's fingerprint.
         Event::InvalidToken => {}
         Event::WrongPassword(user) => log_wrong_password(user),

@@ -28,9 +28,9 @@ thread_local! {
 }
 
 /// The clock of tests, which tokio moves.
-fn virtual_ns() -> u64 {
+fn virtual_now() -> stdx::Instant {
     let passed = BEGAN.with(tokio::time::Instant::elapsed);
-    u64::try_from(passed.as_nanos()).unwrap()
+    stdx::Instant::ZERO + passed
 }
 
 /// The member and what stands between it and its handlers.
@@ -83,7 +83,7 @@ impl Harness {
             limits,
             ids,
             Logins::new(LoginSettings { cost: apply::auth::COST_MIN, ..LoginSettings::default() }, [7; 32]),
-            (Memory::of(&node), virtual_ns),
+            (Memory::of(&node), virtual_now),
         );
         member.overload = overload;
         let member = Arc::new(member);
@@ -166,7 +166,7 @@ impl Harness {
                 ToNode::ThreadFailed(reason) => panic!("{reason}"),
             }
         }
-        while let Some(output) = self.node.poll(virtual_ns()) {
+        while let Some(output) = self.node.poll(virtual_now()) {
             did_something = true;
             match output {
                 Output::Backend(task @ Task::Compact(_)) if self.holds_compactions => self.held.push(task),
@@ -185,7 +185,7 @@ impl Harness {
                 Output::Continue => self.node.handle(Input::Wake),
                 Output::End(_) | Output::Recover(_) => panic!("the member ends: {output:?}"),
                 // A learner, if there is one, does not respond.
-                output => drop(self.node.perform(output, virtual_ns())),
+                output => drop(self.node.perform(output, virtual_now())),
             }
         }
         did_something | self.node.write_backend()

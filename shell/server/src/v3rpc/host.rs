@@ -27,7 +27,7 @@ use types::{Code, MemberId, RequestId};
 const PEER_RESPONSE_BYTES_MAX: usize = 100 << 20;
 
 impl Clock for Local {
-    fn now(&self) -> u64 {
+    fn now(&self) -> stdx::Instant {
         self.member().now()
     }
 
@@ -209,7 +209,7 @@ impl Host for Local {
     }
 
     fn backup_problem(&self) -> Option<&'static str> {
-        Some(self.member().active_backup()?.status(os::clock::monotonic_ns()).problem?.name())
+        Some(self.member().active_backup()?.status(os::clock::monotonic()).problem?.name())
     }
 
     #[inline]

@@ -77,6 +77,7 @@ mod tests {
     use proto::etcdserverpb::{LeaseGrantResponse, PutRequest};
     use service::api::error;
     use std::time::Duration;
+    use stdx::Instant;
     use tokio::time::timeout;
 
     async fn granted(harness: &mut Harness, id: i64, ttl: i64) -> LeaseGrantResponse {
@@ -149,7 +150,7 @@ mod tests {
         granted(&mut harness, 7, 20).await;
         let local = harness.caller.clone();
         tokio::time::advance(Duration::from_secs(1)).await;
-        local.member().with_lessor(|lessor| lessor.confirm(0));
+        local.member().with_lessor(|lessor| lessor.confirm(Instant::ZERO));
         // The member's thread does nothing, as if its disk hung.
         let refused = timeout(REQUEST_TIMEOUT / 2, renew(7, &local)).await.expect("it is refused in time");
         assert_eq!(refused.unwrap_err().message, error::NOT_PRIMARY.text);
@@ -161,7 +162,7 @@ mod tests {
         granted(&mut harness, 7, 5).await;
         let local = harness.caller.clone();
         tokio::time::advance(Duration::from_secs(4)).await;
-        local.member().with_lessor(|lessor| lessor.confirm(0));
+        local.member().with_lessor(|lessor| lessor.confirm(Instant::ZERO));
         let mut renewal = std::pin::pin!(renew(7, &local));
         assert!(timeout(Duration::from_millis(1500), &mut renewal).await.is_err());
         assert_eq!(harness.go_on(&mut renewal).await.unwrap(), 5);
@@ -188,9 +189,9 @@ mod tests {
         let (local, lessor) =
             (harness.caller.clone(), harness.caller.member().with_lessor(std::sync::Arc::clone));
         tokio::time::advance(Duration::from_secs(1)).await;
-        lessor.confirm(0);
+        lessor.confirm(Instant::ZERO);
         // A quorum responds, but the read index is never applied.
-        let (renewed, ()) = tokio::join!(biased; renew(7, &local), async { lessor.confirm(u64::MAX) });
+        let (renewed, ()) = tokio::join!(biased; renew(7, &local), async { lessor.confirm(Instant::MAX) });
         assert_eq!(renewed, Ok(5));
     }
 }

@@ -43,6 +43,7 @@ mod tests {
     use service::streamed::Pieces;
     use std::sync::{Arc, Weak};
     use std::time::Duration;
+    use stdx::Instant;
 
     const VALUE_BYTES: usize = 1_000_000;
 
@@ -75,7 +76,7 @@ mod tests {
 
     /// A response of `bytes` that nobody reads, and whose records a compaction has deleted.
     async fn overtaken(harness: &mut Harness, bytes: usize) -> (Pieces<Local>, Weak<backend::Data>) {
-        let account = harness.caller.member().overload.clients.open(Origin::default(), 0);
+        let account = harness.caller.member().overload.clients.open(Origin::default(), Instant::ZERO);
         let caller = Caller { account, ..harness.caller.clone() };
         for number in 0..bytes / VALUE_BYTES {
             write(harness, format!("k{number:03}")).await;

@@ -11,6 +11,7 @@ use proto::etcdserverpb::request_op::Request::{self, RequestPut, RequestRange};
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 use service::api::TxnMessage;
 use std::time::Duration;
+use stdx::Instant;
 use tokio::task::LocalSet;
 
 const MIB: u64 = 1 << 20;
@@ -28,8 +29,12 @@ async fn filled() -> Harness {
 }
 
 fn client(harness: &Harness, user: &str) -> Caller {
-    let account =
-        harness.caller.member().overload.clients.open(Origin { user: Some(user), ..Origin::default() }, 0);
+    let account = harness
+        .caller
+        .member()
+        .overload
+        .clients
+        .open(Origin { user: Some(user), ..Origin::default() }, Instant::ZERO);
     Caller { account, ..harness.user(user) }
 }
 

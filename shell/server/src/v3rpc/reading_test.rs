@@ -27,7 +27,7 @@ async fn a_read_gives_up_a_view_that_it_has_kept_too_long() {
         });
         tokio::join!(read, advance(time)).0
     };
-    let age = Duration::from_nanos(ViewBudget::default().age_ns);
+    let age = ViewBudget::default().age;
     assert!(outlives(age).await.is_ok());
     assert!(matches!(outlives(age + Duration::from_millis(1)).await, Err(Error::Outlived)));
 }
@@ -61,8 +61,8 @@ async fn a_view_may_hold_up_so_many_bytes_of_the_file() {
     harness.run(kv::compact(compaction, local.clone())).await.unwrap();
     let newest = local.view().unwrap();
     let check = |growth_bytes| {
-        let budget = ViewBudget { age_ns: 0, growth_bytes };
-        budget.check(0, &before.state.store, &newest.state.store)
+        let budget = ViewBudget { age: Duration::ZERO, growth_bytes };
+        budget.check(Duration::ZERO, &before.state.store, &newest.state.store)
     };
     assert!(matches!(check(1_900_000), Err(Error::Outlived)));
     assert!(check(4_000_000).is_ok());

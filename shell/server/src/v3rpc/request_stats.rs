@@ -95,18 +95,18 @@ fn write(account: &Account, path: &str, took: Duration, request: &dyn Logged, ou
 pub(crate) struct Waiting {
     caller: Caller,
     path: &'static str,
-    began_ns: u64,
+    began_at: stdx::Instant,
 }
 
 impl Waiting {
     pub fn begin(caller: &Caller, path: &'static str) -> Box<Self> {
-        Box::new(Self { caller: caller.clone(), path, began_ns: caller.member().now() })
+        Box::new(Self { caller: caller.clone(), path, began_at: caller.member().now() })
     }
 }
 
 impl Drop for Waiting {
     fn drop(&mut self) {
-        let took = Duration::from_nanos(self.caller.member().now().saturating_sub(self.began_ns));
+        let took = self.caller.member().now() - self.began_at;
         log(&self.caller, &self.caller.account, self.path, took, &(), Outcome::default());
     }
 }

@@ -3,7 +3,6 @@
 //! The snapshot is one committed state, whose pages stay pinned while it is sent (contract C8). A slow client therefore
 //! makes the file grow, which `file_bytes_max` limits.
 
-use crate::shared::stats::nanoseconds;
 use crate::v3rpc::accounting::count_sent;
 use crate::v3rpc::caller::Caller;
 use crate::v3rpc::local::status;
@@ -70,7 +69,7 @@ pub(crate) async fn snapshot(
         replies.send(SnapshotResponse { remaining_bytes: size - sent, blob, version, header: None })?;
     }
     let digest = digest.await.expect("reading does not panic").map_err(corrupt)?;
-    caller.stats().snapshots.observe(nanoseconds(begin.elapsed()));
+    caller.stats().snapshots.observe(stdx::nanos(begin.elapsed()));
     tracing::info!(
         "total-bytes" = size,
         size = size_text(size),

@@ -56,7 +56,7 @@ fn respond(caller: &Caller, found: service::Result<node::standby::Status>) -> Re
     (shown.state, shown.cluster_id) = (found.state.name().to_owned(), member.cluster.to_string());
     shown.timeline = at.map(|at| at.timeline.clone());
     (shown.revision, shown.time_us) = (at.map(|at| at.revision), at.map(|at| at.time_us));
-    shown.lag_seconds = found.lag_ns.map(|ns| ns as f64 / 1e9);
+    shown.lag_seconds = found.lag.map(|lag| lag.as_secs_f64());
     shown.archive_revision = found.archive_revision();
     (shown.is_complete, shown.bump_revision) =
         promotion.map(|it| (it.is_complete, it.revisions_added)).unzip();

@@ -95,8 +95,8 @@ pub(crate) fn serve_lags(local: &std::rc::Rc<Local>) {
 }
 
 /// When the member started and the time now, on its clock.
-fn lifetime_ns(member: &LocalMember) -> (u64, u64) {
-    let uptime_ns = crate::shared::stats::nanoseconds(member.uptime());
-    let now_ns = member.now();
-    (now_ns.saturating_sub(uptime_ns), now_ns)
+fn lifetime(member: &LocalMember) -> (stdx::Instant, stdx::Instant) {
+    let uptime = member.uptime();
+    let now = member.now();
+    (now - uptime, now)
 }

@@ -45,7 +45,7 @@ impl Kv for AnonymousKv<'_> {
     }
 
     fn clocks(&self) -> (i64, u64) {
-        (os::clock::wall_ns().cast_signed(), os::clock::monotonic_ns())
+        (os::clock::wall_ns().cast_signed(), os::clock::monotonic().as_nanos())
     }
 }
 

@@ -1,7 +1,6 @@
 //! A network thread as the host of watch streams: views from the member, metrics, and lags for the usage report.
 
 use crate::shared::ToNode;
-use crate::shared::stats::nanoseconds;
 use crate::v3rpc::local::Local;
 use crate::v3rpc::watch_responses::WatchReplies;
 use extapi::usage::Lag;
@@ -51,11 +50,11 @@ impl WatchHost for Local {
             }
             Activity::Delivered(events @ 1.., took) => {
                 stats.watch_events.add(events);
-                timings.sends.observe(nanoseconds(took));
-                timings.sends_per_event.observe(nanoseconds(took) / events);
+                timings.sends.observe(stdx::nanos(took));
+                timings.sends_per_event.observe(stdx::nanos(took) / events);
             }
-            Activity::Request(took) => timings.requests.observe(nanoseconds(took)),
-            Activity::Tick(took) => timings.progress_ticks.observe(nanoseconds(took)),
+            Activity::Request(took) => timings.requests.observe(stdx::nanos(took)),
+            Activity::Tick(took) => timings.progress_ticks.observe(stdx::nanos(took)),
             Activity::Unreadable(error) => tracing::error!(%error, "cannot read the history for watchers"),
             _ => {}
         }

@@ -23,6 +23,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
+use stdx::Instant;
 use stdx::prng::Prng;
 use types::{RequestIds, Revision};
 use vfs::mem::MemDisk;
@@ -153,7 +154,7 @@ fn run_member(
         while let Ok(event) = events.try_recv() {
             node.handle(Input::Backend(BackendEvent(event)));
         }
-        while let Some(output) = node.poll(rng.below(1 << 40)) {
+        while let Some(output) = node.poll(Instant::from_nanos(rng.below(1 << 40))) {
             match output {
                 Output::Backend(task) => tasks.send(task).unwrap(),
                 Output::Publish(view) => drop(member.publish(view)),
@@ -163,7 +164,7 @@ fn run_member(
                 }
                 Output::Continue => node.handle(Input::Wake),
                 Output::End(_) | Output::Recover(_) => panic!("the member ends: {output:?}"),
-                output => drop(node.perform(output, 0)),
+                output => drop(node.perform(output, Instant::ZERO)),
             }
         }
     }
@@ -355,13 +356,13 @@ fn readers_on_other_threads_find_whole_revisions() {
         limits,
         ids,
         Logins::new(LoginSettings::default(), [0; 32]),
-        (Memory::of(&node), || 0),
+        (Memory::of(&node), || Instant::ZERO),
     );
-    while let Some(output) = node.poll(0) {
+    while let Some(output) = node.poll(Instant::ZERO) {
         match output {
             Output::Publish(view) => drop(member.publish(view)),
             Output::Backend(_) => panic!("nothing is due at the start"),
-            output => drop(node.perform(output, 0)),
+            output => drop(node.perform(output, Instant::ZERO)),
         }
     }
     let history = Workload::new(1);

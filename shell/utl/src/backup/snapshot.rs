@@ -13,6 +13,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
+use std::time::Duration;
 
 /// A snapshot holds one state, and has no owner.
 const POINT_FLAGS: [&str; 6] =
@@ -75,7 +76,11 @@ pub(super) fn restore(
     if !invocation.flags.is_given("bump-revision") {
         // A sole member need not agree with others, so the time keeps it from the revisions of an earlier restore of this file.
         let elapsed_ns = os::clock::wall_ns().saturating_sub(YEAR_2027_NS);
-        let since = if config.initial_cluster.len() == 1 { types::revisions_in(elapsed_ns) } else { 0 };
+        let since = if config.initial_cluster.len() == 1 {
+            types::revisions_in(Duration::from_nanos(elapsed_ns))
+        } else {
+            0
+        };
         config.revisions_added = types::REVISIONS_ADDED + since;
     }
     create_member(target, config, directory, scratch)

@@ -21,7 +21,7 @@ pub(super) const RETRY_FOR: Flag =
     Flag::duration("retry-for", "5m0s", "how long to wait for a target that is overloaded or down");
 
 /// Between two warnings about one outage.
-const WARNING_INTERVAL_NS: u64 = 15_000_000_000;
+const WARNING_INTERVAL: Duration = Duration::from_secs(15);
 
 /// An archive, as listed.
 pub(super) struct Source {
@@ -57,8 +57,8 @@ pub(super) fn target(invocation: &Invocation, arguments: usize) -> Result<Target
 
 /// The store at `target`, which waits out an outage for `--retry-for`.
 pub(super) fn open_store(target: &Target, flags: &Flags) -> Result<Retrying, Failure> {
-    let limit_ns = flags.duration("retry-for").as_nanos().try_into().unwrap_or(u64::MAX);
-    Ok(Retrying::new(target.open().map_err(Failure::error)?, Arc::new(Sleeper::default()), limit_ns))
+    let limit = flags.duration("retry-for");
+    Ok(Retrying::new(target.open().map_err(Failure::error)?, Arc::new(Sleeper::default()), limit))
 }
 
 impl Source {
@@ -142,23 +142,23 @@ impl Source {
 
 /// Has the time of its last warning.
 #[derive(Default)]
-struct Sleeper(Mutex<Option<u64>>);
+struct Sleeper(Mutex<Option<stdx::Instant>>);
 
 impl archive::Waiter for Sleeper {
-    fn now(&self) -> u64 {
-        os::clock::monotonic_ns()
+    fn now(&self) -> stdx::Instant {
+        os::clock::monotonic()
     }
 
-    fn wait(&self, error: &StoreError, pause_ns: u64, waited_ns: u64, limit_ns: u64) {
+    fn wait(&self, error: &StoreError, pause: Duration, waited: Duration, limit: Duration) {
         let mut warned_at = self.0.lock();
-        if warned_at.is_none_or(|at| self.now() - at >= WARNING_INTERVAL_NS) {
+        if warned_at.is_none_or(|at| self.now() - at >= WARNING_INTERVAL) {
             *warned_at = Some(self.now());
-            let seconds = (limit_ns - waited_ns).div_ceil(1_000_000_000);
+            let seconds = limit.saturating_sub(waited).as_nanos().div_ceil(1_000_000_000);
             Progress::erase();
             warn(format!("Warning: {error}; trying again for up to {seconds} s"));
         }
         drop(warned_at);
-        std::thread::sleep(Duration::from_nanos(pause_ns));
+        std::thread::sleep(pause);
     }
 }
 

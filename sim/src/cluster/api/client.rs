@@ -70,7 +70,7 @@ impl Client {
     pub async fn connect(&self) -> Rc<SimHost> {
         let accepts = |host: &&Rc<SimHost>| {
             let is_avoided = self.world.is_quiet.get() && host.view().is_ok_and(|view| view.is_learner);
-            host.serves_clients.get() && host.silent_until.get() <= host.now() && !is_avoided
+            host.serves_clients.get() && host.silent_until.get() <= host.now().as_nanos() && !is_avoided
         };
         loop {
             let host = self.world.pick(self.world.hosts.borrow().values().filter(accepts)).cloned();
@@ -245,7 +245,7 @@ async fn give_up(host: &SimHost, is_impatient: bool) {
     }
     for _ in 0..DEADLINE_SECONDS {
         host.sleep(Duration::from_secs(1)).await;
-        if host.silent_until.get() > host.now() {
+        if host.silent_until.get() > host.now().as_nanos() {
             return;
         }
     }

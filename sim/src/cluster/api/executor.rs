@@ -9,6 +9,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
+use stdx::Instant;
 
 pub type TaskId = u64;
 pub type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
@@ -38,7 +39,7 @@ impl Executor {
         let id = self.spawned.replace(self.spawned.get() + 1);
         let waker = Arc::new(TaskWaker(id, self.woken.clone()));
         self.tasks.borrow_mut().insert(id, (Box::pin(task), waker.into()));
-        self.wake_at(self.now(), id);
+        self.wake_at(self.now().as_nanos(), id);
     }
 
     /// The task that is being polled.
@@ -51,7 +52,7 @@ impl Executor {
     }
 
     pub fn next_due(&self) -> Option<u64> {
-        self.woken.lock().drain(..).for_each(|task| self.wake_at(self.now(), task));
+        self.woken.lock().drain(..).for_each(|task| self.wake_at(self.now().as_nanos(), task));
         self.due.borrow().first().map(|(at, _)| *at)
     }
 
@@ -84,17 +85,18 @@ impl Executor {
 }
 
 impl Clock for Executor {
-    fn now(&self) -> u64 {
-        self.now.get()
+    fn now(&self) -> Instant {
+        Instant::from_nanos(self.now.get())
     }
 
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> {
-        let at = self.now() + u64::try_from(duration.as_nanos()).expect("no sleep takes centuries");
+        let at = self.now()
+            + Duration::from_nanos(u64::try_from(duration.as_nanos()).expect("no sleep takes centuries"));
         poll_fn(move |_| {
             if self.now() >= at {
                 return Poll::Ready(());
             }
-            self.wake_at(at, self.current());
+            self.wake_at(at.as_nanos(), self.current());
             Poll::Pending
         })
     }

@@ -24,6 +24,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
+use stdx::Instant;
 use types::{ClusterId, LogIndex, MemberId, RequestId};
 
 /// The quota of the request path; no run fills it.
@@ -176,7 +177,7 @@ impl SimHost {
         }
         let view = Arc::new(view.clone());
         if self.view.replace(Some(view.clone())).and_then(|old| old.leader) != view.leader {
-            self.leader_changed_at.set(self.now());
+            self.leader_changed_at.set(self.now().as_nanos());
             self.wake();
         }
         self.queue_view(view);
@@ -184,9 +185,10 @@ impl SimHost {
 
     /// Some clients never log in again, so a snapshot that has no change of the auth store must not end a token.
     fn check_tokens_are_kept(&self, view: &View) {
-        let life_ns = node::BootConfig::default().token_life_ns;
+        let ttl = node::BootConfig::default().token_ttl;
         for (prefix, (accepted_at, revision)) in self.app_tokens.take() {
-            let is_valid = view.state.auth.revision() == revision && self.now() < accepted_at + life_ns;
+            let is_valid =
+                view.state.auth.revision() == revision && self.now() < Instant::from_nanos(accepted_at) + ttl;
             if is_valid && self.token_user(&prefix).is_none() {
                 self.world
                     .violate(format!("a snapshot has ended {prefix}, although the auth store is unchanged"));
@@ -206,7 +208,7 @@ impl SimHost {
     pub fn begin_install(&self) {
         self.is_installing.set(true);
         self.audit_log.skips();
-        self.install_began_at.set(self.now());
+        self.install_began_at.set(self.now().as_nanos());
         self.fail_all(&Failure::LeaderChanged);
     }
 
@@ -216,7 +218,7 @@ impl SimHost {
     }
 
     pub fn kill(&self) {
-        self.died_at.set(Some(self.now()));
+        self.died_at.set(Some(self.now().as_nanos()));
         self.faulty_until.set(u64::MAX);
         if self.is_stopping.get() { self.fail_all(&Failure::Stopped) } else { self.wake() }
     }
@@ -227,7 +229,10 @@ impl SimHost {
     }
 
     fn wake(&self) {
-        self.waiting.take().into_iter().for_each(|task| self.world.executor.wake_at(self.now(), task));
+        self.waiting
+            .take()
+            .into_iter()
+            .for_each(|task| self.world.executor.wake_at(self.now().as_nanos(), task));
     }
 
     async fn until<T>(&self, mut ready: impl FnMut() -> Option<T>) -> T {
@@ -244,11 +249,11 @@ impl SimHost {
         poll_fn(|cx| {
             self.waiting.borrow_mut().insert(executor.current());
             if let Some(at) = self.died_at.get() {
-                match (self.is_stopping.get() && at == self.now()).then(|| handler.as_mut().poll(cx)) {
+                match (self.is_stopping.get() && at == self.world.now()).then(|| handler.as_mut().poll(cx)) {
                     Some(Poll::Ready(response)) => Poll::Ready(Some(response)),
                     _ => Poll::Ready(None),
                 }
-            } else if self.frozen_until.get() > self.now() {
+            } else if self.frozen_until.get() > self.now().as_nanos() {
                 executor.wake_at(self.frozen_until.get(), executor.current());
                 Poll::Pending
             } else {
@@ -275,8 +280,8 @@ impl Drop for Awaited<'_> {
 }
 
 impl Clock for SimHost {
-    fn now(&self) -> u64 {
-        self.world.now()
+    fn now(&self) -> Instant {
+        Instant::from_nanos(self.world.now())
     }
 
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> {
@@ -302,7 +307,7 @@ impl Host for SimHost {
     }
 
     fn since_leader_change(&self) -> Duration {
-        self.since(self.leader_changed_at.get())
+        self.since(Instant::from_nanos(self.leader_changed_at.get()))
     }
 
     async fn leader_change(&self, known: Option<MemberId>) {
@@ -318,7 +323,8 @@ impl Host for SimHost {
     }
 
     async fn submit(&self, id: RequestId, submission: Submission) -> Reply {
-        if matches!(submission, Submission::Propose(_)) && self.backlogged_until.get() > self.now() {
+        if matches!(submission, Submission::Propose(_)) && self.backlogged_until.get() > self.now().as_nanos()
+        {
             return Err(Failure::TooManyRequests);
         }
         if submission.is_write()
@@ -389,11 +395,11 @@ impl Host for SimHost {
     }
 
     fn unix_time(&self) -> u64 {
-        self.now() / crate::cluster::SECOND_NS
+        self.now().as_nanos() / crate::cluster::SECOND_NS
     }
 
     fn unix_time_us(&self) -> u64 {
-        self.process.wall_ns(self.now()) / 1000
+        self.process.wall_ns(self.now().as_nanos()) / 1000
     }
 
     fn standby(&self) -> Option<&node::standby::Standby> {
@@ -435,7 +441,7 @@ impl Authenticator for SimHost {
     }
 
     async fn hash_password(&self, password: String) -> Result<String> {
-        let hash = format!("{:0SALT_LEN$}{password}", self.now());
+        let hash = format!("{:0SALT_LEN$}{password}", self.world.now());
         Ok(base64::Engine::encode(&base64::engine::general_purpose::STANDARD, hash))
     }
 
@@ -447,7 +453,7 @@ impl Authenticator for SimHost {
         let user = self.memory.borrow().1.user(prefix, self.now());
         if user.as_deref() == Some("app") {
             let revision = self.view.borrow().as_ref().map_or(0, |view| view.state.auth.revision());
-            self.app_tokens.borrow_mut().insert(prefix.to_owned(), (self.now(), revision));
+            self.app_tokens.borrow_mut().insert(prefix.to_owned(), (self.now().as_nanos(), revision));
         }
         user
     }

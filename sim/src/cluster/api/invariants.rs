@@ -7,6 +7,7 @@ use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{ConfChange, EntryType, Message, MessageType};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use stdx::Instant;
 use types::{LogIndex, RequestId, Term};
 
 /// A lease that its holder has not revoked.
@@ -55,7 +56,7 @@ impl Invariants {
     /// A token ends on every member, however that learns of the change.
     pub fn check_tokens(&self, member: &node::Node, now: u64) -> Result<(), String> {
         let mut dead = self.dead_tokens.iter().filter(|(_, at)| *at <= member.applier().applied().0);
-        let user = dead.find_map(|(token, _)| member.tokens().user(token, now));
+        let user = dead.find_map(|(token, _)| member.tokens().user(token, Instant::from_nanos(now)));
         user.map_or(Ok(()), |user| Err(format!("a member still accepts an old token of {user}")))
     }
 

@@ -13,6 +13,7 @@ use service::wait::timeout;
 use service::{Clock, Host, kv, lease};
 use std::rc::Rc;
 use std::time::Duration;
+use stdx::Instant;
 use types::LeaseId;
 
 const TTL: i64 = 5;
@@ -80,7 +81,10 @@ async fn keep_alive(client: &mut Client, ids: &[i64]) {
                 }
             }
         }
-        world.executor.sleep(pause.saturating_sub(world.executor.since(round_began))).await;
+        world
+            .executor
+            .sleep(pause.saturating_sub(world.executor.since(Instant::from_nanos(round_began))))
+            .await;
         if !host.serves_clients.get() {
             (host, stream) = (client.connect().await, KeepAlive::default());
         }

@@ -70,8 +70,8 @@ impl SimHost {
         }
         let mut times = self.admitted.times.borrow_mut();
         let times = times.entry(account.client_id()).or_default();
-        times.push_back(self.now());
-        times.retain(|at| self.now() - at < crate::cluster::SECOND_NS);
+        times.push_back(self.now().as_nanos());
+        times.retain(|at| self.world.now() - at < crate::cluster::SECOND_NS);
         if times.len() > 2 * rate as usize {
             self.world
                 .violate(format!("{} RPCs are admitted within a second at a limit of {rate}", times.len()));
@@ -150,9 +150,11 @@ pub async fn flood(world: Rc<World>) {
         drop(held);
         if let Some(host) = world.pick(hosts.iter()).filter(|_| world.below(4) == 0) {
             let budget = host.overload().clients.budget();
-            host.admitted.full_since.set(budget.check_stored(1 << 30, 1 << 30).then(|| host.now()));
+            host.admitted
+                .full_since
+                .set(budget.check_stored(1 << 30, 1 << 30).then(|| host.now().as_nanos()));
             world.think(5000).await;
-            host.admitted.full_since.set(budget.check_stored(1 << 30, 0).then(|| host.now()));
+            host.admitted.full_since.set(budget.check_stored(1 << 30, 0).then(|| host.now().as_nanos()));
         }
     }
 }

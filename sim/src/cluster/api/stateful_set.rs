@@ -25,6 +25,7 @@ use membership::stateful_set::Pods;
 use process::ApiFault;
 use std::cell::Cell;
 use std::rc::Rc;
+use std::time::Duration;
 use stdx::prng::Prng;
 
 const REPLICAS_MAX: u32 = 7;
@@ -222,7 +223,7 @@ fn new_cluster(seed: u64, mut rng: Prng, founders: &[u32]) -> Cluster {
     let mut cluster = Cluster::with_plan(seed, rng, plan);
     cluster.clients.slow_down(0);
     let flags = &mut cluster.shape.flags;
-    (flags.limits.interval_ns, flags.segment_size_bytes) = (SECOND_NS / 2, 64 << 10);
+    (flags.limits.interval, flags.segment_size_bytes) = (Duration::from_millis(500), 64 << 10);
     let listed: Vec<_> = founders.iter().map(|ordinal| (name_of(*ordinal), urls_of(*ordinal))).collect();
     cluster.nodes =
         listed.iter().map(|(name, _)| SimNode::new(name, &listed, None).with_plan(&cluster.plan)).collect();

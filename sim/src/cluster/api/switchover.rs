@@ -34,6 +34,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+use stdx::Instant;
 use stdx::prng::Prng;
 
 /// Nothing that must end takes longer, with the slow target and after any fault.
@@ -185,7 +187,7 @@ impl Shared {
                 let process = &host.process;
                 process.view.lock().replace(Arc::new((**view).clone()));
                 process.feed.booted(member);
-                process.feed.record(member, now, process.wall_ns(now));
+                process.feed.record(member, Instant::from_nanos(now), process.wall_ns(now));
                 if host.is_installing.get() && member.applier().is_sealed() {
                     self.world.reach("snapshots of a sealed primary");
                 }
@@ -229,7 +231,7 @@ impl TwoSites {
             (Delay { min_ns: 250_000, max_ns: 250_000 }, false);
         let flags = &mut cluster.shape.flags;
         flags.limits = backend::Limits {
-            interval_ns: SECOND_NS / 10,
+            interval: Duration::from_nanos(SECOND_NS / 10),
             operations: 10_000,
             bytes_soft: 1 << 20,
             bytes_hard: 8 << 20,
@@ -328,7 +330,8 @@ impl TwoSites {
     fn explain(&self, what: &str) -> Text {
         let hosts = self.shared.standbys.iter().filter_map(|standby| standby.host.borrow().clone());
         let now = self.cluster.now;
-        let statuses = hosts.filter_map(|host| Some(host.process.standby.as_ref()?.status(now, 0)));
+        let statuses =
+            hosts.filter_map(|host| Some(host.process.standby.as_ref()?.status(Instant::from_nanos(now), 0)));
         self.cluster.explain(&format!("{what}; {:?}", statuses.collect::<Vec<_>>()))
     }
 }

@@ -39,7 +39,7 @@ impl V2Host for SimHost {
     }
 
     fn unix_nanos(&self) -> i64 {
-        wall(self.now())
+        wall(self.now().as_nanos())
     }
 }
 

@@ -129,7 +129,7 @@ impl World {
     }
 
     pub fn now(&self) -> u64 {
-        self.executor.now()
+        self.executor.now().as_nanos()
     }
 
     pub fn below(&self, bound: u64) -> u64 {

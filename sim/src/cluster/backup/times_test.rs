@@ -16,7 +16,7 @@ impl Story {
             plan.clients = 0;
         });
         let mut settings = archive::Settings::default();
-        (settings.max_lag_ns, settings.base_interval_ns) = (5 * SECOND_NS, 3600 * SECOND_NS);
+        (settings.max_lag, settings.base_interval) = (Duration::from_secs(5), Duration::from_secs(3600));
         settings.snap_dir = snap_dir();
         cluster.archive = Some(Archive { drawn: Some((settings, 0)), ..Archive::default() });
         (0..3).for_each(|place| cluster.feed_archiver(place).unwrap());

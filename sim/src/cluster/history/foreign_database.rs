@@ -14,7 +14,7 @@ use vfs::{Cx, Disk, Job};
 impl Cluster {
     /// The member must not serve that database. Call it once the members have one history.
     pub(super) fn copy_in_database(&mut self) -> Result<(), Text> {
-        self.run_for(self.plan.flags.limits.interval_ns)?;
+        self.run_for(stdx::nanos(self.plan.flags.limits.interval))?;
         let voters = self.voters();
         let has_digest = |place: &usize| {
             let node = &self.nodes[*place];

@@ -256,6 +256,7 @@ fn members_restored_to_old_copies_end_in_one_history() {
         "--history",
         &[
             115,
+            127,
             292,
             853,
             1_149_789_195,

@@ -3,6 +3,9 @@
 use super::*;
 use stdx::prng::Prng;
 
+const SECOND_NS: u64 = 1_000_000_000;
+const CHECKPOINT_INTERVAL_NS: u64 = stdx::nanos(CHECKPOINT_INTERVAL);
+const RETRY_NS: u64 = stdx::nanos(RETRY_INTERVAL);
 const EXTENSION_NS: u64 = SECOND_NS;
 
 #[derive(Clone, Copy, Debug)]
@@ -94,7 +97,7 @@ impl Run {
             0..4 => {
                 let ttl = 1 + [3, 30, 2000][self.rng.below(3) as usize];
                 let ttl = 1 + self.rng.below(ttl).cast_signed();
-                self.lessor.grant(id, ttl, 0, now);
+                self.lessor.grant(id, ttl, 0, Instant::from_nanos(now));
                 let mut lease = Lease {
                     ttl,
                     remaining_ttl: 0,
@@ -111,7 +114,7 @@ impl Run {
                 self.model.leases.remove(&id);
             }
             5 => {
-                self.lessor.retry(id, now);
+                self.lessor.retry(id, Instant::from_nanos(now));
                 if let Some(lease) = self.model.leases.get_mut(&id).filter(|lease| lease.is_leaving) {
                     (lease.is_leaving, lease.deadline) = (false, now + RETRY_NS);
                 }
@@ -119,12 +122,14 @@ impl Run {
             6 if self.rng.chance(1, 3) => self.change_leader(),
             7 => {
                 self.model.confirmed_until = now + self.rng.below(100 * SECOND_NS);
-                self.lessor.confirm(self.model.confirmed_until);
+                self.lessor.confirm(Instant::from_nanos(self.model.confirmed_until));
             }
-            8..14 => assert_eq!(self.lessor.renew(id, now, false), self.model.renew(id, now)),
+            8..14 => {
+                assert_eq!(self.lessor.renew(id, Instant::from_nanos(now), false), self.model.renew(id, now))
+            }
             14 => self.checkpoint(id, 0),
             _ => {
-                let due = self.lessor.take_due(now);
+                let due = self.lessor.take_due(Instant::from_nanos(now));
                 self.model.take_due(&due, now);
                 for (id, left) in due.checkpoints {
                     self.checkpoints += 1;
@@ -141,7 +146,7 @@ impl Run {
     fn change_leader(&mut self) {
         self.model.leads = self.rng.chance(3, 4);
         if self.model.leads {
-            self.lessor.promote(self.now, EXTENSION_NS);
+            self.lessor.promote(Instant::from_nanos(self.now), Duration::from_nanos(EXTENSION_NS));
             self.model.confirmed_until = 0;
             self.model.leases.values_mut().for_each(|lease| lease.begin(self.now, EXTENSION_NS));
         } else {
@@ -150,7 +155,7 @@ impl Run {
     }
 
     fn checkpoint(&mut self, id: LeaseId, remaining_ttl: i64) {
-        self.lessor.checkpoint(id, remaining_ttl, self.now);
+        self.lessor.checkpoint(id, remaining_ttl, Instant::from_nanos(self.now));
         if let Some(lease) = self.model.leases.get_mut(&id) {
             lease.remaining_ttl = remaining_ttl;
             lease.is_noted &= remaining_ttl > 0;
@@ -167,7 +172,11 @@ impl Run {
         }
         assert_eq!(listed.iter().map(|(_, id)| *id).collect::<Vec<_>>(), ids);
         for id in ids {
-            assert_eq!(self.lessor.lifetime(id, self.now), self.model.lifetime(id, self.now), "{id}");
+            assert_eq!(
+                self.lessor.lifetime(id, Instant::from_nanos(self.now)),
+                self.model.lifetime(id, self.now),
+                "{id}"
+            );
         }
         let state = self.lessor.state.lock();
         assert_eq!(state.order.len() + state.revoking.len(), state.timers.len());
@@ -193,34 +202,40 @@ fn leases_end_neither_early_nor_never() {
 #[test]
 fn many_that_end_together_are_handed_out_piece_by_piece() {
     let lessor = Lessor::new(false);
-    lessor.promote(0, 0);
+    lessor.promote(Instant::ZERO, Duration::ZERO);
     let count = 3 * REVOKING_MAX;
-    (0..count).for_each(|id| lessor.grant(LeaseId(id as i64), 2, 0, 0));
+    (0..count).for_each(|id| lessor.grant(LeaseId(id as i64), 2, 0, Instant::ZERO));
     let now = 2 * SECOND_NS;
-    assert_eq!(lessor.due_at(), Some(now));
+    assert_eq!(lessor.due_at(), Some(Instant::from_nanos(now)));
     let mut gone = 0;
     while gone < count {
-        let due = lessor.take_due(now);
+        let due = lessor.take_due(Instant::from_nanos(now));
         assert_eq!(
             (due.expired.len(), lessor.due_at()),
             (REVOKING_MAX, None),
             "no more before they are gone"
         );
-        assert_eq!(lessor.take_due(now), Due::default());
+        assert_eq!(lessor.take_due(Instant::from_nanos(now)), Due::default());
         gone += due.expired.len();
         due.expired.into_iter().for_each(|id| lessor.revoke(id));
     }
-    assert_eq!((lessor.take_due(now), lessor.due_at()), (Due::default(), None));
+    assert_eq!((lessor.take_due(Instant::from_nanos(now)), lessor.due_at()), (Due::default(), None));
 }
 
 #[test]
 fn a_round_that_took_long_confirms_what_was_asked_for_before_its_end() {
     let lessor = Lessor::new(false);
-    lessor.grant(LeaseId(7), 10, 0, 0);
-    lessor.promote(0, 0);
-    lessor.confirm(2 * SECOND_NS);
-    assert_eq!(lessor.renew(LeaseId(7), 3 * SECOND_NS, false), Renewal::NotPrimary);
-    assert_eq!(lessor.renew(LeaseId(7), 3 * SECOND_NS, true), Renewal::Renewed { ttl: 10 });
+    lessor.grant(LeaseId(7), 10, 0, Instant::ZERO);
+    lessor.promote(Instant::ZERO, Duration::ZERO);
+    lessor.confirm(Instant::from_nanos(2 * SECOND_NS));
+    assert_eq!(lessor.renew(LeaseId(7), Instant::from_nanos(3 * SECOND_NS), false), Renewal::NotPrimary);
+    assert_eq!(
+        lessor.renew(LeaseId(7), Instant::from_nanos(3 * SECOND_NS), true),
+        Renewal::Renewed { ttl: 10 }
+    );
     // Its ten seconds began when the others last vouched for this member.
-    assert_eq!(lessor.lifetime(LeaseId(7), 3 * SECOND_NS), Ok(Some(Lifetime { granted: 10, left: 9 })));
+    assert_eq!(
+        lessor.lifetime(LeaseId(7), Instant::from_nanos(3 * SECOND_NS)),
+        Ok(Some(Lifetime { granted: 10, left: 9 }))
+    );
 }

@@ -22,6 +22,7 @@ use proto::raftpb::{ConfChange, Entry, EntryType};
 use snapshots::{Described, PendingSnapshot};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use stdx::Instant;
 use types::{LeaseId, LogIndex, MemberId, Term};
 
 /// Feeds committed entries to the `Applier`, and produces the tasks of the backend writer.
@@ -32,8 +33,8 @@ pub struct ApplyStage {
     waiting: VecDeque<Entry>,
     tasks: Vec<Task>,
     commits_in_flight: usize,
-    /// Time at which the oldest change in the buffer was made, in nanoseconds; `None` while it is empty.
-    dirty_since: Option<u64>,
+    /// Time at which the oldest change in the buffer was made; `None` while it is empty.
+    dirty_since: Option<Instant>,
     compactions: Compactions,
     /// `None` in tools, which commit after each step anyway.
     pub(crate) growth: Option<Growth>,
@@ -79,9 +80,9 @@ impl ApplyStage {
         for lease in applier.leases().iter() {
             // As in etcd, whose members may have had other timing flags before.
             let ttl = lease.ttl.max(applier.min_lease_ttl());
-            lessor.grant(LeaseId(lease.id), ttl, lease.remaining_ttl, 0);
+            lessor.grant(LeaseId(lease.id), ttl, lease.remaining_ttl, Instant::ZERO);
         }
-        let tokens = Arc::new(Tokens::new(config.token_life_ns));
+        let tokens = Arc::new(Tokens::new(config.token_ttl));
         let ((LogIndex(index), Term(term)), revision) = (applier.applied(), applier.revision());
         Self {
             digest: Digest::new(Lineage::default(), Point { index, term, revision, ..Point::default() }),
@@ -138,7 +139,7 @@ impl ApplyStage {
     ///
     /// # Errors
     /// An entry cannot be applied; the member must stop.
-    pub fn run(&mut self, now: u64) -> apply::Result<Vec<Reply>> {
+    pub fn run(&mut self, now: Instant) -> apply::Result<Vec<Reply>> {
         let mut replies = Vec::with_capacity(self.waiting.len());
         let mut operations = 0;
         self.lease_keys.clear();
@@ -310,7 +311,7 @@ impl ApplyStage {
         self.applier.publish()
     }
 
-    fn follow_up(&mut self, now: u64) {
+    fn follow_up(&mut self, now: Instant) {
         for effect in self.applier.take_effects() {
             match effect {
                 Effect::Compact { revision, previous, waits } => {

@@ -9,23 +9,25 @@ use crate::member::replica::Replica;
 use crate::member::timers::Timer;
 use raft::ReadState;
 use std::collections::VecDeque;
+use std::time::Duration;
+use stdx::Instant;
 use types::LogIndex;
 
 /// The error that the manual allows for a member's times. On a slower cluster, a restore by time fails instead of guessing.
-const AGE_NS_MAX: u64 = 2_000_000_000;
-const PROBE_INTERVAL_NS: u64 = AGE_NS_MAX / 4;
-const LOG_END_INTERVAL_NS: u64 = AGE_NS_MAX / 20;
+const AGE_MAX: Duration = Duration::from_secs(2);
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+const LOG_END_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(crate) struct CommitAge {
     /// The applied index after the last pass.
     applied: LogIndex,
     /// Everything that was committed by this time is applied.
-    current_at: Option<u64>,
+    current_at: Option<Instant>,
     /// The probe in flight, and when it began.
-    next: Option<(u64, CatchUp)>,
-    /// Times within the last [`AGE_NS_MAX`], oldest first, each with the last index of the Raft log then.
-    log_ends: VecDeque<(u64, LogIndex)>,
+    next: Option<(Instant, CatchUp)>,
+    /// Times within the last [`AGE_MAX`], oldest first, each with the last index of the Raft log then.
+    log_ends: VecDeque<(Instant, LogIndex)>,
     late_until: LogIndex,
     /// It has had a peer since its boot.
     has_had_peer: bool,
@@ -38,7 +40,7 @@ impl CommitAge {
     }
 
     /// Call it before Raft's messages are taken.
-    pub fn probe(&mut self, replica: &mut Replica, now: u64) {
+    pub fn probe(&mut self, replica: &mut Replica, now: Instant) {
         // Nothing is committed without a sole voter, but a learner may show an entry long before that has applied it.
         if replica.is_alone() {
             // A leader that was removed may have committed the rest of the Raft log long before this member learned of the removal.
@@ -49,7 +51,7 @@ impl CommitAge {
             return;
         }
         self.has_had_peer = true;
-        if self.next.is_none() && replica.timers.restart_if_due(Timer::CommitAge, now, PROBE_INTERVAL_NS) {
+        if self.next.is_none() && replica.timers.restart_if_due(Timer::CommitAge, now, PROBE_INTERVAL) {
             self.next = Some((now, CatchUp::default()));
         }
         if let Some((_, round)) = &mut self.next {
@@ -63,11 +65,11 @@ impl CommitAge {
     }
 
     /// Call it after apply, before a view is published.
-    pub fn advance(&mut self, replica: &Replica, now: u64) {
+    pub fn advance(&mut self, replica: &Replica, now: Instant) {
         let applied = replica.applied();
         let before = std::mem::replace(&mut self.applied, applied);
         self.note_log_end(replica, now);
-        if self.current_at.is_none_or(|at| now > at + AGE_NS_MAX) {
+        if self.current_at.is_none_or(|at| now > at + AGE_MAX) {
             let last_old = applied.min(self.appended_recently_after(replica));
             if last_old > before {
                 self.late_until = last_old;
@@ -77,14 +79,14 @@ impl CommitAge {
         self.current_at = reached.map(|(at, _)| at).or(self.current_at);
     }
 
-    fn note_log_end(&mut self, replica: &Replica, now: u64) {
-        while self.log_ends.pop_front_if(|(at, _)| now > *at + AGE_NS_MAX).is_some() {}
-        if self.log_ends.back().is_none_or(|(at, _)| now >= at + LOG_END_INTERVAL_NS) {
+    fn note_log_end(&mut self, replica: &Replica, now: Instant) {
+        while self.log_ends.pop_front_if(|(at, _)| now > *at + AGE_MAX).is_some() {}
+        if self.log_ends.back().is_none_or(|(at, _)| now >= *at + LOG_END_INTERVAL) {
             self.log_ends.push_back((now, replica.raft.status().last));
         }
     }
 
-    /// This member has appended all entries after the result itself, as the leader, within the last [`AGE_NS_MAX`].
+    /// This member has appended all entries after the result itself, as the leader, within the last [`AGE_MAX`].
     fn appended_recently_after(&self, replica: &Replica) -> LogIndex {
         // Another leader may have committed these long before they arrived here. On a follower, that is all entries.
         let last_foreign = LogIndex(replica.raft.status().own_term_start.0 - 1);

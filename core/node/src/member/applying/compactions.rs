@@ -8,13 +8,15 @@ use apply::Applier;
 use backend::{Compaction, CompactionHash};
 use mvcc::IndexCompaction;
 use std::sync::Arc;
+use std::time::Duration;
+use stdx::Instant;
 use types::{LogIndex, RequestId};
 
 /// Hashes of compactions that are kept, as in etcd.
 const HASHES_KEPT: usize = 10;
 /// How long a compaction waits for deferred responses, which then fail.
-const HOLD_NS_MAX: u64 = 30_000_000_000;
-const HOLD_CHECK_NS: u64 = 10_000_000;
+const HOLD_MAX: Duration = Duration::from_secs(30);
+const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Keys of the index looked at between two batches of entries.
 const INDEX_STEP_KEYS: usize = 2000;
 
@@ -37,7 +39,7 @@ enum Running {
         accepted: Accepted,
         part: IndexCompaction,
         /// Since when it waits for deferred responses of earlier entries, and when that was last checked.
-        held: Option<(u64, u64)>,
+        held: Option<(Instant, Instant)>,
     },
     InBackend,
 }
@@ -81,7 +83,7 @@ impl Compactions {
         applier: &mut Applier,
         events: &mut Events,
         (must_wait, batch_limit): (bool, usize),
-        now: u64,
+        now: Instant,
     ) -> Option<Compaction> {
         let Running::InIndex { accepted, part, held } = &mut self.running else { return None };
         let Accepted { revision, previous, first_revision, entry } = *accepted;
@@ -94,7 +96,7 @@ impl Compactions {
             "C6: the commit of a compaction's entry precedes its deletes"
         );
         let since = held.take().map_or(now, |(since, _)| since);
-        if must_wait || applier.delays_compaction(revision, now - since >= HOLD_NS_MAX) {
+        if must_wait || applier.delays_compaction(revision, now - since >= HOLD_MAX) {
             *held = Some((since, now));
             return None;
         }
@@ -146,9 +148,9 @@ impl Compactions {
         oldest_unsubmitted.is_none_or(|it| it.first_revision > revision)
     }
 
-    pub fn wake_at(&self) -> Option<u64> {
+    pub fn wake_at(&self) -> Option<Instant> {
         let Running::InIndex { held: Some((_, checked)), .. } = self.running else { return None };
-        Some(checked + HOLD_CHECK_NS)
+        Some(checked + HOLD_CHECK_INTERVAL)
     }
 
     pub fn hashes(&self) -> &Arc<[CompactionHash]> {

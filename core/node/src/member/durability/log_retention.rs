@@ -9,14 +9,16 @@ use crate::member::replica::Replica;
 use raft::Role;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
+use stdx::Instant;
 use types::{LogIndex, MemberId};
 use vfs::Disk;
 
-const SECOND_NS: u64 = 1_000_000_000;
+const SECOND: Duration = Duration::from_secs(1);
 /// How often the reasons to keep entries are checked between snapshots.
-const CHECK_NS: u64 = 2 * SECOND_NS;
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a follower gives a peer that has returned to catch up.
-const CATCH_UP_NS: u64 = 60 * SECOND_NS;
+const CATCH_UP_TIME: Duration = Duration::from_secs(60);
 
 /// The most that one snapshot releases. WAL writes wait while segments are purged, each with an fsync.
 const RELEASE_BYTES_MAX: u64 = 256 << 20;
@@ -55,14 +57,14 @@ struct Peer {
     has: LogIndex,
     /// The bytes applied here when it was last seen to follow. A follower keeps the usual entries before that too, but the peer
     /// probably has them, so they do not count against the limit.
-    seen_at: u64,
+    seen_position: u64,
     /// Why the log is not kept for it.
     release: Option<ReleaseReason>,
 }
 
 impl Peer {
     fn new(has: LogIndex) -> Self {
-        Self { has, seen_at: 0, release: Some(ReleaseReason::Unneeded) }
+        Self { has, seen_position: 0, release: Some(ReleaseReason::Unneeded) }
     }
 
     fn is_held(&self) -> bool {
@@ -82,7 +84,7 @@ pub(crate) struct LogRetention {
     start: LogIndex,
     /// The last entry that would have been released otherwise.
     usual_start: LogIndex,
-    check_at: u64,
+    check_at: Instant,
 }
 
 impl LogRetention {
@@ -92,7 +94,7 @@ impl LogRetention {
         let peer = Peer::new(start);
         let peers = replica.raft.progress().iter().map(|it| (MemberId(it.id), peer)).collect();
         let marks = [(start, 0)].into();
-        Self { limits, disk, files, peers, marks, start, usual_start: start, check_at: 0 }
+        Self { limits, disk, files, peers, marks, start, usual_start: start, check_at: Instant::ZERO }
     }
 
     /// Returns the index up to which the snapshot at `index` releases entries: `usual`, or lower while entries are kept for a peer.
@@ -100,7 +102,7 @@ impl LogRetention {
         &mut self,
         replica: &mut Replica,
         (index, usual): (LogIndex, LogIndex),
-        now: u64,
+        now: Instant,
     ) -> LogIndex {
         if self.marks.back().is_some_and(|(last, _)| *last < index) {
             self.marks.push_back((index, replica.apply.wal_budget.snapshot_position()));
@@ -111,7 +113,7 @@ impl LogRetention {
             self.marks.iter().skip(1).find(|(_, position)| *position >= self.marks[0].1 + RELEASE_BYTES_MAX);
         if let Some((step, _)) = step.filter(|(step, _)| *step < until) {
             until = *step;
-            replica.apply.wal_budget.release_at(now + SECOND_NS);
+            replica.apply.wal_budget.release_at(now + SECOND);
         }
         self.start = self.start.max(until);
         while self.marks.get(1).is_some_and(|(next, _)| *next <= self.start) {
@@ -121,11 +123,11 @@ impl LogRetention {
     }
 
     /// Requests a snapshot to release entries once a peer no longer needs them. An idle cluster would otherwise keep them.
-    pub fn check_if_due(&mut self, replica: &mut Replica, now: u64) {
+    pub fn check_if_due(&mut self, replica: &mut Replica, now: Instant) {
         if now < self.check_at {
             return;
         }
-        self.check_at = now + CHECK_NS;
+        self.check_at = now + CHECK_INTERVAL;
         let held = |peers: &BTreeMap<MemberId, Peer>| peers.values().filter(|peer| peer.is_held()).count();
         let before = held(&self.peers);
         if before > 0 {
@@ -137,7 +139,7 @@ impl LogRetention {
     }
 
     /// Returns the last entry that no member needs.
-    fn review(&mut self, replica: &mut Replica, now: u64) -> LogIndex {
+    fn review(&mut self, replica: &mut Replica, now: Instant) -> LogIndex {
         let (own, is_leader) = (replica.own, replica.raft.status().role == Role::Leader);
         let mut former = std::mem::take(&mut self.peers);
         let others: Vec<_> = replica.raft.progress().iter().map(|it| (MemberId(it.id), it.matched)).collect();
@@ -145,9 +147,11 @@ impl LogRetention {
             let mut peer = former.remove(&member).unwrap_or(Peer::new(LogIndex(0)));
             let since = replica.connections.iter().find(|(id, _)| *id == member).map(|(_, since)| *since);
             if is_leader && matched > 0 {
-                (peer.has, peer.seen_at) = (LogIndex(matched), 0);
-            } else if !is_leader && since.is_some_and(|since| !peer.is_held() || now >= since + CATCH_UP_NS) {
-                (peer.has, peer.seen_at) = (self.usual_start, replica.apply.wal_budget.snapshot_position());
+                (peer.has, peer.seen_position) = (LogIndex(matched), 0);
+            } else if !is_leader && since.is_some_and(|since| !peer.is_held() || now >= since + CATCH_UP_TIME)
+            {
+                (peer.has, peer.seen_position) =
+                    (self.usual_start, replica.apply.wal_budget.snapshot_position());
             }
             let release = self.reason_to_release(replica, peer);
             let is_kept_at_all = peer.has > LogIndex(0) && self.limit(replica) > 0;
@@ -181,7 +185,11 @@ impl LogRetention {
     }
 
     /// Why the entries that a peer lacks are not kept beyond the usual.
-    fn reason_to_release(&self, replica: &Replica, Peer { has, seen_at, .. }: Peer) -> Option<ReleaseReason> {
+    fn reason_to_release(
+        &self,
+        replica: &Replica,
+        Peer { has, seen_position, .. }: Peer,
+    ) -> Option<ReleaseReason> {
         if has >= self.usual_start {
             return Some(ReleaseReason::Unneeded);
         }
@@ -189,7 +197,7 @@ impl LogRetention {
         let (in_use, limit) = (applier.file().in_use_bytes, self.limit(replica));
         let position = self.marks.iter().rev().find(|(index, _)| *index <= has).map_or(0, |(_, at)| *at);
         let is_gone = has < self.start.max(applier.last_unmarked().unwrap_or_default());
-        if is_gone || replica.apply.wal_budget.snapshot_position() - position.max(seen_at) >= limit {
+        if is_gone || replica.apply.wal_budget.snapshot_position() - position.max(seen_position) >= limit {
             Some(ReleaseReason::TooFarBehind)
         } else {
             (!self.has_room(in_use)).then_some(ReleaseReason::NoRoom)

@@ -13,10 +13,12 @@ use crate::member::supervisor::Evidence;
 use prost::Message as _;
 use proto::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, Snapshot};
 use std::sync::Arc;
+use std::time::Duration;
+use stdx::Instant;
 use types::LogIndex;
 
 /// After an fsync, reads of the WAL go before the next batch for half as long as it took, and at most this long.
-const READS_FIRST_NS_MAX: u64 = 100_000_000;
+const READS_FIRST_MAX: Duration = Duration::from_millis(100);
 
 /// How far the job of the stage has come.
 enum Progress {
@@ -38,11 +40,11 @@ pub(crate) struct Persistence {
     repair: WalRepair,
     turn: Progress,
     /// When the turn in flight was handed over.
-    began_at: Option<u64>,
+    began_at: Option<Instant>,
     /// When the fsync that has finished since the last pass was handed to the driver.
-    last_began_at: Option<u64>,
-    last_fsync_ns: u64,
-    reads_first_until: u64,
+    last_began_at: Option<Instant>,
+    last_fsync: Duration,
+    reads_first_until: Instant,
     /// A member's removal is committed, and the WAL lacks its commit index.
     has_unsaved_removal: bool,
 }
@@ -55,8 +57,8 @@ impl Persistence {
             turn: Progress::Idle,
             began_at: None,
             last_began_at: None,
-            last_fsync_ns: 0,
-            reads_first_until: 0,
+            last_fsync: Duration::ZERO,
+            reads_first_until: Instant::ZERO,
             has_unsaved_removal: false,
         }
     }
@@ -78,16 +80,16 @@ impl Persistence {
     }
 
     /// How long the turn in flight has taken.
-    pub fn waited_ns(&self, now: u64) -> u64 {
-        self.began_at.map_or(0, |at| now.saturating_sub(at))
+    pub fn waited(&self, now: Instant) -> Duration {
+        self.began_at.map_or(Duration::ZERO, |at| now - at)
     }
 
-    pub fn load(&mut self, now: u64) -> WalLoad {
+    pub fn load(&mut self, now: Instant) -> WalLoad {
         if let Some(began_at) = self.last_began_at.take() {
-            self.last_fsync_ns = now.saturating_sub(began_at);
-            self.reads_first_until = now + READS_FIRST_NS_MAX.min(self.last_fsync_ns / 2);
+            self.last_fsync = now - began_at;
+            self.reads_first_until = now + READS_FIRST_MAX.min(self.last_fsync / 2);
         }
-        WalLoad { is_busy: !self.is_idle(), last_fsync_ns: self.last_fsync_ns }
+        WalLoad { is_busy: !self.is_idle(), last_fsync: self.last_fsync }
     }
 
     /// Queues `task`, after those that the other parts have asked for.
@@ -107,7 +109,7 @@ impl Persistence {
     }
 
     /// Takes what Raft wants written or read back; returns whether there was anything.
-    pub fn take_from_raft(&mut self, replica: &mut Replica, transfers: &mut Transfers, now: u64) -> bool {
+    pub fn take_from_raft(&mut self, replica: &mut Replica, transfers: &mut Transfers, now: Instant) -> bool {
         self.take_tasks(replica);
         // With one read per batch, a follower would never catch up while batches are larger than a read, as on a slow disk.
         let mut has_news = now < self.reads_first_until && self.take_read(replica);
@@ -177,7 +179,7 @@ impl Persistence {
 
     /// Offers the driver its next turn; returns whether Raft has news. That happens only here, at the end of a pass, so that
     /// a leader sends heartbeats between the fsyncs of a snapshot.
-    pub fn advance(&mut self, replica: &mut Replica, now: u64) -> bool {
+    pub fn advance(&mut self, replica: &mut Replica, now: Instant) -> bool {
         self.take_tasks(replica);
         let has_news = self.repair.advance(replica, &mut self.stage);
         if !replica.is_over()

@@ -9,6 +9,8 @@ use prost::Message as _;
 use proto::raftpb::{Message, MessageType};
 use raft::Role;
 use std::collections::BTreeMap;
+use std::time::Duration;
+use stdx::Instant;
 use types::{LogIndex, MemberId, Term};
 
 /// Entries by which Go etcd's applied index may trail its commit index before it rejects every proposal.
@@ -41,7 +43,7 @@ struct Failed {
 enum Pause {
     /// It begins at the next poll, which has the time.
     Due,
-    Until(u64),
+    Until(Instant),
     #[default]
     Over,
 }
@@ -55,15 +57,15 @@ struct Delivered {
     /// The last entry of the Raft log when it was delivered.
     log_end: LogIndex,
     /// When that was, on the member's clock; `None` until the next poll.
-    at: Option<u64>,
+    at: Option<Instant>,
 }
 
 impl Delivered {
     /// Whether the receiver may still need the entries after the snapshot. The install may take minutes, and counts as finished once the
     /// receiver acknowledges an entry after `log_end`.
-    fn needs_log(&self, now: u64, matched: u64) -> bool {
-        let age = self.at.map_or(0, |at| now.saturating_sub(at));
-        age < KEPT_FOR_RECEIVER_NS || (age < KEPT_FOR_SLOW_RECEIVER_NS && matched <= self.log_end.0)
+    fn needs_log(&self, now: Instant, matched: u64) -> bool {
+        let age = self.at.map_or(Duration::ZERO, |at| now - at);
+        age < KEPT_FOR_RECEIVER || (age < KEPT_FOR_SLOW_RECEIVER && matched <= self.log_end.0)
     }
 }
 
@@ -108,7 +110,7 @@ impl Transfers {
     }
 
     /// Asks for an image if a peer waits for one, and sends the one that is ready (contract C8).
-    pub fn send_snapshots(&mut self, replica: &mut Replica, now: u64) {
+    pub fn send_snapshots(&mut self, replica: &mut Replica, now: Instant) {
         for delivered in &mut self.delivered {
             delivered.at.get_or_insert(now);
         }
@@ -164,7 +166,7 @@ impl Transfers {
         }
     }
 
-    fn report_failures(&mut self, replica: &mut Replica, now: u64) {
+    fn report_failures(&mut self, replica: &mut Replica, now: Instant) {
         self.failed.retain(|to, failed| {
             match failed.pause {
                 Pause::Due => failed.pause = Pause::Until(failed.backoff.retry_at(now)),
@@ -180,7 +182,7 @@ impl Transfers {
 
     /// The last entry that need not be kept when there is a snapshot at `index`: slow members catch up from the Raft log, and those
     /// that are sent a snapshot go on from there when they have installed it. Only a leader keeps entries for them.
-    pub fn superfluous_until(&mut self, replica: &Replica, index: LogIndex, now: u64) -> LogIndex {
+    pub fn superfluous_until(&mut self, replica: &Replica, index: LogIndex, now: Instant) -> LogIndex {
         if replica.raft.progress().len() <= 1 {
             return index;
         }
@@ -215,6 +217,6 @@ impl Transfers {
 }
 
 /// How long entries are always kept for a peer that installs a snapshot, as in etcd.
-const KEPT_FOR_RECEIVER_NS: u64 = 30_000_000_000;
+const KEPT_FOR_RECEIVER: Duration = Duration::from_secs(30);
 /// The longest that they are kept for a slow install.
-const KEPT_FOR_SLOW_RECEIVER_NS: u64 = 30 * KEPT_FOR_RECEIVER_NS;
+const KEPT_FOR_SLOW_RECEIVER: Duration = KEPT_FOR_RECEIVER.saturating_mul(30);

@@ -5,6 +5,8 @@
 
 use proto::raftpb::Entry;
 use std::collections::VecDeque;
+use std::time::Duration;
+use stdx::Instant;
 use types::LogIndex;
 
 /// A snapshot costs several fsyncs, too many for each of very small segments.
@@ -13,7 +15,7 @@ const SNAPSHOT_BYTES_MIN: u64 = 4 << 20;
 const ENTRY_OVERHEAD_BYTES: u64 = 40;
 const MARKS_PER_SNAPSHOT: u64 = 16;
 /// How soon a purge is repeated that had to keep entries for the receiver of a snapshot.
-const RETRY_NS: u64 = 30_000_000_000;
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Counts applied bytes to schedule snapshots. A position is the number of bytes applied since the snapshot that the member booted from.
 #[derive(Debug)]
@@ -28,7 +30,7 @@ pub(crate) struct WalBudget {
     marks: VecDeque<(LogIndex, u64)>,
     next_mark: u64,
     floor: LogIndex,
-    retry_at: Option<u64>,
+    retry_at: Option<Instant>,
 }
 
 impl WalBudget {
@@ -67,7 +69,7 @@ impl WalBudget {
         }
     }
 
-    pub fn needs_snapshot(&self, now: u64) -> bool {
+    pub fn needs_snapshot(&self, now: Instant) -> bool {
         self.position - self.snapshot_position >= self.snapshot_bytes
             || self.retry_at.is_some_and(|at| at <= now)
     }
@@ -92,13 +94,13 @@ impl WalBudget {
     }
 
     /// Makes a snapshot due, for the entries that it releases.
-    pub fn release_at(&mut self, at: u64) {
+    pub fn release_at(&mut self, at: Instant) {
         self.retry_at = Some(at);
     }
 
     /// The snapshot releases the entries up to `until`.
-    pub fn released(&mut self, until: LogIndex, now: u64) {
-        self.retry_at = self.retry_at.or((until < self.floor).then_some(now + RETRY_NS));
+    pub fn released(&mut self, until: LogIndex, now: Instant) {
+        self.retry_at = self.retry_at.or((until < self.floor).then_some(now + RETRY_INTERVAL));
     }
 }
 
@@ -112,7 +114,7 @@ mod tests {
         let data = Some(vec![0; (1 << 20) - ENTRY_OVERHEAD_BYTES as usize].into());
         for index in 1..=100 {
             budget.applied(&Entry { index, data: data.clone(), ..Entry::default() });
-            assert_eq!(budget.needs_snapshot(0), index >= 10);
+            assert_eq!(budget.needs_snapshot(Instant::ZERO), index >= 10);
         }
         budget.snapshot_begins();
         budget
@@ -129,16 +131,19 @@ mod tests {
         let mut budget = WalBudget::new(64 << 20, 5);
         budget.limit_replay(8 << 20);
         budget.applied(&Entry { index: 1, data: Some(vec![0; 8 << 20].into()), ..Entry::default() });
-        assert!(budget.needs_snapshot(0) && budget.catch_up_bytes == 3 * (64 << 20));
+        assert!(budget.needs_snapshot(Instant::ZERO) && budget.catch_up_bytes == 3 * (64 << 20));
     }
 
     #[test]
     fn a_purge_that_was_held_back_is_repeated_without_new_entries() {
         let mut budget = budget(5);
-        budget.released(LogIndex(20), 0);
-        assert!(!budget.needs_snapshot(RETRY_NS - 1) && budget.needs_snapshot(RETRY_NS));
+        budget.released(LogIndex(20), Instant::ZERO);
+        assert!(
+            !budget.needs_snapshot(Instant::ZERO + RETRY_INTERVAL - Duration::from_nanos(1))
+                && budget.needs_snapshot(Instant::ZERO + RETRY_INTERVAL)
+        );
         budget.snapshot_begins();
-        budget.released(LogIndex(70), RETRY_NS);
-        assert!(!budget.needs_snapshot(u64::MAX));
+        budget.released(LogIndex(70), Instant::ZERO + RETRY_INTERVAL);
+        assert!(!budget.needs_snapshot(Instant::MAX));
     }
 }

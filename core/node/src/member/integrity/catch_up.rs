@@ -5,16 +5,18 @@
 use crate::member::replica::Replica;
 use bytes::Bytes;
 use raft::ReadState;
+use std::time::Duration;
+use stdx::Instant;
 use types::{LogIndex, Term};
 
 /// After this long the request or its response counts as lost.
-const RETRY_NS: u64 = 500_000_000;
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub(crate) struct CatchUp {
     /// The context of every attempt, as a response to any of them counts.
     context: Option<Bytes>,
-    asked: Option<(Term, u64)>,
+    asked: Option<(Term, Instant)>,
     /// The commit index at the first attempt.
     floor: LogIndex,
     index: Option<LogIndex>,
@@ -22,7 +24,7 @@ pub(crate) struct CatchUp {
 
 impl CatchUp {
     /// Asks the leader, unless it has responded. Ticks wake the member for the retries.
-    pub fn ask(&mut self, replica: &mut Replica, now: u64) {
+    pub fn ask(&mut self, replica: &mut Replica, now: Instant) {
         if self.index.is_some() || replica.is_stopping() || replica.supervisor.state().is_recovering() {
             return;
         }
@@ -30,7 +32,7 @@ impl CatchUp {
         if replica.raft.is_sole_voter() {
             self.index = replica.is_established_leader(&status).then_some(status.commit);
         } else if status.leader.is_some()
-            && self.asked.is_none_or(|(term, at)| term != status.term || now >= at + RETRY_NS)
+            && self.asked.is_none_or(|(term, at)| term != status.term || now >= at + RETRY_INTERVAL)
         {
             if self.asked.replace((status.term, now)).is_none() {
                 self.floor = status.commit;

@@ -14,6 +14,8 @@ mod screen;
 pub(crate) mod snapshot;
 pub(crate) mod task;
 
+use stdx::Instant;
+
 pub use difference::{Difference, HistoryEvent};
 pub use hashes::{HashRequest, HashResults};
 
@@ -37,9 +39,9 @@ use task::Task;
 use types::{LogIndex, MemberId};
 
 /// Election timeouts for which a relation outlasts the peer's connection.
-const LAPSE_ELECTIONS: u64 = 2;
+const LAPSE_ELECTIONS: u32 = 2;
 /// Ticks for which a member expects a first report before it asks the peer for HashKV, as it must with Go etcd.
-const FIRST_REPORT_TICKS: u64 = 2;
+const FIRST_REPORT_TICKS: u32 = 2;
 
 /// How far this member's history is known to be the cluster's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,18 +65,18 @@ pub(crate) struct History {
     incoming: Option<snapshot::Incoming>,
     peers: BTreeMap<MemberId, Peer>,
     /// The entry for which this member has last declined to lead, and when that is logged.
-    awaited: (LogIndex, u64),
+    awaited: (LogIndex, Instant),
     /// The last leader outside the member list that was logged as having another history.
     stranger: Option<MemberId>,
     /// The time of the last pass, and of the next one that has to check timers.
-    now: u64,
-    check_at: u64,
+    now: Instant,
+    check_at: Instant,
     /// The read index that the member has applied since its boot.
     caught_up: Option<LogIndex>,
     trust: Trust,
-    disputed_since: Option<u64>,
+    disputed_since: Option<Instant>,
     /// When a leader that differs may next be asked to transfer its leadership.
-    deposes_at: u64,
+    deposes_at: Instant,
     round: Option<Round>,
     request: Option<HashRequest>,
     results: Option<HashResults>,
@@ -101,14 +103,14 @@ impl History {
             guard: ForkGuard::default(),
             incoming: None,
             peers: BTreeMap::new(),
-            awaited: (LogIndex(0), 0),
+            awaited: (LogIndex(0), Instant::ZERO),
             stranger: None,
-            now: 0,
-            check_at: 0,
+            now: Instant::ZERO,
+            check_at: Instant::ZERO,
             caught_up: None,
             trust: Trust::Pending,
             disputed_since: None,
-            deposes_at: 0,
+            deposes_at: Instant::ZERO,
             round: None,
             request: None,
             results: None,
@@ -132,7 +134,8 @@ impl History {
 
     pub fn take_results(&mut self, results: HashResults) {
         if self.round.as_ref().is_some_and(|round| round.is_ended_by(&results)) {
-            (self.results, self.check_at) = (Some(results), 0);
+            self.results = Some(results);
+            self.check_at = Instant::ZERO;
         }
     }
 
@@ -145,7 +148,7 @@ impl History {
     }
 
     pub fn connections_changed(&mut self) {
-        self.check_at = 0;
+        self.check_at = Instant::ZERO;
     }
 
     /// Checks a read index against `floor`, the commit index when it was requested. A lower one comes from a leader whose
@@ -168,7 +171,7 @@ impl History {
     }
 
     /// Does what is due. `caught_up` is the read index that the member has applied since its boot, if any.
-    pub fn advance(&mut self, replica: &mut Replica, caught_up: Option<LogIndex>, now: u64) {
+    pub fn advance(&mut self, replica: &mut Replica, caught_up: Option<LogIndex>, now: Instant) {
         self.now = now;
         if caught_up != std::mem::replace(&mut self.caught_up, caught_up) {
             self.hurry();
@@ -178,7 +181,7 @@ impl History {
             return;
         }
         let timing = replica.config.timing;
-        self.check_at = now + timing.tick_ns / 2;
+        self.check_at = now + timing.tick_interval / 2;
         self.follow_members(replica);
         self.end_round(replica);
         self.recheck_revisions(replica);
@@ -197,35 +200,35 @@ impl History {
 
     /// Makes the next pass report to every peer.
     fn hurry(&mut self) {
-        self.check_at = 0;
-        self.peers.values_mut().for_each(|peer| peer.report_at = 0);
+        self.check_at = Instant::ZERO;
+        self.peers.values_mut().for_each(|peer| peer.report_at = Instant::ZERO);
     }
 
     fn follow_members(&mut self, replica: &mut Replica) {
         let (cluster, now) = (replica.apply.applier().cluster(), self.now);
-        let lapse_ns = LAPSE_ELECTIONS * replica.config.timing.election_ns();
+        let lapse = LAPSE_ELECTIONS * replica.config.timing.election_timeout();
         self.peers.retain(|id, _| cluster.member(*id).is_some());
         for id in cluster.members().map(|member| member.id).filter(|id| *id != replica.own) {
             let peer = self.peers.entry(id).or_default();
             let since = replica.connections.iter().find(|(other, _)| *other == id).map(|(_, since)| *since);
             let previous = std::mem::replace(&mut peer.connected_since, since);
             if previous != since {
-                peer.report_at = 0;
+                peer.report_at = Instant::ZERO;
                 if previous.is_some() {
-                    peer.lapses_at = Some(now + lapse_ns);
+                    peer.lapses_at = Some(now + lapse);
                 }
             }
             let is_present = since.is_some() || is_heard(&replica.raft, id, self.trust);
             if !is_present && peer.difference().is_some() {
                 // Its connection may have closed before the difference was found.
-                peer.lapses_at.get_or_insert(now + lapse_ns);
+                peer.lapses_at.get_or_insert(now + lapse);
             }
             if peer.lapses_at.is_some_and(|at| at <= now) {
                 peer.forget();
             }
             if is_present {
-                let wait_ns = FIRST_REPORT_TICKS * replica.config.timing.tick_ns;
-                peer.first_report_by.get_or_insert(now + wait_ns);
+                let wait = FIRST_REPORT_TICKS * replica.config.timing.tick_interval;
+                peer.first_report_by.get_or_insert(now + wait);
             }
             peer.compare_pending(&replica.apply.digest);
             if let Some(difference) = peer.difference()
@@ -308,7 +311,7 @@ impl History {
             self.disputed_since = Some(self.now);
             return;
         };
-        let has_heard = self.now >= since + replica.config.timing.election_ns() && self.round.is_none();
+        let has_heard = self.now >= since + replica.config.timing.election_timeout() && self.round.is_none();
         if has_heard && replica.supervisor.report(Evidence::Disputed) {
             replica.events.push(Event::History(HistoryEvent::Suspended));
         }
@@ -331,7 +334,7 @@ impl History {
         let voters = replica.voters();
         let first = voters.iter().find(|id| voters.may_vote(*id) && is_candidate(*id));
         if first == Some(own) && now >= self.deposes_at && !replica.config.has_corruption_checks {
-            self.deposes_at = now + replica.config.timing.election_ns();
+            self.deposes_at = now + replica.config.timing.election_timeout();
             arbiter::transfer(replica, Motive::LeaderDiffers);
         }
     }
@@ -481,7 +484,8 @@ impl History {
             let is_present = peer.connected_since.is_some() || is_heard(&replica.raft, *id, self.trust);
             if is_present && now >= peer.report_at {
                 let is_frequent = is_urgent && !replica.supervisor.state().is_suspended();
-                peer.report_at = now + if is_frequent { timing.tick_ns / 2 } else { timing.election_ns() };
+                peer.report_at =
+                    now + if is_frequent { timing.tick_interval / 2 } else { timing.election_timeout() };
                 due.push(*id);
             }
         }

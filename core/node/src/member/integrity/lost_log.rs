@@ -17,14 +17,15 @@ use proto::raftpb::{Entry, Message};
 use raft::{LogRecovery, Participation, Past};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use stdx::Instant;
 use types::{LogIndex, MemberId, Voters};
 
 /// Election timeouts after which the entry is proposed again.
-const RETRY_ELECTIONS: u64 = 2;
+const RETRY_ELECTIONS: u32 = 2;
 /// Election timeouts without a new commit after which the operator is told.
-const REMINDER_ELECTIONS: u64 = 10;
+const REMINDER_ELECTIONS: u32 = 10;
 /// Election timeouts for which a quorum must report the loss of its logs. The others see this member's report meanwhile.
-const LOST_QUORUM_ELECTIONS: u64 = 3;
+const LOST_QUORUM_ELECTIONS: u32 = 3;
 /// How often the pause between two requests for a new term doubles.
 const DOUBLINGS_MAX: u32 = 6;
 
@@ -51,7 +52,7 @@ pub(crate) struct LostLog {
     lost_peers: BTreeSet<MemberId>,
     /// One of those was told of other voters than this member. Either list may be the outdated one.
     is_list_disputed: bool,
-    quorum_lost_at: Option<u64>,
+    quorum_lost_at: Option<Instant>,
 }
 
 impl LostLog {
@@ -103,7 +104,7 @@ impl LostLog {
         &mut self,
         replica: &mut Replica,
         internal: &InternalProposals,
-        now: u64,
+        now: Instant,
     ) -> Option<LogTask> {
         if !replica.supervisor.state().is_recovering() || self.is_ending {
             return None;
@@ -113,7 +114,7 @@ impl LostLog {
         if self.is_ending || !self.rules.needs_entry(&replica.raft) {
             return self.is_ending.then(|| LogTask::EndRecovery(self.loss.path.clone()));
         }
-        let (status, election_ns) = (replica.raft.status(), replica.config.timing.election_ns());
+        let (status, election_timeout) = (replica.raft.status(), replica.config.timing.election_timeout());
         if self.rules.is_leader_ahead() {
             self.ask_for_new_term(replica, now);
         } else if status.leader.is_some() {
@@ -121,12 +122,12 @@ impl LostLog {
         }
         let has_progress = std::mem::replace(&mut self.commit, status.commit) < status.commit;
         if has_progress || replica.timers.get(Timer::RecoveryReminder).is_none() {
-            replica.timers.set(Timer::RecoveryReminder, now + REMINDER_ELECTIONS * election_ns);
+            replica.timers.set(Timer::RecoveryReminder, now + REMINDER_ELECTIONS * election_timeout);
             self.quorum_lost_at = None;
         } else if replica.timers.restart_if_due(
             Timer::RecoveryReminder,
             now,
-            REMINDER_ELECTIONS * election_ns,
+            REMINDER_ELECTIONS * election_timeout,
         ) {
             // This member's heartbeat responses keep a leader in office that can commit nothing.
             let (own, listed) = (replica.own, voters_in(&self.loss.members));
@@ -143,12 +144,12 @@ impl LostLog {
 
     /// Proposes the entry with the nonce, if that is due. A newcomer puts its name before it, as [`Past::Newcomer`] requires. So the
     /// member must first have applied its own addition, to know whether it is one.
-    fn propose_entry(&self, replica: &mut Replica, internal: &InternalProposals, past: Past, now: u64) {
+    fn propose_entry(&self, replica: &mut Replica, internal: &InternalProposals, past: Past, now: Instant) {
         let is_listed = replica.cluster().member(replica.own).is_some();
-        let retry_ns = RETRY_ELECTIONS * replica.config.timing.election_ns();
+        let retry_interval = RETRY_ELECTIONS * replica.config.timing.election_timeout();
         if is_listed
             && (past == Past::Unknown || internal.knows_dialect(replica))
-            && replica.timers.restart_if_due(Timer::RecoveryEntry, now, retry_ns)
+            && replica.timers.restart_if_due(Timer::RecoveryEntry, now, retry_interval)
         {
             let name = (past == Past::Newcomer).then(|| internal.encode_attributes(replica));
             let id = replica.ids.next_id();
@@ -159,18 +160,18 @@ impl LostLog {
     }
 
     /// A Go leader never sends an entry again that was acknowledged in its term.
-    fn ask_for_new_term(&mut self, replica: &mut Replica, now: u64) {
+    fn ask_for_new_term(&mut self, replica: &mut Replica, now: Instant) {
         let Some(leader) = replica.raft.status().leader.filter(|id| replica.peers.is_mute(*id)) else {
             return;
         };
         let is_candidate = |id: &MemberId| *id != leader && !replica.peers.is_recovering(*id);
         let connected = replica.connections.iter().map(|(id, _)| *id);
         let candidates: Vec<_> = connected.filter(is_candidate).collect();
-        let pause_ns =
-            (RETRY_ELECTIONS * replica.config.timing.election_ns()) << self.transfers.min(DOUBLINGS_MAX);
+        let pause =
+            (RETRY_ELECTIONS << self.transfers.min(DOUBLINGS_MAX)) * replica.config.timing.election_timeout();
         let is_sole_voter = voters_in(&self.loss.members).iter().eq([leader]);
         let has_means = is_sole_voter || !candidates.is_empty();
-        if !has_means || !replica.timers.restart_if_due(Timer::RecoveryTransfer, now, pause_ns) {
+        if !has_means || !replica.timers.restart_if_due(Timer::RecoveryTransfer, now, pause) {
             return;
         }
         let turn = self.transfers as usize;
@@ -186,7 +187,7 @@ impl LostLog {
 
     /// A voter that is merely down may return, so only those count that have reported the loss of their log. A report holds
     /// while its sender is down: that may have exited for this very reason. One that is not known to have run may have lost nothing.
-    fn fail_if_quorum_is_lost(&mut self, replica: &mut Replica, now: u64) {
+    fn fail_if_quorum_is_lost(&mut self, replica: &mut Replica, now: Instant) {
         let peers = &replica.peers;
         self.lost_peers.retain(|id| !peers.announces(*id) && !peers.is_mute(*id));
         // If the voters have changed, those with data may be a quorum of the new ones.
@@ -200,8 +201,8 @@ impl LostLog {
         let (voters, lost) = (listed.len(), listed.len() - listed.count(|_| true));
         let is_lost = !has_changed && lost > 0 && !LogRecovery::is_possible(&listed);
         self.quorum_lost_at = self.quorum_lost_at.or(Some(now)).filter(|_| is_lost);
-        let wait_ns = LOST_QUORUM_ELECTIONS * replica.config.timing.election_ns();
-        if self.quorum_lost_at.is_some_and(|since| now >= since + wait_ns) {
+        let wait = LOST_QUORUM_ELECTIONS * replica.config.timing.election_timeout();
+        if self.quorum_lost_at.is_some_and(|since| now >= since + wait) {
             replica.halt(Fatal::QuorumLost { lost, voters });
         }
     }

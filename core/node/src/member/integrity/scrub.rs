@@ -3,15 +3,16 @@
 
 use crate::member::durability::wal_repair::{Finding, LogFiles, is_unreadable};
 use std::sync::Arc;
+use std::time::Duration;
+use stdx::Instant;
 use vfs::Disk;
 
-const SECOND_NS: u64 = 1_000_000_000;
 /// Bounds how long a step pins a root and delays a shutdown.
 const STEP_BYTES_MAX: u64 = 4 << 20;
 /// Nothing is served from the WAL without a CRC check, so it is read at this fraction of the rate.
 const WAL_RATE_DIVISOR: u64 = 4;
 /// Boot tolerates corrupt files that it does not need, so their first pass comes early.
-const FIRST_WAL_PASS_NS: u64 = 10 * SECOND_NS;
+const FIRST_WAL_PASS_DELAY: Duration = Duration::from_secs(10);
 
 /// See [`Scrubber::follow_size`].
 const PASS_SECONDS_MAX: u64 = 3600;
@@ -20,7 +21,7 @@ const PASS_SECONDS_MAX: u64 = 3600;
 #[derive(Clone, Copy, Debug)]
 pub struct ScrubPace {
     /// The least time between the starts of two passes (`--scrub-interval`).
-    pub interval_ns: u64,
+    pub interval: Duration,
     /// The read rate for the database (`--scrub-bytes-per-second`); 0 is unlimited.
     pub bytes_per_second: u64,
 }
@@ -43,8 +44,8 @@ pub struct ScrubProgress {
 /// The schedule of one kind of file.
 struct Pacer {
     pace: ScrubPace,
-    due_at: u64,
-    pass_began_at: Option<u64>,
+    due_at: Instant,
+    pass_began_at: Option<Instant>,
 }
 
 impl Pacer {
@@ -56,15 +57,15 @@ impl Pacer {
         }
     }
 
-    fn record(&mut self, outcome: Result<ScrubProgress, String>, now: u64) -> ScrubProgress {
+    fn record(&mut self, outcome: Result<ScrubProgress, String>, now: Instant) -> ScrubProgress {
         let progress =
             outcome.unwrap_or_else(|error| ScrubProgress { error: Some(error), ..Default::default() });
         let began_at = *self.pass_began_at.get_or_insert(now);
-        let pause = progress.bytes.saturating_mul(SECOND_NS).checked_div(self.pace.bytes_per_second);
-        self.due_at = now.saturating_add(pause.unwrap_or(0));
+        let pause_ns = progress.bytes.saturating_mul(1_000_000_000).checked_div(self.pace.bytes_per_second);
+        self.due_at = now + Duration::from_nanos(pause_ns.unwrap_or(0));
         if progress.has_completed_pass || progress.error.is_some() {
             self.pass_began_at = None;
-            self.due_at = self.due_at.max(began_at.saturating_add(self.pace.interval_ns));
+            self.due_at = self.due_at.max(began_at + self.pace.interval);
         }
         progress
     }
@@ -83,16 +84,16 @@ pub struct Scrubber {
 }
 
 impl Scrubber {
-    pub(crate) fn new(files: Arc<LogFiles>, pace: ScrubPace, now: u64) -> Self {
-        let pacer = |pace, delay| Pacer { pace, due_at: now.saturating_add(delay), pass_began_at: None };
+    pub(crate) fn new(files: Arc<LogFiles>, pace: ScrubPace, now: Instant) -> Self {
+        let pacer = |pace, delay| Pacer { pace, due_at: now + delay, pass_began_at: None };
         let wal_pace =
             ScrubPace { bytes_per_second: pace.bytes_per_second.div_ceil(WAL_RATE_DIVISOR), ..pace };
         Self {
             files,
             database: bolt::Scrub::default(),
-            database_pacer: pacer(pace, pace.interval_ns),
+            database_pacer: pacer(pace, pace.interval),
             wal: None,
-            wal_pacer: pacer(wal_pace, pace.interval_ns.min(FIRST_WAL_PASS_NS)),
+            wal_pacer: pacer(wal_pace, pace.interval.min(FIRST_WAL_PASS_DELAY)),
             rate_min: None,
         }
     }
@@ -103,17 +104,17 @@ impl Scrubber {
     }
 
     /// When the next step is due.
-    pub fn wake_at(&self) -> u64 {
+    pub fn wake_at(&self) -> Instant {
         self.database_pacer.due_at.min(self.wal_pacer.due_at)
     }
 
     /// Verifies a part of the database if that is due. `root` is the newest, or `None` while the member serves none.
-    pub fn step_database(&mut self, root: Option<&bolt::Root>, now: u64) -> Option<ScrubProgress> {
+    pub fn step_database(&mut self, root: Option<&bolt::Root>, now: Instant) -> Option<ScrubProgress> {
         if now < self.database_pacer.due_at {
             return None;
         }
         let Some(root) = root.filter(|root| root.corruption().is_none()) else {
-            self.database_pacer.due_at = now.saturating_add(self.database_pacer.pace.interval_ns);
+            self.database_pacer.due_at = now + self.database_pacer.pace.interval;
             return None;
         };
         if let Some(rate_min) = self.rate_min {
@@ -125,7 +126,7 @@ impl Scrubber {
     }
 
     /// Verifies a part of the WAL if that is due, and at the end of a pass the newest `.snap` file.
-    pub fn step_wal(&mut self, disk: &dyn Disk, now: u64) -> Option<ScrubProgress> {
+    pub fn step_wal(&mut self, disk: &dyn Disk, now: Instant) -> Option<ScrubProgress> {
         if now < self.wal_pacer.due_at {
             return None;
         }

@@ -11,19 +11,21 @@ use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
 use proto::raftpb::Entry;
 use std::collections::BTreeSet;
+use std::time::Duration;
+use stdx::Instant;
 use types::MemberId;
 
 /// The term before the first election: that of bootstrap entries, and of the snapshot that a restore writes.
 pub(crate) const FIRST_TERM: u64 = 1;
 /// After this long a proposal to disarm counts as lost.
-pub(crate) const RETRY_NS: u64 = 2_000_000_000;
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Disarms orphaned alarms. Every member does, since the leader may be Go etcd; a duplicate entry changes nothing.
 #[derive(Debug, Default)]
 pub(crate) struct OrphanedAlarms {
     /// The active alarms that came with a restored snapshot.
     inherited: BTreeSet<Alarm>,
-    retry_at: Option<u64>,
+    retry_at: Option<Instant>,
 }
 
 impl OrphanedAlarms {
@@ -51,7 +53,7 @@ impl OrphanedAlarms {
         Self { inherited, retry_at: None }
     }
 
-    pub fn disarm_due(&mut self, replica: &mut Replica, now: u64) {
+    pub fn disarm_due(&mut self, replica: &mut Replica, now: Instant) {
         let (active, cluster) = (replica.apply.applier().alarms(), replica.cluster());
         if !self.inherited.is_empty() {
             self.inherited.retain(|alarm| active.contains(alarm));
@@ -74,18 +76,18 @@ impl OrphanedAlarms {
         let orphans: Vec<_> = active.iter().filter(is_orphaned).map(|alarm| MemberId(alarm.member)).collect();
         for seal in seals {
             if propose(replica, AlarmAction::Deactivate, seal) {
-                self.retry_at = Some(now + RETRY_NS);
+                self.retry_at = Some(now + RETRY_INTERVAL);
             }
         }
         for member in orphans {
             if disarm(replica, member) {
-                self.retry_at = Some(now + RETRY_NS);
+                self.retry_at = Some(now + RETRY_INTERVAL);
                 replica.events.push(Event::DisarmingOrphanedAlarm(member));
             }
         }
     }
 
-    pub fn wake_at(&self) -> Option<u64> {
+    pub fn wake_at(&self) -> Option<Instant> {
         self.retry_at
     }
 }

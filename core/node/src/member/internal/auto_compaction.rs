@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 use std::time::Duration;
+use stdx::Instant;
 
 /// What is kept of the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,34 +32,41 @@ impl HistoryKept {
 pub(crate) struct AutoCompaction {
     kept: HistoryKept,
     /// The time of the next check; `None` before the first.
-    look_at: Option<u64>,
+    look_at: Option<Instant>,
     /// Revisions at the last checks, oldest first.
     samples: VecDeque<i64>,
     /// When the history was compacted last, or when the member started.
-    compacted_at: u64,
-    /// Nanoseconds from one compaction to the next: the whole period before the first, later at most an hour.
-    rest_ns: u64,
+    compacted_at: Instant,
+    /// The time from one compaction to the next: the whole period before the first, later at most an hour.
+    rest: Duration,
     /// The revision that was compacted last.
     last_revision: i64,
 }
 
 impl AutoCompaction {
     pub fn new(kept: HistoryKept) -> Self {
-        let rest_ns = match kept {
-            HistoryKept::Period(period) => nanoseconds(period),
-            HistoryKept::Revisions(_) => 0,
+        let rest = match kept {
+            HistoryKept::Period(period) => period,
+            HistoryKept::Revisions(_) => Duration::ZERO,
         };
-        Self { kept, look_at: None, samples: VecDeque::new(), compacted_at: 0, rest_ns, last_revision: 0 }
+        Self {
+            kept,
+            look_at: None,
+            samples: VecDeque::new(),
+            compacted_at: Instant::ZERO,
+            rest,
+            last_revision: 0,
+        }
     }
 
     /// When the next check is due.
-    pub fn look_at(&self) -> Option<u64> {
+    pub fn look_at(&self) -> Option<Instant> {
         self.look_at
     }
 
     /// Looks, if it is time. Returns the revision to compact at; then [`AutoCompaction::finished`] must follow before the
     /// next check.
-    pub fn look(&mut self, now: u64, revision: i64, is_leader: bool) -> Option<i64> {
+    pub fn look(&mut self, now: Instant, revision: i64, is_leader: bool) -> Option<i64> {
         let Some(at) = self.look_at else {
             self.compacted_at = now;
             self.rest(now, revision);
@@ -75,7 +83,7 @@ impl AutoCompaction {
     }
 
     /// Takes the end of a compaction that [`AutoCompaction::look`] wanted. One that failed is tried again at a next check.
-    pub fn finished(&mut self, now: u64, revision: i64, compacted: Option<i64>) {
+    pub fn finished(&mut self, now: Instant, revision: i64, compacted: Option<i64>) {
         if let Some(compacted) = compacted {
             self.compacted_at = now;
             self.last_revision = compacted;
@@ -83,19 +91,19 @@ impl AutoCompaction {
         self.rest(now, revision);
     }
 
-    fn due(&mut self, now: u64, revision: i64) -> Option<i64> {
+    fn due(&mut self, now: Instant, revision: i64) -> Option<i64> {
         let target = match self.kept {
             HistoryKept::Revisions(kept) => Some(revision - kept).filter(|target| *target > 0),
             HistoryKept::Period(_) => self.samples.front().copied(),
         };
-        let is_rested = now - self.compacted_at >= self.rest_ns;
+        let is_rested = now - self.compacted_at >= self.rest;
         let target = target.filter(|target| is_rested && *target != self.last_revision)?;
-        self.rest_ns = self.rest_ns.min(nanoseconds(HOUR));
+        self.rest = self.rest.min(HOUR);
         Some(target)
     }
 
     /// Takes a sample and waits for the next check.
-    fn rest(&mut self, now: u64, revision: i64) {
+    fn rest(&mut self, now: Instant, revision: i64) {
         let interval = self.kept.interval();
         if let HistoryKept::Period(period) = self.kept {
             self.samples.push_back(revision);
@@ -103,12 +111,8 @@ impl AutoCompaction {
                 self.samples.pop_front();
             }
         }
-        self.look_at = Some(now + nanoseconds(interval));
+        self.look_at = Some(now + interval);
     }
-}
-
-fn nanoseconds(span: Duration) -> u64 {
-    u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -127,15 +131,15 @@ mod tests {
     /// What happens at each check when the revision at check n is `revisions[n]` and all compactions succeed at once.
     fn run(kept: HistoryKept, revisions: &[i64], leads: impl Fn(usize) -> bool) -> Vec<(usize, i64)> {
         let mut machine = AutoCompaction::new(kept);
-        let interval = nanoseconds(kept.interval());
+        let interval = kept.interval();
         let mut compacted = Vec::new();
         for (look, revision) in revisions.iter().enumerate() {
-            let now = 7 + look as u64 * interval;
+            let now = Instant::from_nanos(7) + look as u32 * interval;
             if let Some(at) = machine.look(now, *revision, leads(look)) {
                 compacted.push((look, at));
                 machine.finished(now, *revision, Some(at));
             }
-            assert_eq!(machine.look(now + 1, *revision, true), None, "it is not time");
+            assert_eq!(machine.look(now + Duration::from_nanos(1), *revision, true), None, "it is not time");
             assert_eq!(machine.look_at(), Some(now + interval));
         }
         compacted
@@ -174,16 +178,16 @@ mod tests {
     #[test]
     fn a_failed_compaction_is_tried_again_at_the_next_look() {
         let mut machine = AutoCompaction::new(HistoryKept::Period(10 * MINUTE));
-        let interval = nanoseconds(MINUTE);
+        let interval = stdx::nanos(MINUTE);
         let look = |machine: &mut AutoCompaction, number: u64| {
-            machine.look(number * interval, 100 + number.cast_signed(), true)
+            machine.look(Instant::from_nanos(number * interval), 100 + number.cast_signed(), true)
         };
         assert!((0..10).all(|number| look(&mut machine, number).is_none()));
         assert_eq!(look(&mut machine, 10), Some(100));
         // It took its time.
-        machine.finished(10 * interval + 9, 110, None);
+        machine.finished(Instant::from_nanos(10 * interval + 9), 110, None);
         assert_eq!(look(&mut machine, 11), None);
-        assert_eq!(machine.look(11 * interval + 9, 111, true), Some(100));
+        assert_eq!(machine.look(Instant::from_nanos(11 * interval + 9), 111, true), Some(100));
     }
 
     /// The rules once more, looked up in the whole history instead of carried along.

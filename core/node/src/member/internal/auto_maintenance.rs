@@ -14,13 +14,14 @@ use proto::etcdserverpb::AlarmType;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::Instant;
 use vfs::Disk;
 
-const SECOND: u64 = 1_000_000_000;
-const MINUTE: u64 = 60 * SECOND;
+const SECOND: Duration = Duration::from_secs(1);
+const MINUTE: Duration = Duration::from_secs(60);
 /// The least time between checks. An idle member wakes for one only every second.
-const CHECK_NS: u64 = SECOND / 10;
-const WARNING_REPEAT_NS: u64 = 10 * MINUTE;
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+const WARNING_INTERVAL: Duration = Duration::from_mins(10);
 /// Above what the write buffer and a large request need.
 const HEADROOM_BYTES_MAX: u64 = 64 << 20;
 
@@ -36,7 +37,7 @@ struct Usage {
     /// Some member has a NOSPACE alarm.
     are_writes_blocked: bool,
     /// How many members defragment before this one.
-    rank: u64,
+    rank: u32,
 }
 
 impl Usage {
@@ -52,7 +53,7 @@ impl Usage {
             is_nearly_full: applier.quota().is_nearly_full(size),
             has_own_alarm: applier.has_no_space_alarm(),
             are_writes_blocked: alarms::is_active(replica, AlarmType::Nospace),
-            rank: earlier.count() as u64,
+            rank: earlier.count() as u32,
         }
     }
 
@@ -65,8 +66,8 @@ impl Usage {
 pub(crate) struct AutoMaintenance {
     disk: Arc<dyn Disk>,
     backend_dir: PathBuf,
-    checked_at: u64,
-    warned_at: Option<u64>,
+    checked_at: Instant,
+    warned_at: Option<Instant>,
     defrag: DefragSchedule,
     disarm: DisarmSchedule,
 }
@@ -76,14 +77,14 @@ impl AutoMaintenance {
         Self {
             disk,
             backend_dir,
-            checked_at: 0,
+            checked_at: Instant::ZERO,
             warned_at: None,
             defrag: DefragSchedule::new(replica.apply.applier().compact_revision() > 0),
             disarm: DisarmSchedule::default(),
         }
     }
 
-    pub fn wake_at(&self) -> u64 {
+    pub fn wake_at(&self) -> Instant {
         self.checked_at + SECOND
     }
 
@@ -105,8 +106,8 @@ impl AutoMaintenance {
         }
     }
 
-    pub fn check_if_due(&mut self, replica: &mut Replica, now: u64) {
-        if now < self.checked_at + CHECK_NS || replica.apply.applier().is_amid_entry() {
+    pub fn check_if_due(&mut self, replica: &mut Replica, now: Instant) {
+        if now < self.checked_at + CHECK_INTERVAL || replica.apply.applier().is_amid_entry() {
             return;
         }
         self.checked_at = now;
@@ -127,20 +128,20 @@ impl AutoMaintenance {
         }
     }
 
-    fn warn_if_nearly_full(&mut self, replica: &mut Replica, usage: &Usage, now: u64) {
+    fn warn_if_nearly_full(&mut self, replica: &mut Replica, usage: &Usage, now: Instant) {
         if !usage.is_nearly_full {
             self.warned_at = None;
-        } else if self.warned_at.is_none_or(|at| now >= at + WARNING_REPEAT_NS) {
+        } else if self.warned_at.is_none_or(|at| now >= at + WARNING_INTERVAL) {
             self.warned_at = Some(now);
             replica.events.push(Event::QuotaNearlyFull { size: usage.size, in_use: usage.in_use });
         }
     }
 
-    fn defragment(&mut self, replica: &mut Replica, usage: &Usage, now: u64) {
+    fn defragment(&mut self, replica: &mut Replica, usage: &Usage, now: Instant) {
         // The backend writer reports an error of the disk.
         let free = self.disk.make_room(&self.backend_dir, 0).unwrap_or(u64::MAX);
         if !self.defrag.is_worth_trying(usage, free) {
-            let retry = Duration::from_nanos(self.defrag.lacked_room(now));
+            let retry = self.defrag.lacked_room(now);
             return replica.events.push(Event::AutoDefragLacksRoom { needed: usage.in_use, free, retry });
         }
         self.defrag.started(usage, now);

@@ -17,15 +17,16 @@ use proto::etcdserverpb::{CompactionRequest, InternalRaftRequest};
 use proto::membershippb;
 use raft::{Role, Status};
 use std::time::Duration;
+use stdx::Instant;
 use types::{Dialect, LogIndex, RequestId, Version};
 
-/// Nanoseconds after which an internal proposal times out, as a client's does.
-const REQUEST_NS: u64 = 7_000_000_000;
+/// The time after which an internal proposal times out, as a client's does.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// Nanoseconds from the wish for a downgrade until the cluster version goes down.
+/// The time from the wish for a downgrade until the cluster version goes down.
 ///
 /// Source: etcd's server, `monitorVersionInterval`.
-const LOWER_NS: u64 = 4_000_000_000;
+const LOWERING_DELAY: Duration = Duration::from_secs(4);
 
 /// The cluster version as long as some members have not said theirs.
 ///
@@ -37,7 +38,7 @@ const UNSETTLED: Version = Version::new(3, 0, 0);
 struct OwnCompaction {
     id: RequestId,
     revision: i64,
-    began_at: u64,
+    began_at: Instant,
 }
 
 /// How far a member is with them.
@@ -46,7 +47,7 @@ pub(crate) struct InternalProposals {
     /// The commit index when a leader was first known: the member's attributes are proposed once that is applied.
     publish_behind: Option<LogIndex>,
     /// When the own attributes were proposed.
-    published_at: Option<u64>,
+    published_at: Option<Instant>,
     /// The own attributes were applied since the start.
     is_published: bool,
     /// The version that was proposed in this term.
@@ -54,7 +55,7 @@ pub(crate) struct InternalProposals {
     /// The lowest release among those of the other members that are known, and whether all are.
     pub releases: Option<(Version, bool)>,
     /// When the cluster version is lowered.
-    lower_at: Option<u64>,
+    lower_at: Option<Instant>,
     /// A downgrade was seen: what is known of releases may be from before it.
     had_downgrade: bool,
     /// The end of a downgrade was proposed.
@@ -71,15 +72,15 @@ impl InternalProposals {
     }
 
     /// When the own attributes are to be proposed again.
-    fn publish_again_at(&self) -> Option<u64> {
+    fn publish_again_at(&self) -> Option<Instant> {
         let published_at = self.published_at.filter(|_| !self.is_published)?;
-        Some(published_at + REQUEST_NS)
+        Some(published_at + REQUEST_TIMEOUT)
     }
 
     /// When something is to be done.
-    pub fn wake_at(&self) -> Option<u64> {
+    pub fn wake_at(&self) -> Option<Instant> {
         let compaction = match &self.own_compaction {
-            Some(own) => Some(own.began_at + REQUEST_NS),
+            Some(own) => Some(own.began_at + REQUEST_TIMEOUT),
             None => self.auto_compaction.as_ref().and_then(AutoCompaction::look_at),
         };
         [self.publish_again_at(), compaction, self.lower_at, self.markers.wake_at()]
@@ -89,7 +90,7 @@ impl InternalProposals {
     }
 
     /// Proposes what is due.
-    pub fn propose_due(&mut self, replica: &mut Replica, lessor: &mut PrimaryLessor, now: u64) {
+    pub fn propose_due(&mut self, replica: &mut Replica, lessor: &mut PrimaryLessor, now: Instant) {
         self.markers.propose_due(replica, now);
         let status = replica.raft.status();
         if replica.is_stopping() {
@@ -116,7 +117,7 @@ impl InternalProposals {
             && self.propose_attributes(replica).is_ok()
         {
             if self.published_at.is_some() {
-                replica.events.push(Event::PublishTimedOut(Duration::from_nanos(REQUEST_NS)));
+                replica.events.push(Event::PublishTimedOut(REQUEST_TIMEOUT));
             }
             self.published_at = Some(now);
         }
@@ -143,9 +144,9 @@ impl InternalProposals {
     }
 
     /// Compacts the history by itself, where that is wanted; one compaction at a time.
-    fn compact_if_due(&mut self, replica: &mut Replica, now: u64, status: &Status) {
+    fn compact_if_due(&mut self, replica: &mut Replica, now: Instant, status: &Status) {
         if let Some(own) = self.own_compaction {
-            if now >= own.began_at + REQUEST_NS {
+            if now >= own.began_at + REQUEST_TIMEOUT {
                 self.compaction_ended(replica, now, own, Some(Failure::LeaderChanged));
             }
             return;
@@ -165,7 +166,7 @@ impl InternalProposals {
     }
 
     /// Takes the reply to an auto-compaction, for which no client waits.
-    pub fn take_own_reply(&mut self, replica: &mut Replica, now: u64, replies: &mut Vec<Reply>) {
+    pub fn take_own_reply(&mut self, replica: &mut Replica, now: Instant, replies: &mut Vec<Reply>) {
         let Some(own) = self.own_compaction else { return };
         let Some(position) = replies.iter().position(|reply| reply.id == own.id) else { return };
         let reply = replies.remove(position);
@@ -177,7 +178,7 @@ impl InternalProposals {
     fn compaction_ended(
         &mut self,
         replica: &mut Replica,
-        now: u64,
+        now: Instant,
         own: OwnCompaction,
         failure: Option<Failure>,
     ) {
@@ -187,7 +188,7 @@ impl InternalProposals {
         if let Some(auto) = &mut self.auto_compaction {
             auto.finished(now, current, failure.is_none().then_some(revision));
         }
-        let took = Duration::from_nanos(now - began_at);
+        let took = now - began_at;
         replica.events.push(Event::AutoCompactionEnded { revision, took, failure });
     }
 
@@ -272,7 +273,7 @@ impl InternalProposals {
     /// Lowers the cluster version by one level when a downgrade asks for it, and ends a downgrade that has arrived.
     ///
     /// Source: etcd's server, which polls every few seconds, so a downgrade that is cancelled before that changes nothing.
-    fn see_to_downgrade(&mut self, replica: &mut Replica, now: u64, status: &Status, target: Version) {
+    fn see_to_downgrade(&mut self, replica: &mut Replica, now: Instant, status: &Status, target: Version) {
         let level = types::ETCD_VERSION.level();
         if self.lowest_release(replica) != Some(level) || replica.cluster().version() != Some(level) {
             return;
@@ -286,7 +287,7 @@ impl InternalProposals {
                 self.ends_downgrade = replica.propose_as_leader(status, id, request).is_ok();
             }
         } else if target.one_above() == level {
-            let at = *self.lower_at.get_or_insert(now + LOWER_NS);
+            let at = *self.lower_at.get_or_insert(now + LOWERING_DELAY);
             if at <= now {
                 self.propose_version_of(replica, status, target);
             }

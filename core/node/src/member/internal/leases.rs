@@ -7,39 +7,46 @@
 use crate::member::replica::Replica;
 use proto::etcdserverpb::{InternalRaftRequest, LeaseCheckpoint, LeaseCheckpointRequest, LeaseRevokeRequest};
 use raft::{Role, Status};
+use std::time::Duration;
+use stdx::Instant;
 use types::{LeaseId, RequestId, Term};
 
 /// Deadlines are looked at in steps of this length, so that many that lie close together wake the member once.
-const LOOK_EVERY_NS: u64 = 10_000_000;
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Invariant: after each pass the lessor is primary only in a term that this member leads.
 #[derive(Debug, Default)]
 pub(crate) struct PrimaryLessor {
     /// None while it does not lead, or has not applied an entry of its own term yet.
     term: Option<Term>,
-    began_at: u64,
-    confirmed_until: u64,
+    began_at: Instant,
+    confirmed_until: Instant,
     /// The request ID of all its lease proposals, for which no client waits.
     request: RequestId,
 }
 
 impl PrimaryLessor {
     /// Begins and ends the time of leases with the leadership.
-    pub fn follow_leadership(&mut self, replica: &mut Replica, now: u64) {
+    pub fn follow_leadership(&mut self, replica: &mut Replica, now: Instant) {
         let status = replica.raft.status();
         let leads = replica.is_in_charge(&status);
         let term = leads.then_some(status.term);
         if term != self.term {
             if leads {
-                replica.apply.lessor().promote(now, replica.config.timing.election_ns());
+                replica.apply.lessor().promote(now, replica.config.timing.election_timeout());
             } else {
                 replica.apply.lessor().demote();
             }
-            *self = PrimaryLessor { term, began_at: now, confirmed_until: 0, request: replica.ids.next_id() };
+            *self = PrimaryLessor {
+                term,
+                began_at: now,
+                confirmed_until: Instant::ZERO,
+                request: replica.ids.next_id(),
+            };
         }
         if leads && replica.raft.is_sole_voter() {
-            self.confirm(replica, u64::MAX);
-        } else if self.confirmed_until == u64::MAX {
+            self.confirm(replica, Instant::MAX);
+        } else if self.confirmed_until == Instant::MAX {
             // There are others now.
             self.confirm(replica, now);
         }
@@ -49,13 +56,13 @@ impl PrimaryLessor {
     ///
     /// So another leader can have been elected only after that, and will give each lease its time from then on and an
     /// election timeout more: whatever is renewed here within an election timeout is covered.
-    pub fn reads_confirmed(&mut self, replica: &Replica, begun_at: u64) {
+    pub fn reads_confirmed(&mut self, replica: &Replica, begun_at: Instant) {
         if self.term.is_some() && begun_at >= self.began_at {
-            self.confirm(replica, begun_at + replica.config.timing.election_ns());
+            self.confirm(replica, begun_at + replica.config.timing.election_timeout());
         }
     }
 
-    fn confirm(&mut self, replica: &Replica, until: u64) {
+    fn confirm(&mut self, replica: &Replica, until: Instant) {
         if self.confirmed_until != until {
             self.confirmed_until = until;
             replica.apply.lessor().confirm(until);
@@ -63,7 +70,7 @@ impl PrimaryLessor {
     }
 
     /// Proposes that leases which have run out be revoked, and checkpoints of long ones.
-    pub fn propose_expiries(&mut self, replica: &mut Replica, status: &Status, now: u64) {
+    pub fn propose_expiries(&mut self, replica: &mut Replica, status: &Status, now: Instant) {
         if self.term != Some(status.term) || !can_revoke(replica) {
             return;
         }
@@ -92,11 +99,12 @@ impl PrimaryLessor {
     }
 
     /// When to check the leases again.
-    pub fn wake_at(&self, replica: &Replica, now: u64) -> Option<u64> {
+    pub fn wake_at(&self, replica: &Replica, now: Instant) -> Option<Instant> {
         self.term?;
         let at = replica.apply.lessor().due_at().filter(|_| can_revoke(replica))?;
         // A lease of a corrupt file may expire after the end of the clock.
-        at.max(now + 1).checked_next_multiple_of(LOOK_EVERY_NS)
+        let at_ns = at.as_nanos().max(now.as_nanos() + 1);
+        at_ns.checked_next_multiple_of(stdx::nanos(CHECK_INTERVAL)).map(Instant::from_nanos)
     }
 }
 

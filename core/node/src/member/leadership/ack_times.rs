@@ -5,13 +5,15 @@
 
 use raft::{ProgressState, Raft, Role};
 use std::collections::BTreeMap;
+use std::time::Duration;
+use stdx::Instant;
 use types::{MemberId, Term, Voters};
 
 /// Empty unless this member leads.
 #[derive(Debug, Default)]
 pub(crate) struct AckTimes {
     term: Term,
-    ticked_at: u64,
+    ticked_at: Instant,
     newest: Appended,
     voters: BTreeMap<MemberId, Stopwatch>,
 }
@@ -19,19 +21,19 @@ pub(crate) struct AckTimes {
 #[derive(Clone, Copy, Debug, Default)]
 struct Appended {
     index: u64,
-    at: u64,
+    at: Instant,
 }
 
 #[derive(Debug)]
 struct Stopwatch {
     entry: Appended,
     is_running: bool,
-    last_ns: Option<u64>,
+    last_delay: Option<Duration>,
 }
 
 impl AckTimes {
     /// Call it once per tick. The time for which a voter is out of reach says nothing about its speed.
-    pub fn tick(&mut self, raft: &Raft, is_reached: impl Fn(MemberId) -> bool, now: u64) {
+    pub fn tick(&mut self, raft: &Raft, is_reached: impl Fn(MemberId) -> bool, now: Instant) {
         let status = raft.status();
         if status.role != Role::Leader || status.term != self.term {
             *self = Self { term: status.term, ticked_at: now, ..Self::default() };
@@ -48,7 +50,7 @@ impl AckTimes {
         for voter in raft.progress().iter().filter(|peer| !peer.is_learner) {
             let id = MemberId(voter.id);
             if is_reached(id) && voter.state != ProgressState::Snapshot {
-                let unused = Stopwatch { entry: known, is_running: false, last_ns: None };
+                let unused = Stopwatch { entry: known, is_running: false, last_delay: None };
                 self.voters.entry(id).or_insert(unused).advance(voter.matched, self.newest, now);
             } else {
                 self.voters.remove(&id);
@@ -57,26 +59,26 @@ impl AckTimes {
     }
 
     /// What the last timed acknowledgement of `id` took. It does not grow while that voter hangs.
-    pub fn last_ns(&self, id: MemberId) -> Option<u64> {
-        self.voters.get(&id)?.last_ns
+    pub fn last_delay(&self, id: MemberId) -> Option<Duration> {
+        self.voters.get(&id)?.last_delay
     }
 
     /// The same, or the age of the entry that `id` has yet to acknowledge, if that is more.
-    pub fn current_ns(&self, id: MemberId) -> u64 {
+    pub fn current_delay(&self, id: MemberId) -> Duration {
         let running = self.voters.get(&id).filter(|watch| watch.is_running);
-        let age = running.map(|watch| self.ticked_at.saturating_sub(watch.entry.at));
-        age.max(self.last_ns(id)).unwrap_or(0)
+        let age = running.map(|watch| self.ticked_at - watch.entry.at);
+        age.max(self.last_delay(id)).unwrap_or(Duration::ZERO)
     }
 
     /// What the fastest quorum takes; `u64::MAX` if no quorum has been timed.
-    pub fn quorum_ns(&self, voters: &Voters) -> u64 {
-        let speed = |id| self.last_ns(id).map_or(0, |_| u64::MAX - self.current_ns(id));
-        u64::MAX - voters.reached_by_quorum(speed)
+    pub fn quorum_delay(&self, voters: &Voters) -> Duration {
+        let speed = |id| self.last_delay(id).map_or(0, |_| u64::MAX - stdx::nanos(self.current_delay(id)));
+        Duration::from_nanos(u64::MAX - voters.reached_by_quorum(speed))
     }
 }
 
 impl Stopwatch {
-    fn advance(&mut self, matched: u64, newest: Appended, now: u64) {
+    fn advance(&mut self, matched: u64, newest: Appended, now: Instant) {
         self.stop_if_acknowledged(matched, now);
         if !self.is_running && newest.index > self.entry.index {
             (self.entry, self.is_running) = (newest, true);
@@ -84,9 +86,9 @@ impl Stopwatch {
         }
     }
 
-    fn stop_if_acknowledged(&mut self, matched: u64, now: u64) {
+    fn stop_if_acknowledged(&mut self, matched: u64, now: Instant) {
         if self.is_running && matched >= self.entry.index {
-            (self.is_running, self.last_ns) = (false, Some(now.saturating_sub(self.entry.at)));
+            (self.is_running, self.last_delay) = (false, Some(now - self.entry.at));
         }
     }
 }

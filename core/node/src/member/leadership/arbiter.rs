@@ -11,6 +11,7 @@ use crate::member::replica::Replica;
 use proto::raftpb::{Message, MessageType};
 use raft::{Progress, ProgressState, Role};
 use std::cmp::Reverse;
+use stdx::Instant;
 use types::{LogIndex, MemberId};
 
 /// Entries by which a member may trail and still count as caught up.
@@ -75,7 +76,7 @@ pub(crate) fn target(replica: &Replica, motive: Motive<'_>) -> Option<MemberId> 
 }
 
 /// Ticks Raft. If that aborts a transfer whose target needs longer, the transfer resumes before any proposal is appended.
-pub(crate) fn tick(replica: &mut Replica, now: u64) {
+pub(crate) fn tick(replica: &mut Replica, now: Instant) {
     handover::observe(replica, now);
     replica.raft.tick();
     let status = replica.raft.status();

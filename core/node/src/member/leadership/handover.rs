@@ -7,22 +7,24 @@ use crate::member::leadership::arbiter::progress_of;
 use crate::member::leadership::slow_disk::SLOW_FACTOR;
 use crate::member::replica::Replica;
 use std::collections::BTreeMap;
+use std::time::Duration;
+use stdx::Instant;
 use types::{MemberId, Term};
 
 /// Acknowledgement times that each [`Phase`] may take: the fsync in flight, and the next.
-const ACKS_PER_PHASE: u64 = 2;
-const PHASES: u64 = 2;
+const ACKS_PER_PHASE: u32 = 2;
+const PHASES: u32 = 2;
 
 /// The transfers of this leader, whichever member or client has asked for them.
 #[derive(Debug, Default)]
 pub(crate) struct Handover {
     term: Term,
     /// The transfer in progress, and since when it is in that phase.
-    current: Option<(MemberId, Phase, u64)>,
+    current: Option<(MemberId, Phase, Instant)>,
     /// By target, the transfers that were aborted in `term`.
     failures: BTreeMap<MemberId, u64>,
     /// When this member began the transfer after which it stops.
-    pub leaving_since: u64,
+    pub leaving_since: Instant,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +42,7 @@ impl Handover {
 }
 
 /// Follows the transfer in progress. Call it before each tick of Raft.
-pub(super) fn observe(replica: &mut Replica, now: u64) {
+pub(super) fn observe(replica: &mut Replica, now: Instant) {
     let status = replica.raft.status();
     let has_all = |to| progress_of(replica, to).is_some_and(|it| it.matched == status.last.0);
     let seen = status.transferee.map(|to| (to, if has_all(to) { Phase::Campaign } else { Phase::CatchUp }));
@@ -54,9 +56,9 @@ pub(super) fn observe(replica: &mut Replica, now: u64) {
 }
 
 /// Takes the news that Raft has no transfer after its tick. Returns the target of one that was aborted too early.
-pub(super) fn review_abort(replica: &mut Replica, now: u64) -> Option<MemberId> {
+pub(super) fn review_abort(replica: &mut Replica, now: Instant) -> Option<MemberId> {
     let (to, _, since) = replica.handover.current?;
-    if now.saturating_sub(since) < phase_ns(replica, to) {
+    if now - since < phase_timeout(replica, to) {
         return Some(to);
     }
     replica.handover.current = None;
@@ -65,26 +67,26 @@ pub(super) fn review_abort(replica: &mut Replica, now: u64) -> Option<MemberId> 
 }
 
 /// How long a leader that stops waits for `to` to take over. Go etcd waits for a request timeout.
-pub(crate) fn leaving_timeout_ns(replica: &Replica, to: MemberId) -> u64 {
+pub(crate) fn leaving_timeout(replica: &Replica, to: MemberId) -> Duration {
     let timing = replica.config.timing;
-    (PHASES * phase_ns(replica, to)).min(timing.leader_wait_ns()).max(timing.election_ns())
+    (PHASES * phase_timeout(replica, to)).min(timing.leader_wait()).max(timing.election_timeout())
 }
 
 /// Whether `id` acknowledges entries about as fast as a quorum does.
 pub(super) fn keeps_pace(replica: &Replica, id: MemberId) -> bool {
     let times = &replica.ack_times;
-    times.current_ns(id) / SLOW_FACTOR <= times.quorum_ns(&replica.voters())
+    times.current_delay(id) / SLOW_FACTOR <= times.quorum_delay(&replica.voters())
 }
 
 /// Whether writes may wait for `id` to catch up: they do not time out by that, or they are about as slow anyway.
 pub(super) fn is_worth_waiting_for(replica: &Replica, id: MemberId) -> bool {
     let is_in_time =
-        ACKS_PER_PHASE * replica.ack_times.current_ns(id) <= replica.config.timing.leader_wait_ns();
+        ACKS_PER_PHASE * replica.ack_times.current_delay(id) <= replica.config.timing.leader_wait();
     replica.voters().may_vote(id) && (is_in_time || keeps_pace(replica, id))
 }
 
 /// Only acknowledgements that have arrived count, so a target that hangs gains no time by that.
-fn phase_ns(replica: &Replica, to: MemberId) -> u64 {
-    let ack_ns = replica.ack_times.last_ns(to).filter(|_| is_worth_waiting_for(replica, to));
-    ACKS_PER_PHASE * ack_ns.unwrap_or(0)
+fn phase_timeout(replica: &Replica, to: MemberId) -> Duration {
+    let ack_delay = replica.ack_times.last_delay(to).filter(|_| is_worth_waiting_for(replica, to));
+    ACKS_PER_PHASE * ack_delay.unwrap_or(Duration::ZERO)
 }

@@ -18,16 +18,18 @@ use proto::raftpb::{Message, MessageType};
 use raft::{ProgressState, Role, Status};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
+use stdx::Instant;
 use types::{LogIndex, MemberId, Term};
 use vfs::{Disk, OpenMode};
 
 /// Election timeouts for which a member must be healthy before the first transfer. Each transfer doubles the wait.
-const WAIT_ELECTIONS: u64 = 10;
+const WAIT_ELECTIONS: u32 = 10;
 const DOUBLINGS_MAX: u8 = 8;
 /// Election timeouts in the right role after which earlier transfers are forgotten.
-const CALM_ELECTIONS: u64 = 600;
+const CALM_ELECTIONS: u32 = 600;
 /// An fsync is slow if it takes this long while a quorum has done its own.
-const SLOW_NS: u64 = 50_000_000;
+const SLOW_FROM: Duration = Duration::from_millis(50);
 /// A tick with lag or a slow fsync adds 3 to the strain, and any other takes 1 off.
 const STRAIN_MAX: u32 = 12;
 
@@ -37,18 +39,18 @@ pub(crate) struct LeaderPriority {
     /// Holds `transfers`, so that a member in a crash loop does not take the leadership after each start.
     path: PathBuf,
     transfers: u8,
-    check_at: u64,
-    announce_at: u64,
+    check_at: Instant,
+    announce_at: Instant,
     saw_lag: bool,
     strain: u32,
     /// Since when it has been healthy, in the wrong role, and without a transfer of its own.
-    waits_since: Option<u64>,
-    calm_since: Option<u64>,
+    waits_since: Option<Instant>,
+    calm_since: Option<Instant>,
     /// The commit index at the last two announcements.
     commits: [LogIndex; 2],
     holds: Holds,
     /// The term of a leader that this member has chosen without knowing its links, and when.
-    unchecked: Option<(Term, u64)>,
+    unchecked: Option<(Term, Instant)>,
     /// A voter has campaigned although that leader runs.
     saw_stranded_voter: bool,
 }
@@ -67,8 +69,8 @@ impl LeaderPriority {
             disk,
             path,
             transfers: stored[0].min(DOUBLINGS_MAX),
-            check_at: 0,
-            announce_at: 0,
+            check_at: Instant::ZERO,
+            announce_at: Instant::ZERO,
             saw_lag: false,
             strain: 0,
             waits_since: None,
@@ -103,8 +105,8 @@ impl LeaderPriority {
         }
     }
 
-    /// `fsync_ns` is the age of the fsync in flight.
-    pub fn advance(&mut self, replica: &mut Replica, wal: WalLoad, fsync_ns: u64, now: u64) {
+    /// `fsync_age` is the age of the fsync in flight.
+    pub fn advance(&mut self, replica: &mut Replica, wal: WalLoad, fsync_age: Duration, now: Instant) {
         if replica.is_stopping() {
             return self.set_transfers(replica, 0);
         }
@@ -112,25 +114,27 @@ impl LeaderPriority {
             return;
         }
         let (status, timing) = (replica.raft.status(), replica.config.timing);
-        let election_ns = timing.election_ns();
-        self.check_at = now + timing.tick_ns;
+        let election_timeout = timing.election_timeout();
+        self.check_at = now + timing.tick_interval;
         self.undo_bad_transfer(replica, now);
         // An election waits for two fsyncs, and no client is served meanwhile. If only this disk is slow, `slow_disk` finds that.
-        let is_disk_stalled = wal.last_fsync_ns.max(fsync_ns) >= election_ns;
-        let is_healthy = self.is_healthy(replica, &status, fsync_ns) && !is_disk_stalled;
+        let is_disk_stalled = wal.last_fsync.max(fsync_age) >= election_timeout;
+        let is_healthy = self.is_healthy(replica, &status, fsync_age) && !is_disk_stalled;
         let is_content = (status.role == Role::Leader) == (self.own > 0);
         self.calm_since = is_content.then(|| self.calm_since.unwrap_or(now));
-        if self.calm_since.is_some_and(|since| now >= since + CALM_ELECTIONS * election_ns) {
+        if self.calm_since.is_some_and(|since| now >= since + CALM_ELECTIONS * election_timeout) {
             self.set_transfers(replica, 0);
         }
         let may_act = !is_content && (is_healthy || self.own < 0 && !is_disk_stalled);
         self.waits_since = may_act.then(|| self.waits_since.unwrap_or(now));
-        let due_at = self.waits_since.map(|since| since + (WAIT_ELECTIONS << self.transfers) * election_ns);
+        let due_at =
+            self.waits_since.map(|since| since + (WAIT_ELECTIONS << self.transfers) * election_timeout);
         if now >= self.announce_at {
-            self.announce_at = now + election_ns;
+            self.announce_at = now + election_timeout;
             self.commits = [self.commits[1], status.commit];
             // One that has long to wait must not keep the next in rank waiting too.
-            let is_near = self.own < 0 || due_at.is_none_or(|at| at <= now + WAIT_ELECTIONS * election_ns);
+            let is_near =
+                self.own < 0 || due_at.is_none_or(|at| at <= now + WAIT_ELECTIONS * election_timeout);
             replica.announce(&PeerMessage::Priority { priority: self.own, is_fit: is_healthy && is_near });
         }
         self.holds.tick(replica, self.own, &status, now);
@@ -157,9 +161,9 @@ impl LeaderPriority {
 
     /// Two Go members do not tell whether they reach each other. If the one that was handed the leadership turns out to
     /// strand the other, this member takes it back, and waits as long as it ever does before it tries again.
-    fn undo_bad_transfer(&mut self, replica: &mut Replica, now: u64) {
-        let watched_ns = WAIT_ELECTIONS * replica.config.timing.election_ns();
-        self.unchecked.take_if(|(_, at)| now >= *at + watched_ns);
+    fn undo_bad_transfer(&mut self, replica: &mut Replica, now: Instant) {
+        let watched_for = WAIT_ELECTIONS * replica.config.timing.election_timeout();
+        self.unchecked.take_if(|(_, at)| now >= *at + watched_for);
         if std::mem::take(&mut self.saw_stranded_voter)
             && let Some(to) = arbiter::transfer(replica, Motive::Claim)
         {
@@ -168,8 +172,8 @@ impl LeaderPriority {
         }
     }
 
-    fn is_healthy(&mut self, replica: &Replica, status: &Status, fsync_ns: u64) -> bool {
-        let is_slow = fsync_ns >= SLOW_NS && status.commit > replica.raft.durable_index();
+    fn is_healthy(&mut self, replica: &Replica, status: &Status, fsync_age: Duration) -> bool {
+        let is_slow = fsync_age >= SLOW_FROM && status.commit > replica.raft.durable_index();
         let lags =
             std::mem::take(&mut self.saw_lag) || status.commit.0 > replica.applied().0 + LAG_ENTRIES_MAX;
         self.strain = if is_slow || lags {

@@ -6,6 +6,8 @@ use crate::member::replica::Replica;
 use crate::member::timers::Timer;
 use proto::raftpb::{Message, MessageType};
 use raft::Role;
+use std::time::Duration;
+use stdx::Instant;
 
 /// The most by which slow votes stretch an election timeout.
 const STRETCH_MAX: u64 = 16;
@@ -25,7 +27,7 @@ pub(crate) struct Ticker {
 pub(crate) struct WalLoad {
     pub is_busy: bool,
     /// How long its last fsync took.
-    pub last_fsync_ns: u64,
+    pub last_fsync: Duration,
 }
 
 impl Ticker {
@@ -36,7 +38,7 @@ impl Ticker {
     /// At most one tick, however late it is, and only after the messages that came before. A sole member needs none.
     ///
     /// Election timeouts pause while the WAL is busy: a vote waits for its fsync, and must not time out by that alone.
-    pub fn tick_if_due(&mut self, replica: &mut Replica, wal: WalLoad, is_leader_silent: bool, now: u64) {
+    pub fn tick_if_due(&mut self, replica: &mut Replica, wal: WalLoad, is_leader_silent: bool, now: Instant) {
         let (status, timing) = (replica.raft.status(), replica.config.timing);
         if status.leader.is_some() {
             (self.may_advance, self.stretch) = (false, 1);
@@ -45,7 +47,7 @@ impl Ticker {
             return replica.timers.set(Timer::Tick, None);
         }
         let is_due = replica.timers.is_expired(Timer::Tick, now);
-        replica.timers.restart_if_due(Timer::Tick, now, timing.tick_ns);
+        replica.timers.restart_if_due(Timer::Tick, now, timing.tick_interval);
         if !is_due {
             return;
         }
@@ -60,7 +62,8 @@ impl Ticker {
         let has_voted = replica.raft.hard_state_of_log().vote != 0;
         if status.leader.is_none() && !timing.has_pre_vote && has_voted {
             // The others' disks are probably as slow, and a rival must not time out while this member writes its vote.
-            let by_own_disk = 1 + 2 * wal.last_fsync_ns / timing.election_ns().max(1);
+            let by_own_disk =
+                1 + 2 * stdx::nanos(wal.last_fsync) / stdx::nanos(timing.election_timeout()).max(1);
             self.skipped = (self.skipped + 1) % self.stretch.max(by_own_disk).min(STRETCH_MAX);
             if self.skipped > 0 {
                 return;

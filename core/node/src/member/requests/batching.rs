@@ -4,14 +4,17 @@
 //! requests keep arriving, but throttles clients that wait for each response. So the request rate is measured with and
 //! without spacing, and spacing stays on only while the rates are about equal (decision 15).
 
+use std::time::Duration;
+use stdx::Instant;
+
 /// The default of `--batch-interval`.
-pub(crate) const INTERVAL_NS: u64 = 3_000_000;
+pub(crate) const INTERVAL: Duration = Duration::from_millis(3);
 /// See [`Spacing::ByRound`].
-const ROUNDS_PER_SPACE: u64 = 3;
+const ROUNDS_PER_SPACE: u32 = 3;
 /// See [`Spacing::ByRate`]: a millisecond at 4,000 requests per second.
 const SPACE_NS_PER_RATE: u64 = 250;
 /// Intervals in one measurement.
-const WINDOW_INTERVALS: u64 = 20;
+const WINDOW_INTERVALS: u32 = 20;
 /// The number of waiting requests at which a round starts without further delay.
 const BATCH_MAX: usize = 128;
 /// Windows between two trials of the other mode; the gap doubles while spacing keeps losing.
@@ -35,16 +38,16 @@ pub(crate) enum Spacing {
 #[derive(Debug)]
 pub(crate) struct Batcher {
     /// The longest time between rounds; 0 disables spacing.
-    pub interval_ns: u64,
+    pub interval: Duration,
     pub spacing: Spacing,
     /// The time between rounds, computed from the last window.
-    space_ns: u64,
+    space: Duration,
     /// The smoothed duration of a round, once one was timed.
-    round_ns: Option<u64>,
+    round_time: Option<Duration>,
     /// Fewer requests in a window make batches too small to be worth a delay.
     requests_min: u64,
     is_spacing: bool,
-    round_at: u64,
+    round_at: Instant,
     window: Window,
     /// `None` while the load is light or sequential.
     rates: Option<Rates>,
@@ -52,7 +55,7 @@ pub(crate) struct Batcher {
 
 #[derive(Debug, Default)]
 struct Window {
-    began_at: u64,
+    began_at: Instant,
     requests: u64,
     /// Those that arrived while another was pending.
     concurrent: u64,
@@ -93,13 +96,13 @@ impl Batcher {
     /// For loads of at least `per_interval` requests in an interval.
     pub fn new(per_interval: u64) -> Self {
         Self {
-            interval_ns: INTERVAL_NS,
+            interval: INTERVAL,
             spacing: Spacing::Fixed,
-            space_ns: 0,
-            round_ns: None,
-            requests_min: per_interval * WINDOW_INTERVALS,
+            space: Duration::ZERO,
+            round_time: None,
+            requests_min: per_interval * u64::from(WINDOW_INTERVALS),
             is_spacing: false,
-            round_at: 0,
+            round_at: Instant::ZERO,
             window: Window::default(),
             rates: None,
         }
@@ -107,8 +110,7 @@ impl Batcher {
 
     /// Takes `--batch-interval`, if it is given, and limits the interval to one tick.
     pub fn configure(&mut self, config: &crate::BootConfig) {
-        let given_ns = config.batch_interval.map(|it| u64::try_from(it.as_nanos()).unwrap_or(u64::MAX));
-        self.interval_ns = given_ns.unwrap_or(self.interval_ns).min(config.timing.tick_ns);
+        self.interval = config.batch_interval.unwrap_or(self.interval).min(config.timing.tick_interval);
     }
 
     pub fn count_request(&mut self, is_concurrent: bool) {
@@ -120,33 +122,36 @@ impl Batcher {
         self.is_spacing
     }
 
-    pub fn next_round_at(&self) -> u64 {
-        self.round_at + self.space_ns
+    pub fn next_round_at(&self) -> Instant {
+        self.round_at + self.space
     }
 
     /// The time between rounds at `rate` requests per second; 0 if requests should not wait.
-    fn space_at(&self, rate: u64) -> u64 {
-        let round_ns = self.round_ns.unwrap_or(0);
-        let space_ns = match self.spacing {
-            Spacing::Fixed => self.interval_ns,
-            Spacing::ByRound if rate.saturating_mul(round_ns) >= 500_000_000 => ROUNDS_PER_SPACE * round_ns,
-            Spacing::ByRate if rate.saturating_mul(SPACE_NS_PER_RATE) > round_ns => {
-                rate.saturating_mul(SPACE_NS_PER_RATE)
+    fn space_at(&self, rate: u64) -> Duration {
+        let round_time = self.round_time.unwrap_or(Duration::ZERO);
+        let by_rate = Duration::from_nanos(rate.saturating_mul(SPACE_NS_PER_RATE));
+        let space = match self.spacing {
+            Spacing::Fixed => self.interval,
+            Spacing::ByRound if rate.saturating_mul(stdx::nanos(round_time)) >= 500_000_000 => {
+                ROUNDS_PER_SPACE * round_time
             }
-            Spacing::ByRound | Spacing::ByRate => 0,
+            Spacing::ByRate if by_rate > round_time => by_rate,
+            Spacing::ByRound | Spacing::ByRate => Duration::ZERO,
         };
-        space_ns.min(self.interval_ns)
+        space.min(self.interval)
     }
 
-    pub fn round_took(&mut self, round_ns: u64) {
+    pub fn round_took(&mut self, round_time: Duration) {
         // Cap the sample, so that one stall does not distort the average.
-        let sample =
-            self.round_ns.map_or(round_ns, |known| round_ns.min(2 * known + 1000)).min(self.interval_ns);
-        self.round_ns = Some((self.round_ns.unwrap_or(sample) * 7 + sample) / 8);
+        let sample = self
+            .round_time
+            .map_or(round_time, |known| round_time.min(2 * known + Duration::from_micros(1)))
+            .min(self.interval);
+        self.round_time = Some((self.round_time.unwrap_or(sample) * 7 + sample) / 8);
     }
 
     /// Whether the `waiting` requests begin their round now.
-    pub fn begins_round(&mut self, waiting: usize, now: u64) -> bool {
+    pub fn begins_round(&mut self, waiting: usize, now: Instant) -> bool {
         self.end_window_if_due(now);
         let begins = waiting > 0 && (!self.is_spacing || waiting >= BATCH_MAX || now >= self.next_round_at());
         if begins {
@@ -155,18 +160,18 @@ impl Batcher {
         begins
     }
 
-    fn end_window_if_due(&mut self, now: u64) {
-        let (elapsed, length) =
-            (now.saturating_sub(self.window.began_at), WINDOW_INTERVALS * self.interval_ns);
-        if length == 0 || elapsed < length {
+    fn end_window_if_due(&mut self, now: Instant) {
+        let elapsed_ns = stdx::nanos(now - self.window.began_at);
+        let length_ns = stdx::nanos(WINDOW_INTERVALS * self.interval);
+        if length_ns == 0 || elapsed_ns < length_ns {
             return;
         }
         let window = std::mem::replace(&mut self.window, Window { began_at: now, ..Window::default() });
-        let rate = window.requests.saturating_mul(1_000_000_000) / elapsed;
-        self.space_ns = self.space_at(rate);
-        if window.requests / (elapsed / length) < self.requests_min
+        let rate = window.requests.saturating_mul(1_000_000_000) / elapsed_ns;
+        self.space = self.space_at(rate);
+        if window.requests / (elapsed_ns / length_ns) < self.requests_min
             || window.concurrent < window.requests / 16
-            || self.space_ns == 0
+            || self.space.is_zero()
         {
             // Spacing itself may have made the load light.
             if !std::mem::take(&mut self.is_spacing) {
@@ -185,7 +190,7 @@ impl Batcher {
 mod tests {
     use super::*;
 
-    const STEP_NS: u64 = 100_000;
+    const STEP: Duration = Duration::from_micros(100);
     const STEPS: u64 = 200_000;
 
     /// Requests and rounds of 20 s. A round takes 0.5 ms; `clients` wait for each response, and `every` so many steps
@@ -200,8 +205,8 @@ mod tests {
                 batcher.count_request(!waiting.is_empty() || !in_flight.is_empty());
                 waiting.push(step);
             }
-            if batcher.begins_round(waiting.len(), step * STEP_NS) {
-                assert!((step - waiting[0]) * STEP_NS <= batcher.interval_ns);
+            if batcher.begins_round(waiting.len(), Instant::ZERO + step as u32 * STEP) {
+                assert!((step - waiting[0]) as u32 * STEP <= batcher.interval);
                 (requests, rounds) = (requests + waiting.len(), rounds + 1);
                 in_flight.push((step + 5, std::mem::take(&mut waiting).len()));
             }
@@ -213,26 +218,35 @@ mod tests {
     fn a_steady_load_shares_rounds_unless_turned_off() {
         let (requests, rounds) = run(&mut Batcher::new(1), 0, 0, 4);
         assert!(rounds < requests / 3, "{rounds} rounds for {requests} requests");
-        assert_eq!(run(&mut Batcher { interval_ns: 0, ..Batcher::new(1) }, 0, 0, 4), (50_000, 50_000));
+        assert_eq!(
+            run(&mut Batcher { interval: Duration::ZERO, ..Batcher::new(1) }, 0, 0, 4),
+            (50_000, 50_000)
+        );
     }
 
     #[test]
     fn the_wait_follows_the_round_or_the_rate_unless_it_is_fixed() {
-        let space_ms = |spacing, round_ns, rate| {
+        let space_ms = |spacing, round_time, rate| {
             let mut batcher = Batcher { spacing, ..Batcher::new(1) };
-            [round_ns; 100].into_iter().for_each(|ns| batcher.round_took(ns));
-            batcher.space_at(rate) as f64 / 1e6
+            [round_time; 100].into_iter().for_each(|took| batcher.round_took(took));
+            batcher.space_at(rate).as_nanos() as f64 / 1e6
         };
-        assert_eq!([900, 1000, 9000].map(|rate| space_ms(Spacing::ByRound, 500_000, rate)), [0.0, 1.5, 1.5]);
-        assert_eq!([500, 4000, 90_000].map(|rate| space_ms(Spacing::ByRate, 500_000, rate)), [0.0, 1.0, 3.0]);
-        assert_eq!(space_ms(Spacing::ByRound, 9_000_000, 500), 3.0);
-        assert_eq!(space_ms(Spacing::Fixed, 1000, 500), 3.0);
+        assert_eq!(
+            [900, 1000, 9000].map(|rate| space_ms(Spacing::ByRound, Duration::from_micros(500), rate)),
+            [0.0, 1.5, 1.5]
+        );
+        assert_eq!(
+            [500, 4000, 90_000].map(|rate| space_ms(Spacing::ByRate, Duration::from_micros(500), rate)),
+            [0.0, 1.0, 3.0]
+        );
+        assert_eq!(space_ms(Spacing::ByRound, Duration::from_millis(9), 500), 3.0);
+        assert_eq!(space_ms(Spacing::Fixed, Duration::from_micros(1), 500), 3.0);
     }
 
     #[test]
     fn a_stall_hardly_changes_the_wait() {
         let mut batcher = Batcher { spacing: Spacing::ByRound, ..Batcher::new(1) };
-        [5 * STEP_NS, 1_000_000_000].into_iter().for_each(|ns| batcher.round_took(ns));
+        [5 * STEP, Duration::from_secs(1)].into_iter().for_each(|took| batcher.round_took(took));
         let (requests, rounds) = run(&mut batcher, 0, 0, 2);
         // 20 s at a round every 1.7 ms, and the trials without spacing.
         assert!((16_000..requests / 5).contains(&rounds), "{rounds} rounds for {requests} requests");

@@ -10,14 +10,16 @@ use membership::{Change, Connections, StrictRefusal};
 use proto::raftpb::Message;
 use raft::{LogRecovery, Role};
 use std::collections::VecDeque;
+use std::time::Duration;
+use stdx::Instant;
 use types::{Dialect, LogIndex, MemberId, RequestId, Voters};
 
 /// Changes that may wait for the one in progress.
 const WAITING_MAX: usize = 100;
-/// Nanoseconds after which a peer connection counts as stable.
+/// The time after which a peer connection counts as stable.
 ///
 /// Source: etcd's server, `HealthInterval`.
-const STABLE_NS: u64 = 5_000_000_000;
+const STABLE_AFTER: Duration = Duration::from_secs(5);
 
 /// A requested change that has not been proposed yet.
 #[derive(Debug)]
@@ -25,7 +27,7 @@ struct PendingConfChange {
     id: RequestId,
     change: Change,
     /// When `propose_changes` first saw it; its timeout starts then.
-    since: Option<u64>,
+    since: Option<Instant>,
     /// Whether an update has told all peers that the member to promote is a learner.
     is_prepared: bool,
 }
@@ -52,12 +54,12 @@ impl ConfChanges {
         replica: &mut Replica,
         proposals: &Proposals,
         history: &History,
-        now: u64,
+        now: Instant,
     ) {
         // Drop changes whose clients have left or timed out, and no longer expect them to take effect.
-        let age_max = replica.config.timing.leader_wait_ns();
+        let age_max = replica.config.timing.leader_wait();
         self.queue.retain_mut(|pending| {
-            let is_old = pending.since.get_or_insert(now).saturating_add(age_max) <= now;
+            let is_old = *pending.since.get_or_insert(now) + age_max <= now;
             let is_dropped = is_old || proposals.is_withdrawn(pending.id);
             if is_dropped {
                 replica.outbox.fail(pending.id, Failure::NoLeader);
@@ -85,7 +87,7 @@ impl ConfChanges {
 
 /// A peer that has forgotten that a member is a learner would reject its promotion, and then count other voters than this
 /// member. Proposes an update that corrects such peers, and returns whether it did.
-fn prepare_promotion(replica: &mut Replica, now: u64, change: &Change) -> bool {
+fn prepare_promotion(replica: &mut Replica, now: Instant, change: &Change) -> bool {
     let (Change::Promote(id), applier) = (change, replica.apply.applier()) else { return false };
     let mut peers =
         applier.cluster().members().filter_map(|member| replica.marker_guard.release_of(member.id));
@@ -120,7 +122,7 @@ fn match_index(replica: &Replica, id: MemberId) -> Option<u64> {
 fn propose_change(
     replica: &mut Replica,
     history: &History,
-    now: u64,
+    now: Instant,
     id: RequestId,
     change: &Change,
 ) -> Result<(), Failure> {
@@ -135,7 +137,7 @@ fn propose_change(
 }
 
 /// The checks of etcd's server, in its order; all others follow when the change is applied.
-fn check_change(replica: &Replica, now: u64, change: &Change) -> Result<(), Failure> {
+fn check_change(replica: &Replica, now: Instant, change: &Change) -> Result<(), Failure> {
     let applier = replica.apply.applier();
     if let Change::Promote(id) = change {
         check_learner(replica, *id)?;
@@ -150,8 +152,8 @@ fn check_change(replica: &Replica, now: u64, change: &Change) -> Result<(), Fail
     }
     let own = replica.own;
     if replica.config.checks_reconfiguration {
-        let of = |connections: &[(MemberId, u64)]| connections.iter().map(|(id, _)| *id).collect();
-        let is_stable = |since: u64| since.saturating_add(STABLE_NS) <= now;
+        let of = |connections: &[(MemberId, Instant)]| connections.iter().map(|(id, _)| *id).collect();
+        let is_stable = |since: Instant| since + STABLE_AFTER <= now;
         let stable = replica.connections.iter().copied().filter(|(_, since)| is_stable(*since));
         let connections =
             Connections { own, connected: of(&replica.connections), stable: of(&stable.collect::<Vec<_>>()) };

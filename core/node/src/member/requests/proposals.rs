@@ -10,16 +10,18 @@ use prost::Message as _;
 use proto::etcdserverpb::RequestHeader;
 use proto::raftpb::{EntryType, Message};
 use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+use stdx::Instant;
 use types::{MemberId, RequestId};
 
 /// The limit on the total size of parked proposals.
 const BYTES_MAX: usize = 64 << 20;
-/// Nanoseconds after which the parked proposal of a peer is dropped, since only that peer knows whether its client waits.
-const AGE_NS_MAX: u64 = 5_000_000_000;
+/// The time after which the parked proposal of a peer is dropped, since only that peer knows whether its client waits.
+const AGE_MAX: Duration = Duration::from_secs(5);
 /// Withdrawn requests that are remembered, which is more than the transport can return.
 const WITHDRAWN_MAX: usize = 10_000;
-/// Nanoseconds until a leader that could not be reached is tried again.
-const RETRY_NS: u64 = 100_000_000;
+/// The time until a leader that could not be reached is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Invariant: `bytes` is the size of the data in `queue`, and no leader has seen any of it.
 #[derive(Debug, Default)]
@@ -27,7 +29,7 @@ pub(crate) struct Proposals {
     queue: VecDeque<Proposal>,
     bytes: usize,
     /// A forwarded membership change that waits for the previous one to reach this WAL, and since when.
-    next_change: Option<(Message, Option<u64>)>,
+    next_change: Option<(Message, Option<Instant>)>,
     pub forwarded: Forwarded,
     /// Requests whose client has left. Their proposal may be parked, on its way here, or about to return undelivered.
     withdrawn: BTreeSet<RequestId>,
@@ -52,10 +54,10 @@ struct Proposal {
     id: RequestId,
     data: Bytes,
     /// When `propose_parked` first saw it; its timeout starts then.
-    since: Option<u64>,
+    since: Option<Instant>,
     /// The leader that it has not reached, and when to try that one again. Such a proposal may be a peer's, and gets no
     /// reply.
-    lost_to: Option<(MemberId, u64)>,
+    lost_to: Option<(MemberId, Instant)>,
 }
 
 impl Proposals {
@@ -64,7 +66,7 @@ impl Proposals {
             return false;
         }
         self.bytes += data.len();
-        let lost_to = lost_to.map(|leader| (leader, 0));
+        let lost_to = lost_to.map(|leader| (leader, Instant::ZERO));
         self.queue.push_back(Proposal { id, data, since: None, lost_to });
         true
     }
@@ -143,9 +145,9 @@ impl Proposals {
     }
 
     /// Proposes the parked proposals once there is a leader. A stopping member fails those that it cannot forward at once.
-    pub fn propose_parked(&mut self, replica: &mut Replica, now: u64) {
+    pub fn propose_parked(&mut self, replica: &mut Replica, now: Instant) {
         self.next_change
-            .take_if(|(_, since)| *since.get_or_insert(now) + AGE_NS_MAX <= now || replica.ignores_peers());
+            .take_if(|(_, since)| *since.get_or_insert(now) + AGE_MAX <= now || replica.ignores_peers());
         if let Some((change, _)) = self.next_change.take_if(|_| replica.raft.takes_conf_change()) {
             step_forwarded(replica, change);
         }
@@ -161,8 +163,8 @@ impl Proposals {
             let (is_local, is_withdrawn) = (proposal.lost_to.is_none(), self.is_withdrawn(proposal.id));
             let may_wait = !ends && !is_withdrawn;
             if may_wait && let Some((lost_to, again_at)) = &mut proposal.lost_to {
-                if *again_at == 0 {
-                    *again_at = now + RETRY_NS;
+                if *again_at == Instant::ZERO {
+                    *again_at = now + RETRY_INTERVAL;
                 }
                 if leader == Some(*lost_to) && *again_at > now {
                     self.queue.push_back(proposal);
@@ -176,8 +178,8 @@ impl Proposals {
             } else {
                 replica.propose_data(proposal.data.clone())
             };
-            let age_max = if is_local { replica.config.timing.leader_wait_ns() } else { AGE_NS_MAX };
-            if may_wait && outcome == Err(Failure::NoLeader) && since.saturating_add(age_max) > now {
+            let age_max = if is_local { replica.config.timing.leader_wait() } else { AGE_MAX };
+            if may_wait && outcome == Err(Failure::NoLeader) && since + age_max > now {
                 self.queue.push_back(proposal);
                 continue;
             }

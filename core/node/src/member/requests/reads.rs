@@ -7,33 +7,34 @@ use crate::member::requests::batching::Batcher;
 use bytes::Bytes;
 use raft::ReadState;
 use std::time::Duration;
+use stdx::Instant;
 use types::{LogIndex, MemberId, RequestId};
 
-/// Nanoseconds after which a round is retried with a new context: the request or its response may have been lost.
+/// The time after which a round is retried with a new context: the request or its response may have been lost.
 ///
 /// Source: etcd's server, `readIndexRetryTime`.
-const RETRY_NS: u64 = 500_000_000;
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Nanoseconds, plus four election timeouts, after which the client has timed out: twice the request timeout.
-const ABANDON_AFTER_NS: u64 = 10_000_000_000;
+/// After this time plus four election timeouts, the client has timed out: twice the request timeout.
+const ABANDON_AFTER: Duration = Duration::from_secs(10);
 
 struct Round {
     /// The contexts of its attempts; a response to any of them counts.
     contexts: Vec<Bytes>,
     reads: Vec<RequestId>,
-    begun_at: u64,
+    begun_at: Instant,
     /// The commit index when the round began.
     floor: LogIndex,
-    asked_at: u64,
+    asked_at: Instant,
 }
 
 impl Round {
-    fn record_retry(&self, replica: &mut Replica, now: u64) {
+    fn record_retry(&self, replica: &mut Replica, now: Instant) {
         let id = self.contexts.last().map(|name| id_of(name)).unwrap_or_default();
-        replica.events.push(Event::ReadIndexRetried { id, after: Duration::from_nanos(RETRY_NS) });
-        let timeout = ABANDON_AFTER_NS / 2 + 2 * replica.config.timing.election_ns();
-        if (self.asked_at + 1..=now).contains(&(self.begun_at + timeout)) {
-            replica.events.push(Event::ReadIndexTimedOut(Duration::from_nanos(timeout)));
+        replica.events.push(Event::ReadIndexRetried { id, after: RETRY_INTERVAL });
+        let timeout = ABANDON_AFTER / 2 + 2 * replica.config.timing.election_timeout();
+        if (self.asked_at + Duration::from_nanos(1)..=now).contains(&(self.begun_at + timeout)) {
+            replica.events.push(Event::ReadIndexTimedOut(timeout));
         }
     }
 }
@@ -68,8 +69,8 @@ impl Reads {
     }
 
     /// Fails the reads that will get no read index, and requests one for the others.
-    pub fn request_index(&mut self, replica: &mut Replica, now: u64) {
-        for id in self.give_up(now, replica.config.timing.election_ns()) {
+    pub fn request_index(&mut self, replica: &mut Replica, now: Instant) {
+        for id in self.give_up(now, replica.config.timing.election_timeout()) {
             replica.outbox.fail(id, Failure::NoLeader);
         }
         if let Some(leader) = replica.raft.status().leader
@@ -90,8 +91,8 @@ impl Reads {
     }
 
     /// Takes all reads if the round in flight has outlasted every client's timeout, as without a leader.
-    fn give_up(&mut self, now: u64, election_ns: u64) -> Vec<RequestId> {
-        let is_hopeless = |round: &mut Round| round.begun_at + ABANDON_AFTER_NS + 4 * election_ns <= now;
+    fn give_up(&mut self, now: Instant, election_timeout: Duration) -> Vec<RequestId> {
+        let is_hopeless = |round: &mut Round| round.begun_at + ABANDON_AFTER + 4 * election_timeout <= now;
         let Some(round) = self.round.take_if(is_hopeless) else {
             // Apply can be stuck behind a hung disk while rounds succeed.
             let stuck = self.confirmed.extract_if(.., |(_, round)| is_hopeless(round));
@@ -101,7 +102,7 @@ impl Reads {
     }
 
     /// Whether [`Reads::ask`] is due at `now`.
-    fn wants_to_ask(&mut self, now: u64) -> bool {
+    fn wants_to_ask(&mut self, now: Instant) -> bool {
         match &self.round {
             Some(_) => self.retry_at().is_some_and(|at| at <= now),
             None => self.batcher.begins_round(self.waiting.len(), now),
@@ -113,17 +114,17 @@ impl Reads {
         self.round.is_some() || !self.waiting.is_empty()
     }
 
-    pub fn wake_at(&self) -> Option<u64> {
+    pub fn wake_at(&self) -> Option<Instant> {
         self.retry_at().or_else(|| (!self.waiting.is_empty()).then(|| self.batcher.next_round_at()))
     }
 
     /// When the round in flight is retried.
-    fn retry_at(&self) -> Option<u64> {
-        self.round.as_ref().map(|round| round.asked_at + RETRY_NS)
+    fn retry_at(&self) -> Option<Instant> {
+        self.round.as_ref().map(|round| round.asked_at + RETRY_INTERVAL)
     }
 
     /// Begins a round with all waiting reads, or retries the one in flight. Returns the context for Raft.
-    fn ask(&mut self, now: u64, name: RequestId, floor: LogIndex) -> Bytes {
+    fn ask(&mut self, now: Instant, name: RequestId, floor: LogIndex) -> Bytes {
         let name = Bytes::copy_from_slice(&name.0.to_be_bytes());
         let waiting = &mut self.waiting;
         let round = self.round.get_or_insert_with(|| Round {
@@ -150,7 +151,7 @@ impl Reads {
     }
 
     /// Takes a ReadIndex response; returns when its round began, if that was still in flight.
-    pub fn answered(&mut self, state: &ReadState) -> Option<u64> {
+    pub fn answered(&mut self, state: &ReadState) -> Option<Instant> {
         let round = self.round.take_if(|round| round.contexts.contains(&state.context))?;
         let begun_at = round.begun_at;
         self.confirmed.push((state.index, round));
@@ -189,48 +190,54 @@ mod tests {
         let mut reads = Reads::default();
         reads.push(RequestId(1));
         reads.push(RequestId(2));
-        assert!(reads.wants_to_ask(0));
-        let first = reads.ask(0, RequestId(10), LogIndex(0));
+        assert!(reads.wants_to_ask(Instant::ZERO));
+        let first = reads.ask(Instant::ZERO, RequestId(10), LogIndex(0));
         reads.push(RequestId(3));
-        assert!(!reads.wants_to_ask(RETRY_NS - 1));
-        assert_eq!(reads.answered(&state(7, &first)), Some(0));
+        assert!(!reads.wants_to_ask(Instant::ZERO + RETRY_INTERVAL - Duration::from_nanos(1)));
+        assert_eq!(reads.answered(&state(7, &first)), Some(Instant::ZERO));
         assert_eq!(reads.take_ready(LogIndex(6)), []);
         assert_eq!(reads.take_ready(LogIndex(7)), [RequestId(1), RequestId(2)]);
-        assert!(reads.wants_to_ask(1), "the third one");
+        assert!(reads.wants_to_ask(Instant::from_nanos(1)), "the third one");
     }
 
     #[test]
     fn reads_without_a_leader_are_not_kept_for_ever() {
         let mut reads = Reads::default();
         reads.push(RequestId(1));
-        reads.ask(5, RequestId(10), LogIndex(0));
+        reads.ask(Instant::from_nanos(5), RequestId(10), LogIndex(0));
         reads.push(RequestId(2));
-        assert_eq!(reads.give_up(ABANDON_AFTER_NS + 8, 1), []);
-        assert_eq!(reads.give_up(ABANDON_AFTER_NS + 9, 1), [RequestId(1), RequestId(2)]);
-        assert!(!reads.wants_to_ask(u64::MAX));
+        assert_eq!(reads.give_up(Instant::from_nanos(8) + ABANDON_AFTER, Duration::from_nanos(1)), []);
+        assert_eq!(
+            reads.give_up(Instant::from_nanos(9) + ABANDON_AFTER, Duration::from_nanos(1)),
+            [RequestId(1), RequestId(2)]
+        );
+        assert!(!reads.wants_to_ask(Instant::MAX));
     }
 
     #[test]
     fn reads_behind_a_stuck_apply_are_not_kept_for_ever() {
         let mut reads = Reads::default();
         reads.push(RequestId(1));
-        let name = reads.ask(0, RequestId(10), LogIndex(0));
+        let name = reads.ask(Instant::ZERO, RequestId(10), LogIndex(0));
         reads.answered(&state(7, &name));
-        assert_eq!(reads.give_up(ABANDON_AFTER_NS, 1), []);
-        assert_eq!(reads.give_up(ABANDON_AFTER_NS + 4, 1), [RequestId(1)]);
+        assert_eq!(reads.give_up(Instant::ZERO + ABANDON_AFTER, Duration::from_nanos(1)), []);
+        assert_eq!(
+            reads.give_up(Instant::from_nanos(4) + ABANDON_AFTER, Duration::from_nanos(1)),
+            [RequestId(1)]
+        );
     }
 
     #[test]
     fn a_round_is_asked_for_again_and_any_answer_counts() {
         let mut reads = Reads::default();
         reads.push(RequestId(1));
-        let first = reads.ask(0, RequestId(10), LogIndex(0));
-        assert!(reads.wants_to_ask(RETRY_NS));
-        let second = reads.ask(RETRY_NS, RequestId(11), LogIndex(0));
+        let first = reads.ask(Instant::ZERO, RequestId(10), LogIndex(0));
+        assert!(reads.wants_to_ask(Instant::ZERO + RETRY_INTERVAL));
+        let second = reads.ask(Instant::ZERO + RETRY_INTERVAL, RequestId(11), LogIndex(0));
         assert_ne!(first, second);
         assert_eq!(reads.answered(&state(4, &Bytes::from_static(b"other"))), None);
         assert_eq!(reads.take_ready(LogIndex(9)), []);
-        assert_eq!(reads.answered(&state(4, &first)), Some(0), "when it was asked for first");
+        assert_eq!(reads.answered(&state(4, &first)), Some(Instant::ZERO), "when it was asked for first");
         assert_eq!(reads.answered(&state(5, &second)), None);
         assert_eq!(reads.take_ready(LogIndex(4)), [RequestId(1)]);
     }

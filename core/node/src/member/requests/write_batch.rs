@@ -5,6 +5,7 @@ use crate::member::replica::Replica;
 use crate::member::requests::batching::{Batcher, Spacing};
 use proto::raftpb::MessageType;
 use raft::{Role, Status};
+use stdx::Instant;
 use types::LogIndex;
 
 /// Invariant: Raft has seen none of `held`, so each is handled on release as if it had just arrived.
@@ -17,7 +18,7 @@ pub(crate) struct WriteBatch {
     /// The end of the Raft log at the last pass.
     last: LogIndex,
     /// The last entry of the round that is being timed, and when that began.
-    timed: Option<(LogIndex, u64)>,
+    timed: Option<(LogIndex, Instant)>,
 }
 
 impl WriteBatch {
@@ -50,18 +51,18 @@ impl WriteBatch {
         None
     }
 
-    pub fn take_due(&mut self, now: u64) -> Vec<Input> {
+    pub fn take_due(&mut self, now: Instant) -> Vec<Input> {
         if self.batcher.begins_round(self.held.len(), now) { self.take_all() } else { Vec::new() }
     }
 
     /// Measures the duration of one round at a time, from proposal to commit.
-    pub fn time_round(&mut self, status: &Status, now: u64) {
+    pub fn time_round(&mut self, status: &Status, now: Instant) {
         if status.role != Role::Leader {
             self.timed = None;
             return;
         }
         if let Some((_, began_at)) = self.timed.take_if(|(last, _)| *last <= status.commit) {
-            self.batcher.round_took(now.saturating_sub(began_at));
+            self.batcher.round_took(now - began_at);
         }
         if std::mem::replace(&mut self.last, status.last) < status.last {
             self.timed.get_or_insert((status.last, now));
@@ -72,7 +73,7 @@ impl WriteBatch {
         std::mem::take(&mut self.held)
     }
 
-    pub fn wake_at(&self) -> Option<u64> {
+    pub fn wake_at(&self) -> Option<Instant> {
         (!self.held.is_empty()).then(|| self.batcher.next_round_at())
     }
 }

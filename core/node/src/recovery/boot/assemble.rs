@@ -60,7 +60,7 @@ pub(super) fn assemble(
     let (mut applier, drops_v2_keys) = (Applier::new(options, restored), v2.is_none());
     applier.leave_unmarked_to_driver();
     applier.note_applied_before(&log.entries);
-    applier.restore_v2(v2.unwrap_or_default(), config.now_ns());
+    applier.restore_v2(v2.unwrap_or_default(), config.wall_ns());
     let mut stage = ApplyStage::new(applier, config.clone(), own, last_snapshot);
     stage.drops_v2_keys = drops_v2_keys;
     stage.wal_budget = WalBudget::new(config.segment_size_bytes, config.retention.wals);

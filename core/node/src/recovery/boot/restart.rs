@@ -37,7 +37,7 @@ pub(super) async fn restart(
     let disk: Arc<dyn Disk> = Arc::new(ReclaimingDisk(expendable.clone()));
     // Nothing is written until all checks have passed.
     let (mut db, mut scan, mut log) = opened;
-    let (consistent, now) = (scan.consistent(), config.now_ns());
+    let (consistent, now) = (scan.consistent(), config.wall_ns());
     let Resolved { cluster, corrections, mut gap } =
         Skew { disk: &*disk, paths, scan: &scan, is_forced: config.forces_new_cluster, now }
             .resolve(&mut log)?;

@@ -20,13 +20,14 @@ use crate::recovery::wal_loss::lost_wal::{Fence, Finding};
 use proto::raftpb::{Message, MessageType};
 use rollback::Rollback;
 use std::collections::BTreeMap;
+use stdx::Instant;
 use types::{MemberId, Voters};
 use vfs::Disk;
 
 /// Election timeouts after which an inconclusive review upholds the fence.
-const REVIEW_ELECTIONS: u64 = 10;
+const REVIEW_ELECTIONS: u32 = 10;
 /// Election timeouts for which a tentative outcome must stay uncontradicted. A Go member without a leader campaigns in that time.
-const HEARING_ELECTIONS: u64 = 2;
+const HEARING_ELECTIONS: u32 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
@@ -60,9 +61,9 @@ pub(crate) struct FenceReview {
     last_index: u64,
     timing: Timing,
     connected: Vec<MemberId>,
-    began_at: Option<u64>,
-    leaning: Option<(Outcome, u64)>,
-    report_at: u64,
+    began_at: Option<Instant>,
+    leaning: Option<(Outcome, Instant)>,
+    report_at: Instant,
     /// A peer has reported that this member was removed, so no further messages will arrive.
     is_removed: bool,
 }
@@ -98,7 +99,7 @@ impl FenceReview {
             connected: Vec::new(),
             began_at: None,
             leaning: None,
-            report_at: 0,
+            report_at: Instant::ZERO,
             is_removed: false,
         })
     }
@@ -137,21 +138,21 @@ impl FenceReview {
     }
 
     /// The reports that are due; they ask the peers for their history at the entry in question.
-    pub fn reports(&mut self, now: u64) -> Vec<Message> {
+    pub fn reports(&mut self, now: Instant) -> Vec<Message> {
         let index = match &self.question {
             _ if now < self.report_at => return Vec::new(),
             Question::Rollback(rollback) => rollback.lost_index(),
             Question::Divergence { digest, .. } => digest.head().index,
             Question::Stranger { .. } => return Vec::new(),
         };
-        self.report_at = now + self.timing.tick_ns;
+        self.report_at = now + self.timing.tick_interval;
         let report = Report { asks_for: Some(index), last_index: self.last_index, ..Report::default() };
         let report = PeerMessage::History(report);
         self.connected.iter().map(|to| report.encode(self.info.member, *to)).collect()
     }
 
     /// Returns the outcome, or `None` while the review is in progress.
-    pub fn outcome(&mut self, now: u64) -> Option<Outcome> {
+    pub fn outcome(&mut self, now: Instant) -> Option<Outcome> {
         let voters = voters_in(&self.fence.members);
         let leaning = match &self.question {
             _ if self.is_removed => return Some(Outcome::Uphold),
@@ -166,10 +167,13 @@ impl FenceReview {
         if self.leaning.map(|(outcome, _)| outcome) != leaning {
             self.leaning = leaning.map(|outcome| (outcome, now));
         }
-        let (election_ns, began_at) = (self.timing.election_ns(), *self.began_at.get_or_insert(now));
+        let (election_timeout, began_at) =
+            (self.timing.election_timeout(), *self.began_at.get_or_insert(now));
         match self.leaning {
-            Some((outcome, since)) => (now >= since + HEARING_ELECTIONS * election_ns).then_some(outcome),
-            None => (now >= began_at + REVIEW_ELECTIONS * election_ns).then_some(Outcome::Uphold),
+            Some((outcome, since)) => {
+                (now >= since + HEARING_ELECTIONS * election_timeout).then_some(outcome)
+            }
+            None => (now >= began_at + REVIEW_ELECTIONS * election_timeout).then_some(Outcome::Uphold),
         }
     }
 }

@@ -14,6 +14,7 @@ use proto::raftpb::{ConfState, Entry, EntryType};
 use proto::walpb;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use stdx::Instant;
 use types::{LogIndex, Term};
 use vfs::{Cx, Disk, Effect};
 
@@ -113,8 +114,8 @@ async fn write(
         {
             stage.applier_mut().end_marker_search();
         }
-        stage.run(0).map_err(|error| failed(error.to_string()))?;
-        while stage.step_compaction(0) {}
+        stage.run(Instant::ZERO).map_err(|error| failed(error.to_string()))?;
+        while stage.step_compaction(Instant::ZERO) {}
         stage.cut_rest();
         stage.take_tasks(LogIndex(log.snapshot.index)).into_iter().for_each(|task| writer.submit(task));
         drain(cx, &mut writer, &mut stage).await.map_err(|error| match error {

@@ -9,6 +9,7 @@ use node::{EarlyReads, Input, Output, Submission};
 use proto::etcdserverpb::request_op::Request::{RequestDeleteRange, RequestPut};
 use proto::etcdserverpb::*;
 use std::sync::Arc;
+use stdx::Instant;
 use types::LogIndex;
 use vfs::mem::MemDisk;
 
@@ -29,7 +30,8 @@ fn filled() -> (Machine, Arc<EarlyReads>) {
 /// Runs the member until `is_done`, which is asked after each output.
 fn run_until(machine: &mut Machine, is_done: impl Fn(&Machine) -> bool) {
     while !is_done(machine) {
-        if let Some(Output::Continue) = machine.member.step(machine.now()).expect("the member has work left")
+        if let Some(Output::Continue) =
+            machine.member.step(Instant::from_nanos(machine.now())).expect("the member has work left")
         {
             machine.member.handle(Input::Wake);
         }

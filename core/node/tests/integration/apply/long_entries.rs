@@ -10,6 +10,7 @@ use proto::etcdserverpb::request_op::Request::{RequestDeleteRange, RequestPut, R
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::*;
 use proto::raftpb::Entry;
+use stdx::Instant;
 use vfs::mem::MemDisk;
 
 const KEYS: usize = 9000;
@@ -127,7 +128,7 @@ fn a_flush_amid_an_entry_that_writes_nothing_completes() {
     let data = machine.encode(id.0, "", request!(txn: compare_all())).into();
     machine.member.handle(Input::Request(id, Submission::Propose(data)));
     while !machine.member.applier().is_amid_entry() {
-        machine.member.step(machine.now()).unwrap();
+        machine.member.step(Instant::from_nanos(machine.now())).unwrap();
     }
     machine.member.handle(Input::Request(flush, Submission::Flush));
     machine.member.handle(Input::Wake);

@@ -10,6 +10,7 @@ use proto::etcdserverpb::*;
 use proto::raftpb::{Entry, EntryType};
 use std::path::Path;
 use std::sync::Arc;
+use stdx::Instant;
 use types::{LogIndex, MemberId, RequestId, Version};
 use vfs::mem::MemDisk;
 use vfs::{Disk, Job, drive};
@@ -185,7 +186,7 @@ fn rebuild(disk: MemDisk) -> Result<Machine, BootError> {
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let repair = Job::new(async move |cx| {
         let mut repair = Repair::open(&cx, shared, held(), &cause).await?;
-        while let RepairStep::Send(_) = repair.step(&cx, Input::Wake, now).await? {
+        while let RepairStep::Send(_) = repair.step(&cx, Input::Wake, Instant::from_nanos(now)).await? {
             now += SECOND;
             assert!(now < 100 * SECOND, "the WAL is not used");
         }

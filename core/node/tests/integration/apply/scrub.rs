@@ -6,6 +6,8 @@ use node::offline_check::{self, Verdict};
 use node::{BootConfig, Event, Input, ScrubPace};
 use proto::raftpb::{Message, MessageType};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+use stdx::Instant;
 use stdx::prng::Prng;
 use vfs::mem::{Damage, MemDisk};
 use vfs::{Disk, OpenMode};
@@ -41,8 +43,10 @@ fn flip(disk: &MemDisk, path: &Path) {
 }
 
 fn scrub_wal(machine: &Machine) {
-    let mut scrubber = machine.member.scrubber(ScrubPace { interval_ns: 1, bytes_per_second: 0 }, 0);
-    while !scrubber.step_wal(&machine.disk, 1).unwrap().has_completed_pass {}
+    let mut scrubber = machine
+        .member
+        .scrubber(ScrubPace { interval: Duration::from_nanos(1), bytes_per_second: 0 }, Instant::ZERO);
+    while !scrubber.step_wal(&machine.disk, Instant::from_nanos(1)).unwrap().has_completed_pass {}
 }
 
 fn verdict(disk: &MemDisk) -> Verdict {
@@ -110,16 +114,17 @@ fn a_power_loss_during_the_repair_loses_nothing() {
 fn the_scrub_keeps_its_rate_and_rests_between_passes() {
     let machine = filled();
     let root = &machine.member.applier().file().root;
-    let mut scrubber =
-        machine.member.scrubber(ScrubPace { interval_ns: 60 * SECOND, bytes_per_second: 4096 }, 0);
+    let mut scrubber = machine
+        .member
+        .scrubber(ScrubPace { interval: Duration::from_secs(60), bytes_per_second: 4096 }, Instant::ZERO);
     let (mut passes, mut steps, mut earliest) = (0, 0, 0);
-    while scrubber.wake_at() < 240 * SECOND {
+    while scrubber.wake_at() < Instant::from_nanos(240 * SECOND) {
         let now = scrubber.wake_at();
         steps += 1;
         assert!(scrubber.step_wal(&machine.disk, now).is_none_or(|step| !step.has_found_corruption));
         if let Some(step) = scrubber.step_database(Some(root), now) {
-            assert!(now >= earliest && !step.has_found_corruption);
-            earliest = now + step.bytes / 4096 * SECOND;
+            assert!(now >= Instant::from_nanos(earliest) && !step.has_found_corruption);
+            earliest = (now + Duration::from_nanos(step.bytes / 4096 * SECOND)).as_nanos();
             passes += u32::from(step.has_completed_pass);
         }
     }
@@ -136,9 +141,14 @@ fn a_database_is_corrupt_if_a_read_fails_twice() {
     for (ops, is_corrupt) in [(&[1][..], false), (&[1, 2], true)] {
         let machine = filled();
         let root = &machine.member.applier().file().root;
-        let mut scrubber = machine.member.scrubber(ScrubPace { interval_ns: 1, bytes_per_second: 0 }, 0);
+        let mut scrubber = machine
+            .member
+            .scrubber(ScrubPace { interval: Duration::from_nanos(1), bytes_per_second: 0 }, Instant::ZERO);
         fail(&machine.disk, ops);
-        assert_eq!(scrubber.step_database(Some(root), 1).unwrap().has_found_corruption, is_corrupt);
+        assert_eq!(
+            scrubber.step_database(Some(root), Instant::from_nanos(1)).unwrap().has_found_corruption,
+            is_corrupt
+        );
         assert_eq!(root.corruption().is_some(), is_corrupt);
     }
 }
@@ -147,11 +157,13 @@ fn a_database_is_corrupt_if_a_read_fails_twice() {
 fn a_segment_or_snap_file_is_corrupt_if_a_read_fails_twice() {
     let finding = |ops: &[u64]| {
         let mut machine = filled();
-        let mut scrubber = machine.member.scrubber(ScrubPace { interval_ns: 1, bytes_per_second: 0 }, 0);
+        let mut scrubber = machine
+            .member
+            .scrubber(ScrubPace { interval: Duration::from_nanos(1), bytes_per_second: 0 }, Instant::ZERO);
         fail(&machine.disk, ops);
         let end = machine.disk.op_count() + ops.last().unwrap();
         for now in (1..).take_while(|_| machine.disk.op_count() < end) {
-            scrubber.step_wal(&machine.disk, now).unwrap();
+            scrubber.step_wal(&machine.disk, Instant::from_nanos(now)).unwrap();
         }
         machine.pass(1);
         std::iter::from_fn(|| machine.member.poll_event()).find_map(|event| match event {
@@ -196,13 +208,17 @@ fn a_rate_that_follows_the_size_ends_a_pass_within_an_hour() {
     let pass_seconds = |follows_size| {
         let machine = filled();
         let root = &machine.member.applier().file().root;
-        let mut scrubber = machine.member.scrubber(ScrubPace { interval_ns: 1, bytes_per_second: 1 }, 0);
+        let mut scrubber = machine
+            .member
+            .scrubber(ScrubPace { interval: Duration::from_nanos(1), bytes_per_second: 1 }, Instant::ZERO);
         if follows_size {
             scrubber.follow_size();
         }
         let mut seconds = 1..;
         seconds.find(|at| {
-            scrubber.step_database(Some(root), at * SECOND).is_some_and(|it| it.has_completed_pass)
+            scrubber
+                .step_database(Some(root), Instant::from_nanos(at * SECOND))
+                .is_some_and(|it| it.has_completed_pass)
         })
     };
     assert!(pass_seconds(true) <= Some(3600) && pass_seconds(false) > Some(7200));

@@ -9,6 +9,7 @@ use proto::raftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot,
 use proto::walpb;
 use std::path::Path;
 use std::sync::Arc;
+use stdx::Instant;
 use stdx::prng::Prng;
 use types::{LogIndex, MemberId, Version};
 use vfs::drive;
@@ -82,15 +83,15 @@ impl One {
     }
 
     fn run(&mut self) {
-        while let Some(output) = self.member.poll(self.now) {
+        while let Some(output) = self.member.poll(Instant::from_nanos(self.now)) {
             match output {
                 Output::Send(messages) => self.sent.extend(messages),
-                Output::WakeAt(at) => self.wake_at = Some(at),
+                Output::WakeAt(at) => self.wake_at = Some(at.as_nanos()),
                 Output::Replies(replies) => self.refused.extend(replies.iter().map(|reply| reply.id)),
                 Output::End(End::Removed) => self.is_removed = true,
                 Output::End(End::Stopped) => {}
                 Output::End(_) | Output::Recover(_) => panic!("the member ends: {output:?}"),
-                output => drop(self.member.perform(output, self.now)),
+                output => drop(self.member.perform(output, Instant::from_nanos(self.now))),
             }
         }
     }
@@ -210,10 +211,10 @@ fn a_member_far_behind_is_sent_entries_from_the_disk_while_new_ones_never_end() 
     acknowledge(&mut one, m3, first);
     propose(&mut one, 1);
     for _ in 0..100 {
-        match one.member.poll(one.now).expect("there is always more to do") {
+        match one.member.poll(Instant::from_nanos(one.now)).expect("there is always more to do") {
             turn @ Output::Wal(_) => {
                 propose(&mut one, 1);
-                one.member.perform(turn, one.now);
+                one.member.perform(turn, Instant::from_nanos(one.now));
             }
             Output::Send(messages) => {
                 let mut entries = messages.iter().filter(|message| message.to == m3.0);
@@ -238,7 +239,7 @@ fn others_learn_what_is_committed_before_it_is_applied_here() {
     let answer =
         Message { r#type: MessageType::MsgAppResp as i32, index: index.0, ..one.answer(member_id("m2")) };
     one.member.handle(Input::Message(Box::new(answer)));
-    while let Some(output) = one.member.poll(one.now) {
+    while let Some(output) = one.member.poll(Instant::from_nanos(one.now)) {
         if matches!(output, Output::Send(_)) {
             assert!(one.member.applier().applied().0 < index && one.member.status().commit == index);
             return;
@@ -326,7 +327,7 @@ fn a_member_without_a_leader_keeps_standing_for_election() {
 
 #[test]
 fn a_member_that_reaches_others_hardly_waits_for_its_first_election() {
-    let others = [(member_id("m2"), 0), (member_id("m3"), 0)];
+    let others = [(member_id("m2"), Instant::ZERO), (member_id("m3"), Instant::ZERO)];
     // When it stands for election, for any choice of the time that is up to chance.
     let stands_at = |skips_first_wait, connected| {
         (0..30).map(move |now_ms| {
@@ -560,7 +561,7 @@ fn a_leader_that_cannot_hand_over_leads_nobody_any_more() {
     let mut one = One::boot();
     one.win_election();
     let m2 = member_id("m2");
-    one.member.handle(Input::Connections(vec![(m2, 0)]));
+    one.member.handle(Input::Connections(vec![(m2, Instant::ZERO)]));
     let read = one.member.request_ids().next_id();
     one.member.handle(Input::Request(read, Submission::ReadIndex));
     one.member.handle(Input::Stop);
@@ -710,7 +711,7 @@ fn a_candidate_with_an_older_log_does_not_keep_a_member_with_a_stretched_timeout
 fn a_leader_tells_a_member_that_it_ignores_of_the_conflict() {
     let (mut one, m3) = (One::boot(), member_id("m3"));
     one.win_election();
-    one.member.handle(Input::Connections(vec![(m3, 0)]));
+    one.member.handle(Input::Connections(vec![(m3, Instant::ZERO)]));
     one.receive(history_report("m3", 3));
     one.receive(Message { r#type: MessageType::MsgAppResp as i32, index: 100, ..one.answer(m3) });
     one.pass_to(one.now + 2 * SECOND);

@@ -8,6 +8,7 @@ use proto::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, InternalRaftRequest, LeaseGrantRequest, LeaseRevokeRequest,
     PutRequest, RequestHeader,
 };
+use stdx::Instant;
 use vfs::mem::MemDisk;
 
 /// A member with these keys, all attached to a lease.
@@ -73,7 +74,7 @@ fn a_member_that_stops_amid_one_ends_it_first() {
     let data = InternalRaftRequest { header, ..delete_all() }.encode_to_vec();
     machine.member.handle(Input::Request(id, Submission::Propose(data.into())));
     while !matches!(
-        machine.member.next_output(machine.now()).expect("it is not done at once"),
+        machine.member.next_output(Instant::from_nanos(machine.now())).expect("it is not done at once"),
         Output::Continue
     ) {}
     let machine = Machine::boot(machine.stop(), config()).unwrap();

@@ -3,6 +3,7 @@
 use crate::common::{Machine, compaction, config};
 use backend::{Bucket, META_CONSISTENT_INDEX, Task};
 use node::{Failure, Input, Output, Submission};
+use stdx::Instant;
 use vfs::Disk;
 use vfs::mem::MemDisk;
 
@@ -38,7 +39,7 @@ fn a_defragmentation_is_behind_the_compactions_that_were_accepted_before() {
     let id = machine.member.request_ids().next_id();
     machine.member.handle(Input::Request(id, Submission::Propose(compaction(id, revision))));
     let (mut continues, mut tasks) = (0, Vec::new());
-    while let Some(output) = machine.member.poll(0) {
+    while let Some(output) = machine.member.poll(Instant::ZERO) {
         match output {
             Output::Backend(task) => tasks.push(task),
             Output::Continue => {
@@ -51,7 +52,7 @@ fn a_defragmentation_is_behind_the_compactions_that_were_accepted_before() {
                     Input::Wake
                 });
             }
-            output => drop(machine.member.perform(output, 0)),
+            output => drop(machine.member.perform(output, Instant::ZERO)),
         }
     }
     assert!(continues > 1, "{continues}");

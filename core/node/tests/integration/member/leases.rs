@@ -12,6 +12,7 @@ use proto::etcdserverpb::{
 use proto::leasepb::Lease;
 use std::path::Path;
 use std::sync::Arc;
+use stdx::Instant;
 use types::LeaseId;
 use vfs::mem::MemDisk;
 use vfs::{Disk, Job, drive};
@@ -52,7 +53,12 @@ fn revision(machine: &Machine) -> i64 {
 }
 
 fn left(machine: &Machine, id: i64) -> Option<i64> {
-    machine.member.lessor().lifetime(LeaseId(id), machine.now()).unwrap().map(|lifetime| lifetime.left)
+    machine
+        .member
+        .lessor()
+        .lifetime(LeaseId(id), Instant::from_nanos(machine.now()))
+        .unwrap()
+        .map(|lifetime| lifetime.left)
 }
 
 #[test]
@@ -62,13 +68,19 @@ fn a_lease_ends_with_its_keys_in_one_revision_when_it_is_not_renewed() {
     ["b", "a", "c"].into_iter().for_each(|key| put(&mut machine, key, 7));
     let before = revision(&machine);
     machine.pass(4 * SECOND);
-    assert_eq!(machine.member.lessor().renew(LeaseId(7), machine.now(), false), Renewal::Renewed { ttl: 5 });
+    assert_eq!(
+        machine.member.lessor().renew(LeaseId(7), Instant::from_nanos(machine.now()), false),
+        Renewal::Renewed { ttl: 5 }
+    );
     machine.pass(5 * SECOND - 1);
     assert_eq!((revision(&machine), left(&machine, 7)), (before, Some(0)));
     machine.pass(1);
     assert_eq!((revision(&machine), left(&machine, 7)), (before + 1, None));
     assert_eq!(machine.get("a"), None);
-    assert_eq!(machine.member.lessor().renew(LeaseId(7), machine.now(), false), Renewal::Unknown);
+    assert_eq!(
+        machine.member.lessor().renew(LeaseId(7), Instant::from_nanos(machine.now()), false),
+        Renewal::Unknown
+    );
 }
 
 #[test]
@@ -98,10 +110,13 @@ fn leases_with_checkpoints_keep_their_age_over_a_restart() {
     }
     machine.pass(300 * SECOND);
     // A renewal takes the checkpoint back, by an entry.
-    assert_eq!(machine.member.lessor().renew(LeaseId(2), machine.now(), false), Renewal::Checkpointed);
+    assert_eq!(
+        machine.member.lessor().renew(LeaseId(2), Instant::from_nanos(machine.now()), false),
+        Renewal::Checkpointed
+    );
     machine.propose(checkpoint(2, 0)).result.unwrap();
     assert_eq!(
-        machine.member.lessor().renew(LeaseId(2), machine.now(), false),
+        machine.member.lessor().renew(LeaseId(2), Instant::from_nanos(machine.now()), false),
         Renewal::Renewed { ttl: 1000 }
     );
     let machine = Machine::boot(machine.stop(), with_checkpoints).unwrap();
@@ -141,7 +156,7 @@ fn a_lease_that_ends_behind_all_time_does_no_harm() {
     drive(&stopped, job);
     let mut machine = Machine::boot(stopped, config()).unwrap();
     assert_eq!(
-        machine.member.lessor().renew(LeaseId(5), machine.now(), false),
+        machine.member.lessor().renew(LeaseId(5), Instant::from_nanos(machine.now()), false),
         Renewal::Renewed { ttl: i64::MAX }
     );
     machine.put("k", "v");

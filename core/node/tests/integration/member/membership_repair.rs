@@ -7,6 +7,7 @@ use membership::{Change, Member};
 use node::BootConfig;
 use std::path::Path;
 use std::sync::Arc;
+use stdx::Instant;
 use types::{MemberId, Version};
 use vfs::mem::MemDisk;
 use vfs::{Disk, Job, drive};
@@ -98,7 +99,7 @@ fn start_with_wrong_record(
         node::InlineDriver::start(Arc::new(disk.clone()), config(), node::Links::default()).unwrap();
     let info = member.runtime().info();
     assert_eq!(info.corrected_members, if level == 5 { &["9", "a"][..] } else { &["9"] });
-    while member.step(0).is_some() {}
+    while member.step(Instant::ZERO).is_some() {}
     let leader = member.status().leader;
     drop(member);
     assert_eq!(records(&disk.kill()), right);

@@ -3,6 +3,7 @@
 use crate::common::{Machine, config};
 use node::renew;
 use std::sync::Arc;
+use stdx::Instant;
 use types::Version;
 use vfs::mem::MemDisk;
 use vfs::{Disk, Job, drive};
@@ -10,7 +11,7 @@ use vfs::{Disk, Job, drive};
 #[test]
 fn what_was_asked_of_the_start_is_not_asked_again_and_nobody_has_to_log_in() {
     let mut machine = Machine::boot(MemDisk::new(), config()).unwrap();
-    machine.member.tokens().add("a1".to_owned(), "alice".to_owned(), 0);
+    machine.member.tokens().add("a1".to_owned(), "alice".to_owned(), Instant::ZERO);
     let drawn = machine.member.request_ids().next_id();
     machine.after_commit_interval();
     let Machine { disk, member, .. } = machine;
@@ -31,5 +32,5 @@ fn what_was_asked_of_the_start_is_not_asked_again_and_nobody_has_to_log_in() {
     let mut booted = drive(&disk, job).unwrap();
     assert!(Arc::ptr_eq(&v2, booted.member.applier().v2_shared()), "v2 watchers go on");
     assert!(booted.member.request_ids().next_id() > drawn);
-    assert_eq!(booted.member.tokens().user("a1", 1).as_deref(), Some("alice"));
+    assert_eq!(booted.member.tokens().user("a1", Instant::from_nanos(1)).as_deref(), Some("alice"));
 }

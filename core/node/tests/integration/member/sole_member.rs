@@ -5,6 +5,7 @@ use bolt::{Batch, Db};
 use node::{BootConfig, BootError, Failure, Input, Output, Retention, Submission};
 use std::path::Path;
 use std::sync::Arc;
+use stdx::Instant;
 use stdx::prng::Prng;
 use types::{LogIndex, Revision, Version};
 use vfs::mem::{Damage, MemDisk, OpKind};
@@ -65,7 +66,7 @@ fn after_a_failed_sync_of_the_log_a_member_does_nothing_but_halt() {
     let id = machine.member.request_ids().next_id();
     machine.member.handle(Input::Request(id, Submission::Propose(crate::common::compaction(id, 2))));
     let mut turn = loop {
-        if let Output::Wal(turn) = machine.member.poll(0).expect("the log is synced") {
+        if let Output::Wal(turn) = machine.member.poll(Instant::ZERO).expect("the log is synced") {
             break turn;
         }
     };
@@ -73,9 +74,9 @@ fn after_a_failed_sync_of_the_log_a_member_does_nothing_but_halt() {
     turn.resume(Err(vfs::Error::new("sync", effect.path(), vfs::ErrorKind::Other, "gone")));
     machine.member.handle(Input::WalTurn(turn));
     // By now the buffer would be committed.
-    let output = machine.member.poll(10_000_000_000);
+    let output = machine.member.poll(Instant::from_nanos(10_000_000_000));
     assert!(matches!(output, Some(Output::End(node::End::Failed(node::Fatal::WalFsync(_))))), "{output:?}");
-    assert!(machine.member.poll(20_000_000_000).is_none());
+    assert!(machine.member.poll(Instant::from_nanos(20_000_000_000)).is_none());
 }
 
 #[test]
@@ -215,7 +216,7 @@ fn the_index_part_of_a_compaction_gives_way_to_inputs() {
     let mut continues = 0;
     loop {
         let mut asked = false;
-        while let Some(output) = machine.member.next_output(0) {
+        while let Some(output) = machine.member.next_output(Instant::ZERO) {
             match output {
                 Output::Continue => {
                     assert!(!asked, "one step between two inputs");

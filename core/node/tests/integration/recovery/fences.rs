@@ -5,6 +5,7 @@ use crate::recovery::files::write;
 use membership::Member;
 use node::preflight::Grade;
 use std::path::Path;
+use stdx::Instant;
 use types::MemberId;
 use vfs::Disk;
 use vfs::mem::MemDisk;
@@ -64,7 +65,7 @@ fn the_record_of_a_lost_log_holds_until_another_program_has_voted() {
         );
         let shared = std::sync::Arc::new(disk.clone());
         let mut member = node::InlineDriver::start(shared, config(), node::Links::default()).unwrap();
-        member.poll(0);
+        member.poll(Instant::ZERO);
         assert_eq!(
             (member.status().role == raft::Role::Follower, disk.exists(path).unwrap()),
             (holds, holds)

@@ -5,6 +5,7 @@ use node::start::Directory;
 use node::{BootConfig, BootError, Booted, Repair, RepairStep, RestoreConfig};
 use std::path::Path;
 use std::sync::Arc;
+use stdx::Instant;
 use vfs::mem::MemDisk;
 use vfs::{Disk, Job, OpenMode, drive};
 
@@ -116,5 +117,10 @@ pub fn step(
     mut repair: Box<Repair>,
     now: u64,
 ) -> (Result<RepairStep, BootError>, Box<Repair>) {
-    drive(disk, Job::new(async move |cx| (repair.step(&cx, node::Input::Wake, now).await, repair)))
+    drive(
+        disk,
+        Job::new(async move |cx| {
+            (repair.step(&cx, node::Input::Wake, Instant::from_nanos(now)).await, repair)
+        }),
+    )
 }

@@ -5,6 +5,7 @@ use crate::recovery::files::{SNAP, count, put, write};
 use node::{Links, Output, Runtime};
 use std::path::Path;
 use std::sync::Arc;
+use stdx::Instant;
 use vfs::mem::MemDisk;
 use vfs::{Disk, ErrorKind, Job, drive};
 
@@ -30,11 +31,11 @@ fn a_page_that_stays_unreadable_is_repaired_and_one_that_has_recovered_is_not() 
             Some(stopped.kill()).and_then(|disk| Some((open_failing(&disk, op).filter(is_found)?, disk)))
         };
         let (mut runtime, disk) = (1..40).find_map(attempt).expect("boot reads that page");
-        while !matches!(runtime.poll(0), Some(Output::Recover(_))) {}
+        while !matches!(runtime.poll(Instant::ZERO), Some(Output::Recover(_))) {}
         runtime = drive(
             &disk,
             Job::new(async move |cx| {
-                runtime.recover(&cx, 0, 0).await;
+                runtime.recover(&cx, Instant::ZERO, 0).await;
                 runtime
             }),
         );

@@ -113,8 +113,8 @@ impl HttpPeers {
 }
 
 impl Clock for HttpPeers {
-    fn now(&self) -> u64 {
-        os::clock::monotonic_ns()
+    fn now(&self) -> stdx::Instant {
+        os::clock::monotonic()
     }
 
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> {

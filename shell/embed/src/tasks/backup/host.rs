@@ -2,7 +2,7 @@
 
 use archive::{Event, Feed, Problem, Progress, Role, TimelineName};
 use bytes::Bytes;
-use os::clock::monotonic_ns;
+use os::clock::monotonic;
 use server::shared::LocalMember;
 use server::v3rpc::Local;
 use std::cell::{Cell, RefCell};
@@ -54,8 +54,8 @@ impl Host {
 }
 
 impl archive::Host for Host {
-    fn now(&self) -> u64 {
-        monotonic_ns()
+    fn now(&self) -> stdx::Instant {
+        monotonic()
     }
 
     fn wall_us(&self) -> u64 {
@@ -205,8 +205,8 @@ pub(super) async fn serve(
             Ok(None) => return,
             Err(_) => true,
         };
-        let status = feed.status(monotonic_ns());
-        let lag = Duration::from_nanos(status.lag_ns);
+        let status = feed.status(monotonic());
+        let lag = status.lag;
         // These have their own log lines, and nothing to catch up with.
         let is_behind =
             lag > max_lag && !matches!(status.problem, Some(Problem::HistoryLost | Problem::NotOwner));

@@ -4,8 +4,7 @@
 
 use super::host::Host;
 use archive::{Archiver, Feed, Outcome, Problem, Store};
-use os::clock::monotonic_ns;
-use server::shared::stats::nanoseconds;
+use os::clock::monotonic;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
@@ -34,7 +33,7 @@ pub(super) fn upload_the_rest(
     outcomes: &Receiver<Outcome>,
     stage: &Sender<Stage>,
 ) {
-    let status = || feed.status(monotonic_ns());
+    let status = || feed.status(monotonic());
     let lacks_base = || status().timeline.is_some() && status().base_time_us == 0;
     outcomes.try_iter().for_each(|outcome| archiver.chore_done(outcome, host));
     let needs_chore = lacks_base();
@@ -42,7 +41,7 @@ pub(super) fn upload_the_rest(
         // This cancels a base snapshot, which would compete with the log for the link.
         feed.unpin();
     }
-    std::thread::sleep(Duration::from_nanos(archiver.can_finish_at().saturating_sub(monotonic_ns())));
+    std::thread::sleep(archiver.can_finish_at() - monotonic());
     loop {
         let before = status();
         archiver.finish(host);
@@ -70,9 +69,9 @@ pub(super) fn wait(stages: &Receiver<Stage>, store: &dyn Store, feed: &Feed) {
     } else {
         tracing::warn!("the backup target makes no progress; no longer waiting for it");
     }
-    let status = feed.status(monotonic_ns());
+    let status = feed.status(monotonic());
     let revision = status.revision;
-    if status.lag_ns == 0 || status.is_caught_up && status.problem == Some(Problem::NotOwner) {
+    if status.lag.is_zero() || status.is_caught_up && status.problem == Some(Problem::NotOwner) {
         tracing::info!("archived-revision" = revision, "the backup has all writes of this member");
     } else if status.problem == Some(Problem::HistoryLost) {
         // The loss counts as lag, and hides whether the last writes are archived.
@@ -96,7 +95,7 @@ fn wait_while_progressing(stages: &Receiver<Stage>, store: &dyn Store, feed: &Fe
             Err(RecvTimeoutError::Timeout) => {}
         }
         let waited = began.elapsed();
-        if store.is_stalled(nanoseconds(waited)) {
+        if store.is_stalled(waited) {
             return false;
         }
         os::notify::extend_stop_timeout();
@@ -108,7 +107,7 @@ fn wait_while_progressing(stages: &Receiver<Stage>, store: &dyn Store, feed: &Fe
                 } else {
                     "the first base snapshot"
                 },
-                "archived-revision" = feed.status(monotonic_ns()).revision,
+                "archived-revision" = feed.status(monotonic()).revision,
                 "waited-seconds" = waited.as_secs(),
                 "waiting for the backup before stopping"
             );

@@ -229,7 +229,7 @@ fn an_expired_token_ends_the_stream_and_a_missing_permission_the_watch() {
 #[test]
 fn unread_events_are_charged_once_stay_within_the_budget_and_are_released() {
     let clients = Clients::new(Some(BUDGET_BYTES_MIN), RateLimits::default(), None);
-    let mut test = Fixture::charging(clients.open(Origin::default(), 0));
+    let mut test = Fixture::charging(clients.open(Origin::default(), stdx::Instant::ZERO));
     let mut stalled: Vec<_> = (0..50).map(|_| test.watch("shared", 0, 1)).collect();
     test.requests();
     test.confirm(0, 1);

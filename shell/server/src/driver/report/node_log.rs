@@ -2,7 +2,6 @@
 
 use crate::driver::report::{auth_log, compaction_log, maintenance_log, repair_log};
 use crate::shared::LocalMember;
-use crate::shared::stats::nanoseconds;
 use crate::v3rpc;
 use apply::Refusal;
 use membership::{Change, StrictRefusal};
@@ -115,7 +114,7 @@ pub(crate) fn write(event: Event, took: Duration, member: &LocalMember, config: 
             info!("scheduled-compact-revision" = revision, "resume scheduled compaction");
         }
         Event::CompactionStarted { revision, .. } => info!(revision, "compact tree index"),
-        Event::IndexCompactionStep => stats.index_compaction_pauses.observe(nanoseconds(took)),
+        Event::IndexCompactionStep => stats.index_compaction_pauses.observe(stdx::nanos(took)),
         event => write_restart_event(own, event),
     }
 }

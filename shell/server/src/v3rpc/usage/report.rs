@@ -1,6 +1,6 @@
 //! Making a report, and the RPC that serves it.
 
-use super::{largest, levels, lifetime_ns, members};
+use super::{largest, levels, lifetime, members};
 use crate::shared::LocalMember;
 use crate::v3rpc::caller::{Caller, caller_of};
 use crate::v3rpc::local::{Local, status};
@@ -76,8 +76,8 @@ async fn make(local: &Rc<Local>, cluster: &mut members::Cache) -> Result<Report,
     let member = local.member();
     let (members, (largest_prefixes, prefixes_revision), lags) =
         tokio::join!(cluster.members(local), largest::prefixes(member), lags(member));
-    let ((started_ns, now_ns), time_ms) = (lifetime_ns(member), os::clock::wall_ms());
-    let mut summary = Summary::new(started_ns, now_ns);
+    let ((started_at, now), time_ms) = (lifetime(member), os::clock::wall_ms());
+    let mut summary = Summary::new(started_at, now);
     for meter in member.attachment::<crate::v3rpc::usage::Usage>().meters() {
         let copy = meter.lock().clone();
         summary.add(&copy);

@@ -1,6 +1,6 @@
 //! This member's vitals, and the timer that samples them.
 
-use super::{Usage, lifetime_ns};
+use super::{Usage, lifetime};
 use crate::shared::LocalMember;
 use extapi::usage::report::{MemberDetails, MemberState, Reachability, Vitals};
 use extapi::usage::standby::StandbyState;
@@ -35,11 +35,11 @@ pub async fn sample_vitals(member: Arc<LocalMember>) {
     let state = member.attachment::<Usage>();
     loop {
         state.fsyncs.push((&member.stats.log.syncs).into());
-        let now_ns = member.now();
-        let is_due = state.trend.lock().is_due(now_ns);
+        let now = member.now();
+        let is_due = state.trend.lock().is_due(now);
         if is_due && let Some(view) = member.view() {
             let VitalsBody { vitals, details } = own(&member, &view);
-            state.trend.lock().record(now_ns, &vitals, &details);
+            state.trend.lock().record(now, &vitals, &details);
         }
         sleep(extapi::usage::WINDOW / FSYNC_SAMPLES).await;
     }
@@ -67,7 +67,7 @@ impl Fsyncs {
 
 /// This member's vitals. This runs on the Raft thread, so its cost must not grow with clients or connections.
 pub(super) fn own(member: &LocalMember, view: &View) -> VitalsBody {
-    let backup = member.active_backup().map(|feed| feed.status(os::clock::monotonic_ns()));
+    let backup = member.active_backup().map(|feed| feed.status(os::clock::monotonic()));
     let mut details = MemberDetails {
         reachability: Some(Reachability::Ok),
         state: match member.condition() {
@@ -83,7 +83,7 @@ pub(super) fn own(member: &LocalMember, view: &View) -> VitalsBody {
         leader_changes: Some(member.stats.member.leader_changes.get()),
         rss_bytes: rss_bytes(),
         has_backup: Some(backup.is_some()),
-        backup_lag_seconds: backup.map(|status| status.lag_ns as f64 / 1e9),
+        backup_lag_seconds: backup.map(|status| status.lag.as_secs_f64()),
         ..MemberDetails::default()
     };
     if let Some(status) = member.standby_status().filter(|_| member.is_standby()) {
@@ -93,7 +93,7 @@ pub(super) fn own(member: &LocalMember, view: &View) -> VitalsBody {
             State::Forked => StandbyState::Forked,
             _ => StandbyState::Stalled,
         });
-        details.standby_lag_seconds = status.lag_ns.map(|ns| ns as f64 / 1e9);
+        details.standby_lag_seconds = status.lag.map(|lag| lag.as_secs_f64());
     }
     VitalsBody { vitals: vitals(member, view), details }
 }
@@ -102,12 +102,12 @@ fn vitals(member: &LocalMember, view: &View) -> Vitals {
     let (file, budget) = (view.state.store.data().file(), member.overload.clients.budget());
     let fsyncs = member.attachment::<Usage>().fsyncs.of_window(member);
     let fsync_ms = |quantile| fsyncs.quantile(quantile).map(|ns| ns / 1e6);
-    let (started_ns, now_ns) = lifetime_ns(member);
+    let (started_at, now) = lifetime(member);
     let rates: Vec<_> = member
         .attachment::<Usage>()
         .meters()
         .iter()
-        .map(|meter| meter.lock().rates(started_ns, now_ns))
+        .map(|meter| meter.lock().rates(started_at, now))
         .collect();
     Vitals {
         term: view.term.0,

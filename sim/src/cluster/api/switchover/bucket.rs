@@ -67,7 +67,7 @@ impl Bucket {
         block_on(async move |host| {
             let least_ns = bucket.target.distance.latency_ms * 1_000_000;
             let latency_ns = least_ns + host.world.below(least_ns / 5);
-            let hang_ns = bucket.target.hangs_until.load(Relaxed).saturating_sub(host.now());
+            let hang_ns = bucket.target.hangs_until.load(Relaxed).saturating_sub(host.now().as_nanos());
             let outward_ns = if uploaded_bytes.is_some() { latency_ns } else { latency_ns / 2 };
             bucket.travel(&host, hang_ns + outward_ns, uploaded_bytes.unwrap_or(0)).await;
             let (response, bytes) = serve(&bucket.target.objects);
@@ -78,9 +78,9 @@ impl Bucket {
 
     async fn travel(&self, host: &SimHost, delay_ns: u64, bytes: u64) {
         let transfer_ns = 8 * bytes * SECOND_NS / (self.target.distance.megabits_per_second * 1_000_000);
-        let ends_at = self.busy_until.load(Relaxed).max(host.now()) + transfer_ns;
+        let ends_at = self.busy_until.load(Relaxed).max(host.now().as_nanos()) + transfer_ns;
         self.busy_until.store(ends_at, Relaxed);
-        host.sleep(Duration::from_nanos(ends_at - host.now() + delay_ns)).await;
+        host.sleep(Duration::from_nanos(ends_at - host.now().as_nanos() + delay_ns)).await;
     }
 }
 

@@ -207,15 +207,15 @@ impl Checks {
             None if self.is_site_lost => self.check_prefix(member, view)?,
             None => {
                 self.check_takeover(host, member, view)?;
-                self.restart_ttls(member, host.now());
+                self.restart_ttls(member, host.now().as_nanos());
             }
         }
-        self.promoted.get_or_insert(Promoted { standby: number, at: host.now() });
+        self.promoted.get_or_insert(Promoted { standby: number, at: host.now().as_nanos() });
         if view.state.applied.0 <= self.applied[1] || self.is_site_lost {
             return Ok(());
         }
         self.applied[1] = view.state.applied.0;
-        self.check_leases(member, host.now())
+        self.check_leases(member, host.now().as_nanos())
     }
 
     /// Holders cannot renew under a seal, so each lease gets its whole TTL afterwards.

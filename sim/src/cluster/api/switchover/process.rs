@@ -4,7 +4,6 @@ use super::Shared;
 use super::bucket::Bucket;
 use super::threads::{self, block_on};
 use crate::backup::EPOCH_US;
-use crate::cluster::SECOND_NS;
 use crate::cluster::api::host::SimHost;
 use crate::cluster::sim_node::snap_dir;
 use archive::{Archiver, Feed, Follower, FollowerEvent, FollowerHost, FollowerSettings, Progress};
@@ -19,6 +18,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::sync::mpsc::channel;
 use std::time::Duration;
+use stdx::Instant;
 use vfs::mem::MemDisk;
 
 /// What the threads of one process share.
@@ -42,9 +42,10 @@ impl Process {
 pub fn start_archiver(shared: &Shared, host: &Rc<SimHost>, disk: MemDisk) {
     let mut settings = archive::Settings::default();
     (settings.member, settings.cluster) = (host.settings().id, host.settings().cluster);
-    (settings.max_lag_ns, settings.base_interval_ns) = (shared.scenario.max_lag_ns, 3600 * SECOND_NS);
+    (settings.max_lag, settings.base_interval) =
+        (Duration::from_nanos(shared.scenario.max_lag_ns), Duration::from_secs(3600));
     (settings.snap_dir, settings.min_lease_ttl) = (snap_dir(), 1);
-    let max_lag = Duration::from_nanos(settings.max_lag_ns);
+    let max_lag = settings.max_lag;
     let member = ArchiverHost { process: host.process.clone(), max_lag };
     let store = Arc::new(Bucket::new(&shared.target, Arc::default()));
     threads::spawn(host, move || {
@@ -68,8 +69,8 @@ struct ArchiverHost {
 }
 
 impl archive::Host for ArchiverHost {
-    fn now(&self) -> u64 {
-        threads::now()
+    fn now(&self) -> Instant {
+        Instant::from_nanos(threads::now())
     }
 
     fn wall_us(&self) -> u64 {
@@ -135,8 +136,8 @@ pub fn start_follower(shared: &Shared, host: &Rc<SimHost>, disk: MemDisk, listed
 }
 
 impl FollowerHost for Process {
-    fn now(&self) -> u64 {
-        threads::now()
+    fn now(&self) -> Instant {
+        Instant::from_nanos(threads::now())
     }
 
     fn view(&self) -> Option<Arc<View>> {

@@ -11,6 +11,7 @@ use node::Links;
 use service::overload::Overload;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 pub struct StandbyNode {
     number: usize,
@@ -84,7 +85,7 @@ impl StandbyNode {
 
     fn start(&mut self, now: u64) -> Result<(), Stop> {
         let world = self.shared.world.clone();
-        let standby = Arc::new(node::standby::Standby::new(1, self.volume.rng.next_u64(), 0));
+        let standby = Arc::new(node::standby::Standby::new(1, self.volume.rng.next_u64(), Duration::ZERO));
         let overload = Overload::new(world.limits.clients(), &self.shape.flags.limits);
         let links =
             Links { standby: Some(standby.clone()), offload: Some(overload.offload()), receipts: None };

@@ -21,6 +21,7 @@ use service::{Caller, Host, kv};
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
+use stdx::Instant;
 
 /// The longest pause of writes with a nearby target and without faults.
 const PAUSE_NS_MAX: u64 = 2 * SECOND_NS;
@@ -78,7 +79,7 @@ impl TwoSites {
         (0..self.standbys.len()).all(|number| {
             let Some(host) = self.shared.connect(Destination::Standby(number)) else { return false };
             let standby = host.standby().expect("it is a standby");
-            let status = standby.status(self.cluster.now, host.unix_time_us());
+            let status = standby.status(Instant::from_nanos(self.cluster.now), host.unix_time_us());
             standby.is_promoted()
                 || self.shared.checks.borrow().handed_to.is_some()
                     && matches!(status.seal, Seal::HandedToThis | Seal::HandedToOther)

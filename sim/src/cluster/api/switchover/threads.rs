@@ -46,14 +46,17 @@ pub fn spawn(host: &Rc<SimHost>, work: impl FnOnce() + Send + 'static) {
 async fn drive(host: &Rc<SimHost>, work: impl FnOnce() + Send + 'static) {
     let ((send_wait, waits), (resume, resumed), now) = (channel(), channel(), host.now());
     let handle = std::thread::spawn(move || {
-        NOW.set(now);
+        NOW.set(now.as_nanos());
         LINK.with(|link| _ = link.get_or_init(|| (send_wait, resumed)));
         work();
     });
     let mut thread = Thread { resume: Some(resume), handle: Some(handle) };
     while let Ok(wait) = waits.recv() {
         wait(host.clone()).await;
-        thread.resume.iter().for_each(|resume| resume.send(host.now()).expect("the thread is blocked"));
+        thread
+            .resume
+            .iter()
+            .for_each(|resume| resume.send(host.now().as_nanos()).expect("the thread is blocked"));
     }
     if let Some(Err(panic)) = thread.handle.take().map(JoinHandle::join) {
         resume_unwind(panic);

@@ -6,6 +6,7 @@ use crate::io::{Failure, Reply};
 use crate::member::applying::growth::{Sizes, Wait};
 use crate::member::integrity::history::digest::stamp_of;
 use backend::Task;
+use stdx::Instant;
 use types::{LogIndex, RequestId};
 
 /// An action that waits until the backend has committed all entries up to `index` (contract C8).
@@ -60,7 +61,7 @@ impl ApplyStage {
     }
 
     /// Starts a backend commit or a snapshot if one is due.
-    pub fn tick(&mut self, now: u64) {
+    pub fn tick(&mut self, now: Instant) {
         if !self.applier.is_amid_entry() {
             self.cut_if_due(now);
             self.snapshot_if_due(now);
@@ -76,18 +77,18 @@ impl ApplyStage {
         is_queued || self.waits_for_maintenance()
     }
 
-    /// When [`ApplyStage::tick`] is due, in nanoseconds.
-    pub fn wake_at(&self) -> Option<u64> {
+    /// When [`ApplyStage::tick`] is due.
+    pub fn wake_at(&self) -> Option<Instant> {
         // A commit in progress needs no timer: its completion wakes the stage.
         let cut_at = self.dirty_since.filter(|_| self.commits_in_flight == 0);
-        let cut_at = cut_at.map(|since| since + self.config.limits.interval_ns);
+        let cut_at = cut_at.map(|since| since + self.config.limits.interval);
         cut_at.into_iter().chain(self.compactions.wake_at()).min()
     }
 
-    pub(super) fn cut_if_due(&mut self, now: u64) {
+    pub(super) fn cut_if_due(&mut self, now: Instant) {
         let Some(since) = self.dirty_since else { return };
         let limits = &self.config.limits;
-        let is_old = now >= since + limits.interval_ns;
+        let is_old = now >= since + limits.interval;
         let is_large = self.applier.buffered_operations() >= limits.operations
             || self.applier.buffered_bytes() >= limits.bytes_soft as u64;
         // Changes that arrive during a commit wait for it to finish, even if the buffer is full. Otherwise each finished commit

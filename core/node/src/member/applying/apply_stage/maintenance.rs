@@ -6,6 +6,7 @@ use crate::member::applying::growth::{Growth, Sizes};
 use apply::Answer;
 use backend::{CompactionHash, Task};
 use std::sync::Arc;
+use stdx::Instant;
 use types::{LogIndex, RequestId};
 
 /// The requests that wait for a defragmentation.
@@ -27,7 +28,7 @@ impl ApplyStage {
     }
 
     /// Does a bounded part of a compaction's index work; true while more is left (contract C9).
-    pub fn step_compaction(&mut self, now: u64) -> bool {
+    pub fn step_compaction(&mut self, now: Instant) -> bool {
         self.begin_next_compaction();
         let limits = (self.borrows_much(), self.config.compaction_batch_limit);
         if let Some(task) = self.compactions.step(&mut self.applier, &mut self.events, limits, now) {

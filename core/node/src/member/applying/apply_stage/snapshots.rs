@@ -7,6 +7,7 @@ use crate::member::integrity::history::file::Checkpoint;
 use crate::member::internal::alarms::FIRST_TERM;
 use backend::FileState;
 use proto::raftpb::{self, ConfState, SnapshotMetadata};
+use stdx::Instant;
 use types::{LogIndex, Term};
 
 /// A snapshot that waits for the backend to hold its state durably.
@@ -24,7 +25,7 @@ impl ApplyStage {
         self.last_snapshot
     }
 
-    pub(super) fn snapshot_if_due(&mut self, now: u64) {
+    pub(super) fn snapshot_if_due(&mut self, now: Instant) {
         let (index, term) = self.applier.applied();
         let has_reached_count = index.0 - self.last_snapshot.0 > self.config.snapshot_count;
         let is_due = has_reached_count

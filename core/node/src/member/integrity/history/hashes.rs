@@ -8,22 +8,24 @@ use crate::member::integrity::corruption::PeerHash;
 use crate::member::replica::Replica;
 use mvcc::{HashAnswer, KeyRange};
 use std::collections::BTreeMap;
+use std::time::Duration;
+use stdx::Instant;
 use types::{LogIndex, MemberId, Voters};
 
 /// The least time between two comparisons with a peer that sends no reports.
-const INTERVAL_NS: u64 = 60_000_000_000;
+const INTERVAL: Duration = Duration::from_secs(60);
 /// A pause after a result is at least this many times as long as the round took.
-const PAUSE_FACTOR: u64 = 200;
+const PAUSE_FACTOR: u32 = 200;
 /// Rounds in a row without a result after which a starting member stops waiting for one.
 const FAILURES_MAX: u32 = 4;
 /// A peer that cannot be reached counts as this many failures, and as all of them if finding that out took this long.
 const UNREACHABLE_FAILURES: u32 = 2;
-const SLOW_NS: u64 = 5_000_000_000;
+const SLOW_FROM: Duration = Duration::from_secs(5);
 
 /// Failed rounds, about a minute's worth, after which a member that serves already warns. The peer may only be catching up.
 const FAILURES_LOGGED: u32 = 10;
 /// How long a mismatch must stay the same if the store has no keys.
-const EMPTY_STORE_NS: u64 = 60_000_000_000;
+const EMPTY_STORE_WAIT: Duration = Duration::from_secs(60);
 
 /// The driver is to fetch the HashKV of `revision` from this member and from each of `peers`, and to report
 /// [`HashResults`] whatever happens.
@@ -129,12 +131,12 @@ impl Extent {
 /// The comparisons with one peer.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
-    due_at: u64,
+    due_at: Instant,
     failures: u32,
     /// The last hashes differed. A Go member's can for a moment, while it compacts.
     is_suspect: bool,
     /// Since when it has given the hash in `last`.
-    unchanged_since: u64,
+    unchanged_since: Instant,
     /// The last hash that it gave.
     pub last: Option<HashAnswer>,
     /// It had reached this, which this member may not have.
@@ -144,7 +146,7 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    pub fn is_due(&self, now: u64) -> bool {
+    pub fn is_due(&self, now: Instant) -> bool {
         now >= self.due_at
     }
 
@@ -159,7 +161,7 @@ impl Schedule {
     }
 
     pub fn hurry(&mut self) {
-        self.due_at = 0;
+        self.due_at = Instant::ZERO;
     }
 
     /// Whether the peer gives no comparable hash, as behind a proxy that passes only Raft.
@@ -182,14 +184,14 @@ impl Schedule {
         !self.is_suspect && self.ahead.is_none()
     }
 
-    fn fail(&mut self, is_unreachable: bool, now: u64, took: u64, tick_ns: u64) {
+    fn fail(&mut self, is_unreachable: bool, now: Instant, took: Duration, tick_interval: Duration) {
         self.failures = self.failures.saturating_add(match is_unreachable {
-            true if took >= SLOW_NS => FAILURES_MAX,
+            true if took >= SLOW_FROM => FAILURES_MAX,
             true => UNREACHABLE_FAILURES,
             false => 1,
         });
-        let pause = tick_ns.saturating_mul(1 << (self.failures - 1).min(9)).min(INTERVAL_NS);
-        self.due_at = now + pause.max(if self.failures >= FAILURES_MAX { 10 * took } else { 0 });
+        let pause = tick_interval.saturating_mul(1 << (self.failures - 1).min(9)).min(INTERVAL);
+        self.due_at = now + pause.max(if self.failures >= FAILURES_MAX { 10 * took } else { Duration::ZERO });
     }
 }
 
@@ -205,7 +207,7 @@ pub(super) struct Round {
     extent: Extent,
     /// Each peer's boot and link when the round began.
     peers: Vec<(MemberId, Option<u64>, Option<Link>)>,
-    began_at: u64,
+    began_at: Instant,
 }
 
 impl Round {
@@ -216,7 +218,7 @@ impl Round {
         extent: Extent,
         digest: &Digest,
         chosen: &[(MemberId, &Peer)],
-        now: u64,
+        now: Instant,
     ) -> Self {
         // For the revision of a compaction a member returns the hash from before it, until it restarts.
         let revision = if point.revision <= extent.compacted { 0 } else { point.revision };
@@ -271,10 +273,10 @@ impl Round {
         peers: &mut BTreeMap<MemberId, Peer>,
         replica: &mut Replica,
         is_serving: bool,
-        now: u64,
+        now: Instant,
     ) -> Vec<MemberId> {
-        let tick_ns = replica.config.timing.tick_ns;
-        let (took, Point { index, revision, .. }) = (now.saturating_sub(self.began_at), self.point);
+        let tick_interval = replica.config.timing.tick_interval;
+        let (took, Point { index, revision, .. }) = (now - self.began_at, self.point);
         let (mut hopeless, logged) = (Vec::new(), if is_serving { FAILURES_LOGGED } else { FAILURES_MAX });
         if !is_serving && self.would_fail_with_any_peer(results, Extent::of(replica.apply.applier())) {
             // A round asks only some peers. Counting it for all keeps the wait of a starting member from growing with the size of
@@ -282,7 +284,7 @@ impl Round {
             for (_, peer) in peers.iter_mut().filter(|(id, _)| !self.request.peers.contains(id)) {
                 if peer.hashes.is_awaited(peer.link.is_some()) && !peer.shares_lineage(&replica.apply.digest)
                 {
-                    peer.hashes.fail(false, now, took, tick_ns);
+                    peer.hashes.fail(false, now, took, tick_interval);
                 }
             }
         }
@@ -295,7 +297,7 @@ impl Round {
             // Without a live key, Go etcd hashes whatever its running compaction has not deleted yet.
             let may_be_compacting = || {
                 self.extent.compacted > 0
-                    && now < peer.hashes.unchanged_since + EMPTY_STORE_NS
+                    && now < peer.hashes.unchanged_since + EMPTY_STORE_WAIT
                     && boot.is_none()
                     && is_empty_at(replica, revision)
             };
@@ -333,16 +335,16 @@ impl Round {
             }
             if both.is_none() && difference.is_none() {
                 let before = schedule.failures;
-                schedule.fail(results.unreachable.contains(&id), now, took, tick_ns);
+                schedule.fail(results.unreachable.contains(&id), now, took, tick_interval);
                 hopeless.extend((before < logged && schedule.failures >= logged).then_some(id));
                 continue;
             }
             let was_suspect = std::mem::replace(&mut schedule.is_suspect, difference.is_some());
             if difference.is_some() && !was_suspect {
-                schedule.due_at = now + 2 * tick_ns;
+                schedule.due_at = now + 2 * tick_interval;
                 continue;
             }
-            (schedule.due_at, schedule.is_wanted) = (now + INTERVAL_NS.max(PAUSE_FACTOR * took), false);
+            (schedule.due_at, schedule.is_wanted) = (now + INTERVAL.max(PAUSE_FACTOR * took), false);
             if let Some(difference) = difference {
                 peer.differ(difference);
                 continue;
@@ -375,7 +377,7 @@ mod tests {
     fn a_round_that_a_compaction_spoils_counts_for_every_peer() {
         let (point, began) =
             (Point { revision: 26, ..Point::default() }, Extent { revision: 26, compacted: 17 });
-        let round = Round::new(1, point, began, &Digest::new(Lineage::default(), point), &[], 0);
+        let round = Round::new(1, point, began, &Digest::new(Lineage::default(), point), &[], Instant::ZERO);
         let own = HashAnswer { hash: 7, hash_revision: 26, compact_revision: 17 };
         let counts = |peers_compaction: Option<i64>, compacted| {
             let answer = peers_compaction.map(|compact_revision| HashAnswer { compact_revision, ..own });
@@ -395,7 +397,7 @@ mod tests {
         assert!(schedule.is_awaited(true) && !schedule.is_awaited(false));
         schedule.last = Some(HashAnswer { hash: 7, hash_revision: 2, compact_revision: -1 });
         assert!(!schedule.is_awaited(true));
-        schedule.fail(false, 0, 0, 1);
+        schedule.fail(false, Instant::ZERO, Duration::ZERO, Duration::from_nanos(1));
         assert!(schedule.is_awaited(false));
     }
 }

@@ -4,6 +4,7 @@ use super::digest::{Digest, Lineage, Point};
 use super::report::Report;
 use super::{Difference, hashes};
 use raft::AppliedEntries as _;
+use stdx::Instant;
 use types::{LogIndex, MemberId, Term};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -30,7 +31,7 @@ pub(super) struct Link {
 pub(crate) struct Peer {
     pub(super) relation: Relation,
     /// The peer may have been replaced: the relation lapses then, unless it is found again.
-    pub lapses_at: Option<u64>,
+    pub lapses_at: Option<Instant>,
     /// As leader it has sent a snapshot, which this member has rejected because their states differ.
     pub(super) has_sent_other_state: bool,
     /// The newest entry that it has applied, also before a restart, if its history contains this member's.
@@ -43,15 +44,15 @@ pub(crate) struct Peer {
     pub(super) shares_log_at: Option<u64>,
     /// The difference is in the server log.
     pub is_logged: bool,
-    pub connected_since: Option<u64>,
+    pub connected_since: Option<Instant>,
     /// Its last report; Go etcd and oxetcd 0.2.0 send none.
     pub report: Option<Report>,
     /// Until when its first report is expected. Set once it can be reached.
-    pub first_report_by: Option<u64>,
+    pub first_report_by: Option<Instant>,
     /// Where that report has this member's log in conflict with the peer's. This member may not have applied that entry.
     pub(super) conflict: Option<u64>,
     /// When the next report goes to it.
-    pub report_at: u64,
+    pub report_at: Instant,
     /// A point of it that this member has yet to reach.
     pending: Option<Point>,
     pub(super) link: Option<Link>,
@@ -66,7 +67,7 @@ pub(crate) struct Peer {
 pub(super) struct Challenge {
     pub context: u64,
     pub term: u64,
-    pub sent_at: u64,
+    pub sent_at: Instant,
 }
 
 impl Peer {
@@ -98,7 +99,7 @@ impl Peer {
     }
 
     /// Whether it has not had the time to report yet. Its first report would void a comparison by HashKV, which can take minutes.
-    pub fn may_still_report(&self, now: u64) -> bool {
+    pub fn may_still_report(&self, now: Instant) -> bool {
         self.report.is_none() && self.first_report_by.is_some_and(|by| now < by)
     }
 

@@ -9,10 +9,11 @@ use crate::member::replica::Replica;
 use crate::member::supervisor::{Bar, Evidence};
 use proto::raftpb::{Message, MessageType};
 use raft::Raft;
+use stdx::Instant;
 use types::{LogIndex, MemberId};
 
 /// Election timeouts after which a member logs that it declines to lead.
-const LOGGED_ELECTIONS: u64 = 4;
+const LOGGED_ELECTIONS: u32 = 4;
 
 impl History {
     /// Returns whether Raft may see `message`.
@@ -90,7 +91,7 @@ impl History {
     }
 
     pub(super) fn note_difference(&mut self, replica: &mut Replica, id: MemberId, difference: Difference) {
-        self.check_at = 0;
+        self.check_at = Instant::ZERO;
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.differ(difference);
         } else if self.stranger.replace(id) != Some(id) {
@@ -123,9 +124,9 @@ impl History {
         let is_news = Raft::helps_to_lead(message) && voters.is_quorum(lacks_it);
         if is_awaited && is_news && self.awaited.0 != index {
             // A single vote may merely be late.
-            self.awaited = (index, self.now + LOGGED_ELECTIONS * replica.config.timing.election_ns());
+            self.awaited = (index, self.now + LOGGED_ELECTIONS * replica.config.timing.election_timeout());
         } else if is_awaited && is_news && self.now >= self.awaited.1 {
-            self.awaited.1 = u64::MAX;
+            self.awaited.1 = Instant::MAX;
             replica.events.push(Event::History(HistoryEvent::AwaitsEntry(peer, index)));
         }
         is_awaited
@@ -187,7 +188,7 @@ impl History {
             peer.compare_compaction(replica.apply.compaction_hashes());
         }
         if peer.relation != relation || self.trust == Trust::Pending || self.disputed_since.is_some() {
-            self.check_at = 0;
+            self.check_at = Instant::ZERO;
         }
         if asked.is_some() {
             replica.tell(id, &PeerMessage::History(self.report(replica, asked)));
@@ -199,7 +200,8 @@ impl History {
         let (peer, now) = (self.peers.entry(MemberId(message.from)).or_default(), self.now);
         let known = peer.challenge.filter(|challenge| challenge.term == message.term);
         if !is_from_leader(message)
-            || known.is_some_and(|challenge| now < challenge.sent_at + 2 * replica.config.timing.tick_ns)
+            || known
+                .is_some_and(|challenge| now < challenge.sent_at + 2 * replica.config.timing.tick_interval)
         {
             return;
         }

@@ -4,12 +4,14 @@
 //! need. The quota counts free pages too, so close to it an *urgent* one takes what it can get.
 
 use super::{MINUTE, SECOND, Usage};
+use std::time::Duration;
+use stdx::Instant;
 
-const HOUR: u64 = 60 * MINUTE;
+const HOUR: Duration = Duration::from_hours(1);
 /// How long the reuse of free pages is measured.
-const OBSERVATION_NS: u64 = 10 * SECOND;
+const OBSERVATION: Duration = Duration::from_secs(10);
 /// The time between compactions until two were seen: that of Kubernetes and of revision mode.
-const COMPACTION_INTERVAL_NS: u64 = 5 * MINUTE;
+const COMPACTION_INTERVAL: Duration = Duration::from_mins(5);
 /// A routine defragmentation must free this much, or an eighth of a small quota.
 const ROUTINE_BYTES: u64 = 32 << 20;
 /// Any file has some free pages.
@@ -20,7 +22,7 @@ const TURN_NS_PER_BYTE: u64 = 20;
 /// The bytes in use since enough became reclaimable.
 #[derive(Clone, Copy, Debug)]
 struct Observation {
-    since: u64,
+    since: Instant,
     low: u64,
     high: u64,
 }
@@ -31,18 +33,18 @@ pub(super) struct DefragSchedule {
     has_deleted: bool,
     /// One has failed, and nothing was deleted since.
     has_failed: bool,
-    compacted_at: Option<u64>,
-    compaction_interval: Option<u64>,
+    compacted_at: Option<Instant>,
+    compaction_interval: Option<Duration>,
     observation: Option<Observation>,
     /// Since when one is wanted; the members' turns count from there.
-    wanted_since: Option<u64>,
-    started_at: Option<u64>,
+    wanted_since: Option<Instant>,
+    started_at: Option<Instant>,
     /// When the last one ended, and the size that it left.
-    last: Option<(u64, u64)>,
-    not_before: u64,
-    backoff: u64,
-    routine_not_before: u64,
-    routine_pause: u64,
+    last: Option<(Instant, u64)>,
+    not_before: Instant,
+    backoff: Duration,
+    routine_not_before: Instant,
+    routine_pause: Duration,
 }
 
 impl DefragSchedule {
@@ -55,11 +57,11 @@ impl DefragSchedule {
         self.has_failed &= revisions == 0;
     }
 
-    pub fn compacted(&mut self, now: u64) {
+    pub fn compacted(&mut self, now: Instant) {
         self.compaction_interval = self.compacted_at.replace(now).map(|before| (now - before).min(HOUR));
     }
 
-    pub fn is_due(&mut self, usage: &Usage, now: u64) -> bool {
+    pub fn is_due(&mut self, usage: &Usage, now: Instant) -> bool {
         if !self.has_enough_to_gain(usage, now) {
             (self.observation, self.wanted_since) = (None, None);
             return false;
@@ -69,15 +71,16 @@ impl DefragSchedule {
         }
         let turn = match (is_urgent(usage), usage.are_writes_blocked) {
             // Taking turns would only prolong the outage.
-            (true, true) => 0,
-            (true, false) => SECOND / 5 + usage.in_use * TURN_NS_PER_BYTE,
-            (false, _) => 3 * SECOND + usage.in_use * TURN_NS_PER_BYTE,
+            (true, true) => Duration::ZERO,
+            (true, false) => SECOND / 5 + Duration::from_nanos(usage.in_use * TURN_NS_PER_BYTE),
+            (false, _) => 3 * SECOND + Duration::from_nanos(usage.in_use * TURN_NS_PER_BYTE),
         };
-        let not_before = self.not_before.max(if is_urgent(usage) { 0 } else { self.routine_not_before });
+        let not_before =
+            self.not_before.max(if is_urgent(usage) { Instant::ZERO } else { self.routine_not_before });
         self.wanted_since.is_some_and(|since| now >= since.max(not_before) + usage.rank * turn)
     }
 
-    fn has_enough_to_gain(&self, usage: &Usage, now: u64) -> bool {
+    fn has_enough_to_gain(&self, usage: &Usage, now: Instant) -> bool {
         // Deletes also leave pages half empty, which count as in use. Only a copy shows how much that is.
         if usage.are_writes_blocked && !usage.has_headroom() && self.has_deleted {
             return true;
@@ -89,15 +92,15 @@ impl DefragSchedule {
     }
 
     /// Whether an observation ends now, and enough would be free after a compaction interval at its rate of growth.
-    fn will_stay_free(&mut self, usage: &Usage, now: u64) -> bool {
+    fn will_stay_free(&mut self, usage: &Usage, now: Instant) -> bool {
         let in_use = usage.in_use;
         let seen = self.observation.get_or_insert(Observation { since: now, low: in_use, high: in_use });
         (seen.low, seen.high) = (seen.low.min(in_use), seen.high.max(in_use));
-        let Some(seen) = self.observation.take_if(|seen| now >= seen.since + OBSERVATION_NS) else {
+        let Some(seen) = self.observation.take_if(|seen| now >= seen.since + OBSERVATION) else {
             return false;
         };
-        let interval = self.compaction_interval.unwrap_or(COMPACTION_INTERVAL_NS);
-        let growth = (in_use - seen.low) * interval.div_ceil(now - seen.since);
+        let interval = self.compaction_interval.unwrap_or(COMPACTION_INTERVAL);
+        let growth = (in_use - seen.low) * stdx::nanos(interval).div_ceil(stdx::nanos(now - seen.since));
         usage.size.saturating_sub(seen.high.max(in_use + growth)) >= gain_min(usage)
     }
 
@@ -107,35 +110,38 @@ impl DefragSchedule {
         free_disk_bytes >= usage.in_use || is_urgent(usage) && !self.has_failed
     }
 
-    pub fn started(&mut self, usage: &Usage, now: u64) {
+    pub fn started(&mut self, usage: &Usage, now: Instant) {
         self.started_at = Some(now);
         if !is_urgent(usage) {
             // Bursts can escape the observation: a file that keeps growing back is left alone for ever longer.
             let is_repeated = now < self.routine_not_before + HOUR;
-            self.routine_pause = if is_repeated { 2 * self.routine_pause } else { 0 }.clamp(MINUTE, 4 * HOUR);
+            self.routine_pause =
+                if is_repeated { 2 * self.routine_pause } else { Duration::ZERO }.clamp(MINUTE, 4 * HOUR);
             self.routine_not_before = now + self.routine_pause;
         }
     }
 
-    pub fn succeeded(&mut self, size: u64, now: u64) {
+    pub fn succeeded(&mut self, size: u64, now: Instant) {
         // Compactions have waited, and get at least as much time.
-        self.not_before = now + self.started_at.take().map_or(0, |at| now - at);
-        (self.has_deleted, self.last, self.backoff) = (false, Some((now, size)), 0);
+        self.not_before = now + self.started_at.take().map_or(Duration::ZERO, |at| now - at);
+        self.has_deleted = false;
+        self.last = Some((now, size));
+        self.backoff = Duration::ZERO;
         (self.observation, self.wanted_since, self.has_failed) = (None, None, false);
     }
 
-    pub fn failed(&mut self, now: u64) {
+    pub fn failed(&mut self, now: Instant) {
         (self.started_at, self.has_failed) = (None, true);
         self.back_off(now, 10 * SECOND, 30 * MINUTE);
     }
 
     /// Returns the time until the next attempt, which costs nothing while the disk stays full.
-    pub fn lacked_room(&mut self, now: u64) -> u64 {
+    pub fn lacked_room(&mut self, now: Instant) -> Duration {
         self.back_off(now, SECOND, MINUTE);
         self.backoff
     }
 
-    fn back_off(&mut self, now: u64, min: u64, max: u64) {
+    fn back_off(&mut self, now: Instant, min: Duration, max: Duration) {
         self.backoff = (2 * self.backoff).clamp(min, max);
         self.not_before = now + self.backoff;
     }
@@ -167,8 +173,8 @@ mod tests {
     }
 
     /// The first second within 50 minutes of `from` at which one is due.
-    fn due_at(schedule: &mut DefragSchedule, usage: Usage, from: u64) -> Option<u64> {
-        (from..from + 3000).find(|second| schedule.is_due(&usage, second * SECOND))
+    fn due_at(schedule: &mut DefragSchedule, usage: Usage, from: u32) -> Option<u32> {
+        (from..from + 3000).find(|second| schedule.is_due(&usage, Instant::ZERO + *second * SECOND))
     }
 
     #[test]
@@ -195,13 +201,16 @@ mod tests {
     fn pages_that_steady_writes_will_reuse_stay_until_the_writes_end() {
         for (period, quota) in [(3, 2048), (30, 2048), (300, 2048), (3600, 2048), (300, 1200)] {
             let (mut schedule, idle) = (DefragSchedule::new(true), usage(1000, 200, quota));
-            schedule.compacted(0);
+            schedule.compacted(Instant::ZERO);
             for second in period..20 * period {
                 if second % period == 0 {
-                    schedule.compacted(second * SECOND);
+                    schedule.compacted(Instant::ZERO + second * SECOND);
                 }
-                let in_use = idle.in_use + 800 * MB * (second % period + 1) / period;
-                assert!(!schedule.is_due(&Usage { in_use, ..idle }, second * SECOND), "{second} of {period}");
+                let in_use = idle.in_use + 800 * MB * u64::from(second % period + 1) / u64::from(period);
+                assert!(
+                    !schedule.is_due(&Usage { in_use, ..idle }, Instant::ZERO + second * SECOND),
+                    "{second} of {period}"
+                );
             }
             assert!(due_at(&mut schedule, idle, 20 * period).is_some());
         }
@@ -222,7 +231,7 @@ mod tests {
         for full in [usage(16, 16, 16), usage(16, 15, 16)].map(alarmed) {
             let mut schedule = DefragSchedule::new(true);
             assert_eq!(due_at(&mut schedule, full, 0), Some(0));
-            schedule.succeeded(full.size, 0);
+            schedule.succeeded(full.size, Instant::ZERO);
             schedule.deleted(0);
             assert_eq!(due_at(&mut schedule, full, 0), None);
             schedule.deleted(1);
@@ -238,7 +247,7 @@ mod tests {
             schedule.is_worth_trying(&routine, 500 * MB) && !schedule.is_worth_trying(&routine, 300 * MB)
         );
         assert!(schedule.is_worth_trying(&urgent, 300 * MB));
-        schedule.failed(0);
+        schedule.failed(Instant::ZERO);
         assert!(schedule.is_worth_trying(&urgent, 500 * MB) && !schedule.is_worth_trying(&urgent, 300 * MB));
         schedule.deleted(1);
         assert!(schedule.is_worth_trying(&urgent, 300 * MB));
@@ -246,12 +255,12 @@ mod tests {
 
     #[test]
     fn failures_and_regrowth_double_the_pause() {
-        let starts = |usage, end: fn(&mut DefragSchedule, u64)| {
+        let starts = |usage, end: fn(&mut DefragSchedule, Instant)| {
             let (mut schedule, mut second) = (DefragSchedule::new(true), 0);
             [(); 4].map(|()| {
                 second = due_at(&mut schedule, usage, second).unwrap();
-                schedule.started(&usage, second * SECOND);
-                end(&mut schedule, second * SECOND);
+                schedule.started(&usage, Instant::ZERO + second * SECOND);
+                end(&mut schedule, Instant::ZERO + second * SECOND);
                 second
             })
         };

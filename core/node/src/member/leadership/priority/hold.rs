@@ -4,19 +4,19 @@ use super::priority_of;
 use crate::event::Event;
 use crate::member::replica::Replica;
 use raft::Status;
-use std::time::Duration;
+use stdx::Instant;
 use types::MemberId;
 
 /// Election timeouts for which it stands.
-const HOLD_ELECTIONS: u64 = 300;
+const HOLD_ELECTIONS: u32 = 300;
 
 #[derive(Clone, Copy, Debug)]
 struct Hold {
     from: MemberId,
     /// When the connection to that member began.
-    connected_since: Option<u64>,
+    connected_since: Option<Instant>,
     to: MemberId,
-    began_at: Option<u64>,
+    began_at: Option<Instant>,
     /// It was made during another hold, so the priorities did not ask for it, whichever way it went.
     is_renewal: bool,
     is_reported: bool,
@@ -57,27 +57,26 @@ impl Holds {
     }
 
     /// A hold ends early if its transfer was that of a leader that shut down, has failed, or was overtaken by an election.
-    pub fn tick(&mut self, replica: &Replica, own: i64, status: &Status, now: u64) {
+    pub fn tick(&mut self, replica: &Replica, own: i64, status: &Status, now: Instant) {
         self.note_leader(status);
-        let election_ns = replica.config.timing.election_ns();
+        let election_timeout = replica.config.timing.election_timeout();
         self.hold.take_if(|hold| {
             let age = now - *hold.began_at.get_or_insert(now);
             let has_other_leader = status.leader.is_some_and(|leader| leader != hold.to);
-            age >= HOLD_ELECTIONS * election_ns
-                || age >= 2 * election_ns && has_other_leader
+            age >= HOLD_ELECTIONS * election_timeout
+                || age >= 2 * election_timeout && has_other_leader
                 || replica.connected_since(hold.from) != hold.connected_since
                 || !hold.is_against(replica, own)
         });
     }
 
     /// Whether a transfer that is due must wait. The operator is told once.
-    pub fn postpones(&mut self, replica: &mut Replica, now: u64) -> bool {
+    pub fn postpones(&mut self, replica: &mut Replica, now: Instant) -> bool {
         let Some(hold) = &mut self.hold else { return false };
         if !std::mem::replace(&mut hold.is_reported, true) {
-            let until = hold.began_at.unwrap_or(now) + HOLD_ELECTIONS * replica.config.timing.election_ns();
-            replica
-                .events
-                .push(Event::PriorityTransferPostponed(Duration::from_nanos(until.saturating_sub(now))));
+            let until =
+                hold.began_at.unwrap_or(now) + HOLD_ELECTIONS * replica.config.timing.election_timeout();
+            replica.events.push(Event::PriorityTransferPostponed(until - now));
         }
         true
     }
