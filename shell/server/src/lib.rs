@@ -1,7 +1,8 @@
 //! The shell of a running member: its threads, its RPC handlers and its peer transport.
 //!
 //! Layer: shell, below `embed`, which configures and starts all this. Every request passes through this crate, so `./build`
-//! optimizes it, and not `embed`. Each module uses only those before it: [`jwt`], [`rafthttp`], [`shared`], [`v3rpc`], [`driver`].
+//! optimizes it, and not `embed`. [`v3rpc`] handles RPCs on the network threads, [`driver`] runs the Raft, WAL and backend
+//! threads, [`shared`] is the state that both see, and [`rafthttp`] talks to the peers.
 
 pub mod driver;
 pub mod jwt;

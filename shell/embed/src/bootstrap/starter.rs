@@ -51,9 +51,6 @@ pub(crate) fn start(options: &Options) -> Result<Running, NotStarted> {
         let mut starter = Starter::new(options)?;
         loop {
             let verdict = starter.start.verdict();
-            if let Verdict::Refuse(reason) = verdict {
-                return Err(NotStarted { reason: Some(reason), ..starter.explain(reason).into() });
-            }
             if let Some(running) = starter.carry_out(verdict)? {
                 if verdict == Verdict::Bootstrap && may_have_grown(&starter.options) {
                     std::thread::sleep(LONE_FOUNDER_PAUSE);
@@ -112,14 +109,20 @@ impl<'a> Starter<'a> {
 
     /// Returns the member if it runs now. Otherwise the evidence has changed.
     fn carry_out(&mut self, verdict: Verdict) -> Result<Option<Running>, NotStarted> {
-        if let Some(error) = self.unreported.take_if(|_| !matches!(verdict, Verdict::Ask(_))) {
+        if let Some(error) =
+            self.unreported.take_if(|_| !matches!(verdict, Verdict::Ask(_) | Verdict::Refuse(_)))
+        {
             tracing::warn!(error, "cannot run on this data directory; turning to the other members");
         }
         let place = match verdict {
             Verdict::Ask(question) => return self.ask(question).map(|()| None),
             Verdict::Wait(awaited) => return Ok(self.wait(awaited).map(|()| None)?),
             Verdict::Replace => return Ok(self.replace()?),
-            Verdict::Serve => None,
+            Verdict::Refuse(reason) => {
+                return Err(NotStarted { reason: Some(reason), ..self.explain(reason).into() });
+            }
+            // The runtime repairs or reviews a data directory as it opens it.
+            Verdict::Serve | Verdict::Repair | Verdict::Review => None,
             Verdict::Recover => Some(self.place.take().expect("a peer has shown it")),
             Verdict::Bootstrap => founders::discover(&mut self.options).map(|()| None)?,
             Verdict::FoundAlone => founders::found_alone(&mut self.options).map(|()| None)?,
@@ -134,7 +137,6 @@ impl<'a> Starter<'a> {
                 (self.options.boot.forces_new_cluster, self.start) = (true, Start::new(&[Flag::Force]));
                 None
             }
-            _ => unreachable!("the runtime performs {verdict:?}"),
         };
         Ok(self.boot(place)?)
     }

@@ -8,9 +8,8 @@ use apply::lease::Lessor;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use node::{Condition, Standing, View};
 use parking_lot::Mutex;
-use std::any::Any;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::Notify;
 use types::{ClusterId, MemberId, RequestId, RequestIds};
@@ -104,7 +103,8 @@ pub struct LocalMember {
     pub pod: Mutex<Option<crate::shared::PodStatus>>,
     /// What it has last found on its host.
     pub self_check: Mutex<crate::shared::SelfCheck>,
-    attachment: OnceLock<Box<dyn Any + Send + Sync>>,
+    /// What the threads share for the reports of `etcdctl top`.
+    pub(crate) usage: crate::v3rpc::usage::Usage,
     /// When the member started, and when its leader last changed, on `clock`.
     started_at: stdx::Instant,
     leader_changed_at: AtomicU64,
@@ -150,7 +150,7 @@ impl LocalMember {
             v2_capabilities: service::v2::Capabilities::default(),
             pod: Mutex::default(),
             self_check: Mutex::default(),
-            attachment: OnceLock::new(),
+            usage: Default::default(),
             started_at: memory.1(),
             leader_changed_at: AtomicU64::new(memory.1().as_nanos()),
             view: ArcSwapOption::empty(),
@@ -303,17 +303,6 @@ impl LocalMember {
     /// Runs `action` on the lease deadlines of the current boot.
     pub fn with_lessor<T>(&self, action: impl FnOnce(&Arc<Lessor>) -> T) -> T {
         action(&self.memory.load().lessor)
-    }
-
-    /// The state that the RPC handlers share among threads, created on first use.
-    ///
-    /// # Panics
-    /// If it was first asked for as another type.
-    pub fn attachment<T: Any + Default + Send + Sync>(&self) -> &T {
-        self.attachment
-            .get_or_init(|| Box::new(T::default()))
-            .downcast_ref()
-            .expect("a member has one attachment")
     }
 
     /// Returns the user of the simple token with this prefix, and resets its TTL.

@@ -57,7 +57,7 @@ impl Local {
         let watch_stats = member.stats.add_watches();
         let client = Client::of_cluster(member.limits.dialing.clone(), member.cluster);
         Self {
-            meter: member.attachment::<crate::v3rpc::usage::Usage>().add_meter(member.limits.slow_read),
+            meter: member.usage.add_meter(member.limits.slow_read),
             settings: settings_of(&member),
             audited_put: member
                 .audit

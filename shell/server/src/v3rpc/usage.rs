@@ -85,7 +85,7 @@ impl Usage {
 /// Makes this thread tell reports about its lagging watch streams, for as long as it lives.
 pub(crate) fn serve_lags(local: &std::rc::Rc<Local>) {
     let (sender, mut requests) = mpsc::channel(1);
-    local.member().attachment::<Usage>().lag_requests.lock().push(sender);
+    local.member().usage.lag_requests.lock().push(sender);
     let local = local.clone();
     os::unwind::spawn_local(async move {
         while let Some(response) = requests.recv().await {

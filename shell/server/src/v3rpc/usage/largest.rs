@@ -1,6 +1,5 @@
 //! The largest prefixes, from a paced scan of the history and the key index that runs only while reports are requested.
 
-use super::Usage;
 use super::records::Records;
 use crate::shared::LocalMember;
 use extapi::usage::Sizes;
@@ -38,7 +37,7 @@ pub(super) async fn prefixes(member: &Arc<LocalMember>) -> (Vec<PrefixSize>, i64
         unwind::spawn_local(scan.run(member.clone(), awaited));
         let _may_go_on = timeout(REPORT_WAIT_MAX, waiting).await;
     }
-    let largest = member.attachment::<Usage>().largest.lock();
+    let largest = member.usage.largest.lock();
     (largest.rows.clone(), largest.revision)
 }
 
@@ -69,7 +68,7 @@ pub(super) fn step_index(scan: &mut Scan, store: &View, mut add: impl FnMut(&[u8
 fn begin(member: &LocalMember) -> Option<SizeScan> {
     let (view, now) = (member.view()?, Instant::now());
     let (revision, compact_revision) = (view.state.store.revision(), view.state.store.compact_revision());
-    let mut largest = member.attachment::<Usage>().largest.lock();
+    let mut largest = member.usage.largest.lock();
     largest.requested = Some(now);
     if largest.is_scanning
         || (largest.revision, largest.compact_revision) == (revision, compact_revision)
@@ -121,7 +120,7 @@ impl SizeScan {
             }
             awaited.take();
             sleep((busy * STEP_PAUSE).max(PAUSE_MIN).max(pacer.pause_after(began.elapsed()))).await;
-            let mut largest = member.attachment::<Usage>().largest.lock();
+            let mut largest = member.usage.largest.lock();
             if largest.requested.is_some_and(|requested| requested.elapsed() > ABANDONED_AFTER) {
                 (largest.records, largest.is_scanning) = (Some(self.records), false);
                 return;
@@ -145,7 +144,7 @@ impl SizeScan {
 
     fn finish(self, member: &LocalMember) {
         let rows = self.sizes.unwrap_or_default().finish();
-        let mut largest = member.attachment::<Usage>().largest.lock();
+        let mut largest = member.usage.largest.lock();
         (largest.rows, largest.revision, largest.is_scanning) = (rows, self.revision, false);
         (largest.records, largest.compact_revision) = (Some(self.records), self.compact_revision);
         largest.rests_until = Some(self.began + self.busy * SCAN_PERIOD);

@@ -59,7 +59,7 @@ async fn report_for(caller: Caller) -> Result<Arc<Report>, Status> {
 
 /// A report that was begun after `asked`. Concurrent requests share one, so a flood of them costs little.
 async fn next_report(local: Rc<Local>, asked: Instant) -> Result<Arc<Report>, Status> {
-    let mut reports = local.member().attachment::<crate::v3rpc::usage::Usage>().reports.lock().await;
+    let mut reports = local.member().usage.reports.lock().await;
     if let Some(last) = &reports.last {
         if last.began > asked {
             return Ok(last.report.clone());
@@ -78,7 +78,7 @@ async fn make(local: &Rc<Local>, cluster: &mut members::Cache) -> Result<Report,
         tokio::join!(cluster.members(local), largest::prefixes(member), lags(member));
     let ((started_at, now), time_ms) = (lifetime(member), os::clock::wall_ms());
     let mut summary = Summary::new(started_at, now);
-    for meter in member.attachment::<crate::v3rpc::usage::Usage>().meters() {
+    for meter in member.usage.meters() {
         let copy = meter.lock().clone();
         summary.add(&copy);
         yield_now().await;
@@ -100,7 +100,7 @@ async fn make(local: &Rc<Local>, cluster: &mut members::Cache) -> Result<Report,
 /// The lagging watch streams of the threads that respond in time.
 async fn lags(member: &LocalMember) -> Vec<Lag> {
     let (sender, mut responses) = mpsc::unbounded_channel();
-    for thread in &*member.attachment::<crate::v3rpc::usage::Usage>().lag_requests.lock() {
+    for thread in &*member.usage.lag_requests.lock() {
         let _stalled = thread.try_send(sender.clone());
     }
     drop(sender);

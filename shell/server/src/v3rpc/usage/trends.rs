@@ -1,7 +1,7 @@
 //! The last ten minutes of all members. Each keeps its own, and peers are asked only when a dashboard opens.
 
+use super::peers;
 use super::report::internal;
-use super::{Usage, peers};
 use crate::shared::LocalMember;
 use crate::v3rpc::caller::Caller;
 use crate::v3rpc::local::{Local, status};
@@ -36,7 +36,7 @@ pub(super) type Cache = Option<(Instant, Trends)>;
 
 async fn collect(local: Rc<Local>) -> Result<Trends, Status> {
     let member = local.member();
-    let mut cache = member.attachment::<Usage>().trends.lock().await;
+    let mut cache = member.usage.trends.lock().await;
     if let Some((_, trends)) = cache.as_ref().filter(|(made, _)| made.elapsed() < CACHED_FOR) {
         return Ok(trends.clone());
     }
@@ -53,7 +53,7 @@ async fn collect(local: Rc<Local>) -> Result<Trends, Status> {
 }
 
 fn own(member: &LocalMember) -> Vec<Point> {
-    member.attachment::<Usage>().trend.lock().points(member.now())
+    member.usage.trend.lock().points(member.now())
 }
 
 const CACHED_FOR: Duration = Duration::from_secs(1);

@@ -1,6 +1,6 @@
 //! This member's vitals, and the timer that samples them.
 
-use super::{Usage, lifetime};
+use super::lifetime;
 use crate::shared::LocalMember;
 use extapi::usage::report::{MemberDetails, MemberState, Reachability, Vitals};
 use extapi::usage::standby::StandbyState;
@@ -32,7 +32,7 @@ pub fn vitals_json(member: &LocalMember) -> Option<Vec<u8>> {
 /// Periodically records the trend and samples the WAL fsync histogram. The histogram is cumulative, so the fsyncs of
 /// the window are the difference from the oldest sample. Never completes.
 pub async fn sample_vitals(member: Arc<LocalMember>) {
-    let state = member.attachment::<Usage>();
+    let state = &member.usage;
     loop {
         state.fsyncs.push((&member.stats.log.syncs).into());
         let now = member.now();
@@ -100,15 +100,11 @@ pub(super) fn own(member: &LocalMember, view: &View) -> VitalsBody {
 
 fn vitals(member: &LocalMember, view: &View) -> Vitals {
     let (file, budget) = (view.state.store.data().file(), member.overload.clients.budget());
-    let fsyncs = member.attachment::<Usage>().fsyncs.of_window(member);
+    let fsyncs = member.usage.fsyncs.of_window(member);
     let fsync_ms = |quantile| fsyncs.quantile(quantile).map(|ns| ns / 1e6);
     let (started_at, now) = lifetime(member);
-    let rates: Vec<_> = member
-        .attachment::<Usage>()
-        .meters()
-        .iter()
-        .map(|meter| meter.lock().rates(started_at, now))
-        .collect();
+    let rates: Vec<_> =
+        member.usage.meters().iter().map(|meter| meter.lock().rates(started_at, now)).collect();
     Vitals {
         term: view.term.0,
         commit_index: view.commit.0,
