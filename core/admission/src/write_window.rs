@@ -51,11 +51,6 @@ impl QueuedWrite {
         Self { account: account.clone(), ticket: queue.last_ticket }
     }
 
-    /// Whether the writes before it have less than `window_bytes`.
-    pub fn is_within(&self, window_bytes: u64) -> bool {
-        self.account.client().writes.lock().is_within(self.ticket, window_bytes)
-    }
-
     /// Ready once [`QueuedWrite::is_within`] holds.
     pub fn poll_within(&self, window_bytes: u64, cx: &Context<'_>) -> Poll<()> {
         let queue = &mut *self.account.client().writes.lock();
@@ -83,14 +78,17 @@ impl Drop for QueuedWrite {
 mod tests {
     use super::*;
 
+    fn is_within(write: &QueuedWrite) -> bool {
+        write.account.client().writes.lock().is_within(write.ticket, 10)
+    }
+
     #[test]
     fn writes_enter_the_window_in_order_and_only_their_own_client_is_ahead() {
         let (account, other) = (Account::detached(), Account::detached());
         let mut writes: Vec<_> = [6, 6, 1, 20].map(|bytes| QueuedWrite::new(&account, bytes)).into();
-        let within =
-            |writes: &[QueuedWrite]| writes.iter().map(|write| write.is_within(10)).collect::<Vec<_>>();
+        let within = |writes: &[QueuedWrite]| writes.iter().map(is_within).collect::<Vec<_>>();
         assert_eq!(within(&writes), [true, true, false, false]);
-        assert!(QueuedWrite::new(&other, 100).is_within(10));
+        assert!(is_within(&QueuedWrite::new(&other, 100)));
         writes.remove(1);
         assert_eq!(within(&writes), [true, true, true]);
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 /// The kinds that change what is served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AlarmKind {
+pub(crate) enum AlarmKind {
     /// The quota is used up: writes that need space are rejected.
     NoSpace,
     /// Members differ: reads through the Raft log and all writes are rejected.

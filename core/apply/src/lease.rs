@@ -12,4 +12,4 @@ mod keys;
 mod lessor;
 
 pub use keys::LeaseKeys;
-pub use lessor::{Due, Lessor, Lifetime, Listed, NotPrimary, Renewal};
+pub use lessor::{Due, Lessor, Lifetime, NotPrimary, Renewal};

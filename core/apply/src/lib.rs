@@ -55,7 +55,7 @@ pub mod v2;
 mod written;
 
 pub use access::{Access, authorise};
-pub use alarm::{Alarm, AlarmKind};
+pub use alarm::Alarm;
 pub use answer::{Answer, Refusal, Reply};
 pub use applier::{Applier, Options, Outlook, Restored, View};
 pub use auth_event::AuthEvent;
@@ -77,6 +77,6 @@ pub use response_body::ResponseBody;
 pub use revocation::Revocation;
 pub use rules::clients::client_differences;
 pub use rules::{forgets_learners, newest_known_before, release_differences};
-pub use summary::{Summary, summarize, summarize_range, summarize_txn};
+pub use summary::{Summary, summarize, summarize_txn};
 pub use v2::writes_v2_key;
 pub use written::Written;

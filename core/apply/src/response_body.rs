@@ -98,16 +98,6 @@ impl ResponseBody {
             .sum()
     }
 
-    /// Copies all unread records from `view`.
-    ///
-    /// # Errors
-    /// As [`RangeAnswer::next_piece`].
-    pub fn copy_unread(&mut self, view: &View) -> mvcc::Result<()> {
-        self.parts
-            .iter_mut()
-            .try_for_each(|part| if let Part::Range(range) = part { range.copy_unread(view) } else { Ok(()) })
-    }
-
     /// As [`RangeAnswer::fetch_for_next_piece`].
     pub fn fetch_for_next_piece(&self, view: &View) -> Option<mvcc::Fetch> {
         // A piece joins short parts.

@@ -18,7 +18,7 @@ pub fn summarize(entry: &Entry) -> String {
 }
 
 /// The keys of a range, in the same style.
-pub fn summarize_range(key: &[u8], range_end: &[u8]) -> String {
+pub(crate) fn summarize_range(key: &[u8], range_end: &[u8]) -> String {
     text("key", key) + &text("range_end", range_end)
 }
 

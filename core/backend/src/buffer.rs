@@ -180,16 +180,6 @@ impl Frozen {
         &self.segment
     }
 
-    /// Splits the buffer in two: the small buckets with the consistent index, and the `key` bucket. Committing them separately violates
-    /// contract C5, so this is only for tests that inject that bug.
-    #[doc(hidden)]
-    pub fn apart(&self) -> [Arc<Self>; 2] {
-        let part = |segment: Arc<Segment>, changes: Changes| {
-            Arc::new(Self { segment, changes, consistent: self.consistent.clone(), ..*self })
-        };
-        [part(Arc::default(), self.changes.clone()), part(self.segment.clone(), Changes::new())]
-    }
-
     /// Commits it as one transaction. The records of a large entry are written as they are read, in bounded memory.
     pub(crate) async fn commit(&self, db: &mut bolt::Db, cx: &vfs::Cx) -> bolt::Result<bolt::Root> {
         // If the database is lost, this shows how far the WAL must reach. A buffer without an index leaves the stored one.

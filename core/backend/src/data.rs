@@ -9,7 +9,7 @@ use std::sync::Arc;
 use types::Revision;
 
 /// The callback of a scan, which receives each record's key and value.
-pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
+pub(crate) type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
 /// A committed state of the file.
 #[derive(Clone)]

@@ -19,15 +19,13 @@ mod tombstones;
 mod writer;
 
 pub use buffer::{Buffer, Consistent, Frozen, Limits};
-pub use data::{Data, FileState, Visit};
+pub use data::{Data, FileState};
 pub use defragment::{Defragmentation, defragment};
 pub use fetch::Fetch;
 pub use hash::CompactionHash;
 pub use schema::{
-    AUTH_ENABLED, AUTH_REVISION, CLUSTER_DOWNGRADE, CLUSTER_VERSION, META_STORAGE_VERSION, META_TERM,
-};
-pub use schema::{
-    Bucket, META_CONF_STATE, META_CONSISTENT_INDEX, META_FINISHED_COMPACT, META_SCHEDULED_COMPACT,
+    AUTH_ENABLED, AUTH_REVISION, Bucket, CLUSTER_DOWNGRADE, CLUSTER_VERSION, META_CONF_STATE,
+    META_CONSISTENT_INDEX, META_FINISHED_COMPACT, META_SCHEDULED_COMPACT, META_STORAGE_VERSION, META_TERM,
 };
 pub use segment::{Record, Segment};
 pub use tombstones::KeyBlock;
@@ -48,4 +46,4 @@ pub enum Error {
 }
 
 /// `Result` of this crate.
-pub type Result<T, E = Error> = std::result::Result<T, E>;
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;

@@ -27,7 +27,7 @@ impl fmt::Display for TxId {
 /// Longest key, in bytes. The shortest has one.
 pub const MAX_KEY_LEN: usize = 32768;
 /// Longest value, in bytes.
-pub const MAX_VALUE_LEN: usize = (1 << 31) - 2;
+pub(crate) const MAX_VALUE_LEN: usize = (1 << 31) - 2;
 /// Most elements of a page; the count 0xFFFF is reserved.
 pub(crate) const MAX_COUNT: usize = 0xFFFE;
 /// The maximum depth of a tree. A branch has at least two children, so only a corrupt file reaches it.

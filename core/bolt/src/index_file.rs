@@ -10,7 +10,8 @@ mod writer;
 pub use builder::IndexBuilder;
 pub use reader::IndexUse;
 pub(crate) use reader::{LeafIndex, load_bucket};
-pub use writer::{IndexPolicy, IndexStep, IndexWriter, Summarize};
+pub(crate) use writer::Summarize;
+pub use writer::{IndexPolicy, IndexStep, IndexWriter};
 
 use crate::checksums::{Checksums, NOT_LIVE};
 use crate::format::{PageId, u32_at, u64_at};

@@ -8,7 +8,7 @@ use crate::walk::{PageSet, Separators, TreeWalk, visit_page};
 use vfs::Cx;
 
 /// A callback that receives the bucket, key and value of each KV.
-pub type Visit<'a> = dyn FnMut(&[u8], &[u8], &[u8]) + Send + 'a;
+pub(crate) type Visit<'a> = dyn FnMut(&[u8], &[u8], &[u8]) + Send + 'a;
 
 /// Receives the key-values of a file that is being opened.
 pub trait Loader: Send {

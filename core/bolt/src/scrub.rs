@@ -10,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use vfs::File;
 
 /// Reads from a file as [`File::read_at`] does. Offset and length are multiples of the page size.
-pub type ReadPages<'a> = dyn FnMut(&dyn File, u64, &mut [u8]) -> vfs::Result<usize> + 'a;
+pub(crate) type ReadPages<'a> = dyn FnMut(&dyn File, u64, &mut [u8]) -> vfs::Result<usize> + 'a;
 
 /// A position in a pass over a file. It pins nothing: a pass verifies every page that stays live while it lasts.
 #[derive(Clone, Debug, Default)]

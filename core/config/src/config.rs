@@ -163,13 +163,13 @@ impl Quota {
 }
 
 /// The quota when none is given: 2 GiB.
-pub const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
+pub(crate) const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
 /// The largest quota that etcd recommends: 8 GiB.
-pub const MAX_QUOTA_BYTES: u64 = 8 << 30;
+pub(crate) const MAX_QUOTA_BYTES: u64 = 8 << 30;
 /// The largest request limit that etcd recommends: 10 MiB.
-pub const MAX_REQUEST_BYTES_RECOMMENDED: u64 = 10 << 20;
+pub(crate) const MAX_REQUEST_BYTES_RECOMMENDED: u64 = 10 << 20;
 /// The name of a member that was not given one.
-pub const DEFAULT_NAME: &str = "default";
+pub(crate) const DEFAULT_NAME: &str = "default";
 
 const DEFAULT_SNAPSHOT_COUNT: u64 = 10_000;
 const DEFAULT_CATCHUP_ENTRIES: u64 = 5_000;

@@ -27,7 +27,7 @@ impl Build {
     }
 
     /// Processor in Go's word.
-    pub fn arch(self) -> &'static str {
+    pub(crate) fn arch(self) -> &'static str {
         match std::env::consts::ARCH {
             "x86_64" => "amd64",
             "aarch64" => "arm64",

@@ -28,10 +28,7 @@ mod settings;
 pub mod v2edge;
 
 pub use bootstrap::{Founder, Members, parse_members};
-pub use config::{
-    AutoCompaction, ClusterState, Config, DEFAULT_NAME, DEFAULT_QUOTA_BYTES, MAX_QUOTA_BYTES,
-    MAX_REQUEST_BYTES_RECOMMENDED, Quota,
-};
+pub use config::{AutoCompaction, ClusterState, Config, Quota};
 pub use error::Error;
 pub use examined::{examined_settings, files_read_at_start};
 pub use file::{FILE_BYTES_MAX, decode_file};

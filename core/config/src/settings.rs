@@ -150,7 +150,7 @@ pub struct Settings {
 
 impl Settings {
     /// Every flag at its default.
-    pub fn defaults() -> Self {
+    pub(crate) fn defaults() -> Self {
         let setting = |flag: &'static Flag| Setting {
             flag,
             value: Value::initial(flag),

@@ -94,7 +94,7 @@ pub enum Error {
 }
 
 /// `Result` of this crate.
-pub type Result<T> = std::result::Result<T, Error>;
+pub(crate) type Result<T> = std::result::Result<T, Error>;
 
 /// Reads the object `json` as `what`.
 fn from_json<'a, T: serde::Deserialize<'a>>(what: &'static str, json: &'a [u8]) -> Result<T> {

@@ -68,7 +68,7 @@ pub fn plan(
 ///
 /// # Errors
 /// [`NoQuorum`].
-pub fn next(
+pub(crate) fn next(
     keep: &InitialCluster,
     seen: Observation<'_>,
     leader: Option<MemberId>,

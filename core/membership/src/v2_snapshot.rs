@@ -184,7 +184,7 @@ struct File {
 
 impl V2Membership {
     /// Longest payload that is read, in bytes: etcd 3.5's limit for a snapshot. A member must be able to read its own.
-    pub const SIZE_BYTES_MAX: usize = 1 << 40;
+    pub(crate) const SIZE_BYTES_MAX: usize = 1 << 40;
 
     /// Reads a payload.
     ///

@@ -84,17 +84,6 @@ impl RangeAnswer {
         Some(out.freeze()).filter(|piece| !piece.is_empty())
     }
 
-    /// Reads everything that is left unread.
-    ///
-    /// # Errors
-    /// As [`RangeAnswer::next_piece`].
-    pub fn copy_unread(&mut self, view: &View) -> Result<()> {
-        while !self.unread.is_empty() {
-            self.unread.read_piece(view, &mut self.pairs)?;
-        }
-        Ok(())
-    }
-
     /// Whether all KVs are encoded. Only a read with [`crate::RangeRead::deferring`] leaves some for later.
     pub fn is_whole(&self) -> bool {
         self.packed.is_empty() && self.unread.is_empty()

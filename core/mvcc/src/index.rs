@@ -32,8 +32,10 @@ mod tree;
 mod tree_test;
 
 pub use changes::Changes;
-pub use compaction::{Compaction, HashKeep, KeepSet};
-pub use generations::{Found, NotFound};
+pub(crate) use compaction::HashKeep;
+pub use compaction::{Compaction, KeepSet};
+pub use generations::Found;
+pub(crate) use generations::NotFound;
 pub use key_range::KeyRange;
 pub use keys::SplitKey;
 pub use restore::{OutOfOrder, Record, Records, Restorer};
@@ -101,7 +103,7 @@ impl Index {
     ///
     /// # Panics
     /// As [`Index::put`].
-    pub fn tombstone(&self, key: &[u8], revision: Revision) -> Result<(), NotFound> {
+    pub(crate) fn tombstone(&self, key: &[u8], revision: Revision) -> Result<(), NotFound> {
         self.tree.change(key, |history| history.tombstone(revision)).ok_or(NotFound)??;
         self.live_keys.store(self.live_keys() - 1, Ordering::Relaxed);
         Ok(())

@@ -31,13 +31,13 @@ pub use file_hash_read::FileHashRead;
 pub use hash::{BadRevisionKey, DbHash, HASH_OF_NO_RECORDS, HashKv, Skips};
 pub use hash_read::{HashAnswer, HashRead};
 pub use index::{
-    Changes, Compaction as IndexCompaction, Found, HashKeep, Index, KeepSet, KeyRange, NotFound, OutOfOrder,
-    Record, Records, Restorer, Scan, SplitKey,
+    Changes, Compaction as IndexCompaction, Found, Index, KeepSet, KeyRange, OutOfOrder, Record, Records,
+    Restorer, Scan, SplitKey,
 };
 pub use range::{RangeRead, STEP_BYTES_MAX};
 pub use record::RecordHead;
-pub use txn::{Counts, Deleted, PausedTxn, Put, PutDone, Store, WriteTxn};
-pub use view::{CompactRevision, CompactionHold, View, ViewBudget};
+pub use txn::{Counts, PausedTxn, Put, PutDone, Store, WriteTxn};
+pub use view::{CompactionHold, View, ViewBudget};
 
 /// What reading and writing can fail with.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -68,7 +68,7 @@ pub enum Error {
 impl Error {
     /// [`Error::BadRecord`] for the record at `revision`. Marks the file of `data` as corrupt.
     #[cold]
-    pub fn bad_record(data: &backend::Data, revision: types::Revision, what: String) -> Self {
+    pub(crate) fn bad_record(data: &backend::Data, revision: types::Revision, what: String) -> Self {
         data.report_bad_record(revision, &what);
         Self::BadRecord(what)
     }

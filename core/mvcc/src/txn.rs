@@ -66,7 +66,7 @@ pub struct PutDone {
 }
 
 /// A key that was deleted, and its encoded KV if asked for.
-pub type Deleted = (Bytes, Option<Bytes>);
+pub(crate) type Deleted = (Bytes, Option<Bytes>);
 
 /// Keys scanned per index step of `WriteTxn::delete_range`.
 const DELETE_STEP_KEYS: usize = 1024;
@@ -311,7 +311,7 @@ impl WriteTxn<'_> {
     ///
     /// # Errors
     /// As `WriteTxn::delete_range`.
-    pub fn delete_some(
+    pub(crate) fn delete_some(
         &mut self,
         scan: &mut Scan,
         keys_max: usize,

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// The compacted revision, or -1 before the first compaction. Apply raises it, and readers check it (contract C4).
 #[derive(Debug)]
-pub struct CompactRevision(AtomicI64);
+pub(crate) struct CompactRevision(AtomicI64);
 
 impl CompactRevision {
     /// A store compacted at `revision`, -1 if never.
@@ -115,7 +115,7 @@ impl View {
     }
 
     /// The revision from which the view has all records, regardless of later compactions.
-    pub fn history_from(&self) -> i64 {
+    pub(crate) fn history_from(&self) -> i64 {
         self.history_from
     }
 

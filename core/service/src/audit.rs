@@ -19,7 +19,7 @@ mod record;
 #[cfg(test)]
 mod tests;
 
-pub use auditor::{Auditor, Level, Line, Sink};
+pub use auditor::{Auditor, Level, Line};
 pub use filter::Filter;
 pub use long_line::LongLine;
 pub use methods::Method;

@@ -77,7 +77,7 @@ impl<H: Host> Caller<H> {
     ///
     /// # Errors
     /// Its token is invalid, or it lacks the permission.
-    pub async fn permit(&self, view: &View, access: Access<'_>) -> Result<()> {
+    pub(crate) async fn permit(&self, view: &View, access: Access<'_>) -> Result<()> {
         if !view.state.auth.is_enabled() {
             return Ok(());
         }

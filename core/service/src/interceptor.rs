@@ -34,7 +34,7 @@ pub fn admit_in(is_suspended: bool, method: &str) -> Result<()> {
 }
 
 /// UNAVAILABLE, on which clients retry reads and resume watches on another member.
-pub fn suspended() -> Error {
+pub(crate) fn suspended() -> Error {
     Error::new(types::Code::Unavailable, types::SUSPENDED_ERROR)
 }
 
@@ -73,7 +73,7 @@ pub async fn while_led<T>(host: &impl Host, stream: impl Future<Output = T>) -> 
 }
 
 /// Completes, with the error for streams that require a leader, when there has been none for too long.
-pub async fn leader_lost(host: &impl Host) -> Error {
+pub(crate) async fn leader_lost(host: &impl Host) -> Error {
     let mut checks = 0;
     while checks < LEADERLESS_CHECKS_MAX {
         host.sleep(host.settings().election_timeout).await;

@@ -9,8 +9,6 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 use types::{ClusterId, MemberId, Version};
 
-/// Source: etcd's server, `BootstrapTimeout`.
-const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The DNS record of a new pod appears late. Source: etcd's `ValidateClusterAndAssignIDs`.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(1);
@@ -82,11 +80,6 @@ pub enum Rejection {
          member replace, or --auto-rejoin)"
     )]
     Bootstrapped(MemberId),
-}
-
-/// The member lists of those peers at `urls` that respond promptly.
-pub async fn member_lists(peers: &impl Peers, urls: Vec<&str>) -> Vec<Vec<Member>> {
-    ask_for_lists(peers, urls, BOOTSTRAP_TIMEOUT).await.into_iter().map(|list| list.members).collect()
 }
 
 /// The responses of those peers at `urls` that respond within `limit`.

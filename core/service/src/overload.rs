@@ -181,14 +181,6 @@ impl WatcherMemory {
         }
     }
 
-    /// Reserves memory for a watcher whose key and range end have `key_bytes`.
-    ///
-    /// # Errors
-    /// `too many requests`.
-    pub async fn reserve(&self, caller: &Caller<impl Host>, key_bytes: usize) -> Result<Reservation> {
-        reserve_watcher(caller, &self.account, key_bytes)
-    }
-
     /// Keeps `memory` until the watcher is cancelled or the stream ends.
     pub fn created(&mut self, watch_id: i64, memory: Reservation) {
         if memory.bytes() > WATCHER_BYTES {

@@ -147,7 +147,7 @@ pub(crate) fn write_error(failure: Failure) -> Error {
 ///
 /// # Errors
 /// RESOURCE_EXHAUSTED.
-pub async fn check_quota(host: &impl Host, cost: u64) -> Result<()> {
+pub(crate) async fn check_quota(host: &impl Host, cost: u64) -> Result<()> {
     if cost > 0 {
         crate::standby::reject(host)?;
     }

@@ -81,12 +81,12 @@ pub(crate) async fn delete(caller: &Caller<impl Host>, key: Bytes) -> Result<Del
 }
 
 /// Replaces the code of `error` with UNKNOWN, as etcd's Lock and Election services do for all but an expired deadline.
-pub fn plain(error: Error) -> Error {
+pub(crate) fn plain(error: Error) -> Error {
     if error.code == Code::DeadlineExceeded { error } else { Error { code: Code::Unknown, ..error } }
 }
 
 /// The oldest KV under `prefix`, with the response header.
-pub async fn first(
+pub(crate) async fn first(
     caller: &Caller<impl Host>,
     prefix: &Bytes,
 ) -> Result<(Option<ResponseHeader>, Option<KeyValue>)> {

@@ -9,15 +9,11 @@ use node::{Failure, Submission, View};
 use std::cell::Cell;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 use stdx::Instant;
 use types::{LeaseId, RequestId};
 
 /// Keys that a read handles before it yields to other requests.
 pub(crate) const STEP_KEYS: usize = 500;
-/// Source: etcd's server, `applyTimeout`.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// The newest view that a linearizable read may use.
 ///
 /// # Errors
@@ -74,7 +70,7 @@ pub(crate) async fn submit_tracked(
 ///
 /// # Errors
 /// UNAVAILABLE if the member does not reply in time.
-pub async fn lease_keys(host: &impl Host, lease: LeaseId) -> Result<Option<Answer>> {
+pub(crate) async fn lease_keys(host: &impl Host, lease: LeaseId) -> Result<Option<Answer>> {
     let submission = Submission::LeaseKeys(lease);
     let reply = submit_idempotent(host, &submission);
     match timeout(host, host.settings().request_timeout, reply).await.ok_or(error::TIMEOUT)? {
@@ -90,21 +86,6 @@ pub async fn lease_keys(host: &impl Host, lease: LeaseId) -> Result<Option<Answe
 pub async fn flush(host: &impl Host) -> Result<()> {
     let reply = submit_idempotent(host, &Submission::Flush);
     timeout(host, host.settings().request_timeout, reply).await.ok_or(error::TIMEOUT)??;
-    Ok(())
-}
-
-/// Waits briefly until the applied index has reached the present commit index.
-///
-/// # Errors
-/// UNAVAILABLE if that takes too long.
-pub async fn catch_up(host: &impl Host) -> Result<()> {
-    let (committed, began) = (host.view()?.commit, host.now());
-    while host.view()?.state.applied < committed {
-        if host.since(began) >= CATCH_UP_TIMEOUT {
-            return Err(error::TIMEOUT_APPLIED_INDEX.into());
-        }
-        host.sleep(Duration::from_millis(1)).await;
-    }
     Ok(())
 }
 

@@ -25,7 +25,7 @@ use std::time::Duration;
 use types::MemberId;
 
 /// The interval between reads of the StatefulSet while there is nothing to do.
-pub const POLL_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a surplus pod that is stopping acts on one read. A busy API server may not grant it a second.
 const READ_VALID_FOR: Duration = Duration::from_secs(15);

@@ -11,7 +11,7 @@ use stdx::gostd;
 
 /// The most segments of a key that a client may write. A snapshot grows with the square of the depth, and Go etcd cannot
 /// load one with 5,000 levels.
-pub const DEPTH_MAX: usize = 1000;
+pub(crate) const DEPTH_MAX: usize = 1000;
 /// The most for a key's bytes times its segments: a snapshot repeats the path in every parent directory.
 const PATH_BYTES_MAX: usize = 2 << 20;
 /// Where the store keeps the clients' keys.

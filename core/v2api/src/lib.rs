@@ -13,6 +13,6 @@ pub mod v2store;
 pub mod v2v3;
 
 pub use backend::{Backend, Detail, ListedMember, MemberError, Pending, Status, Watch};
-pub use keys::{DEPTH_MAX, Events};
+pub use keys::Events;
 pub use message::{HttpRequest, HttpResponse};
 pub use routes::{Exchange, Passwords, State, body_limit, serves};

@@ -25,4 +25,4 @@ pub use request::Request;
 pub use snapshot::SnapshotError;
 pub use store::Store;
 pub use timestamp::format_time;
-pub use watchers::{BACKLOG_MAX, WATCHERS_MAX, Watcher, Watchers};
+pub use watchers::{Watcher, Watchers};

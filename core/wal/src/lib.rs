@@ -48,7 +48,6 @@ pub use error::{Error, Result};
 pub use read_back::Wanted;
 pub use replay::{
     Ending, Replay, TornTail, ending, newest_metadata, newest_snapshot, read_only, valid_snapshots,
-    valid_snapshots_on,
 };
 pub use scrub::{Scrub, Synced};
 pub use segment::{SegmentName, exists, segments};

@@ -146,7 +146,11 @@ pub fn valid_snapshots(disk: &dyn Disk, dir: &Path) -> Result<Vec<walpb::Snapsho
 }
 
 /// As [`valid_snapshots`], with its errors, but reads the segments on `workers`.
-pub fn valid_snapshots_on(workers: Workers, disk: &dyn Disk, dir: &Path) -> Result<Vec<walpb::Snapshot>> {
+pub(crate) fn valid_snapshots_on(
+    workers: Workers,
+    disk: &dyn Disk,
+    dir: &Path,
+) -> Result<Vec<walpb::Snapshot>> {
     let names = segment::newest_run(disk, dir)?;
     if names.is_empty() {
         return Err(Error::NoSegment { dir: dir.to_owned(), index: LogIndex(0) });

@@ -4,7 +4,7 @@ use super::failure::Failure;
 use super::flags::{Flags, Invocation};
 
 /// What a command does. It prints its own output; what it returns is printed as `Error: …`.
-pub type Run = fn(&Invocation) -> Result<(), Failure>;
+pub(crate) type Run = fn(&Invocation) -> Result<(), Failure>;
 
 /// A program: its commands and the style of its help.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use super::flags::{Flags, Invocation};
 use super::output::print;
 
 /// The word in front of a line that is to be completed.
-pub const COMPLETE: &str = "__complete";
+pub(crate) const COMPLETE: &str = "__complete";
 
 /// The command that writes the script for a shell.
 pub const COMPLETION: Command = Command {
@@ -39,7 +39,7 @@ fn write_script(invocation: &Invocation) -> Result<(), Failure> {
 /// What may stand in place of the last of `words`, one a line, with a tabulator and a description behind it.
 ///
 /// Nothing where a file name or free text is wanted: shells offer files then.
-pub fn complete(program: &Program, mut words: Vec<Vec<u8>>) -> String {
+pub(crate) fn complete(program: &Program, mut words: Vec<Vec<u8>>) -> String {
     let current = String::from_utf8_lossy(&words.pop().unwrap_or_default()).into_owned();
     let before = words.last().map(|word| String::from_utf8_lossy(word).into_owned());
     if words.iter().any(|word| word == b"--") {

@@ -22,7 +22,7 @@ pub fn help(program: &Program, path: &[&Command]) -> String {
 }
 
 /// The usage of the command at the end of `path`.
-pub fn usage(program: &Program, path: &[&Command]) -> String {
+pub(crate) fn usage(program: &Program, path: &[&Command]) -> String {
     let command = path.last().expect("a path begins with the program");
     let name = path_name(path);
     let is_root = path.len() == 1;

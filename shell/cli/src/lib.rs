@@ -26,13 +26,13 @@ pub mod responses;
 mod security;
 mod shell_word;
 
-pub use command::{Arguments, Command, Flag, IfEmpty, Kind, Program, Run, validate};
+pub use command::{Arguments, Command, Flag, IfEmpty, Kind, Program, validate};
 pub use complete::COMPLETION;
 pub use endpoints::{endpoints, without_passwords};
 pub use explain::before_error;
 pub use failure::{Failure, code};
 pub use flags::{Flags, Invocation};
-pub use help::{help, options, usage};
+pub use help::{help, options};
 pub use login::credentials;
 pub use os::signals::exit_on_stop_signals;
 pub use output::{advise, is_interactive, note, print, warn, warning};

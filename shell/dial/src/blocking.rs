@@ -14,7 +14,7 @@ const APPEAR_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Waits for a lookup of a [`Resolver`].
-pub fn wait<T>(lookup: impl Future<Output = T>) -> T {
+pub(crate) fn wait<T>(lookup: impl Future<Output = T>) -> T {
     struct Unpark(Thread);
     impl Wake for Unpark {
         fn wake(self: Arc<Self>) {

@@ -80,7 +80,7 @@ impl Resolver {
     }
 
     /// All addresses of `host`, a name or an IP address, best first and with port 0.
-    pub async fn lookup_host(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
+    pub(crate) async fn lookup_host(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
         match literal(host) {
             Some(address) => Ok(vec![address]),
             None => Ok(self.ask(Question::Host(host.to_owned())).await?.addresses),
@@ -96,12 +96,12 @@ impl Resolver {
     }
 
     /// All names of `ip`, without a trailing dot.
-    pub async fn lookup_names(&self, ip: IpAddr) -> io::Result<Vec<String>> {
+    pub(crate) async fn lookup_names(&self, ip: IpAddr) -> io::Result<Vec<String>> {
         Ok(self.ask(Question::Names(ip.to_canonical())).await?.names)
     }
 
     /// The SRV records of `name`, by priority.
-    pub async fn lookup_services(&self, name: &str) -> io::Result<Vec<Service>> {
+    pub(crate) async fn lookup_services(&self, name: &str) -> io::Result<Vec<Service>> {
         let mut services = self.ask(Question::Services(name.to_owned())).await?.services;
         services.sort();
         Ok(services)

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use stdx::gostd::Query;
 
 /// Answers a request on a client listener, which came by `connection`.
-pub async fn handle(
+pub(crate) async fn handle(
     request: HttpRequest,
     connection: Rc<HttpConnection>,
     local: Rc<Local>,

@@ -19,9 +19,9 @@ pub mod v2http;
 pub mod v2proxy;
 mod vars;
 
-pub use client::{handle as handle_client, handle_monitoring, serve as serve_clients};
+pub use client::{handle_monitoring, serve as serve_clients};
 pub use hosts::Hosts;
 pub use net::Cors;
 pub use pages::Pages;
-pub use peer::{BACKUP_PROGRESS_PATH, handle as handle_peer, serve_peer};
+pub use peer::{BACKUP_PROGRESS_PATH, serve_peer};
 pub use site::{Feature, Site, SiteSettings};

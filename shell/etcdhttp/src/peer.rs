@@ -45,7 +45,7 @@ pub fn serve_peer(
 }
 
 /// Answers a request of another member that is not about consensus itself.
-pub async fn handle(request: HttpRequest, local: &Local) -> HttpResponse {
+pub(crate) async fn handle(request: HttpRequest, local: &Local) -> HttpResponse {
     let (member, path) = (local.member(), request.uri().path());
     match path {
         "/version" => not_get(&request)

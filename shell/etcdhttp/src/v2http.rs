@@ -2,7 +2,7 @@
 
 mod passwords;
 
-pub use v2api::{Backend, ListedMember, MemberError, Pending, Status, Watch, serves};
+pub(crate) use v2api::{Backend, serves};
 
 use admission::{Account, Hold, Incoming, Rejection, Reservation};
 use bytes::Bytes;
@@ -22,7 +22,7 @@ const BODY_COPIES: u64 = 4;
 
 /// The v2 API of one member.
 #[derive(Debug)]
-pub struct Api {
+pub(crate) struct Api {
     client_cert_auth: bool,
     state: v2api::State,
     logins: passwords::SharedLogins,
@@ -40,7 +40,7 @@ impl Api {
 ///
 /// # Errors
 /// It would never fit. Nothing was changed.
-pub async fn handle(
+pub(crate) async fn handle(
     account: &Rc<Account>,
     mut request: HttpRequest,
     connection: &HttpConnection,

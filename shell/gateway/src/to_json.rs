@@ -62,7 +62,7 @@ impl JsonWriter {
     }
 
     /// As [`JsonWriter::new`], with `prefix` in front of the JSON.
-    pub fn with_prefix(prefix: &[u8], message: &'static Message, length: usize) -> JsonWriter {
+    pub(crate) fn with_prefix(prefix: &[u8], message: &'static Message, length: usize) -> JsonWriter {
         let outermost = Object { message, end: length, is_empty: true, list: None };
         let mut writer = JsonWriter {
             input: Vec::new(),

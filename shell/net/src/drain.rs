@@ -58,7 +58,7 @@ impl Drain {
     }
 
     /// Resolves when no connection is open. One task at a time may wait.
-    pub async fn emptied(&self) {
+    pub(crate) async fn emptied(&self) {
         poll_fn(|cx| {
             if self.connections() == 0 {
                 return Poll::Ready(());
@@ -108,7 +108,7 @@ impl Follower {
     }
 
     /// Resolves when the phase is no longer [`Phase::Serving`].
-    pub async fn stopping(&self) {
+    pub(crate) async fn stopping(&self) {
         self.reached(Phase::Draining).await;
     }
 

@@ -47,18 +47,18 @@ pub use drain::{Drain, Follower, Phase};
 pub use error::Error;
 pub use http1::{ByteStream, HttpConnection, HttpRequest, HttpResponse, Upgraded, serve_http1, text_error};
 pub use http2::serve_http2_stream;
-pub use listen::{Listener, Security, SocketOptions, prepare_connection};
+pub use listen::{Listener, Security, SocketOptions};
 pub use mailbox::{Mailbox, MailboxReceiver, Received, mailbox};
 pub use outbox::Outbox;
 pub use paths::normalize_path;
-pub use pool::{AcceptLimits, Counters, Draining, Handler, NetPool, Server};
+pub use pool::{AcceptLimits, Counters, Draining, NetPool, Server};
 pub use socket_buffers::SocketBuffers;
 pub use socket_file::SocketFile;
 pub use status::Status;
 pub use targets::must_escape_in_target;
 pub use types::Code;
 pub use waiters::{Ticket, Waiters, Waiting};
-pub use write_timeout::WriteTimeout;
+pub(crate) use write_timeout::WriteTimeout;
 
 /// A future that stays on its thread.
 pub type LocalFuture<T> = std::pin::Pin<Box<dyn Future<Output = T>>>;

@@ -141,7 +141,7 @@ impl Listener {
 ///
 /// # Errors
 /// What the system says.
-pub fn prepare_connection(socket: &impl AsFd) -> io::Result<()> {
+pub(crate) fn prepare_connection(socket: &impl AsFd) -> io::Result<()> {
     sockopt::set_tcp_nodelay(socket, true)?;
     sockopt::set_socket_keepalive(socket, true)?;
     sockopt::set_tcp_keepidle(socket, KEEPALIVE)?;

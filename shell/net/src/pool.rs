@@ -25,7 +25,7 @@ use thread::{Command, Thread, start_thread};
 pub use server::{Counters, Draining, Server};
 
 /// Serves the connections of one server on one thread, each to its end.
-pub type Handler = Rc<dyn Fn(Connection) -> LocalFuture<()>>;
+pub(crate) type Handler = Rc<dyn Fn(Connection) -> LocalFuture<()>>;
 
 /// Limits on the connections of one server.
 #[derive(Clone, Copy, Debug)]

@@ -30,7 +30,7 @@ impl std::fmt::Debug for Patience {
 
 /// A stream whose writes fail with [`io::ErrorKind::TimedOut`] when the other end accepts nothing for too long.
 #[derive(Debug)]
-pub struct WriteTimeout<IO> {
+pub(crate) struct WriteTimeout<IO> {
     io: IO,
     patience: Rc<Patience>,
     /// Runs while a write is blocked, since this time.

@@ -38,7 +38,7 @@ use std::sync::Arc;
 use tracing_subscriber::layer::SubscriberExt as _;
 
 pub use audit_file::AuditFile;
-pub use audit_log::{AuditCounts, AuditEnd, AuditLog, AuditParts};
+pub use audit_log::{AuditCounts, AuditEnd, AuditLog};
 pub use clock::{Clock, timestamp};
 pub use encode::Style;
 pub use json::Json;
@@ -196,14 +196,6 @@ impl Log {
         }
         let head = Head { level, logger: None, caller };
         self.append(&self.shared.encoder.line(&head, message, &encoded));
-    }
-
-    /// Writes a line of level fatal, waits until it is written, and ends the program with code 1.
-    #[track_caller]
-    pub fn fatal(&self, message: &str, fields: &[(&str, Value<'_>)]) -> ! {
-        self.write(Level::Fatal, message, fields);
-        self.flush();
-        std::process::exit(1)
     }
 
     /// Lines dropped so far because the queue was full.

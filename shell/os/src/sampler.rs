@@ -8,7 +8,7 @@
 
 use std::cell::UnsafeCell;
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Once, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -56,7 +56,6 @@ unsafe impl Sync for Slot {}
 
 static SLOTS: OnceLock<Box<[Slot]>> = OnceLock::new();
 static IS_TAKEN: AtomicBool = AtomicBool::new(false);
-static MISSED: AtomicU64 = AtomicU64::new(0);
 static INSTALL: Once = Once::new();
 
 /// The right to interrupt threads; there is one for a process.
@@ -82,7 +81,6 @@ impl Sampler {
         });
         INSTALL.call_once(install);
         sampler.take(|_| ()); // what the last one left
-        MISSED.store(0, Ordering::Relaxed);
         Some(sampler)
     }
 
@@ -137,11 +135,6 @@ impl Sampler {
         }
         Ok(())
     }
-
-    /// How many moments were lost since the sampler was made, because nobody had looked at those before.
-    pub fn missed(&self) -> u64 {
-        MISSED.load(Ordering::Relaxed)
-    }
 }
 
 impl Drop for Sampler {
@@ -184,7 +177,6 @@ extern "C" fn on_signal(_signal: i32, _info: *mut libc::siginfo_t, context: *mut
         slot.state.compare_exchange(FREE, WRITING, Ordering::Acquire, Ordering::Relaxed).is_ok()
     };
     let Some(slot) = SLOTS.get().and_then(|slots| slots.iter().find(take)) else {
-        MISSED.fetch_add(1, Ordering::Relaxed);
         return;
     };
     // SAFETY: with SA_SIGINFO the kernel passes the registers of the interrupted thread. The slot is this handler's

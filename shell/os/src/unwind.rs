@@ -103,7 +103,7 @@ pub fn spawn_thread<T: Send + 'static>(
 
 /// Runs `work` on `count` threads, this one included, or on as many as the system can create. Waits for all, and panics if
 /// one of them does.
-pub fn run_on_threads(name: &str, count: usize, work: &(dyn Fn() + Sync)) {
+pub(crate) fn run_on_threads(name: &str, count: usize, work: &(dyn Fn() + Sync)) {
     thread::scope(|threads| {
         for _ in 1..count {
             drop(thread::Builder::new().name(name.to_owned()).spawn_scoped(threads, inheriting(work)));

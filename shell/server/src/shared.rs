@@ -10,7 +10,7 @@ mod self_check;
 pub mod stats;
 
 pub use logins::{Abandoned, LoginSettings, Logins, TokenKind};
-pub use member::{Clock, Limits, LocalMember, Memory};
+pub use member::{Limits, LocalMember, Memory};
 pub use pod::PodStatus;
 pub use proposer::{Proposer, ToNode};
 pub use self_check::{SelfCheck, TlsFiles};

@@ -46,9 +46,9 @@ mod watch;
 mod watch_responses;
 mod watches;
 
-pub use events::{log_transfer_finished, log_transfer_started};
-pub use lease::{lifetime as lease_lifetime, renew as renew_lease};
-pub use local::{Local, ToNet, error_of};
+pub(crate) use events::{log_transfer_finished, log_transfer_started};
+pub(crate) use local::error_of;
+pub use local::{Local, ToNet};
 pub use register::register;
 pub use service::kv::ReadKind;
 pub use standby::{SEAL_SUPPORT_PATH, seal_support_text};

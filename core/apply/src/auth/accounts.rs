@@ -121,7 +121,7 @@ impl Auth {
     }
 
     /// Checks permissions from now on as the Go release of that cluster version does.
-    pub fn set_dialect(&mut self, dialect: Dialect) {
+    pub(crate) fn set_dialect(&mut self, dialect: Dialect) {
         self.ties = if dialect.applies_as_before(7) { Ties::ByInsertion } else { Ties::ByEnd };
     }
 
@@ -314,7 +314,7 @@ impl Auth {
     ///
     /// # Errors
     /// There is none, or it is `root` and authentication is on.
-    pub fn delete_user(&mut self, name: &str, buffer: &mut Buffer) -> Outcome {
+    pub(crate) fn delete_user(&mut self, name: &str, buffer: &mut Buffer) -> Outcome {
         if self.is_enabled && name == ROOT {
             return Err(Refusal::InvalidManagement);
         }
@@ -333,7 +333,7 @@ impl Auth {
     ///
     /// # Errors
     /// No such user.
-    pub fn change_password(
+    pub(crate) fn change_password(
         &mut self,
         request: &AuthUserChangePasswordRequest,
         salt: [u8; 16],
@@ -375,7 +375,7 @@ impl Auth {
     ///
     /// # Errors
     /// No such user, it does not have the role, or both are `root` and authentication is on.
-    pub fn revoke_role(&mut self, user: &str, role: &str, buffer: &mut Buffer) -> Outcome {
+    pub(crate) fn revoke_role(&mut self, user: &str, role: &str, buffer: &mut Buffer) -> Outcome {
         if self.is_enabled && user == ROOT && role == ROOT {
             return Err(Refusal::InvalidManagement);
         }
@@ -391,7 +391,7 @@ impl Auth {
     ///
     /// # Errors
     /// The name is empty or too long, or there is such a role.
-    pub fn add_role(&mut self, name: &str, buffer: &mut Buffer) -> Outcome {
+    pub(crate) fn add_role(&mut self, name: &str, buffer: &mut Buffer) -> Outcome {
         if name.is_empty() {
             return Err(Refusal::EmptyRole);
         }
@@ -407,7 +407,7 @@ impl Auth {
     ///
     /// # Errors
     /// There is none, or it is `root` and authentication is on.
-    pub fn delete_role(&mut self, name: &str, buffer: &mut Buffer) -> Outcome {
+    pub(crate) fn delete_role(&mut self, name: &str, buffer: &mut Buffer) -> Outcome {
         if self.is_enabled && name == ROOT {
             return Err(Refusal::InvalidManagement);
         }
@@ -428,7 +428,7 @@ impl Auth {
     ///
     /// # Errors
     /// No permission is named or none that a key can have, or no such role.
-    pub fn grant_permission(
+    pub(crate) fn grant_permission(
         &mut self,
         request: &AuthRoleGrantPermissionRequest,
         buffer: &mut Buffer,
@@ -440,13 +440,13 @@ impl Auth {
     }
 
     /// The `hashed_password` of a request that sets the empty password.
-    pub fn hash_of_empty_password(salt: [u8; 16]) -> String {
+    pub(crate) fn hash_of_empty_password(salt: [u8; 16]) -> String {
         base64::engine::general_purpose::STANDARD
             .encode(password::hash(b"", PLAIN_COST, salt).unwrap_or_default())
     }
 
     /// Whether the range of the permission has no key.
-    pub fn grants_empty_range(request: &AuthRoleGrantPermissionRequest) -> bool {
+    pub(crate) fn grants_empty_range(request: &AuthRoleGrantPermissionRequest) -> bool {
         request.perm.as_ref().is_some_and(|granted| !is_well_formed(&granted.key, &granted.range_end))
     }
 
@@ -454,7 +454,7 @@ impl Auth {
     ///
     /// # Errors
     /// No permission is named, or there is no such role.
-    pub fn grant_any_permission(
+    pub(crate) fn grant_any_permission(
         &mut self,
         request: &AuthRoleGrantPermissionRequest,
         buffer: &mut Buffer,
@@ -480,7 +480,7 @@ impl Auth {
     ///
     /// # Errors
     /// No such role, or it does not have the permission.
-    pub fn revoke_permission(
+    pub(crate) fn revoke_permission(
         &mut self,
         request: &AuthRoleRevokePermissionRequest,
         buffer: &mut Buffer,

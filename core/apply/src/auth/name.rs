@@ -20,7 +20,7 @@ pub fn from_bytes(bytes: &[u8]) -> Cow<'_, str> {
 }
 
 /// Whether the bytes and the in-memory form of `name` are the same.
-pub fn is_plain(name: &str) -> bool {
+pub(crate) fn is_plain(name: &str) -> bool {
     !name.starts_with(ESCAPE)
 }
 

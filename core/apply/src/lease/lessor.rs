@@ -64,7 +64,7 @@ pub struct Due {
 }
 
 /// A lease in a list, with its deadline as far as there is one.
-pub type Listed = (Instant, LeaseId);
+pub(crate) type Listed = (Instant, LeaseId);
 
 /// One lease.
 #[derive(Clone, Copy, Debug)]

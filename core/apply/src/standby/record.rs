@@ -153,11 +153,6 @@ impl Record {
         self.position.iter().map(|at| &at.timeline).chain(&self.ancestors).map(String::as_str)
     }
 
-    /// Whether [`Record::timelines`] has one of each cluster before. Release 0.3.0 recorded only the primary's.
-    pub fn knows_ancestors(&self) -> bool {
-        self.knows_ancestors
-    }
-
     /// Encodes the record.
     pub fn to_bytes(&self) -> Bytes {
         self.encode_to_vec().into()

@@ -54,7 +54,7 @@ impl Progress {
     }
 
     /// Whether the member follows a timeline.
-    pub fn is_archiving(&self) -> bool {
+    pub(crate) fn is_archiving(&self) -> bool {
         self.head.is_some()
     }
 

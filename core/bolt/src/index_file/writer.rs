@@ -18,7 +18,7 @@ use vfs::{Disk, ErrorKind, File, OpenMode};
 const LAG_DIVISOR: u64 = 100;
 
 /// Appends to its third argument what [`crate::Loader::extract_summary`] needs of a key and its value; false if they are malformed.
-pub type Summarize = fn(&[u8], &[u8], &mut Vec<u8>) -> bool;
+pub(crate) type Summarize = fn(&[u8], &[u8], &mut Vec<u8>) -> bool;
 
 /// When an index file is written.
 #[derive(Clone, Copy, Debug)]

@@ -93,7 +93,7 @@ impl Compaction {
 /// deleted yet. That would depend on timing, so oxetcd hashes what the finished compaction leaves.
 /// Source: `docs/internals/formats/backend.md 3.2`, `3.3` and `6.1`; `docs/compat.md`, HashKV.
 #[derive(Debug)]
-pub struct HashKeep {
+pub(crate) struct HashKeep {
     revision: i64,
     compact_revision: i64,
     /// Revisions at or below `compact_revision` of keys that live at `revision`.

@@ -28,7 +28,7 @@ impl Found {
 /// The key is not alive, so there is nothing to delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("key not found")]
-pub struct NotFound;
+pub(crate) struct NotFound;
 
 /// The revisions of one key, oldest first, in generations: a generation begins with the creation of the key and, unless
 /// it is the last one, ends with a tombstone.

@@ -35,7 +35,7 @@ impl Batch {
     pub const COPIED_BYTES_MAX: usize = 4096;
 
     /// Whether its watchers send it from one buffer.
-    pub fn is_shared(&self) -> bool {
+    pub(crate) fn is_shared(&self) -> bool {
         self.bytes.as_ref().is_some_and(|bytes| bytes.len() > Self::COPIED_BYTES_MAX)
     }
 

@@ -159,7 +159,7 @@ impl State {
         matches!(self, Self::Serving | Self::Unverified)
     }
 
-    pub fn opens_client_urls(self) -> bool {
+    pub(crate) fn opens_client_urls(self) -> bool {
         self.serves() || self == Self::AwaitingAlarm
     }
 
@@ -173,26 +173,26 @@ impl State {
     }
 
     /// Whether it may win an election, stay leader, and confirm reads.
-    pub fn may_lead(self) -> bool {
+    pub(crate) fn may_lead(self) -> bool {
         !self.is_recovering() && !self.is_suspended()
     }
 
     /// Whether it takes new proposals.
-    pub fn takes_proposals(self) -> bool {
+    pub(crate) fn takes_proposals(self) -> bool {
         self <= Self::AwaitingAlarm || self == Self::Quarantined(Then::Repair)
     }
 
     /// Whether Raft gets the peers' messages. Unless it is recovering, it then votes and acknowledges.
-    pub fn hears_peers(self) -> bool {
+    pub(crate) fn hears_peers(self) -> bool {
         self <= Self::HandingOver || matches!(self, Self::Quarantined(_))
     }
 
-    pub fn is_quarantined(self) -> bool {
+    pub(crate) fn is_quarantined(self) -> bool {
         matches!(self, Self::Quarantined(_) | Self::Isolated(_))
     }
 
     /// Why the member has ended, if it has. Nothing more may then be written or sent.
-    pub fn ending(self) -> Option<Ending> {
+    pub(crate) fn ending(self) -> Option<Ending> {
         match self {
             Self::Ended(ending) => Some(ending),
             _ => None,

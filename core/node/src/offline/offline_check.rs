@@ -89,7 +89,7 @@ impl Check {
 }
 
 /// Is told the current phase, and its bytes done and in total.
-pub type Progress<'a> = &'a mut dyn FnMut(&'static str, u64, u64);
+pub(crate) type Progress<'a> = &'a mut dyn FnMut(&'static str, u64, u64);
 
 /// Checks a saved snapshot, or a copy of a database.
 pub fn snapshot_file(disk: &dyn Disk, path: &Path, progress: Progress<'_>) -> Vec<Check> {

@@ -194,7 +194,7 @@ impl Repair {
     }
 
     /// For [`crate::renew`] after this repair, if the process has not booted the member before.
-    pub fn first_carry_over(&self) -> CarryOver {
+    pub(crate) fn first_carry_over(&self) -> CarryOver {
         CarryOver::first(RequestIds::new(self.log.own(), self.config.now_ms), &self.config)
     }
 

@@ -83,7 +83,7 @@ impl SnapshotReceiver {
     }
 
     /// Removes it if the disk is nearly full.
-    pub fn discard_if_in_the_way(disk: &dyn Disk, dir: &Path) {
+    pub(crate) fn discard_if_in_the_way(disk: &dyn Disk, dir: &Path) {
         if Self::reserved_bytes(disk, dir) > 0 && disk.free_bytes(dir).is_ok_and(|free| free < FREE_BYTES_MIN)
         {
             Self::discard(disk, dir);

@@ -7,7 +7,7 @@ use types::Version;
 ///
 /// # Errors
 /// `DOWNGRADE_FORMAT` if `text` is not a version.
-pub fn parse_target(text: &str) -> Result<Version, ApiError> {
+pub(crate) fn parse_target(text: &str) -> Result<Version, ApiError> {
     let version: Version =
         text.parse().or_else(|_| format!("{text}.0").parse()).map_err(|_| error::DOWNGRADE_FORMAT)?;
     Ok(version.level())

@@ -27,7 +27,7 @@ pub fn range(request: &WatchCreateRequest) -> Result<KeyRange, String> {
 ///
 /// # Errors
 /// The `cancel_reason` for an empty range.
-pub fn spec(request: &WatchCreateRequest, range: KeyRange) -> Result<Spec, String> {
+pub(crate) fn spec(request: &WatchCreateRequest, range: KeyRange) -> Result<Spec, String> {
     if range.is_empty() {
         return Err("mvcc: watcher range is empty".to_owned());
     }
@@ -47,14 +47,14 @@ pub fn spec(request: &WatchCreateRequest, range: KeyRange) -> Result<Spec, Strin
 }
 
 /// The `cancel_reason` for a watcher that the hub has rejected.
-pub fn refused(refused: Refused) -> String {
+pub(crate) fn refused(refused: Refused) -> String {
     match refused {
         Refused::DuplicateId => "mvcc: duplicate watch ID provided on the WatchStream".to_owned(),
     }
 }
 
 /// Formats a gRPC error as Go does, for a `cancel_reason`. The `Debug` output of `code` must be its name.
-pub fn denied(code: impl fmt::Debug, text: &str) -> String {
+pub(crate) fn denied(code: impl fmt::Debug, text: &str) -> String {
     format!("rpc error: code = {code:?} desc = {text}")
 }
 

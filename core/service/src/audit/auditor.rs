@@ -29,7 +29,7 @@ pub enum Line<'a> {
 }
 
 /// Adds the time and the braces, and writes the line. It must not wait.
-pub type Sink = Box<dyn Fn(Line<'_>) + Send + Sync>;
+pub(crate) type Sink = Box<dyn Fn(Line<'_>) + Send + Sync>;
 
 /// The audit log of one process.
 pub struct Auditor {

@@ -130,7 +130,7 @@ impl Event {
     }
 
     /// Whether the key is new.
-    pub fn is_created(&self) -> bool {
+    pub(crate) fn is_created(&self) -> bool {
         self.action == Action::Create || self.action == Action::Set && self.prev_node.is_none()
     }
 

@@ -1,5 +1,6 @@
 //! What the differential test against Go etcd cannot reach: snapshots, limits and exact times.
 
+use super::watchers::{BACKLOG_MAX, WATCHERS_MAX};
 use crate::v2store::*;
 use std::task::{Context, Poll, Waker};
 

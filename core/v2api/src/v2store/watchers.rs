@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 /// The most watchers of a member.
-pub const WATCHERS_MAX: usize = 100_000;
+pub(crate) const WATCHERS_MAX: usize = 100_000;
 /// The most undelivered events of a stream. It is closed after them.
-pub const BACKLOG_MAX: usize = 1000;
+pub(crate) const BACKLOG_MAX: usize = 1000;
 
 /// A handle shared by the apply stage and the request handlers.
 #[derive(Clone, Debug, Default)]
@@ -195,7 +195,7 @@ pub struct Watcher {
 
 impl Watcher {
     /// The store's index when the watch started.
-    pub fn start_index(&self) -> u64 {
+    pub(crate) fn start_index(&self) -> u64 {
         self.start_index
     }
 

@@ -2,7 +2,6 @@
 
 mod table;
 
-pub use stdx::gostd::{
-    duration_text, parse_bool, parse_duration, parse_int, parse_uint, quote, unquote_prefix,
-};
+pub use stdx::gostd::{duration_text, parse_int, parse_uint, quote, unquote_prefix};
+pub(crate) use stdx::gostd::{parse_bool, parse_duration};
 pub use table::Table;

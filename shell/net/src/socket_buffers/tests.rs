@@ -25,7 +25,7 @@ async fn tcp() -> (Stream, Upgraded) {
     client.set_recv_buffer_size(32 << 10).unwrap();
     let client = client.connect(listener.local_addr().unwrap()).await.unwrap();
     let server = listener.accept().await.unwrap().0;
-    crate::prepare_connection(&server).unwrap();
+    crate::listen::prepare_connection(&server).unwrap();
     rustix::net::sockopt::set_socket_send_buffer_size(&server, 200_000).unwrap();
     (Stream::Tcp(server), Box::new(client))
 }

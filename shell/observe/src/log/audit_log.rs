@@ -45,7 +45,7 @@ pub enum AuditEnd {
 }
 
 /// Passes the fields of each part of a long line to its argument.
-pub type AuditParts = Box<dyn FnOnce(&mut dyn FnMut(&str)) + Send>;
+pub(crate) type AuditParts = Box<dyn FnOnce(&mut dyn FnMut(&str)) + Send>;
 
 /// The audit log of one member.
 pub struct AuditLog {

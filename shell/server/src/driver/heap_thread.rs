@@ -23,7 +23,7 @@ pub fn own_process() {
 }
 
 /// Applies a new memory limit, in bytes, to the member.
-pub type Resize = Box<dyn FnMut(u64, &LocalMember) + Send>;
+pub(crate) type Resize = Box<dyn FnMut(u64, &LocalMember) + Send>;
 
 /// Starts the thread, which exits with the member. It wakes when memory use grows, and periodically to poll the limit.
 pub fn spawn(member: &Arc<LocalMember>, mut memory_bytes: u64, mut resize: Resize) -> std::io::Result<()> {

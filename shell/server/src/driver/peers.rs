@@ -50,7 +50,7 @@ pub struct PeerSettings {
 }
 
 /// Responds to the requests on the peer port that are not Raft's.
-pub type PeerApi = fn(HttpRequest, Rc<HttpConnection>, Rc<Local>) -> LocalFuture<HttpResponse>;
+pub(crate) type PeerApi = fn(HttpRequest, Rc<HttpConnection>, Rc<Local>) -> LocalFuture<HttpResponse>;
 
 /// The Raft thread, with the peer transport.
 pub struct Peers {

@@ -101,7 +101,7 @@ impl Client {
     }
 
     /// A client that takes no response from another cluster.
-    pub fn of_cluster(dialing: Dialing, cluster: ClusterId) -> Rc<Self> {
+    pub(crate) fn of_cluster(dialing: Dialing, cluster: ClusterId) -> Rc<Self> {
         Rc::new(Self { dialing, cluster: Some(cluster), idle: Pool::new(IDLE_MAX, usize::MAX) })
     }
 

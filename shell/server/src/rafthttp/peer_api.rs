@@ -24,7 +24,7 @@ const SLOW_DISK_BYTES_PER_SECOND: u64 = 20 << 20;
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// In a response to `/version`: the cluster version that the member holds. It counts as its release.
-pub const HOLD: http::HeaderName = http::HeaderName::from_static("x-oxetcd-hold-cluster-version");
+pub(crate) const HOLD: http::HeaderName = http::HeaderName::from_static("x-oxetcd-hold-cluster-version");
 
 /// In every response of a member that waits without a usable WAL: the name of a [`Waiting`].
 pub const WAITING: http::HeaderName = http::HeaderName::from_static("x-oxetcd-waiting");
@@ -244,7 +244,7 @@ impl HashJson {
 
 /// The lowest release among members that have `urls`, and whether all of them have said theirs.
 /// `failed` gets the position and the error of each member that did not respond.
-pub async fn lowest_release(
+pub(crate) async fn lowest_release(
     client: &Rc<Client>,
     members: Vec<Vec<String>>,
     failed: impl Fn(usize, &Error),

@@ -11,7 +11,7 @@ const SENDERS_MAX: usize = 64;
 
 /// The last release of each recent sender. A peer that restarts opens its streams again, and so reports an upgrade at once.
 #[derive(Debug, Default)]
-pub struct PeerReleases(Vec<(MemberId, PeerRelease)>);
+pub(crate) struct PeerReleases(Vec<(MemberId, PeerRelease)>);
 
 impl PeerReleases {
     /// Takes the headers of a request to `transport`. Those of another cluster are ignored.

@@ -137,7 +137,7 @@ impl PeerStats {
     }
 
     /// Whether the last request of peer `id` came from Go etcd.
-    pub fn runs_go_etcd(&self, id: MemberId) -> bool {
+    pub(crate) fn runs_go_etcd(&self, id: MemberId) -> bool {
         self.4.iter().any(|(known, is_go)| *known == id && is_go.load(Ordering::Relaxed))
     }
 

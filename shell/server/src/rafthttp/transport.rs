@@ -41,12 +41,12 @@ const GUESTS_MAX: usize = 64;
 pub(crate) const STREAMS: &str = "/raft/stream/";
 
 /// Whether a request for `path` is one to a [`Transport`].
-pub fn serves(path: &str) -> bool {
+pub(crate) fn serves(path: &str) -> bool {
     path.starts_with(STREAMS) || matches!(path, "/raft" | "/raft/snapshot" | page_transfer::PATH)
 }
 
 /// Where what other members say goes. The permit is held until the member has taken it.
-pub type Deliver = Box<dyn Fn(Input, Option<OwnedSemaphorePermit>)>;
+pub(crate) type Deliver = Box<dyn Fn(Input, Option<OwnedSemaphorePermit>)>;
 
 /// When a stream between members is given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,7 +95,7 @@ pub enum ToPeers {
 }
 
 /// The connections with all other members; lives on one thread, in its runtime.
-pub struct Transport {
+pub(crate) struct Transport {
     pub(crate) settings: Settings,
     client: Rc<Client>,
     deliver: Deliver,

@@ -33,7 +33,7 @@ impl Client {
 }
 
 /// Adds `report` to the `headers` of a response to `/version`, if `uri` is a probe for a v2 store.
-pub fn report_v2_store(uri: &Uri, headers: &mut HeaderMap, report: impl FnOnce() -> Report) {
+pub(crate) fn report_v2_store(uri: &Uri, headers: &mut HeaderMap, report: impl FnOnce() -> Report) {
     if uri.path_and_query().is_some_and(|asked| asked == PROBE) {
         let Report { applied, used_since, index, checkpoint: (entry, index_there) } = report();
         let fields =

@@ -50,7 +50,7 @@ pub struct Memory {
 
 impl Memory {
     /// The state of a member that is repaired before its first boot: no leases and no tokens.
-    pub fn before_boot(carry_over: &node::CarryOver) -> Self {
+    pub(crate) fn before_boot(carry_over: &node::CarryOver) -> Self {
         Self {
             lessor: Arc::new(Lessor::new(false)),
             tokens: Arc::new(Tokens::new(Duration::ZERO)),
@@ -69,7 +69,7 @@ impl Memory {
 }
 
 /// The monotonic clock that the member is driven by.
-pub type Clock = fn() -> stdx::Instant;
+pub(crate) type Clock = fn() -> stdx::Instant;
 
 /// A running member, shared by all threads.
 pub struct LocalMember {
@@ -167,7 +167,7 @@ impl LocalMember {
     }
 
     /// Takes the leases and tokens of a new boot.
-    pub fn replace_memory(&self, memory: Memory) {
+    pub(crate) fn replace_memory(&self, memory: Memory) {
         let mut expired = self.expired_earlier.lock();
         *expired += self.memory.swap(Arc::new(memory)).lessor.expired();
     }
@@ -210,7 +210,7 @@ impl LocalMember {
     ///
     /// # Errors
     /// In words.
-    pub async fn check_backup_target(&self) -> Result<(), String> {
+    pub(crate) async fn check_backup_target(&self) -> Result<(), String> {
         let target = self.backup_target.clone().ok_or("the member runs without --backup-url")?;
         let (done, outcome) = tokio::sync::oneshot::channel();
         // A detached thread, so that a target that hangs does not delay the shutdown.
@@ -221,12 +221,12 @@ impl LocalMember {
 
     /// Whether a switchover has handed its cluster over, so that its clients belong in the other site.
     #[inline]
-    pub fn is_handed_over(&self) -> bool {
+    pub(crate) fn is_handed_over(&self) -> bool {
         self.view.load().as_deref().is_some_and(service::seal::is_handed_over) && !self.is_standby()
     }
 
     /// Calls `notify` now, and whenever [`Self::is_handed_over`] may have become true. It never completes.
-    pub async fn follow_handover(&self, notify: impl Fn()) {
+    pub(crate) async fn follow_handover(&self, notify: impl Fn()) {
         loop {
             // Created before the call, so that a change in between is not missed.
             let published = self.handover_published.notified();
@@ -236,7 +236,7 @@ impl LocalMember {
     }
 
     /// Takes [`node::Output::Standing`].
-    pub fn set_standing(&self, standing: Standing) {
+    pub(crate) fn set_standing(&self, standing: Standing) {
         let before = std::mem::replace(&mut *self.standing.lock(), standing);
         self.is_suspended.store(standing.is_suspended(), Ordering::SeqCst);
         if standing.is_corrupt() && !before.is_corrupt() {
@@ -262,7 +262,7 @@ impl LocalMember {
     }
 
     /// Counts a corrupt backend, and serves nothing until the next [`LocalMember::publish`].
-    pub fn quarantine(&self) {
+    pub(crate) fn quarantine(&self) {
         self.stats.repair.detected.add(1);
         self.was_quarantined.store(true, Ordering::SeqCst);
         self.view.store(None);
@@ -271,7 +271,7 @@ impl LocalMember {
     }
 
     /// Completes when the member stops serving, for a repair or a suspension.
-    pub async fn quarantined(&self) {
+    pub(crate) async fn quarantined(&self) {
         loop {
             self.leader_changed.notified().await;
             if self.is_repairing() || self.is_suspended() {
@@ -301,12 +301,12 @@ impl LocalMember {
     }
 
     /// Runs `action` on the lease deadlines of the current boot.
-    pub fn with_lessor<T>(&self, action: impl FnOnce(&Arc<Lessor>) -> T) -> T {
+    pub(crate) fn with_lessor<T>(&self, action: impl FnOnce(&Arc<Lessor>) -> T) -> T {
         action(&self.memory.load().lessor)
     }
 
     /// Returns the user of the simple token with this prefix, and resets its TTL.
-    pub fn user_of(&self, letters: &str) -> Option<String> {
+    pub(crate) fn user_of(&self, letters: &str) -> Option<String> {
         self.memory.load().tokens.user(letters, (self.clock)())
     }
 
@@ -322,7 +322,7 @@ impl LocalMember {
     }
 
     /// Completes once the published leader is not `known`.
-    pub async fn leader_change(&self, known: Option<MemberId>) {
+    pub(crate) async fn leader_change(&self, known: Option<MemberId>) {
         loop {
             // Created before the check, so that a change in between is not missed.
             let changed = self.leader_changed.notified();

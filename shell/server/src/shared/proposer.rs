@@ -72,7 +72,7 @@ impl Proposer {
 
     /// Ready once the queue is not empty. `is_asking` means that a `ReadIndex` round is in flight: new reads then do not end
     /// the sleep, and join the next round.
-    pub fn poll_ready(&self, cx: &Context<'_>, is_asking: bool) -> Poll<()> {
+    pub(crate) fn poll_ready(&self, cx: &Context<'_>, is_asking: bool) -> Poll<()> {
         let mut queue = self.queue.lock();
         if !queue.messages.is_empty() {
             return Poll::Ready(());
@@ -83,7 +83,7 @@ impl Proposer {
     }
 
     /// Moves all queued messages into `taken`; called by the Raft thread.
-    pub fn take_all(&self, taken: &mut Vec<ToNode>) {
+    pub(crate) fn take_all(&self, taken: &mut Vec<ToNode>) {
         taken.append(&mut self.queue.lock().messages);
     }
 

@@ -112,14 +112,14 @@ impl Stats {
     }
 
     /// Creates and registers the watch counters of a network thread.
-    pub fn add_watches(&self) -> Arc<WatchStats> {
+    pub(crate) fn add_watches(&self) -> Arc<WatchStats> {
         let watches = Arc::new(WatchStats::default());
         self.watches.lock().push(watches.clone());
         watches
     }
 
     /// Creates and registers the counters of a network thread.
-    pub fn add_thread(&self) -> Arc<ThreadStats> {
+    pub(crate) fn add_thread(&self) -> Arc<ThreadStats> {
         let thread = Arc::new(ThreadStats::default());
         self.threads.lock().push(thread.clone());
         thread
@@ -203,7 +203,7 @@ impl Default for ThreadStats {
 
 impl ThreadStats {
     /// Counts an RPC of a client that reports this API `version`.
-    pub fn count_call(&self, kind: CallKind, version: Option<&str>) {
+    pub(crate) fn count_call(&self, kind: CallKind, version: Option<&str>) {
         let version = version.filter(|version| version.len() <= API_VERSION_BYTES_MAX).unwrap_or("unknown");
         let is_it = |(known, spoken): &(CallKind, String)| *known == kind && spoken == version;
         let counter = self.calls.find(is_it, || ((kind, version.to_owned()), Counter::default()));
@@ -211,21 +211,21 @@ impl ThreadStats {
     }
 
     /// Records the duration of a request.
-    pub fn count_request(&self, kind: RequestKind, has_succeeded: bool, took: Duration) {
+    pub(crate) fn count_request(&self, kind: RequestKind, has_succeeded: bool, took: Duration) {
         let label = (kind, has_succeeded);
         let histogram = self.requests.find(|known| *known == label, || (label, Histogram::new(&REQUEST_NS)));
         histogram.into_iter().for_each(|histogram| histogram.observe(stdx::nanos(took)));
     }
 
     /// Counts a learner that was promoted, or was not for that reason.
-    pub fn count_promotion(&self, failure: Option<&'static str>) {
+    pub(crate) fn count_promotion(&self, failure: Option<&'static str>) {
         let Some(reason) = failure else { return self.promotions.add(1) };
         let counter = self.failed_promotions.find(|known| *known == reason, || (reason, Counter::default()));
         counter.into_iter().for_each(|counter| counter.add(1));
     }
 
     /// Records the duration of a read of the store.
-    pub fn count_read(&self, has_succeeded: bool, took: Duration) {
+    pub(crate) fn count_read(&self, has_succeeded: bool, took: Duration) {
         let make = || (has_succeeded, Histogram::new(&APPLY_NS));
         let histogram = self.reads.find(|known| *known == has_succeeded, make);
         histogram.into_iter().for_each(|histogram| histogram.observe(stdx::nanos(took)));
@@ -251,7 +251,7 @@ pub struct MemberStats {
 
 impl MemberStats {
     /// Counts an alarm as active or not.
-    pub fn set_alarm(&self, alarm: apply::Alarm, is_active: bool) {
+    pub(crate) fn set_alarm(&self, alarm: apply::Alarm, is_active: bool) {
         if alarm.is_seal() {
             return;
         }
@@ -260,7 +260,13 @@ impl MemberStats {
     }
 
     /// Records `times` applied requests, each with the duration `each`.
-    pub fn count_applied(&self, kind: apply::RequestKind, has_succeeded: bool, times: u64, each: Duration) {
+    pub(crate) fn count_applied(
+        &self,
+        kind: apply::RequestKind,
+        has_succeeded: bool,
+        times: u64,
+        each: Duration,
+    ) {
         let label = (kind, has_succeeded);
         let histogram = self.applied.find(|known| *known == label, || (label, Histogram::new(&APPLY_NS)));
         histogram.into_iter().for_each(|histogram| histogram.observe_many(stdx::nanos(each), times));

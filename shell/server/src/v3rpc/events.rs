@@ -77,7 +77,7 @@ pub(crate) fn log_abandoned_login(user: &str, outcome: shared::Abandoned) {
 }
 
 /// Logs that the leader `own` begins a leadership transfer.
-pub fn log_transfer_started(own: MemberId, to: MemberId) {
+pub(crate) fn log_transfer_started(own: MemberId, to: MemberId) {
     tracing::info!(
         "local-member-id" = %own,
         "current-leader-member-id" = %own,
@@ -87,7 +87,7 @@ pub fn log_transfer_started(own: MemberId, to: MemberId) {
 }
 
 /// Logs that `leader` has taken over from `own`.
-pub fn log_transfer_finished(own: MemberId, leader: MemberId, took: Duration) {
+pub(crate) fn log_transfer_finished(own: MemberId, leader: MemberId, took: Duration) {
     tracing::info!(
         "local-member-id" = %own,
         "old-leader-member-id" = %own,

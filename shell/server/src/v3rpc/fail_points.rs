@@ -6,17 +6,17 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 /// Triggers the failpoint of a name, and returns how long the caller has to sleep.
-pub type Trigger = fn(&'static str) -> Option<Duration>;
+pub(crate) type Trigger = fn(&'static str) -> Option<Duration>;
 
 static TRIGGER: OnceLock<Trigger> = OnceLock::new();
 
 /// Enables the failpoints for the rest of the process. Only the first call counts.
-pub fn install(trigger: Trigger) {
+pub(crate) fn install(trigger: Trigger) {
     TRIGGER.get_or_init(|| trigger);
 }
 
 /// Triggers the failpoint `point`, and sleeps if it says so.
-pub async fn reach(point: &'static str) {
+pub(crate) async fn reach(point: &'static str) {
     if let Some(delay) = delay_at(point) {
         // Boxed, so that the timer does not enlarge every handler's future.
         Box::pin(tokio::time::sleep(delay)).await;

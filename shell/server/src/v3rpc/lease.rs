@@ -49,25 +49,6 @@ pub(crate) async fn keep_alive(
     Ok(())
 }
 
-/// Renews a lease on this member; returns its TTL in seconds, 0 if it is gone.
-///
-/// # Errors
-/// This member does not lead, or no quorum confirms it.
-pub async fn renew(id: i64, local: &Local) -> Result<i64, Status> {
-    renew_local(local, LeaseId(id)).await.map_err(status)
-}
-
-/// What this member's lessor says about a lease, without a header.
-///
-/// # Errors
-/// It does not lead.
-pub async fn lifetime(
-    request: LeaseTimeToLiveRequest,
-    local: &Local,
-) -> Result<LeaseTimeToLiveResponse, Status> {
-    service::lease::local_time_to_live(local, request).await.map_err(status)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

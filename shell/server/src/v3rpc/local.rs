@@ -133,11 +133,6 @@ impl Local {
         maintenance::hash_at(self, revision).await.map_err(status)
     }
 
-    /// Whether this member leads, as of `view`.
-    pub fn leads(&self, view: &View) -> bool {
-        view.leader == Some(self.member.id)
-    }
-
     /// The header of a response sent now.
     pub fn header(&self) -> Header {
         Host::header(self)
@@ -193,7 +188,7 @@ pub(crate) fn status(error: impl Into<service::Error>) -> Status {
 }
 
 /// What a client is told about a failed request that changes nothing. For writes see [`propose`].
-pub fn error_of(failure: Failure) -> Status {
+pub(crate) fn error_of(failure: Failure) -> Status {
     status(failure)
 }
 

@@ -10,11 +10,12 @@ mod report_test;
 mod trends;
 mod vitals;
 
-pub use extapi::usage::{Holding, Kind, Lag, Levels, Sample};
+pub(crate) use extapi::usage::{Holding, Lag, Levels, Sample};
 pub(crate) use report::register;
 pub use report::usage_report;
 pub use trends::{TREND_PATH, cluster_trends, trend_json};
-pub use vitals::{VITALS_PATH, sample_vitals, vitals_json};
+pub(crate) use vitals::sample_vitals;
+pub use vitals::{VITALS_PATH, vitals_json};
 
 use crate::shared::LocalMember;
 use crate::v3rpc::local::Local;

@@ -26,7 +26,7 @@ use stdx::Instant;
 use types::{LeaseId, LogIndex, MemberId, Term};
 
 /// Feeds committed entries to the `Applier`, and produces the tasks of the backend writer.
-pub struct ApplyStage {
+pub(crate) struct ApplyStage {
     applier: Applier,
     config: BootConfig,
     own: MemberId,

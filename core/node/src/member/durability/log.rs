@@ -83,7 +83,7 @@ pub(crate) enum LogEvent {
 pub(super) type Done = (Box<Wal>, Result<LogEvent, WalError>);
 
 /// Runs WAL tasks one at a time. Invariant: `wal` is `None` exactly while a job owns it.
-pub struct LogStage {
+pub(crate) struct LogStage {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) expendable: Arc<Expendable>,
     pub(crate) files: Arc<LogFiles>,

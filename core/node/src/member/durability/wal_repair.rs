@@ -25,7 +25,7 @@ pub(crate) struct Finding {
 
 impl Finding {
     /// `None` for an error that says nothing about a segment's content.
-    pub fn of_wal(error: &wal::Error) -> Option<Self> {
+    pub(crate) fn of_wal(error: &wal::Error) -> Option<Self> {
         let (path, offset, reason) = match error {
             wal::Error::Corrupt { path, offset, expected, found } => {
                 (path, *offset, format!("expected {expected}, found {found}"))
@@ -38,7 +38,7 @@ impl Finding {
     }
 
     /// The same for a `.snap` file that must exist.
-    pub fn of_snap(error: &snap::Error) -> Option<Self> {
+    pub(crate) fn of_snap(error: &snap::Error) -> Option<Self> {
         let path = match error {
             snap::Error::Corrupt { path, .. } => path,
             snap::Error::Disk(error) if is_unreadable(error) || error.kind == vfs::ErrorKind::NotFound => {

@@ -28,7 +28,7 @@ pub(crate) fn are_in_wal(log: &LogContent) -> bool {
 
 impl Booted {
     /// Whether v2 keys may be lost: no `.snap` file is usable, or a leader without a v2 store has sent a snapshot.
-    pub fn drops_v2_keys(&self) -> bool {
+    pub(crate) fn drops_v2_keys(&self) -> bool {
         self.member.apply_stage().drops_v2_keys
     }
 }

@@ -18,7 +18,7 @@ use vfs::{Aside, Cx, Disk, OpenMode};
 pub use crate::member::integrity::lost_log::LOST_QUORUM_REMEDY;
 
 /// Ends the text of an error about a lost WAL.
-pub const REMEDY: &str = types::advice!(wal_unusable);
+pub(crate) const REMEDY: &str = types::advice!(wal_unusable);
 
 /// The same for a sole voter that another cluster counts as its member.
 pub(crate) const SOLE_VOTER_REMEDY: &str = Bar::SOLE_VOTER_REMEDY;
@@ -207,7 +207,7 @@ pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
 ///
 /// # Errors
 /// Writing or fsyncing the file failed.
-pub async fn fence(cx: &Cx, disk: &dyn Disk, data_dir: &Path, fence: &Fence) -> vfs::Result<()> {
+pub(crate) async fn fence(cx: &Cx, disk: &dyn Disk, data_dir: &Path, fence: &Fence) -> vfs::Result<()> {
     fence_for(cx, disk, data_dir, fence, &Finding::default()).await
 }
 
@@ -238,7 +238,7 @@ pub(crate) async fn fence_for(
 ///
 /// # Errors
 /// Removing the file or fsyncing its directory failed.
-pub async fn unfence(cx: &Cx, disk: &dyn Disk, data_dir: &Path) -> vfs::Result<()> {
+pub(crate) async fn unfence(cx: &Cx, disk: &dyn Disk, data_dir: &Path) -> vfs::Result<()> {
     let dir = Paths::new(data_dir, None).member;
     if disk.exists(&dir.join(FENCE))? {
         disk.remove_file(&dir.join(FENCE))?;
@@ -292,7 +292,7 @@ pub fn check_replaceable(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path
 
 /// Whether `etcdutl snapshot restore` made the directory, and nothing has happened in it since: only it writes a snapshot in
 /// term 1. It no longer counts once a quorum that was restored from another snapshot has fenced it.
-pub fn is_restored(disk: &dyn Disk, data_dir: &Path, fence: &Fence) -> bool {
+pub(crate) fn is_restored(disk: &dyn Disk, data_dir: &Path, fence: &Fence) -> bool {
     let names = list(disk, &Paths::new(data_dir, None).snap).unwrap_or_default();
     fence.unpublished().is_some()
         && !is_confirmed(disk, &Paths::new(data_dir, None))

@@ -34,7 +34,7 @@ impl<'a> Document<'a> {
     ///
     /// # Errors
     /// Go's message for the syntax error.
-    pub fn parse_first(text: &'a [u8]) -> Result<Self, String> {
+    pub(crate) fn parse_first(text: &'a [u8]) -> Result<Self, String> {
         let mut document = Self { text, at: 0, tokens: Vec::new() };
         let mut open = Vec::new();
         document.token(&mut open)?;
@@ -200,7 +200,7 @@ impl<'a> Value<'a> {
     }
 
     /// The elements of an array; for an object, its names and values in turn.
-    pub fn elements(self) -> impl Iterator<Item = Self> {
+    pub(crate) fn elements(self) -> impl Iterator<Item = Self> {
         let tokens = &self.document.tokens;
         std::iter::successors(Some(self.token + 1), |token| Some(tokens.get(*token)?.next))
             .take_while(move |token| *token < tokens[self.token].next)
@@ -221,7 +221,7 @@ impl<'a> Value<'a> {
     }
 
     /// Whether it is `true`.
-    pub fn is_true(self) -> bool {
+    pub(crate) fn is_true(self) -> bool {
         self.rest()[0] == b't'
     }
 

@@ -48,7 +48,7 @@ impl Object {
     }
 
     /// Adds an element to the open array.
-    pub fn element(&mut self, value: impl Display) -> &mut Self {
+    pub(crate) fn element(&mut self, value: impl Display) -> &mut Self {
         if !self.text.ends_with(['{', '[']) {
             self.text.push(',');
         }

@@ -47,7 +47,7 @@ impl Default for DebuggingStats {
 
 impl DebuggingStats {
     /// Counts a stream whose next request could not be read. Any thread may call it.
-    pub fn count_stream_failure(&self, api: StreamApi) {
+    pub(crate) fn count_stream_failure(&self, api: StreamApi) {
         self.stream_failures[api as usize].fetch_add(1, Ordering::Relaxed);
     }
 

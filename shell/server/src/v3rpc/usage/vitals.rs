@@ -31,7 +31,7 @@ pub fn vitals_json(member: &LocalMember) -> Option<Vec<u8>> {
 
 /// Periodically records the trend and samples the WAL fsync histogram. The histogram is cumulative, so the fsyncs of
 /// the window are the difference from the oldest sample. Never completes.
-pub async fn sample_vitals(member: Arc<LocalMember>) {
+pub(crate) async fn sample_vitals(member: Arc<LocalMember>) {
     let state = &member.usage;
     loop {
         state.fsyncs.push((&member.stats.log.syncs).into());
