@@ -94,10 +94,13 @@ impl Cluster {
         let (archive::Settings { max_lag: max_lag_ns, .. }, outage_ns_max) =
             *archive.drawn.get_or_insert_with(|| {
                 let mut seconds = |choices: [u64; 3]| Duration::from_secs(choices[rng.below(3) as usize]);
-                let mut settings = archive::Settings::default();
-                settings.max_lag = seconds([1, 2, 5]);
-                settings.base_interval = seconds([4, 15, 3600]);
-                (settings.compresses, settings.snap_dir) = (true, snap_dir());
+                let settings = archive::Settings {
+                    max_lag: seconds([1, 2, 5]),
+                    base_interval: seconds([4, 15, 3600]),
+                    compresses: true,
+                    snap_dir: snap_dir(),
+                    ..Default::default()
+                };
                 (settings, stdx::nanos(seconds([0, 1, 8])))
             });
         // Only failures justify a back-off.

@@ -74,9 +74,8 @@ pub fn survey(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path>) -> Resul
     // Without a checksum file, this is a directory of Go etcd.
     let has_meta_digest = disk.exists(&checksums::path(&paths))?;
     let skew = Skew { disk, paths: &paths, scan: &scan, is_forced: false, now: 0 };
-    let resolved = foreign_wal::check(disk, &paths, &scan, has_meta_digest, &log)
-        .map_err(Into::into)
-        .and_then(|()| skew.resolve(&mut log));
+    let resolved =
+        foreign_wal::check(disk, &paths, &scan, has_meta_digest, &log).and_then(|()| skew.resolve(&mut log));
     let cluster = match &resolved {
         Ok(resolved) => resolved.cluster.clone(),
         Err(_) => load_cluster(&paths, &scan)?,

@@ -21,7 +21,6 @@ pub(super) struct Sample {
 }
 
 #[derive(Clone, Debug)]
-#[expect(clippy::large_enum_variant, reason = "there is one for each endpoint")]
 pub(super) enum Outcome {
     Pending,
     Read(Reading),

@@ -4,14 +4,14 @@ use crate::shared::stats::StreamApi;
 use crate::v3rpc::accounting::Messages;
 use crate::v3rpc::caller::Caller;
 use crate::v3rpc::handlers::{encoded, messages};
-use crate::v3rpc::local::{Local, status};
+use crate::v3rpc::local::status;
 use crate::v3rpc::request_log::receive_failed;
 use grpc::{Replies, Requests, Status};
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
-use service::keep_alive::{KeepAlive, renew_local};
+use service::keep_alive::KeepAlive;
 use types::LeaseId;
 
 encoded! { lease:
@@ -60,6 +60,10 @@ mod tests {
     use std::time::Duration;
     use stdx::Instant;
     use tokio::time::timeout;
+
+    async fn renew(id: i64, local: &Local) -> Result<i64, Status> {
+        renew_local(local, LeaseId(id)).await.map_err(status)
+    }
 
     async fn granted(harness: &mut Harness, id: i64, ttl: i64) -> LeaseGrantResponse {
         let caller = harness.caller.clone();

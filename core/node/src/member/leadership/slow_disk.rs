@@ -93,7 +93,6 @@ impl SlowDisk {
         let Some((motive, lag)) = finding else { return };
         if let Some(to) = arbiter::transfer(replica, motive) {
             self.transferred_at = Some(now);
-            let lag = lag;
             replica.events.push(match motive {
                 Motive::Stalled { .. } => Event::StalledTransfer { to, lag },
                 _ => Event::SlowDiskTransfer { to, lag },

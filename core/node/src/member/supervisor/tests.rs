@@ -105,7 +105,7 @@ fn the_diagram_of_the_architecture_has_exactly_the_transitions_between_running_s
             table.insert(format!("{from} --> {to}: {why}"));
         }
     }
-    let lines = include_str!("../../../../../ARCHITECTURE.md").lines().map(str::trim);
+    let lines = include_str!("../../../../../docs/internals/member.md").lines().map(str::trim);
     let drawn = lines.filter(|line| line.contains(" --> ") && !line.contains("[*]")).map(str::to_owned);
     assert_eq!(drawn.collect::<BTreeSet<_>>(), table);
 }

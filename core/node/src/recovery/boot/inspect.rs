@@ -44,12 +44,10 @@ pub(crate) fn check(
         return Err(paths.bad_backend(format!("the backend has no bucket {}", missing.name())));
     }
     if let Some(Err(reason)) = scan.version(&scan.meta, backend::META_STORAGE_VERSION) {
-        return Err(paths.inconsistent(format!("storage version: {reason}")).into());
+        return Err(paths.inconsistent(format!("storage version: {reason}")));
     }
     if let Some(reason) = unsupported_version(scan, cluster.version()) {
-        return Err(paths
-            .refused(format!("{reason}; downgrade it with the etcd release that wrote it"))
-            .into());
+        return Err(paths.refused(format!("{reason}; downgrade it with the etcd release that wrote it")));
     }
     if let (Some(hold), Some(version)) = (demands.hold, cluster.version())
         && version > hold
@@ -57,7 +55,7 @@ pub(crate) fn check(
         let reason = format!(
             "its cluster version is {version} already and cannot be held at {hold}; raise or remove --hold-cluster-version"
         );
-        return Err(paths.refused(reason).into());
+        return Err(paths.refused(reason));
     }
     // The last voter may not know that the removal is committed, and is then no quorum without this member.
     let voters: types::Voters = cluster.voters().map(|voter| voter.id).collect();
@@ -121,7 +119,7 @@ fn check_log(paths: &Paths, scan: &Scan, log: &LogContent) -> Result<(), BootErr
         // intact older copy instead, as in etcd: its operator may have meant to roll back to it.
         let cluster = load_cluster(paths, scan)?;
         let repairs = consistent == 0 || cluster.member(log.own()).is_some() && cluster.members().len() > 1;
-        return Err(if repairs { paths.bad_backend(reason) } else { paths.inconsistent(reason).into() });
+        return Err(if repairs { paths.bad_backend(reason) } else { paths.inconsistent(reason) });
     }
     Ok(())
 }

@@ -217,12 +217,9 @@ fn the_index_part_of_a_compaction_gives_way_to_inputs() {
     loop {
         let mut asked = false;
         while let Some(output) = machine.member.next_output(Instant::ZERO) {
-            match output {
-                Output::Continue => {
-                    assert!(!asked, "one step between two inputs");
-                    asked = true;
-                }
-                _ => {}
+            if let Output::Continue = output {
+                assert!(!asked, "one step between two inputs");
+                asked = true;
             }
         }
         if !asked {

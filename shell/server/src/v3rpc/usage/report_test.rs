@@ -1,9 +1,10 @@
 //! Reports of a member on a disk in memory.
 
-use super::{Kind, Sample, cluster_trends, usage_report};
+use super::{Sample, cluster_trends, usage_report};
 use crate::v3rpc::advisories_test::{DENIED, guarded};
 use crate::v3rpc::harness::Harness;
 use crate::v3rpc::kv;
+use extapi::usage::Kind;
 use extapi::usage::report::Report;
 use proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest, request_op::Request,
