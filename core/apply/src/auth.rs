@@ -1,9 +1,9 @@
 //! Users, roles and permissions: who is known, what each may do, and the tokens that show who somebody is.
 //!
-//! Layer: above `backend`, whose buckets `auth`, `authUsers` and `authRoles` hold all of it but the tokens. [`Auth`] is
-//! replicated state: changed by entries alone, and part of every view (contract C14). [`Tokens`] is what each member
-//! remembers by itself, shared between threads like the time of leases. What a request needs, operation by operation, is
-//! decided in `apply`. Source: `docs/internals/formats/auth.md`.
+//! [`Auth`] is stored in the buckets `auth`, `authUsers` and `authRoles`, and is replicated state: changed by entries alone,
+//! and part of every view (contract C14). [`Tokens`] is what each member remembers by itself, shared between threads like
+//! the time of leases. What a request needs, operation by operation, is decided in `apply`. Source:
+//! `docs/internals/formats/auth.md`.
 
 mod accounts;
 mod digest;

@@ -1,6 +1,6 @@
 //! The time of leases: when each one ends, unless it is renewed.
 //!
-//! Layer: above `types` alone. Which leases exist is replicated state and lives in `apply`, which also keeps their
+//! Which leases exist is replicated state and lives in `apply`, which also keeps their
 //! [`LeaseKeys`]. The deadlines are what only the leader knows and no log holds. The [`Lessor`] decides nothing for the group: it says
 //! which leases have run out, and the member proposes that they be revoked.
 //!

@@ -1,6 +1,6 @@
 //! The decisions of the v2 proxy and of URL discovery (docs/v2-proxy.md).
 //!
-//! Layer: core, above `config`. The I/O is in `shell/etcdhttp/src/v2proxy` and `shell/etcdhttp/src/v2discovery`.
+//! The I/O is in `shell/etcdhttp/src/v2proxy` and `shell/etcdhttp/src/v2discovery`.
 
 pub mod discovery;
 mod endpoints;

@@ -1,6 +1,6 @@
 //! A planned switchover from a primary to its standby: the requests, and the order in which they are sent (decision 29).
 //!
-//! Layer: core, below `service`, which serves the requests. `etcdctl` and the simulator both drive [`run`] and [`abort`].
+//! `etcdctl` and the simulator both drive [`run`] and [`abort`].
 //!
 //! The primary's Raft log decides. A *seal* stops its writes, and can be lifted. The *handover* names one standby, and is
 //! final. A standby is promoted only after a handover, and a seal is lifted only before one, so the two sites never both

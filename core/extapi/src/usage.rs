@@ -1,6 +1,6 @@
 //! Who and what loads a member: accounting in bounded memory, and the report made from it.
 //!
-//! Layer: core, below the request path. Nothing here decides about a request.
+//! Nothing here decides about a request.
 //!
 //! Each network thread feeds its [`Sample`]s to a [`Meter`]. A [`Summary`] merges the meters into the lists of a
 //! [`report::Report`]. [`Sizes`] sums up a scan of the keys, and [`Stored`] one of all their revisions. They group keys by

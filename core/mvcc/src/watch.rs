@@ -1,6 +1,6 @@
 //! Watchers and the delivery of their events.
 //!
-//! Layer: above `mvcc`. A [`Hub`] serves the watch streams of one thread; threads share only the published views. It is
+//! A [`Hub`] serves the watch streams of one thread; threads share only the published views. It is
 //! a state machine: [`Hub::advance`] gives it a newer view, and [`Hub::step`] does a bounded amount of work and passes
 //! messages to a sink, which reports when a stream is full.
 //!

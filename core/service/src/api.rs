@@ -1,9 +1,8 @@
 //! The client API's rules: what a request must look like, how it becomes a proposal, how an outcome becomes a response.
 //!
-//! Layer: above `node`'s outcomes and `mvcc`'s errors, below the services. [`error`] holds etcd's status codes and
-//! messages. This crate does no I/O: services validate with [`check`], submit the result of [`proposal()`], and encode
-//! with [`Header`]. A write is checked in this order before its proposal (contract C14): quota, fields, identity, size,
-//! backlog.
+//! [`error`] holds etcd's status codes and messages. This module does no I/O: services validate with [`check`], submit the
+//! result of [`proposal()`], and encode with [`Header`]. A write is checked in this order before its proposal (contract
+//! C14): quota, fields, identity, size, backlog.
 
 pub mod check;
 pub mod downgrade;

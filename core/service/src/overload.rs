@@ -35,7 +35,7 @@ impl Overload {
         self.buffer_bytes.iter().for_each(|bytes| bytes.store(buffer.bytes_hard as u64, Relaxed));
     }
 
-    /// For [`node::Features::offload`].
+    /// For [`node::Links::offload`].
     pub fn offload(&self) -> (Arc<DeferredResponses>, Arc<EarlyReads>) {
         (self.responses.clone(), self.early_reads.clone())
     }

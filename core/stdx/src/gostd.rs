@@ -1,6 +1,6 @@
 //! Values as Go's standard library parses and prints them, error texts included.
 //!
-//! Layer: core, the lowest. Scripts rely on what Go accepts (`0x10`, `1_000`, `1h30m`, `T`), so the flags of every
+//! Scripts rely on what Go accepts (`0x10`, `1_000`, `1h30m`, `T`), so the flags of every
 //! program are parsed here. The interop test `go_values` compares the parsers with Go's. [`redact`] masks the secrets among them.
 
 pub mod arg;

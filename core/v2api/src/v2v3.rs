@@ -1,6 +1,6 @@
 //! The v2 API emulated on the v3 store (`--experimental-enable-v2v3`), with the key layout of etcd 3.5.
 //!
-//! Layer: core, above `v2api`. [`Emulation`] is a v2 [`Backend`] that runs v3 transactions and watches through [`Kv`].
+//! [`Emulation`] is a v2 [`Backend`] that runs v3 transactions and watches through [`Kv`].
 //!
 //! Responses follow Go's emulation, including where that differs from the real v2 store. The exception is that Go takes
 //! `/ab/x` for a child of `/a`, even in a recursive delete.

@@ -1,7 +1,6 @@
 //! What a backup archive needs from the shell: an object store, and encryption.
 //!
-//! Layer: core, with no other crate below it, so that `objects` and `encryption` compile without the server. `archive`
-//! re-exports the traits and their types.
+//! They are here so that `objects` and `encryption` compile without the server. `archive` re-exports them.
 
 mod cipher;
 mod layout;

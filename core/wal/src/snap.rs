@@ -1,7 +1,7 @@
 //! Snapshot files: etcd's `.snap`, and the names of the others in the same directory.
 //!
-//! Layer: above `proto`, `types` and `vfs`. A `.snap` file holds a [`raftpb::Snapshot`]: configuration, index, term,
-//! and as data the dump of etcd's second-API store, in which releases up to 3.6 keep the membership. This crate
+//! A `.snap` file holds a [`raftpb::Snapshot`]: configuration, index, term,
+//! and as data the dump of etcd's second-API store, in which releases up to 3.6 keep the membership. This module
 //! neither makes nor reads that dump.
 //!
 //! **Format** (3.4 to 3.7, `docs/internals/formats/snap.md 1 to 3`): `<term>-<index>.snap`, both 16 hexadecimal digits, is a

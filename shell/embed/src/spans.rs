@@ -1,6 +1,6 @@
 //! Distributed tracing: tells a collector of calls, as the flags `--distributed-tracing-...` say.
 //!
-//! Layer: shell, above `grpc`. Network threads hand finished spans to a queue that never blocks them: what does not fit is
+//! Network threads hand finished spans to a queue that never blocks them: what does not fit is
 //! dropped. One thread sends them by OTLP, in batches. Nothing of this exists unless it is asked for.
 //!
 //! Sources: the OpenTelemetry protocol, W3C Trace Context, and the names that etcd 3.7's calls have in traces.

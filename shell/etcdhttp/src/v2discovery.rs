@@ -1,6 +1,6 @@
 //! Bootstrap through a discovery URL (`--discovery`), as in etcd 3.5.
 //!
-//! Layer: shell, above `net`. [`config::v2edge::discovery`] interprets what the service holds.
+//! [`config::v2edge::discovery`] interprets what the service holds.
 
 mod service;
 

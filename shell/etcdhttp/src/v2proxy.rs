@@ -1,6 +1,6 @@
 //! The v2 proxy of etcd 3.5 (`--proxy`): an HTTP reverse proxy that follows a cluster's membership.
 //!
-//! Layer: shell, below `embed`, which provides listeners and TLS. A [`Proxy`] lives on one network thread.
+//! A [`Proxy`] lives on one network thread.
 
 mod cluster_file;
 mod forward;

@@ -1,6 +1,6 @@
 //! The log of every program here: lines as etcd's logger writes them, behind `tracing`.
 //!
-//! Layer: shell, above `os`. Code logs with the macros of `tracing`; names of fields with dashes are written as
+//! Code logs with the macros of `tracing`; names of fields with dashes are written as
 //! literals, and lists or objects go through [`Json`]:
 //!
 //! ```

@@ -1,6 +1,6 @@
 //! Counting without holding anybody up, and the text that Prometheus reads.
 //!
-//! Layer: shell, below everything that counts. There is no registry: whoever counts owns its [`Counter`]s and
+//! There is no registry: whoever counts owns its [`Counter`]s and
 //! [`Histogram`]s, which one thread changes at the price of a plain addition. Whoever writes a [`Page`] reads them all and
 //! adds up what belongs together.
 

@@ -1,9 +1,7 @@
 //! Threads and tasks whose panics are reported to the member that owns them.
 //!
-//! Layer: the lowest of the shell.
-//!
 //! With `panic = "unwind"` a panic ends one thread, and tokio hides that of a task. A member that ran on without one of
-//! its parts would hang or serve stale data. So it starts inside a [`Scope`], which everything spawned through this crate
+//! its parts would hang or serve stale data. So it starts inside a [`Scope`], which everything spawned through this module
 //! inherits. The process's panic hook is not involved. Outside a scope these functions act like those of std and tokio.
 
 use parking_lot::Mutex;

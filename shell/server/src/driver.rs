@@ -1,7 +1,6 @@
 //! The threads that perform the outputs of a member: Raft, WAL, backend, scrub, index file and heap.
 //!
-//! Layer: shell, below `embed`, which configures and starts them and is the only user. Every write passes through this crate,
-//! so `./build` optimizes it, and not `embed`. Only [`Ended`] is part of the public API, as `embed::Ended`.
+//! `embed` configures and starts them. Only [`Ended`] is part of the public API, as `embed::Ended`.
 
 mod backend_thread;
 #[doc(hidden)]

@@ -1,6 +1,6 @@
 //! JSON web tokens, as `--auth-token jwt,...` makes and checks them: who asks, and since which change of users and roles.
 //!
-//! Layer: shell, above `log`. It reads the files with the keys, once, and keeps nothing of the tokens: whoever holds the
+//! This module reads the files with the keys, once, and keeps nothing of the tokens: whoever holds the
 //! key can check every token, also one that another member or another program made.
 //!
 //! ```no_run

@@ -1,9 +1,8 @@
 //! Members to members: the peer protocol of etcd, which Go calls rafthttp.
 //!
-//! Layer: above `grpc`, whose HTTP/1 server answers the peer port, below everything that knows the API. A [`Transport`]
-//! lives on one thread of its own, with everything about other members: their streams, queues and connections. What it
-//! hears goes to the member as [`node::Input`]; what the member says comes in through a mailbox. So a slow or dead peer
-//! holds up neither the member nor the other peers, and what waits for one is bounded.
+//! A [`Transport`] lives on one thread of its own, with everything about other members: their streams, queues and
+//! connections. What it hears goes to the member as [`node::Input`]; what the member says comes in through a mailbox. So a
+//! slow or dead peer holds up neither the member nor the other peers, and what waits for one is bounded.
 //!
 //! Each member dials both streams to every other one and reads what that one writes into the answer. What has no stream
 //! goes by a POST of its own, and a snapshot always does.

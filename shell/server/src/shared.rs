@@ -1,6 +1,4 @@
 //! What all threads of a running member share: its newest view, the queue to its Raft thread, its logins and its counters.
-//!
-//! Layer: shell, below the RPC handlers, the HTTP endpoints and the threads that drive the member.
 
 mod logins;
 mod member;

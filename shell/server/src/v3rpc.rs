@@ -1,7 +1,5 @@
 //! The gRPC handlers: each decodes its request, awaits the matching function of [`service`], and encodes the response.
 //!
-//! Layer: shell, above `grpc` and `service`.
-//!
 //! [`crate::shared::LocalMember`] is what all threads share; [`Local`] is one net thread's access to it.
 
 mod accounting;

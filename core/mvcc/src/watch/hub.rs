@@ -1,4 +1,4 @@
-//! The watch streams and watchers of one thread. The crate documentation describes the design.
+//! The watch streams and watchers of one thread. [`super`] describes the design.
 
 mod delivery;
 mod first_response;

@@ -1,7 +1,7 @@
 //! The supervisor: one state machine decides whether a member may serve, vote and lead, and why it ends (decision 26).
 //!
 //! The other parts of a member report [`Evidence`] and read the [`State`]. All transitions are in [`State::after`], and
-//! ARCHITECTURE.md draws them.
+//! `docs/internals/member.md` draws them.
 
 mod bar;
 mod condition;

@@ -33,7 +33,7 @@ pub enum JoinError {
 pub(crate) struct JoinInfo {
     /// The cluster ID and this member's ID.
     pub joining: Joining,
-    /// See [`node::Features::returns_to`].
+    /// See [`node::BootConfig::returns_to`].
     pub members: Vec<Member>,
 }
 
