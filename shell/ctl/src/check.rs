@@ -2,7 +2,6 @@
 
 mod datascale;
 mod load;
-mod memory;
 mod perf;
 
 use crate::get::prefix_range;

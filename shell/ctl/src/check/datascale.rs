@@ -1,11 +1,12 @@
 //! `check datascale`: how much memory of a member an amount of data takes.
 
 use super::load::{AS_FAST_AS_POSSIBLE, AS_LONG_AS_IT_TAKES, Load, run as run_load};
-use super::memory::resident_bytes;
 use super::{check_unused, chosen, clean_up, failed, flags, report_errors};
 use crate::print::Format;
 use crate::session::{Session, block_on};
 use cli::{Command, Failure, Invocation, Security, print};
+use std::time::Duration;
+use tokio::time::timeout;
 
 pub(super) const COMMAND: Command = Command {
     name: "datascale",
@@ -64,4 +65,33 @@ fn memory(session: &Session, when: &str) -> Result<f64, Failure> {
         print(format!("FAIL: Could not read process_resident_memory_bytes {when} the put operations.\n"));
         failed()
     })
+}
+
+const METRIC: &str = "process_resident_memory_bytes";
+const METRICS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The resident memory of the member at `endpoint`, in bytes; `None` if it does not tell. `security` is for HTTP/1.
+async fn resident_bytes(endpoint: &str, security: &Security) -> Option<f64> {
+    let tls = security.client.as_deref().filter(|_| security.is_default || endpoint.contains("://"));
+    let endpoint = client::Endpoint::parse(endpoint).ok()?;
+    let text = timeout(METRICS_TIMEOUT, endpoint.metrics(tls, dial::Proxies::from_env())).await.ok()?.ok()?;
+    resident_bytes_in(&text)
+}
+
+fn resident_bytes_in(text: &str) -> Option<f64> {
+    let numbers = text.lines().filter_map(|line| line.strip_prefix(METRIC)?.strip_prefix(' '));
+    numbers.filter_map(|number| number.trim().parse().ok()).next()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_value_follows_the_name() {
+        let text = "# TYPE process_resident_memory_bytes gauge\nprocess_resident_memory_bytes_x 1\n\
+                    process_resident_memory_bytes 3.1956992e+07\n";
+        assert_eq!(resident_bytes_in(text), Some(31_956_992.0));
+        assert_eq!(resident_bytes_in("HTTP/1.0 404 Not Found\r\n\r\n404 page not found\n"), None);
+    }
 }

@@ -2,11 +2,10 @@
 
 pub(crate) mod discovery;
 pub(crate) mod srv_discovery;
-pub(crate) mod url_discovery;
 
 use crate::bootstrap::starter::NotStarted;
 use crate::running::assemble::open_archives;
-use crate::{Options, StartError};
+use crate::{JoinError, Options, StartError, dry_run};
 
 pub(crate) fn uses_discovery(options: &Options) -> bool {
     options.discovery.is_some() || options.url_discovery.is_some()
@@ -21,7 +20,28 @@ pub(crate) fn discover(options: &mut Options) -> Result<(), NotStarted> {
     if let Some(discovery) = options.discovery.take() {
         options.boot.initial_cluster = discovery.find(&options.boot.name, &options.advertise_peer_urls)?;
     }
-    url_discovery::complete(options)
+    discover_by_url(options)
+}
+
+/// Replaces the initial cluster of a new member that has a discovery URL.
+fn discover_by_url(options: &mut Options) -> Result<(), NotStarted> {
+    let Some(discovery) = options.url_discovery.take() else {
+        return Ok(());
+    };
+    let failed = |text| NotStarted::from(JoinError::Discovery(text));
+    // A member can register only once, so a port in use must fail the start before that.
+    dry_run::check_listeners(options, false).map_err(failed)?;
+    let (boot, urls) = (&mut options.boot, &options.advertise_peer_urls);
+    let id = membership::member_id(urls, &boot.token, None).to_string();
+    let members = discovery.join(&id, &boot.name, urls).map_err(|error| NotStarted {
+        is_discovery_full: matches!(error, etcdhttp::v2discovery::Error::Full),
+        ..failed(error.to_string())
+    })?;
+    boot.initial_cluster = members
+        .into_iter()
+        .map(|(name, urls)| (name, urls.iter().map(ToString::to_string).collect()))
+        .collect();
+    Ok(())
 }
 
 /// Replaces the initial cluster with this member alone.
