@@ -53,10 +53,12 @@ pub(crate) async fn keep_alive(
 mod tests {
     use super::*;
     use crate::v3rpc::harness::{Harness, REQUEST_TIMEOUT};
+    use crate::v3rpc::local::Local;
     use grpc::Response;
     use prost::Message;
     use proto::etcdserverpb::{LeaseGrantResponse, PutRequest};
     use service::api::error;
+    use service::keep_alive::renew_local;
     use std::time::Duration;
     use stdx::Instant;
     use tokio::time::timeout;
