@@ -1,6 +1,6 @@
 //! A member embedded in an application, which can add its own HTTP handlers and gRPC services.
 
-use crate::configure::from_config::options;
+use crate::configure::from_config::{check_own_flags, options};
 use crate::error::StartError;
 use crate::running::{Running, start};
 use config::{Action, Config};
@@ -65,6 +65,7 @@ impl Builder {
                 for notice in notices.iter().filter(|notice| notice.level >= config::Level::Warn) {
                     tracing::warn!("{}", notice.message);
                 }
+                check_own_flags(&config).map_err(StartError::Flags)?;
                 Ok(Self { config, pages: Pages::default(), extensions: Extensions::default() })
             }
             Ok((Action::PrintHelp | Action::PrintVersion, _)) => {

@@ -111,6 +111,18 @@ pub fn options(config: &Config) -> Result<Options, String> {
     })
 }
 
+/// Rejects the values of oxetcd's own flags that [`options`] would reject, without its side effects.
+pub(crate) fn check_own_flags(config: &Config) -> Result<(), String> {
+    ClientLimits::of(config)?;
+    Rejoin::of(config, StatefulSet::of(config)?.as_ref())?;
+    Restore::of(config)?;
+    crate::tasks::root_user::password(config)?;
+    BackupFlags::of(config)?;
+    StandbyFlags::of(config)?;
+    AuditFlags::of(config)?;
+    Ok(())
+}
+
 fn v2_api(config: &Config) -> V2Api {
     let prefix = to_path(config.settings.text("experimental-enable-v2v3")).into_os_string();
     match config.settings.bool("enable-v2") {
