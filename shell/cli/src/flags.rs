@@ -173,7 +173,7 @@ impl Flags {
         to_path(&self.escaped(name))
     }
 
-    /// The same in the lossless form of [`gostd::arg`], for functions that take a path as a string.
+    /// The same in the lossless form of [`stdx::gostd::arg`], for functions that take a path as a string.
     pub fn escaped(&self, name: &str) -> String {
         let Value::Text(value) = self.value(name) else { wrong_kind(name) };
         value

@@ -1,4 +1,4 @@
-//! The RPCs of a standby, which Go etcd lacks. Their messages are the JSON of `usage::standby`.
+//! The RPCs of a standby, which Go etcd lacks. Their messages are the JSON of `extapi::usage::standby`.
 
 use crate::client::Client;
 use crate::error::Result;

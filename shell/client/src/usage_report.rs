@@ -8,7 +8,7 @@ use bytes::Bytes;
 const REPORT: Method = repeatable("/oxetcd.Usage/Report");
 
 impl Client {
-    /// Returns a member's report on the sources of its load: a `usage::report::Report` in JSON.
+    /// Returns a member's report on the sources of its load: a `extapi::usage::report::Report` in JSON.
     ///
     /// # Errors
     /// [`crate::Code::Unimplemented`] from Go etcd. While auth is enabled, the caller needs the root role.

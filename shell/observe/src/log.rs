@@ -5,7 +5,7 @@
 //!
 //! ```
 //! # let urls = ["http://127.0.0.1:2380"];
-//! tracing::info!("listen-peer-urls" = log::Json::strings(urls).value(), "configuring peer listeners");
+//! tracing::info!("listen-peer-urls" = observe::log::Json::strings(urls).value(), "configuring peer listeners");
 //! ```
 //!
 //! * The form of a line ([`Style`]) and its levels are etcd's: `docs/internals/formats/log.md 1 to 3`.

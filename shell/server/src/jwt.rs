@@ -6,8 +6,8 @@
 //! ```no_run
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let now = std::time::Duration::ZERO;
-//! let tokens = jwt::Tokens::from_options("sign-method=ES256,priv-key=token.pem,ttl=10m")?;
-//! let claims = jwt::Claims::new("alice", 7);
+//! let tokens = server::jwt::Tokens::from_options("sign-method=ES256,priv-key=token.pem,ttl=10m")?;
+//! let claims = server::jwt::Claims::new("alice", 7);
 //! assert_eq!(tokens.verify(&tokens.sign(&claims, now)?, now)?, claims);
 //! # Ok(()) }
 //! ```
