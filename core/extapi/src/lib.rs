@@ -2,5 +2,6 @@
 //!
 //! Layer: core, without dependencies on the member.
 
+pub mod standby;
 pub mod switchover;
 pub mod usage;

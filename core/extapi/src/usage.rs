@@ -13,7 +13,6 @@ pub mod prefix;
 pub mod report;
 mod sample;
 mod sizes;
-pub mod standby;
 mod stored;
 mod summary;
 pub mod text;

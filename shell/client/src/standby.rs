@@ -1,4 +1,4 @@
-//! The RPCs of a standby, which Go etcd lacks. Their messages are the JSON of `extapi::usage::standby`.
+//! The RPCs of a standby, which Go etcd lacks. Their messages are the JSON of `extapi::standby`.
 
 use crate::client::Client;
 use crate::error::Result;
@@ -26,7 +26,7 @@ impl Client {
         self.call(PROMOTE, request).await
     }
 
-    /// Sends one step of a switchover to a primary or a standby. Its messages are the JSON of the crate `switchover`.
+    /// Sends one step of a switchover to a primary or a standby. Its messages are the JSON of `extapi::switchover`.
     ///
     /// # Errors
     /// [`crate::Code::FailedPrecondition`] with the reason if the step is rejected, and [`crate::Code::Unimplemented`] from Go

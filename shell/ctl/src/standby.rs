@@ -6,7 +6,7 @@ use crate::print::Format;
 use crate::session::{Session, block_on};
 use bytes::Bytes;
 use cli::{Command, Failure, Flag, Invocation, Progress, print, warn};
-use extapi::usage::standby::{PromoteRequest, StandbyStatus};
+use extapi::standby::{PromoteRequest, StandbyStatus};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 

@@ -87,7 +87,7 @@ pub struct MemberDetails {
     pub backup_lag_seconds: Option<f64>,
     /// Of a standby that has not been promoted.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub standby: Option<crate::usage::standby::StandbyState>,
+    pub standby: Option<crate::standby::StandbyState>,
     /// As the metric `oxetcd_standby_lag_seconds`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub standby_lag_seconds: Option<f64>,

@@ -1,4 +1,4 @@
-//! Every error that a client can see: code and text. The texts are in [`ServerError`], which clients share.
+//! The errors that Go etcd returns too: code and text. The texts are in [`ServerError`], which clients share.
 //!
 //! Source: `docs/internals/formats/grpc.md 4`; docs/compat.md.
 

@@ -8,7 +8,7 @@ use crate::session::Session;
 use cli::{Failure, Security};
 use client::{Client, Code, Config, Endpoint, ServerError};
 use dial::{Proxies, Route, SocketOptions};
-use extapi::usage::standby::StandbyStatus;
+use extapi::standby::StandbyStatus;
 use proto::etcdserverpb as pb;
 use std::io::ErrorKind;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! `standby switchover`: connects the steps of the crate `switchover` to both sites and to the terminal.
+//! `standby switchover`: connects the steps of `extapi::switchover` to both sites and to the terminal.
 
 use super::printable;
 use crate::interrupt::Interrupt;

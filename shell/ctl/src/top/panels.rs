@@ -2,8 +2,8 @@
 
 use super::merge::{MemberRow, Overview, Source, name_of};
 use super::text::{milliseconds, number, percent};
+use extapi::standby::StandbyState;
 use extapi::usage::report::{MemberState, Reachability};
-use extapi::usage::standby::StandbyState;
 use stdx::text::size_text;
 
 /// One table.

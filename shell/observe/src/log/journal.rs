@@ -101,7 +101,10 @@ mod tests {
             let mut bytes = [0; 1000];
             let len = listener.recv(&mut bytes).unwrap();
             let entry = String::from_utf8_lossy(&bytes[..len]).into_owned();
-            assert!(entry.starts_with(&format!("MESSAGE={line}\n{fields}SYSLOG_IDENTIFIER=observe-")), "{entry}");
+            assert!(
+                entry.starts_with(&format!("MESSAGE={line}\n{fields}SYSLOG_IDENTIFIER=observe-")),
+                "{entry}"
+            );
         }
         std::fs::remove_file(path).unwrap();
     }

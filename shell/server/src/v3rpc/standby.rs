@@ -3,7 +3,7 @@
 use crate::v3rpc::caller::{Caller, caller_of};
 use crate::v3rpc::local::{Local, status};
 use bytes::Bytes;
-use extapi::usage::standby::{PromoteRequest, SERVICE, StandbyStatus};
+use extapi::standby::{PromoteRequest, SERVICE, StandbyStatus};
 use grpc::{Services, Status};
 use node::standby::{Seal, State};
 use service::standby::Wish;

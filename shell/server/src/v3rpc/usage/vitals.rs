@@ -2,8 +2,8 @@
 
 use super::lifetime;
 use crate::shared::LocalMember;
+use extapi::standby::StandbyState;
 use extapi::usage::report::{MemberDetails, MemberState, Reachability, Vitals};
-use extapi::usage::standby::StandbyState;
 use node::View;
 use node::standby::State;
 use observe::metrics::Distribution;
