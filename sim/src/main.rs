@@ -111,7 +111,8 @@ fn sweep(mode: &Mode, arguments: &Arguments, progress: &mut Progress) -> Result<
     let command = format!("cargo xtask sim --{}", mode.flag);
     let command = command.trim_end_matches(" --");
     let (mut total, mut last_failed) = (Sweep::default(), None);
-    for seed in seeds(arguments, mode.ci_seeds) {
+    let further = if arguments.ci { mode.further_seeds } else { &[] };
+    for seed in seeds(arguments, mode.ci_seeds).chain(further.iter().copied()) {
         match (mode.run)(seed) {
             Ok(counts) => total.add(seed, counts),
             Err(what) if arguments.keep_going => {

@@ -23,6 +23,8 @@ pub struct Mode {
     pub help: &'static str,
     /// CI runs the seeds from 1 to this one.
     pub ci_seeds: u64,
+    /// CI runs these too: they have a rare situation that the others lack, or have found a fault.
+    pub further_seeds: &'static [u64],
     /// Runs a seed, and returns what occurred or the first broken invariant.
     pub run: Run,
 }
@@ -30,24 +32,50 @@ pub struct Mode {
 type Run = fn(u64) -> Result<Counts, String>;
 
 const fn mode(flag: &'static str, ci_seeds: u64, run: Run, help: &'static str) -> Mode {
-    Mode { flag, help, ci_seeds, run }
+    Mode { flag, help, ci_seeds, further_seeds: &[], run }
+}
+
+impl Mode {
+    const fn and(self, further_seeds: &'static [u64]) -> Self {
+        Self { further_seeds, ..self }
+    }
 }
 
 /// All of them.
-pub const MODES: &[Mode] = &[
-    mode("", 250, lives::run, ""),
-    mode("cluster", 700, cluster::run_any, "Clusters with any settings, workload and faults"),
-    mode("api", 120, api::run_counting, "Clusters whose clients use every RPC, with auth enabled"),
-    mode("rot", 100, rot::run, "Clusters whose backends rot and are repaired"),
-    mode("history", 100, history::run, "Clusters whose members are all restored to old copies"),
-    mode("rejoin", 100, rejoin::run, "Clusters whose members lose their WAL and replace themselves"),
-    mode("emptied", 200, emptied::run, "Clusters whose members are wiped and return under their IDs"),
-    mode("liveness", 120, liveness::run, "Clusters whose faults stay, compared with plain Raft"),
-    mode("backup", 40, backup::run, "Restores after wrong clocks, clones and faults of the target"),
-    mode("standby", 190, backup::site_loss::run, "Standbys through faults and the loss of their primary"),
-    mode("switchover", 45, switch_over, "Switchovers under load and faults, with a distant target"),
-    mode("stateful-set", 33, stateful_set::run, "Members that follow a StatefulSet"),
-];
+pub const MODES: &[Mode] =
+    &[
+        mode("", 250, lives::run, ""),
+        mode("cluster", 700, cluster::run_any, "Clusters with any settings, workload and faults"),
+        mode("api", 120, api::run_counting, "Clusters whose clients use every RPC, with auth enabled"),
+        mode("rot", 100, rot::run, "Clusters whose backends rot and are repaired"),
+        mode("history", 100, history::run, "Clusters whose members are all restored to old copies").and(&[
+            115,
+            127,
+            292,
+            853,
+            2_000_035,
+            1_149_789_195,
+            92_000_651,
+            92_002_368,
+            92_003_729,
+            95_001_928,
+            95_001_979,
+            99_001_761,
+            99_004_312,
+            140_001_486,
+            140_002_967,
+            170_006_121,
+        ]),
+        mode("rejoin", 100, rejoin::run, "Clusters whose members lose their WAL and replace themselves"),
+        mode("emptied", 200, emptied::run, "Clusters whose members are wiped and return under their IDs")
+            .and(&[260, 97_000_761, 97_005_853, 120_012_006, 130_000_567]),
+        mode("liveness", 131, liveness::run, "Clusters whose faults stay, compared with plain Raft"),
+        mode("backup", 40, backup::run, "Restores after wrong clocks, clones and faults of the target"),
+        mode("standby", 190, backup::site_loss::run, "Standbys through faults and the loss of their primary"),
+        mode("switchover", 45, switch_over, "Switchovers under load and faults, with a distant target")
+            .and(&[53, 55, 64, 76, 89]),
+        mode("stateful-set", 33, stateful_set::run, "Members that follow a StatefulSet"),
+    ];
 
 fn switch_over(seed: u64) -> Result<Counts, String> {
     switchover::run(seed).map(|summary| summary.counts)

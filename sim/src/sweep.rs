@@ -5,13 +5,8 @@ use crate::modes::{MODES, Sweep};
 
 /// Runs CI's seeds of the mode with this flag.
 pub fn ci_sweep(flag: &str) -> Counts {
-    ci_sweep_with(flag, &[])
-}
-
-/// The same, and `further` seeds that have a rare situation which those lack.
-pub fn ci_sweep_with(flag: &str, further: &[u64]) -> Counts {
     let mode = MODES.iter().find(|mode| mode.flag == flag.trim_start_matches('-')).unwrap();
-    sweep(flag, (1..=mode.ci_seeds).chain(further.iter().copied()), mode.run)
+    sweep(flag, (1..=mode.ci_seeds).chain(mode.further_seeds.iter().copied()), mode.run)
 }
 
 /// Runs each seed of `cargo xtask sim FLAG`, and adds up what occurred.

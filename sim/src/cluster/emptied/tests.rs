@@ -1,6 +1,6 @@
 use super::*;
 use crate::cluster::script::{calm, run as run_for};
-use crate::sweep::{assert_occurred, ci_sweep_with};
+use crate::sweep::{assert_occurred, ci_sweep};
 
 /// A calm cluster of three whose followers have been emptied, and its leader.
 fn with_emptied(followers: usize) -> (Cluster, usize) {
@@ -11,7 +11,7 @@ fn with_emptied(followers: usize) -> (Cluster, usize) {
 
 #[test]
 fn emptied_members_return_and_no_write_is_lost() {
-    let total = ci_sweep_with("--emptied", &[260, 97_000_761, 97_005_853, 120_012_006, 130_000_567]);
+    let total = ci_sweep("--emptied");
     assert_occurred(&total, ["leaders emptied", "followers emptied", "new terms for a lost log"]);
     assert_occurred(&total, ["founders that start over", "founders emptied before their peers knew of them"]);
     assert_occurred(&total, ["missing WALs", "corrupt WALs", "old copies of WALs"]);

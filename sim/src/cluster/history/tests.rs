@@ -3,7 +3,7 @@
 use super::{Clients, DeleteRangeRequest, KEY, RangeRequest, Request, range};
 use crate::cluster::{features::Drawn, script::*};
 use crate::shape::DATA_DIR;
-use crate::sweep::{assert_occurred, ci_sweep_with};
+use crate::sweep::{assert_occurred, ci_sweep};
 use proto::etcdserverpb::CompactionRequest;
 use std::path::Path;
 use types::Term;
@@ -252,26 +252,7 @@ fn a_quorum_replaces_a_newer_copy_whose_snapshot_it_rejects() {
 #[test]
 fn members_restored_to_old_copies_end_in_one_history() {
     // The first three have rare effects, and the others have found faults.
-    let total = ci_sweep_with(
-        "--history",
-        &[
-            115,
-            127,
-            292,
-            853,
-            1_149_789_195,
-            92_000_651,
-            92_002_368,
-            92_003_729,
-            95_001_928,
-            95_001_979,
-            99_001_761,
-            99_004_312,
-            140_001_486,
-            140_002_967,
-            170_006_121,
-        ],
-    );
+    let total = ci_sweep("--history");
     let faults = [
         "restores of different ages",
         "rollbacks in turn",

@@ -1,10 +1,10 @@
 use super::scene::*;
 use super::*;
-use crate::sweep::{assert_occurred, ci_sweep_with};
+use crate::sweep::{assert_occurred, ci_sweep};
 
 #[test]
 fn members_serve_wherever_plain_raft_does() {
-    let total = ci_sweep_with("--liveness", &Vec::from_iter(121..=131));
+    let total = ci_sweep("--liveness");
     assert_occurred(&total, ["all disks slow", "a slow leader", "a slow member", "a broken link"]);
     assert_occurred(&total, ["a member down", "the leader down", "a hung leader with slow followers"]);
     assert_occurred(

@@ -1,6 +1,6 @@
 use super::run;
 use crate::backup::target::Fault;
-use crate::sweep::{assert_occurred, ci_sweep_with};
+use crate::sweep::{assert_occurred, ci_sweep};
 
 const SITUATIONS: [&str; 25] = [
     "aborts",
@@ -32,7 +32,7 @@ const SITUATIONS: [&str; 25] = [
 
 #[test]
 fn a_switchover_loses_no_write_and_only_one_site_serves() {
-    let total = ci_sweep_with("--switchover", &[53, 55, 64, 76, 89]);
+    let total = ci_sweep("--switchover");
     assert_occurred(&total, [Fault::Down, Fault::Flaky, Fault::LosesResponses].map(Fault::name));
     assert_occurred(&total, SITUATIONS);
 }
