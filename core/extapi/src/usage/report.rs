@@ -101,7 +101,7 @@ pub enum Reachability {
     Ok,
     /// It is up and runs Go etcd.
     GoEtcd,
-    /// It is up and runs a release of oxetcd that has no vitals.
+    /// It is up and runs oxetcd, but responded with an error.
     NoVitals,
     /// It is starting or being repaired.
     NotReady,

@@ -120,7 +120,7 @@ fn member(row: &MemberRow, overview: &Overview) -> Vec<Cell> {
     let vitals = member.vitals.as_ref();
     let reported = vitals.filter(|_| row.source != Source::Status);
     let latency = |ms: f64| graded(milliseconds(ms), ms, FSYNC_LIMITS_MS);
-    // Release 0.2.0 has vitals without details.
+    // A member may lack a detail, as a sole one lacks a round-trip time.
     let detail = |cell: Option<Cell>| reported.map(|_| cell.unwrap_or_else(|| plain(UNKNOWN)));
     let rtt = details.rtt_ms.map(|ms| plain(&milliseconds(ms)));
     let backup_lag = match details.has_backup {
