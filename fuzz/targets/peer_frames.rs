@@ -1,9 +1,9 @@
 //! The bytes of a peer's `message` or `msgapp` stream, cut into pieces as a connection may bring them.
 //!
-//! The codec is private to `shell/server/src/rafthttp`, so its file is compiled in here.
+//! The codec is private to `shell/rafthttp`, so its file is compiled in here.
 #![no_main]
 
-#[path = "../../shell/server/src/rafthttp/frames.rs"]
+#[path = "../../shell/rafthttp/src/frames.rs"]
 #[allow(dead_code, reason = "the names of the streams are not under test")]
 mod frames;
 

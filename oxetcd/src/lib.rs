@@ -149,7 +149,7 @@ pub mod components {
         };
     }
     pub mod rafthttp {
-        pub use ::server::rafthttp::{Dialing, PeerTimeouts};
+        pub use ::rafthttp::{Dialing, PeerTimeouts};
     }
     pub mod service {
         pub mod join {

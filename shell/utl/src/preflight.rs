@@ -8,7 +8,6 @@ use crate::print::Format;
 use cli::{Command, Failure, Flag, Invocation, Kind, code, print};
 use node::preflight::{ClusterFacts, Finding, Grade, Survey, Topology};
 use os::RealDisk;
-use server::rafthttp;
 use std::io::IsTerminal as _;
 use stdx::gostd;
 use stdx::gostd::arg::to_path;

@@ -33,6 +33,7 @@ const SHELL: &[&str] = &[
     "tls",
     "net",
     "grpc",
+    "rafthttp",
     "client",
     "server",
     "gateway",

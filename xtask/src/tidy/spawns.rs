@@ -1,8 +1,10 @@
 //! A member spawns through `unwind`. A panic in any other thread or task would go unnoticed.
 
 /// The shell crates that run as part of a member.
-const MEMBER_CRATES: &[&str] =
-    &["dial", "os", "profile", "tls", "net", "grpc", "server", "gateway", "etcdhttp", "objects", "embed"];
+const MEMBER_CRATES: &[&str] = &[
+    "dial", "os", "profile", "tls", "net", "grpc", "rafthttp", "server", "gateway", "etcdhttp", "objects",
+    "embed",
+];
 
 const UNSUPERVISED: &[&str] = &["tokio::spawn", "task::spawn", "thread::spawn", "thread::Builder", "JoinSet"];
 

@@ -56,7 +56,7 @@ impl DryRun {
     }
 
     /// How the member would connect to its peers.
-    pub fn dialing(&self) -> &server::rafthttp::Dialing {
+    pub fn dialing(&self) -> &rafthttp::Dialing {
         &self.options.limits.dialing
     }
 }

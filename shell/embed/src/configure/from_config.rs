@@ -17,7 +17,6 @@ use crate::tasks::standby::StandbyFlags;
 use apply::auth;
 use config::{ClusterState, Config, Scheme, Url};
 use etcdhttp::{Cors, Feature, Hosts, SiteSettings};
-use server::rafthttp;
 use server::shared::{LoginSettings, TokenKind};
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroUsize;

@@ -72,7 +72,7 @@ pub struct Options {
     /// Request size limits, timeouts and the backend quota.
     pub limits: shared::Limits,
     /// The timeouts of peer streams (`--raft-read-timeout`, `--raft-write-timeout`).
-    pub peer_timeouts: server::rafthttp::PeerTimeouts,
+    pub peer_timeouts: rafthttp::PeerTimeouts,
     /// How clients authenticate: the token type, the bcrypt cost and client certificates.
     pub logins: shared::LoginSettings,
     /// The HTTP settings of the client listeners: CORS, allowed hosts, the gRPC gateway, debug pages and custom handlers.

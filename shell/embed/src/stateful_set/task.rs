@@ -96,7 +96,7 @@ impl Shell {
     /// cost the quorum.
     async fn dial_itself(&self) {
         let (client, url) = (
-            server::rafthttp::Client::new(self.member.limits.dialing.clone()),
+            rafthttp::Client::new(self.member.limits.dialing.clone()),
             self.set.pods.url(self.set.pods.own()),
         );
         let is_alone = || self.member.view().is_some_and(|view| view.state.cluster.members().len() == 1);

@@ -2,7 +2,6 @@
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use node::{HashRequest, HashResults, Input, PeerHash};
-use server::rafthttp;
 use server::v3rpc::Local;
 use service::Host;
 use std::pin::pin;

@@ -3,7 +3,7 @@
 use super::{SECOND, Sources};
 use net::Counters;
 use observe::metrics::{Distribution, Label, Page};
-use server::rafthttp::{OnePeer, PeerTransfers};
+use rafthttp::{OnePeer, PeerTransfers};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 

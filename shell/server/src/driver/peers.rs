@@ -1,12 +1,11 @@
 //! The peer transport and the peer port, on the Raft thread.
 
-use crate::rafthttp;
-use crate::rafthttp::{PeerReleases, Settings, Transport, lowest_release};
 use crate::shared::{LocalMember, ToNode};
 use crate::v3rpc::Local;
 use grpc::{HttpConnection, HttpRequest, HttpResponse, Listener, LocalFuture, NetPool, Server, Services};
 use node::{Input, View};
 use os::unwind;
+use rafthttp::{PeerReleases, Settings, Transport, lowest_release};
 use std::cell::RefCell;
 use std::num::NonZeroUsize;
 use std::rc::Rc;

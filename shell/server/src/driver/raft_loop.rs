@@ -11,7 +11,6 @@ use crate::driver::report::leader_changes::LeaderChanges;
 use crate::driver::report::node_log;
 use crate::driver::wal_thread::WalQueue;
 use crate::driver::{Ended, member_lists};
-use crate::rafthttp::ToPeers;
 use crate::shared::{LocalMember, ToNode};
 use crate::v3rpc::ToNet;
 use apply::Answer;
@@ -21,6 +20,7 @@ use node::{
     BootConfig, BootError, End, Event, Failure, HashRequest, Input, Output, Recovery, Reply, Runtime,
     SnapshotInstall, Standing, View,
 };
+use rafthttp::ToPeers;
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};

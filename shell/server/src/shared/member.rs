@@ -24,7 +24,7 @@ pub struct Limits {
     /// How long a proposal or a read index may take.
     pub request_timeout: Duration,
     /// How connections to other members are made.
-    pub dialing: crate::rafthttp::Dialing,
+    pub dialing: rafthttp::Dialing,
     /// `--election-timeout`.
     pub election_timeout: Duration,
     /// A unary RPC that takes this long logs a warning (`--warning-unary-request-duration`).

@@ -6,10 +6,10 @@ mod debugging;
 
 pub use debugging::{AppliedStats, DebuggingStats, StreamApi, WatchStats};
 
-use crate::rafthttp::PeerStats;
 use grpc::MethodStats;
 use observe::metrics::{Counter, Histogram, InFlight, Series, doubling};
 use parking_lot::Mutex;
+use rafthttp::PeerStats;
 use service::api::Command;
 use std::sync::Arc;
 use std::time::Duration;

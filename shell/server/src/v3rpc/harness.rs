@@ -68,7 +68,7 @@ impl Harness {
             request_bytes_max: 1 << 20,
             txn_ops_max: 128,
             request_timeout: REQUEST_TIMEOUT,
-            dialing: crate::rafthttp::Dialing { timeout: Duration::from_secs(2), source: None, tls: None },
+            dialing: rafthttp::Dialing { timeout: Duration::from_secs(2), source: None, tls: None },
             election_timeout: Duration::from_secs(1),
             slow_call: Duration::MAX,
             slow_read: Duration::MAX,

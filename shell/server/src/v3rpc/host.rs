@@ -1,10 +1,10 @@
 //! A network thread as the [`Host`] of the request path: timers, queues, sockets and keys.
 
+use crate::jwt;
 use crate::shared::{ToNode, TokenKind};
 use crate::v3rpc::caller::since_epoch;
 use crate::v3rpc::local::Local;
 use crate::v3rpc::{audited, events};
-use crate::{jwt, rafthttp};
 use apply::Answer;
 use apply::lease::Lessor;
 use base64::Engine;

@@ -1,6 +1,5 @@
 //! One net thread's access to the member.
 
-use crate::rafthttp::Client;
 use crate::shared::stats::{ThreadStats, WatchStats};
 use crate::shared::{LocalMember, TokenKind};
 use crate::v3rpc::caller::JwtCache;
@@ -12,6 +11,7 @@ use grpc::{Frame, Status};
 use mvcc::HashAnswer;
 use net::{Ticket, Waiters};
 use node::{Failure, View};
+use rafthttp::Client;
 use service::api::Header;
 use service::kv::ReadKind;
 use service::watch::Sessions;

@@ -31,7 +31,7 @@ impl V2Host for Local {
 impl Local {
     /// Adds this member's report to the `response` of `/version`, if `uri` is a probe for a v2 store.
     pub fn report_v2_store<B>(&self, uri: &Uri, mut response: Response<B>) -> Response<B> {
-        crate::rafthttp::report_v2_store(uri, response.headers_mut(), || service::v2::report(self));
+        rafthttp::report_v2_store(uri, response.headers_mut(), || service::v2::report(self));
         response
     }
 }

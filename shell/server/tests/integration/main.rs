@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step fails the test")]
 
-mod descriptors;
 mod jwt_memory;
 #[path = "../../../os/tests/integration/own_process.rs"]
 mod own_process;

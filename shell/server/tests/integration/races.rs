@@ -341,7 +341,7 @@ fn readers_on_other_threads_find_whole_revisions() {
         request_bytes_max: 1 << 20,
         txn_ops_max: 128,
         request_timeout: Duration::from_secs(7),
-        dialing: server::rafthttp::Dialing { timeout: Duration::from_secs(2), source: None, tls: None },
+        dialing: rafthttp::Dialing { timeout: Duration::from_secs(2), source: None, tls: None },
         election_timeout: Duration::from_secs(1),
         slow_call: Duration::MAX,
         slow_read: Duration::MAX,

@@ -4,7 +4,6 @@ use config::{Config, Field, Level, Notice};
 use embed::dry_run::{self, DryRun};
 use node::preflight::{ClusterFacts, Finding, Grade, Handshake, Setup, Topology};
 use os::RealDisk;
-use server::rafthttp;
 use stdx::gostd::arg::{escape, to_path};
 
 /// The configuration that `args` and the environment give, with warnings about it.

@@ -5,7 +5,6 @@ use cli::{Failure, Flags, Security, credentials};
 use client::{Client, Config, Credentials};
 use node::preflight::{ClientAccess, ClusterFacts, Finding, MemberFacts, Survey, Topology};
 use proto::etcdserverpb as pb;
-use server::rafthttp;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tls::Protocol;

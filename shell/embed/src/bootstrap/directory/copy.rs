@@ -121,7 +121,7 @@ fn observe(
     members: &[Member],
 ) -> Result<Verdict, StartError> {
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
-    let client = &server::rafthttp::Client::new(options.limits.dialing.clone());
+    let client = &rafthttp::Client::new(options.limits.dialing.clone());
     let urls_of =
         |is_own| members.iter().filter(move |it| (it.id == id) == is_own).flat_map(|it| &it.peer_urls);
     let list_at = async |url: &String| client.members(url).await.ok().filter(|(found, _)| *found == cluster);

@@ -5,7 +5,7 @@ use membership::Member;
 use membership::bootstrap::{Status, Waiting};
 use node::Joining;
 use node::start::MemberList;
-use server::rafthttp::Client;
+use rafthttp::Client;
 use service::Clock;
 use service::join::{self, Peers, Rejection};
 use std::io;
@@ -107,7 +107,7 @@ pub(crate) struct HttpPeers {
 }
 
 impl HttpPeers {
-    pub fn new(dialing: server::rafthttp::Dialing) -> Self {
+    pub fn new(dialing: rafthttp::Dialing) -> Self {
         Self { client: Client::new(dialing), logs_failures: false }
     }
 }

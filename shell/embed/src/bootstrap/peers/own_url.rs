@@ -10,7 +10,6 @@ use membership::address::{Claim, owner};
 use membership::bootstrap::Status;
 use membership::copy::Responder;
 use os::RealDisk;
-use server::rafthttp;
 use tokio::runtime::{Builder, LocalOptions};
 
 /// The peer URLs of a process that has not confirmed them yet.

@@ -8,7 +8,6 @@ use grpc::{HttpRequest, HttpResponse, Listener, NetPool, Services, SocketOptions
 use membership::bootstrap::{Peer, Status, Waiting};
 use net::SocketFile;
 use parking_lot::Mutex;
-use server::rafthttp;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,13 +1,13 @@
 //! The members of a report: this member's vitals, and those of its peers.
 
 use super::{VITALS_PATH, peers, vitals};
-use crate::rafthttp::PeerStats;
 use crate::v3rpc::local::Local;
 use extapi::usage::report::{Implementation, MemberDetails, MemberReport, Reachability, Vitals};
 use extapi::usage::text::escape;
 use grpc::Status;
 use node::View;
 use proto::etcdserverpb::AlarmType;
+use rafthttp::PeerStats;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;

@@ -43,7 +43,7 @@ async fn get(local: Rc<Local>, urls: Vec<String>, path: &'static str) -> Respons
             continue;
         };
         if response.status() == 200
-            && response.headers().get(crate::rafthttp::CLUSTER_ID).is_some_and(|id| *id == *cluster)
+            && response.headers().get(rafthttp::CLUSTER_ID).is_some_and(|id| *id == *cluster)
         {
             return Ok(response.into_body());
         }

@@ -5,10 +5,10 @@ use proto::raftpb::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::{LocalSet, spawn_local};
 
-use crate::rafthttp::pipeline;
-use crate::rafthttp::stalls_test::{call, listen};
-use crate::rafthttp::transport::Transport;
-use crate::rafthttp::transport::tests::transport_to;
+use crate::pipeline;
+use crate::stalls_test::{call, listen};
+use crate::transport::Transport;
+use crate::transport::tests::transport_to;
 
 /// The ID, the bytes sent and the bytes received of each peer that has any.
 fn counted(transport: &Transport) -> Vec<(u64, u64, u64)> {

@@ -15,11 +15,11 @@ use proto::raftpb::Message;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use crate::rafthttp::client::{Error, request};
-use crate::rafthttp::frames::MESSAGE_BYTES_MAX;
-use crate::rafthttp::headers::{Identity, Sender, foreign_cluster};
-use crate::rafthttp::peer::Peer;
-use crate::rafthttp::transport::Transport;
+use crate::client::{Error, request};
+use crate::frames::MESSAGE_BYTES_MAX;
+use crate::headers::{Identity, Sender, foreign_cluster};
+use crate::peer::Peer;
+use crate::transport::Transport;
 use net::{HttpRequest, HttpResponse, text_error};
 
 /// Messages that may wait, as in etcd.
@@ -161,8 +161,8 @@ fn refuse(transport: &Transport, sender: &Sender, text: &str) -> HttpResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rafthttp::transport::ToPeers;
-    use crate::rafthttp::transport::tests::transport_to;
+    use crate::transport::ToPeers;
+    use crate::transport::tests::transport_to;
     use membership::Cluster;
     use std::sync::Arc;
     use types::{MemberId, Version};

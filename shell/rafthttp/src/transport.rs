@@ -23,12 +23,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use types::{LogIndex, MemberId, Term, Version};
 use vfs::Disk;
 
-use crate::rafthttp::client::{Client, Dialing};
-use crate::rafthttp::frames::Kind;
-use crate::rafthttp::headers::{Identity, Sender};
-use crate::rafthttp::peer::Peer;
-use crate::rafthttp::stats::{OnePeer, PeerStats, PeerTransfers};
-use crate::rafthttp::{page_transfer, pipeline, prober, snapshots, streams};
+use crate::client::{Client, Dialing};
+use crate::frames::Kind;
+use crate::headers::{Identity, Sender};
+use crate::peer::Peer;
+use crate::stats::{OnePeer, PeerStats, PeerTransfers};
+use crate::{page_transfer, pipeline, prober, snapshots, streams};
 
 /// What members may have told us that ours has not looked at yet, in KiB.
 const INTAKE_KIB: usize = 64 << 10;
@@ -41,12 +41,12 @@ const GUESTS_MAX: usize = 64;
 pub(crate) const STREAMS: &str = "/raft/stream/";
 
 /// Whether a request for `path` is one to a [`Transport`].
-pub(crate) fn serves(path: &str) -> bool {
+pub fn serves(path: &str) -> bool {
     path.starts_with(STREAMS) || matches!(path, "/raft" | "/raft/snapshot" | page_transfer::PATH)
 }
 
 /// Where what other members say goes. The permit is held until the member has taken it.
-pub(crate) type Deliver = Box<dyn Fn(Input, Option<OwnedSemaphorePermit>)>;
+pub type Deliver = Box<dyn Fn(Input, Option<OwnedSemaphorePermit>)>;
 
 /// When a stream between members is given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,7 +95,7 @@ pub enum ToPeers {
 }
 
 /// The connections with all other members; lives on one thread, in its runtime.
-pub(crate) struct Transport {
+pub struct Transport {
     pub(crate) settings: Settings,
     client: Rc<Client>,
     deliver: Deliver,
@@ -184,8 +184,8 @@ impl Transport {
             response.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
             response
         } else {
-            if crate::rafthttp::addressee::differs(
-                request.headers().get(crate::rafthttp::CLUSTER_ID),
+            if crate::addressee::differs(
+                request.headers().get(crate::CLUSTER_ID),
                 Some(self.identity().cluster),
             ) {
                 self.settings.stats.count_foreign_request();
@@ -225,7 +225,7 @@ impl Transport {
                 || !serves(request.uri().path())
                     && is_for_another(url, *own, peer_urls, self.cluster.borrow().members())
         };
-        crate::rafthttp::reject_misdirected(request.headers(), Some(*cluster), is_another)
+        crate::reject_misdirected(request.headers(), Some(*cluster), is_another)
     }
 
     pub(crate) fn update_link(&self, id: MemberId, update: impl FnOnce(&mut Link)) {

@@ -9,9 +9,9 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use types::{MemberId, Version};
 
-use crate::rafthttp::frames::Kind;
-use crate::rafthttp::outbox::Outbox;
-use crate::rafthttp::pipeline::Pipeline;
+use crate::frames::Kind;
+use crate::outbox::Outbox;
+use crate::pipeline::Pipeline;
 
 /// Another member.
 #[derive(Debug)]

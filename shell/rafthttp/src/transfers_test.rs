@@ -8,10 +8,10 @@ use tokio::task::{LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 use vfs::OpenMode;
 
-use crate::rafthttp::page_transfer::PartialFileLock;
-use crate::rafthttp::snapshots::outdated;
-use crate::rafthttp::transport::ToPeers;
-use crate::rafthttp::transport::tests::transport_to;
+use crate::page_transfer::PartialFileLock;
+use crate::snapshots::outdated;
+use crate::transport::ToPeers;
+use crate::transport::tests::transport_to;
 
 const MINUTE: Duration = Duration::from_secs(60);
 

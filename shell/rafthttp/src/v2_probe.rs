@@ -1,6 +1,6 @@
 //! Both ends of the probe for a v2 store.
 
-use crate::rafthttp::{Client, PeerVersion};
+use crate::{Client, PeerVersion};
 use http::{HeaderMap, HeaderValue, Request, Uri};
 use service::v2::{Probe, Report};
 use types::LogIndex;
@@ -33,7 +33,7 @@ impl Client {
 }
 
 /// Adds `report` to the `headers` of a response to `/version`, if `uri` is a probe for a v2 store.
-pub(crate) fn report_v2_store(uri: &Uri, headers: &mut HeaderMap, report: impl FnOnce() -> Report) {
+pub fn report_v2_store(uri: &Uri, headers: &mut HeaderMap, report: impl FnOnce() -> Report) {
     if uri.path_and_query().is_some_and(|asked| asked == PROBE) {
         let Report { applied, used_since, index, checkpoint: (entry, index_there) } = report();
         let fields =

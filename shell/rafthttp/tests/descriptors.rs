@@ -1,17 +1,12 @@
 //! In a process of its own, because it lowers the limit on open files.
 
+use rafthttp::{Client, Dialing};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use server::rafthttp::{Client, Dialing};
 use std::time::Duration;
 use tokio::task::{JoinSet, LocalSet};
 
-#[test]
-fn requests_to_a_hung_peer_leave_descriptors_for_files() {
-    crate::own_process::in_own_process(ask_a_hung_peer);
-}
-
-#[tokio::main(flavor = "current_thread")]
-async fn ask_a_hung_peer() {
+#[tokio::test]
+async fn requests_to_a_hung_peer_leave_descriptors_for_files() {
     setrlimit(Resource::Nofile, Rlimit { current: Some(64), ..getrlimit(Resource::Nofile) }).unwrap();
     let hung = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let client = Client::new(Dialing { timeout: Duration::from_secs(60), source: None, tls: None });

@@ -1,6 +1,6 @@
 //! Requests say whom they are for, because a stale DNS record may lead them to another process. Go etcd ignores that.
 
-use crate::rafthttp::headers::{CLUSTER_ID, Mismatch};
+use crate::headers::{CLUSTER_ID, Mismatch};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use net::{HttpResponse, text_error};
 use types::ClusterId;
@@ -55,7 +55,7 @@ pub(crate) fn differs(header: Option<&HeaderValue>, cluster: Option<ClusterId>) 
 #[cfg(test)]
 mod tests {
     use super::{CLUSTER_ID, ClusterId, Response, objection};
-    use crate::rafthttp::{Client, Dialing};
+    use crate::{Client, Dialing};
     use std::time::Duration;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

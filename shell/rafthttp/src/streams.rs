@@ -13,11 +13,11 @@ use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
 use types::MemberId;
 
-use crate::rafthttp::client::{Error, read, request, send};
-use crate::rafthttp::frames::{Decoder, FrameError, Kind};
-use crate::rafthttp::headers::{Mismatch, Sender, foreign_cluster, parse_id};
-use crate::rafthttp::peer::Peer;
-use crate::rafthttp::transport::{STREAMS, Transport};
+use crate::client::{Error, read, request, send};
+use crate::frames::{Decoder, FrameError, Kind};
+use crate::headers::{Mismatch, Sender, foreign_cluster, parse_id};
+use crate::peer::Peer;
+use crate::transport::{STREAMS, Transport};
 
 /// The least time between two attempts to open a stream, unless the first fails and the peer calls then.
 const DIAL_PAUSE: Duration = Duration::from_millis(100);

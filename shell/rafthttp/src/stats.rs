@@ -12,7 +12,7 @@ use types::MemberId;
 pub struct PeerStats(
     Series<MemberId, OnePeer, 64>,
     Series<MemberId, PeerTransfers, 64>,
-    Series<MemberId, crate::rafthttp::PeerAppends, 64>,
+    Series<MemberId, crate::PeerAppends, 64>,
     Series<MemberId, AtomicI64, 64>,
     Series<MemberId, AtomicBool, 64>,
     Mutex<BTreeMap<MemberId, Link>>,
@@ -127,7 +127,7 @@ impl PeerStats {
     }
 
     /// Those that `/v2/stats` reports.
-    pub fn appends(&self) -> impl Iterator<Item = (&MemberId, &crate::rafthttp::PeerAppends)> {
+    pub fn appends(&self) -> impl Iterator<Item = (&MemberId, &crate::PeerAppends)> {
         self.2.iter()
     }
 
@@ -137,7 +137,7 @@ impl PeerStats {
     }
 
     /// Whether the last request of peer `id` came from Go etcd.
-    pub(crate) fn runs_go_etcd(&self, id: MemberId) -> bool {
+    pub fn runs_go_etcd(&self, id: MemberId) -> bool {
         self.4.iter().any(|(known, is_go)| *known == id && is_go.load(Ordering::Relaxed))
     }
 
@@ -192,7 +192,7 @@ impl PeerStats {
         }
     }
 
-    pub(crate) fn count_appends(&self, id: MemberId, count: impl FnOnce(&crate::rafthttp::PeerAppends)) {
+    pub(crate) fn count_appends(&self, id: MemberId, count: impl FnOnce(&crate::PeerAppends)) {
         if let Some(peer) = self.2.find(|known| *known == id, || (id, Default::default())) {
             count(peer);
         }

@@ -1,6 +1,6 @@
 //! Snapshots: the message and behind it the database, in one POST.
 
-use crate::rafthttp::stats::Raised;
+use crate::stats::Raised;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -22,10 +22,10 @@ use tokio::time::{Instant, sleep, timeout};
 use types::{LogIndex, MemberId};
 use vfs::{Disk, Effect, File, OpenMode};
 
-use crate::rafthttp::client::{Error, STALL_TIMEOUT, request, upload};
-use crate::rafthttp::headers::Sender;
-use crate::rafthttp::page_transfer::{self, PartialFileLock};
-use crate::rafthttp::transport::Transport;
+use crate::client::{Error, STALL_TIMEOUT, request, upload};
+use crate::headers::Sender;
+use crate::page_transfer::{self, PartialFileLock};
+use crate::transport::Transport;
 
 /// What is read from the database at once.
 const PIECE_BYTES: usize = 256 << 10;
@@ -34,7 +34,7 @@ pub(crate) const PIECES_AHEAD: usize = 8;
 /// What is written before the device begins with it.
 const WRITE_BACK_BYTES: u64 = 1 << 20;
 /// The largest message in front of a database. It holds the whole v2 store; memory grows only as it arrives.
-const MESSAGE_BYTES_MAX: u64 = crate::rafthttp::frames::MESSAGE_BYTES_MAX;
+const MESSAGE_BYTES_MAX: u64 = crate::frames::MESSAGE_BYTES_MAX;
 /// The slowest fsync of a received database that the sender allows for, on top of [`STALL_TIMEOUT`].
 const FSYNC_BYTES_PER_SECOND: u64 = 4 << 20;
 /// The slowest verification that it allows for. That reads the whole database.

@@ -14,8 +14,8 @@ use serde::Deserialize;
 use tokio::time::timeout;
 use types::{ClusterId, MemberId, Version};
 
-use crate::rafthttp::client::{Client, Error, request};
-use crate::rafthttp::headers::{CLUSTER_ID, Identity, Mismatch, PEER_URLS};
+use crate::client::{Client, Error, request};
+use crate::headers::{CLUSTER_ID, Identity, Mismatch, PEER_URLS};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A member reads its whole history for its hash.
@@ -24,7 +24,7 @@ const SLOW_DISK_BYTES_PER_SECOND: u64 = 20 << 20;
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// In a response to `/version`: the cluster version that the member holds. It counts as its release.
-pub(crate) const HOLD: http::HeaderName = http::HeaderName::from_static("x-oxetcd-hold-cluster-version");
+pub const HOLD: http::HeaderName = http::HeaderName::from_static("x-oxetcd-hold-cluster-version");
 
 /// In every response of a member that waits without a usable WAL: the name of a [`Waiting`].
 pub const WAITING: http::HeaderName = http::HeaderName::from_static("x-oxetcd-waiting");
@@ -124,7 +124,7 @@ impl Client {
     /// As [`Client::status`], with its errors, but a member that waits must confirm that `url` is its own.
     pub async fn confirmed_status(&self, url: &str) -> Result<Status, Error> {
         let response = self.get(url, "/members").await?;
-        if response.headers().contains_key(WAITING) && !crate::rafthttp::addressee::is_confirmed(&response) {
+        if response.headers().contains_key(WAITING) && !crate::addressee::is_confirmed(&response) {
             return Err(Error::Refused(
                 "an empty member of a release before 0.5.0 responds, which may be of another cluster; run the same release on all".into(),
             ));
@@ -244,7 +244,7 @@ impl HashJson {
 
 /// The lowest release among members that have `urls`, and whether all of them have said theirs.
 /// `failed` gets the position and the error of each member that did not respond.
-pub(crate) async fn lowest_release(
+pub async fn lowest_release(
     client: &Rc<Client>,
     members: Vec<Vec<String>>,
     failed: impl Fn(usize, &Error),

@@ -13,7 +13,7 @@ use proto::raftpb::Message;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use crate::rafthttp::frames::{Encoder, Kind};
+use crate::frames::{Encoder, Kind};
 
 /// Messages that may wait, as in etcd.
 const MESSAGES_MAX: usize = 4096;
@@ -159,7 +159,7 @@ impl Drop for Reader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rafthttp::frames::Decoder;
+    use crate::frames::Decoder;
     use http_body_util::BodyExt;
     use types::MemberId;
 

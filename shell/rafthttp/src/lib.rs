@@ -1,5 +1,7 @@
 //! Members to members: the peer protocol of etcd, which Go calls rafthttp.
 //!
+//! Layer: shell, below `server`.
+//!
 //! A [`Transport`] lives on one thread of its own, with everything about other members: their streams, queues and
 //! connections. What it hears goes to the member as [`node::Input`]; what the member says comes in through a mailbox. So a
 //! slow or dead peer holds up neither the member nor the other peers, and what waits for one is bounded.
@@ -37,10 +39,8 @@ pub use addressee::{confirm_addressee, reject_misdirected};
 pub use append_stats::{Latency, PeerAppends};
 pub use client::{Client, Dialing, Error};
 pub use headers::{CLUSTER_ID, Identity};
-pub(crate) use peer_api::{HOLD, lowest_release};
-pub use peer_api::{PeerVersion, WAITING};
-pub(crate) use peer_releases::PeerReleases;
+pub use peer_api::{HOLD, PeerVersion, WAITING, lowest_release};
+pub use peer_releases::PeerReleases;
 pub use stats::{OnePeer, PeerStats, PeerTransfers};
-pub use transport::{PeerTimeouts, Settings, ToPeers};
-pub(crate) use transport::{Transport, serves};
-pub(crate) use v2_probe::report_v2_store;
+pub use transport::{Deliver, PeerTimeouts, Settings, ToPeers, Transport, serves};
+pub use v2_probe::report_v2_store;

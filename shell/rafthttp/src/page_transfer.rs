@@ -1,8 +1,8 @@
 //! Snapshots between oxetcd members: the stream of [`node::SnapshotSender`], compressed and paced.
 
-use crate::rafthttp::client::{Error, STALL_TIMEOUT, request};
-use crate::rafthttp::snapshots::{PIECES_AHEAD, in_background, with_remedy};
-use crate::rafthttp::transport::Transport;
+use crate::client::{Error, STALL_TIMEOUT, request};
+use crate::snapshots::{PIECES_AHEAD, in_background, with_remedy};
+use crate::transport::Transport;
 use bytes::{Buf, Bytes};
 use http::Method;
 use net::{HttpResponse, text_error};

@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use types::ClusterId;
 
-use crate::rafthttp::addressee;
+use crate::addressee;
 
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
@@ -101,7 +101,7 @@ impl Client {
     }
 
     /// A client that takes no response from another cluster.
-    pub(crate) fn of_cluster(dialing: Dialing, cluster: ClusterId) -> Rc<Self> {
+    pub fn of_cluster(dialing: Dialing, cluster: ClusterId) -> Rc<Self> {
         Rc::new(Self { dialing, cluster: Some(cluster), idle: Pool::new(IDLE_MAX, usize::MAX) })
     }
 
@@ -144,7 +144,7 @@ impl Client {
         size_max: usize,
     ) -> Result<Response<Bytes>, Error> {
         // Raft's own requests carry the IDs, as in Go etcd.
-        let is_addressed = !crate::rafthttp::serves(request.uri().path());
+        let is_addressed = !crate::serves(request.uri().path());
         if is_addressed {
             addressee::add_cluster(request.headers_mut(), self.cluster);
         }
@@ -212,7 +212,7 @@ pub(crate) async fn send<B: Into<Body>>(
     let status = response.status();
     if may_be_intercepted
         && matches!(status.as_u16(), 403 | 407 | 410)
-        && !response.headers().contains_key(crate::rafthttp::CLUSTER_ID)
+        && !response.headers().contains_key(crate::CLUSTER_ID)
     {
         return Err(Error::Refused(format!(
             "HTTP_PROXY responds {status} for {url}; list the host in NO_PROXY to connect directly"

@@ -14,12 +14,12 @@ use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 use types::MemberId;
 
-use crate::rafthttp::client::{Client, Dialing, Error, STALL_TIMEOUT, request, upload};
-use crate::rafthttp::frames::Kind;
-use crate::rafthttp::headers::Identity;
-use crate::rafthttp::streams::await_frame;
-use crate::rafthttp::transport::tests::transport_to;
-use crate::rafthttp::transport::{ToPeers, Transport};
+use crate::client::{Client, Dialing, Error, STALL_TIMEOUT, request, upload};
+use crate::frames::Kind;
+use crate::headers::Identity;
+use crate::streams::await_frame;
+use crate::transport::tests::transport_to;
+use crate::transport::{ToPeers, Transport};
 
 const SECOND: Duration = Duration::from_secs(1);
 

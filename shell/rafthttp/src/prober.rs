@@ -8,9 +8,9 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::rafthttp::client::{Error, read, request, send};
-use crate::rafthttp::peer::Peer;
-use crate::rafthttp::transport::Transport;
+use crate::client::{Error, read, request, send};
+use crate::peer::Peer;
+use crate::transport::Transport;
 
 // The three durations are etcd's.
 const INTERVAL: Duration = Duration::from_secs(4);
@@ -100,9 +100,9 @@ async fn probe(transport: &Transport, url: &str) -> Result<Probed, Error> {
         let (began, sent_at) = (Instant::now(), OffsetDateTime::now_utc());
         let mut request = request(Method::GET, "/raft/probing", HeaderMap::new(), bytes::Bytes::new());
         let cluster = Some(transport.identity().cluster);
-        crate::rafthttp::addressee::add_cluster(request.headers_mut(), cluster);
+        crate::addressee::add_cluster(request.headers_mut(), cluster);
         let response = read(send(&mut connection, url, request).await?, RESPONSE_BYTES_MAX).await?;
-        if let Some(reason) = crate::rafthttp::addressee::objection(&response, cluster) {
+        if let Some(reason) = crate::addressee::objection(&response, cluster) {
             return Err(Error::Dial { url: url.into(), reason, is_deserted: false });
         }
         match response.status().as_u16() {

@@ -1,7 +1,7 @@
 //! The releases that peers name in their requests.
 
-use crate::rafthttp::headers::{CLUSTER_ID, FROM, OWN_VERSION, VERSION, parse_id};
-use crate::rafthttp::transport::Transport;
+use crate::headers::{CLUSTER_ID, FROM, OWN_VERSION, VERSION, parse_id};
+use crate::transport::Transport;
 use http::HeaderMap;
 use membership::PeerRelease;
 use types::{ClusterId, MemberId};
@@ -11,7 +11,7 @@ const SENDERS_MAX: usize = 64;
 
 /// The last release of each recent sender. A peer that restarts opens its streams again, and so reports an upgrade at once.
 #[derive(Debug, Default)]
-pub(crate) struct PeerReleases(Vec<(MemberId, PeerRelease)>);
+pub struct PeerReleases(Vec<(MemberId, PeerRelease)>);
 
 impl PeerReleases {
     /// Takes the headers of a request to `transport`. Those of another cluster are ignored.
@@ -47,7 +47,7 @@ fn sender(cluster: ClusterId, headers: &HeaderMap) -> Option<(MemberId, PeerRele
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rafthttp::Identity;
+    use crate::Identity;
     use types::Version;
 
     #[test]
