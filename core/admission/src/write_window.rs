@@ -51,7 +51,7 @@ impl QueuedWrite {
         Self { account: account.clone(), ticket: queue.last_ticket }
     }
 
-    /// Ready once [`QueuedWrite::is_within`] holds.
+    /// Ready once the writes before it have less than `window_bytes`.
     pub fn poll_within(&self, window_bytes: u64, cx: &Context<'_>) -> Poll<()> {
         let queue = &mut *self.account.client().writes.lock();
         if queue.is_within(self.ticket, window_bytes) {

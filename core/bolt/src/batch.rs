@@ -63,7 +63,7 @@ impl Batch {
         self.bucket(bucket).keeps_long_leaves = true;
     }
 
-    /// Sets `key` to `value`: a key of 1 to [`MAX_KEY_LEN`] bytes, a value of at most [`MAX_VALUE_LEN`].
+    /// Sets `key` to `value`: a key of 1 to [`MAX_KEY_LEN`] bytes, a value of at most `MAX_VALUE_LEN`.
     pub fn put(&mut self, bucket: &[u8], key: Bytes, value: Bytes) {
         self.bucket(bucket).push(Change { key, value: Some(value) });
     }

@@ -19,7 +19,7 @@ pub trait Loader: Send {
     fn is_parted(&self, bucket: &[u8]) -> bool;
     /// Adds the next key-value to a part, on any thread.
     fn extract(part: &mut Self::Part, key: &[u8], value: &[u8]);
-    /// As [`Loader::extract`], from what a [`crate::Summarize`] made of the value; false if that is malformed.
+    /// As [`Loader::extract`], from what a `Summarize` made of the value; false if that is malformed.
     fn extract_summary(part: &mut Self::Part, key: &[u8], summary: &[u8]) -> bool {
         let _ = (part, key, summary);
         false

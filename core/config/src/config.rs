@@ -135,7 +135,7 @@ const HOUR_NS: i64 = 3_600_000_000_000;
 /// The size of the database at which writes are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Quota {
-    /// [`DEFAULT_QUOTA_BYTES`], because nothing was said.
+    /// `DEFAULT_QUOTA_BYTES`, because nothing was said.
     Default,
     /// So many bytes.
     Bytes(u64),

@@ -189,7 +189,7 @@ impl V2Membership {
     /// Reads a payload.
     ///
     /// # Errors
-    /// [`Error::Json`], also for one longer than [`V2Membership::SIZE_BYTES_MAX`] or nested too deeply, and whatever is
+    /// [`Error::Json`], also for one longer than `V2Membership::SIZE_BYTES_MAX` or nested too deeply, and whatever is
     /// wrong with a member or the version.
     pub fn parse(payload: &[u8]) -> Result<Self> {
         if payload.len() > Self::SIZE_BYTES_MAX {

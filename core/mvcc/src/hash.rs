@@ -28,7 +28,7 @@ pub struct HashKv {
 impl HashKv {
     /// The hash at `revision` of a store compacted at `compact_revision` (-1: never).
     ///
-    /// `keep` is what [`HashKeep`](crate::index::HashKeep) found for these two revisions. The result equals etcd's after its compaction has
+    /// `keep` is what `HashKeep` found for these two revisions. The result equals etcd's after its compaction has
     /// finished, regardless of the progress of the local compaction.
     pub fn new(revision: i64, compact_revision: i64, keep: KeepSet) -> Self {
         Self { revision, compact_revision, keep, crc: crc32c::crc32c(b"key"), pending: Vec::new() }

@@ -161,7 +161,7 @@ impl Index {
         }
     }
 
-    /// Returns the revisions at or below `compact_revision` that a hash at `revision` covers; [`HashKeep`] does the same in steps.
+    /// Returns the revisions at or below `compact_revision` that a hash at `revision` covers; `HashKeep` does the same in steps.
     pub fn hash_keep(&self, revision: i64, compact_revision: i64) -> KeepSet {
         let mut keep = HashKeep::new(revision, compact_revision);
         loop {

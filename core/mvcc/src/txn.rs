@@ -299,7 +299,7 @@ impl WriteTxn<'_> {
         Ok(deleted)
     }
 
-    /// Starts to delete the live keys of `range`; [`WriteTxn::delete_some`] continues with the returned scan.
+    /// Starts to delete the live keys of `range`; `WriteTxn::delete_some` continues with the returned scan.
     pub fn begin_delete(&mut self, range: KeyRange, wants_previous: bool) -> Scan {
         self.count_read(wants_previous);
         self.done.operations += 1;
@@ -320,7 +320,7 @@ impl WriteTxn<'_> {
         self.delete_within(scan, &mut Budget::new(keys_max).with_bytes(usize::MAX), wants_previous)
     }
 
-    /// As [`WriteTxn::delete_some`], for about as many keys and bytes as `budget` has left.
+    /// As `WriteTxn::delete_some`, for about as many keys and bytes as `budget` has left.
     ///
     /// # Errors
     /// As [`WriteTxn::delete_range`].

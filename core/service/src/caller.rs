@@ -110,7 +110,7 @@ impl<H: Host> Caller<H> {
     /// Checks that the caller may create this watcher, and returns the login that the watcher depends on.
     ///
     /// # Errors
-    /// As [`Caller::permit`].
+    /// As `Caller::permit`.
     pub async fn permit_watch(&self, request: &WatchCreateRequest) -> Result<Login> {
         // The range as requested: etcd up to 3.6 took an open-ended one for a single key here (CVE-2026-73499).
         let reads = RangeRequest {

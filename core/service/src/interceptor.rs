@@ -25,7 +25,7 @@ pub fn admit(host: &impl Host, method: &str) -> Result<()> {
 /// Checks that a member serves `method` although it may be suspended (contract C31).
 ///
 /// # Errors
-/// [`suspended`].
+/// `suspended`.
 pub fn admit_in(is_suspended: bool, method: &str) -> Result<()> {
     if is_suspended && !WHILE_SUSPENDED.contains(&method) {
         return Err(suspended());
@@ -67,7 +67,7 @@ pub(crate) fn is_leaderless_since(host: &impl Host, began: Instant) -> bool {
 /// Runs a stream that requires a leader.
 ///
 /// # Errors
-/// That of [`leader_lost`].
+/// That of `leader_lost`.
 pub async fn while_led<T>(host: &impl Host, stream: impl Future<Output = T>) -> Result<T> {
     unless(stream, async { drop(leader_lost(host).await) }).await.ok_or_else(|| error::NO_LEADER.into())
 }

@@ -26,7 +26,7 @@ pub(crate) async fn handle(
         .await
 }
 
-/// Makes [`handle`] the HTTP handler of `services`. Its future is compiled here, and not again in the caller's crate.
+/// Makes `handle` the HTTP handler of `services`. Its future is compiled here, and not again in the caller's crate.
 pub fn serve(services: &mut grpc::Services, local: Rc<Local>, site: Arc<Site>) {
     services.http(move |request, connection| handle(request, connection, local.clone(), site.clone()));
 }

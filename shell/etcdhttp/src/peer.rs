@@ -28,7 +28,7 @@ const REQUEST_BYTES_MAX: usize = 64 << 10;
 /// As etcd's default read timeout on the peer port.
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// [`handle`], with a line in the audit log for a promotion: the only change that a peer asks for outside Raft.
+/// `handle`, with a line in the audit log for a promotion: the only change that a peer asks for outside Raft.
 pub fn serve_peer(
     request: HttpRequest,
     connection: Rc<HttpConnection>,

@@ -1,6 +1,6 @@
 //! Listeners, network threads and HTTP serving.
 //!
-//! Layer: shell, below `grpc`, `rafthttp` and `etcdhttp`. What a connection is served with is a [`Handler`].
+//! Layer: shell, below `grpc`, `rafthttp` and `etcdhttp`. What a connection is served with is a `Handler`.
 //!
 //! * [`NetPool`]: N threads, each with a single-threaded runtime. A connection belongs to one thread for its life, so
 //!   nothing on the way of a request is shared or locked (contract C12). Sockets are handed out in turn.

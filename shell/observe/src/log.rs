@@ -13,7 +13,7 @@
 //! * A line is formatted by the thread that logs it and appended to a queue bounded in bytes; a thread of its own writes.
 //!   **No caller ever waits for a disk or a pipe**: when the queue is full, lines are dropped and counted, and a line says
 //!   how many once there is room again.
-//! * Before the program ends, [`Log::flush`] waits for the queue; [`Log::fatal`] does that and exits with code 1.
+//! * Before the program ends, [`Log::flush`] waits for the queue.
 
 mod audit_file;
 mod audit_log;

@@ -3,7 +3,7 @@
 //!
 //! Afterwards there is one history. Members that serve agree on the state at each index, a linearizable read never
 //! returns a value that an acknowledged write has replaced, and a quorum serves again. The others are fenced, or suspended if only a Go
-//! member could decide. No member's applied data is [replaced or extended](applied) by another history.
+//! member could decide. No member's applied data is replaced or extended by another history.
 
 mod applied;
 mod foreign_database;

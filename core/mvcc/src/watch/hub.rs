@@ -129,7 +129,7 @@ pub struct Counts {
 /// Takes a message for a stream.
 pub(crate) type Sink<'a> = &'a mut dyn FnMut(StreamId, Message) -> Room;
 
-/// Decides whether a stream may hold a [shared](Batch::is_shared) batch, and returns the batch to send, usually a
+/// Decides whether a stream may hold a shared batch, and returns the batch to send, usually a
 /// [loan](Batch::lend). The last argument is true if the stream is neither full nor has queued messages. In that case
 /// `None` marks it as [full](Room::Full); otherwise the watcher retries once the queue has drained.
 pub type Lender<'a> = &'a mut dyn FnMut(StreamId, &Arc<Batch>, bool) -> Option<Arc<Batch>>;

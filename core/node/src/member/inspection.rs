@@ -75,12 +75,12 @@ impl Node {
         crate::LiveWal(self.persistence.files())
     }
 
-    /// The background scrub of this boot's files. Send [`Input::Wake`] when it finds corruption.
+    /// The background scrub of this boot's files. Send [`crate::Input::Wake`] when it finds corruption.
     pub fn scrubber(&self, pace: ScrubPace, now: Instant) -> Scrubber {
         Scrubber::new(self.persistence.files(), pace, now)
     }
 
-    /// The writer of the index file, for this boot. Send [`Input::Wake`] when it finds corruption.
+    /// The writer of the index file, for this boot. Send [`crate::Input::Wake`] when it finds corruption.
     pub fn index_writer(&self, policy: bolt::IndexPolicy) -> bolt::IndexWriter {
         durability::index_file::writer(
             self.persistence.stage().expendable.plain_disk(),

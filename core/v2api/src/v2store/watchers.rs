@@ -85,7 +85,7 @@ impl Watchers {
     /// Starts a watch from the request's `path`, `recursive`, `stream` and `since`.
     ///
     /// # Errors
-    /// If `since` is older than the history, or there are [`WATCHERS_MAX`] watchers.
+    /// If `since` is older than the history, or there are `WATCHERS_MAX` watchers.
     pub fn watch(&self, request: &Request) -> Result<Watcher, Error> {
         let (path, recursive) = (clean_path(&request.path), request.recursive);
         let mut state = self.0.lock();

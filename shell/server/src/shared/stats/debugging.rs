@@ -51,7 +51,7 @@ impl DebuggingStats {
         self.stream_failures[api as usize].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The count of [`DebuggingStats::count_stream_failure`].
+    /// The count of `DebuggingStats::count_stream_failure`.
     pub fn stream_failures(&self, api: StreamApi) -> u64 {
         self.stream_failures[api as usize].load(Ordering::Relaxed)
     }
