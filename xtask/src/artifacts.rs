@@ -3,7 +3,7 @@
 use crate::process;
 use anyhow::Context;
 use serde::Deserialize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// What a build produced or found up to date.
@@ -42,6 +42,11 @@ impl Artifacts {
     pub fn tests<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a PathBuf> {
         let is_test = move |artifact: &&Artifact| artifact.profile.test && artifact.target.name == name;
         self.0.iter().filter(is_test).filter_map(|artifact| artifact.executable.as_ref())
+    }
+
+    /// Where the built files are. Cargo gives each crate a directory of its own.
+    pub fn directories(&self) -> impl Iterator<Item = &Path> {
+        self.0.iter().filter_map(|artifact| artifact.filenames.first()?.parent())
     }
 
     /// The rlib of the library called `name`.

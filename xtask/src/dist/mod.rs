@@ -248,14 +248,16 @@ fn build(arch: Arch, options: &Options) -> anyhow::Result<PathBuf> {
 /// Links the programs statically from the libraries of the tests. Given the same flag, cargo would compile every crate again.
 fn link_test_build(bin: &Path) -> anyhow::Result<()> {
     let artifacts = Artifacts::build(&mut process::build_command(&process::PROGRAMS))?;
-    let dependencies = process::target().join(process::PROFILE).join("deps");
     std::fs::create_dir_all(bin)?;
     for program in PROGRAMS {
         let mut rustc = Command::new(std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
         rustc.args(["--edition=2024", "-Copt-level=1", RUSTFLAGS]);
-        rustc.arg(format!("-Ldependency={}", dependencies.display()));
+        rustc.args(artifacts.directories().map(|directory| format!("-Ldependency={}", directory.display())));
         for library in ["cli", "config", "ctl", "embed", "os", "proxy", "stdx", "tikv_jemallocator", "utl"] {
-            rustc.arg(format!("--extern={library}={}", artifacts.library(library)?.display()));
+            let rlib = artifacts.library(library)?;
+            for file in [rlib, &rlib.with_extension("rmeta")] {
+                rustc.arg(format!("--extern={library}={}", file.display()));
+            }
         }
         rustc.arg(process::root().join(format!("oxetcd/src/bin/{program}.rs")));
         process::run(rustc.arg("-o").arg(bin.join(program)))?;
