@@ -2,6 +2,7 @@
 //!
 //! Source: `docs/internals/formats/backend.md 6`.
 
+use crate::spans::Span;
 use types::Revision;
 
 /// The history at a compaction's revision, as members compare it.
@@ -25,13 +26,21 @@ impl CompactionHasher {
         Self(CompactionHash { revision, compact_revision, hash: crc32c::crc32c(b"key") })
     }
 
-    /// Takes the next record at or below the revision; `keep` is what the compaction keeps.
-    pub fn feed(&mut self, keep: &[Revision], of: (Revision, bool), key: &[u8], value: &[u8]) {
-        let (revision, is_tombstone) = of;
+    /// Takes the next records, all of which the compaction keeps.
+    pub fn feed_span(&mut self, span: &mut Span) {
+        self.0.hash = span.append_to(self.0.hash);
+    }
+
+    /// Takes the next record at or below the revision. One that `is_dropped` counts only if it is newer than the compaction before.
+    pub fn feed(
+        &mut self,
+        (revision, is_tombstone): (Revision, bool),
+        is_dropped: bool,
+        key: &[u8],
+        value: &[u8],
+    ) {
         let is_old = revision.main <= self.0.compact_revision;
-        // If nothing is kept, etcd feeds whatever the compaction before has left.
-        let is_skipped = is_old && !keep.is_empty() && keep.binary_search(&revision).is_err();
-        if is_skipped || (is_tombstone && revision.main == self.0.compact_revision) {
+        if is_old && is_dropped || is_tombstone && revision.main == self.0.compact_revision {
             return;
         }
         self.0.hash = crc32c::crc32c_append(self.0.hash, key);
@@ -54,7 +63,9 @@ mod tests {
         let new = (Revision::new(3, 0), true);
         let hash = |keep: &[Revision], fed: &[((Revision, bool), &[u8])]| {
             let mut hasher = CompactionHasher::new(3, 2);
-            fed.iter().for_each(|(of, bytes)| hasher.feed(keep, *of, bytes, b"."));
+            fed.iter().for_each(|(of, bytes)| {
+                hasher.feed(*of, !keep.is_empty() && !keep.contains(&of.0), bytes, b".")
+            });
             hasher.finish().hash
         };
         let both: &[((Revision, bool), &[u8])] = &[(old, b"old"), (new, b"new")];

@@ -9,16 +9,19 @@
 //! (contract C19); all other buckets are maps of apply's own, read by others only once frozen.
 
 mod buffer;
+mod compaction;
 mod data;
 mod defragment;
 mod fetch;
 mod hash;
 mod schema;
 mod segment;
+mod spans;
 mod tombstones;
 mod writer;
 
 pub use buffer::{Buffer, Consistent, Frozen, Limits};
+pub use compaction::{Compaction, Garbage};
 pub use data::{Data, FileState};
 pub use defragment::{Defragmentation, defragment};
 pub use fetch::Fetch;
@@ -29,7 +32,7 @@ pub use schema::{
 };
 pub use segment::{Record, Segment};
 pub use tombstones::KeyBlock;
-pub use writer::{Compaction, Event, NewestFile, Task, Writer, WriterStep};
+pub use writer::{Event, NewestFile, Task, Writer, WriterStep};
 
 /// What the backend can fail with.
 #[derive(Clone, Debug, thiserror::Error)]

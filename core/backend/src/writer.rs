@@ -1,18 +1,19 @@
 //! The one writer of the backend file: commits, compaction batches and steps of a defragmentation, one at a time.
 
 use crate::buffer::Frozen;
+use crate::compaction::{Batch, Compaction, Progress};
 use crate::data::FileState;
 use crate::defragment::{
     Copy, Defragmentation, Progress as Copied, Spare, Trouble, parent, remove_temporary,
 };
-use crate::hash::{CompactionHash, CompactionHasher};
-use crate::schema::{Bucket, META_FINISHED_COMPACT};
+use crate::hash::CompactionHash;
+use crate::spans::Spans;
 use crate::{Error, Result};
-use bytes::Bytes;
 use std::collections::VecDeque;
+use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use types::{LogIndex, Revision};
+use types::LogIndex;
 use vfs::{Cx, Disk, Effect, File, Job, Step};
 
 /// How often a commit that waits for the space of a replaced file checks for it.
@@ -28,20 +29,6 @@ pub enum Task {
     Compact(Compaction),
     /// Rewrite the file without its free pages.
     Defragment(Defragmentation),
-}
-
-/// A compaction whose index part is done.
-#[derive(Clone, Debug)]
-pub struct Compaction {
-    /// The revision compacted at.
-    pub revision: i64,
-    /// Revisions at or below it that stay, in any order.
-    pub keep: Vec<Revision>,
-    /// Records looked at in one transaction (`--compaction-batch-limit`), above zero.
-    pub batch_limit: usize,
-    /// The revision compacted at before (-1: none), if a hash is wanted. If `keep` is empty, all deletes of that
-    /// compaction must be done when this one begins.
-    pub hashes_from: Option<i64>,
 }
 
 /// What the writer has finished.
@@ -121,21 +108,6 @@ impl NewestFile {
     }
 }
 
-/// A compaction between two batches.
-struct Progress {
-    task: Compaction,
-    next: Revision,
-    hasher: Option<CompactionHasher>,
-}
-
-impl Progress {
-    fn new(mut task: Compaction) -> Self {
-        task.keep.sort_unstable();
-        let hasher = task.hashes_from.map(|previous| CompactionHasher::new(task.revision, previous));
-        Self { task, next: Revision::default(), hasher }
-    }
-}
-
 /// Background work that runs in steps between commits.
 enum Chore {
     Compact(Progress),
@@ -166,11 +138,13 @@ impl Done {
 pub struct Writer {
     disk: Arc<dyn Disk>,
     db: Option<bolt::Db>,
+    /// Of the `key` bucket; during a compaction, of the records that it has not passed. A job borrows them with `db`.
+    spans: Spans,
     commits: VecDeque<Arc<Frozen>>,
     chores: VecDeque<Chore>,
     /// Bytes committed since the last step of a defragmentation.
     committed_bytes: usize,
-    job: Option<Job<(bolt::Db, Result<Done>)>>,
+    job: Option<Job<(bolt::Db, Spans, Result<Done>)>>,
     rests: bool,
     /// See [`crate::Buffer::hurry_maintenance`].
     hurries: bool,
@@ -184,6 +158,7 @@ impl Writer {
         Self {
             disk,
             db: Some(db),
+            spans: Spans::unknown(),
             commits: VecDeque::new(),
             chores: VecDeque::new(),
             committed_bytes: 0,
@@ -249,9 +224,10 @@ impl Writer {
             match job.step(std::mem::replace(&mut resume, Ok(()))) {
                 Step::Perform(target) => return WriterStep::Perform(target),
                 Step::Yield => {}
-                Step::Done((db, result)) => {
+                Step::Done((db, spans, result)) => {
                     self.job = None;
                     self.db = Some(db);
+                    self.spans = spans;
                     if let Some(step) = self.finish(result) {
                         return step;
                     }
@@ -301,18 +277,18 @@ impl Writer {
 
     fn start(&mut self, work: Work) {
         let mut db = self.db.take().expect("the file is here while no job runs");
-        let disk = self.disk.clone();
+        let (disk, mut spans) = (self.disk.clone(), std::mem::take(&mut self.spans));
         self.job = Some(Job::new(move |cx| async move {
             let result = match work {
-                Work::Commit(frozen) => commit(&mut db, &cx, &frozen).await,
-                Work::Batch(progress) => compact_batch(&mut db, &cx, progress).await,
+                Work::Commit(frozen) => commit(&mut db, &mut spans, &cx, &frozen).await,
+                Work::Batch(progress) => compact_batch(&mut db, &mut spans, &cx, progress).await,
                 Work::Copy { how, copy, step_bytes } => {
                     let copy_file = copy.as_ref().map(|copy| copy.root().weak_file());
                     let copied = copy_step(&db, &cx, &disk, (how, copy), step_bytes).await;
                     take_copied(&mut db, &*disk, how, copy_file, copied)
                 }
             };
-            (db, result)
+            (db, spans, result)
         }));
     }
 
@@ -373,53 +349,26 @@ fn take_copied(
     }
 }
 
-async fn commit(db: &mut bolt::Db, cx: &Cx, frozen: &Frozen) -> Result<Done> {
+async fn commit(db: &mut bolt::Db, spans: &mut Spans, cx: &Cx, frozen: &Frozen) -> Result<Done> {
     frozen.commit(db, cx).await?;
+    frozen.segment().for_each(|record| {
+        record.with_key(|key| spans.push_record(record.revision, key, &record.value));
+        ControlFlow::Continue(())
+    });
     Ok(Done::whole(Event::Committed { file: FileState::of(db), index: frozen.consistent.index }))
 }
 
-/// Examines up to `batch_limit` records, and deletes those that are not kept. The last batch writes `finishedCompactRev` in the same
-/// transaction, so boot repeats any compaction that did not get that far.
-async fn compact_batch(db: &mut bolt::Db, cx: &Cx, mut progress: Progress) -> Result<Done> {
-    let name = Bucket::Key.name().as_bytes();
-    let root = db.root();
-    let mut batch = bolt::Batch::default();
-    let (mut looked_at, mut deleted) = (0, 0);
-    let mut is_last = true;
-    {
-        let bucket = root.bucket(name).ok_or(Error::MissingBucket(Bucket::Key.name()))?;
-        let mut cursor = bucket.cursor(&progress.next.to_key());
-        while let Some((key, value)) = cursor.next()? {
-            let Some((revision, is_tombstone)) = Revision::from_key(key) else { continue };
-            if revision.main > progress.task.revision {
-                break;
-            }
-            if looked_at == progress.task.batch_limit {
-                is_last = false;
-                break;
-            }
-            looked_at += 1;
-            progress.next = Revision::new(revision.main, revision.sub + 1);
-            if let Some(hasher) = &mut progress.hasher {
-                hasher.feed(&progress.task.keep, (revision, is_tombstone), key, value);
-            }
-            if progress.task.keep.binary_search(&revision).is_err() {
-                deleted += 1;
-                batch.delete(name, Bytes::copy_from_slice(key));
-            }
-        }
-    }
-    drop(root);
-    let revision = progress.task.revision;
-    if is_last {
-        let finished = Bytes::copy_from_slice(&Revision::new(revision, 0).to_key());
-        batch.put(Bucket::Meta.name().as_bytes(), Bytes::from_static(META_FINISHED_COMPACT), finished);
-    }
-    db.commit(cx, batch).await?;
-    let file = FileState::of(db);
+async fn compact_batch(
+    db: &mut bolt::Db,
+    spans: &mut Spans,
+    cx: &Cx,
+    mut progress: Progress,
+) -> Result<Done> {
+    let Batch { changes, deleted, is_last, .. } = progress.next_batch(&db.root(), spans)?;
+    db.commit(cx, changes).await?;
+    let (file, revision) = (FileState::of(db), progress.task.revision);
     Ok(if is_last {
-        let hash = progress.hasher.map(CompactionHasher::finish);
-        Done::whole(Event::Compacted { file, revision, deleted, hash })
+        Done::whole(Event::Compacted { file, revision, deleted, hash: progress.hash() })
     } else {
         Done {
             event: Some(Event::CompactionBatch { file, revision, deleted }),

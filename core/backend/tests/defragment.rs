@@ -3,7 +3,8 @@
 #![allow(clippy::unwrap_used)]
 
 use backend::{
-    Bucket, Buffer, Compaction, Consistent, Defragmentation, Event, FileState, Task, Writer, WriterStep,
+    Bucket, Buffer, Compaction, Consistent, Defragmentation, Event, FileState, Garbage, Task, Writer,
+    WriterStep,
 };
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -149,7 +150,7 @@ fn commits_go_on_between_the_steps_and_are_in_the_new_file() {
     fixture.finish();
     fixture.writer.submit(Task::Compact(Compaction {
         revision: 400,
-        keep: vec![Revision::new(17, 0)],
+        garbage: Garbage { kept: vec![Revision::new(17, 0)], keeps_any: true, ..Garbage::default() },
         batch_limit: 100,
         hashes_from: None,
     }));
@@ -227,7 +228,7 @@ fn compactions_before_it_are_done_and_those_behind_it_wait() {
     fixture.submit_records(300);
     fixture.finish();
     let compaction = |revision, hashes_from| {
-        Task::Compact(Compaction { revision, keep: Vec::new(), batch_limit: 10, hashes_from })
+        Task::Compact(Compaction { revision, garbage: Garbage::default(), batch_limit: 10, hashes_from })
     };
     fixture.writer.submit(compaction(200, Some(-1)));
     fixture.defragment(3000);
@@ -319,7 +320,7 @@ fn a_copy_that_fits_is_made_also_if_the_bytes_in_use_would_not() {
     fixture.submit_records(1000);
     fixture.finish();
     let reader = fixture.file.clone();
-    let all = Compaction { revision: 990, keep: Vec::new(), batch_limit: 1000, hashes_from: None };
+    let all = Compaction { revision: 990, garbage: Garbage::default(), batch_limit: 1000, hashes_from: None };
     fixture.writer.submit(Task::Compact(all));
     fixture.finish();
     fixture.leave_free(reader.in_use_bytes / 8);
@@ -411,8 +412,14 @@ fn the_compaction_sleep_interval_slows_only_a_compaction_that_nothing_waits_for(
         while fixture.event(|it| longest = longest.max(Some(it.writer.pause(interval, paced)))).is_some() {}
         longest.unwrap()
     };
-    let compact =
-        || Task::Compact(Compaction { revision: 90, keep: Vec::new(), batch_limit: 10, hashes_from: None });
+    let compact = || {
+        Task::Compact(Compaction {
+            revision: 90,
+            garbage: Garbage::default(),
+            batch_limit: 10,
+            hashes_from: None,
+        })
+    };
     let defragment = || Task::Defragment(Defragmentation { step_bytes: 2000 });
     assert_eq!(longest_pause(compact(), false), interval);
     assert_eq!(longest_pause(defragment(), false), paced);

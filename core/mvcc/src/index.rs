@@ -47,7 +47,7 @@ use orphans::Orphans;
 use parking_lot::Mutex;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use tree::Tree;
 use types::Revision;
 
@@ -61,6 +61,8 @@ pub struct Index {
     /// Keys that are alive now.
     live_keys: AtomicUsize,
     orphans: Mutex<Orphans>,
+    /// The revision of the last compaction that this index has finished, or 0.
+    compacted_at: AtomicI64,
 }
 
 impl Index {
@@ -151,12 +153,12 @@ impl Index {
         count
     }
 
-    /// Compacts at main revision `at` in one go; [`Compaction`] does it in steps.
+    /// Compacts at main revision `at` in one go; [`Compaction`] does it in steps. Returns [`backend::Garbage::kept`].
     pub fn compact(&self, at: i64) -> KeepSet {
         let mut compaction = Compaction::new(at);
         loop {
-            if let Some(keep) = compaction.step(self, STEP_KEYS) {
-                return keep.into_iter().collect();
+            if let Some(garbage) = compaction.step(self, STEP_KEYS) {
+                return garbage.kept.into_iter().collect();
             }
         }
     }

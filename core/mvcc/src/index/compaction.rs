@@ -2,8 +2,10 @@
 
 use super::Index;
 use super::generations::KeyGenerations;
+use backend::Garbage;
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use types::Revision;
 
 /// Revisions whose records stay. Cheap to clone.
@@ -51,7 +53,7 @@ impl FromIterator<Revision> for KeepSet {
 #[derive(Debug)]
 pub struct Compaction {
     at: i64,
-    keep: Vec<Revision>,
+    garbage: Garbage,
     /// The last key looked at.
     last: Option<Vec<u8>>,
 }
@@ -60,7 +62,7 @@ impl Compaction {
     /// A compaction at main revision `at`: every key keeps the newest revision at or below `at`, unless it is a tombstone
     /// below `at`, and everything above.
     pub fn new(at: i64) -> Self {
-        Self { at, keep: Vec::new(), last: None }
+        Self { at, garbage: Garbage::default(), last: None }
     }
 
     /// The main revision of the compaction.
@@ -68,22 +70,38 @@ impl Compaction {
         self.at
     }
 
-    /// Compacts the next `keys_max` keys (at least one). After the last key, returns the revisions up to the compaction's whose records
-    /// stay on disk. They are unique but unsorted: there may be millions, so the backend writer sorts them.
-    pub fn step(&mut self, index: &Index, keys_max: usize) -> Option<Vec<Revision>> {
-        let Self { at, keep, last } = self;
+    /// Compacts the next `keys_max` keys (at least one). It skips leaves that have not changed since the previous compaction, and
+    /// counts each as one key. After the last key, returns what the backend must delete. The backend writer sorts those lists,
+    /// as they may have millions of revisions.
+    pub fn step(&mut self, index: &Index, keys_max: usize) -> Option<Garbage> {
+        let Self { at, garbage: Garbage { from, dropped, kept, keeps_any }, last } = self;
         if last.is_none() {
+            *from = index.compacted_at.load(Ordering::Relaxed);
             // Reserve once, because a reallocation would need twice the memory. Untouched pages cost none.
-            keep.reserve(index.len());
+            kept.reserve(index.len());
+            dropped.reserve(index.len());
         }
-        *last = index.tree.retain(last.as_deref(), keys_max, |history| {
-            history.kept_by_compaction(*at, |revision| keep.push(revision));
+        // Any leaf may hold the only record that stays.
+        let changed_from = if *keeps_any { *from } else { 0 };
+        *last = index.tree.retain(last.as_deref(), keys_max, changed_from, |history| {
+            // The previous compaction has left at most one revision below its own.
+            let mut old = Some(history.oldest()).filter(|oldest| oldest.main < *from);
+            history.kept_by_compaction(*at, |revision| {
+                *keeps_any = true;
+                if old.take_if(|old| *old == revision).is_none() {
+                    kept.push(revision);
+                }
+            });
+            dropped.extend(old);
             history.compact(*at)
         });
-        last.is_none().then(|| {
-            index.orphans.lock().compact(*at, keep);
-            std::mem::take(keep)
-        })
+        if last.is_some() {
+            return None;
+        }
+        index.orphans.lock().compact(*at, kept);
+        *keeps_any |= !kept.is_empty();
+        index.compacted_at.store(*at, Ordering::Relaxed);
+        Some(std::mem::take(&mut self.garbage))
     }
 }
 

@@ -164,6 +164,15 @@ impl KeyGenerations {
         }
     }
 
+    /// The oldest change of the key that is not compacted.
+    pub(super) fn oldest(&self) -> Revision {
+        match self {
+            Self::Single(single) => single.found().modified,
+            Self::Deleted(deleted) => deleted.before().map_or(deleted.tombstone(), |found| found.modified),
+            Self::Many(lives) => lives.older.first().unwrap_or(&lives.newest).revisions.oldest(),
+        }
+    }
+
     /// Adds a put at `revision`, with a record of `record_len` bytes, and returns the key's state after it.
     ///
     /// # Panics

@@ -167,17 +167,22 @@ fn compact(prng: &mut Prng, index: &Index, model: &mut Model, main: &mut i64) {
     }
     let span = u64::try_from(*main - model.compacted).unwrap();
     let at = model.compacted + 1 + i64::try_from(prng.below(span)).unwrap();
+    let was_on_disk = model.on_disk.clone();
     let expected = model.compact(at);
     let mut compaction = Compaction::new(at);
     let keys_max = 1 + prng.below(7) as usize;
-    let keep: KeepSet = loop {
-        if let Some(keep) = compaction.step(index, keys_max) {
-            break keep.into_iter().collect();
+    let garbage = loop {
+        if let Some(garbage) = compaction.step(index, keys_max) {
+            break garbage;
         }
         *main += 1;
         transaction(prng, index, model, *main);
     };
-    assert_eq!(keep, expected);
+    let records = model.changes.iter().zip(was_on_disk).filter(|(_, was_on_disk)| *was_on_disk);
+    let old = records.map(|(change, _)| change.revision).filter(|revision| revision.main < garbage.from);
+    let keep: KeepSet =
+        old.filter(|revision| !garbage.dropped.contains(revision)).chain(garbage.kept.clone()).collect();
+    assert_eq!((&keep, garbage.keeps_any), (&expected, !expected.is_empty()));
 }
 
 fn compare(prng: &mut Prng, index: &Index, model: &Model, main: i64) {

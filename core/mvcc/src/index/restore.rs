@@ -203,6 +203,7 @@ impl Restorer {
             tree: Tree::build(self.leaves),
             live_keys: AtomicUsize::new(live_keys),
             orphans: self.orphans.into(),
+            compacted_at: 0.into(),
         }
     }
 

@@ -40,6 +40,10 @@ impl Revisions {
         self.newest
     }
 
+    pub fn oldest(&self) -> Revision {
+        if self.pages.is_empty() { self.newest } else { Page::new(&self.pages).first }
+    }
+
     /// The newest one with a main number at or below `at`.
     pub fn find(&self, at: i64) -> Option<Position> {
         self.find_until(Revision::new(at, i64::MAX))

@@ -111,7 +111,7 @@ impl Store {
         self.compacted.store(15, Ordering::SeqCst);
         let mut last = None;
         loop {
-            last = self.tree.retain(last.as_deref(), 40, |history| history.compact(15));
+            last = self.tree.retain(last.as_deref(), 40, 0, |history| history.compact(15));
             if last.is_none() {
                 return;
             }

@@ -224,11 +224,13 @@ impl Tree {
     }
 
     /// Hands the next `keys_max` keys (at least one) after `after` to `retain`, in order, and removes those that it
-    /// returns false for. Returns the last one of them if more follow.
+    /// returns false for. Returns the last one of them if more follow. It may skip a leaf without a change at main revision
+    /// `changed_from` or later, which then counts as one key.
     pub fn retain(
         &self,
         after: Option<&[u8]>,
         keys_max: usize,
+        changed_from: i64,
         mut retain: impl FnMut(&mut KeyGenerations) -> bool,
     ) -> Option<Vec<u8>> {
         let _writer = self.writer.write();
@@ -237,11 +239,17 @@ impl Tree {
         loop {
             let directory = self.directory.load();
             let lower = passed.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-            let (place, positions) = directory.first_after(lower)?;
+            let (mut place, mut positions) = directory.first_after(lower)?;
             if left == 0 {
                 return passed;
             }
             let mut shell = directory.leaf(place).write();
+            while left > 1 && !in_use(&mut shell).may_have_changed(changed_from) {
+                left -= 1;
+                place = directory.next(place)?;
+                shell = directory.leaf(place).write();
+                positions = 0..in_use(&mut shell).len();
+            }
             let leaf = in_use(&mut shell);
             let positions = positions.start..positions.end.min(positions.start + left);
             left -= positions.len();

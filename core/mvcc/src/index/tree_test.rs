@@ -63,7 +63,7 @@ fn drop_some(prng: &mut Prng, tree: &Tree, model: &mut BTreeMap<Vec<u8>, i64>, s
     let mut last = None;
     loop {
         let keys_max = 1 + prng.below(500) as usize;
-        last = tree.retain(last.as_deref(), keys_max, |history| history.newest().main % 100 >= share);
+        last = tree.retain(last.as_deref(), keys_max, 0, |history| history.newest().main % 100 >= share);
         if last.is_none() {
             break;
         }

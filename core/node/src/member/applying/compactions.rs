@@ -1,7 +1,7 @@
 //! The compactions that apply has accepted and the backend has not finished.
 //!
 //! One runs at a time: first in the key index, then in the backend. Of those accepted meanwhile only the newest runs, because
-//! it deletes all that the others would. A member that replays a day of compactions therefore holds one keep set.
+//! it deletes all that the others would. A member that replays a day of compactions therefore holds one list of garbage.
 
 use crate::event::{Event, Events};
 use apply::Applier;
@@ -101,12 +101,12 @@ impl Compactions {
             return None;
         }
         events.push(Event::IndexCompactionStep);
-        let keep = part.step(applier.index(), INDEX_STEP_KEYS)?;
+        let garbage = part.step(applier.index(), INDEX_STEP_KEYS)?;
         self.running = Running::InBackend;
         // If nothing is kept, etcd hashes what the previous compaction left. If that one was skipped, the hash would differ, so none is
         // computed.
-        let hashes_from = previous.filter(|_| first_revision == revision || !keep.is_empty());
-        Some(Compaction { revision, keep, batch_limit, hashes_from })
+        let hashes_from = previous.filter(|_| first_revision == revision || garbage.keeps_any);
+        Some(Compaction { revision, garbage, batch_limit, hashes_from })
     }
 
     /// The backend has finished the one at `revision`. Returns the requests that waited for it.
