@@ -145,7 +145,7 @@ impl Watching {
 
     fn step(&mut self, model: &Model) -> Result<bool, String> {
         let clients = &mut self.clients;
-        let more = self.hub.step(&mut |_, batch, _| Some(batch.clone()), &mut |stream, message| {
+        let more = self.hub.step(&mut |_, batch| Some(batch.clone()), &mut |stream, message| {
             clients.take(stream, &message, model)
         });
         if let Some(wrong) = self.clients.wrong.take() {

@@ -5,8 +5,8 @@
 //! messages to a sink, which reports when a stream is full.
 //!
 //! A watcher has no event queue, only a *place*: the next revision that it needs. The hub reads events from the view
-//! when the stream has room, in bounded runs of revisions called *pieces*. A stream queues at most the rest of the
-//! piece during which it filled up. A client that stops reading therefore costs bounded memory, and delays no other
+//! when the stream has room, in bounded runs of revisions called *pieces*. A stream that fills up during a piece queues
+//! an *outline* of each remaining response: where its events are, without their bytes. A client that stops reading therefore costs bounded memory, and delays no other
 //! client.
 //!
 //! Watchers at the same place form a *group* and share one read: each record is matched once, and each event is encoded
@@ -21,11 +21,13 @@
 //! of a revision are in one message, unless the client allows fragments. A progress notification at revision `r`
 //! follows all events up to `r`. A watcher that needs a compacted revision is cancelled.
 
+mod effort;
 mod event;
 mod hub;
 mod interval_tree;
 mod lane;
 mod long;
+mod outline;
 mod plan;
 mod ranges;
 mod record;

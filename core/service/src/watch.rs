@@ -9,6 +9,7 @@
 mod authorized;
 mod delivery;
 mod feed;
+mod followers;
 mod loans;
 mod long;
 mod outlet;
@@ -63,7 +64,7 @@ pub trait Responses: 'static {
     /// Sends a response without events.
     fn send(&self, response: WatchResponse);
 
-    /// Sends a message of the hub, which is never [`mvcc::watch::Content::LongEvents`]. A [shared](mvcc::watch::Batch::is_shared) batch
+    /// Sends a message of the hub, which is never [`mvcc::watch::Content::LongEvents`]. A batch above [`mvcc::watch::Batch::COPIED_BYTES_MAX`]
     /// is charged already, as are the pieces of a [`LongResponse`].
     fn send_message(&self, batch: &mut Self::Batch, stream: StreamId, message: Message, header: Header);
 

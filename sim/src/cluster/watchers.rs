@@ -45,7 +45,7 @@ impl Watcher {
             Room::Left
         };
         let unreadable = |error| format!("a watcher cannot read the history: {error}");
-        while self.hub.step(&mut |_, batch, _| Some(batch.clone()), &mut collect).map_err(unreadable)? {}
+        while self.hub.step(&mut |_, batch| Some(batch.clone()), &mut collect).map_err(unreadable)? {}
         for message in messages {
             match &message.content {
                 Content::Events { .. } | Content::LongEvents { .. } => {

@@ -8,25 +8,22 @@ use std::sync::Arc;
 /// Events in order, each encoded as field 11 of `WatchResponse`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
-    /// The encoded events; `None` if they exceed `KEPT_BYTES_MAX`.
-    bytes: Option<Bytes>,
+    bytes: Bytes,
     /// The end offset of each event.
     ends: Vec<usize>,
-    /// The number of revisions that have an event here.
-    pub(crate) revisions: usize,
     /// For a result of `lend`: the original batch, which holds the offsets.
     lender: Option<Arc<Batch>>,
 }
 
-/// Bytes that keep something else alive.
+/// The bytes of a batch, which keep the batch and something else alive.
 struct Loan<T> {
-    bytes: Bytes,
+    batch: Arc<Batch>,
     _owner: T,
 }
 
 impl<T> AsRef<[u8]> for Loan<T> {
     fn as_ref(&self) -> &[u8] {
-        &self.bytes
+        &self.batch.bytes
     }
 }
 
@@ -36,40 +33,22 @@ impl Batch {
 
     /// Whether its watchers send it from one buffer.
     pub(crate) fn is_shared(&self) -> bool {
-        self.bytes.as_ref().is_some_and(|bytes| bytes.len() > Self::COPIED_BYTES_MAX)
+        self.bytes.len() > Self::COPIED_BYTES_MAX
     }
 
     /// The same events in the same buffer. `owner` is dropped with the last reference to the result's bytes.
     pub fn lend(self: &Arc<Self>, owner: impl Send + 'static) -> Arc<Self> {
-        let bytes = self.bytes.clone().map(|bytes| Bytes::from_owner(Loan { bytes, _owner: owner }));
-        Arc::new(Self { bytes, ends: Vec::new(), revisions: self.revisions, lender: Some(self.clone()) })
-    }
-
-    /// An upper bound of one piece of an [`EventReader`](crate::watch::EventReader).
-    pub fn piece_bytes_max(&self) -> usize {
-        let largest = self.fragments(0).map(|event| event.len()).max().unwrap_or(0);
-        self.encoded_len().min(crate::watch::watcher_group::BYTES_MAX + largest)
+        let bytes = Bytes::from_owner(Loan { batch: self.clone(), _owner: owner });
+        Arc::new(Self { bytes, ends: Vec::new(), lender: Some(self.clone()) })
     }
 
     fn ends(&self) -> &[usize] {
         self.lender.as_ref().map_or(&self.ends, |lender| lender.ends())
     }
 
-    /// The encoded events, to be appended to the other fields of a response; `None` if only their sizes were kept.
-    pub fn bytes(&self) -> Option<&Bytes> {
-        self.bytes.as_ref()
-    }
-
-    /// Bytes of all events.
-    pub fn encoded_len(&self) -> usize {
-        self.ends().last().copied().unwrap_or(0)
-    }
-
-    /// Bytes of the events at these positions; `None` if there are fewer.
-    pub(crate) fn encoded_len_of(&self, events: Range<usize>) -> Option<usize> {
-        let offset =
-            |count: usize| count.checked_sub(1).map_or(Some(0), |last| self.ends().get(last).copied());
-        Some(offset(events.end)? - offset(events.start)?)
+    /// The encoded events, to be appended to the other fields of a response.
+    pub fn bytes(&self) -> &Bytes {
+        &self.bytes
     }
 
     /// Number of events, at least one.
@@ -84,18 +63,24 @@ impl Batch {
 
     /// Splits the events into fragments of less than `bytes_max` bytes, but of at least one event. Returns their byte
     /// ranges.
-    pub fn fragments(&self, bytes_max: usize) -> impl Iterator<Item = Range<usize>> {
-        let (mut start, mut next) = (0, 0);
-        std::iter::from_fn(move || {
-            let mut end = *self.ends().get(next)?;
-            next += 1;
-            while let Some(longer) = self.ends().get(next).filter(|longer| **longer - start < bytes_max) {
-                end = *longer;
-                next += 1;
-            }
-            Some(std::mem::replace(&mut start, end)..end)
-        })
+    pub fn fragments(&self, bytes_max: usize) -> Vec<Range<usize>> {
+        fragments(self.ends().iter().copied(), bytes_max)
     }
+}
+
+/// Joins the items that end at these offsets into ranges of less than `bytes_max` bytes, but of at least one item.
+pub(crate) fn fragments(ends: impl Iterator<Item = usize>, bytes_max: usize) -> Vec<Range<usize>> {
+    let mut fragments: Vec<Range<usize>> = Vec::new();
+    for end in ends {
+        match fragments.last_mut() {
+            Some(last) if end - last.start < bytes_max => last.end = end,
+            last => {
+                let start = last.map_or(0, |last| last.end);
+                fragments.push(start..end);
+            }
+        }
+    }
+    fragments
 }
 
 /// A batch that is being encoded.
@@ -103,11 +88,6 @@ impl Batch {
 pub(crate) struct Builder {
     bytes: Vec<u8>,
     ends: Vec<usize>,
-    /// Bytes that were counted and not kept.
-    dropped: usize,
-    /// See [`Batch::revisions`].
-    pub revisions: usize,
-    last_revision: i64,
 }
 
 /// A change of a key, as it is stored.
@@ -119,45 +99,53 @@ pub(crate) enum Change<'a> {
     Delete { key: &'a [u8], revision: i64 },
 }
 
+impl Change<'_> {
+    /// The bytes that its event takes in a batch, with a previous KV of this length.
+    pub fn encoded_len(self, previous_len: Option<usize>) -> usize {
+        field_len(self.event_len(previous_len))
+    }
+
+    fn event_len(self, previous_len: Option<usize>) -> usize {
+        let type_len = if matches!(self, Self::Delete { .. }) { 2 } else { 0 };
+        type_len + field_len(self.kv_len()) + previous_len.map_or(0, field_len)
+    }
+
+    fn kv_len(self) -> usize {
+        match self {
+            Self::Put(pair) => pair.len(),
+            Self::Delete { key, revision } => field_len(key.len()) + 1 + varint_len(revision),
+        }
+    }
+}
+
 impl Builder {
-    pub fn is_empty(&self) -> bool {
-        self.ends.is_empty()
+    /// For `events` events of together `bytes` bytes.
+    pub fn with_capacity(events: usize, bytes: usize) -> Self {
+        Self { bytes: Vec::with_capacity(bytes), ends: Vec::with_capacity(events) }
     }
 
     pub fn encoded_len(&self) -> usize {
-        self.dropped + self.bytes.len()
-    }
-
-    /// Counts the revision of an event that was pushed.
-    pub fn count_revision(&mut self, revision: i64) {
-        self.revisions += usize::from(std::mem::replace(&mut self.last_revision, revision) != revision);
+        self.bytes.len()
     }
 
     /// Appends the events of later revisions.
     pub fn append(&mut self, batch: &Batch) {
-        let start = self.encoded_len();
-        self.bytes.extend_from_slice(batch.bytes().expect("only small batches are joined"));
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(&batch.bytes);
         self.ends.extend(batch.ends().iter().map(|end| start + end));
-        self.revisions += batch.revisions;
     }
 
     /// Appends an event; `previous` is an encoded `KeyValue`. Returns its length in bytes.
     pub fn push(&mut self, change: Change<'_>, previous: Option<&[u8]>) -> usize {
-        let kv_len = match change {
-            Change::Put(pair) => pair.len(),
-            Change::Delete { key, revision } => field_len(key.len()) + 1 + varint_len(revision),
-        };
-        let type_len = if matches!(change, Change::Delete { .. }) { 2 } else { 0 };
-        let event_len = type_len + field_len(kv_len) + previous.map_or(0, |pair| field_len(pair.len()));
-        let before = self.bytes.len();
+        let event_len = change.event_len(previous.map(<[u8]>::len));
         let out = &mut self.bytes;
         out.reserve(field_len(event_len));
         put_head(EVENTS, event_len, out);
-        if type_len > 0 {
+        if matches!(change, Change::Delete { .. }) {
             encode_key(1, WireType::Varint, out);
             encode_varint(DELETE, out);
         }
-        put_head(2, kv_len, out);
+        put_head(2, change.kv_len(), out);
         match change {
             Change::Put(pair) => out.extend_from_slice(pair),
             Change::Delete { key, revision } => {
@@ -171,24 +159,13 @@ impl Builder {
             put_head(3, pair.len(), out);
             out.extend_from_slice(pair);
         }
-        let written = out.len() - before;
-        self.ends.push(self.dropped + self.bytes.len());
-        written
+        self.ends.push(out.len());
+        field_len(event_len)
     }
 
-    /// Once the batch exceeds `KEPT_BYTES_MAX`, discards the encoded events and keeps only their sizes.
-    pub fn limit(&mut self) {
-        if self.dropped > 0 || self.bytes.len() > KEPT_BYTES_MAX {
-            self.dropped += self.bytes.len();
-            self.bytes.clear();
-        }
-    }
-
-    /// Takes the events that were pushed since the last call.
-    pub fn take(&mut self) -> Arc<Batch> {
-        let Self { mut bytes, ends, dropped, revisions, .. } = std::mem::take(self);
-        bytes.shrink_to_fit();
-        Arc::new(Batch { bytes: (dropped == 0).then(|| bytes.into()), ends, revisions, lender: None })
+    pub fn finish(mut self) -> Arc<Batch> {
+        self.bytes.shrink_to_fit();
+        Arc::new(Batch { bytes: self.bytes.into(), ends: self.ends, lender: None })
     }
 }
 
@@ -206,9 +183,6 @@ fn varint_len(value: i64) -> usize {
     encoded_len_varint(value.cast_unsigned())
 }
 
-/// The largest batch that is kept in memory. Only a single revision, such as a range deletion, can exceed it. Its
-/// events are then encoded again for each watcher, as the client reads them (contract C17).
-const KEPT_BYTES_MAX: usize = 4 << 20;
 /// The field number of `events` in `WatchResponse`.
 const EVENTS: u32 = 11;
 /// `mvccpb.Event.EventType`; puts are zero and left out.
@@ -254,9 +228,8 @@ mod tests {
             ],
             ..WatchResponse::default()
         };
-        let batch = builder.take();
-        assert_eq!(batch.bytes().unwrap(), &expected.encode_to_vec());
-        assert!(builder.is_empty());
+        let batch = builder.finish();
+        assert_eq!(batch.bytes(), &expected.encode_to_vec());
     }
 
     #[test]
@@ -265,10 +238,11 @@ mod tests {
         for value_len in [10, 10, 10, 500, 10] {
             builder.push(Change::Put(&pair(6, value_len).encode_to_vec()), None);
         }
-        let batch = builder.take();
+        let batch = builder.finish();
         let cut = |bytes_max| -> Vec<usize> {
-            let whole = batch.bytes().unwrap();
-            let parts: Vec<Bytes> = batch.fragments(bytes_max).map(|part| whole.slice(part)).collect();
+            let whole = batch.bytes();
+            let parts: Vec<Bytes> =
+                batch.fragments(bytes_max).into_iter().map(|part| whole.slice(part)).collect();
             assert_eq!(&parts.concat(), whole);
             let events = |part: &Bytes| WatchResponse::decode(part.clone()).unwrap().events.len();
             parts.iter().map(events).collect()

@@ -13,13 +13,14 @@ use crate::watch::Wants;
 use crate::watch::event::Batch;
 use crate::watch::lane::{GroupId, Lane, Mode};
 use crate::watch::long::LongEvents;
-use crate::watch::stream::Stream;
+use crate::watch::stream::{Pending, Stream};
 use crate::watch::watcher_group::{WatcherGroup, WatcherId};
 use crate::{KeyRange, Result, View};
 use bytes::{Bytes, BytesMut};
 use first_response::FirstResponses;
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map};
 use std::sync::Arc;
+use step::Turn;
 
 /// Identifies a watch stream within its hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,7 +66,7 @@ pub struct Message {
 pub enum Content {
     /// Events.
     Events {
-        /// The events, shared between watchers with the same range and options.
+        /// The events, shared between the watchers that get them.
         batch: Arc<Batch>,
         /// Whether an oversized response may be split into fragments.
         takes_fragments: bool,
@@ -93,7 +94,7 @@ impl Content {
     /// Those of `EventReader::next_piece`.
     pub fn all_events(&self) -> Result<Option<Bytes>> {
         match self {
-            Self::Events { batch, .. } => Ok(batch.bytes().cloned()),
+            Self::Events { batch, .. } => Ok(Some(batch.bytes().clone())),
             Self::LongEvents { events, .. } => {
                 let (mut reader, mut all) = (events.reader.clone(), BytesMut::new());
                 while let Some(piece) = reader.next_piece(&events.view)? {
@@ -130,9 +131,8 @@ pub struct Counts {
 pub(crate) type Sink<'a> = &'a mut dyn FnMut(StreamId, Message) -> Room;
 
 /// Decides whether a stream may hold a shared batch, and returns the batch to send, usually a
-/// [loan](Batch::lend). The last argument is true if the stream is neither full nor has queued messages. In that case
-/// `None` marks it as [full](Room::Full); otherwise the watcher retries once the queue has drained.
-pub type Lender<'a> = &'a mut dyn FnMut(StreamId, &Arc<Batch>, bool) -> Option<Arc<Batch>>;
+/// [loan](Batch::lend). `None` marks the stream as [full](Room::Full).
+pub type Lender<'a> = &'a mut dyn FnMut(StreamId, &Arc<Batch>) -> Option<Arc<Batch>>;
 
 /// Where a watcher is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,11 +153,13 @@ struct Watcher {
     mode: Mode,
     /// Events were sent since the last tick.
     is_busy: bool,
+    /// The revision of its last events.
+    told: i64,
 }
 
 /// All watchers of a thread.
 ///
-/// Invariants: each group is in one lane, at the revision that it needs next; a group beyond the hub's revision is synced
+/// Invariants: each group is in one lane, at the revision that it needs next, or has a suspended turn; a group beyond the hub's revision is synced
 /// and in the shared lane; no group is empty; a watcher is in exactly the group that its place names, and has its mode, or
 /// waits in its stream.
 pub struct Hub {
@@ -180,8 +182,10 @@ pub struct Hub {
     future_starts: BTreeSet<(StreamId, i64, WatcherId)>,
     /// The next revision of the live group, whose watchers keep up with the published views.
     live: i64,
-    /// Streams that have room, but whose messages were queued because a step reached `PIECE_MESSAGES_MAX`.
-    deferred: VecDeque<StreamId>,
+    /// Turns that a step has left within a piece: at most one of another group, and after it one of the live group.
+    suspended: Vec<Turn>,
+    /// The pending responses of all streams.
+    pending: usize,
     /// Streams that have room again, with queued messages or groups of their own.
     resumed: VecDeque<StreamId>,
     /// Whether `resumed` goes first in this step. It alternates with the shared lane.
@@ -213,7 +217,8 @@ impl Hub {
             ended: 0,
             first_responses: FirstResponses::default(),
             future_starts: BTreeSet::new(),
-            deferred: VecDeque::new(),
+            suspended: Vec::new(),
+            pending: 0,
             resumed: VecDeque::new(),
             is_turn_of_resumed: false,
             closing: Vec::new(),
@@ -244,7 +249,8 @@ impl Hub {
     /// Streams and watchers at this moment.
     pub fn counts(&self) -> Counts {
         let watchers = self.watchers.len();
-        Counts { streams: self.streams.len(), watchers, watchers_behind: watchers - self.synced - self.ended }
+        let watchers_behind = watchers - self.ended - self.synced.saturating_sub(self.pending);
+        Counts { streams: self.streams.len(), watchers, watchers_behind }
     }
 
     /// How many records, ranges and watchers the hub has handled so far: its cost, independent of any clock.
@@ -273,7 +279,7 @@ impl Hub {
 
     /// If the live group has lost its last watcher, the watchers at the hub's revision take its place.
     fn find_live(&mut self) {
-        if !self.shared.synced.contains_key(&self.live) {
+        if !self.shared.synced.contains_key(&self.live) && !self.is_live_suspended() {
             self.live = self.revision + 1;
         }
     }
@@ -309,20 +315,20 @@ impl Hub {
 
     /// Removes a stream and its watchers.
     pub fn close(&mut self, stream: StreamId) {
-        let Some(Stream { watchers, .. }) = self.streams.remove(&stream) else { return };
+        let Some(Stream { watchers, pending, .. }) = self.streams.remove(&stream) else { return };
+        self.pending -= pending.len();
         watchers.into_values().for_each(|id| self.drop_watcher(id));
     }
 
     /// As [`Hub::close`], but if the stream has very many watchers, later steps remove them. Until then they are still
     /// counted, but get no messages.
     pub fn close_in_steps(&mut self, stream: StreamId) {
-        match self.streams.get_mut(&stream).filter(|stream| stream.watchers.len() > CLOSED_PER_STEP) {
-            Some(state) => {
-                self.closing.push(std::mem::take(&mut state.watchers).into_values());
-                self.streams.remove(&stream);
-            }
-            None => self.close(stream),
+        if let Some(state) =
+            self.streams.get_mut(&stream).filter(|stream| stream.watchers.len() > CLOSED_PER_STEP)
+        {
+            self.closing.push(std::mem::take(&mut state.watchers).into_values());
         }
+        self.close(stream);
     }
 
     /// Whether [`Hub::close_in_steps`] has left work.
@@ -364,8 +370,10 @@ impl Hub {
             state.unsynced += 1;
             self.first_responses.begin(id);
         }
-        self.watchers
-            .insert(id, Watcher { stream, spec, place: WatcherState::Waiting(next), mode, is_busy: false });
+        self.watchers.insert(
+            id,
+            Watcher { stream, spec, place: WatcherState::Waiting(next), mode, is_busy: false, told: 0 },
+        );
         self.join(id, next, None);
         Ok(watch_id)
     }
@@ -395,8 +403,12 @@ impl Hub {
         if stream.asks && !std::mem::replace(&mut stream.is_asking, true) {
             self.asking.push(id);
         }
-        let waiting =
-            if stream.has_pending() { BTreeSet::new() } else { std::mem::take(&mut stream.waiting) };
+        let mut waiting = BTreeSet::new();
+        if !stream.has_pending() {
+            waiting = std::mem::take(&mut stream.waiting);
+            stream.pending.shrink_to_fit();
+            stream.reads_from = None;
+        }
         let has_lane = waiting.len() > FEW_WATCHERS || !stream.lane.is_empty();
         if (has_lane || stream.has_pending()) && !std::mem::replace(&mut stream.is_scheduled, true) {
             self.resumed.push_back(id);
@@ -406,6 +418,17 @@ impl Hub {
                 self.join(watcher, *next, has_lane.then_some(id));
             }
         }
+    }
+
+    /// Queues a response for a watcher of `stream`.
+    fn queue(&mut self, stream: StreamId, watcher: WatcherId, response: Pending) {
+        let Some(state) = self.streams.get_mut(&stream) else { return };
+        if let Pending::Events { outline, mode, .. } = &response {
+            state.will_read(outline, *mode);
+        }
+        state.pending.push_back((watcher, response));
+        self.pending += 1;
+        self.schedule(stream);
     }
 
     /// The groups, by next revision, of a stream's lane or of the shared lane; `None` if the stream is closed.
@@ -476,12 +499,17 @@ impl Hub {
     fn drop_watcher(&mut self, id: WatcherId) {
         self.set_mode(id, Mode::Synced);
         self.first_responses.finish(id);
-        let Some(Watcher { stream, place, spec, .. }) = self.watchers.remove(&id) else { return };
+        let Some(watcher) = self.watchers.remove(&id) else { return };
         self.work += 1;
         if self.is_empty() {
             self.release_history();
         }
-        self.future_starts.remove(&(stream, spec.start_revision, id));
+        self.future_starts.remove(&(watcher.stream, watcher.spec.start_revision, id));
+        self.leave(id, watcher.stream, watcher.place, &watcher.spec);
+    }
+
+    /// Takes a watcher out of its place.
+    fn leave(&mut self, id: WatcherId, stream: StreamId, place: WatcherState, spec: &Spec) {
         if let Some(stream) = self.streams.get_mut(&stream) {
             stream.waiting.remove(&id);
             stream.ended -= usize::from(place == WatcherState::Ended);
@@ -489,13 +517,16 @@ impl Hub {
         self.ended -= usize::from(place == WatcherState::Ended);
         let WatcherState::In(group_id) = place else { return };
         let Some(group) = self.groups.get_mut(&group_id) else { return };
-        group.remove(id, stream, &spec);
+        group.remove(id, stream, spec);
         self.synced -= usize::from(group.keeps_up());
-        if group.len() == 0
-            && let Some(group) = self.groups.remove(&group_id)
-            && let Some(places) = self.places(group.owner, group.mode)
-        {
-            places.remove(&group.next);
+        if group.len() > 0 {
+            return;
+        }
+        let (owner, mode, next) = (group.owner, group.mode, group.next);
+        self.groups.remove(&group_id);
+        self.suspended.retain(|turn| turn.group != group_id);
+        if let Some(places) = self.places(owner, mode).filter(|places| places.get(&next) == Some(&group_id)) {
+            places.remove(&next);
         }
     }
 
@@ -512,7 +543,7 @@ impl std::fmt::Debug for Hub {
 }
 
 /// Up to this many watchers of a stream leave and rejoin shared groups whenever it blocks, and so share the reading with other
-/// slow streams. For more that is quadratic: they get a queue and a lane of their own.
+/// slow streams. For more that is quadratic: they get a lane of their own.
 const FEW_WATCHERS: usize = 16;
 /// Watchers of a closed stream that one step removes, in about a millisecond (contract C9).
 const CLOSED_PER_STEP: usize = 1024;

@@ -44,16 +44,18 @@ impl Lane {
         let mut modes = [(Mode::Synced, revision.min(live)), (Mode::Unsynced, revision)];
         modes.rotate_left(usize::from(is_turn_of_unsynced));
         for (mode, newest) in modes {
-            let places = self.places(mode);
-            let mut behind = places.range(..=newest);
-            let Some((&from, &id)) = (if is_turn_of_oldest { behind.next() } else { behind.next_back() })
-            else {
-                continue;
-            };
-            places.remove(&from);
-            let until = places.range(from..).next().map_or(revision, |(place, _)| revision.min(place - 1));
-            return Some((id, until));
+            let mut behind = self.places(mode).range(..=newest);
+            if let Some((&from, _)) = if is_turn_of_oldest { behind.next() } else { behind.next_back() } {
+                return self.take(mode, from, revision);
+            }
         }
         None
+    }
+
+    /// As [`Self::take_turn`], for the group that needs `from`.
+    pub fn take(&mut self, mode: Mode, from: i64, revision: i64) -> Option<(GroupId, i64)> {
+        let places = self.places(mode);
+        let id = places.remove(&from)?;
+        Some((id, places.range(from..).next().map_or(revision, |(place, _)| revision.min(place - 1))))
     }
 }

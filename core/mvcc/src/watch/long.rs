@@ -1,102 +1,76 @@
-//! Events that are too large to keep in memory. They are encoded again for each watcher, as its client reads them.
+//! Events that are too large to keep in memory. They are encoded piece by piece, as the client reads them.
 
-use crate::watch::Wants;
-use crate::watch::event::{Batch, Builder};
-use crate::watch::record::Record;
-use crate::watch::watcher_group::{BYTES_MAX, RECORDS_MAX};
-use crate::{Error, KeyRange, Result, View};
+use crate::watch::event::Batch;
+use crate::watch::outline::Outline;
+use crate::{Error, Result, View};
 use bytes::Bytes;
-use std::ops::ControlFlow;
+use std::ops::Range;
 use std::sync::Arc;
-use types::Revision;
 
-/// One watcher's access to the events of a [`Batch`] that has kept only their sizes.
+/// One watcher's access to the events of a large revision.
 #[derive(Clone)]
 pub struct LongEvents {
     /// Encodes the events.
     pub reader: EventReader,
     /// A view that contains the events. It pins backend pages, so the caller should drop it before waiting for the
-    /// client, and continue from a newer view.
+    /// client, and continue from [`Hub::view_from`](crate::watch::Hub::view_from).
     pub view: View,
 }
 
 /// A cursor that encodes a watcher's events piece by piece.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct EventReader {
-    batch: Arc<Batch>,
-    range: KeyRange,
-    wants: Wants,
-    first: i64,
-    until: i64,
-    /// Where the next piece begins; `None` after the last.
-    next: Option<Revision>,
-    /// Events in the pieces so far.
-    events_read: usize,
+    outline: Arc<Outline>,
+    pieces_read: usize,
+    /// The last piece, which other readers can share meanwhile.
+    held: Option<Arc<Batch>>,
 }
 
 impl EventReader {
-    /// A reader of the events in `range` from revision `first` through `until`. `batch` holds their sizes.
-    pub(crate) fn new(
-        batch: Arc<Batch>,
-        (range, wants): (KeyRange, Wants),
-        (first, until): (i64, i64),
-    ) -> Self {
-        Self { batch, range, wants, first, until, next: Some(Revision::new(first, 0)), events_read: 0 }
+    pub(crate) fn new(outline: Arc<Outline>) -> Self {
+        Self { outline, pieces_read: 0, held: None }
     }
 
-    /// The batch, which holds the sizes of the events but not their bytes.
-    pub fn batch(&self) -> &Batch {
-        &self.batch
+    /// Bytes of all events.
+    pub fn encoded_len(&self) -> usize {
+        self.outline.piece_lens().sum()
+    }
+
+    /// Bytes of the largest piece.
+    pub fn piece_bytes_max(&self) -> usize {
+        self.outline.piece_lens().max().unwrap_or(0)
+    }
+
+    /// The byte ranges of fragments. Each has less than `bytes_max` bytes, or else one piece.
+    pub fn fragments(&self, bytes_max: usize) -> Vec<Range<usize>> {
+        self.outline.fragments(bytes_max)
     }
 
     /// The first revision that is needed from history: a view that is compacted above it may lack events.
     pub fn first_revision(&self) -> i64 {
-        self.first
+        self.outline.first_revision()
     }
 
-    /// Encodes the events of the next piece of history. The result is empty if none matches the watcher, and `None`
-    /// after the last piece.
+    /// Encodes the next piece; `None` after the last.
     ///
     /// # Errors
-    /// The backend is unreadable or corrupt; or [`Error::Compacted`] if a compaction has removed data that the batch's
-    /// sizes include, such as previous KVs.
+    /// The backend is unreadable or corrupt; or [`Error::Compacted`] if a compaction has removed data that
+    /// [`Self::encoded_len`] includes, such as previous KVs.
     pub fn next_piece(&mut self, view: &View) -> Result<Option<Bytes>> {
-        let Some(next) = self.next else { return Ok(None) };
-        let (mut records, mut bytes, mut failure) = (0, 0, None);
-        let mut events = Builder::default();
-        let rest = view.data().scan(next, &mut |key, value| {
-            let Some(record) = Record::of(key, value) else { return ControlFlow::Continue(()) };
-            let is_enough = records >= RECORDS_MAX || bytes >= BYTES_MAX;
-            if is_enough || record.revision.main > self.until || failure.is_some() {
-                return ControlFlow::Break(());
-            }
-            records += 1;
-            match record.head(view) {
-                Ok(head) if self.range.contains(head.key) => {
-                    bytes += record.write(&head, view, self.wants, &mut None, &mut events);
-                }
-                Ok(_) => {}
-                Err(error) => failure = Some(error),
-            }
-            ControlFlow::Continue(())
-        })?;
-        if let Some(error) = failure {
-            return Err(error);
-        }
-        self.next = rest.filter(|rest| rest.main <= self.until);
-        let piece = events.take();
-        let positions = self.events_read..self.events_read + piece.len();
-        self.events_read = positions.end;
-        if self.batch.encoded_len_of(positions) != Some(piece.encoded_len()) {
+        self.held = None;
+        let Some(expected_len) = self.outline.piece_lens().nth(self.pieces_read) else { return Ok(None) };
+        let (batch, _) = self.outline.encode(self.pieces_read, view)?;
+        if batch.bytes().len() != expected_len {
             return Err(Error::Compacted);
         }
-        Ok(Some(piece.bytes().cloned().unwrap_or_default()))
+        self.pieces_read += 1;
+        Ok(Some(self.held.insert(batch).bytes().clone()))
     }
 }
 
 impl PartialEq for LongEvents {
     fn eq(&self, other: &Self) -> bool {
-        self.reader == other.reader
+        Arc::ptr_eq(&self.reader.outline, &other.reader.outline)
     }
 }
 
@@ -104,7 +78,11 @@ impl Eq for LongEvents {}
 
 impl std::fmt::Debug for LongEvents {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let EventReader { batch, first, until, .. } = &self.reader;
-        write!(f, "LongEvents({} of revisions {first} to {until})", batch.len())
+        write!(
+            f,
+            "LongEvents({} bytes from revision {})",
+            self.reader.encoded_len(),
+            self.reader.first_revision()
+        )
     }
 }

@@ -70,19 +70,19 @@ impl Plan {
         Some(&revisions[revisions.partition_point(|revision| *revision < next)..])
     }
 
-    /// As `Data::scan` from revision `next`, but leaves out revisions without events, and may stop where the plan ends.
+    /// As `Data::scan`, but leaves out revisions without events, and may stop where the plan ends.
     pub fn scan(
         &self,
         view: &View,
-        next: i64,
+        from: Revision,
         mut visit: impl FnMut(&[u8], &[u8]) -> ControlFlow<()>,
     ) -> Result<Option<Revision>> {
-        let Some(revisions) = self.revisions_from(next) else {
-            return Ok(view.data().scan(Revision::new(next, 0), &mut visit)?);
+        let Some(revisions) = self.revisions_from(from.main) else {
+            return Ok(view.data().scan(from, &mut visit)?);
         };
         for run in revisions.chunk_by(|earlier, later| later - earlier <= GAP_MAX) {
             let (first, last, mut is_past_run) = (run[0], run[run.len() - 1], false);
-            let rest = view.data().scan(Revision::new(first, 0), &mut |key, value| {
+            let rest = view.data().scan(from.max(Revision::new(first, 0)), &mut |key, value| {
                 is_past_run = Revision::from_key(key).is_some_and(|(revision, _)| revision.main > last);
                 if is_past_run { ControlFlow::Break(()) } else { visit(key, value) }
             })?;

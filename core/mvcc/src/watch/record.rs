@@ -30,39 +30,64 @@ impl<'a> Record<'a> {
         })
     }
 
-    /// Appends the record's event unless `wants` filters it out, and returns the bytes written. `previous` caches the
-    /// lookup of the previous KV between calls.
-    pub fn write(
-        &self,
-        head: &RecordHead<'_>,
-        view: &View,
-        wants: Wants,
-        previous: &mut Option<Option<Bytes>>,
-        events: &mut Builder,
-    ) -> usize {
-        if if self.is_tombstone { wants.no_deletes } else { wants.no_puts } {
-            return 0;
-        }
-        let revision = self.revision.main;
-        let change = if self.is_tombstone {
-            Change::Delete { key: head.key, revision }
-        } else {
-            Change::Put(self.value)
-        };
+    /// Its event, which is encoded once for each interest that wants it.
+    pub fn event(&self, head: &RecordHead<'a>, view: &'a View) -> Event<'a> {
+        let (key, revision) = (head.key, self.revision.main);
+        let change =
+            if self.is_tombstone { Change::Delete { key, revision } } else { Change::Put(self.value) };
         let is_creation = !self.is_tombstone && head.create_revision == revision;
-        let previous = if wants.previous && !is_creation {
-            previous.get_or_insert_with(|| pair_before(view, head.key, revision)).as_deref()
-        } else {
-            None
-        };
-        events.count_revision(revision);
-        events.push(change, previous)
+        Event { change, key, revision, is_creation, view, previous: None, previous_len: None }
     }
 }
 
-/// The encoded KV that `key` had before `revision`; `None` if it had none or that is compacted.
-fn pair_before(view: &View, key: &[u8], revision: i64) -> Option<Bytes> {
-    let found = view.index().get(key, revision - 1)?;
-    // The index is compacted before the backend, so an error here is corruption, which fails the enclosing scan.
-    view.data().value(found.modified).ok()
+/// The event of a record. Its previous KV is looked up on first use.
+pub(crate) struct Event<'a> {
+    change: Change<'a>,
+    key: &'a [u8],
+    revision: i64,
+    is_creation: bool,
+    view: &'a View,
+    /// The inner `None`: the key had no KV before, or that is compacted.
+    previous: Option<Option<Bytes>>,
+    previous_len: Option<Option<usize>>,
+}
+
+// The index is compacted before the backend, so a failed read of the previous KV is corruption, which fails the enclosing scan.
+impl Event<'_> {
+    pub fn is_wanted(&self, wants: Wants) -> bool {
+        match self.change {
+            Change::Put(_) => !wants.no_puts,
+            Change::Delete { .. } => !wants.no_deletes,
+        }
+    }
+
+    /// Appends it, and returns the bytes written.
+    pub fn write(&mut self, wants: Wants, events: &mut Builder) -> usize {
+        if !wants.previous {
+            return events.push(self.change, None);
+        }
+        if self.previous.is_none() {
+            self.previous = Some(self.previous_revision().and_then(|at| self.view.data().value(at).ok()));
+        }
+        events.push(self.change, self.previous.as_ref().and_then(Option::as_deref))
+    }
+
+    /// What [`Self::write`] would return. It does not read the previous KV.
+    pub fn encoded_len(&mut self, wants: Wants) -> usize {
+        if !wants.previous {
+            return self.change.encoded_len(None);
+        }
+        if self.previous_len.is_none() {
+            let data = self.view.data();
+            self.previous_len = Some(self.previous_revision().and_then(|at| data.unverified_len(at).ok()));
+        }
+        self.change.encoded_len(self.previous_len.flatten())
+    }
+
+    fn previous_revision(&self) -> Option<Revision> {
+        if self.is_creation {
+            return None;
+        }
+        Some(self.view.index().get(self.key, self.revision - 1)?.modified)
+    }
 }

@@ -1,11 +1,20 @@
 //! The hub's state for one stream: its watchers, and what waits for its client to have room.
 
-use crate::watch::event::Batch;
-use crate::watch::hub::{Content, Message};
-use crate::watch::lane::Lane;
-use crate::watch::watcher_group::{BYTES_MAX, WatcherId};
+use crate::watch::hub::Message;
+use crate::watch::lane::{Lane, Mode};
+use crate::watch::outline::Outline;
+use crate::watch::watcher_group::WatcherId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+
+/// A response that waits for room.
+#[derive(Debug)]
+pub(crate) enum Pending {
+    /// A progress notification or cancellation.
+    Message(Message),
+    /// Events up to `revision`, which stay in history meanwhile.
+    Events { outline: Arc<Outline>, revision: i64, mode: Mode },
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Stream {
@@ -25,9 +34,9 @@ pub(crate) struct Stream {
     /// It is in the hub's queue of resumed streams.
     pub is_scheduled: bool,
     /// The rest of one piece of history or one tick, and cancellations. Sent before anything newer.
-    pending: VecDeque<(WatcherId, Message)>,
-    /// Bytes of the distinct batches queued since `pending` was empty.
-    pending_bytes: usize,
+    pub pending: VecDeque<(WatcherId, Pending)>,
+    /// The oldest revision from which events for its synced watchers are yet to be encoded, since it became blocked.
+    pub reads_from: Option<i64>,
     /// The last piece that the stream began to receive.
     piece: u64,
     /// It has requested the progress of the whole stream.
@@ -38,6 +47,10 @@ pub(crate) struct Stream {
     pub is_ticked: bool,
     /// The hub's revision at the last progress request or tick. The notification must have at least this revision.
     pub asked_at: i64,
+    /// The revision of its last progress notification that was requested or offered.
+    pub told: i64,
+    /// Progress is offered until `told` has reached this revision.
+    pub offers_to: i64,
 }
 
 impl Stream {
@@ -68,10 +81,6 @@ impl Stream {
         !self.pending.is_empty()
     }
 
-    pub fn is_last_pending(&self, watcher: WatcherId) -> bool {
-        self.pending.back().is_some_and(|(last, _)| *last == watcher)
-    }
-
     /// Whether a new message must wait.
     pub fn is_blocked(&self) -> bool {
         self.is_full || self.has_pending()
@@ -85,36 +94,15 @@ impl Stream {
         self.piece == piece
     }
 
-    /// Accounts for a message of `batch` that is about to be queued; false if that would hold too much memory, or a view.
-    pub fn reserve(&mut self, batch: &Arc<Batch>) -> bool {
-        if let Some((_, Message { content: Content::Events { batch: last, .. }, .. })) = self.pending.back()
-            && Arc::ptr_eq(last, batch)
-        {
-            return true;
+    /// Notes that events of a watcher in `mode` will be encoded later.
+    pub fn will_read(&mut self, outline: &Outline, mode: Mode) {
+        if mode == Mode::Synced {
+            let first = outline.first_revision();
+            self.reads_from = Some(self.reads_from.map_or(first, |earlier| earlier.min(first)));
         }
-        let bytes_max = BYTES_MAX + self.watchers.len() * PENDING_BYTES_PER_WATCHER;
-        let fits = batch.bytes().is_some() && self.pending_bytes < bytes_max;
-        if fits {
-            self.pending_bytes += batch.encoded_len();
-        }
-        fits
-    }
-
-    pub fn push_pending(&mut self, watcher: WatcherId, message: Message) {
-        self.pending.push_back((watcher, message));
-    }
-
-    pub fn pop_pending(&mut self) -> Option<(WatcherId, Message)> {
-        let next = self.pending.pop_front();
-        if self.pending.is_empty() {
-            (self.pending, self.pending_bytes) = (VecDeque::new(), 0);
-        }
-        next
     }
 }
 
-/// The queue's limit grows with the watchers, so that the number of times a large revision is read does not.
-const PENDING_BYTES_PER_WATCHER: usize = 1024;
 /// Both are far above the 128 queued responses at which etcd makes a watcher unsynced.
 const LATE_REVISIONS_MIN: i64 = 1000;
 const LATE_MESSAGES_MAX: usize = 1000;

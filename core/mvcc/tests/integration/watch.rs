@@ -1,6 +1,8 @@
 //! What watchers are told, against the history as a plain list, while clients stall and history is compacted.
 
 mod grouping;
+mod large_revision;
+mod offers;
 mod scale;
 
 use backend::{Bucket, Buffer, Compaction, Consistent, Data, Event, FileState, Task, Writer, WriterStep};
@@ -32,6 +34,8 @@ struct Fixture {
     live: BTreeMap<Bytes, KeyValue>,
     /// Most revisions change only a key that few watchers have, so that the others skip them.
     is_sparse: bool,
+    /// Some revisions are so large that reading and delivering them takes several steps.
+    is_bulky: bool,
 }
 
 impl Fixture {
@@ -60,7 +64,18 @@ impl Fixture {
         let store = Store::new(Index::new(), 1, -1);
         let writer = Writer::new(Arc::new(disk.clone()), db);
         let (history, live) = (Vec::new(), BTreeMap::new());
-        Self { disk, writer, store, buffer, data, commits: 0, history, live, is_sparse: false }
+        Self {
+            disk,
+            writer,
+            store,
+            buffer,
+            data,
+            commits: 0,
+            history,
+            live,
+            is_sparse: false,
+            is_bulky: false,
+        }
     }
 
     /// A transaction of a few puts and deletes, none of which concerns the key of another: requests cannot ask for that.
@@ -76,8 +91,12 @@ impl Fixture {
         let revision = self.store.revision() + 1;
         let before = self.live.clone();
         let mut txn = self.store.write(&mut self.buffer, &self.data);
-        for number in 0..=random.below(3) {
-            let key = any_key(random);
+        let is_bulk = self.is_bulky && random.chance(1, 12);
+        for number in 0..=random.below(if is_bulk { 6000 } else { 3 }) {
+            let key = match any_key(random) {
+                key if is_bulk => [&key[..], &number.to_be_bytes()].concat().into(),
+                key => key,
+            };
             if number == 0 && random.chance(1, 3) {
                 let range = KeyRange::new(&key, &any_key(random));
                 for (key, _) in txn.delete_range(&range, false).unwrap() {
@@ -91,7 +110,8 @@ impl Fixture {
             if !touched.insert(key.clone()) {
                 continue;
             }
-            let value = Bytes::from(vec![b'v'; random.below(40) as usize]);
+            let is_large = self.is_bulky && random.chance(1, if is_bulk { 300 } else { 4 });
+            let value = Bytes::from(vec![b'v'; random.below(if is_large { 400_000 } else { 40 }) as usize]);
             let (keeps_value, keeps_lease, wants_previous) = (false, false, false);
             let put = Put { key, value, lease: 0, keeps_value, keeps_lease, wants_previous };
             txn.put(put.clone()).unwrap();
@@ -126,12 +146,17 @@ impl Fixture {
         }
         self.commit();
         let mut compaction = IndexCompaction::new(revision);
-        let keep = loop {
-            if let Some(keep) = compaction.step(self.store.index(), 50) {
-                break keep;
+        let garbage = loop {
+            if let Some(garbage) = compaction.step(self.store.index(), 50) {
+                break garbage;
             }
         };
-        self.writer.submit(Task::Compact(Compaction { revision, keep, batch_limit: 30, hashes_from: None }));
+        self.writer.submit(Task::Compact(Compaction {
+            revision,
+            garbage,
+            batch_limit: 30,
+            hashes_from: None,
+        }));
         if deletes {
             self.run_writer();
         }
@@ -297,7 +322,7 @@ impl World {
 
     fn step(&mut self) -> bool {
         let Self { hub, clients, room, .. } = self;
-        hub.step(&mut |_, batch, _| Some(batch.clone()), &mut |stream, message| {
+        hub.step(&mut |_, batch| Some(batch.clone()), &mut |stream, message| {
             let left = room.get_mut(&stream).unwrap();
             assert!(*left > 0, "nothing is sent to a client without room");
             *left = left.saturating_sub(1);
@@ -320,15 +345,17 @@ impl World {
 }
 
 const DENSE_SEEDS: u64 = 300;
+const BULKY_SEEDS_FROM: u64 = 330;
 
 fn run(seed: u64) -> (usize, usize) {
     let mut random = Prng::new(seed);
     let mut world = World::new();
-    world.fixture.is_sparse = seed >= DENSE_SEEDS;
+    world.fixture.is_sparse = (DENSE_SEEDS..BULKY_SEEDS_FROM).contains(&seed);
+    world.fixture.is_bulky = seed >= BULKY_SEEDS_FROM;
     for stream in world.streams.clone() {
         world.give_room(stream, 5);
     }
-    for _ in 0..if world.fixture.is_sparse { 200 } else { 600 } {
+    for _ in 0..if seed >= DENSE_SEEDS { 200 } else { 600 } {
         match random.below(20) {
             0..=7 => world.fixture.write(&mut random),
             8 => world.fixture.commit(),
@@ -357,6 +384,7 @@ fn run(seed: u64) -> (usize, usize) {
                 world.give_room(stream, 1 + random.below(20));
             }
             15 => world.hub.tick(world.streams[random.below(4) as usize]),
+            16 if random.chance(1, 2) => world.hub.offer_progress(world.streams[random.below(4) as usize]),
             16 => world.hub.ask_progress(world.streams[random.below(4) as usize]),
             _ => {
                 world.hub.advance(world.fixture.view());
@@ -386,7 +414,7 @@ fn run(seed: u64) -> (usize, usize) {
 #[test]
 fn every_watcher_is_told_its_part_of_history_in_order_once_and_whole() {
     let (mut events, mut compacted) = (0, 0);
-    for seed in 0..DENSE_SEEDS + 30 {
+    for seed in 0..BULKY_SEEDS_FROM + 8 {
         let (more, ended) = run(seed);
         events += more;
         compacted += ended;
@@ -424,7 +452,7 @@ fn many_events_of_one_revision_are_made_again_for_each_watcher() {
     hub.advance(fixture.view());
     let mut told = BTreeMap::new();
     while hub
-        .step(&mut |_, batch, _| Some(batch.clone()), &mut |_, message| {
+        .step(&mut |_, batch| Some(batch.clone()), &mut |_, message| {
             told.insert(message.watch_id, message.content);
             Room::Left
         })
@@ -437,7 +465,7 @@ fn many_events_of_one_revision_are_made_again_for_each_watcher() {
         assert!(piece.len() < 400_000, "a piece of {} bytes", piece.len());
         whole.extend_from_slice(&piece);
     }
-    assert_eq!(whole.len(), reader.batch().encoded_len());
+    assert_eq!(whole.len(), reader.encoded_len());
     let response = WatchResponse::decode(Bytes::from(whole)).unwrap();
     let previous = response.events.iter().map(|event| event.prev_kv.as_ref().unwrap().value.len());
     assert_eq!(previous.collect::<Vec<_>>(), [100_000; 60]);
@@ -468,7 +496,7 @@ fn progress_is_told_although_new_revisions_never_end() {
         txn.put(Put { key, value, lease: 0, keeps_value, keeps_lease, wants_previous }).unwrap();
         txn.finish();
         hub.advance(fixture.view());
-        hub.step(&mut |_, batch, _| Some(batch.clone()), &mut |stream, message| {
+        hub.step(&mut |_, batch| Some(batch.clone()), &mut |stream, message| {
             told.extend((message.content == Content::Progress).then_some((stream, message.revision)));
             Room::Left
         })
@@ -508,7 +536,7 @@ fn replay(fixture: &Fixture, range: KeyRange, start_revision: i64) -> Vec<Messag
         messages.push(message);
         Room::Left
     };
-    while hub.step(&mut |_, batch, _| Some(batch.clone()), &mut sink).unwrap() {}
+    while hub.step(&mut |_, batch| Some(batch.clone()), &mut sink).unwrap() {}
     messages
 }
 

@@ -201,6 +201,10 @@ impl AuthorizedHub {
         self.hub.ask_progress(stream);
     }
 
+    pub fn offer_progress(&mut self, stream: StreamId) {
+        self.hub.offer_progress(stream);
+    }
+
     pub fn tick(&mut self, stream: StreamId) {
         self.hub.tick(stream);
     }

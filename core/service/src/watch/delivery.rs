@@ -21,6 +21,7 @@ pub(super) async fn run(host: Rc<impl WatchHost>) {
     let mut retention = Retention::default();
     loop {
         let (began, mut sent) = (host.now(), Sent::default());
+        let offer_at = sessions.offer_progress(began);
         let outcome = step(host, round, &mut sent);
         let retained_for = retention.limit(host);
         let took = host.since(began);
@@ -42,7 +43,8 @@ pub(super) async fn run(host: Rc<impl WatchHost>) {
                 sessions.end_all(&Error::internal(error));
             }
         }
-        let has_streams = match retained_for {
+        let offer_in = offer_at.map(|at| at - host.now());
+        let has_streams = match retained_for.into_iter().chain(offer_in).min() {
             Some(rest) => timeout(host, rest, sessions.await_work()).await.unwrap_or(true),
             None => sessions.await_work().await,
         };
@@ -69,8 +71,7 @@ fn step<H: WatchHost>(host: &H, round: u64, sent: &mut Sent) -> mvcc::Result<boo
     let Some(hub) = hub.as_mut() else { return Ok(false) };
     let (header, mut batch) = (host.header(), <H::Responses as Responses>::Batch::default());
     let mut loans = Loans::default();
-    let lend =
-        &mut |stream, batch: &_, is_idle| outlets.get(&stream)?.borrow_batch(&mut loans, batch, is_idle);
+    let lend = &mut |stream, batch: &_| outlets.get(&stream)?.borrow_batch(&mut loans, batch);
     let has_more = hub.step(lend, &mut |stream, message| {
         let Some(outlet) = outlets.get(&stream) else { return Room::Full };
         if let Content::Events { batch, .. } = &message.content {

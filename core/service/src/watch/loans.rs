@@ -41,8 +41,8 @@ enum Credit {
 
 impl Loans {
     /// See [`mvcc::watch::Lender`].
-    pub fn lend(&mut self, borrower: &Borrower, batch: &Arc<Batch>, is_idle: bool) -> Option<Arc<Batch>> {
-        let (account, bytes) = (&borrower.account, batch.encoded_len() as u64);
+    pub fn lend(&mut self, borrower: &Borrower, batch: &Arc<Batch>) -> Option<Arc<Batch>> {
+        let (account, bytes) = (&borrower.account, batch.bytes().len() as u64);
         self.0.take_if(|lent| !Arc::ptr_eq(&lent.batch, batch));
         let Lent { memory, loans, .. } = self.0.get_or_insert_with(|| Lent {
             batch: batch.clone(),
@@ -63,7 +63,7 @@ impl Loans {
         if loan.is_some() {
             *credit = Credit::None;
             borrower.has_borrowed.set(true);
-        } else if is_idle {
+        } else {
             let mut memory = Reservation::for_events(account, is_first);
             *credit = Credit::Awaited(Box::pin(async move {
                 // A batch has a few megabytes at most, and must be delivered even if the budget is smaller.

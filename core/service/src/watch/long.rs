@@ -5,7 +5,7 @@ use super::WatchHost;
 use super::stream::Stream;
 use crate::{Error, Result};
 use bytes::Bytes;
-use mvcc::watch::{Batch, EventReader};
+use mvcc::watch::EventReader;
 use proto::etcdserverpb::{ResponseHeader, WatchResponse};
 use std::rc::Rc;
 use types::Code;
@@ -40,8 +40,8 @@ impl LongResponse {
     }
 
     /// The sizes of the events.
-    pub fn batch(&self) -> &Batch {
-        self.events.reader.batch()
+    pub fn reader(&self) -> &EventReader {
+        &self.events.reader
     }
 
     /// Whether the watcher accepts fragments.
@@ -62,15 +62,12 @@ impl LongResponse {
 }
 
 fn read_piece(stream: &Stream<impl WatchHost>, reader: &mut EventReader) -> Result<Bytes> {
-    stream.read(|store| {
+    stream.read_history(|hub| {
         if stream.outlet.client().is_none_or(|client| client.sending.get().is_none()) {
             let text = "etcdserver: a watcher lost its permission during a large response; watch again";
             return Err(Error::new(Code::Unavailable, text));
         }
-        // A watch may start at the compacted revision itself: rejecting that here would reset it for ever.
-        if store.compact_revision() > reader.first_revision() {
-            return Err(mvcc::Error::Compacted.into());
-        }
+        let store = hub.view_from(reader.first_revision()).ok_or(mvcc::Error::Compacted)?;
         reader.next_piece(store)?.ok_or_else(|| Error::internal("the events are no longer readable"))
     })
 }

@@ -15,6 +15,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
+use stdx::Instant;
 
 /// Invariant: nothing of a watcher is sent after its cancellation, and nothing of a stream after its failure.
 pub(super) struct Outlet<R> {
@@ -40,13 +41,21 @@ pub(super) struct Client<R> {
     pub long: RefCell<Option<Box<LongEvents>>>,
     /// The watcher whose large revision is being sent, until it is cancelled.
     pub sending: Cell<Option<i64>>,
+    /// When it last requested progress.
+    pub asked_at: Cell<Option<Instant>>,
 }
 
 impl<R: Responses> Outlet<R> {
     pub fn to_client(responses: R, account: &Rc<Account>) -> Self {
         let (memory, borrower) = (WatcherMemory::new(account).into(), Borrower::new(account));
-        let client =
-            Client { responses, memory, borrower, long: RefCell::default(), sending: Cell::default() };
+        let client = Client {
+            responses,
+            memory,
+            borrower,
+            long: RefCell::default(),
+            sending: Cell::default(),
+            asked_at: Cell::default(),
+        };
         Self { client: Some(client), ..Self::to_handler() }
     }
 
@@ -66,10 +75,10 @@ impl<R: Responses> Outlet<R> {
     }
 
     /// See [`mvcc::watch::Lender`]. A handler holds only a few messages, and is not charged.
-    pub fn borrow_batch(&self, loans: &mut Loans, batch: &Arc<Batch>, is_idle: bool) -> Option<Arc<Batch>> {
+    pub fn borrow_batch(&self, loans: &mut Loans, batch: &Arc<Batch>) -> Option<Arc<Batch>> {
         let Some(client) = &self.client else { return Some(batch.clone()) };
-        let loan = loans.lend(&client.borrower, batch, is_idle);
-        if loan.is_none() && is_idle {
+        let loan = loans.lend(&client.borrower, batch);
+        if loan.is_none() {
             self.is_full.set(true);
             self.wake();
         }

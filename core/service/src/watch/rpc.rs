@@ -145,7 +145,11 @@ async fn handle<H: WatchHost>(stream: &Stream<H>, caller: &Caller<H>, request: W
                 responses.send(WatchResponse { canceled: true, ..response(watch_id, revision) });
             }
         }
-        Some(RequestUnion::ProgressRequest(_)) => stream.with_hub(|hub| hub.ask_progress(stream.id)),
+        Some(RequestUnion::ProgressRequest(_)) => {
+            let previous = client(stream).asked_at.replace(Some(began));
+            caller.sessions().followers.borrow_mut().requested(stream.id, previous, began);
+            stream.with_hub(|hub| hub.ask_progress(stream.id));
+        }
         None => {}
     }
     caller.observe(Activity::Request(caller.since(began)));
@@ -210,8 +214,7 @@ async fn send_waiting<H: WatchHost>(stream: &Rc<Stream<H>>) -> Result<(), Transp
     loop {
         if let Some(events) = long.take() {
             sending.set(Some(events.watch_id));
-            let (mut memory, bytes) =
-                (Reservation::new(&borrower.account), events.reader.batch().piece_bytes_max());
+            let (mut memory, bytes) = (Reservation::new(&borrower.account), events.reader.piece_bytes_max());
             if memory.wait_for(bytes as u64).await.is_err() {
                 memory.force(bytes as u64);
             }

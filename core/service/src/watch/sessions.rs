@@ -1,6 +1,7 @@
 //! The watch streams of one thread.
 
 use super::authorized::{AuthorizedHub, Revoked};
+use super::followers::Followers;
 use super::outlet::Outlet;
 use super::{Activity, Responses, WatchHost, delivery};
 use crate::Error;
@@ -11,6 +12,7 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
+use stdx::Instant;
 use types::Code;
 
 /// The watch streams of one thread.
@@ -21,6 +23,7 @@ pub struct Sessions<R> {
     /// Created with the first stream.
     pub(super) hub: RefCell<Option<AuthorizedHub>>,
     pub(super) outlets: RefCell<BTreeMap<StreamId, Rc<Outlet<R>>>>,
+    pub(super) followers: RefCell<Followers>,
     is_subscribed: Cell<bool>,
     is_delivering: Cell<bool>,
     has_work: Cell<bool>,
@@ -33,6 +36,7 @@ impl<R> Default for Sessions<R> {
         Self {
             hub: RefCell::default(),
             outlets: RefCell::default(),
+            followers: RefCell::default(),
             is_subscribed: Cell::default(),
             is_delivering: Cell::default(),
             has_work: Cell::default(),
@@ -107,6 +111,7 @@ impl<R: Responses> Sessions<R> {
     pub(super) fn close(&self, host: &impl WatchHost<Responses = R>, id: StreamId) {
         let outlet = self.outlets.borrow_mut().remove(&id);
         assert!(outlet.is_some(), "a stream is closed once");
+        self.followers.borrow_mut().remove(id);
         if let Some(hub) = &mut *self.hub.borrow_mut() {
             hub.close(id);
             if hub.retained_history().is_some() {
@@ -117,6 +122,13 @@ impl<R: Responses> Sessions<R> {
         if self.is_empty() || self.is_closing() {
             self.wake();
         }
+    }
+
+    /// See [`Followers::offer`].
+    pub(super) fn offer_progress(&self, now: Instant) -> Option<Instant> {
+        let mut hub = self.hub.borrow_mut();
+        let hub = hub.as_mut()?;
+        self.followers.borrow_mut().offer(hub.revision(), now, |stream| hub.offer_progress(stream))
     }
 
     fn is_closing(&self) -> bool {

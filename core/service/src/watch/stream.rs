@@ -5,7 +5,7 @@ use super::authorized::{AuthorizedHub, Reader, Rejection};
 use super::outlet::Outlet;
 use super::sessions::repairing;
 use crate::Result;
-use mvcc::watch::{Spec, StreamId};
+use mvcc::watch::{Hub, Spec, StreamId};
 use std::rc::Rc;
 
 /// Dropping it ends its watchers.
@@ -38,10 +38,15 @@ impl<H: WatchHost> Stream<H> {
 
     /// Reads from the newest view, once the stream's watchers are authorized against it. A slow reader so pins no old pages.
     pub fn read<T>(&self, read: impl FnOnce(&mvcc::View) -> Result<T>) -> Result<T> {
+        self.read_history(|hub| read(hub.view().ok_or_else(repairing)?))
+    }
+
+    /// As [`Stream::read`], with the views that the hub has kept from before a compaction.
+    pub fn read_history<T>(&self, read: impl FnOnce(&Hub) -> Result<T>) -> Result<T> {
         self.host.published().ok_or_else(repairing)?;
         self.with_hub(|hub| {
             self.outlet.check()?;
-            read(hub.view().ok_or_else(repairing)?)
+            read(hub)
         })
     }
 

@@ -71,7 +71,7 @@ impl HubFeed {
             _ = self.slot.next() => return None,
         };
         match message.content {
-            Content::Events { batch, .. } => return batch.bytes().cloned(),
+            Content::Events { batch, .. } => return Some(batch.bytes().clone()),
             Content::Compacted { .. } => return None,
             Content::LongEvents { events, .. } => self.long = Some(events.reader),
             Content::Progress => {}

@@ -55,15 +55,16 @@ impl Responses for WatchReplies {
     #[inline]
     fn send_message(&self, coalescer: &mut Coalescer, stream: StreamId, message: Message, header: Header) {
         if let Content::Events { batch, .. } = &message.content {
-            self.count_sent(batch.encoded_len());
+            self.count_sent(batch.bytes().len());
         }
         let _gone = coalescer.send(stream, self, message, header);
     }
 
     async fn send_long(&self, response: LongResponse) -> Result<(), Status> {
+        let (head, reader) = (response.head(), response.reader());
         let messages = match response.takes_fragments() {
-            true => fragments(&response.head(), response.batch(), self.message_bytes_max),
-            false => vec![(response.head(), 0..response.batch().encoded_len())],
+            true => fragments(&head, self.message_bytes_max, |room| reader.fragments(room)),
+            false => vec![(head, 0..reader.encoded_len())],
         };
         let response = Rc::new(RefCell::new(response));
         for (head, part) in messages {
@@ -129,7 +130,7 @@ impl Coalescer {
             return send(&to.replies, message, header, to.message_bytes_max);
         };
         if let Content::Events { batch, .. } = &message.content
-            && let Some(events) = batch.bytes().filter(|events| events.len() <= COPIED_BYTES_MAX)
+            && let Some(events) = Some(batch.bytes()).filter(|events| events.len() <= COPIED_BYTES_MAX)
         {
             let response = head(message.watch_id, header.at(message.revision));
             held.bytes += response.encoded_len() + events.len();
@@ -173,11 +174,11 @@ fn send(replies: &Replies, message: Message, header: Header, bytes_max: usize) -
             replies.send(WatchResponse { canceled: true, compact_revision, ..response })
         }
         Content::Events { batch, takes_fragments } => {
-            let events = batch.bytes().cloned().unwrap_or_default();
+            let events = batch.bytes().clone();
             if !takes_fragments || fits(&response, &batch, bytes_max) {
                 return replies.send(with_events(&response, events)?);
             }
-            for (response, part) in fragments(&response, &batch, bytes_max) {
+            for (response, part) in fragments(&response, bytes_max, |room| batch.fragments(room)) {
                 replies.send(with_events(&response, events.slice(part))?)?;
             }
             Ok(())
@@ -188,18 +189,18 @@ fn send(replies: &Replies, message: Message, header: Header, bytes_max: usize) -
 
 /// Whether `batch` can follow `response` in one message of less than `bytes_max` bytes.
 fn fits(response: &WatchResponse, batch: &Batch, bytes_max: usize) -> bool {
-    response.encoded_len() + batch.encoded_len() < bytes_max
+    response.encoded_len() + batch.bytes().len() < bytes_max
 }
 
-/// The messages in which `batch` is sent if it does not fit: what precedes the events, and which of their bytes follow.
+/// The messages in which events are sent that do not fit: what precedes the events, and which of their bytes follow.
 fn fragments(
     response: &WatchResponse,
-    batch: &Batch,
     bytes_max: usize,
+    split: impl FnOnce(usize) -> Vec<Range<usize>>,
 ) -> Vec<(WatchResponse, Range<usize>)> {
     // The `fragment` field takes two more bytes in each message.
     let room = bytes_max.saturating_sub(response.encoded_len() + 2);
-    let parts: Vec<Range<usize>> = batch.fragments(room).collect();
+    let parts = split(room);
     let last = parts.len().saturating_sub(1);
     let message = |(number, part)| (WatchResponse { fragment: number < last, ..response.clone() }, part);
     parts.into_iter().enumerate().map(message).collect()

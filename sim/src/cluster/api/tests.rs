@@ -27,6 +27,7 @@ const SITUATIONS: [&str; 28] = [
     "watch event",
     "progress notification",
     "full watch stream",
+    "offered progress",
     "long watch response",
     "revoked watcher",
     "changed password of a watcher",

@@ -44,6 +44,8 @@ struct Pipe {
     watchers: RefCell<BTreeMap<i64, Watcher>>,
     /// The create requests without a response.
     creating: RefCell<VecDeque<WatchCreateRequest>>,
+    /// When the member has read the last progress request.
+    asked_at: Cell<u64>,
     is_closed: Cell<bool>,
     /// Of the member's task.
     waker: Cell<Option<Waker>>,
@@ -56,6 +58,8 @@ struct Watcher {
     /// It did not start in the past.
     is_synced: bool,
     wants_progress: bool,
+    /// When it got its last two notifications, the older first.
+    notified_at: [Option<u64>; 2],
     takes_fragments: bool,
 }
 
@@ -72,6 +76,7 @@ impl WatchStream {
             responses: Cell::default(),
             watchers: RefCell::default(),
             creating: RefCell::default(),
+            asked_at: Cell::default(),
             is_closed: Cell::default(),
             waker: Cell::default(),
         });
@@ -129,6 +134,9 @@ impl Drop for WatchStream {
 async fn run(caller: Caller<SimHost>, pipe: Rc<Pipe>) {
     let next_request = async || {
         let request = pipe.until(|| pipe.requests.borrow_mut().pop_front()).await;
+        if matches!(request, RequestUnion::ProgressRequest(_)) {
+            pipe.asked_at.set(pipe.world.now());
+        }
         Ok(Some(WatchRequest { request_union: Some(request) }))
     };
     let stream = async {
@@ -212,6 +220,7 @@ impl Pipe {
                 revision,
                 is_synced,
                 wants_progress: request.progress_notify,
+                notified_at: [None; 2],
                 takes_fragments: request.fragment,
             };
             watchers.extend((!response.canceled).then_some((id, watcher)));
@@ -243,6 +252,22 @@ impl Pipe {
                 return Err(format!("watcher {id} gets an event outside its range"));
             }
             false => self.advance(watcher, revision, &events)?,
+        }
+        if response.canceled || !events.is_empty() {
+            return Ok(());
+        }
+        self.judge_notification(watchers.get_mut(&id).expect("it was found above"))
+    }
+
+    /// Notifications come faster than the periodic ones only soon after a request. One periodic notification may have been late.
+    fn judge_notification(&self, watcher: &mut Watcher) -> Result<(), String> {
+        let (now, [older, newer]) = (self.world.now(), watcher.notified_at);
+        watcher.notified_at = [newer, Some(now)];
+        let half_period = stdx::nanos(PROGRESS_INTERVAL / 2);
+        let Some(first) = older.filter(|older| now - older < half_period) else { return Ok(()) };
+        self.world.reach("offered progress");
+        if first > self.asked_at.get() + half_period {
+            return Err("a watcher gets progress notifications long after its last request".to_owned());
         }
         Ok(())
     }
@@ -304,7 +329,7 @@ impl Responses for SimResponses {
                 {
                     self.0.world.violate(format!("watcher {watch_id} has the wrong option for fragments"));
                 }
-                self.0.push_events(head, batch.bytes().cloned().unwrap_or_default())
+                self.0.push_events(head, batch.bytes().clone())
             }
             Content::Progress => self.0.push(head),
             Content::Compacted { compact_revision } => {
@@ -318,7 +343,7 @@ impl Responses for SimResponses {
     }
 
     async fn send_long(&self, mut response: LongResponse) -> service::Result<()> {
-        let (mut events, length) = (BytesMut::new(), response.batch().encoded_len());
+        let (mut events, length) = (BytesMut::new(), response.reader().encoded_len());
         while events.len() < length {
             self.0.world.executor.sleep(Duration::from_millis(60)).await;
             events.extend_from_slice(&response.next_bytes(length - events.len())?);

@@ -35,7 +35,11 @@ impl Hub {
             self.streams.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
         {
             work += 1;
-            if has_unsynced_group || stream.is_full || !stream.waiting.is_empty() || !stream.lane.is_empty() {
+            if has_unsynced_group
+                || stream.is_blocked()
+                || !stream.waiting.is_empty()
+                || !stream.lane.is_empty()
+            {
                 work += stream.watchers.len().min(2 * SAMPLE_MAX);
                 self.lag_of(*id, stream).into_iter().for_each(&mut visit);
             }
@@ -55,7 +59,7 @@ impl Hub {
         let (revisions, furthest) = match behind.max_by_key(|(revisions, _)| *revisions) {
             Some(furthest) => furthest,
             // The last message is still in the client's send buffer.
-            None if stream.is_full => (1, newest().max_by_key(|watcher| watcher.is_busy)?),
+            None if stream.is_blocked() => (1, newest().max_by_key(|watcher| watcher.is_busy)?),
             None => return None,
         };
         let watchers = if stream.watchers.len() <= SAMPLE_MAX {

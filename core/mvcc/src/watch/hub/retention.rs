@@ -7,7 +7,7 @@ use super::{Hub, Watcher, WatcherState};
 use crate::View;
 use crate::watch::lane::Mode;
 use crate::watch::stream::Stream;
-use crate::watch::watcher_group::{WatcherGroup, WatcherId};
+use crate::watch::watcher_group::WatcherId;
 
 impl Hub {
     /// The revision of the oldest view that the hub keeps for synced watchers which a compaction has overtaken. That view
@@ -21,13 +21,19 @@ impl Hub {
         self.retained.clear();
     }
 
-    /// The view that has the group's next revision; `None` if its watchers must be cancelled.
-    pub(super) fn view_for(&self, group: &WatcherGroup, newest: &View) -> Option<View> {
-        let has_next = |view: &&View| (view.history_from()..=view.revision()).contains(&group.next);
-        match group.mode {
-            Mode::Unsynced => (group.next >= newest.compact_revision()).then(|| newest.clone()),
+    /// A view that has the events from `revision` on, for a large response that is being sent.
+    pub fn view_from(&self, revision: i64) -> Option<&View> {
+        self.view_for(Mode::Synced, revision).or_else(|| self.view_for(Mode::Unsynced, revision))
+    }
+
+    /// The view from which watchers in `mode` read the revision `next`; `None` if they must be cancelled.
+    pub(super) fn view_for(&self, mode: Mode, next: i64) -> Option<&View> {
+        let newest = self.view.as_ref()?;
+        let has_next = |view: &&View| (view.history_from()..=view.revision()).contains(&next);
+        match mode {
+            Mode::Unsynced => (next >= newest.compact_revision()).then_some(newest),
             // Oldest first: a compaction at this very revision removes a put whose key the revision also deletes.
-            Mode::Synced => self.retained.iter().chain([newest]).find(has_next).cloned(),
+            Mode::Synced => self.retained.iter().chain([newest]).find(has_next),
         }
     }
 
@@ -55,9 +61,14 @@ impl Hub {
         let waits_for_it = |id: &WatcherId| matches!(&self.watchers[id], Watcher { mode: Mode::Synced, place: WatcherState::Waiting(next), .. } if deleted.contains(next));
         let needs_it = |stream: &Stream| {
             stream.lane.synced.range(deleted.clone()).next().is_some()
+                || stream.reads_from.is_some_and(|first| deleted.contains(&first))
                 || stream.waiting.iter().take(SAMPLE_MAX).any(waits_for_it)
         };
-        self.shared.synced.range(deleted.clone()).next().is_some() || self.streams.values().any(needs_it)
+        let mut suspended =
+            self.suspended.iter().filter_map(|turn| turn.reads_from(&self.groups[&turn.group]));
+        self.shared.synced.range(deleted.clone()).next().is_some()
+            || suspended.any(|first| deleted.contains(&first))
+            || self.streams.values().any(needs_it)
     }
 }
 

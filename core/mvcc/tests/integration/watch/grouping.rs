@@ -47,7 +47,7 @@ impl Watching {
             messages.push(message);
             if messages.len() < room { Room::Left } else { Room::Full }
         };
-        while self.hub.step(&mut |_, batch, _| Some(batch.clone()), &mut sink).unwrap() {}
+        while self.hub.step(&mut |_, batch| Some(batch.clone()), &mut sink).unwrap() {}
         messages
     }
 
@@ -143,7 +143,7 @@ fn retained_history_serves_no_new_watcher_and_none_after_its_release() {
     it.watch("a", 3);
     while it
         .hub
-        .step(&mut |_, batch, _| Some(batch.clone()), &mut |_, message| panic!("no room for {message:?}"))
+        .step(&mut |_, batch| Some(batch.clone()), &mut |_, message| panic!("no room for {message:?}"))
         .unwrap()
     {}
     let cancelled =

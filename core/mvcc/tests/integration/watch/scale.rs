@@ -74,7 +74,7 @@ impl Crowd {
             assert!(*taken <= 50, "the client has no room");
             if *taken == 50 { Room::Full } else { Room::Left }
         };
-        while self.hub.step(&mut |_, batch, _| Some(batch.clone()), &mut sink).unwrap() {}
+        while self.hub.step(&mut |_, batch| Some(batch.clone()), &mut sink).unwrap() {}
         messages
     }
 
@@ -150,7 +150,7 @@ fn a_step_sends_a_bounded_number_of_messages_and_progress_follows_them() {
             told.push(message.watch_id);
             Room::Left
         };
-        has_more = crowd.hub.step(&mut |_, batch, _| Some(batch.clone()), &mut sink).unwrap();
+        has_more = crowd.hub.step(&mut |_, batch| Some(batch.clone()), &mut sink).unwrap();
         assert!(told.len() - before < 3000);
     }
     assert_eq!((told.len(), told.last()), (10_001, Some(&-1)));
@@ -178,7 +178,7 @@ fn progress_is_told_although_every_piece_takes_several_steps() {
         crowd.put(1, 1);
         crowd
             .hub
-            .step(&mut |_, batch, _| Some(batch.clone()), &mut |_, message| {
+            .step(&mut |_, batch| Some(batch.clone()), &mut |_, message| {
                 messages.push(message);
                 Room::Left
             })
@@ -205,11 +205,11 @@ fn streams_lag_until_their_clients_have_read_everything() {
         crowd.watch(|_| 0);
         crowd.put(usize::MAX, 1);
         assert_eq!(lags(&crowd.hub), [], "events that the next step sends are no lag");
-        while crowd.hub.step(&mut |_, batch, _| Some(batch.clone()), &mut |_, _| Room::Full).unwrap() {}
+        while crowd.hub.step(&mut |_, batch| Some(batch.clone()), &mut |_, _| Room::Full).unwrap() {}
         assert_eq!(lags(&crowd.hub).len(), streams);
         for _ in 0..5 {
             crowd.put(usize::MAX, 1);
-            while crowd.hub.step(&mut |_, batch, _| Some(batch.clone()), &mut |_, _| Room::Full).unwrap() {}
+            while crowd.hub.step(&mut |_, batch| Some(batch.clone()), &mut |_, _| Room::Full).unwrap() {}
         }
         assert_eq!(lags(&crowd.hub), vec![(key(0).to_vec(), count / streams, 5); streams]);
         while !crowd.round().is_empty() {}
