@@ -83,6 +83,27 @@ impl Checksums {
         self.blocks.iter().enumerate().map(changed).sum::<usize>() as u64
     }
 
+    /// The first page from `from` on that is live in `newer`, and has another checksum here. Blocks without such a page are
+    /// shared with `newer` from now on, so that the next search skips them. That does not keep [`Checksums::digest`].
+    pub fn next_changed(&mut self, newer: &Self, from: PageId) -> Option<PageId> {
+        let (first_block, first_entry) = (from.0 as usize / BLOCK_ENTRIES, from.0 as usize % BLOCK_ENTRIES);
+        self.blocks.resize_with(newer.blocks.len(), || Arc::new([NOT_LIVE; BLOCK_ENTRIES]));
+        for (number, (own, new)) in self.blocks.iter_mut().zip(&newer.blocks).enumerate().skip(first_block) {
+            if Arc::ptr_eq(own, new) {
+                continue;
+            }
+            let start = if number == first_block { first_entry } else { 0 };
+            let is_changed = |entry: &usize| new[*entry] != NOT_LIVE && new[*entry] != own[*entry];
+            if let Some(entry) = (start..BLOCK_ENTRIES).find(is_changed) {
+                return Some(PageId((number * BLOCK_ENTRIES + entry) as u64));
+            }
+            if !(0..start).any(|entry| is_changed(&entry)) {
+                own.clone_from(new);
+            }
+        }
+        None
+    }
+
     /// As [`Checksums::digest`], of some pages.
     pub fn digest_of(&self, ids: std::ops::Range<u64>) -> u64 {
         ids.map(|id| digest_term(PageId(id), self.get(PageId(id)))).fold(0, u64::wrapping_add)

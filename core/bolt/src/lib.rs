@@ -64,5 +64,5 @@ pub use index_file::{IndexBuilder, IndexPolicy, IndexStep, IndexUse, IndexWriter
 pub use load::{Loader, Sequential};
 pub use page::Value;
 pub use root::{Bucket, Report, Root};
-pub use scrub::{Scrub, Scrubbed};
+pub use scrub::{Scrub, Scrubbed, WrittenScrub};
 pub use verify::{Rebuild, Verified, verify};

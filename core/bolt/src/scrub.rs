@@ -1,12 +1,12 @@
 //! Rereading the live pages of an open file, in bounded steps.
 
-use crate::checksums::checksum;
+use crate::checksums::{Checksums, checksum};
 use crate::error::Result;
 use crate::format::{FIRST_DATA_PAGE, PageId};
 use crate::meta_digest::MetaPages;
 use crate::page::mismatch;
 use crate::root::{Root, State};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError, Weak};
 use vfs::File;
 
 /// Reads from a file as [`File::read_at`] does. Offset and length are multiples of the page size.
@@ -28,6 +28,11 @@ pub struct Scrubbed {
 }
 
 impl Scrub {
+    /// Continues a pass at a [`Scrub::position`].
+    pub fn at(next: PageId) -> Self {
+        Self { next }
+    }
+
     /// The page at which the next step starts.
     pub fn position(&self) -> PageId {
         self.next
@@ -58,6 +63,62 @@ impl Scrub {
         Ok(Scrubbed { bytes: bytes as u64, is_pass_complete })
     }
 }
+
+/// Finds the live pages that were written since it last verified them. It pins nothing.
+#[derive(Default)]
+pub struct WrittenScrub {
+    file: Option<Weak<dyn File>>,
+    verified: Checksums,
+    next: PageId,
+}
+
+impl WrittenScrub {
+    /// For the pages that are written after `root`. The default takes all pages for new.
+    pub fn after(root: &Root) -> Self {
+        let verified = root.state().pages.checksums.as_ref().map(|table| table.without_records());
+        Self { file: Some(root.weak_file()), verified: verified.unwrap_or_default(), next: PageId(0) }
+    }
+
+    /// As [`Scrub::step`], with as many reads as fit into `max_bytes`. After a defragmentation all pages are new.
+    ///
+    /// # Errors
+    /// As [`Scrub::step`].
+    pub fn step(&mut self, root: &Root, max_bytes: usize, read: &mut ReadPages<'_>) -> Result<Scrubbed> {
+        let State { pages, file, .. } = &**root.state();
+        let Some(table) = &pages.checksums else { return Ok(Scrubbed { bytes: 0, is_pass_complete: true }) };
+        pages.ensure_sound()?;
+        if self.file.replace(root.weak_file()).is_some_and(|old| !old.ptr_eq(&root.weak_file())) {
+            self.verified = Checksums::default();
+            self.next = PageId(0);
+        }
+        let page_size = u64::from(pages.page_size);
+        let (mut bytes, mut buffer) = (0, Vec::new());
+        while bytes < max_bytes as u64 {
+            let Some(first) = self.verified.next_changed(table, self.next) else {
+                self.next = PageId(0);
+                return Ok(Scrubbed { bytes, is_pass_complete: true });
+            };
+            let end_max = pages.high_water.0.min(first.0 + ((max_bytes as u64 - bytes) / page_size).max(1));
+            let is_new =
+                |id: u64| table.is_live(PageId(id)) && table.get(PageId(id)) != self.verified.get(PageId(id));
+            let mut end = first.0 + 1;
+            while let Some(next) = (end..end_max.min(end + GAP_PAGES_MAX)).find(|id| is_new(*id)) {
+                end = next + 1;
+            }
+            buffer.clear();
+            buffer.resize(((end - first.0) * page_size) as usize, 0);
+            read(&**file, first.0 * page_size, &mut buffer)?;
+            pages.verify_live(first, &buffer)?;
+            (first.0..end).map(PageId).for_each(|id| self.verified.set(id, table.get(id)));
+            bytes += buffer.len() as u64;
+            self.next = PageId(end);
+        }
+        Ok(Scrubbed { bytes, is_pass_complete: false })
+    }
+}
+
+/// One read spans fewer unchanged pages, which costs less than a second read.
+const GAP_PAGES_MAX: u64 = 8;
 
 fn scrub_metas(State { pages, file, .. }: &State, read: &mut ReadPages<'_>) -> Result<usize> {
     let page_size = pages.page_size as usize;

@@ -81,8 +81,6 @@ pub struct BootConfig {
     pub raft_cache_bytes_max: Option<u64>,
     /// The background scrub (`--scrub-interval`), which the driver runs.
     pub scrub: Option<ScrubPace>,
-    /// The scrub reads a large database faster than its pace says, so that a pass takes at most an hour.
-    pub scrub_follows_size: bool,
     /// The index file (`--index-file`), whose writer the driver runs. Without it, the first boot reads the whole backend.
     pub index_file: Option<bolt::IndexPolicy>,
     /// How much of the Raft log is kept for members that lag (`--catch-up-max-bytes`).
@@ -139,7 +137,6 @@ impl Default for BootConfig {
             batch_interval: None,
             raft_cache_bytes_max: None,
             scrub: None,
-            scrub_follows_size: false,
             index_file: None,
             catch_up: None,
             auto_rejoin: false,

@@ -56,6 +56,20 @@ impl Scrub {
         Ok(Self { dir: dir.to_owned(), left, is_running: until.is_some(), offset: 0, crc: 0 })
     }
 
+    /// A pass over what was fsynced between two points.
+    ///
+    /// # Errors
+    /// [`Error::Disk`].
+    pub fn between(disk: &dyn Disk, dir: &Path, from: Synced, until: Synced) -> Result<Self> {
+        let mut pass = Self::new(disk, dir, Some(until))?;
+        pass.left.retain(|(name, _)| *name >= from.segment);
+        if pass.left.front().is_some_and(|(name, _)| *name == from.segment) {
+            pass.offset = from.offset;
+            pass.crc = from.crc;
+        }
+        Ok(pass)
+    }
+
     /// Whether the pass is complete.
     pub fn is_done(&self) -> bool {
         self.left.is_empty()

@@ -285,15 +285,15 @@ pub(super) const FLAGS: &[Flag] = &[
         Section::Own,
         "scrub-interval",
         Kind::Duration,
-        "1m0s",
-        "Minimum time between the starts of two background checks of the database and WAL; 0 disables them.",
+        "24h0m0s",
+        "Time over which a background check of the whole database and WAL is spread. New data is checked soon after it is written. 0 disables both.",
     ),
     Flag::new(
         Section::Own,
         "scrub-bytes-per-second",
         Kind::Uint,
         "4194304",
-        "Read rate of the database scrub; the WAL scrub adds a quarter. 0 means unlimited. If not given, it rises so that a pass takes at most an hour.",
+        "Highest read rate of the database scrub; the WAL scrub adds a quarter. 0 means unlimited.",
     ),
     Flag::new(
         Section::Own,

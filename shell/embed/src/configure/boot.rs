@@ -89,7 +89,6 @@ pub(super) fn boot_config(config: &Config) -> Result<BootConfig, String> {
             .then(|| flags.duration("batch-interval").as_duration()),
         raft_cache_bytes_max: client_limits.raft_cache_bytes_max(),
         scrub: scrub_pace(config),
-        scrub_follows_size: !flags.is_given("scrub-bytes-per-second"),
         index_file: flags.bool("index-file").then(Default::default),
         catch_up: catch_up_limits(config),
         now_ms: os::clock::wall_ms(),

@@ -45,7 +45,12 @@ pub(crate) struct Workers {
 
 impl Workers {
     /// Starts the threads of the member that `runtime` has just booted.
-    pub fn start(driver: &Driver, runtime: &Runtime, writer: Writer) -> io::Result<Self> {
+    pub fn start(
+        driver: &Driver,
+        runtime: &Runtime,
+        writer: Writer,
+        is_first_boot: bool,
+    ) -> io::Result<Self> {
         let (node, member) = (runtime.member().expect("it has just booted"), &driver.member);
         let WorkerSettings { disk, compaction_pause } = &driver.workers;
         member.replace_memory(Memory::of(node));
@@ -56,10 +61,12 @@ impl Workers {
         let config = runtime.config();
         let scrub = config.scrub.map(|pace| {
             let mut scrubber = node.scrubber(pace, os::clock::monotonic());
-            if config.scrub_follows_size {
-                scrubber.follow_size();
+            let bookmark = scrub_thread::Bookmark::of(&driver.config.data_dir);
+            // A later boot has a new database, from a snapshot or a repair.
+            if is_first_boot {
+                bookmark.restore(&mut scrubber, &node.applier().file().root, member);
             }
-            scrub_thread::spawn(scrubber, member.clone(), disk.clone())
+            scrub_thread::spawn(scrubber, bookmark, member.clone(), disk.clone())
         });
         let queue = Arc::new(BackendQueue::default());
         let index = config

@@ -45,7 +45,7 @@ pub fn spawn(driver: Driver, runtime: Runtime, raft: &NetPool) -> std::io::Resul
 fn supervise(driver: Driver, runtime: Runtime, loans: &Mailbox<Loan>) -> Ended {
     let cluster = runtime.member().map(|member| member.applier().cluster().clone());
     let raft_loop = RaftLoop::new(driver, &cluster.unwrap_or_default());
-    let mut driven = Driven { raft_loop, workers: None, runtime, pause: None };
+    let mut driven = Driven { raft_loop, workers: None, runtime, pause: None, has_booted: false };
     let ended = loop {
         if let Err(error) = driven.start_workers() {
             break Ended::Failed(format!("cannot start a thread: {error}"));
@@ -99,6 +99,7 @@ struct Driven {
     workers: Option<Workers>,
     runtime: Runtime,
     pause: Option<Pause>,
+    has_booted: bool,
 }
 
 impl Driven {
@@ -107,7 +108,13 @@ impl Driven {
         let Some(writer) = self.runtime.take_writer() else { return Ok(()) };
         self.raft_loop.log_events(&mut self.runtime, Instant::now());
         tracing::info!("current-rev" = self.runtime.info().revision, "kvstore restored");
-        let workers = self.workers.insert(Workers::start(&self.raft_loop.driver, &self.runtime, writer)?);
+        let is_first_boot = !std::mem::replace(&mut self.has_booted, true);
+        let workers = self.workers.insert(Workers::start(
+            &self.raft_loop.driver,
+            &self.runtime,
+            writer,
+            is_first_boot,
+        )?);
         self.raft_loop.backend = workers.backend().clone();
         Ok(())
     }

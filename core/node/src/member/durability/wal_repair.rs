@@ -11,7 +11,7 @@ use types::LogIndex;
 use wal::snap::SnapshotName;
 use wal::{SegmentName, snap};
 
-/// The most snapshots that are taken to repair one finding. If all fail, as on a full disk, the next scrub pass starts over.
+/// The most snapshots that are taken to repair one finding. If all fail, as on a full disk, the scrub reports it again.
 const ATTEMPTS_MAX: u32 = 3;
 
 /// A corrupt file.

@@ -203,23 +203,83 @@ fn a_follower_gets_a_snapshot_if_its_entries_are_corrupt() {
     assert_eq!(verdict(&machine.disk), Verdict::Verified);
 }
 
-#[test]
-fn a_rate_that_follows_the_size_ends_a_pass_within_an_hour() {
-    let pass_seconds = |follows_size| {
-        let machine = filled();
-        let root = &machine.member.applier().file().root;
-        let mut scrubber = machine
-            .member
-            .scrubber(ScrubPace { interval: Duration::from_nanos(1), bytes_per_second: 1 }, Instant::ZERO);
-        if follows_size {
-            scrubber.follow_size();
+const DAILY: ScrubPace = ScrubPace { interval: Duration::from_hours(24), bytes_per_second: 16 << 10 };
+
+/// Runs the scrub up to `seconds` after the boot. Returns the bytes that it read of the database and of the WAL, and whether it found
+/// corruption.
+fn run(scrubber: &mut node::Scrubber, machine: &Machine, seconds: u64) -> ([u64; 2], bool) {
+    let (mut bytes, mut has_found) = ([0; 2], false);
+    while scrubber.wake_at() < Instant::from_nanos(seconds * SECOND) {
+        let (now, root) = (scrubber.wake_at(), &machine.member.applier().file().root);
+        let steps = [scrubber.step_database(Some(root), now), scrubber.step_wal(&machine.disk, now)];
+        for (bytes, step) in bytes.iter_mut().zip(steps.map(Option::unwrap_or_default)) {
+            assert_eq!(step.error, None);
+            *bytes += step.bytes;
+            has_found |= step.has_found_corruption;
         }
-        let mut seconds = 1..;
-        seconds.find(|at| {
-            scrubber
-                .step_database(Some(root), Instant::from_nanos(at * SECOND))
-                .is_some_and(|it| it.has_completed_pass)
-        })
-    };
-    assert!(pass_seconds(true) <= Some(3600) && pass_seconds(false) > Some(7200));
+    }
+    (bytes, has_found)
+}
+
+fn large() -> Machine {
+    let mut machine = Machine::boot(MemDisk::new(), config()).unwrap();
+    for key in 0..100 {
+        machine.put(&key.to_string(), &"v".repeat(10_000));
+    }
+    machine.after_commit_interval();
+    machine
+}
+
+#[test]
+fn an_idle_member_reads_its_files_once_and_then_once_a_day_in_small_steps() {
+    let machine = large();
+    let mut scrubber = machine.member.scrubber(DAILY, Instant::ZERO);
+    let (first, _) = run(&mut scrubber, &machine, 600);
+    assert!(first.iter().all(|bytes| (1_000_000..1_400_000).contains(bytes)), "{first:?}");
+    run(&mut scrubber, &machine, 24 * 3600);
+    let hours = Vec::from_iter((25..=48).map(|hour| run(&mut scrubber, &machine, hour * 3600).0));
+    for (file, first) in first.into_iter().enumerate() {
+        let day: u64 = hours.iter().map(|hour| hour[file]).sum();
+        assert!(
+            day.abs_diff(first) < first / 8 && hours.iter().all(|hour| hour[file] < day / 10),
+            "{hours:?}"
+        );
+    }
+}
+
+#[test]
+fn what_was_written_is_read_soon_and_alone() {
+    const MARK: &str = "a new value";
+    for file in ["db", "wal", "neither"] {
+        let mut machine = large();
+        let mut scrubber = machine.member.scrubber(DAILY, Instant::ZERO);
+        run(&mut scrubber, &machine, 600);
+        machine.put("new", MARK);
+        machine.after_commit_interval();
+        for (path, _) in
+            machine.disk.files().into_iter().filter(|(path, _)| path.to_string_lossy().ends_with(file))
+        {
+            let content = machine.disk.content(&path).unwrap();
+            if let Some(at) = content.windows(MARK.len()).position(|bytes| bytes == MARK.as_bytes()) {
+                machine.disk.open(&path, OpenMode::ReadWrite).unwrap().write_at(at as u64, b"A").unwrap();
+            }
+        }
+        machine.disk.settle();
+        let (bytes, has_found) = run(&mut scrubber, &machine, 615);
+        assert_eq!(has_found, file != "neither");
+        assert!(bytes.iter().all(|bytes| *bytes < 100_000), "{file}: {bytes:?}");
+    }
+}
+
+#[test]
+fn a_restart_continues_the_pass_and_does_not_read_the_database_again() {
+    let machine = large();
+    let mut scrubber = machine.member.scrubber(DAILY, Instant::ZERO);
+    assert_eq!(scrubber.position(), None);
+    run(&mut scrubber, &machine, 12 * 3600);
+    let position = scrubber.position().unwrap();
+    let mut scrubber = machine.member.scrubber(DAILY, Instant::ZERO);
+    scrubber.resume(position, &machine.member.applier().file().root);
+    assert!(run(&mut scrubber, &machine, 600).0[0] <= 16 << 10);
+    assert!(position.0 > 100 && scrubber.position() > Some(position));
 }
