@@ -2,7 +2,8 @@
 //!
 //! The meter sees the frame headers in both directions. Resets, settings, empty DATA frames and the like draw on a
 //! token bucket, so a legitimate burst passes and a flood does not. The server's own resets count too, because a client
-//! can provoke them. Without TLS, pings follow the policy of grpc-go, whose clients understand `too_many_pings`; with
+//! can provoke them. Each frame of a response refills the bucket, so only a connection that gets almost none can drain it: clients end
+//! answered RPCs with a reset, and a proxy carries the timeouts of many clients. Without TLS, pings follow the policy of grpc-go, whose clients understand `too_many_pings`; with
 //! TLS they draw on the bucket.
 
 use std::time::{Duration, Instant};
@@ -85,7 +86,10 @@ impl Meter {
             match frame.kind {
                 kind::PING if frame.flags & FLAG_ACK == 0 => activity.pace.ping_sent(now),
                 kind::SETTINGS if frame.flags & FLAG_ACK == 0 => activity.pace.settings_sent(now),
-                kind::HEADERS | kind::DATA => activity.sent.set(true),
+                kind::HEADERS | kind::DATA => {
+                    activity.sent.set(true);
+                    self.budget.frames = FLOOD_BURST.min(self.budget.frames + FRAMES_PER_RESPONSE_FRAME);
+                }
                 kind::RST_STREAM => self.charge(now),
                 _ => {}
             }
@@ -197,6 +201,8 @@ const UNANSWERED_MAX: usize = 4096;
 const FLOOD_BURST: u64 = 32_768;
 /// The sustained rate of metered frames that a connection may send.
 const FLOOD_REFILL_PER_SECOND: u64 = 2_000;
+/// The metered frames that each frame of a response pays for.
+const FRAMES_PER_RESPONSE_FRAME: u64 = 4;
 /// As in grpc-go.
 const PING_STRIKES_MAX: u32 = 2;
 /// As in grpc-go: a client without RPCs has no reason to ping.
@@ -238,6 +244,23 @@ mod tests {
             observe(&mut meter, &reset, later, &activity);
             assert_eq!(meter.violation(), Some(Violation::Flood));
         }
+    }
+
+    #[test]
+    fn a_connection_that_gets_responses_may_reset_streams_at_any_rate() {
+        let now = Instant::now();
+        let (mut meter, activity) = (meter(now), activity());
+        let response = [frame(kind::HEADERS, 4, 1, &[0]), frame(kind::DATA, 0, 1, &[0; 5])].concat();
+        // The answered RPC's own reset, an empty frame, and the timeouts of five other clients.
+        let resets =
+            [frame(kind::RST_STREAM, 0, 1, &[0; 4]).repeat(6), frame(kind::DATA, 0, 1, &[])].concat();
+        for _ in 0..FLOOD_BURST {
+            meter.observe_written(&response, now, &activity);
+            meter.observe_read(&resets, now, &activity);
+        }
+        assert_eq!(meter.violation(), None);
+        meter.observe_read(&resets.repeat(FLOOD_BURST as usize / 6), now, &activity);
+        assert_eq!(meter.violation(), Some(Violation::Flood), "responses are not saved up");
     }
 
     #[test]
