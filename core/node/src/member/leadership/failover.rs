@@ -8,6 +8,9 @@ use types::{MemberId, Term};
 const STAGGER: usize = 2;
 /// Failed elections after which the usual timeouts apply: a vote's fsync may take longer than the stagger.
 const ELECTIONS_MAX: usize = 2;
+/// Pre-votes of one term after which they apply too: no quorum is there. The transport reports ten times a second, so these outlast
+/// the default election timeout, after which a Go member votes.
+const ATTEMPTS_MAX: usize = 20;
 
 #[derive(Debug, Default)]
 pub(crate) struct FastFailover {
@@ -50,7 +53,9 @@ impl FastFailover {
         lost.notifications += 1;
         let (voters, own) = (replica.voters().without(id), replica.own);
         let turn = voters.iter().filter(|voter| voters.may_vote(*voter)).position(|voter| voter == own);
-        let has_turn = turn.is_some_and(|turn| lost.notifications > STAGGER * (turn + lost.elections));
+        let attempt =
+            turn.map_or(0, |turn| lost.notifications.saturating_sub(STAGGER * (turn + lost.elections)));
+        let has_turn = (1..=ATTEMPTS_MAX).contains(&attempt);
         arbiter::leader_exited(replica, has_turn && lost.elections < ELECTIONS_MAX);
         (status.leader == Some(id)).then_some(status.term)
     }

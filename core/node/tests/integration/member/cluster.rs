@@ -428,6 +428,21 @@ fn a_leader_whose_process_has_ended_is_followed_by_another_one_at_once() {
 }
 
 #[test]
+fn a_survivor_without_a_quorum_returns_to_the_election_timeout() {
+    let mut one = One::boot().having_voted();
+    one.member.handle(Input::Message(Box::new(heartbeat())));
+    let mut pre_votes = || {
+        for _ in 0..50 {
+            one.member.handle(Input::Gone(member_id("m2")));
+            one.run();
+        }
+        one.count(MessageType::MsgPreVote)
+    };
+    assert!(pre_votes() > 0);
+    assert_eq!(pre_votes(), 0);
+}
+
+#[test]
 fn without_fast_failover_a_member_waits_for_the_election_timeout() {
     let mut one = One::boot_by(BootConfig { fast_failover: false, ..config() }, &["default", "m2", "m3"])
         .having_voted();
