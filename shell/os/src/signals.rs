@@ -38,18 +38,15 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Blocks SIGINT and SIGTERM in this thread and in those it starts later, and ignores SIGUSR1 and SIGUSR2, as Go's
-    /// programs do. Call it before starting any thread.
+    /// Blocks SIGINT and SIGTERM in this thread and in those it starts later, and survives the signals that Go's
+    /// programs survive. Call it before starting any thread.
     ///
     /// # Errors
     /// What the system reports.
     pub fn block() -> io::Result<Self> {
         let set = set_of(&[Signal::Interrupt, Signal::Terminate]);
         change_mask(libc::SIG_BLOCK, &set)?;
-        for ignored in [libc::SIGUSR1, libc::SIGUSR2] {
-            // SAFETY: to ignore these signals is a valid action for them.
-            unsafe { libc::signal(ignored, libc::SIG_IGN) };
-        }
+        survive_as_go_does();
         Ok(Self { set })
     }
 
@@ -92,11 +89,15 @@ impl Signals {
 
 /// Whether this process ignores the signal `number`, as it does SIGHUP under `nohup`.
 pub fn is_ignored(number: i32) -> bool {
+    action(number) == libc::SIG_IGN
+}
+
+fn action(number: i32) -> libc::sighandler_t {
     // SAFETY: all zeros are a valid `sigaction`. The call only fills it, or fails for an unknown number.
     unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
         libc::sigaction(number, std::ptr::null(), &raw mut action);
-        action.sa_sigaction == libc::SIG_IGN
+        action.sa_sigaction
     }
 }
 
@@ -122,11 +123,26 @@ pub fn end_by(signal: Signal) -> ! {
 /// And Tokio never restores it after listening for a signal, but does call a handler that was installed before.
 pub fn exit_on_stop_signals() {
     EXITS_ON_SIGNALS.store(true, Ordering::SeqCst);
+    survive_as_go_does();
     for number in [libc::SIGINT, libc::SIGTERM] {
         // A shell starts its background jobs with SIGINT ignored.
         if !is_ignored(number) {
             // SAFETY: the handler is async-signal-safe.
             unsafe { libc::signal(number, exit_unless_deferred as extern "C" fn(i32) as libc::sighandler_t) };
+        }
+    }
+}
+
+/// Makes the signals harmless that end a process by default, but not a Go program. A write beyond the limit on file sizes then
+/// fails with EFBIG. It installs a handler, because a child process would inherit an ignored signal.
+fn survive_as_go_does() {
+    use libc::{SIGALRM, SIGIO, SIGPROF, SIGPWR, SIGUSR1, SIGUSR2, SIGVTALRM, SIGXCPU, SIGXFSZ};
+    extern "C" fn nothing(_: i32) {}
+    let named = [SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGXCPU, SIGXFSZ, SIGIO, SIGPWR];
+    for number in named.into_iter().chain(libc::SIGRTMIN()..=libc::SIGRTMAX()) {
+        if action(number) == libc::SIG_DFL {
+            // SAFETY: the handler does nothing, and `signal` has system calls restarted after it.
+            unsafe { libc::signal(number, nothing as extern "C" fn(i32) as libc::sighandler_t) };
         }
     }
 }

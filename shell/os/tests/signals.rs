@@ -41,7 +41,10 @@ fn check(signal: Signal, kill_name: &str) {
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     assert_eq!(lines.next().unwrap().unwrap(), "waiting");
     let pid = child.id().to_string();
-    assert!(Command::new("kill").args([format!("-{kill_name}"), pid]).status().unwrap().success());
+    // As in Go, only the last one has an effect.
+    for name in ["USR1", "ALRM", "XFSZ", "XCPU", "VTALRM", "PROF", "PWR", "40", kill_name] {
+        assert!(Command::new("kill").args([&format!("-{name}"), &pid]).status().unwrap().success());
+    }
     assert_eq!(lines.next().unwrap().unwrap(), format!("stopped by {}", signal.name()));
     assert_eq!(child.wait().unwrap().signal(), Some(signal.number()));
 }

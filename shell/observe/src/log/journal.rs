@@ -4,7 +4,7 @@
 
 use std::io::{self, Write};
 use std::os::unix::net::UnixDatagram;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Where the journal listens.
 pub(crate) const SOCKET: &str = "/run/systemd/journal/socket";
@@ -13,6 +13,8 @@ pub(crate) const SOCKET: &str = "/run/systemd/journal/socket";
 #[derive(Debug)]
 pub(crate) struct Journal {
     socket: UnixDatagram,
+    /// Each line is addressed anew, because a restart of the journal may replace its socket.
+    path: PathBuf,
     /// What the journal calls the sender.
     identifier: String,
 }
@@ -21,11 +23,11 @@ impl Journal {
     /// # Errors
     /// When nobody listens at `path`.
     pub fn open(path: &Path) -> io::Result<Self> {
+        UnixDatagram::unbound()?.connect(path)?;
         let socket = UnixDatagram::unbound()?;
-        socket.connect(path)?;
         let program = std::env::args_os().next().unwrap_or_default();
         let name = Path::new(&program).file_name().unwrap_or_default();
-        Ok(Self { socket, identifier: name.to_string_lossy().into_owned() })
+        Ok(Self { socket, path: path.to_owned(), identifier: name.to_string_lossy().into_owned() })
     }
 }
 
@@ -40,7 +42,7 @@ impl Write for Journal {
                 "MESSAGE={text}\nPRIORITY={priority}\nPACKAGE={package}\nSYSLOG_IDENTIFIER={}\n",
                 self.identifier
             );
-            if self.socket.send(entry.as_bytes()).is_err() {
+            if self.socket.send_to(entry.as_bytes(), &self.path).is_err() {
                 io::stderr().write_all(line)?;
             }
         }
@@ -81,12 +83,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_line_is_an_entry_with_its_level() {
+    fn each_line_is_an_entry_with_its_level_also_after_the_socket_was_replaced() {
         let path = std::env::temp_dir().join(format!("oxetcd-journal-{}", std::process::id()));
         let _old = std::fs::remove_file(&path);
         assert!(Journal::open(&path).is_err());
-        let listener = UnixDatagram::bind(&path).unwrap();
+        let first_listener = UnixDatagram::bind(&path).unwrap();
         let mut journal = Journal::open(&path).unwrap();
+        drop(first_listener);
+        std::fs::remove_file(&path).unwrap();
+        let listener = UnixDatagram::bind(&path).unwrap();
+        listener.set_nonblocking(true).unwrap();
         let lines = [
             r#"{"level":"warn","ts":"T","caller":"embed/program.rs:9","msg":"odd"}"#,
             "T\terror\tnode/stage/apply.rs:7\tbad\t{}",
