@@ -6,6 +6,7 @@
 //! Sources: the OpenTelemetry protocol, W3C Trace Context, and the names that etcd 3.7's calls have in traces.
 
 mod context;
+mod environment;
 mod export;
 mod format;
 mod target;
@@ -22,12 +23,13 @@ use stdx::prng::Prng;
 use tokio::sync::{mpsc, oneshot};
 
 use context::Parent;
+use environment::Environment;
 use format::{KeyValue, Span, Status};
 
 /// Where to send spans, which ones, and what they say of this member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// The collector: host and port. It is spoken to without TLS, as by etcd.
+    /// The collector: host and port. As in etcd, only `OTEL_*` variables turn TLS on.
     pub collector: String,
     /// `service.name`
     pub service: String,
@@ -52,12 +54,16 @@ impl Exporter {
     /// # Errors
     /// What the system says of the thread.
     pub fn start(options: Options) -> io::Result<Exporter> {
-        let (spans, queue) = mpsc::channel(QUEUE_LEN);
+        Self::start_in(options, Environment::read(|name| std::env::var(name).ok()))
+    }
+
+    fn start_in(options: Options, environment: Environment) -> io::Result<Exporter> {
+        let (spans, queue) = mpsc::channel(environment.queue_len);
         let (stop, stopped) = oneshot::channel();
         let per_million = options.per_million;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let thread = os::unwind::spawn_thread("spans", move || {
-            runtime.block_on(export::run(&options, queue, stopped))
+            runtime.block_on(export::run(&options, &environment, queue, stopped))
         })?;
         Ok(Exporter { spans, per_million, stop: Some(stop), thread: Some(thread) })
     }
@@ -159,8 +165,6 @@ fn is_our_fault(code: Code) -> bool {
 }
 
 const MILLION: u64 = 1_000_000;
-/// Spans that wait to be sent, as in Go's exporter.
-const QUEUE_LEN: usize = 2048;
 
 #[cfg(test)]
 mod tests;

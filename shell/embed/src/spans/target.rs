@@ -3,6 +3,7 @@
 use dial::{Address, Proxies, Route, SocketOptions};
 use hyper_util::rt::TokioIo;
 use std::io;
+use std::sync::Arc;
 use tonic::transport::{Channel, Endpoint};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,14 +13,18 @@ enum Target {
 }
 
 /// A channel that connects on demand; `None` if `target` is malformed.
-pub(crate) fn channel(target: &str) -> Option<Channel> {
+pub(crate) fn channel(target: &str, tls: Option<tls::Client>) -> Option<Channel> {
     let target = parse(target)?;
     let authority = match &target {
         Target::Tcp(address) => address.authority(),
         Target::Unix(_) => "localhost".to_owned(),
     };
     let endpoint = Endpoint::from_shared(format!("http://{authority}")).ok()?;
-    Some(endpoint.connect_with_connector_lazy(tower::service_fn(move |_| connect(target.clone()))))
+    let tls = tls.map(Arc::new);
+    Some(
+        endpoint
+            .connect_with_connector_lazy(tower::service_fn(move |_| connect(target.clone(), tls.clone()))),
+    )
 }
 
 fn parse(text: &str) -> Option<Target> {
@@ -32,12 +37,12 @@ fn parse(text: &str) -> Option<Target> {
     Address::parse(address, Some(443)).map(Target::Tcp)
 }
 
-async fn connect(target: Target) -> io::Result<TokioIo<dial::Stream>> {
+async fn connect(target: Target, tls: Option<Arc<tls::Client>>) -> io::Result<TokioIo<dial::Stream>> {
     let route = match target {
-        Target::Tcp(address) => Route::grpc(&address, false, Proxies::from_env()).await?,
-        Target::Unix(path) => Route::unix(path, false),
+        Target::Tcp(address) => Route::grpc(&address, tls.is_some(), Proxies::from_env()).await?,
+        Target::Unix(path) => Route::unix(path, tls.is_some()),
     };
-    route.connect(SocketOptions::default(), &tls::Handshaker(None)).await.map(TokioIo::new)
+    route.connect(SocketOptions::default(), &tls::Handshaker(tls.as_deref())).await.map(TokioIo::new)
 }
 
 #[cfg(test)]

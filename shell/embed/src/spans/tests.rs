@@ -81,7 +81,7 @@ fn refused() -> grpc::Status {
 
 #[test]
 fn the_rate_chooses_traces_and_callers_decide_for_theirs() {
-    let (spans, mut queue) = mpsc::channel(QUEUE_LEN);
+    let (spans, mut queue) = mpsc::channel(2048);
     let mut count = |per_million, headers: &HeaderMap| {
         let source = Source { spans: spans.clone(), per_million };
         let begin = source.begin_span().expect("there are random numbers");
@@ -125,4 +125,42 @@ fn headers_that_are_none_begin_a_trace_of_their_own() {
     ] {
         assert_eq!(Parent::of(&headers(text)), None, "{text}");
     }
+}
+
+#[test]
+fn a_compressed_export_is_repeated_while_the_collector_is_unavailable() {
+    let (received, requests) = channel::<ExportRequest>();
+    let net = NetPool::start(NonZeroUsize::MIN, "net").expect("a thread can be started");
+    let listener = Listener::tcp("127.0.0.1:0".parse().expect("an address"), SocketOptions::default());
+    let listener = listener.expect("a port is free");
+    let collector = listener.tcp_address().expect("it is a TCP port").to_string();
+    let services = move |_| {
+        let (received, mut services) = (received.clone(), Services::new());
+        let export = move |request: ExportRequest, _| {
+            let _test_has_ended = received.send(request);
+            std::future::ready(Err::<(), _>(grpc::Status::new(Code::Unavailable, "busy")))
+        };
+        services.unary("opentelemetry.proto.collector.trace.v1.TraceService", "Export", export);
+        services
+    };
+    let _server = net.serve(vec![listener], Limits::default(), services).expect("it can be served");
+    let environment = Environment::read(|name| {
+        let value = match name {
+            "OTEL_BSP_SCHEDULE_DELAY" => "1",
+            "OTEL_EXPORTER_OTLP_COMPRESSION" => "gzip",
+            "OTEL_RESOURCE_ATTRIBUTES" => "service.name=other,site=a",
+            _ => return None,
+        };
+        Some(value.to_owned())
+    });
+    let options =
+        Options { collector, service: "etcd".to_owned(), instance: String::new(), per_million: MILLION };
+    let exporter = Exporter::start_in(options, environment).expect("a thread can be started");
+    let begin = exporter.source().begin_span().expect("there are random numbers");
+    begin("/a.Service/Call", &HeaderMap::new()).expect("every call is traced")(Code::Ok);
+    let [first, second] =
+        [(); 2].map(|()| requests.recv_timeout(Duration::from_secs(30)).expect("it is sent"));
+    assert_eq!(first, second);
+    let attributes = first.resource_spans[0].resource.as_ref().map(|resource| &resource.attributes[..]);
+    assert_eq!(attributes, Some(&[KeyValue::new("service.name", "etcd"), KeyValue::new("site", "a")][..]));
 }
