@@ -1,5 +1,6 @@
 //! Bytes between clients and whichever server can be reached.
 
+use crate::splice::{Stalls, splice};
 use cli::format::duration_text;
 use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -8,7 +9,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use stdx::prng::Prng;
-use tokio::io::copy_bidirectional_with_sizes;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
@@ -27,8 +27,6 @@ pub(crate) struct Target {
 const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// A client that has closed its side after waiting this long for a member has given up. Before, it may await a response.
 const SLOW_DIAL: Duration = Duration::from_millis(100);
-/// Copied at once in each direction.
-const BUFFER_BYTES: usize = 64 << 10;
 /// A side that is silent for so long is asked whether it still is there, and so often again.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 /// Pause after a connection that could not be accepted: for lack of descriptors, the next one fares no better.
@@ -38,11 +36,12 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(10);
 /// can; that is tried each `interval`.
 pub(crate) async fn forward(listener: TcpListener, targets: Vec<Target>, interval: Duration, seed: u64) {
     let targets = Arc::new(Targets::new(targets, seed));
+    let stalls = Arc::new(Stalls::new(os::memory::limit_bytes() / 2));
     tokio::spawn(probe(targets.clone(), interval));
     loop {
         match listener.accept().await {
             Ok((client, _)) => {
-                tokio::spawn(serve(client, Instant::now(), targets.clone(), interval));
+                tokio::spawn(serve(client, Instant::now(), targets.clone(), interval, stalls.clone()));
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");
@@ -53,20 +52,25 @@ pub(crate) async fn forward(listener: TcpListener, targets: Vec<Target>, interva
 }
 
 /// Ends when both sides have said everything, or one of them is gone.
-async fn serve(mut client: TcpStream, accepted_at: Instant, targets: Arc<Targets>, interval: Duration) {
+async fn serve(
+    client: TcpStream,
+    accepted_at: Instant,
+    targets: Arc<Targets>,
+    interval: Duration,
+    stalls: Arc<Stalls>,
+) {
     while let Some(index) = targets.pick() {
         let address = &targets.all[index].address;
         match connect(address).await {
             // Its request is still in the socket, and could overwrite what the client has written since.
             Ok(_) if accepted_at.elapsed() >= SLOW_DIAL && has_hung_up(&client) => return,
-            Ok(mut server) => {
+            Ok(server) => {
                 let prepared = prepare(&client).and_then(|()| prepare(&server));
                 if let Err(error) = prepared {
                     tracing::debug!(%error, "connection closed before it was forwarded");
                     return;
                 }
-                let _gone =
-                    copy_bidirectional_with_sizes(&mut client, &mut server, BUFFER_BYTES, BUFFER_BYTES).await;
+                let _gone = splice(&client, &server, &stalls).await;
                 return;
             }
             Err(error) => {
@@ -224,7 +228,13 @@ mod tests {
                 poll(&mut [PollFd::new(&accepted, PollFlags::RDHUP)], None).unwrap();
             }
             let accepted_at = Instant::now().checked_sub(SLOW_DIAL).unwrap();
-            tokio::spawn(serve(accepted, accepted_at, targets.clone(), Duration::ZERO));
+            tokio::spawn(serve(
+                accepted,
+                accepted_at,
+                targets.clone(),
+                Duration::ZERO,
+                Arc::new(Stalls::new(u64::MAX)),
+            ));
             assert_eq!(member.accept().await.unwrap().0.read_u8().await.ok(), expected);
         }
     }

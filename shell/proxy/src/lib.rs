@@ -7,6 +7,7 @@ mod discovery;
 mod forward;
 mod gateway;
 mod grpc_proxy;
+mod splice;
 
 use cli::{Command, Program};
 use std::process::ExitCode;

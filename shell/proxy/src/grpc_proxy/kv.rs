@@ -36,7 +36,11 @@ pub(super) fn register(services: &mut Services, proxy: &Rc<Proxy>) {
         returning_values(request.prev_kv, admitted, proxy.clone().delete_range(request, context, memory))
     });
     let proxy = this();
-    services.unary_admitted(KV, "Txn", move |request, context, admitted| {
+    let decode = |message: bytes::Bytes, account: &_| {
+        let list_bytes = proto::TxnSize::of(&message).decoded_bytes();
+        grpc::decode_sized(message, list_bytes, account)
+    };
+    services.unary_decoded(KV, "Txn", decode, move |request, context, admitted| {
         let memory = Reservation::new(&admitted.account);
         forwarding(admitted, proxy.clone().txn(request, context, memory))
     });

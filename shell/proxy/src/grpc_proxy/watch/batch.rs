@@ -1,7 +1,7 @@
 //! Events that are encoded and charged once, however many watches get them.
 
 use super::super::namespace::Namespace;
-use admission::{Account, Charge, SharedHold, SharedMemory};
+use admission::{Account, SharedHold, SharedMemory};
 use bytes::{Bytes, BytesMut};
 use grpc::{Frame, Status};
 use prost::Message as _;
@@ -9,13 +9,13 @@ use prost::encoding::message;
 use proto::etcdserverpb as pb;
 use proto::mvccpb::Event;
 use std::ops::Range;
-use std::rc::Rc;
+use std::sync::Arc;
 
 /// The events of one or more whole revisions, in order. Never empty.
 pub(super) struct Batch {
     header: pb::ResponseHeader,
-    /// As the field `events` of a `WatchResponse`.
-    encoded: Bytes,
+    /// As the field `events` of a `WatchResponse`, in one piece for each fragment, with the offset at which that ends.
+    encoded: Vec<(Bytes, usize)>,
     marks: Vec<Mark>,
 }
 
@@ -28,8 +28,8 @@ pub(super) struct Part {
 
 /// Counts against the budget until the last response with these bytes has left.
 struct Charged {
-    bytes: BytesMut,
-    _memory: SharedHold,
+    bytes: Bytes,
+    _memory: Arc<SharedHold>,
 }
 
 impl AsRef<[u8]> for Charged {
@@ -38,11 +38,12 @@ impl AsRef<[u8]> for Charged {
     }
 }
 
-/// Collects the fragments of a member's response.
+/// Collects the fragments of a member's response. Its stream reserves their memory.
+#[derive(Default)]
 pub(super) struct Assembler {
-    encoded: BytesMut,
+    pieces: Vec<Bytes>,
+    len: usize,
     marks: Vec<Mark>,
-    memory: Charge,
 }
 
 #[derive(Clone, Copy)]
@@ -53,32 +54,50 @@ struct Mark {
 }
 
 impl Assembler {
-    pub(super) fn new(account: &Rc<Account>) -> Self {
-        Self { encoded: BytesMut::new(), marks: Vec::new(), memory: Charge::new(account.clone(), 0) }
+    pub(super) fn memory_bytes(&self) -> u64 {
+        memory_bytes(self.len, &self.marks)
     }
 
-    /// Adds a response or a fragment. Returns the revisions that are complete now, so that it holds at most one.
-    pub(super) fn push(&mut self, response: pb::WatchResponse, namespace: &Namespace) -> Option<Batch> {
-        self.encoded.reserve(message::encoded_len_repeated(EVENTS_FIELD, &response.events));
+    /// Adds a response or a fragment. Returns the revisions that are complete now, charged to `account`, so that it holds at most
+    /// one.
+    pub(super) fn push(
+        &mut self,
+        response: pb::WatchResponse,
+        namespace: &Namespace,
+        account: &Account,
+    ) -> Option<Batch> {
+        let mut piece =
+            BytesMut::with_capacity(message::encoded_len_repeated(EVENTS_FIELD, &response.events));
         for mut event in response.events {
             event.kv.iter_mut().chain(&mut event.prev_kv).for_each(|kv| namespace.strip(&mut kv.key));
-            self.marks.push(Mark { revision: revision(&event), start: self.encoded.len() });
-            message::encode(EVENTS_FIELD, &event, &mut self.encoded);
+            self.marks.push(Mark { revision: revision(&event), start: self.len + piece.len() });
+            message::encode(EVENTS_FIELD, &event, &mut piece);
         }
+        self.len += piece.len();
+        self.pieces.push(piece.freeze());
         let last = self.marks.last()?.revision;
         let complete = self.marks.partition_point(|mark| !response.fragment || mark.revision < last);
-        let batch = (complete > 0).then(|| self.split(complete, response.header.unwrap_or_default()));
-        self.memory.set(memory_bytes(&self.encoded, &self.marks));
-        batch
+        (complete > 0).then(|| self.split(complete, response.header.unwrap_or_default(), account))
     }
 
-    fn split(&mut self, count: usize, header: pb::ResponseHeader) -> Batch {
-        let end = self.marks.get(count).map_or(self.encoded.len(), |mark| mark.start);
+    fn split(&mut self, count: usize, header: pb::ResponseHeader, account: &Account) -> Batch {
+        let end = self.marks.get(count).map_or(self.len, |mark| mark.start);
         let rest = self.marks.drain(count..).map(|mark| Mark { start: mark.start - end, ..mark }).collect();
         let marks = std::mem::replace(&mut self.marks, rest);
-        let bytes = self.encoded.split_to(end);
-        let memory = SharedMemory::new(memory_bytes(&bytes, &marks)).hold(self.memory.account());
-        Batch { header, encoded: Bytes::from_owner(Charged { bytes, _memory: memory }), marks }
+        let memory = Arc::new(SharedMemory::new(memory_bytes(end, &marks)).hold(account));
+        let (mut encoded, mut offset) = (Vec::new(), 0);
+        for mut piece in std::mem::take(&mut self.pieces) {
+            let bytes = piece.split_to(piece.len().min(end - offset));
+            offset += bytes.len();
+            if !bytes.is_empty() {
+                encoded.push((Bytes::from_owner(Charged { bytes, _memory: memory.clone() }), offset));
+            }
+            if !piece.is_empty() {
+                self.pieces.push(piece);
+            }
+        }
+        self.len -= end;
+        Batch { header, encoded, marks }
     }
 }
 
@@ -88,7 +107,7 @@ impl Batch {
     }
 
     pub(super) fn memory_bytes(&self) -> u64 {
-        memory_bytes(&self.encoded, &self.marks)
+        memory_bytes(self.offset(self.len()), &self.marks)
     }
 
     pub(super) fn last_revision(&self) -> i64 {
@@ -128,18 +147,32 @@ impl Batch {
     pub(super) fn frame(&self, watch_id: i64, part: &Part) -> Result<Frame, Status> {
         let header = Some(pb::ResponseHeader { revision: part.header_revision, ..self.header });
         let head = pb::WatchResponse { header, watch_id, fragment: part.is_fragment, ..Default::default() };
-        let events = self.encoded.slice(self.offset(part.events.start)..self.offset(part.events.end));
-        if events.len() > COPIED_BYTES_MAX {
-            return Frame::of_parts(&head.encode_to_vec(), vec![events]).map(Frame::with_charged_tail);
+        let (events, len) = (
+            self.slices(self.offset(part.events.start)..self.offset(part.events.end)),
+            self.size_bytes(part),
+        );
+        if len > COPIED_BYTES_MAX {
+            return Frame::of_parts(&head.encode_to_vec(), events.collect()).map(Frame::with_charged_tail);
         }
-        Frame::build(head.encoded_len() + events.len(), |buffer| {
+        Frame::build(head.encoded_len() + len, |buffer| {
             head.encode_raw(buffer);
-            buffer.extend_from_slice(&events);
+            events.for_each(|piece| buffer.extend_from_slice(&piece));
+        })
+    }
+
+    /// The encoded events between two offsets.
+    fn slices(&self, Range { start, end }: Range<usize>) -> impl Iterator<Item = Bytes> {
+        let pieces = &self.encoded[self.encoded.partition_point(|(_, piece_end)| *piece_end <= start)..];
+        pieces.iter().map_while(move |(piece, piece_end)| {
+            let base = piece_end - piece.len();
+            (base < end).then(|| piece.slice(start.max(base) - base..end.min(*piece_end) - base))
         })
     }
 
     fn offset(&self, index: usize) -> usize {
-        self.marks.get(index).map_or(self.encoded.len(), |mark| mark.start)
+        self.marks
+            .get(index)
+            .map_or_else(|| self.encoded.last().map_or(0, |(_, end)| *end), |mark| mark.start)
     }
 }
 
@@ -147,8 +180,8 @@ fn revision(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
 }
 
-fn memory_bytes(encoded: &[u8], marks: &[Mark]) -> u64 {
-    (size_of::<Batch>() + encoded.len() + size_of_val(marks)) as u64
+fn memory_bytes(encoded_len: usize, marks: &[Mark]) -> u64 {
+    (size_of::<Batch>() + encoded_len + size_of_val(marks)) as u64
 }
 
 /// The number of `WatchResponse.events`.

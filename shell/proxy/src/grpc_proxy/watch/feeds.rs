@@ -59,6 +59,8 @@ pub(super) struct Feeds {
     revision: i64,
     progress: Progress,
     should_yield: bool,
+    /// The feed that got the last events. A member sends the fragments of a response in one run.
+    assembling: Option<FeedId>,
 }
 
 struct Feed {
@@ -134,6 +136,7 @@ impl Feeds {
             revision: 0,
             progress: Progress::default(),
             should_yield: false,
+            assembling: None,
         }
     }
 
@@ -238,14 +241,34 @@ impl Feeds {
             feed.notify(header);
         } else {
             let is_fragment = response.fragment;
-            let mut assembler =
-                feed.fragments.take().unwrap_or_else(|| Box::new(Assembler::new(&self.common.account)));
-            let batch = assembler.push(response, &self.common.namespace);
+            let mut assembler = feed.fragments.take().unwrap_or_default();
+            let batch = assembler.push(response, &self.common.namespace, &self.common.account);
+            self.assembling = Some(id);
             feed.fragments = is_fragment.then_some(assembler);
             let Some(batch) = batch else { return };
             self.deliver(id, &Rc::new(batch));
         }
         self.merge(id);
+    }
+
+    /// The memory of the incomplete revision, if there is one.
+    pub(super) fn assembled_bytes(&self) -> Option<u64> {
+        Some(self.feeds.get(&self.assembling?)?.fragments.as_ref()?.memory_bytes())
+    }
+
+    /// Cancels the watches that wait for the incomplete revision, which the proxy can never hold.
+    pub(super) fn cancel_oversized(&mut self) {
+        let Some(id) = self.assembling.take() else { return };
+        let cancel_reason = "etcdserver: the events of one revision need more memory than the proxy has; read the keys again and watch \
+            from there, raise the proxy's --memory-budget-bytes, or watch a member directly";
+        tracing::warn!("{cancel_reason}");
+        let (header, cancel_reason) = (Some(pb::ResponseHeader::default()), cancel_reason.to_owned());
+        let cancellation = pb::WatchResponse { header, canceled: true, cancel_reason, ..Default::default() };
+        self.dissolve(id).iter().for_each(|watch| watch.end(&cancellation));
+    }
+
+    pub(super) fn account(&self) -> &Rc<Account> {
+        &self.common.account
     }
 
     /// Whether a response since the last call has left a client's queue half full.

@@ -269,3 +269,18 @@ fn a_parked_watch_holds_back_progress_and_resumes_at_its_first_missed_event() {
     slow.take_parked().behind.into_values().for_each(|watch| test.feeds.join(watch));
     assert_eq!(test.requests(), ["create from 7"]);
 }
+
+#[test]
+fn an_incomplete_revision_tells_its_memory_and_can_be_given_up() {
+    let mut test = Fixture::new();
+    let client = test.watch("a", 2, 9);
+    test.requests();
+    test.confirm(0, 9);
+    for _ in 0..3 {
+        test.feeds.handle(pb::WatchResponse { fragment: true, ..events(0, &[2], 100_000) });
+    }
+    assert!(test.feeds.assembled_bytes().is_some_and(|bytes| (300_000..310_000).contains(&bytes)));
+    test.feeds.cancel_oversized();
+    test.feeds.handle(events(0, &[2], 1));
+    assert_eq!((received(&client), test.feeds.assembled_bytes()), (vec!["canceled 0".to_owned()], None));
+}

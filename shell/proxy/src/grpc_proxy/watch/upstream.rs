@@ -5,7 +5,7 @@ use super::super::namespace::Namespace;
 use super::super::status;
 use super::downstream::{Downstream, Parking, Watch};
 use super::feeds::{Common, Feeds};
-use admission::{Account, Reservation};
+use admission::{Account, Rejection, Reservation};
 use client::{Answers, Client, Code, Error, Raw, Sender, ServerError};
 use prost::Message as _;
 use proto::etcdserverpb as pb;
@@ -32,6 +32,13 @@ pub(super) struct Upstream {
     is_open: Cell<bool>,
     client: Client,
     requires_leader: bool,
+}
+
+/// Why a stream to a member has ended.
+enum End {
+    Failed(Error),
+    /// A revision in fragments needs more than these bytes, which are not free at the moment.
+    ShortOfMemory(u64),
 }
 
 impl Upstreams {
@@ -160,14 +167,27 @@ impl Upstream {
     async fn keep_open(&self) -> Error {
         // Even if the clients require no leader, a member that is cut off is left for another one.
         let mut requires_leader = true;
+        let mut memory = Reservation::new(self.feeds.borrow().account());
         loop {
-            let (error, was_open) = match self.open(requires_leader).await {
+            let (end, was_open) = match self.open(requires_leader).await {
                 Ok((sender, responses)) => tokio::select! {
-                    error = self.receive(responses) => (error, true),
+                    end = self.receive(responses, &mut memory) => (end, true),
                     never = self.send(sender) => match never {},
                 },
-                Err(error) => (error, false),
+                Err(error) => (End::Failed(error), false),
             };
+            let error = match end {
+                End::Failed(error) => error,
+                // Streams that waited with their fragments could block each other, so the revision is read again.
+                End::ShortOfMemory(bytes) => {
+                    self.feeds.borrow_mut().restart();
+                    if memory.restart(bytes).await.is_err() {
+                        sleep(REOPEN_PAUSE).await;
+                    }
+                    continue;
+                }
+            };
+            memory.shrink_to(0);
             let lacks_leader = error.is(ServerError::NoLeader);
             if !self.client.may_reopen_after(&error) || (lacks_leader && self.requires_leader) {
                 return error;
@@ -203,9 +223,12 @@ impl Upstream {
         }
     }
 
-    async fn receive(&self, mut responses: Answers<Raw>) -> Error {
+    async fn receive(&self, mut responses: Answers<Raw>, memory: &mut Reservation) -> End {
         let owner = self.feeds.borrow().owner();
-        let failure = |code, message: &str| Error::Status { code, message: message.to_owned() };
+        let failure = |code, message: &str| End::Failed(Error::Status { code, message: message.to_owned() });
+        // Memory that was waited for is kept for the revision that needed it.
+        let kept_until = Instant::now() + GRANT_TIME;
+        let mut has_assembled = false;
         loop {
             if let Some(owner) = &owner {
                 owner.room().await;
@@ -216,7 +239,18 @@ impl Upstream {
                 Ok(Some(Ok(response))) => self.change(|feeds| feeds.handle(response)),
                 Ok(Some(Err(error))) => return failure(Code::Internal, &error.to_string()),
                 Ok(None) => return failure(Code::Unavailable, "the server closed the stream"),
-                Err(error) => return error,
+                Err(error) => return End::Failed(error),
+            }
+            let assembled = self.feeds.borrow().assembled_bytes();
+            has_assembled |= assembled.is_some();
+            match assembled.map(|bytes| (bytes, memory.try_cover(bytes))) {
+                Some((_, Ok(()))) => {}
+                Some((_, Err(Rejection::TooLarge { .. }))) => self.change(Feeds::cancel_oversized),
+                Some((bytes, Err(_))) => return End::ShortOfMemory(bytes),
+                None if memory.bytes() > 0 && (has_assembled || Instant::now() >= kept_until) => {
+                    memory.shrink_to(0)
+                }
+                None => {}
             }
             // Responses that have arrived together must not fill the queue of a client that would take them.
             let should_yield = self.feeds.borrow_mut().take_should_yield();
@@ -244,6 +278,7 @@ impl Upstream {
     }
 }
 
+const GRANT_TIME: Duration = Duration::from_secs(5);
 const REOPEN_PAUSE: Duration = Duration::from_millis(100);
 /// With the widest windows, this many unread streams take half of their connection's. Further clients catch up on the shared
 /// stream, a queue at a time.
