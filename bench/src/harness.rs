@@ -5,6 +5,7 @@
 pub(crate) mod cgroup;
 pub(crate) mod client;
 pub(crate) mod cluster;
+pub(crate) mod cpu;
 pub(crate) mod dataset;
 pub(crate) mod disk;
 pub(crate) mod extent;

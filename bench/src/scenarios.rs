@@ -3,14 +3,17 @@
 pub(crate) mod audit;
 pub(crate) mod auth;
 pub(crate) mod backup;
+pub(crate) mod compaction;
 pub(crate) mod etcd_benchmark;
 pub(crate) mod failover;
 pub(crate) mod fan_out;
 pub(crate) mod high_rtt;
+pub(crate) mod idle;
 pub(crate) mod keys;
 pub(crate) mod kubernetes;
 pub(crate) mod kv;
 pub(crate) mod large;
+pub(crate) mod large_values;
 pub(crate) mod leases;
 pub(crate) mod lower_bounds;
 pub(crate) mod maintenance;

@@ -1,7 +1,7 @@
 //! Builds what `bench` measures, and starts it.
 
 use crate::prerequisites::GO;
-use crate::{conda, dist, kubernetes, process, tools};
+use crate::{conda, dist, kubernetes, process, runbooks, tools};
 use anyhow::ensure;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -20,13 +20,16 @@ const CI_SCENARIOS: &str =
 pub fn run(arguments: &[String]) -> anyhow::Result<()> {
     let has = |flag: &str| arguments.iter().any(|argument| argument == flag);
     let is_smoke_test = has("--short") || asks_for_help(arguments);
-    let build = if is_smoke_test { Build::Test } else { Build::Release };
-    let theirs = tools::etcd()?;
+    let (build, theirs) = match (is_smoke_test, has("--last-release")) {
+        (true, _) => (Build::Test, tools::etcd()?),
+        (false, true) => (Build::WithoutPgo, Some(runbooks::last_release_optimized()?.join("etcd"))),
+        (false, false) => (Build::Release, tools::etcd()?),
+    };
     ensure!(theirs.is_some() || is_smoke_test, "install Go, which builds the etcd to compare with");
     let (bench, ours) = build.bench_and_server()?;
     let mut command =
         command(&bench, "compare", &[("--ours", &ours), ("--theirs", theirs.as_ref().unwrap_or(&ours))]);
-    if is_smoke_test || has("--no-write") {
+    if is_smoke_test || has("--no-write") || has("--last-release") {
         // Apart from the results that `--report` publishes.
         command.args(["--results", "target/tmp/bench-results"]);
     } else {
@@ -56,6 +59,8 @@ pub fn profile(arguments: &[String]) -> anyhow::Result<()> {
 enum Build {
     Test,
     Release,
+    /// As `cargo install` builds it, which any release can be.
+    WithoutPgo,
 }
 
 impl Build {
@@ -65,8 +70,13 @@ impl Build {
             return process::build(&programs.iter().flat_map(|name| ["--bin", name]).collect::<Vec<_>>());
         }
         let (bench, shipped): (Vec<&str>, Vec<_>) = programs.iter().partition(|name| **name == "bench");
-        if !shipped.is_empty() {
-            dist::compile_programs()?;
+        match self {
+            _ if shipped.is_empty() => {}
+            Build::WithoutPgo => {
+                let mut build = Command::new(process::root().join("build"));
+                process::run(build.arg("--release").env("BINDIR", dist::host_directory()))?;
+            }
+            _ => dist::compile_programs()?,
         }
         if !bench.is_empty() {
             dist::compile_bench()?;
@@ -113,7 +123,7 @@ fn run_with_tools(mut bench: Command, arguments: &[String], build: Build) -> any
                 }
                 continue;
             }
-            "kubeadm" | "kube-apiserver" => conda::program(name, kubernetes::PACKAGE)?,
+            "kubeadm" => conda::program(name, kubernetes::PACKAGE)?,
             _ => tools::go_program(name)?,
         };
         bench.arg(format!("--tool={name}={}", path.display()));

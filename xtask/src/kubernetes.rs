@@ -5,7 +5,8 @@ use anyhow::{Context, ensure};
 use std::path::Path;
 use std::process::Command;
 
-/// The conda-forge package with kubeadm and kube-apiserver.
+/// The conda-forge package with kubeadm. Its kube-apiserver is too old for all but the chart's test, so `tests/kubernetes/apiserver` pins
+/// a newer one.
 pub const PACKAGE: &str = "kubernetes-server=1.34.3";
 
 /// Migrates the cluster of a kube-apiserver from Go etcd `release` to oxetcd and back. The default is the release that
@@ -39,7 +40,7 @@ pub fn run(release: Option<String>, uses_standby: bool) -> anyhow::Result<()> {
         ("--oxetcd", bin),
         ("--go-etcd", go_etcd),
         ("--kubeadm", kubeadm),
-        ("--kube-apiserver", conda::program("kube-apiserver", PACKAGE)?),
+        ("--kube-apiserver", tools::go_program("kube-apiserver")?),
         ("--manual", process::root().join("docs/kubeadm.md")),
     ] {
         command.arg(flag).arg(path);

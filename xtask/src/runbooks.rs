@@ -83,6 +83,22 @@ pub fn last_release() -> anyhow::Result<PathBuf> {
     Ok(bin)
 }
 
+/// Builds the last release as `./build --release` does, once, and returns the directory of its programs.
+///
+/// # Errors
+/// When the build fails.
+pub fn last_release_optimized() -> anyhow::Result<PathBuf> {
+    let output = process::target().join("runbooks").join(LAST_RELEASE);
+    let (bin, target) = (output.join("release-bin"), output.join("release-target"));
+    // The last program that it builds.
+    if !bin.join("etcdutl").exists() {
+        let mut build = Command::new(export(LAST_RELEASE, &output)?.join("build"));
+        process::run(build.arg("--release").env("BINDIR", &bin).env("CARGO_TARGET_DIR", &target))?;
+        std::fs::remove_dir_all(target)?;
+    }
+    Ok(bin)
+}
+
 /// Writes the files of `commit` below `output`, once, and returns their directory.
 fn export(commit: &str, output: &Path) -> anyhow::Result<PathBuf> {
     let (source, partial, archive) =

@@ -62,6 +62,11 @@ const BENCHMARK_PROGRAMS: &[GoProgram] = &[
     GoProgram { name: "benchmark", module: "benchmark", package: "go.etcd.io/etcd/v3/tools/benchmark" },
     GoProgram { name: "slowfsync", module: "interop/go/v3.7", package: "./cmd/slowfsync" },
     GoProgram { name: "kubernetes-driver", module: "kubernetes", package: "." },
+    GoProgram {
+        name: "kube-apiserver",
+        module: "kubernetes/apiserver",
+        package: "k8s.io/kubernetes/cmd/kube-apiserver",
+    },
 ];
 
 /// Built by the task that runs them.

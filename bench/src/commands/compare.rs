@@ -62,6 +62,9 @@ pub(crate) struct Compare {
     /// Page to update after a run of the default scenarios; its data file and plots are in the directory of the same name
     #[arg(long)]
     write: Option<PathBuf>,
+    /// The other program is the last release of oxetcd: fails if CPU time or bytes written have grown, and leaves the page alone
+    #[arg(long)]
+    last_release: bool,
     /// Prints the figures and leaves the page alone
     #[arg(long)]
     no_write: bool,
@@ -72,6 +75,9 @@ pub(crate) fn run(mut compare: Compare) -> anyhow::Result<()> {
     if compare.short {
         (compare.extent.seconds, compare.extent.many, compare.pairs) = (0.1, 2000, 1);
         compare.extent.is_short = true;
+    }
+    if compare.last_release && compare.only.is_empty() {
+        compare.only = RELEASE_SCENARIOS.map(String::from).into();
     }
     if !compare.extent.loads.is_empty() {
         for load in &compare.extent.loads {
@@ -109,7 +115,11 @@ pub(crate) fn run(mut compare: Compare) -> anyhow::Result<()> {
     }
     let kept = compare.extent.results.join(failure::DIRECTORY);
     ensure!(failed.is_empty(), "these have failed: {}; see {}", failed.join(", "), kept.display());
-    let misses = budgets::misses(&rows, compare.short);
+    let misses = if compare.last_release {
+        budgets::regressions(&rows)
+    } else {
+        budgets::misses(&rows, compare.short)
+    };
     ensure!(misses.is_empty(), "over budget:\n{}", misses.join("\n"));
     Ok(())
 }
@@ -332,6 +342,9 @@ fn provenance(server: &Path, extent: &Extent) -> anyhow::Result<Results> {
     })
 }
 
+/// What `--last-release` measures by default.
+const RELEASE_SCENARIOS: [&str; 7] =
+    ["put", "get", "watch", "spread-light", "spread-steady", "spread-get", "spread-put"];
 /// Operations a second that stand for half of what the other program can do.
 const SHORT_LOAD: f64 = 10_000.0;
 /// The pseudo-scenario of the machine's lower bounds.

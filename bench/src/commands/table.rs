@@ -12,8 +12,9 @@ use crate::harness::server::{ALONE, THREE};
 use crate::harness::tools::{BENCHMARK, ETCDCTL, KUBERNETES, SLOW_FSYNC};
 use crate::scenarios::kv::{self, ENCRYPTED, MANY, ONE, PINNED, SLOW, calls};
 use crate::scenarios::{
-    Scenario, audit, auth, backup, etcd_benchmark, failover, fan_out, high_rtt, keys, kubernetes, large,
-    leases, maintenance, overload, ranges, restart, scale, shapes, slow_disk, sustained, watch,
+    Scenario, audit, auth, backup, compaction, etcd_benchmark, failover, fan_out, high_rtt, idle, keys,
+    kubernetes, large, large_values, leases, maintenance, overload, ranges, restart, scale, shapes,
+    slow_disk, sustained, watch,
 };
 
 const fn scenario(
@@ -162,6 +163,21 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
             kubernetes::run,
         )
     },
+    Scenario {
+        tools: &KUBERNETES,
+        is_tunable: false,
+        ..scenario(
+            "consistent-reads",
+            "One client lists and gets through kube-apiserver, while other keys get 200 writes/s; three members, mTLS.",
+            kubernetes::consistent_reads,
+        )
+    },
+    reading(long(scenario("idle", "One member holds 250 MB, and gets no request.", idle::stored))),
+    reading(long(scenario(
+        "idle-fleet",
+        "100 sole members hold 1 MB each, and get no request.",
+        idle::fleet,
+    ))),
     needing(
         &[SLOW_FSYNC],
         scenario(
@@ -218,6 +234,16 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "upkeep",
         "1000 puts/s during snapshot, defrag and compaction of a million revisions of 900 bytes.",
         maintenance::run,
+    )),
+    reading(long(scenario(
+        "compaction",
+        "Compacts a hundredth of a million values of 256 bytes, or of 62,500 of 16 KB, and the same garbage in a tenth of the keys; no fsync.",
+        compaction::run,
+    ))),
+    long(scenario(
+        "large-values",
+        "100 clients put values of 15 KB to three members with mTLS, which compact while a fourth joins.",
+        large_values::run,
     )),
     long(scenario("cluster", "Three members: leader loss, and a follower's catch-up.", failover::run)),
     long(scenario(

@@ -96,11 +96,17 @@ impl Load {
 
     /// Makes so many calls, with the keys in their order.
     pub(crate) fn call_all(&self, calls: u64) -> anyhow::Result<()> {
-        self.call_all_within(calls, Duration::MAX)
+        self.call_within(calls, None, Duration::MAX)
     }
 
-    fn call_all_within(&self, calls: u64, timeout: Duration) -> anyhow::Result<()> {
-        let shared = Rc::new(Shared { left: Cell::new(calls), ..Shared::default() });
+    /// Makes so many calls, with random keys.
+    pub(crate) fn call_random(&self, calls: u64, seed: u64) -> anyhow::Result<()> {
+        self.call_within(calls, Some(Prng::new(seed)), Duration::MAX)
+    }
+
+    fn call_within(&self, calls: u64, prng: Option<Prng>, timeout: Duration) -> anyhow::Result<()> {
+        let shared =
+            Rc::new(Shared { left: Cell::new(calls), prng: RefCell::new(prng), ..Shared::default() });
         let calling = async {
             let mut tasks = self.begin(&shared).await?;
             while let Some(ended) = tasks.join_next().await {
@@ -205,7 +211,7 @@ impl Running {
 
 /// Makes one linearizable read; for waiting until a server serves.
 pub(crate) fn read_once(target: &Target) -> anyhow::Result<()> {
-    Load::new(Kind::Get, target, 1, 1).call_all_within(1, Duration::from_secs(30))
+    Load::new(Kind::Get, target, 1, 1).call_within(1, None, Duration::from_secs(30))
 }
 
 fn short_key(number: u64) -> Bytes {

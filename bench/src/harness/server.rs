@@ -105,14 +105,13 @@ impl Server {
         servers
     }
 
-    /// Starts a new member of the cluster of `members` in `cgroup`, after `add` has announced its peer URL.
+    /// Starts a new member of the cluster of `members`, after `add` has announced its peer URL.
     pub(crate) fn join(
         program: &Program,
         tools: &Tools,
         parent: &Path,
         setting: &Setting,
         members: &[Server],
-        cgroup: &Cgroup,
         add: impl FnOnce(String) -> anyhow::Result<()>,
     ) -> anyhow::Result<Server> {
         let ports = free_ports(2)?;
@@ -120,8 +119,7 @@ impl Server {
         let others = members.iter().map(|member| member.listed.clone());
         let cluster =
             others.chain([format!("new={}", setting.peer_url(ports[1]))]).collect::<Vec<_>>().join(",");
-        let setting = Setting { cgroup: Some(cgroup), ..*setting };
-        Self::start_member(program, tools, parent, ("new", [ports[0], ports[1]]), &cluster, &setting)
+        Self::start_member(program, tools, parent, ("new", [ports[0], ports[1]]), &cluster, setting)
     }
 
     /// `ports` are those of clients and of peers.

@@ -28,6 +28,8 @@ pub(crate) const BUDGETS: &[(&str, &str, f64)] = &[
     ("spread-light", P50, 1.0),
     ("put", "half load: bytes written per operation", 1.2),
     ("watch-beside", "put to event: p99, ms", 0.1),
+    ("idle", crate::scenarios::idle::CPU, 0.3),
+    ("consistent-reads", crate::scenarios::kubernetes::IDLE_API_SERVER, 1.1),
     ("start", FIRST_READ, 0.33),
     ("start", ANONYMOUS_MIB, 0.5),
     ("restart", ANONYMOUS_MIB, 0.5),
@@ -83,6 +85,14 @@ pub(crate) fn misses(rows: &[Row], is_smoke_test: bool) -> Vec<String> {
     misses
 }
 
+/// The costs that have grown since the last release, which is the baseline of `rows`.
+pub(crate) fn regressions(rows: &[Row]) -> Vec<String> {
+    let is_cost = |row: &&Row| ["server CPU", "bytes written"].iter().any(|cost| row.figure.contains(cost));
+    let describe =
+        |row: &Row| format!("{}, {}: {} of the last release's", row.scenario, row.figure, row.ratio_text());
+    rows.iter().filter(is_cost).filter(|row| row.is_worse()).map(describe).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -95,6 +105,15 @@ mod tests {
         assert_eq!(misses(&rows(1.0), false), [""; 0]);
         assert_eq!(misses(&rows(1.1), false), ["spread-light, p50, ms: 1.10 of Go's, above 1"]);
         assert_eq!(misses(&rows(1.0)[..1], true), ["spread-light, p50, ms: not measured"]);
+    }
+
+    #[test]
+    fn a_cost_that_is_higher_in_every_pair_is_a_regression() {
+        let found = |figure, ratios| regressions(&[row("put", figure, ratios)]).len();
+        assert_eq!(
+            [found(CPU, [1.05, 1.2, 1.3]), found(CPU, [0.9, 1.2, 1.3]), found(P50, [2.0; 3])],
+            [1, 0, 0]
+        );
     }
 
     #[test]

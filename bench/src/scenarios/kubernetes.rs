@@ -1,10 +1,11 @@
-//! A real kube-apiserver creates objects. The driver in `tests/kubernetes` runs it and the members (`benchmark.go`).
+//! A real kube-apiserver creates or reads objects. The driver in `tests/kubernetes` runs it and the members (`benchmark.go`).
 
-use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, Command, Stdio};
+use std::io::{BufRead, BufReader, Lines, Write};
+use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 use anyhow::{Context, ensure};
 
+use crate::harness::cpu::Reading;
 use crate::harness::figures::OPERATIONS_PER_SECOND;
 use crate::harness::process::Pid;
 use crate::harness::run::Run;
@@ -12,6 +13,64 @@ use crate::harness::tools::KUBERNETES;
 use crate::harness::usage::Usage;
 
 pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
+    drive(run, |run, driver| {
+        let objects = usize::try_from(run.extent.many.div_ceil(500))?;
+        let before = Usage::of(&driver.members)?;
+        let seconds = driver.perform("create", objects)?;
+        run.add_cluster_costs(&Usage::of(&driver.members)?.since(&before), objects);
+        run.add("", OPERATIONS_PER_SECOND, objects as f64 / seconds);
+        Ok(())
+    })
+}
+
+/// One client reads a resource that nobody writes, while other keys get 200 writes a second.
+pub(crate) fn consistent_reads(run: &mut Run<'_>) -> anyhow::Result<()> {
+    drive(run, |run, driver| {
+        let length_ms = usize::try_from(2 * run.length().as_millis())?;
+        // The API server is still busy with its start.
+        driver.perform("nothing", length_ms)?;
+        for kind in ["list", "get"] {
+            run.add(kind, OPERATIONS_PER_SECOND, driver.perform(kind, length_ms)?);
+        }
+        let before = Reading::of(driver.api_server)?;
+        driver.perform("nothing", 3 * length_ms)?;
+        let cpu_seconds = Reading::of(driver.api_server)?.seconds_since(&before);
+        run.add("", IDLE_API_SERVER, cpu_seconds * 1e6 / (3 * length_ms) as f64);
+        Ok(())
+    })
+}
+
+pub(crate) const IDLE_API_SERVER: &str = "CPU of the API server after the reads, ms per second";
+
+struct Driver {
+    input: ChildStdin,
+    output: Lines<BufReader<ChildStdout>>,
+    members: Vec<Pid>,
+    api_server: Pid,
+}
+
+impl Driver {
+    /// Takes over the pipes of `child`, and waits until its servers run.
+    fn attach(child: &mut Child) -> anyhow::Result<Self> {
+        let (input, output) = child.stdin.take().zip(child.stdout.take()).context("both are pipes")?;
+        let mut output = BufReader::new(output).lines();
+        let pids: Vec<i32> = serde_json::from_str(&output.next().context(EXITED)??)?;
+        let mut members = pids.into_iter().map(Pid::new).collect::<anyhow::Result<Vec<_>>>()?;
+        Ok(Self { api_server: members.pop().context("no PIDs")?, members, input, output })
+    }
+
+    fn perform(&mut self, kind: &str, amount: usize) -> anyhow::Result<f64> {
+        writeln!(self.input, "{}", serde_json::json!({ "Kind": kind, "Amount": amount }))?;
+        Ok(self.output.next().context(EXITED)??.parse()?)
+    }
+}
+
+const EXITED: &str = "the Kubernetes driver has exited";
+
+fn drive(
+    run: &mut Run<'_>,
+    measure: fn(&mut Run<'_>, &mut Driver) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
     let [driver, kubeadm, api_server] = KUBERNETES.map(|name| run.tools.path(name));
     let mut command = Command::new(driver?);
     for (flag, path) in [
@@ -24,24 +83,9 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
     }
     command.arg("--release=3.7").stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut driver = command.spawn().context("start the Kubernetes driver")?;
-    let measured = measure(run, &mut driver);
+    // Closing its input makes it stop its servers and exit.
+    let measured = Driver::attach(&mut driver).and_then(|mut driver| measure(run, &mut driver));
     let status = driver.wait()?;
     ensure!(status.success(), "the Kubernetes driver failed: {status}");
     measured
-}
-
-/// Closes the driver's input, which makes it stop its servers and exit.
-fn measure(run: &mut Run<'_>, driver: &mut Child) -> anyhow::Result<()> {
-    let (mut input, output) = driver.stdin.take().zip(driver.stdout.take()).context("both are pipes")?;
-    let mut lines = BufReader::new(output).lines();
-    let mut next_line = || anyhow::Ok(lines.next().context("the Kubernetes driver has exited")??);
-    let members: Vec<i32> = serde_json::from_str(&next_line()?)?;
-    let members = members.into_iter().map(Pid::new).collect::<anyhow::Result<Vec<_>>>()?;
-    let objects = usize::try_from(run.extent.many.div_ceil(500))?;
-    let before = Usage::of(&members)?;
-    writeln!(input, "{objects}")?;
-    let seconds: f64 = next_line()?.parse()?;
-    run.add_cluster_costs(&Usage::of(&members)?.since(&before), objects);
-    run.add("", OPERATIONS_PER_SECOND, objects as f64 / seconds);
-    Ok(())
 }

@@ -115,7 +115,8 @@ fn restart(run: &mut Run<'_>, part: &str, members: &mut [Server]) -> anyhow::Res
 
 /// Adds a learner, waits until it has caught up, and removes it.
 fn join(run: &mut Run<'_>, members: &[Server], leader: &Target, machine: &Cgroup) -> anyhow::Result<()> {
-    let setting = Setting { flags: &[QUOTA, "--initial-cluster-state=existing"], ..ALONE };
+    let setting =
+        Setting { flags: &[QUOTA, "--initial-cluster-state=existing"], cgroup: Some(machine), ..ALONE };
     let mut id = 0;
     let add = |peer_url: String| {
         let request = MemberAddRequest { peer_ur_ls: vec![peer_url], is_learner: true };
@@ -123,7 +124,7 @@ fn join(run: &mut Run<'_>, members: &[Server], leader: &Target, machine: &Cgroup
         id = added.member.context("no member was added")?.id;
         Ok(())
     };
-    let mut learner = Server::join(run.program, run.tools, &run.extent.dir, &setting, members, machine, add)?;
+    let mut learner = Server::join(run.program, run.tools, &run.extent.dir, &setting, members, add)?;
     let revision = runtime()?.block_on(members[0].metric(REVISION))?;
     beside_puts(run, "join", leader, || {
         while !runtime()?.block_on(learner.metric(REVISION)).is_ok_and(|own| own >= revision) {

@@ -3,7 +3,6 @@
 mod auth;
 mod case;
 mod concurrency;
-mod cpu;
 mod fixture;
 mod history;
 mod kv;
@@ -119,6 +118,8 @@ const FIXTURES: &[Fixture] = &[
     history::RECREATED,
     watch::UNRELATED,
     watch::OWN,
+    watch::LARGE_EVENTS,
+    watch::MANY_EVENTS,
     leases::MANY,
     leases::LARGE,
     auth::USERS,
@@ -127,6 +128,7 @@ const FIXTURES: &[Fixture] = &[
     concurrency::WAITERS,
     maintenance::DATABASE,
     proxy::CACHE,
+    watch::PROXIED_EVENTS,
 ];
 
 /// A restarted Go etcd waits for an election timeout.

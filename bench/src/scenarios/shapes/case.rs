@@ -9,9 +9,9 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::runtime::LocalRuntime;
 use tokio::time::{sleep, timeout};
 
-use super::cpu::Reading;
 use super::role::{Role, authenticate};
 use super::rpc::Session;
+use crate::harness::cpu::Reading;
 use crate::harness::process::Pid;
 use crate::harness::target::{Target, runtime};
 

@@ -10,7 +10,7 @@ use proto::etcdserverpb::{self as pb, WatchCreateRequest, WatchResponse};
 use tokio::time::interval;
 
 use super::auth;
-use super::case::Case;
+use super::case::{Case, for_each};
 use super::fixture::Work::{Constant, Linear};
 use super::fixture::{Fixture, fixture, nothing, shape};
 use super::kv::{self, FIRST_REVISION, key, put};
@@ -48,6 +48,90 @@ pub(super) const OWN: Fixture = fixture(
         shape("watch-fan-out", BOTH, Linear, 2, |case| deliver(case, case.size)),
     ],
 );
+
+/// One revision has much data for the watchers of one stream.
+pub(super) const LARGE_EVENTS: Fixture = fixture(
+    "large-events",
+    2000,
+    nothing,
+    &[
+        shape("watch-overlap", ROOT, Linear, 1, overlap),
+        shape("watch-delete-each", ROOT, Linear, 1, delete_each),
+    ],
+);
+
+/// The same through a gRPC proxy.
+pub(super) const PROXIED_EVENTS: Fixture = Fixture {
+    is_proxied: true,
+    ..fixture(
+        "proxied-events",
+        500,
+        nothing,
+        &[
+            shape("proxy-watch-overlap", ROOT, Linear, 1, overlap),
+            shape("proxy-watch-delete-each", ROOT, Linear, 1, delete_each),
+        ],
+    )
+};
+
+/// One revision has N small events.
+pub(super) const MANY_EVENTS: Fixture = fixture(
+    "many-events",
+    20_000,
+    nothing,
+    &[
+        shape("watch-delete-prefix", ROOT, Linear, 1, |case| delete_prefix(case, 1, true)),
+        shape("watch-delete-shared", ROOT, Linear, 1, |case| delete_prefix(case, 20, false)),
+    ],
+);
+
+/// A put of 200 KB into N ranges that all differ.
+fn overlap(case: &Case) -> anyhow::Result<()> {
+    let request = |number| WatchCreateRequest { range_end: key(number + 1), ..of_key(0) };
+    with_watchers(case, case.size, request, async |stream| {
+        case.root
+            .send("KV/Put", &pb::PutRequest { value: vec![b'v'; 200_000].into(), ..put(key(0), 0) })
+            .await?;
+        receive_events(stream, case.size).await.map(drop)
+    })
+}
+
+/// Deletes N keys of 40 KB, each of which has a watcher with `prev_kv`.
+fn delete_each(case: &Case) -> anyhow::Result<()> {
+    let value = Bytes::from(vec![b'v'; 40_000]);
+    let put = async |number| {
+        case.root.send("KV/Put", &pb::PutRequest { value: value.clone(), ..put(key(number), 0) }).await
+    };
+    let request = |number| WatchCreateRequest { prev_kv: true, ..of_key(number) };
+    delete_watched(case, async || for_each(0..case.size, &put).await, (case.size, request), case.size)
+}
+
+/// Deletes N small keys, all of which concern each watcher.
+fn delete_prefix(case: &Case, watchers: usize, prev_kv: bool) -> anyhow::Result<()> {
+    let request = |number| WatchCreateRequest { range_end: key(case.size + number), prev_kv, ..of_key(0) };
+    delete_watched(case, async || kv::fill(case, 0).await, (watchers, request), watchers * case.size)
+}
+
+/// Measures the deletion of what `fill` puts, until the watchers have got so many `events`.
+fn delete_watched(
+    case: &Case,
+    fill: impl AsyncFn() -> anyhow::Result<()>,
+    (watchers, request): (usize, impl Fn(usize) -> WatchCreateRequest),
+    events: usize,
+) -> anyhow::Result<()> {
+    case.prepared(
+        async || {
+            fill().await?;
+            let mut stream = case.root.open(WATCH).await?;
+            create(&mut stream, 0..watchers, &request).await?;
+            Ok(stream)
+        },
+        async |mut stream: Stream| {
+            case.root.send("KV/DeleteRange", &kv::delete(key(0), key(case.size))).await?;
+            receive_events(&mut stream, events).await.map(drop)
+        },
+    )
+}
 
 /// Starts watchers of the second key at a steady rate. Each gets the last event of the history.
 pub(super) fn from_old_revisions(case: &Case) -> anyhow::Result<()> {

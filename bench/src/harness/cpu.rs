@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use crate::harness::process::{Pid, cpu_seconds};
 
 /// The CPU time of a process at one moment.
-pub(super) struct Reading {
+pub(crate) struct Reading {
     /// The scheduler's nanosecond clock of each live thread.
     threads_ns: BTreeMap<OsString, u64>,
     /// Includes the threads that have exited.
@@ -14,7 +14,7 @@ pub(super) struct Reading {
 }
 
 impl Reading {
-    pub(super) fn of(pid: Pid) -> anyhow::Result<Reading> {
+    pub(crate) fn of(pid: Pid) -> anyhow::Result<Reading> {
         let mut threads_ns = BTreeMap::new();
         for thread in std::fs::read_dir(format!("/proc/{}/task", pid.number()))? {
             let thread = thread?;
@@ -26,7 +26,7 @@ impl Reading {
     }
 
     /// Exact, unless threads have exited in between: then it is off by at most [`COARSE_ERROR_SECONDS`] and a tick.
-    pub(super) fn seconds_since(&self, earlier: &Reading) -> f64 {
+    pub(crate) fn seconds_since(&self, earlier: &Reading) -> f64 {
         let since = |(id, now): (_, &u64)| now.saturating_sub(*earlier.threads_ns.get(id).unwrap_or(&0));
         let live = self.threads_ns.iter().map(since).sum::<u64>() as f64 / 1e9;
         let coarse = self.coarse_seconds - earlier.coarse_seconds;
