@@ -6,6 +6,9 @@
 
 pub mod lenient;
 pub mod schema;
+mod txn_size;
+
+pub use txn_size::TxnSize;
 
 /// Keys and values (`mvccpb`).
 #[allow(missing_docs, clippy::all)]

@@ -3,6 +3,7 @@
 //! Changes are authorized by apply. Queries are linearizable reads and need no entry in the Raft log.
 
 use crate::api::{Command, Identity, error};
+use crate::overload::admit_data;
 use crate::{Caller, Event, Host, Login, Result, TokenKind, propose, read};
 use apply::Answer;
 use apply::auth::{Auth, Refusal};
@@ -21,11 +22,12 @@ use proto::etcdserverpb::{
 };
 use std::sync::Arc;
 
-/// Defines the handlers of requests that are proposed unchanged.
+/// Defines the handlers of requests that are proposed unchanged. One that adds to the auth store names a check to pass first.
 macro_rules! changes {
-    ($($name:ident($request:ident) as $command:ident;)*) => {
+    ($($name:ident($request:ident) as $command:ident $(if $admit:ident)?;)*) => {
         $(#[doc = concat!("Proposes an [`", stringify!($request), "`].")]
         pub async fn $name(caller: &Caller<impl Host>, request: $request) -> Result<Answer> {
+            $($admit(caller.host()).await?;)?
             caller.propose(Command::$command, &request).await
         })*
     };
@@ -35,11 +37,11 @@ changes! {
     enable(AuthEnableRequest) as AuthEnable;
     disable(AuthDisableRequest) as AuthDisable;
     user_delete(AuthUserDeleteRequest) as AuthUserDelete;
-    user_grant_role(AuthUserGrantRoleRequest) as AuthUserGrantRole;
+    user_grant_role(AuthUserGrantRoleRequest) as AuthUserGrantRole if admit_data;
     user_revoke_role(AuthUserRevokeRoleRequest) as AuthUserRevokeRole;
-    role_add(AuthRoleAddRequest) as AuthRoleAdd;
+    role_add(AuthRoleAddRequest) as AuthRoleAdd if admit_data;
     role_delete(AuthRoleDeleteRequest) as AuthRoleDelete;
-    role_grant_permission(AuthRoleGrantPermissionRequest) as AuthRoleGrantPermission;
+    role_grant_permission(AuthRoleGrantPermissionRequest) as AuthRoleGrantPermission if admit_data;
     role_revoke_permission(AuthRoleRevokePermissionRequest) as AuthRoleRevokePermission;
 }
 
@@ -101,6 +103,7 @@ fn for_etcd_3_4(host: &impl Host, password: &str) -> Result<Option<String>> {
 /// Adds a user; from cluster version 3.5 on only the hash of the password is proposed.
 pub async fn user_add(caller: &Caller<impl Host>, request: AuthUserAddRequest) -> Result<Answer> {
     caller.permit_administration().await?;
+    admit_data(caller.host()).await?;
     let needs_password = request.options.is_none_or(|options| !options.no_password);
     let password =
         for_etcd_3_4(caller.host(), &request.password)?.filter(|_| needs_password).unwrap_or_default();

@@ -92,10 +92,9 @@ fn serve(config: &Config) -> Result<Infallible, String> {
 
 fn services() -> Services {
     let mut services = Services::new();
-    services.http(|request, connection| async move {
-        let proxy = PROXY.with_borrow(Clone::clone).expect("the proxy starts before it listens");
-        proxy.handle(request, &connection).await
-    });
+    let proxy = || PROXY.with_borrow(Clone::clone).expect("the proxy starts before it listens");
+    services.charge_sockets_to(move |peer| proxy().account(peer));
+    services.http(move |request, connection| async move { proxy().handle(request, &connection).await });
     services
 }
 

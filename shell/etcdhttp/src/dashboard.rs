@@ -92,6 +92,8 @@ async fn log_in(headers: &HeaderMap, connection: &HttpConnection) -> Result<Stri
         Status::new(Code::Unauthenticated, "send the user and password as HTTP Basic credentials")
     })?;
     v3rpc::audited::note(service::audit::Record::discard);
+    // A login that nobody waits for must not keep its place in the queue for bcrypt.
+    connection.end_with_client();
     let (requests, mut responses) =
         connection.call("/etcdserverpb.Auth/Authenticate", HeaderMap::new()).await?;
     requests.send_only(&request.encode_to_vec())?;

@@ -9,6 +9,7 @@ mod stats;
 
 pub use cluster_file::ClusterFile;
 
+use admission::{Account, Clients, MemoryBudget, Origin, RateLimits};
 use config::v2edge::Endpoints;
 use http::header::{ALLOW, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
@@ -43,6 +44,8 @@ pub struct Settings {
 pub struct Proxy {
     settings: Settings,
     client: Rc<Client>,
+    /// The memory budget for request bodies and for the socket buffers of clients.
+    clients: Clients,
     endpoints: RefCell<Endpoints>,
     stats: RefCell<stats::Stats>,
 }
@@ -51,10 +54,23 @@ impl Proxy {
     /// Tries once to fetch the member list, and keeps refreshing it on this thread.
     pub async fn start(settings: Settings) -> Rc<Self> {
         let client = Client::new(settings.to_clients.clone());
-        let proxy =
-            Rc::new(Self { settings, client, endpoints: RefCell::default(), stats: RefCell::default() });
+        let budget_bytes = MemoryBudget::default_bytes(os::memory::limit_bytes());
+        let clients = Clients::new(Some(budget_bytes), RateLimits::default(), None);
+        let proxy = Rc::new(Self {
+            settings,
+            client,
+            clients,
+            endpoints: RefCell::default(),
+            stats: RefCell::default(),
+        });
         refresh::start(proxy.clone()).await;
         proxy
+    }
+
+    /// The share of the memory budget that belongs to the address of `peer`.
+    pub fn account(&self, peer: &net::Peer) -> Rc<Account> {
+        // Only rate limits need the time.
+        self.clients.open(Origin { address: peer.address, ..Origin::default() }, stdx::Instant::ZERO)
     }
 
     /// Responds to a client's request.

@@ -88,7 +88,7 @@ impl Services {
     /// The handler's future is dropped when the caller cancels or the deadline passes.
     pub fn unary<Q, A, F>(&mut self, service: &str, method: &str, handler: impl Fn(Q, Context) -> F + 'static)
     where
-        Q: prost::Message + Default,
+        Q: prost::Message + Default + 'static,
         A: Answer,
         F: Future<Output = Result<A, Status>> + 'static,
     {
@@ -102,15 +102,33 @@ impl Services {
         method: &str,
         handler: impl Fn(Q, Context, Admitted) -> F + 'static,
     ) where
-        Q: prost::Message + Default,
+        Q: prost::Message + Default + 'static,
+        A: Answer,
+        F: Future<Output = Result<A, Status>> + 'static,
+    {
+        self.unary_decoded(service, method, crate::decode_flat, handler);
+    }
+
+    /// As [`Services::unary_admitted`], for a request with nested lists, which `decode` counts first.
+    pub fn unary_decoded<Q, A, F>(
+        &mut self,
+        service: &str,
+        method: &str,
+        decode: impl Fn(Bytes, &Rc<Account>) -> crate::Decoded<Q> + 'static,
+        handler: impl Fn(Q, Context, Admitted) -> F + 'static,
+    ) where
         A: Answer,
         F: Future<Output = Result<A, Status>> + 'static,
     {
         let unary: UnaryHandler = Box::new(move |message, context, account| {
             let admitted = Admitted { account, request_bytes: message.len() };
-            let request = Q::decode(message).map_err(|_| unmarshalling_failed())?;
+            let (request, memory) = decode(message, &admitted.account)?;
+            let memory = memory.map(Box::new);
             // An async block would hold the handler's future twice.
-            Ok(Box::pin(handler(request, context, admitted).map(|answer| answer?.into_reply())))
+            Ok(Box::pin(handler(request, context, admitted).map(move |answer| {
+                drop(memory);
+                answer?.into_reply()
+            })))
         });
         self.insert(service, method, Kind::Unary(unary));
     }
@@ -126,7 +144,7 @@ impl Services {
         method: &str,
         handler: impl Fn(Requests<Q>, Replies, Context) -> F + 'static,
     ) where
-        Q: prost::Message + Default,
+        Q: prost::Message + Default + 'static,
         F: Future<Output = Result<(), Status>> + 'static,
     {
         self.insert_stream(service, method, handler, Life::Endless);
@@ -139,7 +157,7 @@ impl Services {
         method: &str,
         handler: impl Fn(Requests<Q>, Replies, Context) -> F + 'static,
     ) where
-        Q: prost::Message + Default,
+        Q: prost::Message + Default + 'static,
         F: Future<Output = Result<(), Status>> + 'static,
     {
         self.insert_stream(service, method, handler, Life::Finite);
@@ -152,7 +170,7 @@ impl Services {
         handler: impl Fn(Requests<Q>, Replies, Context) -> F + 'static,
         life: Life,
     ) where
-        Q: prost::Message + Default,
+        Q: prost::Message + Default + 'static,
         F: Future<Output = Result<(), Status>> + 'static,
     {
         let handler: StreamHandler = Box::new(move |inbox, replies, context| {
@@ -357,12 +375,6 @@ pub(crate) type StreamHandler = Box<dyn Fn(Inbox, Replies, Context) -> LocalFutu
 type UnaryHandler =
     Box<dyn Fn(Bytes, Context, Rc<Account>) -> Result<LocalFuture<Result<Reply, Status>>, Status>>;
 type HttpHandler = Box<dyn Fn(HttpRequest, Rc<HttpConnection>) -> LocalFuture<HttpResponse>>;
-
-/// grpc-go appends what its decoder says, which for broken bytes is always this.
-fn unmarshalling_failed() -> Status {
-    let text = "grpc: error unmarshalling request: proto: cannot parse invalid wire-format data";
-    Status::new(Code::Internal, text)
-}
 
 #[cfg(test)]
 mod tests {

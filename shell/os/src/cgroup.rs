@@ -41,6 +41,14 @@ impl Cgroup {
         Ok(lowest)
     }
 
+    /// The socket buffers that cgroup v2 charges to the process's own cgroup, as of the last [`Cgroup::memory_bytes`]. It is 0
+    /// in the root cgroup, whose figure is that of the whole machine.
+    pub fn socket_bytes(&self, read: Read<'_>) -> u64 {
+        let own = self.unified.iter().rev().filter(|dir| read(&dir.join("memory.max")).is_ok());
+        let stat = own.filter_map(|dir| read(&dir.join("memory.stat")).ok()).next().unwrap_or_default();
+        stat.lines().find_map(|line| line.strip_prefix("sock ")?.parse().ok()).unwrap_or(0)
+    }
+
     /// The lowest CPU quota in whole CPUs, at least one.
     pub fn cpus(&mut self, read: Read<'_>) -> Option<usize> {
         self.locate(read).ok()?;

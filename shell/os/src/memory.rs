@@ -17,6 +17,11 @@ impl Limit {
     pub fn bytes(&mut self) -> Option<u64> {
         Some(self.0.memory_bytes(&read_file).ok()?.min(ram_bytes()))
     }
+
+    /// The socket buffers that count against the limit, as far as the kernel tells.
+    pub fn socket_bytes(&self) -> u64 {
+        self.0.socket_bytes(&read_file)
+    }
 }
 
 fn ram_bytes() -> u64 {

@@ -23,7 +23,15 @@ impl Applier {
         if can_align || store.index() == 0 {
             reconcile(&mut store, &self.cluster);
         }
+        let history_bytes_max = self.v2.history_bytes_max;
+        store.trim_history(history_bytes_max);
         self.v2 = State::new(store, self.applied.0, now);
+        self.v2.history_bytes_max = history_bytes_max;
+    }
+
+    /// From now on the v2 event history keeps only the newest events whose values have at most `bytes_max`.
+    pub fn limit_v2_history(&mut self, bytes_max: usize) {
+        self.v2.history_bytes_max = bytes_max;
     }
 
     /// Publishes through the `shared` of the member before a snapshot install, so that its watchers go on.

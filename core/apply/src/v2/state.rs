@@ -18,6 +18,8 @@ pub(crate) struct State {
     pub(crate) last_aligned: Option<LogIndex>,
     /// Unix nanoseconds, until there is a wall clock.
     booted_at: i64,
+    /// The history's 1,000 events may be far larger than the keys.
+    pub(crate) history_bytes_max: usize,
     pub(crate) shared: Arc<Shared>,
 }
 
@@ -25,7 +27,14 @@ impl State {
     /// `store` is the state after entry `applied`.
     pub(crate) fn new(store: Store, applied: LogIndex, booted_at: i64) -> Self {
         let used_since = store.was_used().then_some(applied);
-        let state = Self { store, used_since, last_aligned: None, booted_at, shared: Arc::default() };
+        let state = Self {
+            store,
+            used_since,
+            last_aligned: None,
+            booted_at,
+            history_bytes_max: usize::MAX,
+            shared: Arc::default(),
+        };
         state.checkpoint(applied);
         state.publish_membership();
         state
@@ -52,6 +61,7 @@ impl State {
                 outcome
             }
         };
+        self.store.trim_history(self.history_bytes_max);
         self.checkpoint(index);
         self.shared.publish(&self.store, &changes, self.used_since);
         self.shared.complete(id, outcome);

@@ -12,24 +12,29 @@ use proto::etcdserverpb::TxnRequest;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TxnMessage {
     request: TxnRequest,
-    is_too_deep: bool,
+    is_too_large: bool,
 }
 
 impl TxnMessage {
+    /// Stands for a request that has too many operations to be decoded.
+    pub fn too_large() -> Self {
+        Self { request: TxnRequest::default(), is_too_large: true }
+    }
+
     /// The request.
     ///
     /// # Errors
-    /// [`error::TOO_MANY_OPS`] if it is nested too deeply for a Raft entry. Each level holds an operation, and etcd has
+    /// [`error::TOO_MANY_OPS`] if it has too many operations, or is nested too deeply for a Raft entry. Each level holds an operation, and etcd has
     /// no error for the depth.
     pub fn request(&self) -> Result<&TxnRequest, ApiError> {
-        if self.is_too_deep { Err(error::TOO_MANY_OPS) } else { Ok(&self.request) }
+        if self.is_too_large { Err(error::TOO_MANY_OPS) } else { Ok(&self.request) }
     }
 }
 
 impl From<TxnRequest> for TxnMessage {
     /// Wraps a transaction that the server has built, without checking its depth.
     fn from(request: TxnRequest) -> Self {
-        Self { request, is_too_deep: false }
+        Self { request, is_too_large: false }
     }
 }
 
@@ -48,7 +53,7 @@ impl Message for TxnMessage {
         match merge_txn_field(&mut self.request, tag, wire_type, data) {
             Ok(()) => Ok(()),
             Err(NestedError::TooDeep) => {
-                self.is_too_deep = true;
+                self.is_too_large = true;
                 Ok(())
             }
             Err(NestedError::Malformed(error)) => Err(error),

@@ -8,7 +8,11 @@ pub(crate) const CAPACITY: usize = 1000;
 
 /// Events with consecutive indexes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RecentEvents(RedBlackTreeMapSync<u64, Arc<Event>>);
+pub(crate) struct RecentEvents {
+    events: RedBlackTreeMapSync<u64, Arc<Event>>,
+    /// Of their values.
+    bytes: usize,
+}
 
 impl RecentEvents {
     pub fn push(&mut self, event: Arc<Event>) {
@@ -17,43 +21,39 @@ impl RecentEvents {
             *self = Self::default();
         }
         if self.len() == CAPACITY {
-            self.0.remove_mut(&self.first_index());
+            self.pop_oldest();
         }
-        self.0.insert_mut(event.etcd_index, event);
+        self.bytes += value_bytes(&event);
+        self.events.insert_mut(event.etcd_index, event);
     }
 
     /// Drops the oldest events until the values of the others have at most `bytes_max`. The newest always stays.
     pub fn trim(&mut self, bytes_max: usize) {
-        let value_bytes = |event: &Event| -> usize {
-            [Some(&event.node), event.prev_node.as_ref()]
-                .into_iter()
-                .flatten()
-                .flat_map(|node| &node.value)
-                .map(|value| value.len())
-                .sum()
-        };
-        let mut bytes: usize = self.since(0).map(|event| value_bytes(event)).sum();
-        while let Some((index, event)) = self.0.first().filter(|_| bytes > bytes_max && self.len() > 1) {
-            bytes -= value_bytes(event);
-            let index = *index;
-            self.0.remove_mut(&index);
+        while self.bytes > bytes_max && self.len() > 1 {
+            self.pop_oldest();
         }
     }
 
+    fn pop_oldest(&mut self) {
+        let Some((&index, event)) = self.events.first() else { return };
+        self.bytes -= value_bytes(event);
+        self.events.remove_mut(&index);
+    }
+
     pub fn len(&self) -> usize {
-        self.0.size()
+        self.events.size()
     }
 
     pub fn first_index(&self) -> u64 {
-        self.0.first().map_or(0, |(index, _)| *index)
+        self.events.first().map_or(0, |(index, _)| *index)
     }
 
     pub fn last_index(&self) -> u64 {
-        self.0.last().map_or(0, |(index, _)| *index)
+        self.events.last().map_or(0, |(index, _)| *index)
     }
 
     pub fn since(&self, index: u64) -> impl Iterator<Item = &Arc<Event>> {
-        self.0.range(index..).map(|(_, event)| event)
+        self.events.range(index..).map(|(_, event)| event)
     }
 
     /// The first event from `index` on for a watch of `path`.
@@ -69,4 +69,9 @@ impl RecentEvents {
                     && event.prev_node.as_ref().is_some_and(|old| old.dir && path.starts_with(&old.key))
         })
     }
+}
+
+fn value_bytes(event: &Event) -> usize {
+    let nodes = [Some(&event.node), event.prev_node.as_ref()].into_iter().flatten();
+    nodes.flat_map(|node| &node.value).map(|value| value.len()).sum()
 }

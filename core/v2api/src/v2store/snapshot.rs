@@ -30,13 +30,6 @@ impl Store {
         out.finish().into_bytes()
     }
 
-    /// As [`Store::to_json`], with only the newest events whose values have at most `history_bytes_max`.
-    pub fn to_json_within(&self, history_bytes_max: usize) -> Vec<u8> {
-        let mut trimmed = self.clone();
-        trimmed.history.trim(history_bytes_max);
-        trimmed.to_json()
-    }
-
     /// Decodes a snapshot, in which the history and the counters are optional.
     ///
     /// # Errors

@@ -74,6 +74,11 @@ impl Store {
             .any(|entry| !READ_ONLY.contains(&&*entry.path))
     }
 
+    /// Drops the oldest events until the values of the others have at most `bytes_max`. The newest always stays.
+    pub fn trim_history(&mut self, bytes_max: usize) {
+        self.history.trim(bytes_max);
+    }
+
     /// Whether the keys or the history show a write by a client.
     pub fn was_used(&self) -> bool {
         self.has_user_data() || self.history.since(0).any(|event| !event.node.key.starts_with(b"/0/"))

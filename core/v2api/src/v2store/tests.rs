@@ -138,7 +138,8 @@ fn a_snapshot_keeps_all_keys_and_the_newest_events_that_fit() {
         );
     }
     for (bytes_max, first) in [(1000, 1), (350, 8), (0, 10)] {
-        let copy = Store::from_json(&store.to_json_within(bytes_max)).unwrap();
+        store.trim_history(bytes_max);
+        let copy = Store::from_json(&store.to_json()).unwrap();
         assert!(copy == store);
         assert_eq!((copy.history.first_index(), copy.history.last_index()), (first, 10));
     }

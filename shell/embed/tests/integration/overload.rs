@@ -385,6 +385,38 @@ fn full_memory_fails_the_health_check_but_no_probe() {
 }
 
 #[test]
+fn full_memory_stops_the_growth_of_the_auth_store_but_not_its_shrinking() {
+    use proto::etcdserverpb::{AuthRoleAddRequest, AuthRoleDeleteRequest};
+    run("full-auth", &[], async |member| {
+        let client = member.connect(1).await;
+        let call = async |method, request: Vec<u8>| {
+            let mut rpc = client.open(method, "identity").await;
+            let length = u32::try_from(request.len()).unwrap().to_be_bytes();
+            rpc.requests.send_data([&[0], &length[..], &request].concat().into(), true).unwrap();
+            rpc.next::<()>().await
+        };
+        let add = |name: &str| AuthRoleAddRequest { name: name.into() }.encode_to_vec();
+        call("Auth/RoleAdd", add("old")).await.unwrap();
+        assert!(member.clients().budget().check_stored(1 << 30, 1 << 30));
+        assert!(call("Auth/RoleAdd", add("new")).await.unwrap_err().contains("memory is full"));
+        call("Auth/RoleDelete", AuthRoleDeleteRequest { role: "old".into() }.encode_to_vec()).await.unwrap();
+    });
+}
+
+#[test]
+fn a_transaction_whose_operations_do_not_fit_is_rejected_before_it_is_decoded() {
+    let request = TxnRequest { success: vec![RequestOp::default(); 500_000], ..Default::default() };
+    for (flag, error) in
+        [("--max-txn-ops=128", "too many operations"), ("--max-txn-ops=1000000", "too many requests")]
+    {
+        run("operations", &[flag], async |member| {
+            let outcome = member.connect(1).await.call::<TxnResponse>("KV/Txn", &request).await;
+            assert!(outcome.as_ref().is_err_and(|text| text.contains(error)), "{outcome:?}");
+        });
+    }
+}
+
+#[test]
 fn a_mass_deletion_is_stored_and_watched_whole() {
     run("deletion", &["--max-txn-ops=5000"], async |member| {
         let (client, key) = (member.connect(1).await, |number: usize| Bytes::from(format!("k{number:05}")));

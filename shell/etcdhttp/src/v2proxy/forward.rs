@@ -3,6 +3,7 @@
 use crate::v2proxy::{Proxy, now, stats};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri, Version};
+use http_body::Body as _;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use net::{Body, Code, HttpConnection, HttpRequest, HttpResponse, Status};
 use std::time::Duration;
@@ -24,7 +25,14 @@ impl Proxy {
     ) -> Result<HttpResponse, Rejection> {
         let (method, began) = (stats::label(request.method()), now());
         self.stats.borrow_mut().received(method);
+        let mut memory = admission::Reservation::new(&self.account(&connection.peer));
+        let announced = request.body().size_hint().exact();
+        let body_bytes = announced.unwrap_or(u64::MAX).min(BODY_BYTES_MAX as u64);
+        // The pieces, and their concatenation.
+        let reserved = memory.wait_for(2 * body_bytes).await;
+        reserved.map_err(|rejection| (StatusCode::SERVICE_UNAVAILABLE, rejection.to_string()))?;
         let request = outgoing(request, connection).await?;
+        memory.shrink_to(request.body().len() as u64);
         // An abandoned watch must release its connection to the member.
         connection.end_with_client();
         let endpoints = self.endpoints.borrow().available(now());

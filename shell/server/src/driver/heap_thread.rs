@@ -44,6 +44,8 @@ pub fn spawn(member: &Arc<LocalMember>, mut memory_bytes: u64, mut resize: Resiz
         let (mut floor, mut pause) = (os::memory::anonymous_bytes(), IDLE_PAUSE);
         let (mut limit, mut polled_at) = (os::memory::Limit::default(), None);
         let (mut is_critical, mut warned_at) = (false, None);
+        // Socket buffers that no client is charged for, such as those of peers.
+        let mut other_sockets = 0;
         while growth.recv_timeout(pause) != Err(RecvTimeoutError::Disconnected) {
             let Some(budget) = budget.upgrade() else { return };
             if polled_at.is_none_or(|at: Instant| at.elapsed() >= IDLE_PAUSE) {
@@ -53,6 +55,7 @@ pub fn spawn(member: &Arc<LocalMember>, mut memory_bytes: u64, mut resize: Resiz
                     memory_bytes = bytes;
                     resize(bytes, &member);
                 }
+                other_sockets = limit.socket_bytes().saturating_sub(budget.socket_bytes());
             }
             let memory = memory_bytes;
             let mut anonymous = purge_above(&mut floor, budget.bytes().unwrap_or(0) / 16);
@@ -65,7 +68,7 @@ pub fn spawn(member: &Arc<LocalMember>, mut memory_bytes: u64, mut resize: Resiz
                 // What is allocated but was never touched takes no memory.
                 allocated = os::memory::allocated_bytes().map_or(anonymous, |bytes| bytes.min(anonymous));
             }
-            budget.fit_into(memory, anonymous);
+            budget.fit_into(memory, anonymous + other_sockets);
             let is_full = reserved.is_some_and(|more| budget.check_stored(memory, allocated + more));
             let was_critical = std::mem::replace(&mut is_critical, anonymous > memory / 4 * 3);
             if is_critical

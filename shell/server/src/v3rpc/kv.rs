@@ -4,14 +4,18 @@ use crate::v3rpc::caller::Caller;
 use crate::v3rpc::local::status;
 use crate::v3rpc::long_range;
 use crate::v3rpc::request_stats::Outcome;
-use bytes::BytesMut;
+use admission::Account;
+use bytes::{Bytes, BytesMut};
 use grpc::{Frame, Reply, Status};
 use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnResponse};
 use service::api::TxnMessage;
 use service::kv::{self, FoundRange, Response};
+use std::rc::Rc;
 
 /// Responses up to this size are built whole; larger ones as the client takes them.
 const WHOLE_BYTES_MAX: usize = 256 << 10;
+/// A transaction with more compares and operations is counted before it is decoded.
+const CHECKED_ITEMS_MAX: usize = 1024;
 
 pub(crate) async fn serve_range(
     request: &RangeRequest,
@@ -43,6 +47,18 @@ pub(crate) async fn serve_delete_range(
     outcome: &mut Outcome,
 ) -> Result<Reply, Status> {
     reply(caller, outcome, kv::stream_delete_range(caller, request, WHOLE_BYTES_MAX).await.map_err(status)?)
+}
+
+/// Decodes transactions, but none with far more than `ops_max` operations: those would take a hundred times their size.
+pub(crate) fn decode_txn(ops_max: usize) -> impl Fn(Bytes, &Rc<Account>) -> grpc::Decoded<TxnMessage> {
+    move |message, account| {
+        let size = proto::TxnSize::of(&message);
+        // A small one is checked in etcd's order, and is described in the logs.
+        if size.operations > ops_max && size.items > CHECKED_ITEMS_MAX {
+            return Ok((TxnMessage::too_large(), None));
+        }
+        grpc::decode_sized(message, size.decoded_bytes(), account)
+    }
 }
 
 pub(crate) async fn serve_txn(

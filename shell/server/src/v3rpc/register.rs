@@ -40,9 +40,15 @@ macro_rules! add_unary {
     (@run $handler:path, $request:ident, $caller:ident, $call:ident) => {
         $handler($request, $caller)
     };
-    ($services:ident, $local:ident, $service:literal, $method:literal, $handler:path $(, $lent:ident: $kind:ty)?) => {{
+    (@decode) => {
+        grpc::decode_flat
+    };
+    (@decode $decode:expr) => {
+        $decode
+    };
+    ($services:ident, $local:ident, $service:literal, $method:literal, $handler:path $(, $lent:ident: $kind:ty)? $(; $decode:expr)?) => {{
         let local = $local.clone();
-        $services.unary_admitted($service, $method, move |request $(: $kind)?, context, admitted| {
+        $services.unary_decoded($service, $method, add_unary!(@decode $($decode)?), move |request $(: $kind)?, context, admitted| {
             let passed = interceptor::pass(&context, &local, CallKind::Unary, $method);
             let (path, subject) = (concat!("/", $service, "/", $method), Described::subject(&request));
             let mut call =
@@ -107,7 +113,7 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
     unary!("etcdserverpb.KV", "Range", kv::serve_range, lent: RangeRequest);
     unary!("etcdserverpb.KV", "Put", kv::serve_put, recorded: PutRequest);
     unary!("etcdserverpb.KV", "DeleteRange", kv::serve_delete_range, lent: DeleteRangeRequest);
-    unary!("etcdserverpb.KV", "Txn", kv::serve_txn, lent: TxnMessage);
+    unary!("etcdserverpb.KV", "Txn", kv::serve_txn, lent: TxnMessage; kv::decode_txn(local.member().limits.txn_ops_max));
     unary!("etcdserverpb.KV", "Compact", kv::compact);
     stream!(stream_finite, "etcdserverpb.KV", "RangeStream", range_stream);
     unary!("etcdserverpb.Lease", "LeaseGrant", lease::grant);

@@ -60,6 +60,7 @@ pub(super) fn assemble(
     let (mut applier, drops_v2_keys) = (Applier::new(options, restored), v2.is_none());
     applier.leave_unmarked_to_driver();
     applier.note_applied_before(&log.entries);
+    applier.limit_v2_history(config.limits.bytes_hard);
     applier.restore_v2(v2.unwrap_or_default(), config.wall_ns());
     let mut stage = ApplyStage::new(applier, config.clone(), own, last_snapshot);
     stage.drops_v2_keys = drops_v2_keys;

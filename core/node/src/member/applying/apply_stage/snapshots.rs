@@ -85,8 +85,7 @@ impl ApplyStage {
         let cluster = self.applier.cluster();
         let conf_state: ConfState = cluster.conf_state();
         let snapshot = raftpb::Snapshot {
-            // Limit the v2 event history: its 1,000 events may be far larger than the keys, and saving makes several copies.
-            data: Some(self.applier.v2_store().to_json_within(self.config.limits.bytes_hard).into()),
+            data: Some(self.applier.v2_store().to_json().into()),
             metadata: SnapshotMetadata { conf_state, index: index.0, term: term.0 },
         };
         (snapshot, Checkpoint::of(&self.digest))
