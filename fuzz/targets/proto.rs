@@ -98,6 +98,7 @@ fn check_encoding<M: Message + Default + PartialEq>(message: &M) {
 
 /// A transaction from a client: what is accepted can be read from the log, as it was.
 fn txn(bytes: &Bytes) -> Outcome {
+    let size = proto::TxnSize::of(bytes);
     let Ok(message) = TxnMessage::decode(bytes.clone()) else { return Outcome::Refused };
     let Ok(request) = message.request() else { return Outcome::Refused };
     if let Ok(generated) = etcd::TxnRequest::decode(bytes.clone()) {
@@ -106,6 +107,8 @@ fn txn(bytes: &Bytes) -> Outcome {
     if check::txn(request, MAX_TXN_OPS).is_err() {
         return Outcome::Refused;
     }
+    let items = request.compare.len() + request.success.len() + request.failure.len();
+    assert!(size.items >= items, "counted before it is decoded");
     let data = propose(Command::Txn, &message);
     match decode_payload(&Entry { data: Some(data), ..Entry::default() }) {
         Ok(Payload::Request(read)) => assert!(read.txn.as_ref() == Some(request), "proposed as it came"),

@@ -23,6 +23,8 @@ pub enum PrivateFile {
     Checksums,
     /// The summary of the backend that shortens a boot.
     Index,
+    /// Where the scrub of the backend continues.
+    Scrub,
     /// The offset, in decimal, at which the device has failed under a [`crate::View`] of the backend. The process then exits.
     UnreadablePage,
     /// Which peers can apply v2 entries.
@@ -39,7 +41,7 @@ pub enum PrivateFile {
 
 impl PrivateFile {
     /// All of them.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Fenced,
         Self::FenceLifted,
         Self::Recovering,
@@ -48,6 +50,7 @@ impl PrivateFile {
         Self::History,
         Self::Checksums,
         Self::Index,
+        Self::Scrub,
         Self::UnreadablePage,
         Self::V2Peers,
         Self::LeaderPriority,
@@ -67,6 +70,7 @@ impl PrivateFile {
             Self::History => "history",
             Self::Checksums => "db.checksums",
             Self::Index => "db.index",
+            Self::Scrub => "scrub",
             Self::UnreadablePage => "db.unreadable",
             Self::V2Peers => "v2-peers",
             Self::LeaderPriority => "leader-priority",

@@ -36,7 +36,7 @@ pub(super) fn register(services: &mut Services, proxy: &Rc<Proxy>) {
         returning_values(request.prev_kv, admitted, proxy.clone().delete_range(request, context, memory))
     });
     let proxy = this();
-    let decode = |message: bytes::Bytes, account: &_| {
+    let decode = |message: Bytes, account: &_| {
         let list_bytes = proto::TxnSize::of(&message).decoded_bytes();
         grpc::decode_sized(message, list_bytes, account)
     };

@@ -61,7 +61,11 @@ pub(crate) struct Bookmark {
 
 impl Bookmark {
     pub fn of(data_dir: &Path) -> Self {
-        Self { path: data_dir.join("member/scrub"), saved: String::new(), next_save_at: Instant::ZERO }
+        Self {
+            path: vfs::PrivateFile::Scrub.path(data_dir),
+            saved: String::new(),
+            next_save_at: Instant::ZERO,
+        }
     }
 
     pub fn restore(&self, scrubber: &mut Scrubber, root: &bolt::Root, member: &LocalMember) {

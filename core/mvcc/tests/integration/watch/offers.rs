@@ -23,11 +23,11 @@ fn progress_is_offered_once_per_revision_to_watchers_that_accept_it_and_lack_it(
         while hub.step(&mut |_, batch| Some(batch.clone()), &mut sink).unwrap() {}
         told
     };
-    super::large_revision::put(&mut fixture, ["A".into()], 1);
+    large_revision::put(&mut fixture, ["A".into()], 1);
     hub.advance(fixture.view());
     assert_eq!(offer(&mut hub), [(2, 2, false), (0, 2, true)]);
     assert_eq!(offer(&mut hub), []);
-    super::large_revision::put(&mut fixture, ["B".into()], 1);
+    large_revision::put(&mut fixture, ["B".into()], 1);
     hub.advance(fixture.view());
     hub.ask_progress(stream);
     assert_eq!(offer(&mut hub), [(-1, 3, true)], "the response to a request covers all watchers");
