@@ -38,8 +38,8 @@ const LIMITS: &[Limit] = &[
         flag: "scrub-interval",
         rejects: Rejects::None,
         min: MILLISECOND,
-        bare_min: 100 * MILLISECOND,
-        remedy: "a duration of at least 1ms, such as 1m, or 0 to disable the scrub",
+        bare_min: 2 * SECOND,
+        remedy: "a duration of at least 1ms, such as 24h, or 0 to disable the scrub",
         ..ANY
     },
     Limit {

@@ -208,12 +208,17 @@ struct Client {
     told: i64,
     events: Vec<(i64, mvccpb::Event)>,
     is_compacted: bool,
+    /// A compaction has taken the previous KVs of a large response whose length was known, which ends a real stream.
+    is_reset: bool,
     /// It did not start in the past. No run is long enough to make it unsynced.
     is_synced: bool,
 }
 
 impl Client {
     fn receive(&mut self, message: &Message) {
+        if self.is_reset {
+            return;
+        }
         assert!(!self.is_compacted, "a cancellation is the last message");
         match &message.content {
             Content::Compacted { compact_revision } => {
@@ -225,7 +230,13 @@ impl Client {
                 self.told = message.revision;
             }
             Content::Events { .. } | Content::LongEvents { .. } => {
-                let events = message.content.all_events().unwrap().unwrap();
+                let events = match message.content.all_events() {
+                    Err(mvcc::Error::Compacted) if self.spec.wants.previous => {
+                        self.is_reset = true;
+                        return;
+                    }
+                    events => events.unwrap().unwrap(),
+                };
                 let events = WatchResponse::decode(events).unwrap().events;
                 for event in events {
                     let revision = event.kv.as_ref().unwrap().mod_revision;
@@ -314,6 +325,7 @@ impl World {
             told: from - 1,
             events: Vec::new(),
             is_compacted: false,
+            is_reset: false,
             is_synced: from > newest,
         };
         let old = self.clients.insert((stream, watch_id), client);
@@ -402,7 +414,8 @@ fn run(seed: u64) -> (usize, usize) {
     while world.step() {}
     let newest = world.fixture.store.revision();
     for client in world.clients.values() {
-        client.check(&world.fixture.history, if client.is_compacted { client.told } else { newest });
+        let has_ended = client.is_compacted || client.is_reset;
+        client.check(&world.fixture.history, if has_ended { client.told } else { newest });
     }
     let events = world.clients.values().map(|client| client.events.len()).sum();
     let compacted = world.clients.values().filter(|client| client.is_compacted).count();

@@ -131,6 +131,7 @@ fn watchers_may_come_and_go_and_history_may_be_compacted_within_a_revision() {
     hub.ask_progress(stream);
     delete_all(&mut fixture);
     put(&mut fixture, [key(0)], 1);
+    hub.advance(fixture.view());
     fixture.compact(4, true);
     hub.advance(fixture.view());
     let count = |content: &Content| {
@@ -160,6 +161,7 @@ fn queued_events_survive_a_compaction_until_the_history_is_released() {
         while hub.step(&mut |_, _| None, &mut |_, message| panic!("{message:?}")).unwrap() {}
         put(&mut fixture, [key(1)], 1);
         put(&mut fixture, [key(2)], 1);
+        hub.advance(fixture.view());
         fixture.compact(4, true);
         hub.advance(fixture.view());
         if releases {

@@ -111,7 +111,7 @@ fn a_power_loss_during_the_repair_loses_nothing() {
 }
 
 #[test]
-fn the_scrub_keeps_its_rate_and_rests_between_passes() {
+fn the_scrub_keeps_its_rate_and_spreads_each_pass_over_the_interval() {
     let machine = filled();
     let root = &machine.member.applier().file().root;
     let mut scrubber = machine
@@ -128,7 +128,8 @@ fn the_scrub_keeps_its_rate_and_rests_between_passes() {
             passes += u32::from(step.has_completed_pass);
         }
     }
-    assert!(passes == 3 && (20..100).contains(&steps), "{passes} passes in {steps} steps");
+    // The first read of a new database counts as a pass too.
+    assert!(passes == 4 && (20..150).contains(&steps), "{passes} passes in {steps} steps");
 }
 
 /// Makes the disk's next operations with these numbers fail, counted from 1.
