@@ -6,7 +6,6 @@ use crate::map::MappedView;
 use crate::page_tail::PageTail;
 use crate::path_check::PathCheck;
 use crate::write_back::{Unsynced, begin_write_back, write_back};
-use crate::zeros_ahead::{ZERO_PAGE, ZerosAhead};
 use crate::{lock, unnamed};
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, Mode, OFlags, StatVfs};
@@ -124,7 +123,6 @@ impl RealDisk {
             open: Arc::new(open),
             unsynced: Unsynced::default(),
             tail: Mutex::default(),
-            zeros: Mutex::default(),
             syncs: self.syncs,
             path_check: self.checks_paths.then(OnceLock::new),
         })
@@ -353,7 +351,6 @@ pub(crate) struct RealFile {
     unsynced: Unsynced,
     /// Forgotten by every other change of the file.
     tail: Mutex<PageTail>,
-    zeros: Mutex<ZerosAhead>,
     syncs: bool,
     /// Begins when the file is locked.
     path_check: Option<OnceLock<PathCheck>>,
@@ -379,11 +376,6 @@ impl RealFile {
         }
         self.unsynced.add(offset..offset.saturating_add(data.len() as u64));
         Ok(())
-    }
-
-    fn overwrites_in_place(&self) -> bool {
-        const EXT4_XFS: [u32; 2] = [0xef53, 0x5846_5342];
-        rustix::fs::fstatfs(self.open.fd()).is_ok_and(|system| EXT4_XFS.contains(&(system.f_type as u32)))
     }
 
     #[cfg(test)]
@@ -427,14 +419,7 @@ impl File for RealFile {
     fn append_at(&self, offset: u64, data: &[u8]) -> Result<()> {
         let len =
             Some(self.open.known_len()).filter(|known| *known > offset).map_or_else(|| self.len(), Ok)?;
-        self.tail.lock().append((offset, data), len, |offset, bytes| self.write(offset, bytes))?;
-        let mut pages = self.zeros.lock().after(offset..offset + data.len() as u64, len);
-        if pages.len() > 0 && self.syncs && self.overwrites_in_place() {
-            // A sparse or shared file may have no room for them, and the append itself has succeeded.
-            let written = pages.try_for_each(|page| self.write(page, &ZERO_PAGE));
-            written.or_else(|error| if error.kind == ErrorKind::NoSpace { Ok(()) } else { Err(error) })?;
-        }
-        Ok(())
+        self.tail.lock().append((offset, data), len, |offset, bytes| self.write(offset, bytes))
     }
 
     fn may_repeat_writes(&self) -> bool {
@@ -597,7 +582,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_ahead_of_appends_change_neither_content_nor_length() {
+    fn the_padding_of_appends_changes_neither_content_nor_length() {
         let path = std::env::temp_dir().join(format!("oxetcd-append-test-{}", std::process::id()));
         let file = RealDisk::new().open_file(&path, OpenMode::Create { mode: 0o600 }).unwrap();
         file.allocate(500_000).unwrap();

@@ -35,7 +35,6 @@ mod unnamed;
 pub mod unwind;
 mod workers;
 mod write_back;
-mod zeros_ahead;
 
 pub use disk::{RealDisk, usable_bytes};
 pub use errno::words;
