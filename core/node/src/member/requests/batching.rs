@@ -11,8 +11,8 @@ use stdx::Instant;
 pub(crate) const INTERVAL: Duration = Duration::from_millis(3);
 /// See [`Spacing::ByRound`].
 const ROUNDS_PER_SPACE: u32 = 3;
-/// See [`Spacing::ByRate`]: a millisecond at 4,000 requests per second.
-const SPACE_NS_PER_RATE: u64 = 250;
+/// See [`Spacing::ByRate`]: 0.12 ms at 1,000 requests per second, and 3 ms at 5,000.
+const SPACE_NS_AT_1000: u64 = 120_000;
 /// Intervals in one measurement.
 const WINDOW_INTERVALS: u32 = 20;
 /// The number of waiting requests at which a round starts without further delay.
@@ -30,7 +30,7 @@ pub(crate) enum Spacing {
     /// Three times the duration of a round, if at least one request arrives per two rounds. Half of the requests then wait for an fsync
     /// anyway.
     ByRound,
-    /// In proportion to the request rate. The round of a sole voter is one fsync, which costs little at a low rate.
+    /// By the square of the request rate. The round of a sole voter is one fsync, which costs little at a low rate.
     ByRate,
 }
 
@@ -129,7 +129,8 @@ impl Batcher {
     /// The time between rounds at `rate` requests per second; 0 if requests should not wait.
     fn space_at(&self, rate: u64) -> Duration {
         let round_time = self.round_time.unwrap_or(Duration::ZERO);
-        let by_rate = Duration::from_nanos(rate.saturating_mul(SPACE_NS_PER_RATE));
+        let by_rate =
+            Duration::from_nanos(rate.saturating_pow(2).saturating_mul(SPACE_NS_AT_1000) / 1_000_000);
         let space = match self.spacing {
             Spacing::Fixed => self.interval,
             Spacing::ByRound if rate.saturating_mul(stdx::nanos(round_time)) >= 500_000_000 => {
@@ -237,7 +238,7 @@ mod tests {
         );
         assert_eq!(
             [500, 4000, 90_000].map(|rate| space_ms(Spacing::ByRate, Duration::from_micros(500), rate)),
-            [0.0, 1.0, 3.0]
+            [0.0, 1.92, 3.0]
         );
         assert_eq!(space_ms(Spacing::ByRound, Duration::from_millis(9), 500), 3.0);
         assert_eq!(space_ms(Spacing::Fixed, Duration::from_micros(1), 500), 3.0);
