@@ -25,6 +25,11 @@ pub(crate) fn process_cpu_ns() -> u64 {
     nanoseconds(clock_gettime(ClockId::ProcessCPUTime))
 }
 
+/// The CPU time that the calling thread has used.
+pub fn thread_cpu() -> std::time::Duration {
+    std::time::Duration::from_nanos(nanoseconds(clock_gettime(ClockId::ThreadCPUTime)))
+}
+
 /// Negative times are 0; the range ends in the year 2554.
 fn nanoseconds(time: Timespec) -> u64 {
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);

@@ -108,7 +108,7 @@ pub(crate) fn spawn(
                     queue.wait(Some(Duration::ZERO), &mut writer, &mut times)
                 }
                 WriterStep::Pause => {
-                    let paced = pacer.pause_after(times.step.elapsed());
+                    let paced = pacer.pause_after(times.waited());
                     queue.wait(Some(writer.pause(pause, paced)), &mut writer, &mut times)
                 }
                 WriterStep::Idle => {
@@ -138,6 +138,8 @@ struct Times<'a> {
     on_disk: Duration,
     /// When the step in progress began.
     step: Instant,
+    /// The thread's CPU time at that moment.
+    cpu: Duration,
     /// When each unfinished defragmentation was submitted.
     defragmentations: VecDeque<Instant>,
     /// When each unfinished compaction was submitted.
@@ -153,6 +155,7 @@ impl<'a> Times<'a> {
             log,
             on_disk: Duration::ZERO,
             step: Instant::now(),
+            cpu: os::clock::thread_cpu(),
             defragmentations: VecDeque::new(),
             compactions: VecDeque::new(),
         }
@@ -176,6 +179,12 @@ impl<'a> Times<'a> {
     fn work_begins(&mut self) {
         self.on_disk = Duration::ZERO;
         self.step = Instant::now();
+        self.cpu = os::clock::thread_cpu();
+    }
+
+    /// How long the step has waited for the disk or for a CPU. While it computes, the WAL has the disk anyway.
+    fn waited(&self) -> Duration {
+        self.step.elapsed().saturating_sub(os::clock::thread_cpu().saturating_sub(self.cpu))
     }
 
     /// Records the step that produced `event`, and starts timing the next one.
