@@ -79,7 +79,7 @@ pub(crate) fn join(run: &mut Run<'_>) -> anyhow::Result<()> {
     run.add("", "database, GB", size / 1e9);
     run.add("", "share of it in use", in_use / size);
     run.add("", PER_FILE_BYTE, received / size);
-    run.require_at_most(PER_FILE_BYTE, 0.2)
+    run.require_at_most(PER_FILE_BYTE, 0.55)
 }
 
 /// A member is killed at the end of its load, and restarts with nothing in the page cache.

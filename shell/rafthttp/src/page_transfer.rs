@@ -1,4 +1,4 @@
-//! Snapshots between oxetcd members: the stream of [`node::SnapshotSender`], compressed and paced.
+//! Snapshots between oxetcd members: the stream of [`node::SnapshotSender`], paced, and compressed as far as that saves time.
 
 use crate::client::{Error, STALL_TIMEOUT, request};
 use crate::snapshots::{PIECES_AHEAD, in_background, with_remedy};
@@ -7,7 +7,7 @@ use bytes::{Buf, Bytes};
 use http::Method;
 use net::{HttpResponse, text_error};
 use node::{HeldChunks, ReceiveError, SnapshotReceiver, SnapshotSender};
-use std::io::{self, BufRead, Read, Write};
+use std::io::{self, BufRead, Read};
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -23,9 +23,11 @@ pub(crate) const PATH: &str = "/raft/snapshot/pages";
 const CHUNK_BYTES: u64 = 1 << 20;
 /// The fastest level that has entropy coding.
 const ZSTD_LEVEL: i32 = 1;
+/// Of the database, in one zstd frame.
+const FRAME_BYTES: usize = 256 << 10;
 /// Bounds the decoder's memory to 8 MiB.
 const WINDOW_LOG_MAX: u32 = 23;
-/// Pages that compress to almost nothing must not look like a stalled connection.
+/// Skipping what the receiver has must not look like a stalled connection.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 /// Less of an aborted transfer is not worth its disk space.
 const KEPT_BYTES_MIN: u64 = 8 << 20;
@@ -53,34 +55,56 @@ pub(crate) async fn negotiate(
     }
 }
 
-/// Reads `root` at `bytes_per_second` at most, unless that is 0, and gives the compressed stream to `emit` until that returns
-/// false. Returns the bytes that the receiver had.
+/// Reads `root` at `bytes_per_second` at most, unless that is 0, and queues its zstd frames. Returns the bytes that the receiver had.
 pub(crate) fn compress(
     root: &bolt::Root,
     held: HeldChunks,
     bytes_per_second: u64,
-    mut emit: impl FnMut(Bytes) -> bool,
+    queue: &mpsc::Sender<Bytes>,
 ) -> io::Result<u64> {
     let mut sender = SnapshotSender::new(root, CHUNK_BYTES, held);
-    let mut encoder = zstd::Encoder::new(Vec::new(), ZSTD_LEVEL)?;
+    let mut framer = Framer::new(queue, bytes_per_second > 0)?;
     let (mut flushed_at, mut due_at) = (Instant::now(), Instant::now());
     for piece in os::pacing::paced(&mut sender) {
         let piece = piece.map_err(io::Error::other)?;
-        encoder.write_all(&piece)?;
-        if flushed_at.elapsed() >= FLUSH_INTERVAL {
-            encoder.flush()?;
+        framer.plain.extend_from_slice(&piece);
+        if framer.plain.len() >= FRAME_BYTES || flushed_at.elapsed() >= FLUSH_INTERVAL {
+            framer.flush()?;
             flushed_at = Instant::now();
-        }
-        if !encoder.get_ref().is_empty() && !emit(std::mem::take(encoder.get_mut()).into()) {
-            return Err(io::ErrorKind::BrokenPipe.into());
         }
         // Time that was lost to a slow receiver is not made up in a burst.
         let nanoseconds = (piece.len() as u64 * 1_000_000_000).checked_div(bytes_per_second).unwrap_or(0);
         due_at = (due_at + Duration::from_nanos(nanoseconds)).max(Instant::now());
         std::thread::sleep(due_at.saturating_duration_since(Instant::now()));
     }
-    emit(encoder.finish()?.into());
+    framer.flush()?;
     Ok(sender.skipped_bytes())
+}
+
+/// Compresses only while the connection has enough to send meanwhile: a fast link would otherwise wait for the compressor.
+struct Framer<'a> {
+    queue: &'a mpsc::Sender<Bytes>,
+    /// An operator who limits the rate wants few bytes, not speed.
+    always_compresses: bool,
+    compressor: zstd::bulk::Compressor<'static>,
+    plain: Vec<u8>,
+}
+
+impl<'a> Framer<'a> {
+    fn new(queue: &'a mpsc::Sender<Bytes>, always_compresses: bool) -> io::Result<Self> {
+        let compressor = zstd::bulk::Compressor::new(ZSTD_LEVEL)?;
+        Ok(Self { queue, always_compresses, compressor, plain: Vec::new() })
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let has_time = self.always_compresses || self.queue.capacity() <= self.queue.max_capacity() / 4;
+        // The lowest level is about as fast as a copy.
+        let level = if has_time { ZSTD_LEVEL } else { *zstd::compression_level_range().start() };
+        self.compressor.set_compression_level(level)?;
+        let frame = self.compressor.compress(&self.plain)?;
+        self.plain.clear();
+        self.queue.blocking_send(frame.into()).map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
 }
 
 /// The right to the unfinished file, which a thread may hold for longer than its request lasts.
@@ -207,5 +231,27 @@ impl Read for Frames {
         let len = self.fill_buf()?.read(buffer)?;
         self.consume(len);
         Ok(len)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn frames_are_compressed_once_they_queue_up_or_if_the_rate_is_limited() {
+        let plain = Vec::from_iter((0..20_000).flat_map(|number| format!("key-{number}").into_bytes()));
+        let compressed = |always_compresses| {
+            let (queue, mut queued) = mpsc::channel(8);
+            let mut framer = Framer::new(&queue, always_compresses).unwrap();
+            for _ in 0..8 {
+                framer.plain.clone_from(&plain);
+                framer.flush().unwrap();
+            }
+            let frames = Vec::from_iter(std::iter::from_fn(|| queued.try_recv().ok()));
+            assert!(zstd::decode_all(&frames.concat()[..]).unwrap() == plain.repeat(8));
+            frames.iter().filter(|frame| frame.len() < plain.len() / 2).count()
+        };
+        assert_eq!([false, true].map(compressed), [2, 8]);
     }
 }

@@ -144,12 +144,12 @@ async fn post(transport: &Transport, url: &str, snapshot: OutgoingSnapshot) -> R
         writer.write(head.freeze()).await;
         let (pieces, mut read) = mpsc::channel(PIECES_AHEAD);
         let reading = in_background(move || {
-            let (root, emit) = (snapshot.file.root, |piece| pieces.blocking_send(piece).is_ok());
+            let root = snapshot.file.root;
             if let Some(held) = held {
-                return page_transfer::compress(&root, held, rate, emit).map(Some);
+                return page_transfer::compress(&root, held, rate, &pieces).map(Some);
             }
             for piece in os::pacing::paced(root.image().pieces(PIECE_BYTES)) {
-                if !emit(piece.map_err(io::Error::other)?) {
+                if pieces.blocking_send(piece.map_err(io::Error::other)?).is_err() {
                     break;
                 }
             }
