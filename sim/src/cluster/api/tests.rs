@@ -5,7 +5,7 @@ use crate::modes::MODES;
 use crate::sweep::{assert_occurred, sweep};
 use service::api::error;
 
-const SITUATIONS: [&str; 28] = [
+const SITUATIONS: [&str; 29] = [
     "audited revisions",
     "permitted request",
     "forbidden request",
