@@ -51,21 +51,33 @@ impl EventReader {
         self.outline.first_revision()
     }
 
-    /// Encodes the next piece; `None` after the last.
+    /// Encodes the next piece; `None` after the last. As in etcd, an event loses its previous KV once that is compacted. The
+    /// response's length has been sent by then, so padding takes its place.
     ///
     /// # Errors
-    /// The backend is unreadable or corrupt; or [`Error::Compacted`] if a compaction has removed data that
-    /// [`Self::encoded_len`] includes, such as previous KVs.
+    /// The backend is unreadable or corrupt; or [`Error::Compacted`] if a compaction has removed events.
     pub fn next_piece(&mut self, view: &View) -> Result<Option<Bytes>> {
         self.held = None;
         let Some(expected_len) = self.outline.piece_lens().nth(self.pieces_read) else { return Ok(None) };
         let (batch, _) = self.outline.encode(self.pieces_read, view)?;
-        if batch.bytes().len() != expected_len {
+        if batch.len() != self.outline.events_in(self.pieces_read) {
             return Err(Error::Compacted);
         }
         self.pieces_read += 1;
-        Ok(Some(self.held.insert(batch).bytes().clone()))
+        let events = self.held.insert(batch).bytes();
+        Ok(Some(if events.len() == expected_len { events.clone() } else { padded(events, expected_len) }))
     }
+}
+
+/// `events`, followed by a field that `WatchResponse` does not have, which clients skip.
+fn padded(events: &[u8], len: usize) -> Bytes {
+    // Field 2047, length-delimited.
+    let mut padded = [events, &[0xfa, 0x7f]].concat();
+    let zeros = len.checked_sub(padded.len() + 5).expect("a previous KV is longer than this field's head");
+    // A varint of five bytes, whatever its value.
+    padded.extend((0..5).map(|place| (zeros >> (7 * place)) as u8 & 0x7f | if place < 4 { 0x80 } else { 0 }));
+    padded.resize(len, 0);
+    padded.into()
 }
 
 impl PartialEq for LongEvents {

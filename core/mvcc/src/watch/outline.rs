@@ -123,6 +123,11 @@ impl Outline {
         self.pieces.iter().map(|piece| piece.bytes)
     }
 
+    /// How many events the piece with this `number` has.
+    pub fn events_in(&self, number: usize) -> usize {
+        self.runs[self.pieces[number].runs.clone()].iter().map(|run| run.events).sum()
+    }
+
     /// As [`Batch::fragments`], but a fragment has whole pieces.
     pub fn fragments(&self, bytes_max: usize) -> Vec<Range<usize>> {
         let ends = self.piece_lens().scan(0, |end, bytes| {
@@ -143,7 +148,7 @@ impl Outline {
             return Ok((batch, 0));
         }
         let runs = &self.runs[piece.runs.clone()];
-        let mut events = Builder::with_capacity(runs.iter().map(|run| run.events).sum(), piece.bytes);
+        let mut events = Builder::with_capacity(self.events_in(number), piece.bytes);
         for run in runs {
             self.encode_run(run, view, &mut events)?;
         }

@@ -208,17 +208,12 @@ struct Client {
     told: i64,
     events: Vec<(i64, mvccpb::Event)>,
     is_compacted: bool,
-    /// A compaction has taken the previous KVs of a large response whose length was known, which ends a real stream.
-    is_reset: bool,
     /// It did not start in the past. No run is long enough to make it unsynced.
     is_synced: bool,
 }
 
 impl Client {
     fn receive(&mut self, message: &Message) {
-        if self.is_reset {
-            return;
-        }
         assert!(!self.is_compacted, "a cancellation is the last message");
         match &message.content {
             Content::Compacted { compact_revision } => {
@@ -230,13 +225,7 @@ impl Client {
                 self.told = message.revision;
             }
             Content::Events { .. } | Content::LongEvents { .. } => {
-                let events = match message.content.all_events() {
-                    Err(mvcc::Error::Compacted) if self.spec.wants.previous => {
-                        self.is_reset = true;
-                        return;
-                    }
-                    events => events.unwrap().unwrap(),
-                };
+                let events = message.content.all_events().unwrap().unwrap();
                 let events = WatchResponse::decode(events).unwrap().events;
                 for event in events {
                     let revision = event.kv.as_ref().unwrap().mod_revision;
@@ -325,7 +314,6 @@ impl World {
             told: from - 1,
             events: Vec::new(),
             is_compacted: false,
-            is_reset: false,
             is_synced: from > newest,
         };
         let old = self.clients.insert((stream, watch_id), client);
@@ -414,8 +402,7 @@ fn run(seed: u64) -> (usize, usize) {
     while world.step() {}
     let newest = world.fixture.store.revision();
     for client in world.clients.values() {
-        let has_ended = client.is_compacted || client.is_reset;
-        client.check(&world.fixture.history, if has_ended { client.told } else { newest });
+        client.check(&world.fixture.history, if client.is_compacted { client.told } else { newest });
     }
     let events = world.clients.values().map(|client| client.events.len()).sum();
     let compacted = world.clients.values().filter(|client| client.is_compacted).count();
@@ -566,11 +553,21 @@ fn a_large_revision_is_not_merged_with_its_neighbours() {
 }
 
 #[test]
-fn long_events_whose_previous_values_are_compacted_meanwhile_fail() {
+fn long_events_keep_their_length_if_their_previous_values_are_compacted_but_not_if_they_are() {
     let mut fixture = history_with_a_large_revision();
     let content = replay(&fixture, KeyRange::all(), 9).remove(0).content;
     let Content::LongEvents { mut events, .. } = content else { panic!("5 MB are not kept") };
-    assert!(events.reader.next_piece(&fixture.view()).unwrap().is_some());
+    let mut overtaken = events.reader.clone();
+    let mut all = events.reader.next_piece(&fixture.view()).unwrap().unwrap().to_vec();
     fixture.compact(9, true);
-    assert!(matches!(events.reader.next_piece(&fixture.view()), Err(mvcc::Error::Compacted)));
+    while let Some(piece) = events.reader.next_piece(&fixture.view()).unwrap() {
+        all.extend(piece);
+    }
+    assert_eq!(all.len(), events.reader.encoded_len());
+    let received = WatchResponse::decode(&all[..]).unwrap().events;
+    let with_previous = received.iter().filter(|event| event.prev_kv.is_some()).count();
+    assert_eq!((received.len(), with_previous), (7, 1));
+
+    fixture.compact(11, true);
+    assert!(matches!(overtaken.next_piece(&fixture.view()), Err(mvcc::Error::Compacted)));
 }

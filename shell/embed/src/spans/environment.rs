@@ -54,7 +54,7 @@ impl Environment {
                 Some((key.into(), value.into()))
             }),
             tls,
-            is_compressed: otlp("COMPRESSION").is_some_and(|(_, name)| name == "gzip"),
+            is_compressed: otlp("COMPRESSION").is_some_and(is_gzip),
             timeout: Duration::from_millis(timeout_ms.into()),
             gather_time: Duration::from_millis(batching("SCHEDULE_DELAY", 5000).into()),
             batch_len: queue_len.min(batching("MAX_EXPORT_BATCH_SIZE", 512) as usize),
@@ -67,9 +67,19 @@ fn number(variable: Option<(String, String)>) -> Option<u32> {
     let (name, value) = variable?;
     let number = value.parse().ok().filter(|number| *number > 0);
     if number.is_none() {
-        tracing::warn!(variable = name, "ignored an invalid variable; set it to a positive integer");
+        tracing::warn!(
+            variable = name,
+            "ignored an invalid variable; set it to an integer from 1 to 4294967295"
+        );
     }
     number
+}
+
+fn is_gzip((name, value): (String, String)) -> bool {
+    if value != "gzip" && value != "none" {
+        tracing::warn!(variable = name, "ignored an invalid variable; set it to gzip or none");
+    }
+    value == "gzip"
 }
 
 /// Parses `key=value,...`, whose values are percent-encoded.

@@ -71,10 +71,15 @@ impl Bookmark {
     pub fn restore(&self, scrubber: &mut Scrubber, root: &bolt::Root, member: &LocalMember) {
         let text = std::fs::read_to_string(&self.path).unwrap_or_default();
         if let Some((page, completed_at)) = text.trim_end().split_once(' ')
-            && let (Ok(page), Ok(completed_at)) = (page.parse(), completed_at.parse())
+            && let (Ok(page), Ok(completed_at)) = (page.parse::<u64>(), completed_at.parse())
         {
             scrubber.resume(bolt::PageId(page), root);
             member.stats.database_scrub.completed_at.set(completed_at);
+            member
+                .stats
+                .database_scrub
+                .percent
+                .set(page.min(root.high_water().0) * 100 / root.high_water().0);
         }
     }
 
