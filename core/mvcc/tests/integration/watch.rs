@@ -400,6 +400,9 @@ fn run(seed: u64) -> (usize, usize) {
         world.hub.ask_progress(stream);
     }
     while world.step() {}
+    // A stream is resumed after its long response, which needs history until then.
+    world.streams.clone().into_iter().for_each(|stream| world.give_room(stream, u64::MAX));
+    while world.step() {}
     let newest = world.fixture.store.revision();
     for client in world.clients.values() {
         client.check(&world.fixture.history, if client.is_compacted { client.told } else { newest });
