@@ -19,7 +19,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// Values that together exceed what the hub buffers of one revision.
-const LARGE_VALUES: (usize, usize) = (5, 900 << 10);
+const LARGE_VALUES: (usize, usize) = (6, 900 << 10);
 
 /// Follows the keys of the KV clients; the stream judges what arrives.
 pub async fn follow(world: Rc<World>) {
