@@ -34,6 +34,7 @@ fn snapshots_bases_and_exports_have_no_compacted_value() {
     run(&["compaction", &revision(&slot.endpoint()).to_string()]);
     let [saved, exported] = ["saved.db", "exported.db"].map(|name| slot.path().join(name));
     run(&["snapshot", "save", &saved.display().to_string()]);
+    run(&["put", "after-the-compaction", "v"]);
     archived(&slot.endpoint());
     archive.run("export", &[&exported.display().to_string()]).expect_success();
     server.stop();

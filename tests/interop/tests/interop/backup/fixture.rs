@@ -169,7 +169,8 @@ pub fn revision(endpoint: &str) -> u64 {
     metric(endpoint, "etcd_debugging_mvcc_current_revision") as u64
 }
 
-/// Waits until the member's current revision is archived, and returns it.
+/// Waits until the member's current revision is archived, and returns it. A later request without a revision of its own, such as a
+/// compaction, may not be archived yet.
 #[track_caller]
 pub fn archived(endpoint: &str) -> u64 {
     let revision = revision(endpoint);

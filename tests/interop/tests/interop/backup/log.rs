@@ -20,6 +20,7 @@ fn the_log_names_who_deleted_what_after_a_compaction_and_hides_values() {
         "--user=root:secret del --prefix /",
         "--user=root:secret put /later x",
         "--user=root:secret compaction 6 --physical",
+        "--user=root:secret put /after-the-compaction x",
     ] {
         programs.go_etcdctl(&endpoint).ok(&Vec::from_iter(line.split(' ')));
     }
@@ -32,7 +33,7 @@ fn the_log_names_who_deleted_what_after_a_compaction_and_hides_values() {
         [json!([2, "put", "", 1, 0]), json!([3, "put", "", 1, 0]), json!([5, "delete", "root", 0, 2])];
     assert_eq!(Vec::from_iter(changes.iter().map(brief)), expected);
     let since = format!("--since={}", changes[2]["time"].as_str().unwrap());
-    assert_eq!(log(&[&since]).lines().count(), 2);
+    assert_eq!(log(&[&since]).lines().count(), 3);
     assert!(log(&["--deletes"]).ends_with(": delete by \"root\": 0 put, 3 deleted: \"/app/\\x1b[2J\" ...\n"));
     for format in ["simple", "table", "fields", "json"] {
         let output = log(&["--keys", "-w", format]);
