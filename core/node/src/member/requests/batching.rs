@@ -182,6 +182,8 @@ impl Batcher {
             }
             return;
         }
+        // Without spacing the rate is the clients' own. If it has halved, both estimates are of another load.
+        self.rates.take_if(|rates| !self.is_spacing && rate < rates.immediate / 2);
         let first = Rates { immediate: rate, spaced: rate, since_trial: 0, trial_gap: TRIAL_GAP_MIN };
         self.is_spacing = self.rates.get_or_insert(first).update(self.is_spacing, rate);
     }
@@ -251,6 +253,15 @@ mod tests {
         let (requests, rounds) = run(&mut batcher, 0, 0, 2);
         // 20 s at a round every 1.7 ms, and the trials without spacing.
         assert!((16_000..requests / 5).contains(&rounds), "{rounds} rounds for {requests} requests");
+    }
+
+    #[test]
+    fn a_steady_load_after_a_burst_shares_rounds_at_once() {
+        let mut batcher = Batcher::new(1);
+        run(&mut batcher, 0, 1000, u64::MAX);
+        let (requests, rounds) = run(&mut batcher, STEPS, 0, 2);
+        let (_, rounds_without_burst) = run(&mut Batcher::new(1), 0, 0, 2);
+        assert!(rounds < rounds_without_burst + requests / 100, "{rounds} against {rounds_without_burst}");
     }
 
     #[test]
