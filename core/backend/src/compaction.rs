@@ -48,7 +48,7 @@ impl Garbage {
     /// Whether all records of `span`, which begins at `start`, are known to stay.
     fn spares(&self, start: Revision, span: &Span) -> bool {
         let count = |list: &[Revision]| {
-            list.partition_point(|it| *it < span.end) - list.partition_point(|it| *it < start)
+            list[list.partition_point(|it| *it < start)..].iter().take_while(|it| **it < span.end).count()
         };
         if span.records == 0 {
             false
