@@ -237,7 +237,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     )),
     reading(long(scenario(
         "compaction",
-        "Compacts a hundredth of a million values of 256 bytes, or of 62,500 of 16 KB, and the same garbage in a tenth of the keys; no fsync.",
+        "Compacts 10,000 or 1,000 of a million values of 256 bytes, or 625 of 62,500 of 16 KB, and the same garbage in a tenth of the keys; no fsync.",
         compaction::run,
     ))),
     long(scenario(

@@ -17,10 +17,13 @@ use crate::scenarios::large::VALUE_BYTES;
 pub(crate) const GROWTH: &str = "growth of CPU from N to 10 N";
 
 pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
-    for (part, keys, value_size) in
-        [("256 bytes", run.extent.many, 256), ("16 KB", run.extent.many / 16, VALUE_BYTES)]
-    {
-        let garbage = keys / 100;
+    let many = run.extent.many;
+    for (part, keys, garbage, value_size) in [
+        ("256 bytes", many, many / 100, 256),
+        // At N too, a page then rarely has two records to delete.
+        ("256 bytes, sparse", many, many / 1000, 256),
+        ("16 KB", many / 16, many / 1600, VALUE_BYTES),
+    ] {
         let small = measure(run, &format!("{part}, N"), keys / 10, garbage, value_size)?;
         let large = measure(run, &format!("{part}, 10 N"), keys, garbage, value_size)?;
         run.add(part, GROWTH, large / small);

@@ -25,11 +25,11 @@ pub(crate) fn stored(run: &mut Run<'_>) -> anyhow::Result<()> {
 pub(crate) fn fleet(run: &mut Run<'_>) -> anyhow::Result<()> {
     let mut members = Vec::new();
     for _ in 0..(run.extent.many / 10_000).max(2) {
-        members.extend(Server::start(run.program, run.tools, &run.extent.dir, &ALONE)?);
-    }
-    for member in &mut members {
+        // In turn, because a port counts as free until its member listens.
+        let mut member = Server::start(run.program, run.tools, &run.extent.dir, &ALONE)?.swap_remove(0);
         member.wait_until_it_serves()?;
-        compressible(member).call_all(64)?;
+        compressible(&member).call_all(64)?;
+        members.push(member);
     }
     measure(run, &members)
 }

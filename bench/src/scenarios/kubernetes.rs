@@ -27,15 +27,11 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
 pub(crate) fn consistent_reads(run: &mut Run<'_>) -> anyhow::Result<()> {
     drive(run, |run, driver| {
         let length_ms = usize::try_from(2 * run.length().as_millis())?;
-        // The API server is still busy with its start.
-        driver.perform("nothing", length_ms)?;
+        run.add("", "CPU of the API server before the reads, ms per second", driver.idle_cpu(length_ms)?);
         for kind in ["list", "get"] {
             run.add(kind, OPERATIONS_PER_SECOND, driver.perform(kind, length_ms)?);
         }
-        let before = Reading::of(driver.api_server)?;
-        driver.perform("nothing", 3 * length_ms)?;
-        let cpu_seconds = Reading::of(driver.api_server)?.seconds_since(&before);
-        run.add("", IDLE_API_SERVER, cpu_seconds * 1e6 / (3 * length_ms) as f64);
+        run.add("", IDLE_API_SERVER, driver.idle_cpu(length_ms)?);
         Ok(())
     })
 }
@@ -62,6 +58,14 @@ impl Driver {
     fn perform(&mut self, kind: &str, amount: usize) -> anyhow::Result<f64> {
         writeln!(self.input, "{}", serde_json::json!({ "Kind": kind, "Amount": amount }))?;
         Ok(self.output.next().context(EXITED)??.parse()?)
+    }
+
+    /// The API server's milliseconds of CPU per second beside the writes. It first gets `rest_ms` to finish its earlier work.
+    fn idle_cpu(&mut self, rest_ms: usize) -> anyhow::Result<f64> {
+        self.perform("nothing", rest_ms)?;
+        let (before, length_ms) = (Reading::of(self.api_server)?, 4 * rest_ms);
+        self.perform("nothing", length_ms)?;
+        Ok(Reading::of(self.api_server)?.seconds_since(&before) * 1e6 / length_ms as f64)
     }
 }
 
