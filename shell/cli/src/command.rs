@@ -1,6 +1,6 @@
 //! The tables: programs, commands, flags.
 
-use super::failure::Failure;
+use super::failure::{Failure, code};
 use super::flags::{Flags, Invocation};
 
 /// What a command does. It prints its own output; what it returns is printed as `Error: …`.
@@ -52,6 +52,8 @@ pub struct Command {
     pub run: Option<Run>,
     /// Left out of lists: commands of older releases.
     pub is_hidden: bool,
+    /// The exit status if its command line cannot be parsed.
+    pub usage_error_code: u8,
 }
 
 impl Command {
@@ -70,6 +72,7 @@ impl Command {
         commands: &[],
         run: None,
         is_hidden: false,
+        usage_error_code: code::ERROR,
     };
 
     /// The command that shows the help of others.

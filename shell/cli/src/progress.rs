@@ -16,7 +16,7 @@ pub struct Progress {
     what: &'static str,
     start: Instant,
     is_interactive: bool,
-    /// In percent.
+    /// The percentage, or the second in which the line was written.
     shown: Option<u64>,
 }
 
@@ -37,6 +37,17 @@ impl Progress {
             self.shown = Some(percent);
             // Nothing depends on it.
             let _ = write!(stderr(), "{ERASE}{}: {percent}%", self.what);
+        }
+    }
+
+    /// Says that `done` things are done, of an unknown number.
+    pub fn show_count(&mut self, done: u64) {
+        let elapsed =
+            self.is_interactive.then(|| self.start.elapsed()).filter(|elapsed| *elapsed >= SHOWN_AFTER);
+        if let Some(seconds) = elapsed.map(|elapsed| elapsed.as_secs())
+            && self.shown.replace(seconds) != Some(seconds)
+        {
+            let _ = write!(stderr(), "{ERASE}{}: {done}", self.what);
         }
     }
 

@@ -131,7 +131,7 @@ pub fn try_resolve(program: &'static Program, args: Vec<Vec<u8>>) -> Result<Reso
             usage: Some(usage),
             unknown_command: None,
             text,
-            code: code::ERROR,
+            code: command.usage_error_code,
         })
     };
     let mut flags = Flags::of(&path);
