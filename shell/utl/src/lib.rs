@@ -23,6 +23,7 @@ mod salvage;
 mod sample;
 mod sealed;
 mod status;
+mod stored_keys;
 mod tree;
 mod verify;
 mod version;
