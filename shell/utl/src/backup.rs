@@ -1,6 +1,7 @@
 //! `backup`. Its subcommands read a continuous backup; alone it is etcd 3.5's command, which also copies the v2 store.
 
 mod export;
+mod keys;
 mod list;
 mod log;
 mod point;

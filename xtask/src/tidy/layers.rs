@@ -42,6 +42,7 @@ const SHELL: &[&str] = &[
     "encryption",
     "embed",
     "cli",
+    "keyset",
     "utl",
     "ctl",
     "proxy",

@@ -1,18 +1,29 @@
-//! `backup export`: a point of a continuous backup as a plain snapshot file, which Go etcd restores too.
+//! `backup export`: a point of a continuous backup as a plain snapshot file, which Go etcd restores too, or one of its
+//! prefixes as an export file.
 
+use super::keys::Backup;
 use super::point;
 use super::scratch::Scratch;
 use super::source::Source;
+use crate::stored_keys::SKIP_HASH_CHECK;
 use aws_lc_rs::digest::{Context, SHA256};
-use cli::{Command, Failure, Invocation, Progress, warn};
+use cli::{Command, Failure, Flag, Invocation, Progress, warn};
+use keyset::{Leases, Output};
 use std::fs::File;
 use std::io::{self, Seek, Write};
 
 pub(super) const COMMAND: Command = Command {
     name: "export",
-    usage: "<URL> <filename> [--to-revision N | --to-time T]",
-    about: "Writes a point of a continuous backup to a plain snapshot file",
-    flags: point::FLAGS,
+    usage: "<URL> <filename> [--to-revision N | --to-time T] [--prefix P | --all-keys]",
+    about: "Writes a point of a continuous backup to a snapshot file, or its keys to an export file",
+    details: "Writes a point of a continuous backup to a plain snapshot file. With --prefix or --all-keys it writes those keys as
+`etcdctl export` does; <URL> may then also name a snapshot, and <filename> may be - for standard output.",
+    flags: &[
+        Flag::switch("all-keys", "write an export file with the keys of all prefixes"),
+        Flag::text("prefix", "write an export file with the keys that have this prefix"),
+        SKIP_HASH_CHECK,
+    ],
+    shared_flags: point::FLAGS,
     run: Some(run),
     ..Command::EMPTY
 };
@@ -22,8 +33,15 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let output = invocation.file(1).unwrap_or_default();
     let taken =
         || Failure::error(format!("{} exists; move it away, or give another file name", output.display()));
-    if output.symlink_metadata().is_ok() {
+    let prefix = keyset::flags::prefix(&invocation.flags)?;
+    let is_stdout = prefix.is_some() && output.as_os_str() == "-";
+    if !is_stdout && output.symlink_metadata().is_ok() {
         return Err(taken());
+    }
+    if let Some(prefix) = prefix {
+        let (backup, output) = (Backup::find(invocation, 2)?, Output::create(&output)?);
+        let keys = backup.open(target, &invocation.flags, &scratch)?;
+        return keyset::export(keys.stream(&prefix)?, &prefix, Leases::Keep, output);
     }
     let mut source = Source::open(invocation, 2)?;
     let failed = |error: io::Error| {
@@ -32,7 +50,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let absolute = std::path::absolute(&output).map_err(failed)?;
     let directory = absolute.parent().unwrap_or(&absolute);
     let path = scratch.place_output_in(directory)?;
-    let restoration = point::build(&mut source, target, &path, true)?;
+    let restoration = point::build(&mut source, target, &path, !invocation.flags.bool("skip-hash-check"))?;
     let mut progress = Progress::new("verifying the snapshot");
     let verified =
         bolt::verify(&os::RealDisk::new(), &path, None, None, &mut |_, _, _| {}, &mut |done, total| {

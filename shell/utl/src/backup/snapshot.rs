@@ -1,4 +1,4 @@
-//! `backup restore` of a URL that names a snapshot file rather than a continuous backup.
+//! A URL that names a snapshot file rather than a continuous backup: its download, and `backup restore` of it.
 
 use super::scratch::Scratch;
 use super::source::open_store;
@@ -6,9 +6,10 @@ use crate::new_directory::NewDirectory;
 use crate::{log, restore};
 use archive::{Store, StoreError};
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
-use cli::{Failure, Invocation, Progress};
+use cli::{Failure, Flags, Invocation, Progress};
 use node::{RestoreConfig, RestoreError};
 use objects::Target;
+use std::fmt::Display;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
@@ -34,40 +35,11 @@ pub(super) fn restore(
     directory: NewDirectory,
     scratch: &Scratch,
 ) -> Result<(), Failure> {
-    let absent = |read_error: Option<StoreError>| match (&listing_error, read_error) {
-        (Some(error), _) => Failure::error(error),
-        (None, Some(error)) => {
-            Failure::error(format!("{target} holds no backup, and as a snapshot file: {error}"))
-        }
-        (None, None) => Failure::error(format!(
-            "{target} holds no backup, and is not a snapshot file; use the URL of the members' --backup-url, or of one snapshot"
-        )),
-    };
-    let (parent, name) = target.split_object().ok_or_else(|| absent(None))?;
-    let store = open_store(&parent, &invocation.flags)?;
     let path = config.snapshot.clone();
     let file = scratch
         .uninterrupted(|| OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path))
         .map_err(|error| Failure::error(disk_error(&path, &error)))?;
-
-    let rejection = POINT_FLAGS.into_iter().find(|name| invocation.flags.is_given(name)).map(|name| {
-        format!("{target} is a snapshot file, which holds a single state; remove --{name}, or use a continuous backup")
-    });
-    let mut has_content = false;
-    let mut write = |piece: &[u8]| {
-        has_content |= !piece.is_empty();
-        match &rejection {
-            Some(text) if has_content => Err(StoreError::Failed(text.clone())),
-            _ => (&file).write_all(piece).map_err(|error| StoreError::Failed(disk_error(&path, &error))),
-        }
-    };
-    match (Progress::during("reading the snapshot", || store.read(&name, &mut write)), has_content) {
-        (Ok(()), true) => {}
-        (Err(error), true) => return Err(Failure::error(error)),
-        // Some servers represent a prefix as an empty object.
-        (Ok(()) | Err(StoreError::NotFound(_)), false) => return Err(absent(None)),
-        (Err(error), false) => return Err(absent(Some(error))),
-    }
+    download(target, listing_error, &invocation.flags, &POINT_FLAGS, &file, &path)?;
     match Progress::during("verifying the snapshot", || strip_digest(&file, config.checks_digest)) {
         Ok(None) => drop(file),
         Ok(Some(problem)) => return Err(Failure::error(format!("{target} {problem}"))),
@@ -84,6 +56,54 @@ pub(super) fn restore(
         config.revisions_added = types::REVISIONS_ADDED + since;
     }
     create_member(target, config, directory, scratch)
+}
+
+/// Copies the snapshot at `target` to `file`, whose name in messages is `path`. If there is one, `flags` must have none of
+/// `rejected_flags`. `listing_error` is as for [`restore`].
+pub(super) fn download(
+    target: &Target,
+    listing_error: Option<StoreError>,
+    flags: &Flags,
+    rejected_flags: &[&str],
+    mut file: &File,
+    path: &Path,
+) -> Result<(), Failure> {
+    let absent = |read_error: Option<StoreError>| match (&listing_error, read_error) {
+        (Some(error), _) => Failure::error(error),
+        (None, Some(error)) => {
+            Failure::error(format!("{target} holds no backup, and as a snapshot file: {error}"))
+        }
+        (None, None) => Failure::error(format!(
+            "{target} holds no backup, and is not a snapshot file; use the URL of the members' --backup-url, or of one snapshot"
+        )),
+    };
+    let (parent, name) = target.split_object().ok_or_else(|| absent(None))?;
+    let store = open_store(&parent, flags)?;
+
+    let rejection =
+        rejected_flags.iter().find(|name| flags.is_given(name)).map(|name| single_state(target, name));
+    let mut has_content = false;
+    let mut write = |piece: &[u8]| {
+        has_content |= !piece.is_empty();
+        match &rejection {
+            Some(text) if has_content => Err(StoreError::Failed(text.clone())),
+            _ => file.write_all(piece).map_err(|error| StoreError::Failed(disk_error(path, &error))),
+        }
+    };
+    match (Progress::during("reading the snapshot", || store.read(&name, &mut write)), has_content) {
+        (Ok(()), true) => Ok(()),
+        (Err(error), true) => Err(Failure::error(error)),
+        // Some servers represent a prefix as an empty object.
+        (Ok(()) | Err(StoreError::NotFound(_)), false) => Err(absent(None)),
+        (Err(error), false) => Err(absent(Some(error))),
+    }
+}
+
+/// Why the flag `name` does not apply to `snapshot`.
+pub(super) fn single_state(snapshot: impl Display, name: &str) -> String {
+    format!(
+        "{snapshot} is a snapshot file, which holds a single state; remove --{name}, or use a continuous backup"
+    )
 }
 
 /// Verifies the SHA-256 at the end of `file` if `checks_digest`, and cuts it off. Returns the problem with the content, if any.

@@ -1,9 +1,7 @@
-//! The connection to the live cluster, from etcdctl's flags and variables.
+//! How to connect to the live cluster, from etcdctl's flags and variables.
 
-use super::rejection::explain;
-use cli::{Failure, Flags, Security, code, credentials, warn};
-use client::{Client, Config, Credentials, ServerError};
-use proto::etcdserverpb as pb;
+use cli::{Failure, Flags, Security, credentials, warn};
+use client::{Config, Credentials};
 use std::io::{IsTerminal as _, Read as _, stdin};
 use std::os::unix::ffi::OsStrExt as _;
 
@@ -21,8 +19,6 @@ const SHARED_WITH_ETCDCTL: [&str; 11] = [
     "password",
     "user",
 ];
-/// A batch of keys that have since got large values is read in parts of at most this.
-const RESPONSE_BYTES_MAX: usize = 64 << 20;
 const PASSWORD_BYTES_MAX: u64 = 4096;
 
 pub(super) fn config(flags: &Flags) -> Result<Config, Failure> {
@@ -49,41 +45,7 @@ pub(super) fn config(flags: &Flags) -> Result<Config, Failure> {
         call_timeout: Some(flags.duration("command-timeout")),
         // The cluster decides what is too large.
         send_bytes_max: usize::MAX,
-        receive_bytes_max: RESPONSE_BYTES_MAX,
         ..Config::default()
-    })
-}
-
-/// Runs `work` with a new client.
-pub(super) fn with_client(
-    config: &Config,
-    work: impl AsyncFnOnce(&Client) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::error(format!("cannot start: {error}")))?;
-    let result = runtime.block_on(async {
-        let client = Client::new(config.clone()).map_err(Failure::arguments)?;
-        client.on_connect_failure(|endpoint, cause| {
-            warn(format!("Warning: cannot connect to {endpoint}: {cause}"))
-        });
-        work(&client).await
-    });
-    // A DNS lookup may still be waiting.
-    runtime.shutdown_background();
-    result
-}
-
-/// Checks that the cluster can be reached, and accepts the credentials.
-pub(super) fn check(config: &Config, prefix: &[u8]) -> Result<(), Failure> {
-    let key = [prefix, b"\0"].concat().into();
-    with_client(config, async |client| {
-        match client.range(pb::RangeRequest { key, count_only: true, ..Default::default() }).await {
-            // The user may still have permission for the keys that matter.
-            Err(error) if !error.is(ServerError::PermissionDenied) => {
-                Err(Failure { code: code::BAD_CONNECTION, message: explain(&error) })
-            }
-            _ => Ok(()),
-        }
     })
 }
 

@@ -278,3 +278,48 @@ fn a_full_cluster_stops_the_recovery_with_the_remedy() {
         assert_fails(&outcome, 1, &format!("stopped after {written} of {MANY} keys"));
     }
 }
+
+#[test]
+fn a_prefix_is_put_back_exactly_from_a_snapshot_of_either_server() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    for server in SERVERS {
+        let slot = MemberSlot::new("recover-snapshot");
+        let (_server, endpoint) = (slot.start(&programs.path(server), &[]), slot.endpoint());
+        let (ctl, file) = (programs.go_etcdctl(&endpoint), slot.path().join("snap.db").display().to_string());
+        let run = |source: &str, flags: &[&str]| {
+            let words = ["backup", "recover", source, "--prefix=/app/", "--endpoints", &endpoint];
+            programs.run("etcdutl", &[&words, flags].concat())
+        };
+        let lease = ctl.ok_line("lease grant 600").split(' ').nth(1).unwrap().to_owned();
+        for line in ["put /app/gone x", "put /app/a old", "put /app/b old", "del /app/gone", "put /apple old"]
+        {
+            ctl.ok_line(line);
+        }
+        ctl.ok_line(&format!("put /app/c old --lease={lease}"));
+        ctl.ok(&["snapshot", "save", &file]);
+        let mut expected = stored(&programs, &endpoint);
+        let exported = programs.run("etcdutl", &["backup", "export", &file, "-", "--prefix=/app/"]);
+        assert_eq!(exported.expect_success(), programs.etcdctl(&endpoint).ok_line("export --prefix=/app/"));
+        for line in ["del /app/a", "put /app/b new", "put /app/c old", "put /app/d new", "put /apple new"] {
+            ctl.ok_line(line);
+        }
+        expected.insert(r#""/apple""#.into(), r#"0 "new""#.into());
+
+        let report = run(&format!("file://{file}"), &["--overwrite", "--prune"]).expect_success();
+        assert!(
+            report.ends_with("3 keys at revision 7:\n  1 put back\n  2 overwritten\n  1 deleted\n"),
+            "{report}"
+        );
+        assert_eq!(stored(&programs, &endpoint), expected, "{server}");
+        assert!(run(&file, &["--to-revision=2"]).expect_success().starts_with("put back: /app/gone\n"));
+        assert_fails(&run(&file, &["--to-revision=8"]), 1, "the file has revisions 1 to 7");
+        assert_fails(&run(&file, &["--to-time=now"]), 1, "remove --to-time");
+
+        let (untouched, bytes) = (content(&programs, &endpoint), std::fs::read(&file).unwrap());
+        std::fs::write(&file, &bytes[..bytes.len() - 1]).unwrap();
+        for source in [format!("file://{file}"), file] {
+            assert_fails(&run(&source, &["--prune"]), 1, "--skip-hash-check");
+        }
+        assert_eq!(content(&programs, &endpoint), untouched, "{server}");
+    }
+}

@@ -1,14 +1,17 @@
-//! What a failed RPC means for a recovery, and what the operator can do about it. No I/O.
+//! What a failed RPC means for a transfer of keys, and what the operator can do about it. No I/O.
 
 use client::{Code, Error, ServerError};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Rejection {
+pub(crate) enum Rejection {
     TooManyOps,
     /// The request, or its response.
     TooLarge,
+    /// A later attempt may succeed. Nothing was applied.
+    Throttled,
     /// A later attempt may succeed. A write may have been applied.
     Transient,
+    /// Every error that is not known to pass, such as an exceeded quota.
     Fatal,
 }
 
@@ -22,6 +25,7 @@ impl Rejection {
         };
         match error.server_error() {
             Some(E::TooManyOps) => Self::TooManyOps,
+            Some(E::TooManyRequests) => Self::Throttled,
             Some(
                 E::RequestTooLarge
                 | E::SentMessageTooLarge
@@ -34,7 +38,7 @@ impl Rejection {
             // The next attempt finds that the lease has expired, and plans without it.
             Some(E::LeaseNotFound) => Self::Transient,
             // Go etcd sends some of these with the code Unknown.
-            Some(E::TooManyRequests | E::ProposalDropped | E::RaftStopped) => Self::Transient,
+            Some(E::ProposalDropped | E::RaftStopped) => Self::Transient,
             Some(E::DeadlineExceeded | E::ContextCanceled | E::NotPrimary) => Self::Transient,
             _ => Self::Fatal,
         }
@@ -42,7 +46,7 @@ impl Rejection {
 }
 
 /// `error` with its remedy, safe for a terminal.
-pub(super) fn explain(error: &Error) -> String {
+pub(crate) fn explain(error: &Error) -> String {
     let text = extapi::usage::text::escape(error.to_string().as_bytes());
     match error.server_error().and_then(remedy) {
         Some(remedy) => format!("{text}; {remedy}"),
@@ -73,6 +77,9 @@ fn remedy(error: ServerError) -> Option<&'static str> {
             "the cluster has a CORRUPT alarm: compare the members with etcdctl doctor, save both sides and choose which to \
              keep, then run etcdctl alarm disarm"
         }
+        ServerError::TooManyRequests => {
+            "the cluster is overloaded or limits this client; raise --retry-timeout"
+        }
         ServerError::TooManyOps => "raise the cluster's --max-txn-ops",
         ServerError::NotForLearners => "give the endpoint of a voting member",
         _ => return None,
@@ -89,7 +96,9 @@ mod tests {
             (Code::Unavailable, "etcdserver: leader changed", Rejection::Transient),
             (Code::Unknown, "raft proposal dropped", Rejection::Transient),
             (Code::NotFound, "etcdserver: requested lease not found", Rejection::Transient),
-            (Code::ResourceExhausted, "etcdserver: too many requests", Rejection::Transient),
+            (Code::ResourceExhausted, "etcdserver: too many requests", Rejection::Throttled),
+            (Code::ResourceExhausted, "etcdserver: prefix quota exceeded: /app/", Rejection::Fatal),
+            (Code::PermissionDenied, "etcdserver: this client is blocked", Rejection::Fatal),
             (
                 Code::ResourceExhausted,
                 "grpc: received message larger than max (9 vs. 1)",

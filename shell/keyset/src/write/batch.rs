@@ -1,6 +1,6 @@
 //! The transactions for a batch of keys, and how large a batch may be. No I/O.
 
-use super::plan::Put;
+use super::plan::{Goal, Write};
 use proto::etcdserverpb::{self as pb, compare, request_op::Request, response_op::Response};
 use proto::mvccpb::KeyValue;
 
@@ -16,31 +16,37 @@ impl Limits {
     pub const INITIAL: Self = Self { keys: 128, bytes: 1 << 20 };
 
     /// How many of `keys`, from the first, make a batch; at least one if there is one.
-    pub fn fitting<'a>(self, keys: impl Iterator<Item = &'a KeyValue>) -> usize {
+    pub fn fitting<'a>(self, keys: impl Iterator<Item = &'a Goal>) -> usize {
         let mut bytes = 0;
-        let fits = |(position, key): &(usize, &KeyValue)| {
+        let fits = |(position, key): &(usize, &Goal)| {
             bytes += size_bytes(key);
             *position == 0 || bytes <= self.bytes
         };
         keys.take(self.keys).enumerate().take_while(fits).count()
     }
 
+    /// Whether no more keys fit into a batch that has so many `keys` with so many [`size_bytes`].
+    pub fn is_full(self, keys: usize, bytes: usize) -> bool {
+        keys >= self.keys || bytes >= self.bytes
+    }
+
     pub fn halve_keys(&mut self, rejected: usize) {
         self.keys = (rejected / 2).max(1);
     }
 
-    pub fn halve_bytes<'a>(&mut self, rejected: impl Iterator<Item = &'a KeyValue>) {
+    pub fn halve_bytes<'a>(&mut self, rejected: impl Iterator<Item = &'a Goal>) {
         self.bytes = rejected.map(size_bytes).sum::<usize>() / 2;
     }
 }
 
 /// About what a key adds to a [`write`]: its compare, its put and their framing.
-fn size_bytes(key: &KeyValue) -> usize {
-    2 * key.key.len() + key.value.len() + 48
+pub(super) fn size_bytes(goal: &Goal) -> usize {
+    let value_len = if let Goal::Put(kv) = goal { kv.value.len() } else { 0 };
+    2 * goal.key().len() + value_len + 48
 }
 
-pub(super) fn read<'a>(keys: impl Iterator<Item = &'a KeyValue>) -> pb::TxnRequest {
-    let range = |key: &KeyValue| pb::RangeRequest { key: key.key.clone(), ..Default::default() };
+pub(super) fn read<'a>(keys: impl Iterator<Item = &'a Goal>) -> pb::TxnRequest {
+    let range = |goal: &Goal| pb::RangeRequest { key: goal.key().clone(), ..Default::default() };
     let success =
         keys.map(|key| pb::RequestOp { request: Some(Request::RequestRange(range(key))) }).collect();
     pb::TxnRequest { success, ..Default::default() }
@@ -55,10 +61,11 @@ pub(super) fn found(response: pb::TxnResponse, count: usize) -> Option<Vec<Optio
     found.collect::<Option<Vec<_>>>().filter(|found| found.len() == count)
 }
 
-/// Puts all of the keys, or none if one has changed since it was read.
-pub(super) fn write<'a>(puts: impl Iterator<Item = (&'a KeyValue, Put)>) -> pb::TxnRequest {
+/// Writes all of the keys, or none if one has changed since it was read.
+pub(super) fn write<'a>(writes: impl Iterator<Item = (&'a Goal, Write)>) -> pb::TxnRequest {
     let mut txn = pb::TxnRequest::default();
-    for (KeyValue { key, value, .. }, Put { mod_revision, lease, .. }) in puts {
+    for (goal, Write { mod_revision, lease, .. }) in writes {
+        let key = goal.key().clone();
         txn.compare.push(pb::Compare {
             key: key.clone(),
             result: compare::CompareResult::Equal.into(),
@@ -66,8 +73,18 @@ pub(super) fn write<'a>(puts: impl Iterator<Item = (&'a KeyValue, Put)>) -> pb::
             target_union: Some(compare::TargetUnion::ModRevision(mod_revision)),
             ..Default::default()
         });
-        let put = pb::PutRequest { key: key.clone(), value: value.clone(), lease, ..Default::default() };
-        txn.success.push(pb::RequestOp { request: Some(Request::RequestPut(put)) });
+        let request = match goal {
+            Goal::Put(kv) => Request::RequestPut(pb::PutRequest {
+                key,
+                value: kv.value.clone(),
+                lease,
+                ..Default::default()
+            }),
+            Goal::Delete(_) => {
+                Request::RequestDeleteRange(pb::DeleteRangeRequest { key, ..Default::default() })
+            }
+        };
+        txn.success.push(pb::RequestOp { request: Some(request) });
     }
     txn
 }
@@ -78,7 +95,7 @@ mod tests {
 
     #[test]
     fn a_rejected_batch_shrinks_down_to_one_key() {
-        let sized = |bytes| KeyValue { value: vec![0; bytes].into(), ..KeyValue::default() };
+        let sized = |bytes| Goal::Put(KeyValue { value: vec![0; bytes].into(), ..KeyValue::default() });
         let (small, mut limits) = (vec![sized(52); 200], Limits::INITIAL);
         assert_eq!(limits.fitting(small.iter()), 128);
         limits.halve_keys(128);
