@@ -6,11 +6,10 @@ use cli::{Rejection, Resolved};
 pub(crate) const API_VARIABLE: &str = "ETCDCTL_API";
 
 /// Commands of the second API, and what to use for them.
-const V2_COMMANDS: [(&str, &str); 12] = [
+const V2_COMMANDS: [(&str, &str); 11] = [
     ("backup", "etcdutl backup"),
     ("cluster-health", "etcdctl endpoint health --cluster"),
     ("exec-watch", "etcdctl watch KEY -- COMMAND"),
-    ("ls", "etcdctl get --prefix --keys-only"),
     ("mk", "etcdctl txn"),
     ("mkdir", "etcdctl put (there are no directories)"),
     ("rm", "etcdctl del"),

@@ -5,15 +5,39 @@ use crate::session::block_on;
 use cli::{Failure, Flags, print};
 use client::Credentials;
 use os::terminal::HiddenInput;
-use std::io::stdin;
+use std::io::{Write as _, stderr, stdin};
 
 /// What the original ends with when a signal comes while it asks: -1.
 const INTERRUPTED: u8 = 255;
 
 /// Who calls by `--user` and `--password`, with `prefix` before their names: `dest-` for the destination of a mirror. A
-/// password that is missing is asked for with `prompt`. Without a name or without a password it is nobody.
-pub(crate) fn credentials(flags: &Flags, prefix: &str, prompt: &str) -> Result<Option<Credentials>, Failure> {
-    cli::credentials(flags, prefix, || ask(prompt))
+/// password that is missing is asked for at `prompt`. Without a name or without a password it is nobody.
+pub(crate) fn credentials(
+    flags: &Flags,
+    prefix: &str,
+    prompt: Prompt,
+) -> Result<Option<Credentials>, Failure> {
+    let text = if prefix.is_empty() { "Password: " } else { "Destination Password: " };
+    cli::credentials(flags, prefix, || match prompt {
+        Prompt::Stdout => ask(text),
+        // A closed stderr does not keep the user from typing.
+        Prompt::Stderr => ask_with(text, |text| _ = stderr().write_all(text.as_bytes())),
+        Prompt::Nowhere => Err(Failure::arguments(format!(
+            "standard input has the keys, so the password cannot be asked for; give --{prefix}user NAME:PASSWORD, or read \
+             the keys from a file"
+        ))),
+    })
+}
+
+/// Where a command can ask for a password.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Prompt {
+    /// As Go's etcdctl does.
+    Stdout,
+    /// For a command whose standard output is data.
+    Stderr,
+    /// For a command whose standard input is data.
+    Nowhere,
 }
 
 /// Asks twice for the password that the user `name` is to have.
@@ -42,9 +66,13 @@ pub(crate) fn read_word() -> String {
     first.to_owned()
 }
 
-/// Reads a line behind `prompt`; a terminal does not show what is typed, and shows it again whatever happens.
 fn ask(prompt: &str) -> Result<String, Failure> {
-    print(prompt);
+    ask_with(prompt, |text| print(text))
+}
+
+/// Reads a line behind `prompt`; a terminal does not show what is typed, and shows it again whatever happens.
+fn ask_with(prompt: &str, show: fn(&str)) -> Result<String, Failure> {
+    show(prompt);
     let hidden = HiddenInput::begin();
     let answer = block_on(async {
         let mut interrupt = Interrupt::new()?;
@@ -55,7 +83,7 @@ fn ask(prompt: &str) -> Result<String, Failure> {
         }
     })?;
     drop(hidden);
-    print("\n");
+    show("\n");
     answer
 }
 
@@ -76,7 +104,7 @@ mod tests {
         let who = |line: &str| {
             let args = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
             let Resolved::Run { invocation, .. } = resolve(&PROGRAM, args) else { panic!("{line}") };
-            credentials(&invocation.flags, "", "").unwrap().map(|who| format!("{who:?}"))
+            credentials(&invocation.flags, "", Prompt::Nowhere).unwrap().map(|who| format!("{who:?}"))
         };
         assert_eq!(who("get a"), None);
         assert_eq!(who("--password x get a"), None);

@@ -7,8 +7,8 @@ use crate::print::Format;
 use crate::session::timeout::explain_on_failure;
 use crate::session::{Session, block_on};
 use bytes::Bytes;
-use cli::{Command, Failure, Flag, IfEmpty, Invocation, Security};
-use client::{Client, Code, Config, Error, WithoutLeader};
+use cli::{Command, Failure, Flag, IfEmpty, Invocation};
+use client::{Client, Code, Error, WithoutLeader};
 use prost::Message;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::request_op::Request;
@@ -72,11 +72,9 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         (true, false) => prefix.clone(),
         _ => new_prefix,
     };
-    let credentials = login::credentials(flags, "dest-", "Destination Password: ")?;
+    let credentials = login::credentials(flags, "dest-", login::Prompt::Stdout)?;
     let session = Session::without_time_limit(invocation, &Format::ALL)?;
-    let Security { client: tls, is_default: has_tls_by_default } = Security::new(flags, "dest-")?;
-    let config = Config { tls, has_tls_by_default, credentials, ..session.config.clone() };
-    let at_destination = Session { config, ..session.clone() };
+    let at_destination = session.at_destination(credentials)?;
     let of_destination = at_destination.config.at(&destination);
     explain_on_failure(vec![("source: ", session.config.clone()), ("destination: ", of_destination)]);
     let mirror = Mirror {

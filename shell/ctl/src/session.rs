@@ -5,12 +5,13 @@ pub(crate) mod timeout;
 
 use crate::legacy::{API_VARIABLE, api_note};
 use crate::log::{debug_line, log_line};
-use crate::login::credentials;
+use crate::login::{Prompt, credentials};
 use crate::print::{Format, Style};
 use crate::tree::PROGRAM;
 use crate::{discovery, watch};
 use cli::{Failure, Flags, Invocation, Security, code, warn};
 use client::{Client, Config, Credentials, PasswordFile};
+use keyset::Connection;
 use std::ffi::OsString;
 use std::future::Future;
 use std::os::unix::ffi::OsStrExt;
@@ -36,6 +37,15 @@ const RECEIVE_BYTES_MAX: i64 = (1 << 31) - 1;
 impl Session {
     /// Reads flags and environment; the format must be one of `formats`.
     pub(crate) fn new(invocation: &Invocation, formats: &[Format]) -> Result<Self, Failure> {
+        Self::prompting(invocation, formats, Prompt::Stdout)
+    }
+
+    /// As [`Session::new`], with another place to ask for a password.
+    pub(crate) fn prompting(
+        invocation: &Invocation,
+        formats: &[Format],
+        prompt: Prompt,
+    ) -> Result<Self, Failure> {
         let variables: Vec<_> = std::env::vars_os().collect();
         let (flags, remarks) = flags_from(invocation, &variables)?;
         remarks.iter().for_each(warn);
@@ -72,7 +82,7 @@ impl Session {
             has_tls_by_default: tls.is_default,
             credentials: match flags.text("auth-jwt-token") {
                 token if token.is_empty() && flags.text(PASSWORD_FILE).is_empty() => {
-                    credentials(&flags, "", "Password: ")?
+                    credentials(&flags, "", prompt)?
                 }
                 token if token.is_empty() => {
                     cli::credentials(&flags, "", || Ok(password_file(&flags)?.password().to_owned()))?
@@ -125,6 +135,26 @@ impl Session {
     /// A client of one endpoint that has yet to log in.
     pub(crate) fn stranger_to(&self, endpoint: &str) -> Result<Client, Failure> {
         client(self.config.at(endpoint))
+    }
+
+    /// The session for a second cluster, with the TLS flags and credentials that begin with `--dest-`.
+    pub(crate) fn at_destination(&self, credentials: Option<Credentials>) -> Result<Self, Failure> {
+        let Security { client: tls, is_default: has_tls_by_default } = Security::new(&self.flags, "dest-")?;
+        Ok(Self {
+            config: Config { tls, has_tls_by_default, credentials, ..self.config.clone() },
+            ..self.clone()
+        })
+    }
+
+    /// A connection for a command on `prefix` that has `--retry-timeout`.
+    pub(crate) fn connection(&self, prefix: &[u8]) -> Result<Connection, Failure> {
+        let mut config = self.config.clone();
+        if self.flags.int("max-request-bytes") <= 0 {
+            // The cluster decides what is too large.
+            config.send_bytes_max = usize::MAX;
+        }
+        self.log_in()?;
+        Connection::open(config, prefix, self.flags.duration("retry-timeout"))
     }
 
     /// Gets the token that all clients share, so that its refusal can be told from that of a request.

@@ -1,8 +1,9 @@
 //! Every command of the original, and the global flags.
 
 use crate::{
-    alarm, auth, check, compaction, del, doctor, downgrade, elect, endpoint, get, lease, lock, make_mirror,
-    member, put, role, snapshot, standby, top, txn, upkeep, user, version, watch,
+    alarm, auth, check, compaction, del, diff, doctor, downgrade, elect, endpoint, export, get, import,
+    lease, lock, ls, make_mirror, member, put, role, snapshot, standby, top, txn, upkeep, user, version,
+    watch,
 };
 use cli::{COMPLETION, Command, Failure, Flag, IfEmpty, Invocation, Kind, Program, options, print, warn};
 
@@ -34,6 +35,7 @@ static ROOT: Command = Command {
         Command { group: UTILITY, ..COMPLETION },
         Command { group: CLUSTER, ..upkeep::DEFRAG },
         Command { group: KEYS, ..del::COMMAND },
+        Command { group: KEYS, ..diff::COMMAND },
         Command { group: CLUSTER, ..doctor::COMMAND },
         DOWNGRADE,
         Command { group: CONCURRENCY, ..elect::COMMAND },
@@ -45,8 +47,10 @@ static ROOT: Command = Command {
             commands: endpoint::COMMANDS,
             ..Command::EMPTY
         },
+        Command { group: KEYS, ..export::COMMAND },
         Command { group: KEYS, ..get::COMMAND },
         Command::help(UTILITY),
+        Command { group: KEYS, ..import::COMMAND },
         Command {
             name: "lease",
             about: "Manages leases; see `etcdctl lease --help`",
@@ -55,6 +59,7 @@ static ROOT: Command = Command {
             ..Command::EMPTY
         },
         Command { group: CONCURRENCY, ..lock::COMMAND },
+        Command { group: KEYS, ..ls::COMMAND },
         Command { group: UTILITY, ..make_mirror::COMMAND },
         MEMBER,
         MIGRATE,

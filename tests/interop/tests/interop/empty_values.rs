@@ -27,6 +27,12 @@ const EMPTY_FLAGS: &str = "
     prefix etcdctl --endpoints=$E make-mirror --prefix= $E
     dest-prefix etcdctl --endpoints=$E make-mirror --prefix=a --dest-prefix= $E
     dest-cacert etcdctl --endpoints=$E make-mirror --dest-cacert= $E
+    prefix etcdctl --endpoints=$E export --prefix=
+    output etcdctl --endpoints=$E export --prefix=a --output=
+    prefix etcdctl --endpoints=$E import file --prune --prefix=
+    dest-prefix etcdctl --endpoints=$E import file --prune --dest-prefix=
+    prefix etcdctl --endpoints=$E diff @1 --prefix=
+    separator etcdctl --endpoints=$E ls --separator=
     keep etcdctl --endpoints=$E member prune --keep=m1,
     keep etcdctl --endpoints=$E member prune --keep= --keep=m1
     peer-urls etcdctl --endpoints=$E member replace m1 --peer-urls=
@@ -48,6 +54,7 @@ const EMPTY_FLAGS: &str = "
     timeline etcdutl backup take-over file:///none --timeline=
     prefix etcdutl backup log file:///none --values --prefix=
     prefix etcdutl backup recover file:///none --to-revision=1 --endpoints=$E --overwrite --prefix=
+    prefix etcdutl backup export file:///none file --prefix=
     user etcdutl cert issue --dir=d --user=";
 
 const EMPTY_ARGUMENTS: &str = "
@@ -55,6 +62,7 @@ const EMPTY_ARGUMENTS: &str = "
     etcdctl --endpoints=$E elect '' me
     etcdctl --endpoints=$E make-mirror ''
     etcdctl --endpoints=$E snapshot save ''
+    etcdctl --endpoints=$E import ''
     etcdutl analyze ''
     etcdutl verify ''
     etcdutl snapshot get ''";

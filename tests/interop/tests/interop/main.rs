@@ -23,6 +23,7 @@ mod doctor;
 mod empty_values;
 mod encrypted;
 mod examples;
+mod export;
 mod extreme_values;
 mod fail_points;
 mod flag_reference;
