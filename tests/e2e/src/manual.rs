@@ -103,6 +103,7 @@ pages!(
     backup,
     clustering,
     configuration,
+    export,
     maintenance,
     migration,
     monitoring,
