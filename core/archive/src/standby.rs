@@ -116,6 +116,8 @@ pub struct Follower {
     failing_since: Option<Instant>,
     /// The last step has met an obstacle, so the next lists everything again.
     is_in_doubt: bool,
+    /// A promotion waits for a complete survey.
+    is_asked: bool,
 }
 
 impl Follower {
@@ -140,6 +142,7 @@ impl Follower {
             survey_at: Instant::ZERO,
             failing_since: None,
             is_in_doubt: false,
+            is_asked: false,
         }
     }
 
@@ -154,6 +157,7 @@ impl Follower {
             self.look_at = Instant::ZERO;
             self.survey_at = Instant::ZERO;
             self.guests.forget();
+            self.is_asked = true;
         }
         if self.standby.take_hurry() {
             self.look_at = Instant::ZERO;
@@ -171,6 +175,7 @@ impl Follower {
         };
         // A timeline that it has just moved to, or that has grown meanwhile, is still to be looked at.
         let is_complete = is_survey && self.window.as_ref().is_none_or(Window::is_listed);
+        self.is_asked &= !is_complete || outcome.is_err();
         self.conclude(outcome, is_complete.then_some(now), host);
         self.sent.is_some()
     }

@@ -48,7 +48,7 @@ impl Follower {
         &mut self,
         window: &mut Window,
         record: &Record,
-        Neighbours { newer, has_moved, .. }: Neighbours,
+        Neighbours { names, newer, has_moved }: Neighbours,
         obstacle: Option<Error>,
         host: &dyn FollowerHost,
     ) -> Result<(), Halt> {
@@ -65,6 +65,13 @@ impl Follower {
                     host,
                 );
             }
+        }
+        if self.is_asked
+            && let Some(longer) = self.find_longer(&names, name, at)?
+        {
+            self.note_listed(longer.end());
+            self.move_to(longer.name(), at, host);
+            return Ok(());
         }
         if newer.is_empty() && !has_moved {
             return obstacle.map_or(Ok(()), |error| Err(error.and("waiting for a newer base").into()));
@@ -105,10 +112,7 @@ impl Follower {
             let has_log = next.segments.iter().any(|it| it.from_index <= at.index);
             next.bases.retain(is_later);
             if has_log && obstacle.is_none() || next.bases.is_empty() {
-                host.record(FollowerEvent::Follows(next.name, at.revision));
-                self.window = Some(Window::new(next.name, host.now()));
-                self.look_at = Instant::ZERO;
-                self.survey_at = Instant::ZERO;
+                self.move_to(next.name, at, host);
                 return Ok(());
             }
             return self.take_base(next, proof, host);
@@ -132,6 +136,35 @@ impl Follower {
             }
             _ => Ok(()),
         }
+    }
+
+    fn move_to(&mut self, name: TimelineName, at: &Position, host: &dyn FollowerHost) {
+        host.record(FollowerEvent::Follows(name, at.revision));
+        self.window = Some(Window::new(name, host.now()));
+        self.look_at = Instant::ZERO;
+        self.survey_at = Instant::ZERO;
+    }
+
+    /// An older timeline of the same owner that continues the standby's log, and reaches further than its timeline `own`. Members
+    /// extend one until they see the newer, and a restore takes the longer of the two.
+    fn find_longer(
+        &self,
+        names: &[TimelineName],
+        own: TimelineName,
+        at: &Position,
+    ) -> Result<Option<TimelineBranch>, Error> {
+        for &name in names.iter().rev().filter(|it| **it < own && it.cluster == own.cluster) {
+            if catalog::segments(&*self.store, name, at.index + 1)?.is_empty() {
+                continue;
+            }
+            let (other, own) =
+                (TimelineBranch::outline(&*self.store, name)?, TimelineBranch::outline(&*self.store, own)?);
+            let is_longer = other.end().link.index > own.end().link.index.max(at.index);
+            if is_longer && has_same_owner(&other, &own) && self.passes_through(&other, at)? {
+                return Ok(Some(other));
+            }
+        }
+        Ok(None)
     }
 
     /// `None` if `other` is not the primary's timeline; otherwise what its base must still show. `line` has the standby's

@@ -249,6 +249,26 @@ fn a_restart_between_the_note_of_a_handover_and_its_upload_does_not_end_the_back
 }
 
 #[test]
+fn a_promotion_finds_the_entries_that_only_an_older_timeline_of_the_primary_has() {
+    let (mut world, _) = pair();
+    // One member has begun a timeline of its own, and the others go on with the old one.
+    let objects = world.store.objects.lock().clone();
+    let newer = objects.iter().map(|(name, object)| (name.replacen("000001-", "000002-", 1), object.clone()));
+    let newer = Vec::from_iter(newer);
+    *world.store.objects.lock() = newer.iter().cloned().collect();
+    let mut second = Second::of(&world);
+    *world.store.objects.lock() = objects;
+    world.write_for(20);
+    world.pass(6);
+    world.store.objects.lock().extend(newer);
+
+    second.catch_up_at_once();
+    assert_eq!(second.revision(), world.revision());
+    second.pass(10);
+    assert_eq!((second.status().state, second.content()), (State::Following, world.content()));
+}
+
+#[test]
 fn a_log_that_grows_between_two_listings_is_read_before_a_newer_timeline_is_judged() {
     let (mut world, mut second) = pair();
     let before = world.store.objects.lock().clone();
