@@ -11,7 +11,9 @@ pub(crate) enum Rejection {
     Throttled,
     /// A later attempt may succeed. A write may have been applied.
     Transient,
-    /// Every error that is not known to pass, such as an exceeded quota.
+    /// The prefix has no room for more live keys or bytes. Nothing was applied.
+    Full,
+    /// Every error that is not known to pass.
     Fatal,
 }
 
@@ -26,6 +28,7 @@ impl Rejection {
         match error.server_error() {
             Some(E::TooManyOps) => Self::TooManyOps,
             Some(E::TooManyRequests) => Self::Throttled,
+            Some(E::PrefixQuota) => Self::Full,
             Some(
                 E::RequestTooLarge
                 | E::SentMessageTooLarge
@@ -60,8 +63,8 @@ pub(crate) fn explain(error: &Error) -> String {
 fn remedy(error: ServerError) -> Option<&'static str> {
     Some(match error {
         ServerError::NoSpace => {
-            "the cluster has a NOSPACE alarm: compact and defragment it or raise --quota-backend-bytes, then run etcdctl \
-             alarm disarm"
+            "the cluster has a NOSPACE alarm: etcdctl doctor says what takes the space; free it or raise \
+             --quota-backend-bytes, then run etcdctl alarm disarm"
         }
         ServerError::PermissionDenied => {
             "the user needs read and write permission on the prefix, and on the other keys of its leases"
@@ -97,7 +100,12 @@ mod tests {
             (Code::Unknown, "raft proposal dropped", Rejection::Transient),
             (Code::NotFound, "etcdserver: requested lease not found", Rejection::Transient),
             (Code::ResourceExhausted, "etcdserver: too many requests", Rejection::Throttled),
-            (Code::ResourceExhausted, "etcdserver: prefix quota exceeded: /app/", Rejection::Fatal),
+            (Code::ResourceExhausted, "etcdserver: prefix quota exceeded: /app/", Rejection::Full),
+            (
+                Code::ResourceExhausted,
+                "etcdserver: prefix quota exceeded by history: /app/",
+                Rejection::Fatal,
+            ),
             (Code::PermissionDenied, "etcdserver: this client is blocked", Rejection::Fatal),
             (
                 Code::ResourceExhausted,

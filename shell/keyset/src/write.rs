@@ -2,15 +2,17 @@
 
 mod batch;
 mod plan;
+mod pruner;
 mod report;
 mod writer;
 
 pub use plan::{Leases, Outcome, Policy};
 pub use report::{Purpose, Report};
 
-use crate::{At, Connection, Stream, merge};
+use crate::{Connection, Stream};
 use cli::Failure;
 use plan::Goal;
+use pruner::Pruner;
 use writer::Writer;
 
 /// Writes the keys that `wanted` yields, which are under `prefix`, and reports each. `wanted` is called again for pruning.
@@ -26,24 +28,13 @@ pub fn write<'a>(
     policy: Policy,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    // Deletes come first and alone: a prefix that is over its quota accepts only those.
-    if policy.prunes {
-        let live = connection.keys(prefix, At::LiveKeys)?;
-        let (total, mut done) = (live.total(), 0);
-        let mut writer = Writer::new(connection, policy);
-        for pair in merge(live, wanted()?) {
-            let pair = pair?;
-            done += u64::from(pair.old.is_some());
-            report.pruning(done, total);
-            if let (Some(live), None) = (pair.old, pair.new) {
-                writer.push(Goal::Delete(live.key), report)?;
-            }
-        }
-        writer.finish(report)?;
-    }
-    let mut writer = Writer::new(connection, policy);
+    // Puts come first: if the cluster rejects them, nothing is deleted that need not be.
+    let mut pruner = Pruner::new(connection, prefix, wanted, policy);
+    let mut make_room = |report: &mut Report| pruner.make_room(report);
+    let mut writer = Writer::new(connection, policy, &mut make_room);
     for kv in wanted()? {
         writer.push(Goal::Put(kv?), report)?;
     }
-    writer.finish(report)
+    writer.finish(report)?;
+    pruner.finish(report)
 }

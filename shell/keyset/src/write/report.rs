@@ -147,6 +147,9 @@ impl Report {
     }
 
     fn text_counts(&self) -> String {
+        if self.counts.is_empty() && self.total > 0 {
+            return String::new();
+        }
         let note = if self.is_dry_run { " (dry run: nothing was written)" } else { "" };
         let source = match &self.purpose {
             Purpose::Import(name) => format!("in {name}"),

@@ -12,9 +12,13 @@ use prost::Message as _;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+/// Frees space in a prefix that is at its quota. Returns false if it cannot.
+type MakeRoom<'a> = &'a mut dyn FnMut(&mut Report) -> Result<bool, Failure>;
+
 pub(super) struct Writer<'a> {
     connection: &'a Connection,
     policy: Policy,
+    make_room: MakeRoom<'a>,
     limits: Limits,
     /// The cluster's values may be far larger than the wanted ones, so a batch is read in parts.
     read_size: PageSize,
@@ -24,10 +28,11 @@ pub(super) struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    pub fn new(connection: &'a Connection, policy: Policy) -> Self {
+    pub fn new(connection: &'a Connection, policy: Policy, make_room: MakeRoom<'a>) -> Self {
         Self {
             connection,
             policy,
+            make_room,
             limits: Limits::INITIAL,
             read_size: PageSize::INITIAL,
             pending: Vec::new(),
@@ -67,6 +72,8 @@ impl<'a> Writer<'a> {
                     if Rejection::of(&error) == Rejection::Transient
                         && self.connection.pause(&error, *failing_since.get_or_insert_with(Instant::now)) => {
                 }
+                Err(Failed::Write(error))
+                    if Rejection::of(&error) == Rejection::Full && (self.make_room)(report)? => {}
                 Err(Failed::Read(error) | Failed::Write(error)) => {
                     return Err(Failure::error(explain(&error)));
                 }
