@@ -1,6 +1,6 @@
 //! Bytes as what an operator writes.
 //!
-//! The first byte of an input says what the rest is: a configuration file, a command line, or a single value.
+//! The first byte of an input says what the rest is: a configuration file, a command line, a rules file, or a single value.
 #![no_main]
 
 use fuzz::Outcome;
@@ -13,6 +13,7 @@ fn run(input: &[u8]) -> Outcome {
     match input.split_first() {
         Some((0, file)) => configure(b"--config-file=f", file),
         Some((1, line)) => configure(line, b""),
+        Some((3, file)) => rules(file),
         Some((_, bytes)) => value(bytes),
         None => Outcome::Refused,
     }
@@ -29,6 +30,25 @@ fn configure(line: &[u8], file: &[u8]) -> Outcome {
     Outcome::of(config.check_listeners().is_ok() && config.initial_members(&Default::default()).is_ok())
 }
 
+/// A file is rejected with a line, or gives rules that can count its own text as a key.
+fn rules(file: &[u8]) -> Outcome {
+    use admission::prefix::{Amounts, Change, Ledger};
+    match config::Rules::parse(file, Some(1 << 30)) {
+        Ok(rules) => {
+            let ledger = std::sync::Arc::new(Ledger::new(rules.prefixes.into(), 1));
+            for key in file.split(u8::is_ascii_whitespace) {
+                drop(ledger.claim_roughly([(key, 9)].into_iter()));
+                ledger.add([Change { key, revision: 2, amounts: Amounts::new(9, 1, 9) }]);
+            }
+            Outcome::of(!ledger.fullest(3).is_empty())
+        }
+        Err(error) => {
+            assert!(error.starts_with("line ") || error.contains("UTF-16"), "{error}");
+            Outcome::Refused
+        }
+    }
+}
+
 /// What parses is the same after it is printed and parsed again.
 fn value(bytes: &[u8]) -> Outcome {
     let text = arg::escape(bytes);
@@ -42,10 +62,14 @@ fn value(bytes: &[u8]) -> Outcome {
     if let Ok(duration) = GoDuration::parse(&text) {
         assert_eq!(GoDuration::parse(&duration.to_string()), Ok(duration));
     }
-    if let Ok(limits) = text.parse::<admission::RateLimits>() {
+    if let Ok(limits) = text.parse::<admission::ClientRules>() {
         let origin = admission::Origin { user: Some("bob"), common_name: Some(&text), ..Default::default() };
-        let account = admission::Clients::new(None, limits, None).open(origin, Instant::ZERO);
-        assert_eq!(account.admit_rate(|| Instant::ZERO), Ok(()), "any limit admits the first request");
+        let clients = admission::Clients::new(None, limits, None);
+        assert_eq!(
+            clients.admit(&clients.open(origin, Instant::ZERO), false, || Instant::ZERO),
+            Ok(()),
+            "any limit admits the first request"
+        );
     }
     if let Ok(number) = gostd::parse_int(&text, 0) {
         assert_eq!(gostd::parse_int(&number.to_string(), 0), Ok(number));
@@ -60,6 +84,10 @@ fn seeds() -> Vec<(String, Vec<u8>)> {
             "\0%YAML 1.1\n---\nx: &a {max-wals: 0_17, y: [!!str 1, \"\\u00e9\"]}\n<<: *a\nname: >-\n  m\n",
         ),
         ("line", "\x01--name\0m\0--listen-peer-urls=unix:/a%20b,http://[::1]:1\0--feature-gates=AllAlpha=T"),
+        (
+            "rules",
+            "\x03prefixes:\n  /a/*/: &a {bytes: 1.5GiB, history: 9%}\n  /b/: *a\nclients: {'*': {blocked: no}}\n",
+        ),
         ("duration", "\x02-1h2.5ms"),
         ("number", "\x020x1_f"),
         ("rates", "\x02user:bob=4294967295, cn:*=1,[::1]=0,*=7"),

@@ -1,14 +1,13 @@
 //! One connection's access to its client's share.
 
-use crate::Rejection;
 use crate::clients::{Class, Client, Origin};
+use crate::limits::Limits;
 use crate::pool::{MemoryBudget, Tier};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use stdx::Instant;
 
 /// What one client does on one connection.
 ///
@@ -17,8 +16,7 @@ use stdx::Instant;
 #[derive(Debug)]
 pub struct Account {
     client: Arc<Client>,
-    /// The connection's certificate, if it has a rate limit and does not name the client.
-    certificate: Option<Arc<Client>>,
+    pub(crate) limits: RefCell<Limits>,
     common_name: Option<Arc<str>>,
     address: Option<SocketAddr>,
     is_translated: bool,
@@ -34,12 +32,11 @@ pub struct Account {
 impl Account {
     pub(crate) fn new(
         client: Arc<Client>,
-        certificate: Option<Arc<Client>>,
         Origin { common_name, address, is_translated, .. }: Origin<'_>,
     ) -> Rc<Self> {
         Rc::new(Self {
             client,
-            certificate,
+            limits: RefCell::default(),
             common_name: common_name.map(Arc::from),
             address,
             is_translated,
@@ -53,11 +50,7 @@ impl Account {
 
     /// An account without limits, which belongs to no member's clients.
     pub fn detached() -> Rc<Self> {
-        Self::new(
-            Arc::new(Client::new(0, "", Arc::new(MemoryBudget::new(None)), None)),
-            None,
-            Origin::default(),
-        )
+        Self::new(Arc::new(Client::new(0, "", Arc::new(MemoryBudget::new(None)))), Origin::default())
     }
 
     /// Whether it is [`Account::detached`].
@@ -107,16 +100,6 @@ impl Account {
     /// The memory that a response of `bytes` takes on its way to the socket.
     pub fn in_transit(&self, bytes: usize) -> u64 {
         bytes as u64 * if self.is_translated { TRANSLATED_COPIES } else { 1 }
-    }
-
-    /// Counts one request against the rate limits.
-    ///
-    /// # Errors
-    /// [`Rejection::Rate`].
-    pub fn admit_rate(&self, now: impl Fn() -> Instant) -> Result<(), Rejection> {
-        let mut limiters =
-            [Some(&self.client), self.certificate.as_ref()].into_iter().flatten().flat_map(|it| &it.rate);
-        if limiters.all(|limiter| limiter.admit(now())) { Ok(()) } else { Err(Rejection::Rate) }
     }
 
     /// Whether the connection is charged more than a few small requests, and its client has no room for another.

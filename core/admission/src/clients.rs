@@ -1,9 +1,9 @@
 //! Who the clients of a member are, and what each holds on all threads.
 
+use crate::limits::Use;
 use crate::pool::{MemoryBudget, Tier};
-use crate::rate::{RateLimiter, RateLimits};
 use crate::write_window::WriteQueue;
-use crate::{Account, Rejection};
+use crate::{Account, ClientRules, Rejection};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -30,7 +30,9 @@ pub struct Origin<'a> {
 #[derive(Debug)]
 pub struct Clients {
     budget: Arc<MemoryBudget>,
-    rates: RateLimits,
+    pub(crate) rules: Mutex<Arc<ClientRules>>,
+    /// Rises with each change of `rules`; 0 while there have been none.
+    pub(crate) rules_version: AtomicU64,
     /// `u64::MAX` is no limit.
     leases_max: AtomicU64,
     table: Mutex<Table>,
@@ -67,7 +69,7 @@ pub struct Client {
     watchers: AtomicU64,
     /// Leases granted to it since they became scarce.
     scarce_leases: AtomicU64,
-    pub(crate) rate: Option<RateLimiter>,
+    pub(crate) used: Use,
     pub(crate) writes: Mutex<WriteQueue>,
 }
 
@@ -107,16 +109,25 @@ impl Class {
 impl Default for Clients {
     /// Without limits.
     fn default() -> Self {
-        Self::new(None, RateLimits::default(), None)
+        Self::new(None, ClientRules::default(), None)
     }
 }
 
 impl Clients {
     /// `None` is no limit.
-    pub fn new(budget_bytes: Option<u64>, rates: RateLimits, leases_max: Option<u64>) -> Self {
+    pub fn new(budget_bytes: Option<u64>, rules: ClientRules, leases_max: Option<u64>) -> Self {
         let budget = Arc::new(MemoryBudget::new(budget_bytes));
         let leases_max = AtomicU64::new(leases_max.unwrap_or(u64::MAX));
-        Self { budget, rates, leases_max, table: Mutex::default(), rejections: Default::default() }
+        let (rules_version, rules) =
+            (AtomicU64::new(u64::from(!rules.is_empty())), Mutex::new(Arc::new(rules)));
+        Self {
+            budget,
+            rules,
+            rules_version,
+            leases_max,
+            table: Mutex::default(),
+            rejections: Default::default(),
+        }
     }
 
     /// Lets the intake take half as much again. For a default budget, where the real limit is the memory of the process
@@ -148,33 +159,27 @@ impl Clients {
 
     /// An account for one connection of the client that `origin` names.
     pub fn open(&self, origin: Origin<'_>, now: Instant) -> Rc<Account> {
-        let certificate = origin.common_name.map(|name| format!("cn:{name}"));
-        let (name, certificate) = match (origin.user, certificate, origin.address) {
-            (Some(user), certificate, _) => (format!("user:{user}"), certificate),
-            (None, Some(certificate), _) => (certificate, None),
-            (None, None, Some(address)) => (address.ip().to_canonical().to_string(), None),
-            (None, None, None) => ("unix".to_owned(), None),
+        let name = match (origin.user, origin.common_name, origin.address) {
+            (Some(user), ..) => format!("user:{user}"),
+            (None, Some(name), _) => format!("cn:{name}"),
+            (None, None, Some(address)) => address.ip().to_canonical().to_string(),
+            (None, None, None) => "unix".to_owned(),
         };
-        // Logging in does not lift a limit on the certificate.
-        let certificate =
-            certificate.filter(|name| self.rates.names(name)).map(|name| self.client(&name, now));
-        Account::new(self.client(&name, now), certificate, origin)
+        Account::new(self.client(&name, now), origin)
     }
 
-    fn client(&self, name: &str, now: Instant) -> Arc<Client> {
+    pub(crate) fn client(&self, name: &str, now: Instant) -> Arc<Client> {
         let table = &mut *self.table.lock();
         if let Some(client) = table.clients.get(name) {
             return client.clone();
         }
         if table.clients.len() >= IDLE_CLIENTS_MAX.max(2 * table.swept_len) {
             // Forgetting a client must not refill its rate limit.
-            let is_limited = |client: &Client| client.rate.as_ref().is_some_and(|rate| !rate.is_full(now));
-            table.clients.retain(|_, client| Arc::strong_count(client) > 1 || is_limited(client));
+            table.clients.retain(|_, client| Arc::strong_count(client) > 1 || !client.used.is_rested(now));
             table.swept_len = table.clients.len();
         }
         table.last_id += 1;
-        let rate = self.rates.per_second(name).map(RateLimiter::new);
-        let client = Arc::new(Client::new(table.last_id, name, self.budget.clone(), rate));
+        let client = Arc::new(Client::new(table.last_id, name, self.budget.clone()));
         table.clients.insert(client.name.clone(), client.clone());
         client
     }
@@ -219,7 +224,7 @@ impl Clients {
 }
 
 impl Client {
-    pub(crate) fn new(id: u64, name: &str, budget: Arc<MemoryBudget>, rate: Option<RateLimiter>) -> Self {
+    pub(crate) fn new(id: u64, name: &str, budget: Arc<MemoryBudget>) -> Self {
         let [work, events, shared, intake, incoming, watchers, scarce_leases] = Default::default();
         Self {
             id,
@@ -233,7 +238,7 @@ impl Client {
             incoming,
             watchers,
             scarce_leases,
-            rate,
+            used: Use::default(),
             writes: Mutex::default(),
         }
     }
@@ -249,7 +254,7 @@ impl Client {
     }
 
     /// The same without its intake.
-    pub(crate) fn work_bytes(&self) -> u64 {
+    pub fn work_bytes(&self) -> u64 {
         self.work.load(SeqCst) + self.shared.load(SeqCst)
     }
 
@@ -372,12 +377,12 @@ mod tests {
     fn a_flood_of_names_is_forgotten_but_not_a_connected_or_limited_client() {
         let clients = Clients::new(None, "user:limited=1".parse().unwrap(), None);
         let connected = clients.open(user("connected"), Instant::ZERO);
-        clients.open(user("limited"), Instant::ZERO).admit_rate(|| Instant::ZERO).unwrap();
+        clients.admit(&clients.open(user("limited"), Instant::ZERO), false, || Instant::ZERO).unwrap();
         (0..10_000).for_each(|number| drop(clients.open(user(&number.to_string()), Instant::ZERO)));
         assert!(clients.table.lock().clients.len() <= IDLE_CLIENTS_MAX);
         assert_eq!(clients.open(user("connected"), Instant::ZERO).client_id(), connected.client_id());
         assert_eq!(
-            clients.open(user("limited"), Instant::ZERO).admit_rate(|| Instant::ZERO),
+            clients.admit(&clients.open(user("limited"), Instant::ZERO), false, || Instant::ZERO),
             Err(Rejection::Rate)
         );
     }
@@ -386,16 +391,15 @@ mod tests {
     fn logging_in_keeps_the_limit_of_a_named_certificate() {
         let clients = Clients::new(None, "cn:batch=1".parse().unwrap(), None);
         let admit = |name| {
-            clients
-                .open(Origin { common_name: Some("batch"), ..user(name) }, Instant::ZERO)
-                .admit_rate(|| Instant::ZERO)
+            let account = clients.open(Origin { common_name: Some("batch"), ..user(name) }, Instant::ZERO);
+            clients.admit(&account, false, || Instant::ZERO)
         };
         assert_eq!((admit("a"), admit("b")), (Ok(()), Err(Rejection::Rate)));
     }
 
     #[test]
     fn a_flood_of_leases_leaves_some_for_other_clients() {
-        let clients = Clients::new(None, RateLimits::default(), Some(1000));
+        let clients = Clients::new(None, ClientRules::default(), Some(1000));
         let mut leases = 0;
         let mut flood = |name: &str| {
             let (account, before) = (clients.open(user(name), Instant::ZERO), leases);

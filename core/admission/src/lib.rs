@@ -1,4 +1,4 @@
-//! How clients share a member: one memory budget, rate limits, and turns on the CPU (contract C29).
+//! How clients share a member: one memory budget, rate limits, turns on the CPU (contract C29), and quotas by [`prefix`].
 //!
 //! Layer: core, below the transport and the request path, which both charge the same [`Account`].
 //!
@@ -12,9 +12,12 @@
 mod account;
 mod balance;
 mod bypass;
+mod client_rules;
 mod clients;
 mod fair_queue;
+mod limits;
 mod pool;
+pub mod prefix;
 mod queue;
 mod rate;
 mod reservation;
@@ -24,10 +27,11 @@ mod write_window;
 
 pub use account::{Account, Charge};
 pub use balance::Imbalance;
+pub use client_rules::{ClientRule, ClientRules, RateLimitsError};
 pub use clients::{Client, Clients, Origin};
 pub use fair_queue::FairQueue;
+pub use limits::ClientUsage;
 pub use pool::{BUDGET_BYTES_MIN, MemoryBudget};
-pub use rate::{RateLimits, RateLimitsError};
 pub use reservation::{Hold, Incoming, Reservation};
 pub use shared::{SharedHold, SharedMemory};
 pub use socket::{BlockedOutput, SocketCharge};
@@ -63,11 +67,17 @@ pub enum Rejection {
         /// The limit.
         limit: u64,
     },
+    /// The rules file blocks the client.
+    #[error("etcdserver: this client is blocked by the member's rules file; ask the cluster's operator")]
+    Blocked,
+    /// A prefix is over its quota. The client's error continues with the figures.
+    #[error("etcdserver: prefix quota exceeded")]
+    Quota,
 }
 
 impl Rejection {
     /// The values of [`Rejection::reason`].
-    pub(crate) const REASONS: [&str; 4] = ["memory", "rate", "too_large", "leases"];
+    pub(crate) const REASONS: [&str; 6] = ["memory", "rate", "too_large", "leases", "blocked", "quota"];
 
     /// A label for metrics and the server log.
     pub fn reason(self) -> &'static str {
@@ -80,6 +90,8 @@ impl Rejection {
             Self::Rate => 1,
             Self::TooLarge { .. } => 2,
             Self::Leases { .. } => 3,
+            Self::Blocked => 4,
+            Self::Quota => 5,
         }
     }
 }

@@ -276,7 +276,7 @@ const SMALL_BYTES_MAX: u64 = 1 << 20;
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::{Charge, Clients, Origin, RateLimits};
+    use crate::{Charge, ClientRules, Clients, Origin};
     use std::task::{Context, Poll, Waker};
     use stdx::Instant;
     use stdx::prng::Prng;
@@ -284,7 +284,7 @@ pub(crate) mod tests {
     pub const MIB: u64 = 1 << 20;
 
     pub fn clients() -> Clients {
-        Clients::new(Some(512 * MIB), RateLimits::default(), None)
+        Clients::new(Some(512 * MIB), ClientRules::default(), None)
     }
 
     pub fn account(clients: &Clients, user: &str) -> Rc<Account> {

@@ -15,12 +15,13 @@ mod receipts;
 mod releases;
 mod standby;
 mod steps;
+mod usage;
 mod v2;
 
 pub use outlook::Outlook;
 
 use crate::alarm::{Alarm, AlarmKind};
-use crate::alarm_gate::Enforcement;
+use crate::alarm_gate::{AlarmGate, Enforcement};
 use crate::answer::{Answer, Refusal, Reply};
 use crate::auth::{Auth, Identity};
 use crate::auth_event::AuthEvent;
@@ -106,6 +107,18 @@ pub struct View {
     pub buffered_bytes: u64,
     /// Operation counters, for metrics.
     pub counts: Counts,
+    gate: AlarmGate,
+}
+
+impl View {
+    /// Checks a write that counts as `cost` bytes for the quota against the alarms, as apply would in this state.
+    ///
+    /// # Errors
+    /// `Corrupt` or `NoSpace`.
+    #[inline]
+    pub fn check_alarms(&self, cost: u64) -> std::result::Result<(), Refusal> {
+        self.gate.admit(cost)
+    }
 }
 
 /// The state machine.
@@ -503,6 +516,7 @@ impl Applier {
         if self.published_alarms.as_deref() != Some(&self.alarms) {
             self.published_alarms = None;
         }
+        let gate = self.alarm_gate();
         let cluster = self.published_cluster.get_or_insert_with(|| Arc::new(self.cluster.clone()));
         let alarms = self.published_alarms.get_or_insert_with(|| Arc::new(self.alarms.clone()));
         View {
@@ -514,6 +528,7 @@ impl Applier {
             applied: self.applied.0,
             buffered_bytes: self.buffered_bytes(),
             counts: Counts { store: self.store.counts(), ..self.counts },
+            gate,
         }
     }
 }

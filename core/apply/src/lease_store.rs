@@ -28,6 +28,11 @@ impl Clone for Leases {
 }
 
 impl Leases {
+    /// No leases, but their `attached` keys, which is all that [`crate::authorise`] needs.
+    pub fn with_keys(attached: Arc<LeaseKeys>) -> Self {
+        Self { leases: BTreeMap::new(), attached, keys: BTreeMap::new(), digest: 0 }
+    }
+
     /// Takes a record of bucket `lease`; `None` if it is malformed.
     pub fn restore(&mut self, value: &[u8]) -> Option<()> {
         self.insert(Lease::decode(value).ok()?);

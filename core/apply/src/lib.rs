@@ -69,7 +69,7 @@ pub use lease_store::Leases;
 pub use nested::{NestedError, TXN_LEVELS_MAX, TxnEncoder, merge_txn_field};
 pub use pending_response::PendingResponse;
 pub use private_entry::PrivateEntry;
-pub use quota::{LEASE_GRANT_COST, Quota, has_only_nested_puts, put_cost, txn_cost};
+pub use quota::{LEASE_GRANT_COST, Quota, announces_compaction, has_only_nested_puts, put_cost, txn_cost};
 pub use read_txn::{ReadTxn, read_txn};
 pub use receipt::{Action, Applied, ChangedKeys, Receipt, Receipts};
 pub use release_marker::{MarkerSpan, release_marker};

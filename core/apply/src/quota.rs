@@ -1,5 +1,6 @@
 //! The space quota and what requests cost. Source: `docs/internals/formats/backend.md 8`, `docs/internals/formats/grpc.md 8`.
 
+use admission::prefix::KUBERNETES_COMPACTION_KEY;
 use proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op::Request};
 
 /// The limit on the size of the backend, in bytes.
@@ -47,6 +48,11 @@ pub fn txn_cost(txn: &TxnRequest) -> u64 {
 pub fn has_only_nested_puts(txn: &TxnRequest) -> bool {
     let is_put = |operation: &RequestOp| matches!(operation.request, Some(Request::RequestPut(_)));
     !txn.success.iter().chain(&txn.failure).any(is_put) && txn_cost(txn) > 0
+}
+
+/// Whether `put` is the one by which kube-apiserver announces a compaction: a revision in decimal, under a fixed key.
+pub fn announces_compaction(put: &PutRequest) -> bool {
+    put.key == KUBERNETES_COMPACTION_KEY && put.value.len() <= "9223372036854775807".len()
 }
 
 fn branch_cost(operations: &[RequestOp]) -> u64 {

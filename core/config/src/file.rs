@@ -11,7 +11,7 @@ pub(crate) mod yaml;
 
 pub use encoding::{FILE_BYTES_MAX, decode_file};
 pub(crate) use keys::FILE_ONLY;
-pub(crate) use node::Node;
+pub(crate) use node::{Node, is_yes};
 
 use crate::error::Error;
 use crate::flag::{Flag, Kind};

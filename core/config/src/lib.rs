@@ -24,6 +24,7 @@ mod limits;
 mod logging;
 mod namespace;
 mod notice;
+mod rules;
 mod settings;
 pub mod v2edge;
 
@@ -38,6 +39,7 @@ pub use gates::{GATES, Gate, Gates, Stage};
 pub use help::{Build, SHORT_USAGE, flags_text, version_text};
 pub use logging::{Level, Logging, Rotation, Style};
 pub use notice::{Failure, Field, Notice};
+pub use rules::Rules;
 pub use settings::{Origin, Setting, Settings, Value};
 pub use stdx::gostd::GoDuration;
 pub use types::{Scheme, Url, join_urls};

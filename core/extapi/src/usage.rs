@@ -20,7 +20,7 @@ pub mod trend;
 mod window;
 
 pub use meter::{Meter, Rates};
-pub use sample::{Holding, Kind, Lag, Levels, Sample};
+pub use sample::{Holding, Kind, Lag, Levels, Operation, Sample};
 pub use sizes::Sizes;
 pub use stored::Stored;
 pub use summary::{Summary, lagging_watchers, set_lags};

@@ -2,7 +2,7 @@
 
 use extapi::usage;
 use extapi::usage::report::{MemberReport, Vitals};
-use extapi::usage::{Holding, Kind, Lag, Meter, ROWS_MAX, Sample, Summary};
+use extapi::usage::{Holding, Kind, Lag, Meter, Operation, ROWS_MAX, Sample, Summary};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use stdx::Instant;
@@ -68,7 +68,7 @@ fn a_few_clients_and_prefixes_are_counted_exactly_within_the_window() {
                 *sums = [sums[0] + 1, sums[1] + sent, sums[2] + u64::from(*is_rejected)];
                 *prefixes.entry(prefix.clone()).or_default() += 1;
             }
-            let rows = summary.clients(&[]);
+            let rows = summary.clients(&[], |_| None);
             assert!(rows.is_empty() || (rows.iter().map(|row| row.share).sum::<f64>() - 1.0).abs() < 1e-9);
             let counted = rows.into_iter().map(|row| {
                 let rates = [row.requests_per_second, row.sent_bytes_per_second, row.rejected_per_second];
@@ -107,7 +107,7 @@ fn each_kind_of_offender_ranks_above_steady_point_reads() {
         (0..8100).for_each(|number| meter.account(&victim(number)));
         samples.iter().for_each(|sample| meter.account(sample));
         (8100..10_700).for_each(|number| meter.account(&victim(number)));
-        let clients = summary(&[meter], 11_900_000_000).clients(holding.as_slice());
+        let clients = summary(&[meter], 11_900_000_000).clients(holding.as_slice(), |_| None);
         assert_eq!([&clients[0].client, &clients[1].client], ["offender", "victim"], "{clients:?}");
         assert_eq!(clients[0].method, samples.first().map_or("", |sample| sample.method));
     }
@@ -131,7 +131,7 @@ fn a_flood_of_names_hides_neither_a_heavy_request_nor_its_own_prefix() {
             }
         }
         let summary = summary(&[meter], SECOND);
-        let (clients, prefixes) = (summary.clients(&[]), summary.busiest_prefixes());
+        let (clients, prefixes) = (summary.clients(&[], |_| None), summary.busiest_prefixes());
         assert_eq!((clients[0].client.as_str(), clients[0].address.as_str()), ("heavy", "10.0.0.7:4000"));
         assert_eq!(clients.len(), ROWS_MAX);
         assert_eq!([&prefixes[0].prefix, &prefixes[1].prefix], ["/jobs/", "/big/list/"], "seed {seed}");
@@ -177,8 +177,9 @@ fn extreme_figures_saturate() {
     let sample = Sample { received_bytes, sent_bytes, keys, took, is_rejected: true, ..get("c", "/k/", 0) };
     (0..3).for_each(|_| meter.account(&sample));
     let summary = summary(&[meter.clone(), meter], 0);
-    let holding = Holding { client: "c".to_owned(), memory_bytes: u64::MAX, watchers: u64::MAX };
-    assert_eq!(summary.clients(&[holding.clone(), holding])[0].share, 1.0);
+    let holding =
+        Holding { client: "c".to_owned(), memory_bytes: u64::MAX, intake_bytes: 0, watchers: u64::MAX };
+    assert_eq!(summary.clients(&[holding.clone(), holding], |_| None)[0].share, 1.0);
     assert_eq!(summary.busiest_prefixes()[0].reads_per_second, 6.0);
 }
 
@@ -196,4 +197,45 @@ fn lags_are_against_the_highest_commit_index_and_the_furthest_stream_is_first() 
     let rows = usage::lagging_watchers((0..100).map(lag).collect());
     assert_eq!((rows.len(), rows[0].lag_revisions), (ROWS_MAX, 99));
     assert_eq!([&rows[0].client, &rows[0].key], [r"\x0a", r"\xff"]);
+}
+
+#[test]
+fn being_connected_is_no_load() {
+    let mut meter = Meter::new(1, SLOW);
+    (0..10).for_each(|number| meter.account(&get("reader", "/a", number * SECOND)));
+    let idle = |client: &str, bytes, watchers| Holding {
+        client: client.to_owned(),
+        memory_bytes: bytes,
+        intake_bytes: bytes,
+        watchers,
+    };
+    let holdings = [idle("api-server", 20 << 20, 300), idle("browser", 100 << 10, 0)];
+    let clients = summary(&[meter], 10 * SECOND).clients(&holdings, |_| None);
+    let rows: Vec<_> = clients.iter().map(|row| (&*row.client, row.share, row.watchers)).collect();
+    assert_eq!(rows, [("reader", 1.0, 0), ("api-server", 0.0, 300)]);
+}
+
+#[test]
+fn a_transaction_is_divided_among_its_operations() {
+    let put = |key: &'static str, bytes| Operation {
+        key: key.as_bytes(),
+        kind: Kind::Write,
+        bytes,
+        reads_keys: false,
+    };
+    let list = Operation { key: b"/list/", kind: Kind::Read, bytes: 10, reads_keys: true };
+    let operations = &[put("/first/k", 10), put("/big/1", 200_000), put("/big/2", 200_000), list];
+    let txn =
+        Sample { kind: Kind::Write, received_bytes: 400_020, sent_bytes: 90_000, ..get("c", "/first/k", 0) };
+    let mut meter = Meter::new(1, SLOW);
+    meter.account(&Sample { operations, ..txn });
+    let rows = summary(&[meter], SECOND).busiest_prefixes();
+    let rows: Vec<_> = rows
+        .iter()
+        .map(|row| (&*row.prefix, row.reads_per_second, row.writes_per_second, row.bytes_per_second))
+        .collect();
+    assert_eq!(
+        rows,
+        [("/big/", 0.0, 2.0, 400_000.0), ("/list/", 1.0, 0.0, 90_010.0), ("/first/", 0.0, 1.0, 10.0)]
+    );
 }

@@ -20,6 +20,7 @@ mod lent_keys;
 #[cfg(test)]
 mod model_test;
 mod orphans;
+mod replaced;
 mod restore;
 mod restore_sort;
 mod revisions;
@@ -38,6 +39,7 @@ pub use generations::Found;
 pub(crate) use generations::NotFound;
 pub use key_range::KeyRange;
 pub use keys::SplitKey;
+pub(crate) use replaced::{Replaced, ReplacedScan};
 pub use restore::{OutOfOrder, Record, Records, Restorer};
 pub use scan::Scan;
 

@@ -20,6 +20,7 @@ mod range;
 mod record;
 mod sort;
 mod txn;
+mod usage;
 mod view;
 pub mod watch;
 
@@ -37,6 +38,7 @@ pub use index::{
 pub use range::{RangeRead, STEP_BYTES_MAX};
 pub use record::RecordHead;
 pub use txn::{Counts, PausedTxn, Put, PutDone, Store, WriteTxn};
+pub use usage::HistoryCount;
 pub use view::{CompactionHold, View, ViewBudget};
 
 /// What reading and writing can fail with.

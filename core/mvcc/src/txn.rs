@@ -4,8 +4,10 @@ use crate::answer::RangeAnswer;
 use crate::budget::Budget;
 use crate::index::{Found, Index, KeyRange, Scan};
 use crate::range::{RangeRead, decode};
+use crate::usage::Usage;
 use crate::view::{CompactRevision, View};
 use crate::{Error, Result};
+use admission::prefix::{Ledger, PrefixRules};
 use backend::{Buffer, Data};
 use bytes::Bytes;
 use prost::Message;
@@ -22,6 +24,7 @@ pub struct Store {
     history_from: i64,
     revision: i64,
     counts: Counts,
+    usage: Option<Usage>,
 }
 
 /// Operation counters since the store was opened, for metrics.
@@ -89,6 +92,7 @@ impl Store {
             history_from: compact_revision,
             revision,
             counts: Counts::default(),
+            usage: None,
         }
     }
 
@@ -120,7 +124,23 @@ impl Store {
             compacted: self.compacted.clone(),
             history_from: self.history_from,
             data,
+            ledger: self.usage.as_ref().map(|usage| usage.ledger.clone()),
         }
+    }
+
+    /// Counts the usage of the prefixes of `rules` from now on. No transaction may be paused.
+    pub fn set_rules(&mut self, rules: Arc<PrefixRules>) {
+        match &self.usage {
+            Some(Usage { ledger, .. }) if ledger.rules().has_same_patterns(&rules) => {
+                ledger.set_limits(rules)
+            }
+            _ => self.usage = (!rules.is_empty()).then(|| Usage::new(Ledger::new(rules, self.revision))),
+        }
+    }
+
+    /// Counts at most `keys_max` more keys for those rules, or follows a compaction. Returns whether work is left.
+    pub fn step_usage(&mut self, data: &Data, keys_max: usize) -> bool {
+        self.usage.as_mut().is_some_and(|usage| usage.step(&self.index, data, self.compacted.get(), keys_max))
     }
 
     /// Starts a compaction at `revision`: from here on reads below it are rejected. The index part follows in steps.
@@ -270,6 +290,9 @@ impl WriteTxn<'_> {
         self.store.counts.put_bytes += (pair.key.len() + pair.value.len()) as u64;
         let record = pair.encode_to_vec();
         let record_len = u32::try_from(record.len()).unwrap_or(0);
+        if let Some(usage) = &self.store.usage {
+            usage.changed(self.data, &pair.key, revision.main, found, Some(record.len()));
+        }
         self.buffer.push_record(revision, false, record.into());
         self.store.index.put(&pair.key, revision, record_len);
         Ok(PutDone { lease, previous: previous.filter(|_| put.wants_previous) })
@@ -345,15 +368,18 @@ impl WriteTxn<'_> {
         let mut deleted = Vec::with_capacity(found.len());
         for (key, state) in found {
             let previous = if wants_previous { Some(self.value(&state)?) } else { None };
-            self.write_tombstone(&key);
+            self.write_tombstone(&key, state);
             budget.spend(0, previous.as_ref().unwrap_or(&key).len());
             deleted.push((key, previous));
         }
         Ok(deleted)
     }
 
-    fn write_tombstone(&mut self, key: &Bytes) {
+    fn write_tombstone(&mut self, key: &Bytes, before: Found) {
         let revision = self.next_revision();
+        if let Some(usage) = &self.store.usage {
+            usage.changed(self.data, key, revision.main, Some(before), None);
+        }
         let record = KeyValue { key: key.clone(), ..KeyValue::default() };
         let known = if revision.sub < COPIED_TOMBSTONES_MAX && key.len() <= COPIED_KEY_BYTES_MAX {
             self.buffer.push_record(revision, true, record.encode_to_vec().into());

@@ -3,6 +3,7 @@
 use crate::index::{Found, Index};
 use crate::range::decode;
 use crate::{Error, Result};
+use admission::prefix::Ledger;
 use backend::Data;
 use proto::mvccpb::KeyValue;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -67,6 +68,7 @@ pub struct View {
     pub(crate) compacted: Arc<CompactRevision>,
     pub(crate) history_from: i64,
     pub(crate) data: Arc<Data>,
+    pub(crate) ledger: Option<Arc<Ledger>>,
 }
 
 /// Limits how long a read may hold a view, because a view keeps its pages from being reused (contract C4).
@@ -130,6 +132,11 @@ impl View {
     /// The records.
     pub fn data(&self) -> &Arc<Data> {
         &self.data
+    }
+
+    /// The usage by prefix, if there are rules. It may be ahead of the view.
+    pub fn ledger(&self) -> Option<&Arc<Ledger>> {
+        self.ledger.as_ref()
     }
 
     /// The index, for the hash.

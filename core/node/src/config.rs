@@ -73,6 +73,8 @@ pub struct BootConfig {
     pub leader_priority: i64,
     /// Defragment, warn of the quota and disarm the own NOSPACE alarm (`--auto-maintenance`).
     pub auto_maintenance: bool,
+    /// The prefixes of `--rules-file`, whose usage is counted. [`crate::Input::PrefixRules`] replaces them.
+    pub prefix_rules: Option<Arc<admission::prefix::PrefixRules>>,
     /// How long concurrent requests may wait to share a Raft round, up to one tick (`--batch-interval`). Without it, the wait of
     /// writes follows the load.
     pub batch_interval: Option<Duration>,
@@ -134,6 +136,7 @@ impl Default for BootConfig {
             slow_disk_transfer: true,
             leader_priority: 0,
             auto_maintenance: false,
+            prefix_rules: None,
             batch_interval: None,
             raft_cache_bytes_max: None,
             scrub: None,

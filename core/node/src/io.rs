@@ -36,6 +36,8 @@ pub enum Input {
         /// [`crate::BootConfig::raft_cache_bytes_max`].
         raft_cache_bytes_max: u64,
     },
+    /// The rules file has changed, and with it [`crate::BootConfig::prefix_rules`], also for later boots.
+    PrefixRules(Arc<admission::prefix::PrefixRules>),
     /// Finish what is in progress, make it durable, and stop.
     Stop,
 

@@ -190,6 +190,7 @@ impl Runtime {
                 self.config.limits = *buffer;
                 self.config.raft_cache_bytes_max = Some(*raft_cache_bytes_max);
             }
+            Input::PrefixRules(rules) => self.config.prefix_rules = Some(rules.clone()),
             _ => {}
         }
         let Some(input) = self.screen(input) else { return };
@@ -198,7 +199,7 @@ impl Runtime {
                 member.handle(input);
             }
             (State::Closing(..) | State::Ended, _)
-            | (_, Input::Wake | Input::Withdrawn(_) | Input::Resized { .. }) => {}
+            | (_, Input::Wake | Input::Withdrawn(_) | Input::Resized { .. } | Input::PrefixRules(_)) => {}
             (_, input) if input.is_of_one_boot() => {}
             (_, Input::Stop) => self.end(End::Stopped),
             (State::Repairing(_), Input::Removed) => self.end(End::Removed),

@@ -1,7 +1,8 @@
 //! Auth: logins, users, roles and permissions.
 //!
-//! Changes are authorized by apply. Queries are linearizable reads and need no entry in the Raft log.
+//! Changes are authorized before their proposal, and again by apply. Queries are linearizable reads and need no entry in the Raft log.
 
+use crate::admit::Write;
 use crate::api::{Command, Identity, error};
 use crate::overload::admit_data;
 use crate::{Caller, Event, Host, Login, Result, TokenKind, propose, read};
@@ -27,6 +28,7 @@ macro_rules! changes {
     ($($name:ident($request:ident) as $command:ident $(if $admit:ident)?;)*) => {
         $(#[doc = concat!("Proposes an [`", stringify!($request), "`].")]
         pub async fn $name(caller: &Caller<impl Host>, request: $request) -> Result<Answer> {
+            caller.admit(Write::Administration).await?;
             $($admit(caller.host()).await?;)?
             caller.propose(Command::$command, &request).await
         })*
@@ -59,6 +61,9 @@ pub async fn authenticate(caller: &Caller<impl Host>, request: AuthenticateReque
             return Err(error::AUTHENTICATION_FAILED.into());
         }
         verified = Some(stored);
+        if caller.overload().clients.rule_of(&format!("user:{name}")).is_blocked == Some(true) {
+            return Err(caller.reject(admission::Rejection::Blocked));
+        }
         let answer = match caller.settings().tokens {
             TokenKind::Jwt => {
                 let token = caller.sign_jwt(&login)?;
@@ -102,7 +107,7 @@ fn for_etcd_3_4(host: &impl Host, password: &str) -> Result<Option<String>> {
 
 /// Adds a user; from cluster version 3.5 on only the hash of the password is proposed.
 pub async fn user_add(caller: &Caller<impl Host>, request: AuthUserAddRequest) -> Result<Answer> {
-    caller.permit_administration().await?;
+    caller.admit(Write::Administration).await?;
     admit_data(caller.host()).await?;
     let needs_password = request.options.is_none_or(|options| !options.no_password);
     let password =
@@ -118,7 +123,7 @@ pub async fn user_change_password(
     caller: &Caller<impl Host>,
     request: AuthUserChangePasswordRequest,
 ) -> Result<Answer> {
-    caller.permit_administration().await?;
+    caller.admit(Write::Administration).await?;
     let AuthUserChangePasswordRequest { name, password, mut hashed_password } = request;
     let plain = for_etcd_3_4(caller.host(), &password)?;
     if plain.as_ref().is_some_and(String::is_empty) && !hashed_password.is_empty() {

@@ -1,6 +1,6 @@
 //! Who sends a request, and what that client may do (contract C14).
 //!
-//! A write carries the caller's identity and is authorized by apply; a read is authorized inside the view that it reads.
+//! A write carries the caller's identity and is authorized by apply, after a first check in `admit.rs`; a read is authorized inside the view that it reads.
 
 use crate::api::{Command, Identity, error};
 use crate::tenant::Tenant;
@@ -15,7 +15,7 @@ use proto::etcdserverpb::{RangeRequest, WatchCreateRequest};
 use std::net::IpAddr;
 use std::ops::Deref;
 use std::rc::Rc;
-use types::{LeaseId, Version};
+use types::LeaseId;
 
 /// The sender of a request, with the host that received it.
 pub struct Caller<H> {
@@ -86,25 +86,6 @@ impl<H: Host> Caller<H> {
         // Also for an empty transaction, which needs no permission.
         let is_old = identity.auth_revision != 0 && identity.auth_revision < auth.revision();
         if is_old { Err(error::OLD_AUTH_REVISION.into()) } else { Ok(()) }
-    }
-
-    /// Waits for a read index if this member's view would reject the write before its proposal
-    /// ([`apply::Applier::admit`]). The view may be stale: a client may have disarmed the alarm, or granted the
-    /// permission, through another member.
-    pub(crate) async fn catch_up_before_rejection(&self, access: Access<'_>) -> Result<()> {
-        let view = self.view()?;
-        let is_txn = matches!(access, Access::Txn(..));
-        let is_checked = view.state.cluster.version() < Some(Version::new(3, if is_txn { 7 } else { 6 }, 0));
-        let is_capped = matches!(access, Access::Txn(txn, _) if !view.state.alarms.is_empty() && apply::has_only_nested_puts(txn));
-        if is_capped
-            || is_checked
-                && view.state.auth.is_enabled()
-                && Box::pin(self.permit(&view, access)).await.is_err()
-        {
-            drop(view);
-            Box::pin(crate::read::linearizable_view(self.host())).await?;
-        }
-        Ok(())
     }
 
     /// Checks that the caller may create this watcher, and returns the login that the watcher depends on.

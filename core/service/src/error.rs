@@ -51,7 +51,12 @@ impl From<ApiError> for Error {
 
 impl From<admission::Rejection> for Error {
     fn from(rejection: admission::Rejection) -> Self {
-        Self::new(Code::ResourceExhausted, rejection.to_string())
+        // Clients retry neither, but only the code of a block says that waiting does not help.
+        let is_blocked = rejection == admission::Rejection::Blocked;
+        Self::new(
+            if is_blocked { Code::PermissionDenied } else { Code::ResourceExhausted },
+            rejection.to_string(),
+        )
     }
 }
 
@@ -112,6 +117,8 @@ mod tests {
         for (rejection, expected) in [
             (Rejection::Memory, ServerError::TooManyRequests),
             (Rejection::Rate, ServerError::TooManyRequests),
+            (Rejection::Blocked, ServerError::ClientBlocked),
+            (Rejection::Quota, ServerError::PrefixQuota),
             (Rejection::TooLarge { share: 1, budget: 2 }, ServerError::ExceedsMemoryShare),
         ] {
             assert_eq!(Error::from(rejection).server_error(), Some(expected));

@@ -53,6 +53,8 @@ pub enum Event<'a> {
     TxnReads(usize),
     /// A request of the client with this name was not admitted.
     Rejected(&'a str, admission::Rejection),
+    /// A write of the client with this name was rejected for the quota of a prefix.
+    OverQuota(&'a str, &'a Error),
     /// A read index failed.
     ReadIndexFailed,
     /// A read index timed out.

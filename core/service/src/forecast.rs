@@ -149,10 +149,7 @@ struct KeySizes {
 impl KeySizes {
     fn add(&mut self, view: &mvcc::View, keys: &[(&Bytes, Use)]) {
         for (found, purpose) in keys.iter().filter_map(|(key, purpose)| Some((view.find(key)?, purpose))) {
-            let len = match found.record_len {
-                0 => view.data().unverified_len(found.modified).unwrap_or(0),
-                len => len as usize,
-            };
+            let len = found.len_in(view.data());
             match purpose {
                 Use::Returned => (self.returned, self.largest) = (self.returned + len, self.largest.max(len)),
                 Use::Rewritten => self.rewritten += len,

@@ -37,6 +37,8 @@ pub struct Settings {
     pub view: mvcc::ViewBudget,
     /// `--quota-backend-bytes`.
     pub quota: apply::Quota,
+    /// `--auto-maintenance`.
+    pub has_auto_maintenance: bool,
     /// `--auth-token`.
     pub tokens: TokenKind,
     /// `--client-cert-auth`: a client certificate names a user.

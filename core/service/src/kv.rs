@@ -1,14 +1,15 @@
 //! KV: Range, Put, DeleteRange, Txn, Compact.
 
+use crate::admit::{Admitted, Write};
 use crate::api::{Command, TxnMessage, check, error};
 use crate::forecast::Forecast;
 use crate::interceptor::reject_learner;
 use crate::metered::{self, Stop};
 use crate::propose::check_quota;
 use crate::read::{Restarts, STEP_KEYS, confirmed_view, in_steps, linearizable_view};
-use crate::{Caller, Detail, Event, Host, Result, early_read};
+use crate::{Caller, Detail, Event, Host, Result, early_read, kubernetes};
 use admission::Reservation;
-use apply::{Access, Answer, DeferredResponse, Leases, ReadTxn, Refusal, ResponseBody, put_cost, txn_cost};
+use apply::{Access, Answer, DeferredResponse, Leases, ReadTxn, Refusal, ResponseBody};
 use bytes::Bytes;
 use mvcc::{RangeAnswer, RangeRead};
 use node::View;
@@ -197,21 +198,28 @@ pub async fn put(
     request: &PutRequest,
     proposes: impl FnOnce(types::RequestId, &str),
 ) -> Result<Answer> {
-    check_quota(caller.host(), put_cost(request)).await?;
     check::put(request)?;
+    let Admitted { mut identity, _room } = admit(caller, Write::Put(request)).await?;
     let _memory = if request.prev_kv || request.ignore_value {
         let leases = Leases::default();
-        Some(
-            Box::pin(Forecast::of_put(request).reserve(caller, Access::Put(request, &leases), usize::MAX))
-                .await?,
-        )
+        let access = Access::Put(request, &leases);
+        let memory = Box::pin(Forecast::of_put(request).reserve(caller, access, usize::MAX)).await?;
+        // The auth revision may have changed during the wait.
+        identity = caller.identity(&*caller.view()?).await?;
+        Some(memory)
     } else {
         None
     };
-    let identity = caller.identity(&*caller.view()?).await?;
     let id = caller.next_id();
     proposes(id, &identity.user);
     crate::propose::propose(caller.host(), id, identity, Command::Put, request, |_| false).await
+}
+
+/// Admits a valid write that may store data. The database's quota comes last, so that a write which is rejected anyway raises no alarm.
+async fn admit(caller: &Caller<impl Host>, write: Write<'_>) -> Result<Admitted> {
+    let admitted = caller.admit(write).await?;
+    check_quota(caller.host(), write.cost()).await?;
+    Ok(admitted)
 }
 
 /// Deletes keys; the quota does not apply.
@@ -226,7 +234,7 @@ pub async fn stream_delete_range(
     copied_max: usize,
 ) -> Result<Response> {
     check::delete_range(request)?;
-    caller.catch_up_before_rejection(Access::Delete(request)).await?;
+    caller.admit(Write::Delete(request)).await?;
     let memory = Forecast::of_delete(request).reserve(caller, Access::Delete(request), copied_max).await?;
     write(caller, caller.next_id(), Command::DeleteRange, request, copied_max, memory).await
 }
@@ -243,7 +251,6 @@ pub async fn stream_txn(
     copied_max: usize,
 ) -> Result<Response> {
     let request = message.request()?;
-    check_quota(caller.host(), txn_cost(request)).await?;
     check::txn(request, caller.settings().txn_ops_max)?;
     if check::is_read_only(request) {
         let began = caller.now();
@@ -253,8 +260,17 @@ pub async fn stream_txn(
         caller.describe(Detail::ReadTxn(request, &response, took));
         return response;
     }
-    let memory = reserve_txn(caller, request, copied_max).await?;
-    write(caller, caller.next_id(), Command::Txn, message, copied_max, memory).await
+    let propose = async || {
+        let memory = reserve_txn(caller, request, copied_max).await?;
+        write(caller, caller.next_id(), Command::Txn, message, copied_max, memory).await
+    };
+    if kubernetes::needs_way(caller.host(), request)
+        && let Some(response) = Box::pin(kubernetes::make_way(caller, request, &propose)).await?
+    {
+        return Ok(response);
+    }
+    let _admitted = admit(caller, Write::Txn(request)).await?;
+    propose().await
 }
 
 /// Splits [`txn`] for a write into two steps: this function validates and reserves memory, and the returned future
@@ -265,10 +281,13 @@ pub(crate) async fn admit_txn<H: Host>(
     message: TxnMessage,
 ) -> Result<impl Future<Output = Result<Answer>> + use<H>> {
     let request = message.request()?;
-    check_quota(caller.host(), txn_cost(request)).await?;
     check::txn(request, caller.settings().txn_ops_max)?;
+    let admitted = admit(caller, Write::Txn(request)).await?;
     let (memory, caller) = (reserve_txn(caller, request, usize::MAX).await?, caller.clone());
-    Ok(async move { write(&caller, id, Command::Txn, &message, usize::MAX, memory).await?.into_answer() })
+    Ok(async move {
+        let _admitted = admitted;
+        write(&caller, id, Command::Txn, &message, usize::MAX, memory).await?.into_answer()
+    })
 }
 
 async fn reserve_txn(
@@ -277,7 +296,6 @@ async fn reserve_txn(
     copied_max: usize,
 ) -> Result<Reservation> {
     let leases = Leases::default();
-    caller.catch_up_before_rejection(Access::Txn(request, &leases)).await?;
     Forecast::of_txn(request).reserve(caller, Access::Txn(request, &leases), copied_max).await
 }
 
@@ -346,7 +364,7 @@ async fn read_txn(caller: &Caller<impl Host>, request: &TxnRequest, copied_max: 
 /// Compacts the history. A physical compaction responds after its deletes. As in etcd, the request timeout covers only
 /// the time until the entry is applied.
 pub async fn compact(caller: &Caller<impl Host>, request: &CompactionRequest) -> Result<Answer> {
-    caller.permit_administration().await?;
+    caller.admit(Write::Administration).await?;
     let is_in_progress =
         |view: &View| request.physical && view.state.store.compact_revision() >= request.revision;
     let answer = caller.propose_until(Command::Compaction, request, is_in_progress).await?;

@@ -1,5 +1,6 @@
 //! LeaseGrant, LeaseRevoke, LeaseTimeToLive and LeaseLeases.
 
+use crate::admit::Write;
 use crate::api::{Command, error};
 use crate::forward::{Leader, to_leader};
 use crate::peer::{PeerRequest, PeerResponse, Route};
@@ -27,8 +28,9 @@ const LEASED_KEY_BYTES: usize = 32;
 
 /// Grants a lease, with a fresh positive ID if the request has none.
 pub async fn grant(caller: &Caller<impl Host>, mut request: LeaseGrantRequest) -> Result<Answer> {
-    propose::check_quota(caller.host(), LEASE_GRANT_COST).await?;
     caller.permit_any_user().await?;
+    caller.admit(Write::Grant).await?;
+    propose::check_quota(caller.host(), LEASE_GRANT_COST).await?;
     let leases = caller.with_lessor(lease::Lessor::lease_count) as u64;
     let admitted = caller.overload().clients.admit_lease(caller.account.client(), leases);
     admitted.map_err(|rejection| caller.reject(rejection))?;
@@ -41,9 +43,10 @@ pub async fn grant(caller: &Caller<impl Host>, mut request: LeaseGrantRequest) -
     Ok(answer)
 }
 
-/// Revokes a lease; apply checks the permissions for its keys.
+/// Revokes a lease, which needs the write permission for its keys.
 pub async fn revoke(caller: &Caller<impl Host>, request: LeaseRevokeRequest) -> Result<Answer> {
     caller.permit_any_user().await?;
+    caller.admit(Write::Revoke(LeaseId(request.id))).await?;
     Ok(caller.propose_deferring(caller.next_id(), Command::LeaseRevoke, &request).await?.0)
 }
 

@@ -7,6 +7,7 @@
 //! A write whose outcome is unknown fails with one of etcd's timeout errors. Every error that invites a retry, such as
 //! `no leader` or `too many requests`, means that the write is not in the Raft log (contract C26).
 
+mod admit;
 pub mod api;
 pub mod audit;
 pub mod auth;
@@ -25,6 +26,7 @@ mod host;
 pub mod interceptor;
 pub mod join;
 pub mod keep_alive;
+mod kubernetes;
 pub mod kv;
 pub mod lease;
 pub mod lock;
@@ -37,6 +39,7 @@ mod place;
 mod promote;
 pub mod propose;
 pub mod queue;
+pub mod quota;
 pub mod range_stream;
 pub mod read;
 pub mod root_user;

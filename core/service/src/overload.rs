@@ -21,6 +21,8 @@ pub struct Overload {
     buffer_bytes: Option<AtomicU64>,
     pub(crate) responses: Arc<DeferredResponses>,
     pub(crate) early_reads: Arc<EarlyReads>,
+    /// The earliest time for the next [`crate::kubernetes::make_way`], in nanoseconds.
+    pub(crate) next_way_at: AtomicU64,
 }
 
 impl Overload {
@@ -52,21 +54,20 @@ pub fn is_essential(path: &str) -> bool {
 /// Admits the start of an RPC on a connection that has `in_flight` others.
 ///
 /// # Errors
-/// `too many requests`.
+/// `too many requests`, or that the client is blocked.
 #[inline]
 pub fn admit(host: &impl Host, account: &Account, path: &str, in_flight: usize) -> Result<()> {
     let is_essential = is_essential(path);
     let admitted = if account.is_flooding() && !(is_essential && in_flight < ESSENTIAL_IN_FLIGHT_MAX) {
         Err(Rejection::Memory)
-    } else if is_essential {
-        Ok(())
     } else {
-        account.admit_rate(|| host.now())
+        host.overload().clients.admit(account, is_essential, || host.now())
     };
     admitted.map_err(|rejection| {
         let error = reject(host, account, rejection);
         // On any other code Go's client gives its watchers up instead of resuming them.
-        if path == "/etcdserverpb.Watch/Watch" { Error { code: Code::Unavailable, ..error } } else { error }
+        let may_resume = path == "/etcdserverpb.Watch/Watch" && rejection != Rejection::Blocked;
+        if may_resume { Error { code: Code::Unavailable, ..error } } else { error }
     })
 }
 
@@ -112,6 +113,14 @@ impl<H: Host> Caller<H> {
         let mut memory = Reservation::new(&self.account);
         memory.wait_for(bytes).await.map_err(|rejection| self.reject(rejection))?;
         Ok(memory)
+    }
+
+    /// Counts the request of a stream against the client's limit on bytes.
+    ///
+    /// # Errors
+    /// `too many requests`.
+    pub fn admit_bytes(&self, bytes: usize) -> Result<()> {
+        self.account.admit_bytes(bytes, self.now()).map_err(|rejection| self.reject(rejection))
     }
 
     /// Reserves what a request of `bytes` takes until it is applied. A large one then waits until it can be proposed without

@@ -35,6 +35,17 @@ pub(crate) async fn first<F: Future>(futures: impl IntoIterator<Item = F>) -> F:
     .await
 }
 
+/// Runs both concurrently.
+pub(crate) async fn both<A, B>(one: impl Future<Output = A>, other: impl Future<Output = B>) -> (A, B) {
+    let (mut one, mut other) = (pin!(one), pin!(other));
+    let mut early = None;
+    let note_other = async { early = Some((&mut other).await) };
+    match unless(&mut one, note_other).await {
+        Some(first) => (first, other.await),
+        None => (one.await, early.expect("it has interrupted the first")),
+    }
+}
+
 /// Runs all concurrently, and returns their outputs in the order given.
 pub(crate) async fn all<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
     let mut slots: Vec<_> = futures.into_iter().map(|future| (Box::pin(future), None)).collect();

@@ -112,6 +112,10 @@ server_errors! {
     // These continue with sizes.
     ReceivedMessageTooLarge = "grpc: received message larger than max";
     ExceedsMemoryShare = "etcdserver: the request needs more than the";
+    PrefixQuota = "etcdserver: prefix quota exceeded";
+    PrefixHistory = "etcdserver: prefix quota exceeded by history";
+
+    ClientBlocked = "etcdserver: this client is blocked by the member's rules file; ask the cluster's operator";
 
     // States of an oxetcd member, which `Status.errors` also lists.
     Suspended = "etcdserver: no quorum agrees with this member's history";
@@ -135,7 +139,9 @@ const OTHER_TEXTS: [(&str, ServerError); 10] = [
 ];
 
 /// The beginnings of the messages that continue with sizes.
-const BEGINNINGS: [(&str, ServerError); 4] = [
+const BEGINNINGS: [(&str, ServerError); 6] = [
+    (ServerError::PrefixHistory.text(), ServerError::PrefixHistory),
+    (ServerError::PrefixQuota.text(), ServerError::PrefixQuota),
     (ServerError::SentMessageTooLarge.text(), ServerError::SentMessageTooLarge),
     ("grpc: trying to send message larger than max", ServerError::SentMessageTooLarge),
     (ServerError::ReceivedMessageTooLarge.text(), ServerError::ReceivedMessageTooLarge),

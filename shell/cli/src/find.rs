@@ -66,7 +66,7 @@ fn first_word(args: &[Vec<u8>], flags: &Flags) -> Option<usize> {
 }
 
 /// Commands that Go lacks, and that would make its prefixes ambiguous: `member re` is `member remove`.
-const NEVER_ABBREVIATED: [&str; 3] = ["replace", "top", "verify"];
+const NEVER_ABBREVIATED: [&str; 4] = ["check-rules", "replace", "top", "verify"];
 /// Commands that take only the prefixes that no command of Go or of an earlier release has: `member pr` is `member promote`.
 const ABBREVIATED_LAST: [&str; 9] =
     ["cert", "doctor", "init", "log", "prune", "recover", "salvage", "standby", "switchover"];

@@ -72,7 +72,8 @@ impl Client {
             Duration::ZERO => FIRST_TIMEOUT_DEFAULT,
             dial_timeout => dial_timeout + FIRST_ANSWER_MAX,
         };
-        KeepAlive { renewals: self.renewals(), id, renew_at: Instant::now(), first_timeout, ends_at: None }
+        let (renewals, renew_at) = (self.renewals(), Instant::now());
+        KeepAlive { renewals, id, renew_at, first_timeout, ends_at: None, rejection: None }
     }
 }
 
@@ -86,9 +87,15 @@ pub struct KeepAlive {
     /// When the lease expires unless it is renewed. The TTL counts from the request, so this is never later than on the server.
     /// Before the first response, it is the deadline for that response; before the first request, `None`.
     ends_at: Option<Instant>,
+    rejection: Option<Error>,
 }
 
 impl KeepAlive {
+    /// The error that the latest renewal has met, if it has had no response since.
+    pub fn rejection(&self) -> Option<&Error> {
+        self.rejection.as_ref()
+    }
+
     /// Waits until a renewal is due, renews the lease and returns the response. Returns `None` once the lease is gone, or may
     /// have expired because no member responded. Cancel-safe.
     pub async fn next(&mut self) -> Option<pb::LeaseKeepAliveResponse> {
@@ -99,9 +106,9 @@ impl KeepAlive {
         let ends_at = *self.ends_at.get_or_insert_with(|| Instant::now() + self.first_timeout);
         // As in clientv3, errors are retried until the lease expires.
         while Instant::now() < ends_at {
-            let Ok((response, asked_at)) = timeout_at(ends_at, self.renewals.next()).await.ok()? else {
-                continue;
-            };
+            let renewed = timeout_at(ends_at, self.renewals.next()).await.ok()?;
+            self.rejection = renewed.as_ref().err().cloned();
+            let Ok((response, asked_at)) = renewed else { continue };
             let ttl = Duration::from_secs(u64::try_from(response.ttl).unwrap_or(0)).min(TTL_MAX);
             self.renew_at = asked_at + ttl / RENEWALS_PER_TTL;
             self.ends_at = Some(asked_at + ttl);

@@ -20,6 +20,7 @@ mod output;
 mod report;
 mod tokens;
 mod urls;
+mod usage;
 mod variables;
 mod visit;
 

@@ -141,12 +141,17 @@ fn keep_alive(invocation: &Invocation) -> Result<(), Failure> {
         print(renewal_text(renewed, session.style));
         return Ok(());
     }
-    block_on(async {
+    let rejection = block_on(async {
         let mut keep_alive = client.keep_alive(id);
         while let Some(renewed) = keep_alive.next().await {
             output::print_or_queue(renewal_text(renewed, session.style));
         }
+        keep_alive.rejection().cloned()
     })?;
+    // The lease may still exist.
+    if let Some(block) = rejection.filter(|error| error.is(types::ServerError::ClientBlocked)) {
+        return Err(Failure::error(format!("lease {id:016x} is not renewed: {block}")));
+    }
     if session.style.format == Format::Simple {
         print(format!("lease {id:016x} expired or revoked.\n"));
     }

@@ -8,6 +8,7 @@
  * @property {Member[]} members
  * @property {PrefixSize[]} largest_prefixes
  * @property {number} prefixes_revision
+ * @property {PrefixQuota[]} quotas
  * @property {PrefixLoad[]} busiest_prefixes
  * @property {ClientLoad[]} clients
  * @property {SlowRequest[]} slow_requests
@@ -64,7 +65,12 @@
  * @property {number} memory_bytes
  * @property {number} watchers
  * @property {number} share
+ * @property {ClientLimits | null} limits
  */
+
+/** @typedef {{requests_per_second: number | null, bytes_per_second: number | null, is_blocked: boolean}} ClientLimits */
+/** @typedef {{keys_max: number | null, bytes_max: number | null, history_bytes_max: number | null}} PrefixLimits */
+/** @typedef {PrefixSize & PrefixLimits & {rejected: number}} PrefixQuota */
 
 /**
  * @typedef {object} SlowRequest

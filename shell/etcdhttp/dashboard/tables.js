@@ -1,6 +1,6 @@
 // The tables of the page.
 
-/** @import { Member, PrefixSize, Report, Vitals } from "./api.js" */
+/** @import { ClientLimits, Member, PrefixSize, Report, Vitals } from "./api.js" */
 import { byId, element, replace } from "./dom.js";
 import { bytes, clock, colorOf, milliseconds, nameOf, number, percent } from "./format.js";
 
@@ -62,6 +62,7 @@ export function showTables(report, own) {
     ["Share of load", "text", (row) => bar(row.share, percent(row.share))],
     ["Requests/s", "figure", (row) => number(row.requests_per_second)],
     ["Rejected/s", "figure", (row) => rejections(row.rejected_per_second)],
+    ["Limit", "text", (row) => clientLimits(row.limits)],
     ["Keys/s", "figure", (row) => number(row.keys_per_second)],
     ["In/s", "figure", (row) => bytes(row.received_bytes_per_second)],
     ["Out/s", "figure", (row) => bytes(row.sent_bytes_per_second)],
@@ -69,6 +70,14 @@ export function showTables(report, own) {
     ["Watchers", "figure", (row) => number(row.watchers)],
     ["Heaviest RPC", "text", (row) => row.method],
     ["From", "text", (row) => row.address],
+  ]);
+  byId("quotas-card").hidden = report.quotas.length === 0;
+  table("quotas", report.quotas, "", [
+    ["Prefix", "name", (row) => row.prefix],
+    ["Live", "text", (row) => usedOf(row.bytes, row.bytes_max, bytes)],
+    ["Keys", "text", (row) => usedOf(row.keys, row.keys_max, number)],
+    ["History", "text", (row) => usedOf(row.history_bytes, row.history_bytes_max, bytes)],
+    ["Rejected writes", "figure", (row) => rejections(row.rejected)],
   ]);
   /** @param {PrefixSize} row */
   const total = (row) => row.bytes + row.history_bytes;
@@ -221,9 +230,26 @@ function rejections(perSecond) {
  * @param {number} limitBytes 0 if there is no limit.
  */
 function used(usedBytes, limitBytes) {
-  if (limitBytes === 0) return `${bytes(usedBytes)}, no limit`;
-  const part = usedBytes / limitBytes;
-  return bar(part, `${bytes(usedBytes)} of ${bytes(limitBytes)}`, tone(part, USE_LIMITS));
+  return usedOf(usedBytes, limitBytes || null, bytes);
+}
+
+/**
+ * @param {number} amount
+ * @param {number | null} limit
+ * @param {(value: number) => string} format
+ */
+function usedOf(amount, limit, format) {
+  if (limit === null) return `${format(amount)}, no limit`;
+  const part = amount / Math.max(limit, 1);
+  return bar(part, `${format(amount)} of ${format(limit)}`, tone(part, USE_LIMITS));
+}
+
+/** @param {ClientLimits | null} limits */
+function clientLimits(limits) {
+  if (limits === null) return MISSING;
+  if (limits.is_blocked) return element("span", "badge bad", "blocked");
+  const { requests_per_second: requests, bytes_per_second: size } = limits;
+  return [requests && `${number(requests)}/s`, size && `${bytes(size)}/s`].filter(Boolean).join(", ");
 }
 
 /**

@@ -9,6 +9,7 @@ mod disk;
 mod maintenance;
 mod network;
 mod overload;
+mod rules;
 mod runtime;
 mod scrub;
 mod self_check;
@@ -70,6 +71,7 @@ fn page(member: &LocalMember, site: &Site) -> Page {
     store::write(&mut page, &sources);
     maintenance::write(&mut page, &sources);
     overload::write(&mut page, &sources);
+    rules::write(&mut page, &sources);
     disk::write(&mut page, &sources);
     backup::write(&mut page, &sources);
     standby::write(&mut page, &sources);

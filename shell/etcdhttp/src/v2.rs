@@ -24,6 +24,9 @@ pub(crate) async fn handle(
         return net::text_error(503, crate::health::REPAIRING);
     }
     let account = connection.account(&http::HeaderMap::new());
+    if local.member().overload.clients.is_blocked(&account, || local.member().now()) {
+        return net::text_error(403, &connection.reject(&account, admission::Rejection::Blocked).message);
+    }
     if request.method() == http::Method::GET {
         connection.yield_when_stalled(&account, grpc::READ_GRACE);
     }

@@ -9,7 +9,7 @@ mod stats;
 
 pub use cluster_file::ClusterFile;
 
-use admission::{Account, Clients, MemoryBudget, Origin, RateLimits};
+use admission::{Account, ClientRules, Clients, MemoryBudget, Origin};
 use config::v2edge::Endpoints;
 use http::header::{ALLOW, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
@@ -55,7 +55,7 @@ impl Proxy {
     pub async fn start(settings: Settings) -> Rc<Self> {
         let client = Client::new(settings.to_clients.clone());
         let budget_bytes = MemoryBudget::default_bytes(os::memory::limit_bytes());
-        let clients = Clients::new(Some(budget_bytes), RateLimits::default(), None);
+        let clients = Clients::new(Some(budget_bytes), ClientRules::default(), None);
         let proxy = Rc::new(Self {
             settings,
             client,

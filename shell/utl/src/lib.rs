@@ -8,6 +8,7 @@ mod analyze;
 mod backup;
 mod cert;
 mod check;
+mod check_rules;
 mod database;
 mod defrag;
 mod get;

@@ -1,8 +1,8 @@
 //! Every command of the original, and the global flags.
 
 use crate::{
-    analyze, backup, cert, check, defrag, get, hashkv, migrate, preflight, restore, salvage, status, verify,
-    version,
+    analyze, backup, cert, check, check_rules, defrag, get, hashkv, migrate, preflight, restore, salvage,
+    status, verify, version,
 };
 use cli::{COMPLETION, Command, Flag, Program};
 
@@ -31,6 +31,7 @@ static ROOT: Command = Command {
         backup::COMMAND,
         cert::COMMAND,
         check::COMMAND,
+        check_rules::COMMAND,
         COMPLETION,
         defrag::COMMAND,
         hashkv::COMMAND,

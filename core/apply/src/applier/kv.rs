@@ -6,10 +6,10 @@ use crate::answer::{Outcome, Refusal};
 use crate::auth::Identity;
 use crate::counts::RequestKind;
 use crate::deletion::RangeDeletion;
-use crate::flat_txn::FlatTxn;
+use crate::flat_txn::{FlatTxn, Op};
 use crate::in_progress::Work;
 use crate::put::{put_body, to_put};
-use crate::quota::put_cost;
+use crate::quota::{announces_compaction, put_cost};
 use crate::rules::Rule;
 use crate::steps::BYTES_PER_KEY;
 use crate::txn::{OuterRanges, Txn};
@@ -74,7 +74,10 @@ impl Applier {
             depth: 0,
         });
         let ranges = OuterRanges { are_ignored: !self.follows(Rule::OUTER_RANGES_REJECT), is_guarded };
-        self.begin(id, RequestKind::Txn, txn.cost, Work::Txn(Txn::new(txn.ops, access, ranges)));
+        // kube-apiserver compacts only after a success, and a full file needs that compaction.
+        let needs_space = |op: &Op| matches!(op, Op::Put(put) if !announces_compaction(put));
+        let cost = if txn.ops.iter().any(needs_space) { txn.cost } else { 0 };
+        self.begin(id, RequestKind::Txn, cost, Work::Txn(Txn::new(txn.ops, access, ranges)));
         Ok(())
     }
 }

@@ -367,6 +367,11 @@ impl Lessor {
         self.state.lock().take_due(now)
     }
 
+    /// Whether the lease exists, as applied here.
+    pub fn contains(&self, id: LeaseId) -> bool {
+        self.state.lock().timers.contains_key(&id)
+    }
+
     /// How many leases there are.
     pub fn lease_count(&self) -> usize {
         self.state.lock().timers.len()

@@ -66,7 +66,7 @@ impl Node {
 }
 
 /// The booleans of YAML 1.1 that later versions take for words.
-pub(super) fn is_yes(text: &str) -> Option<bool> {
+pub(crate) fn is_yes(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
         "y" | "yes" | "on" => Some(true),
         "n" | "no" | "off" => Some(false),

@@ -21,6 +21,18 @@ const COLON_RETRIES_MAX: u32 = 64;
 
 /// The first document of `text`; the error names the line.
 pub(crate) fn parse(text: &str) -> Result<Node, String> {
+    build(text, None).map(|(document, _)| document)
+}
+
+/// The line of each key, by the keys that lead to it.
+pub(crate) type Lines = BTreeMap<Vec<String>, u64>;
+
+/// As [`parse`], for a file that Go etcd does not read. Scalars stay text, and a duplicate key or a second document is an error.
+pub(crate) fn parse_strictly(text: &str) -> Result<(Node, Lines), String> {
+    build(text, Some(Lines::new()))
+}
+
+fn build(text: &str, lines: Option<Lines>) -> Result<(Node, Lines), String> {
     let mut text = mask_tags_before_commas(text.trim_start_matches('\u{feff}'));
     // libyaml-safer 0.3 panics if the input ends within a block scalar or an escape.
     let last_line = text.rsplit(['\n', '\r']).next().unwrap_or_default().to_owned();
@@ -29,11 +41,11 @@ pub(crate) fn parse(text: &str) -> Result<Node, String> {
     }
     let mut retries = 0..COLON_RETRIES_MAX;
     loop {
-        let mut builder = Builder::new(&text, &last_line);
+        let mut builder = Builder { lines: lines.clone(), ..Builder::new(&text, &last_line) };
         let document = builder.document().map_err(|problem| format!("line {}: {problem}", builder.line));
         match builder.rejected_colon.filter(|at| text.as_bytes().get(*at) == Some(&b':')) {
             Some(at) if retries.next().is_some() => text.replace_range(at..=at, COLON_MASK),
-            _ => return document,
+            _ => return Ok((document?, builder.lines.unwrap_or_default())),
         }
     }
 }
@@ -66,6 +78,9 @@ struct Builder<'a> {
     anchors: BTreeMap<String, Node>,
     copied_bytes: usize,
     line: u64,
+    /// Only when parsing strictly, with the keys of the open mappings.
+    lines: Option<Lines>,
+    path: Vec<String>,
 }
 
 impl<'a> Builder<'a> {
@@ -74,7 +89,18 @@ impl<'a> Builder<'a> {
         parser.set_encoding(libyaml_safer::Encoding::Utf8);
         parser.set_input(text.as_bytes());
         let (input_bytes, anchors) = (text.len() as u64, BTreeMap::new());
-        Self { parser, input_bytes, last_line, rejected_colon: None, anchors, copied_bytes: 0, line: 1 }
+        let (lines, path) = (None, Vec::new());
+        Self {
+            parser,
+            input_bytes,
+            last_line,
+            rejected_colon: None,
+            anchors,
+            copied_bytes: 0,
+            line: 1,
+            lines,
+            path,
+        }
     }
 
     /// Whether a block scalar that reaches the end of the input ends with the line break that [`parse`] added.
@@ -103,6 +129,9 @@ impl<'a> Builder<'a> {
         }
         let root = self.node(0)?;
         let _document_end = self.next()?;
+        if self.lines.is_some() && self.next()?.data != EventData::StreamEnd {
+            return Err("a second document begins here; remove the ---".to_owned());
+        }
         Ok(root.unwrap_or(Node::Null))
     }
 
@@ -117,7 +146,8 @@ impl<'a> Builder<'a> {
                     value.pop();
                 }
                 let value = value.replace(MASK, "!").replace(COLON_MASK, ":");
-                (anchor, scalar::resolve(value, tag.as_deref(), style == ScalarStyle::Plain)?)
+                let is_typed = self.lines.is_none() || ["", "~", "null"].contains(&value.as_str());
+                (anchor, scalar::resolve(value, tag.as_deref(), is_typed && style == ScalarStyle::Plain)?)
             }
             EventData::SequenceStart { anchor, .. } => {
                 let items = std::iter::from_fn(|| self.node(depth + 1).transpose());
@@ -149,7 +179,12 @@ impl<'a> Builder<'a> {
                 Node::Bool(key) => key.to_string(),
                 _ => return Err(format!("a key must be a string, not {}", key.json_type())),
             };
+            self.path.push(key.clone());
+            if let Some(first) = self.lines.as_mut().and_then(|it| it.insert(self.path.clone(), self.line)) {
+                return Err(format!("{key:?} is already on line {first}; keep one of them"));
+            }
             let value = self.node(depth)?.unwrap_or(Node::Null);
+            self.path.pop();
             if key != "<<" {
                 entries.insert(key, value);
                 continue;

@@ -409,6 +409,13 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     Flag::new(
         Section::Own,
+        "rules-file",
+        Kind::Text,
+        "",
+        "YAML file with quotas by key prefix, and limits and blocks by client. Changes take effect within two seconds.",
+    ),
+    Flag::new(
+        Section::Own,
         "network-threads",
         Kind::Uint,
         "0",

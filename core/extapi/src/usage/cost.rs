@@ -16,9 +16,11 @@ pub(crate) fn of_work(sample: &Sample<'_>) -> u64 {
     sample.keys.saturating_mul(key).saturating_add(bytes).saturating_add(request)
 }
 
-/// What a client holds, for each second.
+/// What a client holds, for each second. Being connected is no load, so only unread responses and unusually many watchers count.
 pub(crate) fn of_holding(holding: &Holding) -> u64 {
-    holding.memory_bytes.saturating_mul(HELD_BYTE).saturating_add(holding.watchers.saturating_mul(WATCHER))
+    let bytes = holding.memory_bytes.saturating_sub(holding.intake_bytes).saturating_sub(USUAL_HELD_BYTES);
+    let watchers = holding.watchers.saturating_sub(USUAL_WATCHERS);
+    bytes.saturating_mul(HELD_BYTE).saturating_add(watchers.saturating_mul(WATCHER))
 }
 
 /// A rejection is cheap, but stands for work that the client would have caused.
@@ -31,3 +33,7 @@ const SCANNED_KEY: u64 = 250;
 const CHANGED_KEY: u64 = 5_000;
 const HELD_BYTE: u64 = 2;
 const WATCHER: u64 = 2_000;
+/// What the requests of a busy client hold while they are served.
+const USUAL_HELD_BYTES: u64 = 4 << 20;
+/// kube-apiserver has one for each kind of resource.
+const USUAL_WATCHERS: u64 = 1000;

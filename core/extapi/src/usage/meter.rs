@@ -162,6 +162,9 @@ impl Slot {
     /// Counts a request `times` times under each prefix of its key.
     #[inline(never)]
     fn count_prefixes(&mut self, sample: &Sample<'_>, work: u64, times: u64) {
+        if !sample.operations.is_empty() {
+            return self.count_operations(sample, work, times);
+        }
         if sample.key.is_empty() {
             return;
         }
@@ -171,7 +174,36 @@ impl Slot {
             writes: u64::from(sample.kind == Kind::Write) * times,
             bytes: sample.received_bytes.saturating_add(sample.sent_bytes).saturating_mul(times),
         };
-        prefix::levels(sample.key).for_each(|prefix| self.prefixes.add(prefix, counts.cost).add(&counts));
+        self.add_under(sample.key, &counts);
+    }
+
+    /// Divides a transaction among its operations.
+    fn count_operations(&mut self, sample: &Sample<'_>, work: u64, times: u64) {
+        let all = sample.operations;
+        let readers = all.iter().filter(|it| it.reads_keys).count().max(1) as u64;
+        let unanswered = cost::of_work(&Sample { sent_bytes: 0, keys: 0, ..*sample });
+        let response_cost = work.saturating_sub(unanswered) / readers;
+        let base_cost = unanswered.saturating_sub(sample.received_bytes) / all.len() as u64;
+        // Neighbours mostly share their prefixes, and are then added at once.
+        for run in all.chunk_by(|a, b| prefix::levels(a.key).last() == prefix::levels(b.key).last()) {
+            let mut counts = PrefixCounts::default();
+            for operation in run {
+                let of_response = |amount: u64| if operation.reads_keys { amount } else { 0 };
+                let cost = of_response(response_cost).saturating_add(base_cost + operation.bytes);
+                let bytes = of_response(sample.sent_bytes / readers).saturating_add(operation.bytes);
+                counts.add(&PrefixCounts {
+                    cost: cost.saturating_mul(times),
+                    reads: u64::from(operation.kind == Kind::Read) * times,
+                    writes: u64::from(operation.kind == Kind::Write) * times,
+                    bytes: bytes.saturating_mul(times),
+                });
+            }
+            self.add_under(run[0].key, &counts);
+        }
+    }
+
+    fn add_under(&mut self, key: &[u8], counts: &PrefixCounts) {
+        prefix::levels(key).for_each(|prefix| self.prefixes.add(prefix, counts.cost).add(counts));
     }
 }
 

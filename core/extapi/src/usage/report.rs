@@ -29,6 +29,10 @@ pub struct Report {
     pub largest_prefixes: Vec<PrefixSize>,
     /// The revision that `largest_prefixes` describes; 0 until the first scan has ended.
     pub prefixes_revision: i64,
+    /// The size of all history at that revision; `None` until then.
+    pub history_bytes: Option<u64>,
+    /// The prefixes of the rules file, those closest to a limit first. Empty while the member counts them.
+    pub quotas: Vec<PrefixQuota>,
     /// Prefixes by the requests that this member received.
     pub busiest_prefixes: Vec<PrefixLoad>,
     /// This member's clients.
@@ -186,7 +190,7 @@ pub struct Vitals {
     pub memory_budget_bytes: u64,
     /// RPCs received.
     pub requests_per_second: f64,
-    /// RPCs rejected by the memory budget or a rate limit.
+    /// RPCs rejected by the memory budget, a limit, a block or the quota of a prefix.
     pub rejected_per_second: f64,
     /// Watchers on this member.
     pub watchers: u64,
@@ -208,15 +212,46 @@ pub struct PrefixSize {
     pub history_bytes: Option<u64>,
 }
 
+/// A prefix of the rules file. Each maximum is `None` if there is no such limit.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PrefixQuota {
+    /// What it stores. In JSON, these fields are on the same level as the others.
+    #[serde(flatten)]
+    pub size: PrefixSize,
+    /// Its limit `keys`.
+    pub keys_max: Option<u64>,
+    /// Its limit `bytes`.
+    pub bytes_max: Option<u64>,
+    /// Its limit `history`.
+    pub history_bytes_max: Option<u64>,
+    /// The largest part of any of these that it uses, where 1 is all; the sort key.
+    pub used: f64,
+    /// The writes that the reporting member has rejected for its quota.
+    pub rejected: u64,
+}
+
+/// What the rules allow a client, on the reporting member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ClientLimits {
+    /// `None` is no limit.
+    pub requests_per_second: Option<u64>,
+    /// `None` is no limit.
+    pub bytes_per_second: Option<u64>,
+    /// Whether all its RPCs are rejected.
+    pub is_blocked: bool,
+}
+
 /// The requests for keys under a prefix.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PrefixLoad {
     /// The prefix.
     pub prefix: String,
-    /// Ranges and read-only transactions.
+    /// Ranges, also those in transactions.
     pub reads_per_second: f64,
-    /// Puts, deletes and other transactions.
+    /// Puts and deletes, also those in transactions.
     pub writes_per_second: f64,
     /// Of requests and responses.
     pub bytes_per_second: f64,
@@ -234,7 +269,7 @@ pub struct ClientLoad {
     pub method: String,
     /// RPCs, and messages on its streams.
     pub requests_per_second: f64,
-    /// Those rejected by the memory budget or a rate limit.
+    /// Those rejected by the memory budget, a limit, a block or the quota of a prefix.
     pub rejected_per_second: f64,
     /// Of requests.
     pub received_bytes_per_second: f64,
@@ -248,6 +283,10 @@ pub struct ClientLoad {
     pub watchers: u64,
     /// Its part of the member's estimated load, from 0 to 1; the sort key.
     pub share: f64,
+    /// That load, on a scale that all members share.
+    pub cost_per_second: f64,
+    /// `None` if it has none.
+    pub limits: Option<ClientLimits>,
 }
 
 /// A request that took long.

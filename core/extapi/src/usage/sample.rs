@@ -17,6 +17,8 @@ pub struct Sample<'a> {
     pub key: &'a [u8],
     /// What it does to keys.
     pub kind: Kind,
+    /// Of a transaction. They replace `key` in the figures by prefix.
+    pub operations: &'a [Operation<'a>],
     /// The size of the request.
     pub received_bytes: u64,
     /// The size of the response.
@@ -29,6 +31,19 @@ pub struct Sample<'a> {
     pub is_rejected: bool,
     /// When it ended, on the member's clock.
     pub now: Instant,
+}
+
+/// One range, put or delete of a transaction.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Operation<'a> {
+    /// Its first key.
+    pub key: &'a [u8],
+    /// What it does to keys.
+    pub kind: Kind,
+    /// Its part of the request.
+    pub bytes: u64,
+    /// Whether it may scan or return keys. Such operations share the cost of the response.
+    pub reads_keys: bool,
 }
 
 /// What a request does to keys.
@@ -50,6 +65,8 @@ pub struct Holding {
     pub client: String,
     /// Of the memory budget.
     pub memory_bytes: u64,
+    /// The part of that which its connections, open RPCs and watchers take even when they are idle.
+    pub intake_bytes: u64,
     /// Its watchers.
     pub watchers: u64,
 }

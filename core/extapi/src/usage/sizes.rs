@@ -15,6 +15,8 @@ pub struct Sizes {
     floor_bytes: u64,
     /// The size of all revisions, live ones included. These prefixes are never dropped.
     stored: BTreeMap<Vec<u8>, u64>,
+    /// All that is stored, less the keys so far.
+    history_bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,12 +30,14 @@ struct Size {
 impl Sizes {
     /// Sizes that also rank by history: what a prefix has `stored` beyond its live keys.
     pub fn with_stored(stored: &Stored) -> Self {
+        let history_bytes = stored.total_bytes;
         let stored = stored.sums().map(|(prefix, bytes)| (prefix.to_vec(), bytes)).collect();
-        Self { stored, ..Self::default() }
+        Self { stored, history_bytes, ..Self::default() }
     }
 
     /// Adds a key whose record has `bytes`.
     pub fn add(&mut self, key: &[u8], bytes: u64) {
+        self.history_bytes = self.history_bytes.saturating_sub(bytes);
         for (depth, prefix) in prefix::levels(key).enumerate() {
             if self.open.get(depth).is_none_or(|(open, _)| open != prefix) {
                 self.close(depth);
@@ -43,6 +47,11 @@ impl Sizes {
             let size = &mut self.open[depth].1;
             (size.keys, size.bytes) = (size.keys + 1, size.bytes.saturating_add(bytes));
         }
+    }
+
+    /// The size of all history, once every key is added.
+    pub fn history_bytes(&self) -> u64 {
+        self.history_bytes
     }
 
     /// The largest prefixes, each with the bytes of its history. Each row includes the longer prefixes under it.
@@ -149,6 +158,7 @@ mod tests {
         let mut sizes = Sizes::with_stored(&stored);
         live.iter().for_each(|(key, bytes)| sizes.add(key.as_bytes(), *bytes));
         assert!(sizes.floor_bytes > 1000, "by its live size, the hot prefix would be dropped");
+        assert_eq!(sizes.history_bytes(), 193_000_000);
         let rows = sizes.finish();
         let rows: Vec<_> =
             rows.iter().map(|row| (&*row.prefix, row.keys, row.bytes, row.history_bytes.unwrap())).collect();

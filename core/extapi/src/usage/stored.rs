@@ -12,6 +12,8 @@ pub struct Stored {
     prefixes: BTreeMap<Vec<u8>, Sum>,
     /// No prefix outside the table has more.
     floor_bytes: u64,
+    /// Exact.
+    pub(crate) total_bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -25,6 +27,7 @@ struct Sum {
 impl Stored {
     /// Adds a revision of `key` whose record has `bytes`.
     pub fn add(&mut self, key: &[u8], bytes: u64) {
+        self.total_bytes = self.total_bytes.saturating_add(bytes);
         for prefix in prefix::levels(key) {
             if let Some(sum) = self.prefixes.get_mut(prefix) {
                 sum.bytes = sum.bytes.saturating_add(bytes);

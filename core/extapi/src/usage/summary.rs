@@ -1,7 +1,7 @@
 //! The lists of a report, from the meters of all threads.
 
 use crate::usage::meter::{ClientCounts, PrefixCounts, Slow, window_seconds};
-use crate::usage::report::{ClientLoad, LaggingWatcher, MemberReport, PrefixLoad, SlowRequest};
+use crate::usage::report::{ClientLimits, ClientLoad, LaggingWatcher, MemberReport, PrefixLoad, SlowRequest};
 use crate::usage::text::{shorten, truncate};
 use crate::usage::{Holding, Lag, Meter, ROWS_MAX, cost, prefix};
 use std::cmp::Reverse;
@@ -56,8 +56,12 @@ impl Summary {
         self.seconds
     }
 
-    /// The heaviest clients, by their requests and their `holdings`.
-    pub fn clients(&self, holdings: &[Holding]) -> Vec<ClientLoad> {
+    /// The heaviest clients, by their requests and their `holdings`. `limits_of` takes a client's name.
+    pub fn clients(
+        &self,
+        holdings: &[Holding],
+        limits_of: impl Fn(&[u8]) -> Option<ClientLimits>,
+    ) -> Vec<ClientLoad> {
         let client = |counts: &ClientCounts| Client {
             counts: *counts,
             cost_per_second: self.rate(counts.cost),
@@ -66,8 +70,13 @@ impl Summary {
         let mut clients: BTreeMap<&[u8], Client> =
             self.clients.iter().map(|(name, counts)| (name.as_slice(), client(counts))).collect();
         let mut total = self.rate(self.cost);
-        for holding in holdings.iter().filter(|holding| cost::of_holding(holding) > 0) {
-            let client = clients.entry(truncate(holding.client.as_bytes())).or_default();
+        for holding in holdings {
+            let name = truncate(holding.client.as_bytes());
+            // A client that only keeps a connection, such as the dashboard's viewer, gets no row.
+            if holding.watchers == 0 && cost::of_holding(holding) == 0 && !clients.contains_key(name) {
+                continue;
+            }
+            let client = clients.entry(name).or_default();
             client.memory_bytes = client.memory_bytes.saturating_add(holding.memory_bytes);
             client.watchers = client.watchers.saturating_add(holding.watchers);
             client.cost_per_second += cost::of_holding(holding) as f64;
@@ -86,7 +95,9 @@ impl Summary {
             keys_per_second: self.rate(client.counts.keys),
             memory_bytes: client.memory_bytes,
             watchers: client.watchers,
-            share: (client.cost_per_second / total).min(1.0),
+            share: (client.cost_per_second / total.max(f64::MIN_POSITIVE)).min(1.0),
+            cost_per_second: client.cost_per_second,
+            limits: limits_of(name),
         };
         clients.into_iter().take(ROWS_MAX).map(row).collect()
     }

@@ -19,7 +19,7 @@ pub fn escape(bytes: &[u8]) -> String {
 }
 
 /// As [`escape`]; from [`NAME_BYTES_MAX`] bytes on, the rest is replaced by `...`.
-pub(crate) fn shorten(bytes: &[u8]) -> String {
+pub fn shorten(bytes: &[u8]) -> String {
     if bytes.len() < NAME_BYTES_MAX { escape(bytes) } else { escape(&bytes[..NAME_BYTES_MAX - 1]) + "..." }
 }
 

@@ -3,6 +3,7 @@
 use super::KeyRange;
 use crate::View;
 use std::ops::{ControlFlow, RangeInclusive};
+use types::Revision;
 
 /// A search of the key index for the changes of some ranges. It gives up when reading every record would be cheaper.
 pub struct Changes<'a> {
@@ -34,7 +35,7 @@ impl<'a> Changes<'a> {
             self.spend(LEAF_COST)?;
             for position in positions.filter(|_| leaf.may_have_changed(from)) {
                 self.spend(1)?;
-                let _ = leaf.history(position).changes_from(from, |main| {
+                let _ = leaf.history(position).changes_from(from, |Revision { main, .. }| {
                     if main > until {
                         return ControlFlow::Break(());
                     }

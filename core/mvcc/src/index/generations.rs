@@ -232,14 +232,14 @@ impl KeyGenerations {
         }
     }
 
-    /// Calls `visit` with the main revision of each change from `from` on, ascending, until it breaks.
+    /// Calls `visit` with the revision of each change from main revision `from` on, ascending, until it breaks.
     pub(super) fn changes_from<B>(
         &self,
         from: i64,
-        mut visit: impl FnMut(i64) -> ControlFlow<B>,
+        mut visit: impl FnMut(Revision) -> ControlFlow<B>,
     ) -> ControlFlow<B> {
         let mut visit = |change: Revision| {
-            if change.main < from { ControlFlow::Continue(()) } else { visit(change.main) }
+            if change.main < from { ControlFlow::Continue(()) } else { visit(change) }
         };
         match self {
             Self::Single(single) => visit(single.found().modified),

@@ -34,6 +34,11 @@ impl Scan {
         self.is_done
     }
 
+    /// Whether the steps so far have been at or beyond `key`.
+    pub(crate) fn has_passed(&self, key: &[u8]) -> bool {
+        self.is_done || self.last.as_deref().is_some_and(|last| key <= last)
+    }
+
     /// Looks at the next `keys_max` keys (at least one), dead ones included, and calls `visit` for each live one. A break ends
     /// the step; the next one goes on after that key. Returns the number of keys looked at.
     ///

@@ -1,5 +1,7 @@
 //! Reads in steps against a plain model, over a file and buffers.
 
+mod usage;
+
 use backend::{Bucket, Buffer, Consistent, Data, Event, FileState, Task, Writer, WriterStep};
 use bytes::Bytes;
 use mvcc::{

@@ -175,6 +175,9 @@ impl Node {
         if replica.outbox.holds_messages() {
             return Ok(());
         }
+        if replica.apply.take_prefix_rules() {
+            self.publisher.backend_changed();
+        }
         let mut replies = replica.apply.run(now)?;
         self.internal.take_own_reply(replica, now, &mut replies);
         replica.outbox.reply(replies);
@@ -195,8 +198,9 @@ impl Node {
         // Yield after each step, so that inputs do not wait for a whole compaction or a very large entry.
         if !replica.outbox.has_yielded() {
             let is_compacting = replica.apply.step_compaction(now);
+            let is_counting = replica.apply.step_usage();
             let is_held_up = replica.apply.is_held_up() || self.internal.markers.holds_up_apply(replica);
-            if is_compacting || replica.apply.has_entries() && !is_held_up {
+            if is_compacting || is_counting || replica.apply.has_entries() && !is_held_up {
                 replica.outbox.yield_to_inputs();
             }
         }

@@ -78,6 +78,10 @@ impl Node {
                 replica.apply.limit_buffer(buffer);
                 replica.resize_raft_cache(raft_cache_bytes_max);
             }
+            Input::PrefixRules(rules) => {
+                replica.config.prefix_rules = Some(rules.clone());
+                replica.apply.new_prefix_rules = Some(rules);
+            }
             Input::Stop => {
                 replica.supervisor.report(Evidence::StopRequested);
             }

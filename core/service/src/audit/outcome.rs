@@ -34,8 +34,9 @@ pub(crate) enum Progress {
     Applied,
 }
 
-const DENIALS: [ServerError; 5] = [
+const DENIALS: [ServerError; 6] = [
     ServerError::PermissionDenied,
+    ServerError::ClientBlocked,
     ServerError::InvalidAuthToken,
     ServerError::OldAuthRevision,
     ServerError::AuthenticationFailed,

@@ -12,8 +12,10 @@ mod membership;
 mod peer_tls;
 mod permissions;
 mod quorum;
+mod rules;
 mod services;
 mod settings;
+mod space;
 mod splits;
 mod stalls;
 mod storage;
@@ -68,6 +70,7 @@ pub(super) fn diagnose(facts: &Facts, etcdctl: &Etcdctl) -> Report {
         commits::check(&mut exam);
         membership::check(&mut exam);
         storage::check(&mut exam);
+        rules::check(&mut exam);
         disks::check(&mut exam);
         links::check(&mut exam);
         stalls::check(&mut exam);

@@ -28,7 +28,7 @@ pub(super) async fn collect(access: Access, timeout: Duration, flags: &Flags) ->
     // Before any connection to a peer port, which would look like a caller's.
     lookups.finish(&mut facts, halfway).await;
     let cluster = Cluster::of(&facts);
-    let (hashes, (mut chains, accepted_cas), relayed, lacks, tokens, peer_ports, standby_backup) = tokio::join!(
+    let (hashes, (mut chains, accepted_cas), relayed, lacks, tokens, peer_ports, standby_backup, usage) = tokio::join!(
         hashes::collect(&cluster, &callers, flags.bool("hash"), end),
         server_chains(&access, &cluster, end),
         relayed(&cluster, &callers, access.step, end),
@@ -36,6 +36,7 @@ pub(super) async fn collect(access: Access, timeout: Duration, flags: &Flags) ->
         timeout_at(end, tokens::collect(&access, &cluster, &callers)),
         peer_ports(&access, &cluster, end),
         standby_backup(&cluster, &callers, end),
+        super::usage::collect(&cluster, &callers, access.step, end),
     );
     let (lacks, tokens) = (lacks.unwrap_or_default(), tokens.unwrap_or_default());
     for (flag, origin) in [("cert", Origin::CertFile as fn(String) -> Origin), ("cacert", Origin::CaFile)] {
@@ -45,7 +46,7 @@ pub(super) async fn collect(access: Access, timeout: Duration, flags: &Flags) ->
             chains.push(Chain { origin: origin(flags.text(flag)), certificates });
         }
     }
-    Facts { hashes, chains, accepted_cas, relayed, lacks, tokens, peer_ports, standby_backup, ..facts }
+    Facts { hashes, chains, accepted_cas, relayed, lacks, tokens, peer_ports, standby_backup, usage, ..facts }
 }
 
 /// Visits all members at least twice, to get rates. Symptoms that an election or a restart also has must outlast

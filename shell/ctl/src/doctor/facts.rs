@@ -36,6 +36,8 @@ pub(super) struct Facts {
     pub accepted_cas: BTreeMap<Origin, Vec<String>>,
     /// By member ID: what an oxetcd member has heard from peers that could not be visited.
     pub relayed: BTreeMap<u64, Relayed>,
+    /// The report of an oxetcd member that is short of space or has rules. Its sizes by prefix are current, or absent.
+    pub usage: Option<extapi::usage::report::Report>,
 }
 
 /// What is known of a member's process and machine.
@@ -123,6 +125,8 @@ pub(super) enum Denial {
     NoUser,
     /// No login was tried, because it needs a quorum.
     NoQuorum,
+    /// The member's rules file blocks this client.
+    Blocked,
     Other,
 }
 

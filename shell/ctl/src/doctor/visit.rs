@@ -382,6 +382,9 @@ pub(super) async fn within<T>(
             let denial = if error.is(ServerError::EmptyUser) { Denial::NoUser } else { Denial::Other };
             Err(Fault::Denied(denial, error.to_string()))
         }
+        Ok(Err(error)) if error.is(ServerError::ClientBlocked) => {
+            Err(Fault::Denied(Denial::Blocked, "the rules file blocks the client that doctor runs as".into()))
+        }
         Ok(Err(client::Error::DeadlineExceeded)) | Err(_) => Err(Fault::Silent),
         Ok(Err(error)) => Err(Fault::other(error)),
     }

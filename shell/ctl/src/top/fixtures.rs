@@ -104,7 +104,7 @@ pub(super) fn sent(report: &Report) -> Sample {
     Sample {
         urls: vec![format!("{id}:2379")],
         member_id: Some(id),
-        outcome: Outcome::Read(reading),
+        outcome: Outcome::Read(Box::new(reading)),
         is_late: false,
     }
 }

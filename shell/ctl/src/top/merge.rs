@@ -2,7 +2,8 @@
 
 use super::reading::{ReadError, Reading};
 use extapi::usage::report::{
-    ClientLoad, LaggingWatcher, MemberDetails, MemberReport, PrefixLoad, PrefixSize, Report, SlowRequest,
+    ClientLoad, LaggingWatcher, MemberDetails, MemberReport, PrefixLoad, PrefixQuota, PrefixSize, Report,
+    SlowRequest,
 };
 use serde::Serialize;
 use std::cmp::Reverse;
@@ -23,7 +24,7 @@ pub(super) struct Sample {
 #[derive(Clone, Debug)]
 pub(super) enum Outcome {
     Pending,
-    Read(Reading),
+    Read(Box<Reading>),
     Failed(ReadError),
 }
 
@@ -39,6 +40,7 @@ pub(super) struct Overview {
     pub members: Vec<MemberRow>,
     pub largest_prefixes: Vec<PrefixSize>,
     pub prefixes_revision: i64,
+    pub quotas: Vec<PrefixQuota>,
     pub busiest_prefixes: Vec<PrefixLoad>,
     pub clients: Vec<ClientRow>,
     pub slow_requests: Vec<OnMember<SlowRequest>>,
@@ -149,6 +151,7 @@ pub(super) fn merge(samples: &[&Sample]) -> Overview {
         members: members(&readings, samples),
         largest_prefixes: scanned.map(|reading| reading.report.largest_prefixes.clone()).unwrap_or_default(),
         prefixes_revision: scanned.map_or(0, |reading| reading.report.prefixes_revision),
+        quotas: quotas(&reports),
         busiest_prefixes: busiest_prefixes(&reports),
         clients: clients(&reports),
         slow_requests,
@@ -251,6 +254,18 @@ fn on_members<T: Clone>(reports: &[&Report], list: impl Fn(&Report) -> &Vec<T>) 
     rows
 }
 
+/// Those of the best report that has any, with the rejections of all.
+fn quotas(reports: &[&Report]) -> Vec<PrefixQuota> {
+    let mut lists = reports.iter().map(|report| &report.quotas).filter(|list| !list.is_empty());
+    let mut rows = lists.next().cloned().unwrap_or_default();
+    for other in lists.flatten() {
+        if let Some(row) = rows.iter_mut().find(|row| row.size.prefix == other.size.prefix) {
+            row.rejected = row.rejected.saturating_add(other.rejected);
+        }
+    }
+    rows
+}
+
 fn busiest_prefixes(reports: &[&Report]) -> Vec<PrefixLoad> {
     // The member's own order also counts the keys scanned, which the rows lack.
     if let [report] = reports {
@@ -317,6 +332,7 @@ impl ClientRow {
     fn add(&mut self, load: &ClientLoad, share: f64, member: String) {
         let sum = &mut self.load;
         sum.share += share;
+        sum.cost_per_second += load.cost_per_second;
         sum.requests_per_second += load.requests_per_second;
         sum.rejected_per_second += load.rejected_per_second;
         sum.received_bytes_per_second += load.received_bytes_per_second;
@@ -329,31 +345,18 @@ impl ClientRow {
     }
 }
 
-// Reports have shares but no absolute load. These estimate it from the rates, on the scale of `core/extapi/src/usage/cost.rs`.
-
+/// No request costs less than a read. That is all that is known of a member that reports no cost.
 fn client_cost(load: &ClientLoad) -> f64 {
-    let writes = ["Put", "DeleteRange", "LeaseRevoke"].contains(&&*load.method);
-    let (request, key) = if writes { (WRITE_COST, CHANGED_KEY_COST) } else { (READ_COST, SCANNED_KEY_COST) };
-    load.requests_per_second * request
-        + load.keys_per_second * key
-        + load.rejected_per_second * REJECTION_COST
-        + load.received_bytes_per_second
-        + load.sent_bytes_per_second
-        + load.memory_bytes as f64 * HELD_BYTE_COST
-        + load.watchers as f64 * WATCHER_COST
+    load.cost_per_second.max(load.requests_per_second * READ_COST)
 }
 
+/// An estimate from the rates, on the scale of `core/extapi/src/usage/cost.rs`.
 fn prefix_cost(load: &PrefixLoad) -> f64 {
     load.reads_per_second * READ_COST + load.writes_per_second * WRITE_COST + load.bytes_per_second
 }
 
 const READ_COST: f64 = 7e3;
 const WRITE_COST: f64 = 20e3;
-const SCANNED_KEY_COST: f64 = 250.0;
-const CHANGED_KEY_COST: f64 = 5e3;
-const REJECTION_COST: f64 = 1e6;
-const HELD_BYTE_COST: f64 = 2.0;
-const WATCHER_COST: f64 = 2e3;
 
 #[cfg(test)]
 mod tests {
@@ -468,7 +471,7 @@ mod tests {
         let vitals = go.members[1].vitals.as_mut().unwrap();
         (vitals.commit_index, vitals.applied_index) = (95, 93);
         let go = Sample {
-            outcome: Outcome::Read(Reading { report: go, is_status_only: true }),
+            outcome: Outcome::Read(Box::new(Reading { report: go, is_status_only: true })),
             ..read(report(2))
         };
         let merged = overview(&[go, failed("m3:2379", "connection refused"), read(leader)]);

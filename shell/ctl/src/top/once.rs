@@ -86,6 +86,27 @@ mod tests {
     }
 
     #[test]
+    fn quotas_come_first_with_their_tightest_limit() {
+        use extapi::usage::report::{ClientLimits, PrefixQuota};
+        let mut report = loaded("app");
+        report.largest_prefixes.truncate(2);
+        let size = report.largest_prefixes[1].clone();
+        let (keys_max, bytes_max) = (Some(1250), Some(50_000_000));
+        report.quotas =
+            vec![PrefixQuota { size, keys_max, bytes_max, rejected: 7, ..PrefixQuota::default() }];
+        report.clients[0].limits = Some(ClientLimits { is_blocked: true, ..ClientLimits::default() });
+        let text = tables(&overview(&[read(report)]), Format::Simple);
+        let rows = |name| {
+            let lines = text.lines().skip_while(move |line| !line.starts_with(name)).skip(2);
+            lines.map(|line| Vec::from_iter(line.split_whitespace()).join(" ")).collect::<Vec<_>>()
+        };
+        let expected =
+            ["app/key1 1000 5.0 MB unknown 80% 1250 keys 7", "app/key0 1000 5.0 MB 2.0 MB - - -", ""];
+        assert_eq!(rows("Quotas")[..3], expected, "{text}");
+        assert!(rows("Heaviest")[0].ends_with(" blocked"), "{text}");
+    }
+
+    #[test]
     fn the_first_line_says_that_there_is_no_leader() {
         let mut report = loaded("app");
         report.members[0].is_leader = false;

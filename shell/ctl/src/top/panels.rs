@@ -3,7 +3,7 @@
 use super::merge::{MemberRow, Overview, Source, name_of};
 use super::text::{milliseconds, number, percent};
 use extapi::standby::StandbyState;
-use extapi::usage::report::{MemberState, Reachability};
+use extapi::usage::report::{ClientLimits, MemberState, PrefixQuota, PrefixSize, Reachability};
 use stdx::text::size_text;
 
 /// One table.
@@ -48,10 +48,21 @@ pub(super) fn panels(overview: &Overview) -> [Panel; PANEL_COUNT] {
     };
     let no_prefixes =
         if overview.prefixes_revision == 0 { "the first scan is in progress" } else { "no keys" };
+    let has_limits = overview.clients.iter().any(|row| row.load.limits.is_some());
+    let client_columns = &CLIENTS[..CLIENTS.len() - usize::from(!has_limits)];
     [
         panel("Members", "no data", MEMBERS, rows(&overview.members, |row| member(row, overview))),
-        panel("Heaviest clients", "no recent requests", CLIENTS, clients(overview)),
-        panel("Largest prefixes", no_prefixes, LARGEST, largest(overview)),
+        panel(
+            "Heaviest clients",
+            "no recent requests",
+            client_columns,
+            clients(overview, client_columns.len()),
+        ),
+        if overview.quotas.is_empty() {
+            panel("Largest prefixes", no_prefixes, &LARGEST[..4], rows(&overview.largest_prefixes, stored))
+        } else {
+            panel("Quotas, largest prefixes", no_prefixes, LARGEST, quotas_and_largest(overview))
+        },
         panel("Busiest prefixes", "no recent requests for keys", BUSIEST, busiest(overview)),
         panel("Slow requests", "none", SLOW, slow(overview)),
         panel("Lagging watchers", "none", LAGGING, lagging(overview)),
@@ -210,12 +221,13 @@ const CLIENTS: &[Column] = &[
     text("RPC", 6),
     text("ADDRESS", 8),
     text("MEMBERS", 9),
+    text("LIMIT", 3),
 ];
 
-fn clients(overview: &Overview) -> Vec<Vec<Cell>> {
+fn clients(overview: &Overview, columns: usize) -> Vec<Vec<Cell>> {
     rows(&overview.clients, |row| {
         let load = &row.load;
-        vec![
+        let mut cells = vec![
             plain(&load.client),
             plain(&percent(load.share)),
             rate(load.requests_per_second),
@@ -228,17 +240,61 @@ fn clients(overview: &Overview) -> Vec<Vec<Cell>> {
             plain(&load.method),
             plain(&load.address),
             plain(&row.members.join(",")),
-        ]
+            limits(load.limits.unwrap_or_default()),
+        ];
+        cells.truncate(columns);
+        cells
     })
 }
 
-const LARGEST: &[Column] = &[text("PREFIX", 0), figure("KEYS", 1), figure("LIVE", 0), figure("HISTORY", 0)];
+fn limits(limits: ClientLimits) -> Cell {
+    let requests = limits.requests_per_second.map(|rate| format!("{}/s", number(rate as f64)));
+    let bytes = limits.bytes_per_second.map(|rate| format!("{}/s", size_text(rate)));
+    match (limits.is_blocked, Vec::from_iter(requests.into_iter().chain(bytes)).join(", ")) {
+        (true, _) => toned("blocked".to_owned(), Tone::Bad),
+        (_, text) if text.is_empty() => plain("-"),
+        (_, text) => plain(&text),
+    }
+}
 
-fn largest(overview: &Overview) -> Vec<Vec<Cell>> {
-    rows(&overview.largest_prefixes, |row| {
-        let history = row.history_bytes.map_or_else(|| plain(UNKNOWN), size);
-        vec![plain(&row.prefix), count(row.keys), size(row.bytes), history]
-    })
+/// The last three appear with a rules file.
+const LARGEST: &[Column] = &[
+    text("PREFIX", 0),
+    figure("KEYS", 2),
+    figure("LIVE", 0),
+    figure("HISTORY", 1),
+    figure("QUOTA", 0),
+    text("OF", 3),
+    figure("REJECTED", 4),
+];
+
+fn stored(row: &PrefixSize) -> Vec<Cell> {
+    let history = row.history_bytes.map_or_else(|| plain(UNKNOWN), size);
+    vec![plain(&row.prefix), count(row.keys), size(row.bytes), history]
+}
+
+/// The prefixes of the rules file, then the largest others.
+fn quotas_and_largest(overview: &Overview) -> Vec<Vec<Cell>> {
+    let has_rule = |row: &&PrefixSize| overview.quotas.iter().any(|it| it.size.prefix == row.prefix);
+    let ruled = overview.quotas.iter().map(|row| (&row.size, quota(row)));
+    let others = overview.largest_prefixes.iter().filter(|row| !has_rule(row)).map(|row| (row, None));
+    let cells = |(row, quota): (_, Option<[Cell; 3]>)| {
+        stored(row).into_iter().chain(quota.unwrap_or_else(|| ["-"; 3].map(plain))).collect()
+    };
+    ruled.chain(others).map(cells).collect()
+}
+
+/// How much of its tightest limit the prefix uses, that limit, and the rejected writes.
+fn quota(row: &PrefixQuota) -> Option<[Cell; 3]> {
+    let part = |used: u64, limit: u64| used as f64 / limit.max(1) as f64;
+    let history = row.size.history_bytes.unwrap_or(0);
+    let limits = [
+        row.history_bytes_max.map(|max| (part(history, max), format!("{} history", size_text(max)))),
+        row.keys_max.map(|max| (part(row.size.keys, max), format!("{} keys", number(max as f64)))),
+        row.bytes_max.map(|max| (part(row.size.bytes, max), format!("{} live", size_text(max)))),
+    ];
+    let (part, limit) = limits.into_iter().flatten().max_by(|a, b| a.0.total_cmp(&b.0))?;
+    Some([graded(percent(part), part, USE_LIMITS), plain(&limit), rejections(row.rejected as f64)])
 }
 
 const BUSIEST: &[Column] =

@@ -131,7 +131,7 @@ impl Target {
                     causes.retain(|at, _| endpoints.iter().all(|own| **own != **at))
                 });
                 self.sample.member_id = Some(reading.report.member_id.clone());
-                Outcome::Read(reading)
+                Outcome::Read(Box::new(reading))
             }
             Err(mut error) => {
                 let cause = CONNECT_FAILURES

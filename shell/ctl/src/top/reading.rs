@@ -182,7 +182,8 @@ mod tests {
             r#""is_leader":true,"is_learner":false,"alarms":[],"lag_entries":0,"vitals":null,"reachability":"ok","#,
             r#""rtt_ms":null,"state":"sealed","has_leader":true,"leader_changes":1,"rss_bytes":2,"has_backup":false,"#,
             r#""backup_lag_seconds":null}],"largest_prefixes":[{"prefix":"/","keys":3,"bytes":4,"history_bytes":5}],"#,
-            r#""prefixes_revision":6,"busiest_prefixes":[],"clients":[],"slow_requests":[],"lagging_watchers":[]}"#
+            r#""prefixes_revision":6,"history_bytes":7,"quotas":[],"#,
+            r#""busiest_prefixes":[],"clients":[],"slow_requests":[],"lagging_watchers":[]}"#
         );
         assert_eq!(serde_json::to_string(&parse(json.as_bytes()).unwrap()).unwrap(), json);
     }

@@ -13,6 +13,7 @@ use crate::stateful_set::StatefulSet;
 use crate::tasks::audit_log::AuditFlags;
 use crate::tasks::backup::BackupFlags;
 use crate::tasks::corruption::CorruptionChecks;
+use crate::tasks::rules_file::RulesFile;
 use crate::tasks::standby::StandbyFlags;
 use apply::auth;
 use config::{ClusterState, Config, Scheme, Url};
@@ -65,6 +66,7 @@ pub fn options(config: &Config) -> Result<Options, String> {
             slow_read: config.settings.duration("warning-apply-duration").as_duration(),
             view: mvcc::ViewBudget::default(),
             quota: apply::Quota::from_flag(quota_flag(config)),
+            has_auto_maintenance: config.settings.bool("auto-maintenance"),
             progress_interval: progress_interval(config),
         },
         peer_timeouts: rafthttp::PeerTimeouts {
@@ -102,6 +104,7 @@ pub fn options(config: &Config) -> Result<Options, String> {
         audit: AuditFlags::of(config)?,
         url_discovery: etcdhttp::v2discovery::Discovery::of(config),
         client_limits: ClientLimits::of(config)?,
+        rules_file: RulesFile::of(config)?,
         read_at_start: config::files_read_at_start(config),
         examined: config::examined_settings(config),
         snapshot_bytes_per_second: config.settings.uint("snapshot-bytes-per-second"),
@@ -113,6 +116,7 @@ pub fn options(config: &Config) -> Result<Options, String> {
 /// Rejects the values of oxetcd's own flags that [`options`] would reject, without its side effects.
 pub(crate) fn check_own_flags(config: &Config) -> Result<(), String> {
     ClientLimits::of(config)?;
+    RulesFile::of(config)?;
     Rejoin::of(config, StatefulSet::of(config)?.as_ref())?;
     Restore::of(config)?;
     crate::tasks::root_user::password(config)?;

@@ -124,6 +124,8 @@ pub struct Options {
     pub url_discovery: Option<etcdhttp::v2discovery::Discovery>,
     /// `--memory-budget-bytes`, `--max-leases` and `--client-rate-limits`.
     pub client_limits: ClientLimits,
+    /// `--rules-file`.
+    pub(crate) rules_file: Option<crate::tasks::rules_file::RulesFile>,
     /// `--snapshot-bytes-per-second`.
     pub snapshot_bytes_per_second: u64,
     /// `--enable-dashboard`.

@@ -1,6 +1,6 @@
 //! From the flags to the limits of clients, and to the sizes of the buffers that share their memory budget.
 
-use admission::{BUDGET_BYTES_MIN, Clients, MemoryBudget, RateLimits};
+use admission::{BUDGET_BYTES_MIN, ClientRules, Clients, MemoryBudget};
 use config::Config;
 use server::shared::LocalMember;
 use service::overload::Overload;
@@ -14,7 +14,8 @@ pub struct ClientLimits {
     budget_flag: Option<u64>,
     leases_flag: Option<u64>,
     request_bytes_max: u64,
-    rates: RateLimits,
+    /// `--client-rate-limits`.
+    pub(crate) rates: ClientRules,
 }
 
 impl ClientLimits {
@@ -30,7 +31,7 @@ impl ClientLimits {
             ));
         }
         let rates =
-            settings.text("client-rate-limits").parse::<RateLimits>().map_err(|error| error.to_string())?;
+            settings.text("client-rate-limits").parse::<ClientRules>().map_err(|error| error.to_string())?;
         Ok(Self {
             memory_bytes: os::memory::limit_bytes(),
             budget_flag,

@@ -42,6 +42,10 @@ pub(crate) fn assemble(
     let log_stats = Arc::new(LogStats::default());
     let disk = Arc::new(MeasuredDisk::new(Arc::new(real_disk(&options)), log_stats.clone()));
     let overload = options.client_limits.start(&options.boot.limits);
+    if let Some(file) = &options.rules_file {
+        overload.clients.set_rules(file.clients.clone().over(&options.client_limits.rates));
+        file.log();
+    }
     let links = node::Links {
         offload: Some(overload.offload()),
         standby: standby.as_ref().map(|opened| opened.standby.clone()),
@@ -78,6 +82,11 @@ pub(crate) fn assemble(
     };
     let is_fenced = runtime.fence().is_some();
     let thread = driver::wal_thread::spawn(driver, runtime, &peers.pool)?;
+    if options.rules_file.is_some() {
+        net.run_on(0, || {
+            drop(unwind::spawn_local(async { service::quota::count_histories(&*local()).await }))
+        });
+    }
     let site = site(&options, &member);
     serve_monitoring(&net, listeners.monitoring, &site)?;
     if is_fenced && let Err(error) = await_fence_review(&received) {
@@ -131,6 +140,7 @@ fn boot_config(options: &Options, joined: Option<joining::JoinInfo>) -> Result<n
         has_corruption_checks: checks.of_data.is_some() || checks.of_compactions.is_some(),
         reports_applied: tracing::enabled!(tracing::Level::DEBUG),
         is_archived: options.backup.is_some(),
+        prefix_rules: options.rules_file.as_ref().map(|file| file.prefixes.clone()),
         joining: joined.as_ref().map(|joined| joined.joining),
         returns_to: joined.map(|joined| joined.members),
         entropy: u64::from_be_bytes(entropy),

@@ -1,7 +1,9 @@
-//! Looks at the member's volumes and TLS files every second. Open connections and allocated files hide their faults, often until the
+//! Looks at the member's volumes, TLS files and rules file every second. Open connections and allocated files hide their faults, often until the
 //! next restart.
 
 use crate::configure::options::Options;
+use crate::tasks::rules_file::RulesFile;
+use admission::ClientRules;
 use server::shared::{LocalMember, SelfCheck, TlsFiles, TokenKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,6 +33,9 @@ pub(crate) struct Checker {
     peers: Option<Arc<tls::Server>>,
     /// As of the last check, by [`USES`].
     loaded: [Option<Loaded>; 3],
+    rules_file: Option<RulesFile>,
+    /// `--client-rate-limits`.
+    rates: ClientRules,
 }
 
 const USES: [&str; 3] = ["client", "peer", "peer_client"];
@@ -53,6 +58,8 @@ impl Checker {
             clients: options.security.clients.clone(),
             peers: options.security.peers.clone(),
             loaded: Default::default(),
+            rules_file: options.rules_file.clone(),
+            rates: options.client_limits.rates.clone(),
         };
         checker.check()
     }
@@ -78,6 +85,11 @@ impl Checker {
         let changed = self.read_at_start.iter().filter(|(_, path, then)| content_hash(path) != *then);
         found.settings.extend(changed.map(|(flag, ..)| ("changed-file", (*flag).to_owned())));
         found.settings.dedup();
+        if let Some(file) = &mut self.rules_file {
+            file.reload(&self.member, &self.rates);
+            found.is_rules_file_usable = Some(file.is_usable());
+            found.settings.extend(file.fingerprint().map(|it| ("rules", it.to_owned())));
+        }
         for (name, directory) in self.directories.iter().filter(|(_, directory)| has_data(directory)) {
             found.free_bytes.extend(os::usable_bytes(directory).map(|bytes| (*name, bytes)));
         }

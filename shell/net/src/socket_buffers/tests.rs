@@ -1,6 +1,6 @@
 //! Real sockets whose clients do not read, or are not read.
 
-use admission::{BUDGET_BYTES_MIN, Clients, Origin, RateLimits};
+use admission::{BUDGET_BYTES_MIN, ClientRules, Clients, Origin};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, UnixStream};
 use tokio::task::JoinHandle;
@@ -10,7 +10,7 @@ use crate::Upgraded;
 
 /// Skips the test where sockets cannot be measured.
 fn run(test: impl AsyncFnOnce(&Rc<Account>)) {
-    let clients = Clients::new(Some(BUDGET_BYTES_MIN), RateLimits::default(), None);
+    let clients = Clients::new(Some(BUDGET_BYTES_MIN), ClientRules::default(), None);
     let account = clients.open(Origin::default(), stdx::Instant::ZERO);
     tokio::runtime::LocalRuntime::new().unwrap().block_on(async {
         if os::socket::queues(tcp().await.0.as_fd()).is_some() {

@@ -1,7 +1,7 @@
 //! The memory budget that the proxy's clients share (`--memory-budget-bytes`).
 
 use admission::{
-    Account, BUDGET_BYTES_MIN, Charge, Clients, MemoryBudget, Origin, RateLimits, Rejection, Reservation,
+    Account, BUDGET_BYTES_MIN, Charge, ClientRules, Clients, MemoryBudget, Origin, Rejection, Reservation,
 };
 use grpc::{Admission, Admitted, Code, Peer, Status};
 use proto::etcdserverpb as pb;
@@ -72,7 +72,7 @@ fn rejected(rejection: Rejection) -> Status {
 
 impl Budget {
     pub(super) fn new(bytes: Option<u64>) -> Rc<Self> {
-        Rc::new(Self(Clients::new(bytes, RateLimits::default(), None)))
+        Rc::new(Self(Clients::new(bytes, ClientRules::default(), None)))
     }
 
     /// For what belongs to no single client.

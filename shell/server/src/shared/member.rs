@@ -35,6 +35,8 @@ pub struct Limits {
     pub view: mvcc::ViewBudget,
     /// The space quota.
     pub quota: apply::Quota,
+    /// `--auto-maintenance`.
+    pub has_auto_maintenance: bool,
     /// The interval of progress notifications to idle watchers (`--watch-progress-notify-interval`).
     pub progress_interval: Duration,
 }
@@ -116,6 +118,7 @@ pub struct LocalMember {
     leader_changed: Notify,
     /// Notified of each view that has a handover.
     handover_published: Notify,
+    client_rules_changed: Notify,
     ids: Mutex<RequestIds>,
     memory: ArcSwap<Memory>,
     /// Leases that expired in earlier boots. Locked while `memory` is replaced.
@@ -159,6 +162,7 @@ impl LocalMember {
             was_quarantined: AtomicBool::new(false),
             leader_changed: Notify::new(),
             handover_published: Notify::new(),
+            client_rules_changed: Notify::new(),
             ids: Mutex::new(ids),
             memory: ArcSwap::from_pointee(memory.0),
             expired_earlier: Mutex::new(0),
@@ -232,6 +236,24 @@ impl LocalMember {
             let published = self.handover_published.notified();
             notify();
             published.await;
+        }
+    }
+
+    /// Replaces the limits of clients, and ends the streams of those that are now blocked.
+    pub fn set_client_rules(&self, rules: admission::ClientRules) {
+        self.overload.clients.set_rules(rules);
+        self.client_rules_changed.notify_waiters();
+    }
+
+    /// Completes once the rules block `account`.
+    pub(crate) async fn blocked(&self, account: &admission::Account) {
+        loop {
+            // Created before the check, so that a change in between is not missed.
+            let changed = self.client_rules_changed.notified();
+            if self.overload.clients.is_blocked(account, || self.now()) {
+                return;
+            }
+            changed.await;
         }
     }
 

@@ -9,6 +9,8 @@ pub struct SelfCheck {
     pub free_bytes: Vec<(&'static str, u64)>,
     /// The TLS files that are configured, by their use: `client`, `peer` or `peer_client`.
     pub tls_files: Vec<(&'static str, TlsFiles)>,
+    /// Whether a start could load `--rules-file` as it is now, if that flag is set.
+    pub is_rules_file_usable: Option<bool>,
 }
 
 /// The state of one certificate with its key and CA.

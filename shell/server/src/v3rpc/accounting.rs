@@ -1,12 +1,13 @@
 //! Tells the usage report what each RPC did.
 
 use crate::v3rpc::caller::Caller;
-use crate::v3rpc::local::Local;
+use crate::v3rpc::local::{Local, status};
 use crate::v3rpc::request_stats::{self, Logged, Outcome};
 use admission::Account;
 use bytes::Bytes;
-use extapi::usage::{Kind, Sample};
+use extapi::usage::{Kind, Operation, Sample};
 use grpc::{Admitted, Code, Reply, Status};
+use prost::Message;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::*;
 use proto::{v3electionpb, v3lockpb};
@@ -56,6 +57,17 @@ impl<Q: Logged> Call<Q> {
         }
     }
 
+    /// Counts the request against its client's limit on bytes.
+    #[inline]
+    pub fn admit_bytes(&self) -> Result<(), Status> {
+        if !self.account.has_rules() || service::overload::is_essential(self.path) {
+            return Ok(());
+        }
+        let admitted = self.account.admit_bytes(self.received_bytes, self.began_at);
+        admitted
+            .map_err(|rejection| status(service::overload::reject(&*self.local, &self.account, rejection)))
+    }
+
     pub fn failed(&mut self, status: Status) -> Status {
         self.is_rejected = status.code == Code::ResourceExhausted
             && ServerError::parse(&status.message) != Some(ServerError::NoSpace);
@@ -77,7 +89,14 @@ impl<Q: Logged> Drop for Call<Q> {
     fn drop(&mut self) {
         let now = self.local.member().now();
         let took = now - self.began_at;
+        self.account.count_bytes(self.outcome.bytes, now);
+        let mut operations = Vec::new();
+        if let Some(txn) = self.request.as_txn() {
+            let has_failed = self.outcome.bytes > 0 && self.outcome.count == 0;
+            collect_operations(if has_failed { &txn.failure } else { &txn.success }, &mut operations);
+        }
         self.local.account(&Sample {
+            operations: &operations,
             client: self.account.client().name(),
             address: self.account.address(),
             method: self.method,
@@ -98,6 +117,23 @@ impl<Q: Logged> Drop for Call<Q> {
             });
         }
         request_stats::log(&self.local, &self.account, self.path, took, &self.request, self.outcome);
+    }
+}
+
+/// Both branches of a nested transaction count, since the outcome does not say which has run. Decoding has bounded the depth.
+fn collect_operations<'a>(branch: &'a [RequestOp], found: &mut Vec<Operation<'a>>) {
+    for request in branch.iter().flat_map(|operation| &operation.request) {
+        let (key, kind, bytes, reads_keys) = match request {
+            Request::RequestRange(range) => (&range.key, Kind::Read, range.encoded_len(), true),
+            Request::RequestPut(put) => (&put.key, Kind::Write, put.encoded_len(), put.prev_kv),
+            Request::RequestDeleteRange(delete) => (&delete.key, Kind::Write, delete.encoded_len(), true),
+            Request::RequestTxn(txn) => {
+                collect_operations(&txn.success, found);
+                collect_operations(&txn.failure, found);
+                continue;
+            }
+        };
+        found.push(Operation { key, kind, bytes: bytes as u64, reads_keys });
     }
 }
 

@@ -132,7 +132,9 @@ impl Wrapper for Audited {
 
 /// See [`Record::presume_user`].
 pub(crate) fn presumed_user<'a>(member: &shared::LocalMember, account: &'a Account) -> Option<&'a str> {
-    account.user().filter(|_| member.view().is_some_and(|view| view.state.auth.is_enabled()))
+    let names_user = member.logins.settings.by_certificate && !account.is_translated();
+    let certified = account.common_name().filter(|_| names_user).map(|name| &**name);
+    account.user().or(certified).filter(|_| member.view().is_some_and(|view| view.state.auth.is_enabled()))
 }
 
 fn end(record: &mut Record, error: Option<&Status>) {

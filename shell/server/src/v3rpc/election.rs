@@ -24,6 +24,7 @@ pub(crate) async fn campaign(
 ) -> Result<(), Status> {
     let request = requests.next().await?.unwrap_or_default();
     crate::v3rpc::audited::note(|record| record.set_request(&request));
+    caller.admit_bytes(request.encoded_len()).map_err(status)?;
     let _memory = caller.reserve(2 * request.encoded_len() as u64).await.map_err(status)?;
     replies.send(win(request, caller).await?)
 }

@@ -3,6 +3,7 @@
 use crate::shared;
 use crate::shared::stats::RequestKind;
 use crate::v3rpc::local::Local;
+use admission::Rejection;
 use observe::log::Sampler;
 use service::Event;
 use std::time::Duration;
@@ -36,7 +37,16 @@ pub(crate) fn record(local: &Local, event: Event<'_>) {
             let client: String = client.chars().take(USER_CHARS_MAX).collect();
             tracing::warn!(client, reason = rejection.reason(), error = %rejection, "rejected a request");
         }
-        Event::Rejected(..) => {}
+        Event::OverQuota(client, error) if REJECTIONS.admits() => {
+            let client: String = client.chars().take(USER_CHARS_MAX).collect();
+            tracing::warn!(
+                client,
+                reason = Rejection::Quota.reason(),
+                error = &*error.message,
+                "rejected a request"
+            );
+        }
+        Event::Rejected(..) | Event::OverQuota(..) => {}
         Event::ReadIndexFailed => stats.failed_read_indexes.add(1),
         Event::ReadIndexTimedOut => stats.slow_read_indexes.add(1),
         Event::LeaseGranted(ttl) => stats.lease_ttls.observe(u64::try_from(ttl).unwrap_or(0)),

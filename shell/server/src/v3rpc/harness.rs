@@ -74,6 +74,7 @@ impl Harness {
             slow_read: Duration::MAX,
             view: mvcc::ViewBudget::default(),
             quota: apply::Quota::from_flag(quota_bytes),
+            has_auto_maintenance: false,
             progress_interval: Duration::from_secs(600),
         };
         let ids = RequestIds::for_clients(info.member, 1_700_000_000_000);

@@ -2,6 +2,7 @@
 
 use crate::shared::stats::CallKind;
 use crate::v3rpc::local::{Local, status};
+use admission::{Account, Rejection};
 use grpc::{Context, Status};
 use service::api::error;
 
@@ -51,4 +52,17 @@ pub(crate) async fn while_led(
     answering: impl Future<Output = Result<(), Status>>,
 ) -> Result<(), Status> {
     service::interceptor::while_led(local, answering).await.map_err(status)?
+}
+
+/// Runs a streaming RPC until it ends or the rules block its client.
+///
+/// # Errors
+/// The stream's own error, or that of a block.
+pub(crate) async fn until_blocked(
+    local: &Local,
+    account: &Account,
+    answering: impl Future<Output = Result<(), Status>> + Unpin,
+) -> Result<(), Status> {
+    let ended = service::wait::unless(answering, local.member().blocked(account)).await;
+    ended.unwrap_or_else(|| Err(status(service::overload::reject(local, account, Rejection::Blocked))))
 }

@@ -172,6 +172,7 @@ fn settings_of(member: &LocalMember) -> Settings {
         election_timeout: limits.election_timeout,
         view: limits.view,
         quota: limits.quota,
+        has_auto_maintenance: limits.has_auto_maintenance,
         has_certificate_users: member.logins.are_by_certificate(),
         tokens: match member.logins.settings.tokens {
             TokenKind::Simple => service::TokenKind::Simple,

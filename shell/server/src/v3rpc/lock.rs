@@ -19,6 +19,7 @@ pub(crate) async fn lock(
 ) -> Result<(), Status> {
     let request = requests.next().await?.unwrap_or_default();
     crate::v3rpc::audited::note(|record| record.set_request(&request));
+    caller.admit_bytes(request.name.len()).map_err(status)?;
     let _memory = caller.reserve(3 * request.name.len() as u64).await.map_err(status)?;
     replies.send(take(request, caller).await?)
 }

@@ -34,7 +34,7 @@ mod tests {
     use crate::v3rpc::harness::Harness;
     use crate::v3rpc::kv;
     use crate::v3rpc::local::Local;
-    use admission::{BUDGET_BYTES_MIN, Clients, Origin, RateLimits};
+    use admission::{BUDGET_BYTES_MIN, ClientRules, Clients, Origin};
     use grpc::Reply;
     use prost::Message;
     use proto::etcdserverpb::{
@@ -120,7 +120,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_read_that_is_too_large_to_copy_is_given_up_before_it_takes_the_file_to_its_quota() {
         let test = async {
-            let clients = Clients::new(Some(BUDGET_BYTES_MIN), RateLimits::default(), None);
+            let clients = Clients::new(Some(BUDGET_BYTES_MIN), ClientRules::default(), None);
             let mut harness = Harness::with_clients(60_000_000, clients);
             let (pieces, view) = overtaken(&mut harness, 40 * VALUE_BYTES).await;
             for number in 0..40 {

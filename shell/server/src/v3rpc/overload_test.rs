@@ -4,7 +4,7 @@ use crate::v3rpc::advisories_test::DENIED;
 use crate::v3rpc::caller::Caller;
 use crate::v3rpc::harness::Harness;
 use crate::v3rpc::kv;
-use admission::{Clients, Origin, RateLimits, Reservation};
+use admission::{ClientRules, Clients, Origin, Reservation};
 use grpc::{Reply, Status};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::request_op::Request::{self, RequestPut, RequestRange};
@@ -19,7 +19,7 @@ const BUDGET: u64 = 16 * MIB;
 
 /// 10 MB under `k`, which is more than a request may reserve.
 async fn filled() -> Harness {
-    let mut harness = Harness::with_clients(0, Clients::new(Some(BUDGET), RateLimits::default(), None));
+    let mut harness = Harness::with_clients(0, Clients::new(Some(BUDGET), ClientRules::default(), None));
     for number in 0..10 {
         let put = |key| PutRequest { value: vec![7; 10_000].into(), ..put(&format!("k{number}{key:02}")) };
         let request = txn((0..100).map(put).map(RequestPut));

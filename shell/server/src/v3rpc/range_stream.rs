@@ -17,6 +17,7 @@ pub(crate) async fn range_stream(
     crate::v3rpc::audited::note(|record| record.set_request(&request));
     replies.yield_when_stalled(grpc::READ_GRACE);
     let send = |answer: RangeAnswer, revision| {
+        caller.account.count_bytes(answer.encoded_len(), caller.member().now());
         count_sent(&caller, &caller.account, "RangeStream", &request.key, answer.encoded_len());
         if let Some(revision) = revision {
             crate::v3rpc::audited::note(|record| record.set_revision(revision));

@@ -56,7 +56,7 @@ macro_rules! add_unary {
             let (request_bytes, needs_leader) = (admitted.request_bytes, interceptor::needs_leader(&context));
             let caller = caller_of(&local, &context, admitted.account);
             async move {
-                passed.map_err(|status| call.failed(status))?;
+                passed.and_then(|()| call.admit_bytes()).map_err(|status| call.failed(status))?;
                 let _memory = match request_bytes {
                     ..=UNRESERVED_REQUEST_BYTES => None,
                     _ => {
@@ -85,6 +85,7 @@ macro_rules! add_stream {
             crate::v3rpc::accounting::count_stream(&caller, $method);
             let waiting = (kind_of($method) == CallKind::Unary)
                 .then(|| Waiting::begin(&caller, concat!("/", $service, "/", $method)));
+            let account = caller.account.clone();
             let answering = Box::pin($handler(requests, replies, caller));
             let (local, needs_leader) = (local.clone(), interceptor::needs_leader(&context));
             async move {
@@ -93,6 +94,7 @@ macro_rules! add_stream {
                 if needs_leader {
                     Box::pin(interceptor::require_leader(&local)).await?;
                 }
+                let answering = interceptor::until_blocked(&local, &account, answering);
                 if needs_leader && kind_of($method) == CallKind::Stream {
                     return interceptor::while_led(&local, answering).await;
                 }

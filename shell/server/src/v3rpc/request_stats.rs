@@ -6,7 +6,7 @@ use admission::Account;
 use apply::Summary;
 use observe::log;
 use prost::Message;
-use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
 use service::api::TxnMessage;
 use std::time::Duration;
 use tracing::Level;
@@ -32,6 +32,10 @@ pub(crate) trait Logged {
     fn fields(&self, outcome: Outcome, summary: Summary) -> Option<Fields>;
 
     fn as_put(&self) -> Option<&PutRequest> {
+        None
+    }
+
+    fn as_txn(&self) -> Option<&TxnRequest> {
         None
     }
 }
@@ -143,6 +147,10 @@ impl Logged for DeleteRangeRequest {
 }
 
 impl Logged for TxnMessage {
+    fn as_txn(&self) -> Option<&TxnRequest> {
+        self.request().ok()
+    }
+
     fn fields(&self, outcome: Outcome, mut summary: Summary) -> Option<Fields> {
         let txn = self.request().ok()?;
         let branch = match outcome {

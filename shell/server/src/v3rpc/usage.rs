@@ -3,6 +3,7 @@
 mod largest;
 mod members;
 mod peers;
+mod quotas;
 mod records;
 mod report;
 #[cfg(test)]
@@ -40,6 +41,7 @@ fn levels(member: &LocalMember) -> Levels {
     let holdings = clients.holders().into_iter().map(|client| Holding {
         client: client.name().to_string(),
         memory_bytes: client.held_bytes(),
+        intake_bytes: client.held_bytes().saturating_sub(client.work_bytes()),
         watchers: client.watchers(),
     });
     Levels {

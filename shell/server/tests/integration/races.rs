@@ -347,6 +347,7 @@ fn readers_on_other_threads_find_whole_revisions() {
         slow_read: Duration::MAX,
         view: mvcc::ViewBudget::default(),
         quota: apply::Quota::from_flag(0),
+        has_auto_maintenance: false,
         progress_interval: Duration::from_secs(600),
     };
     let ids = RequestIds::for_clients(info.member, 1);

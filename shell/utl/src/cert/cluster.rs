@@ -1,6 +1,6 @@
 //! Writes the members' `etcd.yaml`, and reads the cluster back from them.
 
-use super::layout::{CONFIG, PORTS, Port};
+use super::layout::{CONFIG, PORTS, Port, RULES};
 use super::member::{Advertised, CertifiedMember};
 use super::pem::read_text;
 use super::text::{bad_file, exact, path_word, word};
@@ -53,14 +53,14 @@ impl Cluster {
         urls.join(",")
     }
 
-    /// The `etcd.yaml` of `member`, with `state` as its `initial-cluster-state`. Go etcd knows every key.
+    /// The `etcd.yaml` of `member`, with `state` as its `initial-cluster-state`. Go etcd ignores `rules-file`, and knows every other key.
     pub(super) fn config(&self, member: &CertifiedMember, state: &str) -> Result<String, Failure> {
         let mut peers = Vec::new();
         for Advertised { name, peer_urls, .. } in &self.members {
             peers.extend(peer_urls.iter().map(|url| format!("{name}={url}")));
         }
         let ([client, peer], [listen_client, listen_peer]) = (member.urls(), member.listen_urls());
-        let mut yaml = String::new();
+        let (mut yaml, home) = (String::new(), self.config_dir.join(&member.name));
         for (key, value) in [
             ("name", member.name.as_str()),
             ("data-dir", exact(&self.data_dir.join(format!("{}.etcd", member.name)))?),
@@ -71,10 +71,10 @@ impl Cluster {
             ("initial-cluster", &peers.join(",")),
             ("initial-cluster-token", &self.token),
             ("initial-cluster-state", state),
+            ("rules-file", exact(&home.join(RULES))?),
         ] {
             yaml += &format!("{key}: {}\n", quoted(value));
         }
-        let home = self.config_dir.join(&member.name);
         for port in &PORTS {
             yaml += &format!("{}-transport-security:\n  client-cert-auth: true\n", port.name);
             for (key, file) in

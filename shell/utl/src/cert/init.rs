@@ -1,7 +1,7 @@
 //! `init`: the CAs, certificates and configuration files of a new cluster.
 
 use super::cluster::Cluster;
-use super::layout::{self, ADMIN_DIRECTORY, CA_DIRECTORY, CLIENT_CA, CONFIG, Issuer, PEER_CA, VARIABLES};
+use super::layout::{self, ADMIN_DIRECTORY, CA_DIRECTORY, CLIENT_CA, Issuer, PEER_CA, VARIABLES};
 use super::ledger::Ledger;
 use super::member::{self, CertifiedMember};
 use super::sign::{Identity, random_id};
@@ -76,7 +76,7 @@ fn plan(
         [&client, &peer].map(|signer| Issuer { signer, bundle: vec![&signer.certificate], days });
     for member in members {
         layout::add_member(transaction, &mut ledger, member, [&client, &peer])?;
-        transaction.write(root.join(&member.name).join(CONFIG), cluster.config(member, "new")?, PUBLIC);
+        layout::add_config(transaction, &member.name, cluster.config(member, "new")?);
     }
     layout::add_user(transaction, &mut ledger, "root", &admin, &client, &cluster.endpoints())?;
     ledger.save(transaction);

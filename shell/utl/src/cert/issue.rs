@@ -7,7 +7,7 @@ use super::layout::{self, CONFIG, Issuer, USERS_DIRECTORY, VARIABLES};
 use super::member;
 use super::pem::PemFile;
 use super::text::{bad_file, is_printable, path_word, word};
-use super::transaction::{self, PUBLIC, Transaction};
+use super::transaction::{self, Transaction};
 use super::{CA, DAYS, DAYS_DEFAULT, DIR, PEER_CA, SAN, days};
 use cli::{Arguments, Command, Failure, Flag, Flags, Invocation, Kind, note, warning};
 
@@ -85,7 +85,7 @@ fn plan_member(transaction: &mut Transaction, flags: &Flags) -> Result<String, F
     } else {
         cluster.members.push(member.advertised());
         member::check_distinct(&cluster.members)?;
-        transaction.write(home.join(CONFIG), cluster.config(member, "existing")?, PUBLIC);
+        layout::add_config(transaction, &member.name, cluster.config(member, "existing")?);
         report +=
             &format!("If it prints other members than initial-cluster in {CONFIG} has, correct the file.\n");
         report += &cluster.start_steps(&transaction.root, &members)?;

@@ -54,6 +54,13 @@ pub(super) fn add_member(
     Ok(())
 }
 
+/// Adds the configuration file of the member with this `name`, and the rules file that it names.
+pub(super) fn add_config(transaction: &mut Transaction, name: &str, config: String) {
+    let home = transaction.root.join(name);
+    transaction.write(home.join(CONFIG), config, PUBLIC);
+    transaction.write(home.join(RULES), NO_RULES.to_owned(), PUBLIC);
+}
+
 /// Adds a user's certificate, key, CA bundle and `ETCDCTL_` variables. `endpoints` is empty if they are unknown.
 pub(super) fn add_user(
     transaction: &mut Transaction,
@@ -144,4 +151,13 @@ pub(super) const USERS_DIRECTORY: &str = "users";
 pub(super) const CLIENT_CA: &str = "client-ca.crt";
 pub(super) const PEER_CA: &str = "peer-ca.crt";
 pub(super) const CONFIG: &str = "etcd.yaml";
+pub(super) const RULES: &str = "rules.yaml";
+/// No rule yet, but one can be added without a restart.
+const NO_RULES: &str = "\
+# Quotas by prefix and limits by client. The member reloads this file; keep it the same on all members.
+# prefixes:
+#   /team-a/: {bytes: 100MB, keys: 100000, history: 200MB}
+# clients:
+#   user:team-a: {requests-per-second: 500, bytes-per-second: 5MB}
+";
 pub(super) const VARIABLES: &str = "etcdctl.env";

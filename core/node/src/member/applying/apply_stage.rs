@@ -65,6 +65,8 @@ pub(crate) struct ApplyStage {
     costliest: Option<((usize, usize), Entry, Outcome)>,
     /// What [`ApplyStage::lease_keys`] has encoded since the last run: many requests for a large lease cost as much as one.
     lease_keys: BTreeMap<LeaseId, Answer>,
+    /// Rules that take effect after the present entry.
+    pub(crate) new_prefix_rules: Option<Arc<admission::prefix::PrefixRules>>,
 }
 
 /// The bytes of an entry's response without its header, or its error.
@@ -109,6 +111,7 @@ impl ApplyStage {
             drops_v2_keys: false,
             events: Events::default(),
             applied_events: config.reports_applied.then(Events::default),
+            new_prefix_rules: config.prefix_rules.clone(),
             config,
             unfinished: None,
             costliest: None,
@@ -304,6 +307,20 @@ impl ApplyStage {
         });
         let answer = Answer { revision: self.applier.revision(), body: body.into() };
         Ok(self.lease_keys.entry(lease).or_insert(answer).clone())
+    }
+
+    /// Returns whether new rules have taken effect, which the next view must show.
+    pub fn take_prefix_rules(&mut self) -> bool {
+        let Some(rules) = self.new_prefix_rules.take_if(|_| !self.applier.is_amid_entry()) else {
+            return false;
+        };
+        self.applier.set_prefix_rules(rules);
+        true
+    }
+
+    /// Does a bounded part of the count for those rules; true while more is left (contract C9).
+    pub fn step_usage(&mut self) -> bool {
+        self.applier.step_usage(STEP_OPERATIONS) || self.new_prefix_rules.is_some()
     }
 
     /// Returns a view of the applied state for readers.

@@ -10,7 +10,7 @@ use types::{LogIndex, MemberId, Term};
 #[derive(Debug, Default)]
 pub(crate) struct Publisher {
     last: (LogIndex, Term, Option<MemberId>),
-    /// The last view shows the present backend file.
+    /// The last view shows the present backend file and ledger.
     has_current_file: bool,
     /// The last view serves linearizable reads by itself.
     serves_alone: bool,

@@ -47,6 +47,9 @@ fn member_list(exam: &mut Exam, given: &[&Visit]) {
         Some(Fault::Denied(Denial::NoQuorum, cause)) => {
             format!("{cause}. Use a client certificate, or make sure that --endpoints has all members")
         }
+        Some(Fault::Denied(Denial::Blocked, cause)) => {
+            format!("{cause}. Remove that block, or run doctor with another certificate, user or address")
+        }
         Some(Fault::Denied(_, cause)) => format!("{cause}. Give valid credentials with --user or --cert"),
         Some(fault) => format!("{fault}. Give the client URL of a voter in --endpoints"),
         None => "no response".to_owned(),

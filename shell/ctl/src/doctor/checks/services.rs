@@ -185,7 +185,7 @@ fn rejections(exam: &Exam, member: &ExaminedMember) -> Option<Finding> {
     let count = member.metric(REJECTED)? - member.earlier_metrics?.value(REJECTED)?;
     (count > 0.0).then(|| {
         let message = format!(
-            "{} has just rejected {count} requests for a memory, rate, size or lease limit",
+            "{} has just rejected {count} requests for a memory, rate, size or lease limit, a prefix quota or a block",
             member.name
         );
         Finding::warning(Check::State, "requests-rejected", message)

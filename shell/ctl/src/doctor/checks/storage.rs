@@ -3,6 +3,7 @@
 use super::super::cluster::{ExaminedMember, Presence};
 use super::super::report::{Check, Finding, Gap};
 use super::choice::{self, Holder};
+use super::space::{self, Remedy};
 use super::{Exam, consistency, names};
 use extapi::usage::report::Vitals;
 use std::collections::BTreeSet;
@@ -105,7 +106,8 @@ fn nospace_alarm(exam: &Exam, members: &[&ExaminedMember]) -> Finding {
     let sized: Vec<_> = sized(exam).collect();
     let fullest = sized.iter().max_by(|a, b| quota_used(a.1).total_cmp(&quota_used(b.1)));
     let detail = fullest.map(|(member, vitals)| format!("; {}", usage(member, vitals))).unwrap_or_default();
-    let message = format!("the NOSPACE alarm{} blocks writes{detail}", raised_for(members));
+    let message =
+        format!("the NOSPACE alarm{} blocks writes{detail}{}", raised_for(members), space::holder_text(exam));
     let finding =
         after_quorum(exam, Finding::critical(Check::Alarms, "alarm-nospace", message).about(members));
     let disarm = exam.command("alarm disarm");
@@ -118,9 +120,15 @@ fn nospace_alarm(exam: &Exam, members: &[&ExaminedMember]) -> Finding {
         return with_unknown_members(exam, finding.run("There is room again, so disarm it", [disarm]));
     }
     let all: Vec<_> = sized.iter().map(|(member, _)| *member).collect();
-    let commands = compact(exam).into_iter().chain(defragment(exam, &all)).chain([disarm.clone()]);
-    let finding = with_copy(exam, with_room(finding, &all))
-        .run("Drop the key history, return the free space, and disarm", commands);
+    let then = defragment(exam, &all).into_iter().chain([disarm.clone()]);
+    let finding = match fullest.map_or(Remedy::Compact, |(_, it)| space::remedy(exam, it, QUOTA_USED_MAX)) {
+        Remedy::Delete => return space::with_deletion(exam, finding),
+        Remedy::Defragment => with_room(finding, &all).run("Return the free space, and disarm", then),
+        Remedy::Compact => with_copy(exam, space::with_search(exam, with_room(finding, &all))).run(
+            "Drop the key history, return the free space, and disarm",
+            compact(exam).into_iter().chain(then),
+        ),
+    };
     let steps = finding.fix.len();
     let mut finding = with_unmeasured_members(exam, with_other_defragmentations(finding, &full));
     if finding.fix.len() > steps {
@@ -131,12 +139,16 @@ fn nospace_alarm(exam: &Exam, members: &[&ExaminedMember]) -> Finding {
 
 fn near_quota(exam: &Exam) -> Option<Finding> {
     let (members, parts) = matching(exam, |vitals| quota_used(vitals) >= QUOTA_USED_MAX)?;
-    let message = format!("writes stop at the quota, and {parts}");
-    let commands = compact(exam).into_iter().chain(defragment(exam, &members));
+    let message = format!("writes stop at the quota, and {parts}{}", space::holder_text(exam));
     let finding =
         after_quorum(exam, Finding::warning(Check::Space, "quota-nearly-full", message).about(&members));
-    let finding = with_copy(exam, with_room(finding, &members))
-        .run("Drop the key history, and return the free space", commands);
+    let then = defragment(exam, &members);
+    let finding = match space::remedy(exam, members[0].vitals.as_ref()?, QUOTA_USED_MAX) {
+        Remedy::Delete => return Some(space::with_deletion(exam, finding)),
+        Remedy::Defragment => with_room(finding, &members).run("Return the free space", then),
+        Remedy::Compact => with_copy(exam, space::with_search(exam, with_room(finding, &members)))
+            .run("Drop the key history, and return the free space", compact(exam).into_iter().chain(then)),
+    };
     let finding = with_unmeasured_members(exam, with_other_defragmentations(finding, &members));
     Some(with_unknown_members(exam, finding).advise(IF_STILL_FULL))
 }

@@ -3,7 +3,7 @@
 use super::super::namespace::Namespace;
 use super::downstream::{Downstream, Next};
 use super::feeds::{Common, Feeds};
-use admission::{Account, BUDGET_BYTES_MIN, Clients, Origin, RateLimits};
+use admission::{Account, BUDGET_BYTES_MIN, ClientRules, Clients, Origin};
 use prost::Message as _;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::watch_request::RequestUnion;
@@ -228,7 +228,7 @@ fn an_expired_token_ends_the_stream_and_a_missing_permission_the_watch() {
 
 #[test]
 fn unread_events_are_charged_once_stay_within_the_budget_and_are_released() {
-    let clients = Clients::new(Some(BUDGET_BYTES_MIN), RateLimits::default(), None);
+    let clients = Clients::new(Some(BUDGET_BYTES_MIN), ClientRules::default(), None);
     let mut test = Fixture::charging(clients.open(Origin::default(), stdx::Instant::ZERO));
     let mut stalled: Vec<_> = (0..50).map(|_| test.watch("shared", 0, 1)).collect();
     test.requests();

@@ -21,6 +21,7 @@ pub(super) struct Largest {
     /// The revision at which the last completed scan began; 0 if there is none.
     revision: i64,
     compact_revision: i64,
+    history_bytes: Option<u64>,
     /// The sums over the history, which the next scan continues.
     records: Option<Records>,
     is_scanning: bool,
@@ -28,9 +29,9 @@ pub(super) struct Largest {
     requested: Option<Instant>,
 }
 
-/// The largest prefixes with the bytes of their history, and their revision. Starts a scan if one is due, and waits for it
+/// The largest prefixes with the bytes of their history, their revision, and the bytes of all history. Starts a scan if one is due, and waits for it
 /// if the store is small.
-pub(super) async fn prefixes(member: &Arc<LocalMember>) -> (Vec<PrefixSize>, i64) {
+pub(super) async fn prefixes(member: &Arc<LocalMember>) -> (Vec<PrefixSize>, i64, Option<u64>) {
     if let Some(scan) = begin(member) {
         // A task of its own, so that the scan also ends if this request is cancelled.
         let (awaited, waiting) = oneshot::channel();
@@ -38,7 +39,7 @@ pub(super) async fn prefixes(member: &Arc<LocalMember>) -> (Vec<PrefixSize>, i64
         let _may_go_on = timeout(REPORT_WAIT_MAX, waiting).await;
     }
     let largest = member.usage.largest.lock();
-    (largest.rows.clone(), largest.revision)
+    (largest.rows.clone(), largest.revision, largest.history_bytes)
 }
 
 /// Passes the next keys of `scan` to `add`, truncated and with the length of their records.
@@ -143,8 +144,10 @@ impl SizeScan {
     }
 
     fn finish(self, member: &LocalMember) {
-        let rows = self.sizes.unwrap_or_default().finish();
+        let sizes = self.sizes.unwrap_or_default();
+        let (history_bytes, rows) = (sizes.history_bytes(), sizes.finish());
         let mut largest = member.usage.largest.lock();
+        largest.history_bytes = Some(history_bytes);
         (largest.rows, largest.revision, largest.is_scanning) = (rows, self.revision, false);
         (largest.records, largest.compact_revision) = (Some(self.records), self.compact_revision);
         largest.rests_until = Some(self.began + self.busy * SCAN_PERIOD);

@@ -1,6 +1,6 @@
 //! Making a report, and the RPC that serves it.
 
-use super::{largest, levels, lifetime, members};
+use super::{largest, levels, lifetime, members, quotas};
 use crate::shared::LocalMember;
 use crate::v3rpc::caller::{Caller, caller_of};
 use crate::v3rpc::local::{Local, status};
@@ -74,7 +74,7 @@ async fn next_report(local: Rc<Local>, asked: Instant) -> Result<Arc<Report>, St
 
 async fn make(local: &Rc<Local>, cluster: &mut members::Cache) -> Result<Report, Status> {
     let member = local.member();
-    let (members, (largest_prefixes, prefixes_revision), lags) =
+    let (members, (largest_prefixes, prefixes_revision, history_bytes), lags) =
         tokio::join!(cluster.members(local), largest::prefixes(member), lags(member));
     let ((started_at, now), time_ms) = (lifetime(member), os::clock::wall_ms());
     let mut summary = Summary::new(started_at, now);
@@ -90,8 +90,10 @@ async fn make(local: &Rc<Local>, cluster: &mut members::Cache) -> Result<Report,
         members: members?,
         largest_prefixes,
         prefixes_revision,
+        history_bytes,
+        quotas: quotas::prefixes(member),
         busiest_prefixes: summary.busiest_prefixes(),
-        clients: summary.clients(&levels(member).holdings),
+        clients: summary.clients(&levels(member).holdings, |name| quotas::of_client(member, name)),
         slow_requests: summary.slow_requests(time_ms),
         lagging_watchers: extapi::usage::lagging_watchers(lags),
     })
