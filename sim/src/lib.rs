@@ -30,6 +30,7 @@ pub mod shape;
 pub mod state;
 pub mod steps;
 pub mod traffic;
+mod usage;
 pub mod watching;
 
 #[cfg(test)]

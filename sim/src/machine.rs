@@ -219,6 +219,7 @@ pub struct Machine {
     pub(crate) observed: Observed,
     /// The events about snapshots and auto-compaction, until the cluster takes them.
     pub(crate) notes: Vec<MemberEvent>,
+    usage: std::cell::RefCell<crate::usage::Counter>,
     writer_syncs: bool,
     is_stopping: bool,
     /// See [`Machine::slow_wal`].
@@ -274,6 +275,7 @@ impl Machine {
             runtime,
             observed: Observed::default(),
             notes: Vec::new(),
+            usage: Default::default(),
             writer_syncs: false,
             is_stopping: false,
             slow_wal: (0, 0),
@@ -449,6 +451,19 @@ impl Machine {
         );
     }
 
+    /// Ends the count of the history, and recounts the usage by prefix. The ledger is ahead of `view` while the member is busy.
+    pub(crate) fn verify_usage(&self, view: &View) -> Result<(), String> {
+        let applier = self.member().applier();
+        let is_busy = applier.is_amid_entry()
+            || applier.applied().0 != view.state.applied
+            || self.due.values().any(|due| matches!(due, Due::Continue));
+        if is_busy {
+            return Ok(());
+        }
+        while self.usage.borrow_mut().step(view) {}
+        crate::usage::verify(view)
+    }
+
     fn observe_events(&mut self) {
         while let Some(event) = self.runtime.poll_event() {
             crate::modes::trace(self.now, || format!("logs {event:?}"));
@@ -552,7 +567,13 @@ impl Machine {
                 self.writer.submit(task);
                 self.rouse_writer();
             }
-            Output::Publish(view) => return Some(Seen::View(view)),
+            Output::Publish(view) => {
+                if let Some(rules) = self.usage.get_mut().see(&view, self.runtime.config()) {
+                    self.observed.counts.push("changes of the prefix rules");
+                    self.tell(rules);
+                }
+                return Some(Seen::View(view));
+            }
             Output::Replies(replies) => return Some(Seen::Replies(replies)),
             Output::ReadsReady(ids) => return Some(Seen::ReadsReady(ids)),
             Output::Ready => return Some(Seen::Ready),

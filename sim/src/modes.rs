@@ -73,7 +73,7 @@ pub const MODES: &[Mode] =
         mode("backup", 40, backup::run, "Restores after wrong clocks, clones and faults of the target"),
         mode("standby", 190, backup::site_loss::run, "Standbys through faults and the loss of their primary"),
         mode("switchover", 45, switch_over, "Switchovers under load and faults, with a distant target")
-            .and(&[53, 55, 64, 76, 89, 117]),
+            .and(&[53, 55, 64, 65, 76, 82, 89, 96, 117]),
         mode("stateful-set", 33, stateful_set::run, "Members that follow a StatefulSet"),
     ];
 

@@ -73,6 +73,7 @@ settings! { |rng|
     /// `--leader-priority` of the first members.
     priorities: [i64; 3] = [0; 3], "runs with priorities",
         if rng.chance(1, 4) { [(); 3].map(|()| rng.below(5).cast_signed() - 2) } else { [0; 3] };
+    has_prefix_rules: bool = false, "runs with prefix rules", rng.chance(1, 2);
 }
 
 impl Drawn {
@@ -133,6 +134,7 @@ impl Drawn {
             batch_interval: Some(self.batch_interval).filter(|it| *it != BATCH_INTERVAL),
             raft_cache_bytes_max: self.raft_cache_bytes_max,
             is_archived: self.archives,
+            prefix_rules: self.has_prefix_rules.then(|| crate::usage::rules(0)),
             scrub: self.scrubs.then_some(SCRUB),
             auto_rejoin: self.auto_rejoin,
             has_corruption_checks: self.has_corruption_checks,

@@ -209,6 +209,9 @@ impl Cluster {
             node.compare_voters()?;
             let Some(view) = &node.view else { return Err(format!("{} shows nothing", node.name).into()) };
             let state = State::read(view, false)?;
+            if let Some(machine) = &node.machine {
+                machine.verify_usage(view).map_err(|what| format!("{}: {what}", node.name))?;
+            }
             if let Some(first) = first.as_ref().filter(|first| **first != state) {
                 return Err(format!("{} differs: {state:?} and {first:?}", node.name).into());
             }

@@ -19,6 +19,7 @@ fn clusters_of_many_seeds_keep_their_promises() {
         "ConfChangeUpdateNode",
         "automatic defragmentations",
         "boots from the index file",
+        "changes of the prefix rules",
         "comparisons by HashKV",
         "digests adopted",
         "logs kept",

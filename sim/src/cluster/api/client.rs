@@ -163,6 +163,15 @@ impl Client {
         *world.summary.borrow_mut().failed.entry(error.to_string()).or_default() += 1;
         let what = format!("{method} at {id} failed with \"{error}\"");
         let is_blocking = BLOCKING.contains(&method);
+        // Amid faults, a member that lags may propose a write whose permission is already revoked.
+        let is_certain = error == error::PERMISSION_DENIED || error == error::EMPTY_USER;
+        let is_over_quota = matches!(
+            error.server_error(),
+            Some(types::ServerError::PrefixQuota | types::ServerError::PrefixHistory)
+        );
+        if (is_certain && world.is_quiet.get() || is_over_quota && is_write) && !rpc.proposed.is_empty() {
+            world.violate(format!("{what}, but was proposed"));
+        }
         // Contract C26 is about writes, which a login is not. It lets a member that removes itself respond so.
         // Lock and Campaign take several entries, and as in etcd fail with UNKNOWN, which no client retries.
         let is_exempt = is_blocking && error.code == Code::Unknown

@@ -41,6 +41,7 @@ impl Cluster {
             }
             let overload = node.overload.take().expect("the process began with one");
             let mut host = SimHost::new(world, node.id, self.cluster_id(), machine.member(), overload);
+            host.settings.has_auto_maintenance = node.flags.auto_maintenance;
             host.audit_log =
                 world.audit_logs.borrow_mut().remove(&place).expect("the process began with one");
             let host = Rc::new(host);

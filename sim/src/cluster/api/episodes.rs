@@ -12,6 +12,7 @@ mod limits;
 mod maintenance;
 mod members;
 mod queues;
+mod quotas;
 mod watchers;
 
 use super::World;
@@ -49,9 +50,11 @@ pub const EPISODES: &[Episode] = episodes! {
     "episode of access", 12, access::run;
     "episode of contenders", 7, queues::contend;
     "episode of a succession", 10, queues::succeed;
+    "episode of a prefix quota", 3, quotas::run;
     "episode of limits", 8, limits::run;
     "episode of alarms", 8, alarms::run;
     "episode of the quota", 10, alarms::exceed_quota;
+    "episode of a Kubernetes compaction", 8, alarms::announce_compaction;
     "episode of maintenance", 10, maintenance::run;
     "episode of corruption", 10, maintenance::find_corruption;
     "episode of members", 8, members::run;
@@ -59,7 +62,7 @@ pub const EPISODES: &[Episode] = episodes! {
 };
 
 /// The first so many disturb no other client.
-const AMID_FAULTS: u64 = 5;
+const AMID_FAULTS: u64 = 6;
 
 pub async fn run(world: Rc<World>) {
     while world.next_turn(8000).await {

@@ -35,7 +35,7 @@ type Reply = std::result::Result<Answer, Failure>;
 /// Lives as long as the process, so also through a snapshot install.
 pub struct SimHost {
     pub world: Rc<World>,
-    settings: Settings,
+    pub settings: Settings,
     pub overload: service::overload::Overload,
     pub admitted: Admitted,
     pub audit_log: AuditLog,
@@ -97,6 +97,7 @@ impl SimHost {
             election_timeout: Duration::from_nanos(crate::cluster::ELECTION_NS),
             view: world.limits.view,
             quota: apply::Quota::from_flag(QUOTA_BYTES as i64),
+            has_auto_maintenance: false,
             tokens: world.tokens,
             has_certificate_users: true,
         };

@@ -86,6 +86,7 @@ impl SimHost {
             }
             Rejection::Rate => ("rate rejection", limits.rate.is_some() && client.ends_with(":app")),
             Rejection::Leases { .. } => ("lease rejection", limits.leases_max.is_some()),
+            Rejection::Blocked | Rejection::Quota => ("rejection by a rule that no client has", false),
         };
         world.reach(name);
         let method = world.rpcs.borrow().get(&world.executor.current()).map(|rpc| rpc.method);

@@ -5,7 +5,11 @@ use crate::modes::MODES;
 use crate::sweep::{assert_occurred, sweep};
 use service::api::error;
 
-const SITUATIONS: [&str; 29] = [
+const SITUATIONS: [&str; 33] = [
+    "write over its quota",
+    "write within its quota",
+    "burst at a quota",
+    "compaction during NOSPACE",
     "audited revisions",
     "permitted request",
     "forbidden request",

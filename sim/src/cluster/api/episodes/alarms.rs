@@ -103,3 +103,29 @@ pub async fn exceed_quota(mut root: Client) -> Result<()> {
     }
     Err(wrong(&world, "auto-maintenance does not disarm the alarm of a member that has room".into()))
 }
+
+/// With `--auto-maintenance`, kube-apiserver's put before a compaction passes the NOSPACE alarm of a member, and no other alarm.
+pub async fn announce_compaction(mut root: Client) -> Result<()> {
+    let (world, host) = (root.world.clone(), any_voter(&root.world)?);
+    let own = (host.settings().id.0, AlarmType::Nospace);
+    let alarm = [own, own, (0, AlarmType::Nospace), (own.0, AlarmType::Corrupt)][world.below(4) as usize];
+    let txn = txn_of([Request::RequestPut(put_of("compact_rev_key", world.serial().to_string()))]).into();
+    set(&mut root, alarm, true).await?;
+    let result = root
+        .call_at(&host, "Txn", async |caller| {
+            service::read::linearizable_view(caller.host()).await?;
+            kv::txn(caller, &txn).await.map(drop)
+        })
+        .await;
+    let passes = alarm == own && world.has_auto_maintenance.get();
+    let rejection = if alarm.1 == AlarmType::Corrupt { error::CORRUPT } else { error::NO_SPACE };
+    same(&world, "the put before a compaction", result, if passes { Ok(()) } else { Err(rejection.into()) })?;
+    if passes {
+        world.reach("compaction during NOSPACE");
+        // The member has room, so it disarms its alarm again, and then the next episode can write.
+        sleep_ms(&world, 2000).await;
+    } else {
+        same(&world, "the alarms after it", list(&mut root).await?, [alarm].into())?;
+    }
+    set(&mut root, alarm, false).await
+}
