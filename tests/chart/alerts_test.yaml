@@ -296,3 +296,23 @@ tests:
           - {labels: '{alertname="EtcdAuditLogDropsLines", instance="full"}', value: 1}
           - {labels: '{alertname="EtcdAuditLogDropsLines", instance="new"}', value: 1}
           - {labels: '{alertname="EtcdAuditLogIsStalled", instance="hung"}', value: 1}
+  - name: prefixes at their quota, and a rules file that is rejected
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_prefix_usage{job="etcd", instance="0", prefix="/full/", resource="keys"}', values: '80x10'}
+      - {series: 'oxetcd_prefix_quota{job="etcd", instance="0", prefix="/full/", resource="keys"}', values: '100x10'}
+      - {series: 'oxetcd_prefix_usage{job="etcd", instance="1", prefix="/full/", resource="keys"}', values: '80x10'}
+      - {series: 'oxetcd_prefix_quota{job="etcd", instance="1", prefix="/full/", resource="keys"}', values: '100x10'}
+      - {series: 'oxetcd_prefix_usage{job="etcd", instance="0", prefix="/good/", resource="keys"}', values: '79x10'}
+      - {series: 'oxetcd_prefix_quota{job="etcd", instance="0", prefix="/good/", resource="keys"}', values: '100x10'}
+      - {series: 'oxetcd_prefix_rejected_total{job="etcd", instance="0", prefix="/over/"}', values: '0+1x10'}
+      - {series: 'oxetcd_prefix_rejected_total{job="etcd", instance="0", prefix="/good/"}', values: '5x10'}
+      - {series: 'oxetcd_rules_file_usable{job="etcd", instance="0"}', values: '0x10'}
+      - {series: 'oxetcd_rules_file_usable{job="etcd", instance="1"}', values: '1x10'}
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (alertname, prefix, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdPrefixIsNearItsQuota", prefix="/full/"}', value: 1}
+          - {labels: '{alertname="EtcdPrefixIsOverItsQuota", prefix="/over/"}', value: 1}
+          - {labels: '{alertname="EtcdRulesFileIsInvalid", instance="0"}', value: 1}

@@ -6,6 +6,9 @@ image: {pullSecrets: [registry]}
 persistence: {size: 20Gi, storageClass: fast}
 autoCompaction: {mode: revision, retention: 10000000}
 quotaBackendBytes: 8589934592
+rules:
+  prefixes: {"/registry/*/*/": {bytes: 10%, keys: 2000000, history: 1.5GiB}, /team/: {kubernetes: true}}
+  clients: {"*": {requests-per-second: 500, bytes-per-second: 5MB}, "user:old": {blocked: true}}
 extraArgs: ["--log-level=warn"]
 auth: {existingSecret: root, jwt: {existingSecret: jwt}}
 tls:

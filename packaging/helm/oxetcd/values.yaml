@@ -32,6 +32,12 @@ autoCompaction:
   mode: periodic
   retention: 1h
 quotaBackendBytes: 2147483648
+# Quotas by prefix and limits by client; see docs/sharing.md. A change restarts no member, and arrives within about a minute.
+rules:
+  # /team-a/: {bytes: 100MB, keys: 100000, history: 200MB}
+  prefixes: {}
+  # user:team-a: {requests-per-second: 500, bytes-per-second: 5MB}
+  clients: {}
 # The minor version of Go etcd to which a rollback must stay possible, in quotes: "3.6". "none" ends that.
 holdClusterVersion: ""
 # Further flags of etcd. They override the chart's.

@@ -28,6 +28,27 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} serves no keys, because no quorum agrees with its history'
           description: 'Start the other members, or choose the history to keep. See docs/history.md.'
+      - alert: EtcdPrefixIsNearItsQuota
+        expr: >-
+          max without (instance, pod) (oxetcd_prefix_usage{job=~".*etcd.*"} / (oxetcd_prefix_quota{job=~".*etcd.*"} > 0)) >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.prefix }} uses {{ $value | humanizePercentage }} of its quota of {{ $labels.resource }}'
+          description: 'Writes that grow it stop at the quota. See docs/sharing.md.'
+      - alert: EtcdPrefixIsOverItsQuota
+        expr: sum without (instance, pod) (rate(oxetcd_prefix_rejected_total{job=~".*etcd.*"}[5m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: 'Writes to {{ $labels.prefix }} are rejected for its quota'
+          description: 'Delete keys there, or raise the limit. See docs/sharing.md.'
+      - alert: EtcdRulesFileIsInvalid
+        expr: oxetcd_rules_file_usable{job=~".*etcd.*"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has rejected its rules file, and could not restart with it'
+          description: 'Its server log names the line. The earlier rules still apply.'
       - alert: EtcdClusterIsSealed
         expr: oxetcd_sealed{job=~".*etcd.*"} == 1
         for: 5m

@@ -15,6 +15,7 @@
 {{- $retention := .Values.autoCompaction.retention }}
 --auto-compaction-retention={{ kindIs "string" $retention | ternary $retention (int64 $retention) }}
 --quota-backend-bytes={{ int64 .Values.quotaBackendBytes }}
+--rules-file=/etc/etcd/rules/rules.yaml
 {{- if not (has .Values.holdClusterVersion (list "" "none")) }}
 --hold-cluster-version={{ .Values.holdClusterVersion }}
 {{- end }}

@@ -20,8 +20,8 @@ parent. It checks the other sections.
   affinity, antiAffinity, audit, auth, autoCompaction, backup, clusterDomain, enabled, extraArgs, extraEnv, extraVolumeMounts,
   extraVolumes, fullnameOverride, global, holdClusterVersion, image, legacySelector, metrics, nameOverride, networkPolicy,
   nodeSelector, persistence, podAnnotations, podDisruptionBudget, podLabels, podSecurityContext, priorityClassName,
-  quotaBackendBytes, rbac, recovery, replicas, resources, restore, scaleDownHook, securityContext, service, serviceAccount,
-  standby, terminationGracePeriodSeconds, tls, tolerations, topologySpreadConstraints]
+  quotaBackendBytes, rbac, recovery, replicas, resources, restore, rules, scaleDownHook, securityContext, service,
+  serviceAccount, standby, terminationGracePeriodSeconds, tls, tolerations, topologySpreadConstraints]
 auth: [existingSecret, jwt, passwordKey, turningOff]
 image: [pullPolicy, pullSecrets, repository, tag]
 metrics: [dashboard, prometheusRule, serviceMonitor]

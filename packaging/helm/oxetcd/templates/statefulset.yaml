@@ -88,6 +88,7 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/etcd}
             - {name: tmp, mountPath: /tmp}
+            - {name: rules, mountPath: /etc/etcd/rules, readOnly: true}
             - {name: stateful-set-token, mountPath: {{ $tokenPath }}, readOnly: true}
             {{- if .Values.backup.existingClaim }}
             - {name: backup, mountPath: /backup}
@@ -96,6 +97,7 @@ spec:
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - {name: tmp, emptyDir: {}}
+        - {name: rules, configMap: {name: {{ $name }}-rules}}
         {{- /* Not mounted automatically, so that injected sidecars do not get the token. */}}
         - name: stateful-set-token
           projected:
