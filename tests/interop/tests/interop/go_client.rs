@@ -22,6 +22,15 @@ fn sections(output: &str) -> Vec<(String, String)> {
         .collect()
 }
 
+/// Go's `status`, less the Raft entry of the put whose lease does not exist. oxetcd does not propose that put.
+fn without_one_entry(status: &str) -> String {
+    let fields: serde_json::Value = serde_json::from_str(status).unwrap();
+    ["raftIndex", "raftAppliedIndex"].into_iter().fold(status.to_owned(), |status, name| {
+        let index: u64 = fields[name].as_str().unwrap().parse().unwrap();
+        status.replace(&format!(r#""{name}":"{index}""#), &format!(r#""{name}":"{}""#, index - 1))
+    })
+}
+
 fn compare(question: &str) {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "probe"]) else { return };
     let theirs = sections(&usual_transcript(|| transcript(&programs, &programs.path("etcd-3.7"), question)));
@@ -32,6 +41,7 @@ fn compare(question: &str) {
     for ((heading, answer), (_, expected)) in own.iter().zip(&theirs) {
         let expected = &match question {
             "gateway" => with_old_error_fields(expected, serde_json::Value::sort_all_objects),
+            "calls" if heading == "status" => without_one_entry(expected),
             _ => expected.clone(),
         };
         if answer != expected {

@@ -57,6 +57,8 @@ const MISSING: &[(&str, &str)] = &[
     // A learner that nobody has started.
     ("etcd_network_disconnected_peers_total", ""),
     ("etcd_network_peer_", ""),
+    // The one delete that fails is rejected before its proposal.
+    ("etcd_server_apply_duration_seconds", "op=\"DeleteRange,success=\"false"),
     ("etcd_server_request_duration_seconds", "type=\"ClusterMemberAttrSet"),
     ("etcd_server_request_duration_seconds", "type=\"ClusterVersionSet"),
 ];

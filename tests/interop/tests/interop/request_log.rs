@@ -29,6 +29,7 @@ fn story(programs: &Programs, slot: &MemberSlot, program: &Path, flag: &str) -> 
         ("put a hunter2 --prev-kv", ""),
         ("put ab", &SECRET.repeat(50_000)),
         ("put a hunter2 --lease=1", ""),
+        ("put nosuch hunter2 --ignore-lease", ""),
         ("get a --prefix --limit=1 --keys-only --order=DESCEND --sort-by=MODIFY --consistency=s", ""),
         ("get a --prefix --count-only -w fields", ""),
         ("get a --rev=99", ""),
@@ -60,7 +61,7 @@ fn story(programs: &Programs, slot: &MemberSlot, program: &Path, flag: &str) -> 
         if line["prefix"] != "" {
             fields.push(shown(&line, &["prefix", "request", "response", "error"]));
         } else if shown(&line, &["request"]).contains(r#"put:<key:\"ab\""#)
-            || line["error"] == "lease not found"
+            || line["error"] == "etcdserver: key not found"
         {
             fields.push(shown(&line, &["response", "error"]));
         }
@@ -78,6 +79,7 @@ fn requests_are_logged_with_gos_fields() {
         let (log, fields) = story(&programs, &slot, &ours("etcd"), flag);
         fields.iter().zip(&expected).for_each(|(own, go)| assert_eq!(own, go));
         assert_eq!(fields.len(), expected.len());
+        assert!(fields.iter().any(|it| it.contains("keynotfound")), "no write has failed at apply");
         // The latter two begin a bcrypt hash, plain and in base64.
         for secret in [SECRET, "simple_token", "$04$", "JDJh"] {
             assert_eq!(log.lines().find(|line| line.contains(secret)), None);
