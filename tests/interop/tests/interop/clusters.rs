@@ -1,6 +1,6 @@
 //! Clusters of our members, and of ours beside Go's.
 
-use interop::{Cluster, MemberSlot, Programs, ours};
+use interop::{Cluster, MemberSlot, Programs, ours, wait_until};
 use rustix::process::Signal;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
@@ -300,6 +300,9 @@ fn add_then_remove(programs: &Programs, cluster: &mut Cluster, program: &Path, e
     cluster.run(index, program, extra);
     let id = id_of(programs, &endpoints, &name);
     change(programs, &endpoints, &["promote", &id]);
+    // It rejects membership RPCs until it has applied its promotion.
+    let promoted = programs.go_etcdctl(&cluster.endpoint(index));
+    wait_until("the new voter serves", || promoted.run(&["member", "list"]).status.success());
     remove_oldest(programs, cluster);
 }
 
