@@ -109,6 +109,7 @@ pages!(
     monitoring,
     overload,
     proxies,
+    sharing,
     tls,
     top,
     troubleshooting,

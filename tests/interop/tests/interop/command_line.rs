@@ -76,6 +76,7 @@ fn without_descriptions(text: &str) -> String {
             "analyze ",
             "backup ",
             "cert ",
+            "check-rules ",
             "diff ",
             "doctor ",
             "export ",

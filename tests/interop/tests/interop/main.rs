@@ -67,6 +67,7 @@ mod returns;
 mod scrub;
 mod secrets;
 mod session;
+mod sharing;
 mod sloppy_clients;
 mod snapshot_get;
 mod snapshots;

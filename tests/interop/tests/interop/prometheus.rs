@@ -47,7 +47,10 @@ fn every_query_of_the_dashboard_and_every_metric_of_the_alerts_has_data() {
     let waiting = MemberSlot::new("prometheus-waiting");
     let backup = format!("--backup-url=file://{}", slot.path().join("archive").display());
     let mut cluster = Cluster::with_slots("prometheus", 3, &["--auto-maintenance"]);
-    cluster.begin(&[(&etcd, &[backup.as_str()][..]); 3]);
+    let rules = slot.path().join("rules.yaml");
+    std::fs::write(&rules, "{prefixes: {k: {keys: 9}}, clients: {'*': {}}}").unwrap();
+    let rules = format!("--rules-file={}", rules.display());
+    cluster.begin(&[(&etcd, &[backup.as_str(), &rules][..]); 3]);
     let flags = [
         "--auto-rejoin",
         &initial_cluster_flag(&[&waiting, &slot]),
