@@ -52,7 +52,9 @@ fn restores_to_random_revisions_equal_the_live_cluster() {
     let mut cluster = Cluster::with_slots("backup-acceptance", 3, FLAGS);
     cluster.run_together(0..3, &ours("etcd"), &archive.variables());
     let live = cluster.endpoint(0);
-    archived(&live);
+    for index in 0..3 {
+        archived(&cluster.endpoint(index));
+    }
 
     let (mut churn, scratch) = (Command::new(programs.path("churn")), Scratch::new("churn"));
     churn.args(["--endpoints", &cluster.endpoints(), "--seed", &seed.cast_signed().to_string()]);
@@ -74,10 +76,9 @@ fn restores_to_random_revisions_equal_the_live_cluster() {
     load.kill();
     put(&programs, &live, "last");
     let last = archived(&live);
-    let ranges = archive.ranges();
-    assert!(matches!(ranges[..], [(1, end)] if end >= last), "{ranges:?} is not one range up to {last}");
+    archive.assert_gapless(&cluster, last);
     archive.run("verify", &[]).expect_success();
-    println!("{} leader kills, {} outages; archive: {}", 3 * rounds, 2 * rounds, archive.list(&[])[0]);
+    println!("{} leader kills, {} outages; archive: {:?}", 3 * rounds, 2 * rounds, archive.list(&[]));
 
     for number in 1..=count {
         let revision = 1 + random.below(last);

@@ -1,6 +1,8 @@
 //! An archive as an operator sees it: through flags, metrics, `etcdutl backup` and its files.
 
-use interop::{MemberSlot, Outcome, Programs, S3Server, Scratch, Server, metric, ours, wait_until};
+use interop::{
+    Cluster, MemberSlot, Outcome, Programs, S3Server, Scratch, Server, http, metric, ours, wait_until,
+};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -88,6 +90,24 @@ impl<'a> Archive<'a> {
         self.list(&[]).iter().map(|range| bounds(range).expect("revisions are numbers")).collect()
     }
 
+    /// Checks that three members follow one timeline, which restores every revision up to `last`.
+    ///
+    /// Members that start together may each begin one. All must be [`archived`] before the first write, so that any timeline from
+    /// a later revision shows a gap.
+    #[track_caller]
+    pub fn assert_gapless(&self, cluster: &Cluster, last: u64) {
+        let mut followed = [None, None, None];
+        wait_until("the members follow one timeline", || {
+            followed = [0, 1, 2].map(|index| timeline(&cluster.endpoint(index)));
+            followed.iter().all(|it| it.is_some() && *it == followed[0])
+        });
+        let ranges = self.list(&[]);
+        assert!(ranges.iter().all(|range| range["firstRevision"] == 1), "there is a gap: {ranges:?}");
+        let own = ranges.iter().find(|range| range["timeline"].as_str() == followed[0].as_deref());
+        let end = own.and_then(|range| range["lastRevision"].as_u64());
+        assert!(end >= Some(last), "{followed:?} does not reach {last}: {ranges:?}");
+    }
+
     /// Keeps the revision, which tests compare, unless `flags` say otherwise.
     pub fn restore(&self, slot: &MemberSlot, flags: &[&str]) -> Outcome {
         let member = slot.restore_flags();
@@ -129,6 +149,13 @@ impl<'a> Archive<'a> {
         let paths = interop::contents(&self.path()).into_keys();
         paths.filter(|path| path.extension().is_some_and(|found| found == extension)).collect()
     }
+}
+
+/// The timeline that a member follows.
+fn timeline(endpoint: &str) -> Option<String> {
+    let page = http::get(endpoint, "/metrics").body;
+    let rest = page.split_once("oxetcd_backup_timeline{timeline=\"")?.1;
+    Some(rest.split_once('"')?.0.to_owned())
 }
 
 fn assert_empty(directory: &Path) {

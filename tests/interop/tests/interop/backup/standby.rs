@@ -136,7 +136,7 @@ fn a_switchover_keeps_revisions_and_watchers_and_the_cluster_grows_with_go_membe
     (0..3).for_each(|index| cluster.stop(index));
     load.kill();
     fails_with(&programs.etcdctl(&standby).run(&["standby", "promote"]), "--final-revision");
-    let stopped_at = format!("--final-revision={}", archive.ranges().last().unwrap().1);
+    let stopped_at = format!("--final-revision={}", archive.ranges().iter().map(|it| it.1).max().unwrap());
     let report = programs.etcdctl(&standby).ok(&["standby", "promote", &stopped_at]);
     assert!(report.contains("no write is missing") && report.contains("Revisions are unchanged"), "{report}");
     fails_with(&programs.etcdctl(&standby).run(&["standby", "promote", "--force"]), "already promoted");

@@ -124,6 +124,9 @@ fn promise_swapping_each_member_under_load_keeps_writes_backup_and_standby() {
     let mut sites =
         [start("primary", 3, releases[0], &variables[0]), start("standby", 1, releases[0], &variables[1])];
 
+    for index in 0..3 {
+        archived(&sites[0].endpoint(index));
+    }
     let load = Arc::new(Load::default());
     let (running, endpoints, ends_load) = (load.clone(), sites[0].endpoints(), EndsLoad(&load));
     let clients = std::thread::spawn(move || {
@@ -154,7 +157,7 @@ fn promise_swapping_each_member_under_load_keeps_writes_backup_and_standby() {
     let (expected, last) = (content(&programs, &primary.endpoint(0)), archived(&primary.endpoint(0)));
     (0..3).for_each(|index| assert!(content(&programs, &primary.endpoint(index)) == expected));
     assert_eq!(programs.go_etcdctl(&primary.endpoint(0)).ok(&["alarm", "list"]), "");
-    assert_eq!(archive.list(&[]).len(), 1, "the archive has one timeline without a gap");
+    archive.assert_gapless(primary, last);
     assert_eq!(metric(&primary.endpoint(0), "oxetcd_backup_problem{problem=\"not_owner\"}"), 0.0);
     for release in previous.iter().chain([&current]) {
         archive.run_with(&release.join("etcdutl"), "verify", &[]).expect_success();
