@@ -48,7 +48,9 @@ enum Count {
     Done,
 }
 
+/// Aligned, so that a write touches two cache lines of it and not three.
 #[derive(Debug, Default)]
+#[repr(align(64))]
 struct Prefix {
     /// `None` for an ID that is not in use.
     text: Option<Arc<[u8]>>,

@@ -1,21 +1,26 @@
 //! Finds the patterns that match the beginning of a key, in a time that does not grow with their number.
 
+use smallvec::SmallVec;
+
+/// A search mostly waits for memory, so the bytes that it compares are stored in the nodes.
+type InlineBytes = SmallVec<[u8; 16]>;
+
 /// A radix tree of patterns. `*` matches any bytes up to the first occurrence of the byte that follows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Patterns {
     /// The number of the pattern that ends here.
     number: Option<usize>,
-    /// Sorted by the first byte of their text, which differs.
+    /// The first byte of each of the `literals`, ascending.
+    firsts: InlineBytes,
     literals: Vec<Literal>,
     /// By the byte after the `*`.
     wildcards: Vec<(u8, Patterns)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[repr(align(64))]
 struct Literal {
-    /// A copy of the first byte of `text`, so that a search follows no pointer.
-    first: u8,
-    text: Vec<u8>,
+    text: InlineBytes,
     next: Patterns,
 }
 
@@ -35,15 +40,17 @@ impl Patterns {
             }
             [first, ..] => {
                 let text = &pattern[..pattern.iter().position(|byte| *byte == b'*').unwrap_or(pattern.len())];
-                let at = self.literals.binary_search_by_key(&first, |it| it.first).unwrap_or_else(|at| {
-                    self.literals.insert(at, Literal { first, text: text.to_vec(), next: Self::default() });
+                let at = self.firsts.binary_search(&first).unwrap_or_else(|at| {
+                    self.firsts.insert(at, first);
+                    self.literals.insert(at, Literal { text: text.into(), next: Self::default() });
                     at
                 });
                 let literal = &mut self.literals[at];
                 let shared = literal.text.iter().zip(text).take_while(|(a, b)| a == b).count();
                 if shared < literal.text.len() {
-                    let text = literal.text.split_off(shared);
-                    let tail = Literal { first: text[0], text, next: std::mem::take(&mut literal.next) };
+                    let text = literal.text.drain(shared..).collect();
+                    let tail = Literal { text, next: std::mem::take(&mut literal.next) };
+                    literal.next.firsts.push(tail.text[0]);
                     literal.next.literals.push(tail);
                 }
                 literal.next.insert(&pattern[shared..], number);
@@ -64,8 +71,8 @@ impl Patterns {
         }
         let rest = &key[at..];
         let Some(first) = rest.first() else { return };
-        if let Ok(found) = self.literals.binary_search_by_key(first, |it| it.first) {
-            let Literal { text, next, .. } = &self.literals[found];
+        if let Ok(found) = self.firsts.binary_search(first) {
+            let Literal { text, next } = &self.literals[found];
             if text.len() == 1 || rest.starts_with(text) {
                 next.visit_from(key, at + text.len(), visit);
             }

@@ -2,13 +2,17 @@
 
 use super::{Ledger, Prefix, State};
 use crate::prefix::{Amounts, Resource, UNLIMITED};
+use smallvec::SmallVec;
 use std::sync::Arc;
+
+/// Amounts by the ID of a prefix.
+type Parts = SmallVec<[(usize, Amounts); 1]>;
 
 /// Room that is held until this is dropped.
 #[derive(Debug, Default)]
 pub struct Claim {
     ledger: Option<Arc<Ledger>>,
-    parts: Vec<(usize, Amounts)>,
+    parts: Parts,
     is_waiting: bool,
 }
 
@@ -52,7 +56,7 @@ impl Ledger {
     /// This needs no look at the store. `None` means that [`Ledger::claim`] has to decide.
     #[inline]
     pub fn claim_roughly<'a>(self: &Arc<Self>, puts: impl Iterator<Item = (&'a [u8], i64)>) -> Option<Claim> {
-        let (mut parts, mut fits) = (Vec::new(), true);
+        let (mut parts, mut fits) = (Parts::new(), true);
         let mut state = self.state.lock();
         for (key, bytes) in puts {
             state.for_each_prefix(key, |state, id| {
@@ -86,7 +90,7 @@ impl Ledger {
         growths: impl Iterator<Item = (&'a [u8], Growth)>,
         compacted: i64,
     ) -> Result<Claim, Shortage> {
-        let (mut parts, mut is_waiting, mut excess) = (Vec::new(), false, None);
+        let (mut parts, mut is_waiting, mut excess) = (Parts::new(), false, None);
         let mut state = self.state.lock();
         let is_history_stale = state.freed < compacted;
         for (text, growth) in growths.filter(|(_, growth)| growth.has_put) {
