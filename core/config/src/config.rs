@@ -13,6 +13,8 @@ use types::Url;
 /// What a member runs with. Fields carry the name of their flag; their docs say where they differ from what was typed.
 #[derive(Clone, Debug)]
 pub struct Config {
+    /// The keys, flags and variables that were given and are not used.
+    pub ignored: Vec<extapi::facts::Ignored>,
     /// Name of the member.
     pub name: String,
     /// Data directory; `<name>.etcd` when none was given.
@@ -189,6 +191,7 @@ impl Config {
             given => given.to_owned(),
         };
         Self {
+            ignored: Vec::new(),
             name,
             data_dir,
             wal_dir: Some(settings.text("wal-dir").to_owned()).filter(|dir| !dir.is_empty()),

@@ -66,7 +66,11 @@ pub(crate) fn read(
             return Err(Stop::Conflict(line.text("environment-variable", name)));
         }
         if name.starts_with("ETCD_") {
-            let line = Notice::warn("unrecognized environment variable");
+            let line = Notice::warn("unrecognized environment variable").ignoring(
+                name,
+                extapi::facts::Origin::Variable,
+                None,
+            );
             let value = redact::unknown_value(value);
             notices.push(line.text("environment-variable", format!("{name}={value}")));
         }

@@ -8,9 +8,6 @@ pub fn examined_settings(config: &Config) -> Vec<(&'static str, String)> {
     let is_set = |name| !flags.text(name).is_empty();
     let has_auto_tls = config.peer_auto_tls && !is_set("peer-cert-file");
     let verifies_peers = !has_auto_tls && !flags.bool("peer-insecure-skip-verify");
-    // A member that archives does not start with a malformed key.
-    let has_recipients =
-        flags.text("backup-recipients").contains(|it: char| it != ',' && !it.is_whitespace());
     let switches = [
         ("force-new-cluster", flags.bool("force-new-cluster")),
         ("unsafe-no-fsync", config.unsafe_no_fsync),
@@ -18,13 +15,11 @@ pub fn examined_settings(config: &Config) -> Vec<(&'static str, String)> {
         ("requires-peer-certificate", flags.bool("peer-client-cert-auth") || is_set("peer-trusted-ca-file")),
         ("has-peer-client-certificate", is_set("peer-client-cert-file")),
         ("has-backup-url", is_set("backup-url")),
-        ("encrypts-backup", has_recipients),
     ];
     let mut settings: Vec<_> = switches.iter().map(|(name, is_on)| (*name, is_on.to_string())).collect();
     settings.push(("auth-token", flags.text("auth-token").split(',').next().unwrap_or_default().to_owned()));
+    settings.extend(is_set("config-file").then(|| ("config-file", flags.text("config-file").to_owned())));
     let durations = [
-        ("heartbeat-interval-ms", config.heartbeat_interval),
-        ("election-timeout-ms", config.election_timeout),
         ("standby-max-lag-ms", flags.duration("standby-max-lag").as_duration()),
         ("raft-read-timeout-ms", flags.duration("raft-read-timeout").as_duration()),
     ];

@@ -53,9 +53,7 @@ fn read_section(
         let is_cors_map = key == "CORS" && matches!(node, Node::Map(_));
         if name.contains('.') {
             // Dots join the levels in our tables only; Go does not know such a key.
-            warnings.push(
-                Notice::warn(UNKNOWN).text("key", key).text("hint", "write nested keys instead of dots"),
-            );
+            warnings.push(unknown(&key, None).text("hint", "write nested keys instead of dots"));
         } else if let Some(flag) = keys::flag_of(&key).filter(|_| !is_cors_map) {
             if own::takes_flag_syntax(flag, node) {
                 warnings.extend(own::set(flag, &key, node, settings)?);
@@ -79,15 +77,19 @@ fn read_section(
         } else if is_cors_map || keys::has_no_effect(&key) {
             warnings.push(Notice::warn(NO_EFFECT).text("key", key));
         } else {
-            // The value may be a secret, and is not logged.
-            let line = Notice::warn(UNKNOWN).text("key", &key);
-            warnings.push(match keys::instead_of(&key) {
-                Some(meant) => line.text("did-you-mean", meant),
-                None => line,
-            });
+            warnings.push(unknown(&key, keys::instead_of(&key)));
         }
     }
     Ok(())
+}
+
+/// The value may be a secret, and is not logged.
+fn unknown(key: &str, meant: Option<&str>) -> Notice {
+    let line = Notice::warn(UNKNOWN).ignoring(key, extapi::facts::Origin::File, meant).text("key", key);
+    match meant {
+        Some(meant) => line.text("did-you-mean", meant),
+        None => line,
+    }
 }
 
 fn set(flag: &'static Flag, key: &str, node: &Node, settings: &mut Settings) -> Result<(), Error> {

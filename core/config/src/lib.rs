@@ -12,6 +12,7 @@ mod check;
 mod command_line;
 mod config;
 mod deprecated_flags;
+mod effective;
 mod environment;
 mod error;
 mod examined;
@@ -30,6 +31,7 @@ pub mod v2edge;
 
 pub use bootstrap::{Founder, Members, parse_members};
 pub use config::{AutoCompaction, ClusterState, Config, Quota};
+pub use effective::{changed_settings, effective_settings};
 pub use error::Error;
 pub use examined::{examined_settings, files_read_at_start};
 pub use file::{FILE_BYTES_MAX, decode_file};
@@ -113,6 +115,7 @@ pub fn parse(
         return Err(reject(&text, notices, logging));
     }
     let mut config = Config::from_settings(settings, logging);
+    config.ignored = notices.iter().filter_map(|notice| notice.ignored.clone()).collect();
     match check::check(&mut config, &mut notices) {
         Ok(()) => Ok((Action::Run(Box::new(config)), notices)),
         Err(error) => Err(refuse(&error, notices, config.logging)),
@@ -160,9 +163,8 @@ fn keep_own_flags(
     for setting in given.iter().filter(|setting| setting.is_given() && setting.flag.name != "config-file") {
         let flag = format!("--{}", setting.flag.name);
         if setting.flag.section != Section::Own {
-            notices.push(
-                Notice::warn("flag is ignored because a configuration file is used").text("flag", flag),
-            );
+            let line = Notice::warn("flag is ignored because a configuration file is used");
+            notices.push(line.ignoring(&flag, extapi::facts::Origin::Flag, None).text("flag", flag));
         } else if !setting.text.is_empty() {
             // An empty value is a script's unset variable, and must not cancel what the file says.
             settings.insert(setting.clone());

@@ -1,6 +1,7 @@
 //! What reading the flags has to say: lines for the log, and the reason not to start.
 
 use crate::logging::{Level, Logging};
+use extapi::facts::{Ignored, Origin};
 
 /// One line for the log, written once logging stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,6 +12,8 @@ pub struct Notice {
     pub message: String,
     /// Names and values, in order.
     pub fields: Vec<(&'static str, Field)>,
+    /// The key, flag or variable that it reports as unused.
+    pub ignored: Option<Ignored>,
 }
 
 /// The value of a field of a [`Notice`].
@@ -24,7 +27,7 @@ pub enum Field {
 
 impl Notice {
     pub(crate) fn new(level: Level, message: impl Into<String>) -> Self {
-        Self { level, message: message.into(), fields: Vec::new() }
+        Self { level, message: message.into(), fields: Vec::new(), ignored: None }
     }
 
     pub(crate) fn info(message: impl Into<String>) -> Self {
@@ -33,6 +36,12 @@ impl Notice {
 
     pub(crate) fn warn(message: impl Into<String>) -> Self {
         Self::new(Level::Warn, message)
+    }
+
+    pub(crate) fn ignoring(self, name: &str, origin: Origin, meant: Option<&str>) -> Self {
+        // A missing space after the colon makes the value a part of the key.
+        let name = name.split([':', '=', ' ']).next().unwrap_or_default().to_owned();
+        Self { ignored: Some(Ignored { name, origin, meant: meant.map(str::to_owned) }), ..self }
     }
 
     pub(crate) fn text(mut self, name: &'static str, value: impl Into<String>) -> Self {

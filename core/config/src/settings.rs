@@ -201,6 +201,11 @@ impl Settings {
         self.by_name.values().filter(|setting| flags::find(setting.flag.name).is_some())
     }
 
+    /// The same with those that only the configuration file has.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Setting> {
+        self.by_name.values()
+    }
+
     /// The setting of the flag called `name`.
     ///
     /// # Panics

@@ -2,6 +2,7 @@
 //!
 //! Layer: core, without dependencies on the member.
 
+pub mod facts;
 pub mod standby;
 pub mod switchover;
 pub mod usage;

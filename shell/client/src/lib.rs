@@ -21,6 +21,7 @@ mod forward;
 mod incoming;
 mod lease;
 mod lock;
+mod member_facts;
 mod method;
 mod metrics;
 mod password_file;

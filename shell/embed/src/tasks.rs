@@ -2,6 +2,7 @@
 
 pub(crate) mod audit_log;
 pub(crate) mod backup;
+mod config_file;
 pub(crate) mod corruption;
 pub(crate) mod defragment;
 pub(crate) mod history;

@@ -8,6 +8,7 @@ use crate::{dashboard, prometheus, v2http};
 use grpc::HttpConnection;
 use http::Method;
 use net::{HttpRequest, HttpResponse, normalize_path, text_error};
+use observe::events::Cause;
 use server::v3rpc::{Local, audited};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -22,8 +23,36 @@ pub(crate) async fn handle(
 ) -> HttpResponse {
     let (via, peer) =
         (if v2http::serves(request.uri().path()) { "v2" } else { "http" }, connection.peer.clone());
-    audited::http(&local, (via, &peer), request, |request| route(request, connection, local.clone(), site))
-        .await
+    let (uri, routing) = (request.uri().clone(), site.clone());
+    let routed = |request| route(request, connection, local.clone(), routing);
+    let response = audited::http(&local, (via, &peer), request, routed).await;
+    if !response.status().is_success()
+        && let Some(cause) = rejection_cause(uri.path(), &response, &site)
+    {
+        // The rest of a path of the v2 API is a key.
+        let api = Vec::from_iter(uri.path().splitn(4, '/').take(3)).join("/");
+        net::count_http_rejection(cause, &peer, &api, &response);
+    }
+    response
+}
+
+/// Under which cause an error `response` is counted. `None` if it is the result of a request, or is counted as that of an RPC.
+fn rejection_cause(path: &str, response: &HttpResponse, site: &Site) -> Option<Cause> {
+    let is_json =
+        response.headers().get(http::header::CONTENT_TYPE).is_some_and(|it| it == crate::reply::JSON);
+    // `etcdutl cert rotate` asks every port for its members.
+    let is_probe = ["/health", "/favicon.ico", "/members"].contains(&path)
+        || Checkup::of_path(path).is_some()
+        || dashboard::serves(path);
+    match response.status().as_u16() {
+        _ if is_probe => Some(Cause::Probe),
+        _ if site.settings.pages.find(path).is_some() => None,
+        _ if is_json && gateway::serves(path) => None,
+        401 => Some(Cause::Permission),
+        503 => Some(Cause::Unavailable),
+        _ if is_json => None,
+        _ => Some(Cause::Http),
+    }
 }
 
 /// Makes `handle` the HTTP handler of `services`. Its future is compiled here, and not again in the caller's crate.

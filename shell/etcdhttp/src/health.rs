@@ -33,7 +33,7 @@ pub(crate) async fn health(query: &Query<'_>, local: &Local, site: &Site) -> Htt
             let mut body = String::from("{\"health\":\"false\",\"reason\":");
             push_string(&mut body, &reason);
             body.push('}');
-            tracing::warn!(output = body, "status-code" = 503, "/health error");
+            tracing::warn!(target: observe::events::COUNTED, output = body, "status-code" = 503, "/health error");
             text_error(503, &body)
         }
     }
@@ -72,14 +72,14 @@ async fn look(query: &Query<'_>, local: &Local) -> Result<(), String> {
             };
             if !query.values("exclude").any(|excluded| excluded == name) {
                 let alarm = format!("memberID:{} alarm:{name}", alarm.member);
-                tracing::warn!(alarm, "serving /health false due to an alarm");
+                tracing::warn!(target: observe::events::COUNTED, alarm, "serving /health false due to an alarm");
                 return Err(HealthReason::Alarm(name).to_string());
             }
         }
         view.leader.is_some()
     };
     if !asks_this_member && !has_leader {
-        tracing::warn!("serving /health false; no leader");
+        tracing::warn!(target: observe::events::COUNTED, "serving /health false; no leader");
         return Err(no_leader());
     }
     // As with NOSPACE, writes are rejected and a restart does not help.
@@ -89,7 +89,7 @@ async fn look(query: &Query<'_>, local: &Local) -> Result<(), String> {
     }
     let kind = if asks_this_member { ReadKind::Serializable } else { ReadKind::Linearizable };
     read(local, kind).await.map_err(|error| {
-        tracing::warn!(error, "serving /health false; Range fails");
+        tracing::warn!(target: observe::events::COUNTED, error, "serving /health false; Range fails");
         format!("RANGE ERROR:{error}")
     })
 }
@@ -298,7 +298,7 @@ impl Checkup {
         if has_failed {
             let check = self.only.map(|check| format!("/{}", check.name())).unwrap_or_default();
             let path = format!("/{}{check}", self.probe.name());
-            tracing::error!(path, reason = lines, "status-code" = 503, "Health check error");
+            tracing::error!(target: observe::events::COUNTED, path, reason = lines, "status-code" = 503, "Health check error");
             return text_error(503, &lines);
         }
         let mut response =

@@ -35,7 +35,7 @@ impl Hosts {
         if names.contains(host) {
             return None;
         }
-        tracing::warn!(host, "rejected HTTP request from untrusted host");
+        tracing::warn!(target: observe::events::COUNTED, host, "rejected HTTP request from untrusted host");
         Some(text_error(421, UNRECOGNIZED))
     }
 }

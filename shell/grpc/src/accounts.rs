@@ -26,8 +26,21 @@ pub trait Admission {
     /// The status with which the RPC is rejected.
     fn admit(&self, account: &Account, path: &str, in_flight: usize) -> Result<(), Status>;
 
+    /// Counts that the RPC `path` ends with the error `status`. The transport sends none without this call.
+    fn count_failure(&self, _account: &Account, _path: &str, _status: &Status) {}
+
     /// Counts a rejection by the transport; returns what the client is told.
     fn reject(&self, account: &Account, rejection: Rejection) -> Status;
+}
+
+/// The status that ends an RPC. Only [`Accounts::ending`] makes one, so no error reaches a client without being counted.
+#[derive(Clone, Copy)]
+pub(crate) struct Ending<'a>(&'a Status);
+
+impl<'a> Ending<'a> {
+    pub fn status(self) -> &'a Status {
+        self.0
+    }
 }
 
 /// The accounts of one connection. There can be several, because a proxy sends the RPCs of many users on one
@@ -95,6 +108,14 @@ impl Accounts {
         }
         let headers: usize = head.headers.values().map(|value| HEADER_BYTES + value.len()).sum();
         Ok(Charge::intake(account, (RPC_BYTES + headers) as u64))
+    }
+
+    /// Counts `status` unless it is OK.
+    pub fn ending<'a>(&self, account: &Account, path: &str, status: &'a Status) -> Ending<'a> {
+        if let Some(admission) = self.admission.as_ref().filter(|_| status.code != Code::Ok) {
+            admission.count_failure(account, path, status);
+        }
+        Ending(status)
     }
 
     pub fn reject(&self, account: &Account, rejection: Rejection) -> Status {

@@ -13,6 +13,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use net::{Code, LocalFuture, Status};
 use tokio::time::Sleep;
 
+use crate::accounts::Ending;
 use crate::activity::{Activity, OpenCall, Outgoing, Partial, Unsent};
 use crate::frame::{Assembler, Frame};
 use crate::gzip::{self, Encoding};
@@ -70,12 +71,12 @@ impl Responder {
     }
 
     /// Sends a trailers-only response with `status`.
-    pub(crate) fn status(self, status: &Status) {
+    pub(crate) fn status(self, status: Ending<'_>) {
         self.refusal(StatusCode::OK, status);
     }
 
     /// As [`Responder::status`], for a request in an unsupported encoding. Adds `grpc-accept-encoding`.
-    pub(crate) fn unknown_encoding(mut self, status: &Status) {
+    pub(crate) fn unknown_encoding(mut self, status: Ending<'_>) {
         let mut head = self.head(StatusCode::OK);
         head.headers_mut().insert(GRPC_ACCEPT_ENCODING, GZIP);
         status::write_to(status, head.headers_mut());
@@ -83,7 +84,7 @@ impl Responder {
     }
 
     /// As [`Responder::status`], with an HTTP status for requests that are not valid gRPC.
-    pub(crate) fn refusal(mut self, http_status: StatusCode, status: &Status) {
+    pub(crate) fn refusal(mut self, http_status: StatusCode, status: Ending<'_>) {
         let mut head = self.head(http_status);
         status::write_to(status, head.headers_mut());
         note_departure(self.stream.send_response(head, true).map(drop));
@@ -232,7 +233,8 @@ impl UnaryCall {
                     self.method.stats.count_rejected(status.code);
                 }
                 self.count_end(status.code);
-                responder.status(&status);
+                let (account, path) = (self.charge.account(), self.method.stats.path());
+                responder.status(self.activity.accounts.ending(account, path, &status));
             }
         }
     }

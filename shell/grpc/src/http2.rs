@@ -78,12 +78,20 @@ pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
     let ended = poll_fn(|cx| driver.poll(cx)).await;
     if let Some(counter) = fault(wire.violation(), ended.as_ref().err(), driver.activity.counters()) {
         counter.fetch_add(1, Ordering::Relaxed);
+        let message = match (wire.violation(), &ended) {
+            (Some(Violation::TooManyPings), _) => {
+                "it pings more often than --grpc-keepalive-min-time allows".to_owned()
+            }
+            (None, Err(error)) => error.to_string(),
+            _ => "it floods the server with control frames".to_owned(),
+        };
+        observe::events::count_rejection(observe::events::Cause::Connection, &driver.peer.name(), &message);
     }
     if let Err(error) = &ended {
         tracing::debug!(%error, "http2 connection ended");
     }
     if let Some(violation) = wire.violation() {
-        tracing::warn!(peer = ?driver.peer.address, ?violation, "closed a connection that flooded the server with control frames");
+        tracing::warn!(target: observe::events::COUNTED, peer = ?driver.peer.address, ?violation, "closed a connection that flooded the server with control frames");
         wire.refuse(violation).await;
     } else if ended.is_ok() && wire.is_closing() {
         tokio::select! {
@@ -292,35 +300,35 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             let text = format!("invalid gRPC request content-type {}", quote(bytes_of(content_type)));
             let responder = self.responder(stream, GRPC);
             let status = Status::new(Code::InvalidArgument, text);
-            return responder.refusal(StatusCode::UNSUPPORTED_MEDIA_TYPE, &status);
+            return responder.refusal(StatusCode::UNSUPPORTED_MEDIA_TYPE, self.ending(&head, &status));
         };
         let responder = self.responder(stream, echoed);
         let deadline = match deadline(&head.headers) {
             Ok(deadline) => deadline,
-            Err(status) => return responder.refusal(StatusCode::BAD_REQUEST, &status),
+            Err(status) => return responder.refusal(StatusCode::BAD_REQUEST, self.ending(&head, &status)),
         };
         if head.method != Method::POST {
             let method = quote(head.method.as_str().as_bytes());
             let text = format!("Received a HEADERS frame with :method {method} which should be POST");
             let status = Status::new(Code::Internal, text);
-            return responder.refusal(StatusCode::METHOD_NOT_ALLOWED, &status);
+            return responder.refusal(StatusCode::METHOD_NOT_ALLOWED, self.ending(&head, &status));
         }
         if deadline.is_some_and(|deadline| deadline.is_past) {
-            return responder.status(&Status::deadline_exceeded());
+            return responder.status(self.ending(&head, &Status::deadline_exceeded()));
         }
         let method = match self.services.find(head.uri.path()) {
             Ok(method) => method.clone(),
-            Err(status) => return responder.status(&status),
+            Err(status) => return responder.status(self.ending(&head, &status)),
         };
         let encoding = match Encoding::announced(head.headers.get(GRPC_ENCODING)) {
             Ok(encoding) => encoding,
-            Err(status) => return responder.unknown_encoding(&status),
+            Err(status) => return responder.unknown_encoding(self.ending(&head, &status)),
         };
         let charge = match self.activity.accounts.admit(&self.activity, &head) {
             Ok(charge) => charge,
             Err(status) => {
                 method.stats.count_rejected(status.code);
-                return responder.status(&status);
+                return responder.status(self.ending(&head, &status));
             }
         };
         let context = services::Context {
@@ -337,6 +345,11 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             charge,
         };
         self.run(method, incoming);
+    }
+
+    /// For an RPC that ends before its handler.
+    fn ending<'s>(&self, head: &http::request::Parts, status: &'s Status) -> crate::accounts::Ending<'s> {
+        self.activity.accounts.ending(&self.activity.account_for(&head.headers), head.uri.path(), status)
     }
 
     fn run(&self, method: Rc<services::Method>, incoming: Incoming) {

@@ -70,6 +70,7 @@ impl HttpConnection {
 
     /// Counts in the metrics of the method `path` that a request for it was rejected before the RPC.
     pub fn count_rejected(&self, path: &str, status: &Status) {
+        self.activity.accounts.ending(&self.activity.accounts.latest(), path, status);
         self.loopback.count_rejected(path, status.code);
     }
 

@@ -333,6 +333,7 @@ impl Outlet {
 
     /// Ends the RPC with `status`, after all that was sent.
     pub(crate) fn end(&self, status: &Status) {
+        let status = self.backlog.activity().accounts.ending(&self.account, self.method.stats.path(), status);
         match self.half.replace(Half::Ended) {
             Half::Unopened(responder) => responder.status(status),
             Half::Open(mut stream) if self.left.get() > 0 => stream.send_reset(self.reset_reason.get()),

@@ -29,6 +29,17 @@ pub struct Peer {
     pub is_encrypted: bool,
 }
 
+impl Peer {
+    /// As the usage report names a client that has not logged in.
+    pub fn name(&self) -> String {
+        match (self.common_name.as_deref(), self.address) {
+            (Some(name), _) if !name.is_empty() => format!("cn:{name}"),
+            (_, Some(address)) => address.ip().to_string(),
+            _ => "unix".to_owned(),
+        }
+    }
+}
+
 /// The HTTP version of a connection.
 #[derive(Debug)]
 pub enum Version {

@@ -77,6 +77,8 @@ impl HandshakeLimit {
         // What the task drops looks for its place, so nothing may be borrowed then.
         let Some(pending) = self.0.borrow_mut().tasks.remove(&number) else { return };
         self.0.borrow().counters.crowded_out.fetch_add(1, Ordering::Relaxed);
+        let message = "too many connections have sent nothing yet, or file descriptors are short";
+        observe::events::count_rejection(observe::events::Cause::Connection, "", &message);
         pending.task.abort();
     }
 

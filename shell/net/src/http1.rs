@@ -113,6 +113,23 @@ pub fn text_error(status: u16, text: &str) -> HttpResponse {
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     headers.insert(NOSNIFF, HeaderValue::from_static("nosniff"));
     response
+        .extensions_mut()
+        .insert(ErrorText(text.trim_start().lines().next().unwrap_or_default().to_owned()));
+    response
+}
+
+/// The first line of a [`text_error`].
+#[derive(Clone)]
+struct ErrorText(String);
+
+/// Counts that `response` rejects a request for `path` from `peer`, unless its status is no error.
+pub fn count_http_rejection(cause: observe::events::Cause, peer: &Peer, path: &str, response: &HttpResponse) {
+    let status = response.status();
+    if status.is_client_error() || status.is_server_error() {
+        let text = response.extensions().get::<ErrorText>().map(|it| &*it.0);
+        let (number, text) = (status.as_u16(), text.or(status.canonical_reason()).unwrap_or_default());
+        observe::events::count_rejection(cause, &peer.name(), &format_args!("{path}: HTTP {number}: {text}"));
+    }
 }
 
 /// Serves HTTP/1 on `io`, of which `first` was read already, until either side ends.

@@ -45,7 +45,10 @@ pub use connection_limit::{ConnectionLimit, Reserve};
 pub use cors::Cors;
 pub use drain::{Drain, Follower, Phase};
 pub use error::Error;
-pub use http1::{ByteStream, HttpConnection, HttpRequest, HttpResponse, Upgraded, serve_http1, text_error};
+pub use http1::{
+    ByteStream, HttpConnection, HttpRequest, HttpResponse, Upgraded, count_http_rejection, serve_http1,
+    text_error,
+};
 pub use http2::serve_http2_stream;
 pub use listen::{Listener, Security, SocketOptions};
 pub use mailbox::{Mailbox, MailboxReceiver, Received, mailbox};

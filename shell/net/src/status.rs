@@ -11,12 +11,14 @@ pub struct Status {
     pub code: Code,
     /// The text, any UTF-8; it travels percent-encoded.
     pub message: Cow<'static, str>,
+    /// Whether the request was a health check that expects this error. It is not sent.
+    pub is_expected: bool,
 }
 
 impl Status {
     /// A status of `code` with `message`.
     pub fn new(code: Code, message: impl Into<Cow<'static, str>>) -> Status {
-        Status { code, message: message.into() }
+        Status { code, message: message.into(), is_expected: false }
     }
 
     /// The caller's deadline has passed, in Go's words.

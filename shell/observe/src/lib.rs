@@ -1,6 +1,7 @@
-//! What an operator observes of a process: its logs and its metrics.
+//! What an operator observes of a process: its logs, its metrics, and what it has rejected.
 //!
-//! Layer: shell, above `os`. Both are written from the request path, so `./build` optimizes this crate.
+//! Layer: shell, above `os`. All are written from the request path, so `./build` optimizes this crate.
 
+pub mod events;
 pub mod log;
 pub mod metrics;

@@ -42,6 +42,6 @@ pub use job::{Job, Watchdog};
 pub use purge::purge_heap;
 pub use read::read_at_most;
 pub use sampler::{Sample, Sampler};
-pub use unnamed::UnnamedFile;
+pub use unnamed::{UnnamedFile, unnamed_file_in};
 pub use workers::{cpu_count, thread_count, workers};
 pub use write_back::SteadyWriteBack;

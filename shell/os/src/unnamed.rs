@@ -54,6 +54,14 @@ impl UnnamedFile {
     }
 }
 
+/// Creates an unnamed file in `dir`, for reading and writing.
+///
+/// # Errors
+/// Those of `open(2)`.
+pub fn unnamed_file_in(dir: &Path) -> io::Result<std::fs::File> {
+    Ok(create(&dir.join(format!("unnamed-{}", std::process::id())), 0o600)?.into())
+}
+
 impl Drop for UnnamedFile {
     fn drop(&mut self) {
         FILES.lock().remove(&self.0);

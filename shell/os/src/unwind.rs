@@ -5,6 +5,7 @@
 //! inherits. The process's panic hook is not involved. Outside a scope these functions act like those of std and tokio.
 
 use parking_lot::Mutex;
+use std::any::Any;
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
@@ -21,6 +22,7 @@ pub struct Scope(Arc<Mutex<State>>);
 struct State {
     failure: Option<String>,
     handlers: Vec<Handler>,
+    shared: Vec<Arc<dyn Any + Send + Sync>>,
 }
 
 type Handler = Box<dyn FnOnce(&str) + Send>;
@@ -54,6 +56,16 @@ impl Scope {
         let Some(failure) = state.failure.clone() else { return state.handlers.push(Box::new(handler)) };
         drop(state);
         handler(&failure);
+    }
+
+    /// The one `T` that all threads of this scope share. It is to a member what a static is to a process.
+    pub fn shared<T: Any + Default + Send + Sync>(&self) -> Arc<T> {
+        let shared = &mut self.0.lock().shared;
+        shared.iter().find_map(|it| it.clone().downcast().ok()).unwrap_or_else(|| {
+            let new = Arc::<T>::default();
+            shared.push(new.clone());
+            new
+        })
     }
 
     fn enter<T>(&self, work: impl FnOnce() -> T) -> thread::Result<T> {

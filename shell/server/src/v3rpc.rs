@@ -13,6 +13,7 @@ mod cluster;
 mod downgrade;
 mod election;
 mod events;
+pub(crate) mod facts;
 pub mod fail_points;
 mod forward_limit;
 mod handlers;
@@ -33,6 +34,7 @@ mod range_stream;
 #[cfg(test)]
 mod reading_test;
 mod register;
+mod rejections;
 mod request_log;
 mod request_stats;
 mod snapshot;

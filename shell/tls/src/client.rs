@@ -3,6 +3,7 @@
 use std::io;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
 use parking_lot::Mutex;
@@ -24,6 +25,15 @@ use crate::revoked::Revoked;
 use crate::validity::{Loaded, RecordingResolver, Validity};
 use crate::verify::{AnyServer, Verifier};
 use crate::x509::path::TrustStore;
+
+/// The ALPN name that marks a probe. No server selects it.
+pub(crate) const PROBE: &[u8] = b"oxetcd-probe";
+static PROBES: AtomicBool = AtomicBool::new(false);
+
+/// For a tool whose handshakes may fail by design. An oxetcd member counts those of this process as probes, and not as rejected clients.
+pub fn mark_handshakes_as_probes() {
+    PROBES.store(true, Ordering::Relaxed);
+}
 
 /// An encrypted stream of a connected one.
 pub type ClientStream<IO> = tokio_rustls::client::TlsStream<IO>;
@@ -89,6 +99,11 @@ impl Client {
         self.config.loaded(|configs| configs.certificate.clone())
     }
 
+    /// Why [`Client::loaded`] could not use the files.
+    pub fn complaint(&self) -> Option<Error> {
+        self.config.complaint()
+    }
+
     /// Expects every server to be `name`, whichever host is dialled. An empty name changes nothing.
     #[must_use]
     pub fn with_server_name(self, name: &str) -> Client {
@@ -144,6 +159,13 @@ impl Client {
             Arc::make_mut(&mut config)
                 .dangerous()
                 .set_certificate_verifier(Arc::new(verifier.for_host(host)));
+        }
+        if PROBES.load(Ordering::Relaxed) {
+            let protocols = &mut Arc::make_mut(&mut config).alpn_protocols;
+            if protocols.is_empty() {
+                protocols.push(Protocol::Http1.name());
+            }
+            protocols.push(PROBE.to_vec());
         }
         if let Some(names) = accepted_cas {
             let resolver = &mut Arc::make_mut(&mut config).client_auth_cert_resolver;

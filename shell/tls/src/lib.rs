@@ -32,6 +32,7 @@ mod error_text;
 mod files;
 mod handshaker;
 mod hello;
+mod in_use;
 mod origin;
 mod p521;
 mod parameters;
@@ -56,7 +57,7 @@ mod testing;
 
 pub use allowed::Allowed;
 pub use bundle::cas_above_issuer;
-pub use client::{Client, ClientOptions, ClientStream, Trust};
+pub use client::{Client, ClientOptions, ClientStream, Trust, mark_handshakes_as_probes};
 pub use error::Error;
 pub use error_text::{RejectedCertificate, describe, described, is_untrusted_server};
 pub use files::Identity;

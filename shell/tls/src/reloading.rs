@@ -77,6 +77,11 @@ impl<T> Reloading<T> {
         Loaded { certificate, are_files_usable: state.complaint.is_none(), reloads: state.reloads }
     }
 
+    /// Why the files could not be used when they were last read.
+    pub(crate) fn complaint(&self) -> Option<Error> {
+        self.state.lock().complaint.clone()
+    }
+
     fn refresh(&self, state: &mut State<T>) {
         let stamps = stamps(&self.paths);
         if state.stamps == stamps && state.complaint.is_none() {

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::in_use::Holder;
 use crate::reloading::Reloading;
 use crate::revoked::Revoked;
 use crate::server::ServerStream;
@@ -21,6 +22,7 @@ pub struct Revocable<IO> {
     stream: ServerStream<IO>,
     /// `None` if nothing is checked.
     check: Option<Check>,
+    _certificate: Option<Holder>,
 }
 
 #[derive(Debug)]
@@ -33,9 +35,14 @@ struct Check {
 }
 
 impl<IO> Revocable<IO> {
-    pub(crate) fn new(stream: ServerStream<IO>, crl: Option<Arc<Reloading<Revoked>>>) -> Self {
+    pub(crate) fn new(
+        stream: ServerStream<IO>,
+        crl: Option<Arc<Reloading<Revoked>>>,
+        certificate: Option<Holder>,
+    ) -> Self {
         let due_at = Instant::now() + CHECK_INTERVAL;
-        Self { stream, check: crl.map(|file| Check { file, passed: Weak::new(), due_at, is_revoked: false }) }
+        let check = crl.map(|file| Check { file, passed: Weak::new(), due_at, is_revoked: false });
+        Self { stream, check, _certificate: certificate }
     }
 
     /// The stream, unless its certificate is revoked. A CRL that is unreadable, as while it is being copied, ends no connection.

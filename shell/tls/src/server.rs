@@ -1,14 +1,18 @@
 //! The side that is connected to.
 
+use std::cell::Cell;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use extapi::facts::ClientCertificate;
+use observe::events::{COUNTED, Cause, count_rejection};
 use observe::log::Json;
 use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
 use rustls::server::NoServerSessionStorage;
+use rustls::server::danger::ClientCertVerifier as _;
 use rustls::sign::SingleCertAndKey;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::StartHandshake;
@@ -19,12 +23,13 @@ use crate::error::Error;
 use crate::error_text::{of_certificate, words};
 use crate::files::Identity;
 use crate::hello::{self, Hello};
+use crate::in_use::InUse;
 use crate::parameters::Parameters;
 use crate::reloading::{Load, Reloading};
 use crate::revocable::Revocable;
 use crate::revoked::Revoked;
 use crate::validity::{Loaded, Validity};
-use crate::verify::Verifier;
+use crate::verify::{PRESENTED, Verifier};
 use crate::x509::path::TrustStore;
 use crate::{Protocol, origin, sni};
 
@@ -82,6 +87,7 @@ pub struct Server {
     metrics_check_address: bool,
     config: Arc<Reloading<Configs>>,
     revoked: Option<Arc<Reloading<Revoked>>>,
+    in_use: Arc<InUse>,
 }
 
 /// A connection whose handshake is done, and what it told.
@@ -124,6 +130,7 @@ impl Server {
             role: options.role,
             checks_address: options.role == Role::Peers { checks_address: true },
             metrics_check_address: false,
+            in_use: Arc::default(),
             revoked: crl.map(list).transpose()?.map(Arc::new),
             config: Arc::new(Reloading::new(paths, move |load| configs(&options, load))?),
         })
@@ -138,7 +145,46 @@ impl Server {
 
     /// Reloads the files that have changed, as a handshake would, and describes them.
     pub fn loaded(&self) -> Loaded {
-        self.config.loaded(|configs| configs.certificate.clone())
+        self.revoked.iter().for_each(|crl| drop(crl.newest()));
+        let mut loaded = self.config.loaded(|configs| configs.certificate.clone());
+        loaded.are_files_usable = self.complaint().is_none();
+        loaded
+    }
+
+    /// Why [`Server::loaded`] could not use the files.
+    pub fn complaint(&self) -> Option<Error> {
+        self.config.complaint().or_else(|| self.revoked.as_ref()?.complaint())
+    }
+
+    /// The sorted names of the CAs whose client certificates it accepts.
+    pub fn accepted_cas(&self) -> Vec<String> {
+        use x509_parser::prelude::{FromDer as _, X509Name};
+        let configs = self.config.newest_usable();
+        let names = configs.verifier.iter().flat_map(|it| it.root_hint_subjects());
+        let names = names.filter_map(|der| Some(X509Name::from_der(der.as_ref()).ok()?.1.to_string()));
+        Vec::from_iter(std::collections::BTreeSet::from_iter(names))
+    }
+
+    /// The certificates of the clients that are connected or were lately, and whether there are more. It verifies each again, and so
+    /// may take a second.
+    pub fn client_certificates(&self) -> (Vec<ClientCertificate>, bool) {
+        let (configs, (listed, has_more)) = (self.config.newest_usable(), self.in_use.list());
+        let now = rustls::pki_types::UnixTime::now();
+        let defect = |chain: &[_]| {
+            let error =
+                configs.verifier.as_ref()?.verify_client_cert(chain.first()?, &chain[1..], now).err()?;
+            Some(words(&std::io::Error::new(std::io::ErrorKind::InvalidData, error)))
+        };
+        let mut rows = Vec::from_iter(
+            listed.into_iter().map(|(row, chain)| ClientCertificate { defect: defect(&chain), ..row }),
+        );
+        rows.sort_by(|a, b| (a.not_after, &a.subject).cmp(&(b.not_after, &b.subject)));
+        (rows, has_more)
+    }
+
+    /// The earliest expiry among the certificates of the connected clients, in Unix seconds.
+    pub fn first_client_expiry(&self) -> Option<i64> {
+        self.in_use.first_expiry()
     }
 
     pub(crate) fn crl(&self) -> Option<Arc<Reloading<Revoked>>> {
@@ -148,7 +194,8 @@ impl Server {
     /// The server for metrics listeners, with the same files.
     pub fn for_metrics(&self) -> Server {
         let checks_address = self.checks_address || self.metrics_check_address;
-        Server { checks_address, config: self.config.clone(), revoked: self.revoked.clone(), ..*self }
+        let (config, revoked, in_use) = (self.config.clone(), self.revoked.clone(), self.in_use.clone());
+        Server { checks_address, config, revoked, in_use, ..*self }
     }
 
     /// Makes an encrypted stream of `io`, accepted from `remote`, within ten seconds. Whoever is refused finds the
@@ -157,12 +204,24 @@ impl Server {
     where
         IO: AsyncRead + AsyncWrite + Unpin,
     {
-        let accepted = tokio::time::timeout(HANDSHAKE_TIMEOUT, self.handshake(io, remote)).await;
+        let mut cause = if self.role == Role::Clients { Cause::ClientTls } else { Cause::PeerTls };
+        let handshake = async {
+            let accepted =
+                tokio::time::timeout(HANDSHAKE_TIMEOUT, self.handshake(io, remote, &mut cause)).await;
+            (accepted, PRESENTED.with(Cell::take))
+        };
+        let (accepted, presented) = PRESENTED.scope(Cell::new(None), handshake).await;
         let rejected = match accepted {
             Ok(Ok(accepted)) => return Some(accepted),
             Ok(Err(rejected)) => *rejected,
             Err(_) => Rejected { reason: "tls: handshake timed out".into(), ..Rejected::default() },
         };
+        let client = remote.map_or_else(|| "unix".to_owned(), |remote| remote.ip().to_string());
+        let message = std::fmt::from_fn(|f| match presented.as_deref().and_then(Validity::of_der) {
+            Some(certificate) => write!(f, "{}: {}", certificate.subject, rejected.reason),
+            None => f.write_str(&rejected.reason),
+        });
+        count_rejection(if rejected.has_left { Cause::Probe } else { cause }, &client, &message);
         self.log(&rejected, remote);
         None
     }
@@ -171,6 +230,7 @@ impl Server {
         &self,
         mut io: IO,
         remote: Option<SocketAddr>,
+        cause: &mut Cause,
     ) -> Result<Accepted<IO>, Box<Rejected>>
     where
         IO: AsyncRead + AsyncWrite + Unpin,
@@ -181,6 +241,11 @@ impl Server {
             Box::new(Rejected { server_name: server_name.into(), reason, has_left, ..Rejected::default() })
         };
         let hello = hello::read(&mut io).await.map_err(|error| failed("", &error))?;
+        if let Hello::Accepted(hello) = &hello
+            && hello.client_hello().alpn().into_iter().flatten().any(|name| name == crate::client::PROBE)
+        {
+            *cause = Cause::Probe;
+        }
         let configs = self.look_at(&self.config, Reloading::newest_usable).await;
         let (server_name, stream) = match hello {
             Hello::Accepted(hello) => (
@@ -200,7 +265,7 @@ impl Server {
             None => None,
         };
         let Some([first, ..]) = connection.peer_certificates() else {
-            return Ok(Accepted { stream: Revocable::new(stream, None), protocol, common_name: None });
+            return Ok(Accepted { stream: Revocable::new(stream, None, None), protocol, common_name: None });
         };
         // It was read before, or the handshake had failed.
         let certificate = Certificate::read(first)
@@ -214,7 +279,9 @@ impl Server {
         }
         // Raft's thread must not look at files.
         let crl = self.revoked.clone().filter(|_| self.role == Role::Clients);
-        Ok(Accepted { stream: Revocable::new(stream, crl), protocol, common_name })
+        let chain = connection.peer_certificates().filter(|_| self.role == Role::Clients);
+        let listed = chain.and_then(|chain| self.in_use.add(chain, remote));
+        Ok(Accepted { stream: Revocable::new(stream, crl, listed), protocol, common_name })
     }
 
     /// Peers' handshakes share a thread with Raft (contract C12). Those of clients can be too many for a thread switch each.
@@ -257,14 +324,17 @@ impl Server {
         if *has_left {
             tracing::debug!("remote-addr" = remote, "server-name" = server_name, error = reason, "{message}");
         } else if addresses.is_empty() && dns_names.is_empty() {
-            tracing::warn!("remote-addr" = remote, "server-name" = server_name, error = reason, "{message}");
+            tracing::warn!(target: COUNTED, { "remote-addr" = remote, "server-name" = server_name, error = reason }, "{message}");
         } else {
             tracing::warn!(
-                "remote-addr" = remote,
-                "server-name" = server_name,
-                "ip-addresses" = Json::strings(addresses.iter().map(IpAddr::to_string)).value(),
-                "dns-names" = Json::strings(dns_names).value(),
-                error = reason,
+                target: COUNTED,
+                {
+                    "remote-addr" = remote,
+                    "server-name" = server_name,
+                    "ip-addresses" = Json::strings(addresses.iter().map(IpAddr::to_string)).value(),
+                    "dns-names" = Json::strings(dns_names).value(),
+                    error = reason
+                },
                 "{message}"
             );
         }
@@ -276,6 +346,7 @@ struct Configs {
     /// For clients whose server name has to be masked.
     unmasking: Arc<ServerConfig>,
     certificate: Option<Validity>,
+    verifier: Option<Verifier>,
 }
 
 fn configs(options: &ServerOptions, load: Load) -> Result<Configs, Error> {
@@ -290,9 +361,10 @@ fn configs(options: &ServerOptions, load: Load) -> Result<Configs, Error> {
     let identity = Arc::new(identity);
     let unmasking = verifier.as_ref().map(Verifier::unmasking);
     Ok(Configs {
-        usual: config(options, provider.clone(), verifier, identity.clone()),
+        usual: config(options, provider.clone(), verifier.clone(), identity.clone()),
         unmasking: config(options, Arc::new(sni::unmasking(provider)), unmasking, identity),
         certificate,
+        verifier,
     })
 }
 

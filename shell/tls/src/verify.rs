@@ -42,6 +42,11 @@ impl Verifier {
     }
 }
 
+tokio::task_local! {
+    /// The client's certificate in the handshake of this task. rustls does not return one that it has rejected.
+    pub(crate) static PRESENTED: std::cell::Cell<Option<Vec<u8>>>;
+}
+
 impl ClientCertVerifier for Verifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.trusted.subjects()
@@ -53,6 +58,7 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, TlsError> {
+        let _outside_a_handshake = PRESENTED.try_with(|it| it.set(Some(end_entity.to_vec())));
         let leaf = Certificate::read(end_entity)?;
         self.trusted.verify(&leaf, intermediates, now, Purpose::Client)?;
         self.allowed.check(&leaf)?;

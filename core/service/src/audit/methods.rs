@@ -125,7 +125,7 @@ fn classify(service: &str, name: &str) -> Option<(Class, Describe)> {
         "etcdserverpb.Maintenance" | "etcdserverpb.Cluster" => cluster(name),
         "etcdserverpb.Auth" => auth(name),
         "v3lockpb.Lock" | "v3electionpb.Election" => queue(name),
-        "oxetcd.Standby" | "oxetcd.Usage" => own(name),
+        "oxetcd.Standby" | "oxetcd.Usage" | "oxetcd.Facts" => own(name),
         "grpc.health.v1.Health" => {
             matches!(name, "Check" | "List" | "Watch").then_some((Class::Read, nothing))
         }

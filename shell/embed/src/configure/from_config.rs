@@ -107,6 +107,11 @@ pub fn options(config: &Config) -> Result<Options, String> {
         rules_file: RulesFile::of(config)?,
         read_at_start: config::files_read_at_start(config),
         examined: config::examined_settings(config),
+        facts: extapi::facts::MemberFacts {
+            settings: config::effective_settings(config),
+            ignored: config.ignored.clone(),
+            ..Default::default()
+        },
         snapshot_bytes_per_second: config.settings.uint("snapshot-bytes-per-second"),
         enables_dashboard: config.settings.bool("enable-dashboard"),
         v2: v2_api(config),

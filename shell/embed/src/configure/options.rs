@@ -136,6 +136,8 @@ pub struct Options {
     pub read_at_start: Vec<(&'static str, String)>,
     /// The settings that `etcdctl doctor` judges, by name.
     pub examined: Vec<(&'static str, String)>,
+    /// The effective and the ignored settings, as the member reports them.
+    pub facts: extapi::facts::MemberFacts,
 }
 
 impl std::fmt::Debug for Options {

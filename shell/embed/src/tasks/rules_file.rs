@@ -19,7 +19,8 @@ pub struct RulesFile {
     quota_bytes: Option<u64>,
     /// What the last read gave.
     content: Result<Vec<u8>, String>,
-    is_usable: bool,
+    /// Why that content is not in force.
+    complaint: Option<String>,
     pub(crate) prefixes: Arc<PrefixRules>,
     pub(crate) clients: ClientRules,
     fingerprint: Option<String>,
@@ -37,7 +38,7 @@ impl RulesFile {
             path: stdx::gostd::arg::to_path(path),
             quota_bytes: u64::try_from(quota.reported()).ok(),
             content: Ok(Vec::new()),
-            is_usable: true,
+            complaint: None,
             prefixes: Arc::default(),
             clients: ClientRules::default(),
             fingerprint: None,
@@ -68,7 +69,7 @@ impl RulesFile {
     fn take(&mut self, content: Result<Vec<u8>, String>) -> Result<(), String> {
         let parsed = content.clone().and_then(|bytes| Rules::parse(&bytes, self.quota_bytes));
         self.content = content;
-        self.is_usable = parsed.is_ok();
+        self.complaint = parsed.as_ref().err().cloned();
         let rules = parsed?;
         self.fingerprint = rules.fingerprint().map(|it| format!("{it:016x}"));
         self.prefixes = Arc::new(rules.prefixes);
@@ -81,8 +82,8 @@ impl RulesFile {
         tracing::info!(path = %self.path.display(), prefixes, clients, "loaded the rules file");
     }
 
-    pub(crate) fn is_usable(&self) -> bool {
-        self.is_usable
+    pub(crate) fn complaint(&self) -> Option<&str> {
+        self.complaint.as_deref()
     }
 
     /// See [`Rules::fingerprint`].

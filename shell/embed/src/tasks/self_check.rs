@@ -1,10 +1,13 @@
-//! Looks at the member's volumes, TLS files and rules file every second. Open connections and allocated files hide their faults, often until the
+//! Looks at the member's volumes, TLS files, rules file and configuration file every second. Open connections and allocated files hide their faults, often until the
 //! next restart.
 
 use crate::configure::options::Options;
+use crate::tasks::config_file::ConfigFile;
 use crate::tasks::rules_file::RulesFile;
 use admission::ClientRules;
+use extapi::facts::{MemberFacts, Problem, Setting, Subject};
 use server::shared::{LocalMember, SelfCheck, TlsFiles, TokenKind};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,6 +39,10 @@ pub(crate) struct Checker {
     rules_file: Option<RulesFile>,
     /// `--client-rate-limits`.
     rates: ClientRules,
+    config_file: Option<ConfigFile>,
+    /// Those that do not change.
+    facts: MemberFacts,
+    volumes: Vec<PathBuf>,
 }
 
 const USES: [&str; 3] = ["client", "peer", "peer_client"];
@@ -50,8 +57,17 @@ impl Checker {
         let data_dir = &options.boot.data_dir;
         let wal_dir = options.boot.wal_dir.clone().unwrap_or_else(|| data_dir.join("member/wal"));
         let files = options.read_at_start.iter().map(|(flag, file)| (*flag, stdx::gostd::arg::to_path(file)));
+        let config_file = ConfigFile::open(options.facts.setting("config-file"));
+        let files = files.filter(|(flag, _)| *flag != "config-file" || config_file.is_none());
+        let read_at_start = files.map(|(flag, path)| (flag, path.clone(), content_hash(&path))).collect();
+        let mut volumes =
+            if options.never_sync { Vec::new() } else { vec![wal_dir.clone(), data_dir.join("member/snap")] };
+        volumes.dedup_by_key(|directory| directory.metadata().map(|it| it.dev()).ok());
         let checker = Self {
-            read_at_start: files.map(|(flag, path)| (flag, path.clone(), content_hash(&path))).collect(),
+            read_at_start,
+            config_file,
+            facts: options.facts.clone(),
+            volumes,
             member: member.clone(),
             settings,
             directories: [("database", data_dir.join("member/snap")), ("wal", wal_dir)],
@@ -87,8 +103,7 @@ impl Checker {
         found.settings.dedup();
         if let Some(file) = &mut self.rules_file {
             file.reload(&self.member, &self.rates);
-            found.is_rules_file_usable = Some(file.is_usable());
-            found.settings.extend(file.fingerprint().map(|it| ("rules", it.to_owned())));
+            found.is_rules_file_usable = Some(file.complaint().is_none());
         }
         for (name, directory) in self.directories.iter().filter(|(_, directory)| has_data(directory)) {
             found.free_bytes.extend(os::usable_bytes(directory).map(|bytes| (*name, bytes)));
@@ -101,9 +116,42 @@ impl Checker {
             };
             found.tls_files.push((name, files));
         }
+        found.facts = Arc::new(self.facts());
+        found.client_tls.clone_from(&self.clients);
+        found.volumes.clone_from(&self.volumes);
         *self.member.self_check.lock() = found;
         self.loaded = loaded;
         self
+    }
+
+    /// Adds what the files hold now.
+    fn facts(&mut self) -> MemberFacts {
+        let mut facts = self.facts.clone();
+        let rules = self.rules_file.as_ref().and_then(RulesFile::fingerprint).unwrap_or_default();
+        facts.settings.push(Setting::of_content("rules", rules.to_owned()));
+        for (flag, name, server) in [
+            ("trusted-ca-file", "client-cas", &self.clients),
+            ("peer-trusted-ca-file", "peer-cas", &self.peers),
+        ] {
+            if let Some(server) = server.as_ref().filter(|_| !facts.setting(flag).is_empty()) {
+                facts.settings.push(Setting::of_content(name, server.accepted_cas().join("; ")));
+            }
+        }
+        let mut report = |subject, error| facts.problems.push(Problem { subject, error: Some(error) });
+        let of_servers =
+            [&self.clients, &self.peers].into_iter().flatten().filter_map(|server| server.complaint());
+        let of_client = self.member.limits.dialing.tls.as_ref().and_then(|client| client.complaint());
+        let mut errors = Vec::from_iter(of_servers.chain(of_client).map(|error| error.to_string()));
+        errors.dedup();
+        errors.into_iter().for_each(|error| report(Subject::TlsFiles, error));
+        if let Some(error) = self.rules_file.as_ref().and_then(RulesFile::complaint) {
+            report(Subject::RulesFile, error.to_owned());
+        }
+        match self.config_file.as_mut().map(ConfigFile::changes).transpose() {
+            Ok(changes) => facts.pending_settings = changes.unwrap_or_default(),
+            Err(error) => report(Subject::ConfigFile, error),
+        }
+        facts
     }
 
     fn review_reloads(&self, [clients, peers, to_peers]: &[Option<Loaded>; 3]) {

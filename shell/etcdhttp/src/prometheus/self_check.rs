@@ -24,6 +24,21 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
                 .labelled(&labels, end as f64);
         }
     }
+    page.gauge("oxetcd_build_info", "The release of oxetcd.")
+        .labelled(&[("release", types::OWN_VERSION)], true);
+    if let Some(expiry) = found.client_tls.and_then(|server| server.first_client_expiry()) {
+        page.gauge(
+            "oxetcd_client_certificate_not_after_seconds",
+            "The earliest expiry among the certificates of connected clients, in Unix time.",
+        )
+        .value(expiry as f64);
+    }
+    let events = observe::events::Events::current();
+    let rejections =
+        page.counter("oxetcd_rejections_total", "Rejected requests and connections, and dropped lines.");
+    for cause in observe::events::Cause::ALL {
+        rejections.labelled(&[("cause", cause.label())], events.total(*cause));
+    }
     let peers = &sources.member.stats.peers;
     page.counter("oxetcd_peer_foreign_requests_total", "Raft requests from members of another cluster.")
         .value(peers.foreign_requests());

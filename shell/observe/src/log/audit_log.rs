@@ -1,10 +1,12 @@
 //! The queue of the audit log. No caller waits for the disk, and every line is either written or lies in an `AuditGap`.
 
+use crate::events::{Cause, count_drop};
 use crate::log::audit_file::AuditFile;
 use crate::log::audit_writer::Writer;
 use crate::log::clock::Clock;
 use crate::log::json::push_string;
 use parking_lot::{Condvar, Mutex};
+use std::borrow::Cow;
 use std::fmt::Write as _;
 use std::time::Duration;
 use time::OffsetDateTime;
@@ -99,7 +101,16 @@ pub(crate) struct Long {
 pub(crate) struct Dropped {
     pub lines: u64,
     pub since_ns: u64,
-    pub error: String,
+    pub error: Cow<'static, str>,
+    /// Private, so that no line is dropped without being counted.
+    _counted: (),
+}
+
+impl Dropped {
+    pub fn count(lines: u64, since_ns: u64, error: Cow<'static, str>) -> Self {
+        count_drop(Cause::AuditLine, lines, &error);
+        Self { lines, since_ns, error, _counted: () }
+    }
 }
 
 /// The field `time` of a line that is queued at `ns`.
@@ -199,8 +210,11 @@ impl AuditLog {
         let now = os::clock::wall_ns();
         *seq += 1;
         if !fits {
-            let first = || Dropped { lines: 0, since_ns: now, error: "the output is too slow".into() };
-            batch.overflow.get_or_insert_with(first).lines += 1;
+            let dropped = Dropped::count(1, now, "the output is too slow".into());
+            match &mut batch.overflow {
+                Some(earlier) => earlier.lines += dropped.lines,
+                None => batch.overflow = Some(dropped),
+            }
             counts.dropped += 1;
             return None;
         }

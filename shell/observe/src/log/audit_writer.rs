@@ -82,7 +82,7 @@ impl<'a> Writer<'a> {
             .and_then(|()| self.append(&mut rest));
         let lost = rest.split_inclusive(|byte| *byte == b'\n').count() as u64;
         if let (1.., Err(error)) = (lost, result) {
-            self.add(Dropped { lines: lost, since_ns, error: error.to_string() });
+            self.add(Dropped::count(lost, since_ns, error.to_string().into()));
         }
         lost
     }
@@ -98,7 +98,8 @@ impl<'a> Writer<'a> {
             None => {
                 if FAILURES.admits() {
                     tracing::error!(
-                        error = new.error,
+                        target: crate::events::COUNTED,
+                        error = &*new.error,
                         "dropping audit lines; check the space and speed of --audit-log"
                     );
                 }
@@ -125,7 +126,7 @@ impl<'a> Writer<'a> {
         let result = self.append(&mut rest);
         self.notices = notices.split_off(notices.len() - rest.len());
         result?;
-        let Some(Dropped { lines, since_ns, error }) = &self.dropped else { return Ok(()) };
+        let Some(Dropped { lines, since_ns, error, .. }) = &self.dropped else { return Ok(()) };
         let fields = format!(",\"dropped\":{lines}{}", gap_fields(Some(&time_of(*since_ns)), error));
         self.append(&mut self.log.gap_line(&fields).as_bytes())?;
         self.dropped = None;

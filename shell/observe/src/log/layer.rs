@@ -3,12 +3,14 @@
 use std::error::Error;
 use std::fmt;
 
+use extapi::facts::Detail;
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Metadata, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
+use crate::events;
 use crate::log::Log;
 use crate::log::encode::{Caller, Fields, Head};
 use crate::log::json::Json;
@@ -45,8 +47,12 @@ impl<S: Subscriber> Layer<S> for LogLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let metadata = event.metadata();
         let Some(level) = Level::of_event(*metadata.level()) else { return };
-        let mut visitor = Visitor { message: String::new(), fields: self.log.encoder().fields() };
+        let detail = (level >= Level::Warn && metadata.target() != events::COUNTED).then(Detail::default);
+        let mut visitor = Visitor { message: String::new(), fields: self.log.encoder().fields(), detail };
         event.record(&mut visitor);
+        if let Some(detail) = visitor.detail {
+            events::count_warning(&visitor.message, detail);
+        }
         let caller =
             Caller { file: metadata.file().unwrap_or_default(), line: metadata.line().unwrap_or_default() };
         let head = Head { level, logger: metadata.target().strip_prefix(LOGGER), caller };
@@ -63,6 +69,23 @@ fn is_foreign(target: &str) -> bool {
 struct Visitor {
     message: String,
     fields: Fields,
+    /// Of a warning that is counted.
+    detail: Option<Detail>,
+}
+
+impl Visitor {
+    /// Only fields that never hold a key or a value are kept for the counter.
+    fn push_text(&mut self, name: &str, text: &str) {
+        self.fields.push_text(name, text);
+        let Some(detail) = &mut self.detail else { return };
+        let kept = match name {
+            "client" | "remote-peer-id" | "remote-member-id" => &mut detail.who,
+            "error" => &mut detail.error,
+            "took" | "time spent" | "exceeded-duration" | "retry-timeout" => &mut detail.took,
+            _ => return,
+        };
+        *kept = (!text.is_empty()).then(|| events::shortened(text));
+    }
 }
 
 impl Visit for Visitor {
@@ -74,7 +97,7 @@ impl Visit for Visitor {
         if field.name() == MESSAGE {
             value.clone_into(&mut self.message);
         } else {
-            self.fields.push_text(field.name(), value);
+            self.push_text(field.name(), value);
         }
     }
 
@@ -119,7 +142,7 @@ impl Visit for Visitor {
             text.push_str(&error.to_string());
             cause = error.source();
         }
-        self.fields.push_text(field.name(), &text);
+        self.push_text(field.name(), &text);
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use crate::events::{Cause, count_drop};
 use crate::log::output::Output;
 
 /// A buffer of whole lines, bounded in bytes. Appending never waits for the writer: the lock is held only to copy a
@@ -28,6 +29,8 @@ struct State {
     pending: Vec<u8>,
     /// Lines dropped since the last report.
     unreported: u64,
+    /// The lines that an output has failed to take, and its last error. The writer belongs to no member, so the next caller counts them.
+    lost: Option<(u64, String)>,
     /// Bytes ever appended, and ever handed to the outputs.
     appended: u64,
     written: u64,
@@ -43,7 +46,11 @@ impl Queue {
     /// Appends a line, or drops and counts it when the queue is full.
     pub(crate) fn push(&self, line: &[u8]) {
         let mut state = self.lock();
+        if let Some((lines, error)) = state.lost.take() {
+            count_drop(Cause::LogLine, lines, &error);
+        }
         if state.pending.len() + line.len() > self.limit {
+            count_drop(Cause::LogLine, 1, &"the outputs are too slow");
             state.unreported += 1;
             self.dropped.fetch_add(1, Ordering::Relaxed);
             return;
@@ -77,8 +84,7 @@ impl Queue {
 
     /// Writes lines to all `outputs` until the queue is closed. `report` makes the line that tells how many were dropped.
     ///
-    /// Errors of an output are ignored: there is no place left to report them to, and a full disk below the log must
-    /// not stop a member.
+    /// Errors of an output are only counted: a full disk below the log must not stop a member.
     pub(crate) fn write_to(&self, mut outputs: Vec<Output>, report: impl Fn(u64) -> String) {
         let mut batch = Vec::new();
         while let Some(unreported) = self.take(&mut batch) {
@@ -87,7 +93,11 @@ impl Queue {
                 batch.extend_from_slice(report(unreported).as_bytes());
             }
             for output in &mut outputs {
-                let _ = output.write_all(&batch).and_then(|()| output.flush());
+                if let Err(error) = output.write_all(&batch).and_then(|()| output.flush()) {
+                    let lines = batch.split_inclusive(|byte| *byte == b'\n').count() as u64;
+                    let lost = &mut self.lock().lost;
+                    *lost = Some((lines + lost.as_ref().map_or(0, |it| it.0), error.to_string()));
+                }
             }
             self.lock().written += bytes;
             self.drained.notify_all();

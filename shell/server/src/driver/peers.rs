@@ -117,7 +117,9 @@ async fn answer(
                 "a peer runs an etcd release that may apply some requests differently"
             );
         }
-        transport().answer(request, &connection).await
+        let response = transport().answer(request, &connection).await;
+        net::count_http_rejection(observe::events::Cause::Peer, &connection.peer, "/raft", &response);
+        response
     } else {
         transport().limit_writes(&connection);
         let hold = HOLD.with_borrow(Clone::clone).filter(|_| request.uri().path() == "/version");

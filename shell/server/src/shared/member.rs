@@ -107,6 +107,8 @@ pub struct LocalMember {
     pub self_check: Mutex<crate::shared::SelfCheck>,
     /// What the threads share for the reports of `etcdctl top`.
     pub(crate) usage: crate::v3rpc::usage::Usage,
+    /// The last probes of its disks and its archive.
+    pub(crate) probes: crate::v3rpc::facts::Probes,
     /// When the member started, and when its leader last changed, on `clock`.
     started_at: stdx::Instant,
     leader_changed_at: AtomicU64,
@@ -154,6 +156,7 @@ impl LocalMember {
             pod: Mutex::default(),
             self_check: Mutex::default(),
             usage: Default::default(),
+            probes: Default::default(),
             started_at: memory.1(),
             leader_changed_at: AtomicU64::new(memory.1().as_nanos()),
             view: ArcSwapOption::empty(),

@@ -1,5 +1,9 @@
 //! What a member knows about its host and its configuration, for its metrics and through them for `etcdctl doctor`.
 
+use extapi::facts::MemberFacts;
+use std::path::PathBuf;
+use std::sync::Arc;
+
 /// The result of the member's last look at its files.
 #[derive(Clone, Debug, Default)]
 pub struct SelfCheck {
@@ -11,6 +15,12 @@ pub struct SelfCheck {
     pub tls_files: Vec<(&'static str, TlsFiles)>,
     /// Whether a start could load `--rules-file` as it is now, if that flag is set.
     pub is_rules_file_usable: Option<bool>,
+    /// The settings and the problems with files, as [`extapi::facts`] reports them.
+    pub facts: Arc<MemberFacts>,
+    /// The TLS of the client ports.
+    pub client_tls: Option<Arc<tls::Server>>,
+    /// A directory on each volume that the member fsyncs.
+    pub volumes: Vec<PathBuf>,
 }
 
 /// The state of one certificate with its key and CA.

@@ -74,7 +74,8 @@ impl<Q: Logged> Call<Q> {
         if let Some(record) = &mut self.record {
             record.failed(status.code as u8, status.message.clone());
         }
-        status
+        // As `etcdctl endpoint health` reads, for which a denial shows that the member works.
+        Status { is_expected: self.method == "Range" && self.subject.key == "health", ..status }
     }
 
     pub fn end(&mut self, result: Result<Reply, Status>) -> Result<Reply, Status> {

@@ -31,6 +31,10 @@ impl Admission for Policy {
         })
     }
 
+    fn count_failure(&self, account: &Account, path: &str, status: &Status) {
+        crate::v3rpc::rejections::count(account, path, status);
+    }
+
     fn reject(&self, account: &Account, rejection: Rejection) -> Status {
         count_rejected(&self.0, account, "");
         status(overload::reject(&*self.0, account, rejection))

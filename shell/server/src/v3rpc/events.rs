@@ -3,7 +3,9 @@
 use crate::shared;
 use crate::shared::stats::RequestKind;
 use crate::v3rpc::local::Local;
+use crate::v3rpc::rejections::note_failed_login;
 use admission::Rejection;
+use observe::events::COUNTED;
 use observe::log::Sampler;
 use service::Event;
 use std::time::Duration;
@@ -35,11 +37,12 @@ pub(crate) fn record(local: &Local, event: Event<'_>) {
         }
         Event::Rejected(client, rejection) if REJECTIONS.admits() => {
             let client: String = client.chars().take(USER_CHARS_MAX).collect();
-            tracing::warn!(client, reason = rejection.reason(), error = %rejection, "rejected a request");
+            tracing::warn!(target: COUNTED, client, reason = rejection.reason(), error = %rejection, "rejected a request");
         }
         Event::OverQuota(client, error) if REJECTIONS.admits() => {
             let client: String = client.chars().take(USER_CHARS_MAX).collect();
             tracing::warn!(
+                target: COUNTED,
                 client,
                 reason = Rejection::Quota.reason(),
                 error = &*error.message,
@@ -56,13 +59,18 @@ pub(crate) fn record(local: &Local, event: Event<'_>) {
         Event::HistoryHashed(took) => stats.history_hashes.observe(stdx::nanos(took)),
         // `request_log` logs it, with the token's fingerprint.
         Event::InvalidToken => {}
-        Event::WrongPassword(user) => log_wrong_password(user),
-        Event::LoginRejected(user, error) if REJECTED_LOGINS.admits() => {
+        Event::WrongPassword(user) => {
+            note_failed_login(user);
+            log_wrong_password(user);
+        }
+        Event::LoginRejected(user, error) => {
             let user: String = user.chars().take(USER_CHARS_MAX).collect();
             let user = &*stdx::gostd::redact::user(&user);
-            tracing::warn!(user, error = &*error.message, "invalid authentication was requested");
+            note_failed_login(user);
+            if REJECTED_LOGINS.admits() {
+                tracing::warn!(target: COUNTED, user, error = &*error.message, "invalid authentication was requested");
+            }
         }
-        Event::LoginRejected(..) => {}
         Event::TransferStarted(to) => log_transfer_started(own, to),
         Event::TransferFinished(to, took) => log_transfer_finished(own, to, took),
     }
@@ -71,7 +79,7 @@ pub(crate) fn record(local: &Local, event: Event<'_>) {
 fn log_wrong_password(user: &str) {
     tracing::info!("user-name" = user, "invalid password");
     let error = "auth: authentication failed, invalid user ID or password";
-    tracing::warn!(user, error, "invalid authentication was requested");
+    tracing::warn!(target: COUNTED, user, error, "invalid authentication was requested");
 }
 
 pub(crate) fn log_abandoned_login(user: &str, outcome: shared::Abandoned) {

@@ -177,6 +177,7 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
     services.admit_with(Rc::new(Policy(local.clone())));
     close_connections_after_handover(services, local);
     crate::v3rpc::usage::register(services, local);
+    crate::v3rpc::facts::register(services, local);
     crate::v3rpc::standby::register(services, local);
 }
 

@@ -26,7 +26,7 @@ pub(crate) fn describe(local: &Local, detail: Detail<'_>) {
             slow_read(local, took, "read-only txn ", &apply::summarize_txn(request), response);
         }
         Detail::InvalidToken(token) if INVALID_TOKENS.admits() => {
-            tracing::warn!("token-fingerprint" = fingerprint(token), "invalid auth token");
+            tracing::warn!(target: observe::events::COUNTED, { "token-fingerprint" = fingerprint(token) }, "invalid auth token");
         }
         _ => {}
     }

@@ -12,8 +12,8 @@ mod trends;
 mod vitals;
 
 pub(crate) use extapi::usage::{Holding, Lag, Levels, Sample};
-pub(crate) use report::register;
 pub use report::usage_report;
+pub(crate) use report::{busiest_client, lags, register};
 pub use trends::{TREND_PATH, cluster_trends, trend_json};
 pub(crate) use vitals::sample_vitals;
 pub use vitals::{VITALS_PATH, vitals_json};

@@ -4,7 +4,7 @@ use crate::v3rpc::accounting::count_sent;
 use crate::v3rpc::fail_points;
 use crate::v3rpc::local::{Local, status};
 use bytes::Bytes;
-use grpc::{Frame, LongMessage, Replies, Status};
+use grpc::{Code, Frame, LongMessage, Replies, Status};
 use mvcc::watch::{Batch, Content, Message, StreamId};
 use prost::Message as _;
 use proto::etcdserverpb::{ResponseHeader, WatchResponse};
@@ -49,6 +49,12 @@ impl Responses for WatchReplies {
     type Batch = Coalescer;
 
     fn send(&self, response: WatchResponse) {
+        if !response.cancel_reason.is_empty() {
+            count_cancellation(
+                &self.replies,
+                &Status::new(Code::InvalidArgument, response.cancel_reason.clone()),
+            );
+        }
         let _gone = self.replies.send(response);
     }
 
@@ -159,6 +165,11 @@ impl Drop for Held {
     }
 }
 
+/// The stream goes on, so the transport does not count this.
+fn count_cancellation(replies: &Replies, reason: &Status) {
+    crate::v3rpc::rejections::count(replies.account(), "/etcdserverpb.Watch/Watch", reason);
+}
+
 /// A response without its content.
 fn head(watch_id: i64, header: ResponseHeader) -> WatchResponse {
     WatchResponse { header: Some(header), watch_id, ..WatchResponse::default() }
@@ -171,6 +182,7 @@ fn send(replies: &Replies, message: Message, header: Header, bytes_max: usize) -
     match content {
         Content::Progress => replies.send(response),
         Content::Compacted { compact_revision } => {
+            count_cancellation(replies, &status(service::api::error::COMPACTED));
             replies.send(WatchResponse { canceled: true, compact_revision, ..response })
         }
         Content::Events { batch, takes_fragments } => {

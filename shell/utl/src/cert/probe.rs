@@ -31,6 +31,7 @@ pub(super) fn check_members(
     if flags.bool("offline") {
         return Ok(());
     }
+    tls::mark_handshakes_as_probes();
     let (named, mut members) = (flags.list("endpoints"), Cluster::read(&transaction.root)?.members);
     // Without TLS on the peer ports, the directory is the only list of members.
     let is_complete =

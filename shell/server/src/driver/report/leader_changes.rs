@@ -10,7 +10,10 @@ impl LeaderChanges {
     /// Takes a report of Raft, and returns whether it is a change. As in etcd, regaining a lost leader is one.
     pub fn record(&mut self, leader: u64, term: u64, stats: &MemberStats) -> bool {
         let is_change = self.0.replace((leader, term)) != Some((leader, term));
-        stats.leader_changes.add(u64::from(is_change && leader != 0));
+        if is_change && leader != 0 {
+            stats.leader_changes.add(1);
+            observe::events::count_leader_change();
+        }
         is_change
     }
 }

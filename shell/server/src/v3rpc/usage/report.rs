@@ -5,7 +5,7 @@ use crate::shared::LocalMember;
 use crate::v3rpc::caller::{Caller, caller_of};
 use crate::v3rpc::local::{Local, status};
 use bytes::Bytes;
-use extapi::usage::report::{METHOD, Report, SERVICE};
+use extapi::usage::report::{ClientLoad, METHOD, Report, SERVICE};
 use extapi::usage::{Lag, Summary};
 use grpc::{Code, Services, Status};
 use service::Credentials;
@@ -76,13 +76,7 @@ async fn make(local: &Rc<Local>, cluster: &mut members::Cache) -> Result<Report,
     let member = local.member();
     let (members, (largest_prefixes, prefixes_revision, history_bytes), lags) =
         tokio::join!(cluster.members(local), largest::prefixes(member), lags(member));
-    let ((started_at, now), time_ms) = (lifetime(member), os::clock::wall_ms());
-    let mut summary = Summary::new(started_at, now);
-    for meter in member.usage.meters() {
-        let copy = meter.lock().clone();
-        summary.add(&copy);
-        yield_now().await;
-    }
+    let (summary, time_ms) = (summary(member).await, os::clock::wall_ms());
     Ok(Report {
         member_id: member.id.to_string(),
         time_ms,
@@ -99,8 +93,24 @@ async fn make(local: &Rc<Local>, cluster: &mut members::Cache) -> Result<Report,
     })
 }
 
+async fn summary(member: &LocalMember) -> Summary {
+    let (started_at, now) = lifetime(member);
+    let mut summary = Summary::new(started_at, now);
+    for meter in member.usage.meters() {
+        let copy = meter.lock().clone();
+        summary.add(&copy);
+        yield_now().await;
+    }
+    summary
+}
+
+/// The first row of [`Report::clients`].
+pub(crate) async fn busiest_client(member: &LocalMember) -> Option<ClientLoad> {
+    summary(member).await.clients(&levels(member).holdings, |_| None).into_iter().next()
+}
+
 /// The lagging watch streams of the threads that respond in time.
-async fn lags(member: &LocalMember) -> Vec<Lag> {
+pub(crate) async fn lags(member: &LocalMember) -> Vec<Lag> {
     let (sender, mut responses) = mpsc::unbounded_channel();
     for thread in &*member.usage.lag_requests.lock() {
         let _stalled = thread.try_send(sender.clone());
