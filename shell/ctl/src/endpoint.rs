@@ -13,6 +13,8 @@ use stdx::text::size_text;
 use tokio::task::JoinSet;
 
 pub(crate) const COMMANDS: &[Command] = &[
+    crate::member_facts::CERTIFICATES,
+    crate::member_facts::CONFIG,
     Command {
         name: "hashkv",
         about: "Prints the KV hash of each endpoint",

@@ -28,6 +28,7 @@ mod login;
 mod ls;
 mod make_mirror;
 mod member;
+mod member_facts;
 mod output;
 mod print;
 mod put;
