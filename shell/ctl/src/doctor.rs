@@ -1,7 +1,7 @@
 //! `doctor`: what is wrong with a cluster, and which command fixes it.
 //!
 //! I/O: `collect` repeats a `visit` to every endpoint while `lookups` finds each `host`. Then it gets `hashes`, the `order` of
-//! revisions, `tokens` and the certificates. The results are `facts`.
+//! revisions, `tokens`, the certificates and the members' own `reports`. The results are `facts`.
 //! Decisions: `cluster` sorts the facts by member, and `checks` makes a `report` of that, which `output` prints.
 
 mod checks;
@@ -18,6 +18,7 @@ mod metrics;
 mod order;
 mod output;
 mod report;
+mod reports;
 mod tokens;
 mod urls;
 mod usage;
@@ -38,7 +39,7 @@ pub(crate) const COMMAND: Command = Command {
     details: "Says what is wrong with a cluster, and which command fixes it. It changes no data and shows no keys or values.
 
 It examines the given endpoints and all members that they list, also without a quorum, and says what it could not check.
-The verdict is healthy only if every check has passed. With authentication enabled, comparing hashes needs the root role.
+The verdict is healthy only if every check has passed. With authentication enabled, it needs the root role.
 
 Exit codes: 0 healthy, 1 a check could not be made, 2 warnings, 3 critical findings.",
     flags: &[
@@ -59,6 +60,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     if timeout < TIMEOUT_MIN {
         return Err(Failure::arguments(format!("--timeout must be at least {TIMEOUT_MIN:?}")));
     }
+    tls::mark_handshakes_as_probes();
     let allowed = allowed_gaps(&invocation.flags.list("allow-unchecked"))?;
     let (session, spent) = session_within(invocation, timeout / 2).map_err(|failure| match failure.code {
         // That exit code means warnings here.

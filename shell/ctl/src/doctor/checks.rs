@@ -6,12 +6,17 @@ mod choice;
 mod commits;
 mod consistency;
 mod coverage;
+mod differences;
 mod disks;
+mod file_form;
 mod links;
 mod membership;
 mod peer_tls;
 mod permissions;
+mod probes;
+mod production;
 mod quorum;
+mod rejections;
 mod rules;
 mod services;
 mod settings;
@@ -19,6 +24,7 @@ mod space;
 mod splits;
 mod stalls;
 mod storage;
+mod symptoms;
 #[cfg(test)]
 mod tests;
 mod volumes;
@@ -26,13 +32,15 @@ mod volumes;
 use super::cluster::{Cluster, ExaminedMember, Presence};
 use super::commands::Etcdctl;
 use super::facts::Facts;
-use super::report::{Check, Finding, Gap, MemberRow, Report, Severity, Verdict, safe};
+use super::report::{Check, Finding, Gap, MemberRow, Note, Recommendation, Report, Severity, Verdict, safe};
 
 /// The cluster under examination, and what the checks have said about it so far.
 struct Exam<'a> {
     cluster: &'a Cluster<'a>,
     etcdctl: &'a Etcdctl,
     findings: Vec<Finding>,
+    evidence: Vec<Note>,
+    recommendations: Vec<Recommendation>,
     gaps: Vec<Gap>,
     not_applicable: Vec<Check>,
     /// Checks that have not passed, although the finding belongs to another one.
@@ -48,6 +56,8 @@ pub(super) fn diagnose(facts: &Facts, etcdctl: &Etcdctl) -> Report {
         cluster,
         etcdctl,
         findings: Vec::new(),
+        evidence: Vec::new(),
+        recommendations: Vec::new(),
         gaps: Vec::new(),
         not_applicable: Vec::new(),
         covered: Vec::new(),
@@ -64,6 +74,7 @@ pub(super) fn diagnose(facts: &Facts, etcdctl: &Etcdctl) -> Report {
             consistency::check(&mut exam);
         }
         settings::check(&mut exam);
+        differences::check(&mut exam);
         peer_tls::check(&mut exam);
         volumes::check(&mut exam);
         quorum::check(&mut exam);
@@ -75,7 +86,12 @@ pub(super) fn diagnose(facts: &Facts, etcdctl: &Etcdctl) -> Report {
         links::check(&mut exam);
         stalls::check(&mut exam);
         services::check(&mut exam);
+        probes::check(&mut exam);
+        rejections::check(&mut exam);
+        symptoms::check(&mut exam);
+        production::check(&mut exam);
     }
+    file_form::rewrite(&mut exam);
     permissions::annotate(&mut exam);
     exam.into_report()
 }
@@ -105,6 +121,12 @@ pub(super) fn awaits_links(facts: &Facts) -> Option<std::time::Duration> {
     links::next_look(&Cluster::of(facts))
 }
 
+/// How long to wait before the members' reports can show whether something goes on.
+pub(super) fn awaits_recurrence(facts: &Facts) -> Option<std::time::Duration> {
+    let is_explained = !diagnose(facts, &Etcdctl::default()).findings.is_empty();
+    symptoms::next_look(&Cluster::of(facts), is_explained)
+}
+
 impl Exam<'_> {
     /// The command line that sends `command` to the working voters.
     fn command(&self, command: &str) -> String {
@@ -126,10 +148,19 @@ impl Exam<'_> {
     }
 
     fn into_report(self) -> Report {
-        let Self { cluster, mut findings, mut gaps, mut not_applicable, covered, .. } = self;
+        let Self {
+            cluster,
+            mut findings,
+            evidence,
+            recommendations,
+            mut gaps,
+            mut not_applicable,
+            covered,
+            ..
+        } = self;
         findings.sort_by_key(|finding| finding.severity);
         for gap in &mut gaps {
-            gap.essential = !gap.checks.iter().all(|check| cluster.facts.allowed_gaps.contains(check));
+            gap.essential &= !gap.checks.iter().all(|check| cluster.facts.allowed_gaps.contains(check));
         }
         let is_mentioned = |check: &Check| {
             covered.contains(check)
@@ -154,6 +185,8 @@ impl Exam<'_> {
             cluster_id: cluster.id.map(|id| format!("{id:x}")),
             members: cluster.members.iter().map(|member| row(cluster, member)).collect(),
             findings,
+            evidence,
+            recommendations,
             not_checked: gaps,
             passed,
             not_applicable,
@@ -177,6 +210,7 @@ fn row(cluster: &Cluster, member: &ExaminedMember) -> MemberRow {
         presence: member.presence,
         endpoint: member.url().or(member.client_urls.first().map(String::as_str)).map(safe),
         version: member.version().map(safe),
+        release: member.release().map(safe),
         db_bytes: vitals.map(|it| it.db_bytes),
         db_in_use_bytes: vitals.map(|it| it.db_in_use_bytes),
         quota_bytes: vitals.map(|it| it.quota_bytes).filter(|bytes| *bytes > 0),

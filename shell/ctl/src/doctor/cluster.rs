@@ -4,6 +4,7 @@ use super::facts::{Facts, Fault, Host, Read, Visit};
 use super::metrics::Metrics;
 use super::urls;
 use super::variables::Variables;
+use extapi::facts::MemberFacts;
 use extapi::usage::report::Vitals;
 use proto::etcdserverpb as pb;
 use serde::Serialize;
@@ -47,6 +48,9 @@ pub(super) struct ExaminedMember<'a> {
     /// By the clock of this machine.
     pub uptime_seconds: Option<f64>,
     pub host: Host,
+    /// What it has reported about itself, and the same a few seconds later.
+    pub report: Option<&'a MemberFacts>,
+    pub later_report: Option<&'a MemberFacts>,
     /// The peer URLs in its flags, if they accept connections and the listed ones do not.
     pub moved_to: Option<Vec<String>>,
 }
@@ -184,7 +188,7 @@ impl<'a> Cluster<'a> {
 }
 
 impl<'a> ExaminedMember<'a> {
-    fn new(listed: &pb::Member, visits: &[&'a Visit], earlier: &[&'a Visit], facts: &Facts) -> Self {
+    fn new(listed: &pb::Member, visits: &[&'a Visit], earlier: &[&'a Visit], facts: &'a Facts) -> Self {
         let id = listed.id;
         let client_urls: Vec<_> = listed.client_ur_ls.iter().map(|url| urls::normalize(url, false)).collect();
         let best = |visits: &[&'a Visit]| {
@@ -225,6 +229,8 @@ impl<'a> ExaminedMember<'a> {
                 .and_then(Host::of_metrics)
                 .or_else(|| facts.hosts.get(&id).cloned())
                 .unwrap_or_default(),
+            report: facts.reports.get(&id).and_then(|report| report.as_ref().ok()),
+            later_report: facts.later_reports.get(&id).and_then(|report| report.as_ref().ok()),
             client_urls,
             moved_to: None,
         }
@@ -252,6 +258,16 @@ impl<'a> ExaminedMember<'a> {
     /// Whether its metrics describe its host, its TLS files and its attempts to dial its peers, as those of oxetcd 0.5.0 do.
     pub(super) fn reports_host(&self) -> bool {
         self.metric("oxetcd_setting_info").is_some()
+    }
+
+    /// Its release of oxetcd. Those that tell it also report about themselves.
+    pub(super) fn release(&self) -> Option<&'a str> {
+        self.metrics?.active("oxetcd_build_info", "release")
+    }
+
+    /// The configuration file that it reads, which hides its flags and variables.
+    pub(super) fn config_file(&self) -> Option<&str> {
+        self.host.values("config-file").next()
     }
 
     /// Its `/debug/vars` in a round of visits.

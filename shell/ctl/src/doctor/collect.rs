@@ -1,11 +1,11 @@
 //! The order and the timing of the examination.
 
-use super::checks::{awaits_disk, awaits_links, passing_symptoms};
+use super::checks::{awaits_disk, awaits_links, awaits_recurrence, passing_symptoms};
 use super::cluster::{Cluster, MEMBERS_MAX, Presence};
 use super::facts::{Chain, Denial, Facts, Fault, Origin, Read, Relayed, Visit};
 use super::lookups::Lookups;
 use super::visit::{Access, Caller};
-use super::{hashes, order, tokens, urls};
+use super::{hashes, order, reports, tokens, urls};
 use cli::Flags;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,7 +28,17 @@ pub(super) async fn collect(access: Access, timeout: Duration, flags: &Flags) ->
     // Before any connection to a peer port, which would look like a caller's.
     lookups.finish(&mut facts, halfway).await;
     let cluster = Cluster::of(&facts);
-    let (hashes, (mut chains, accepted_cas), relayed, lacks, tokens, peer_ports, standby_backup, usage) = tokio::join!(
+    let (
+        hashes,
+        (mut chains, accepted_cas),
+        relayed,
+        lacks,
+        tokens,
+        peer_ports,
+        standby_backup,
+        usage,
+        reports,
+    ) = tokio::join!(
         hashes::collect(&cluster, &callers, flags.bool("hash"), end),
         server_chains(&access, &cluster, end),
         relayed(&cluster, &callers, access.step, end),
@@ -37,6 +47,7 @@ pub(super) async fn collect(access: Access, timeout: Duration, flags: &Flags) ->
         peer_ports(&access, &cluster, end),
         standby_backup(&cluster, &callers, end),
         super::usage::collect(&cluster, &callers, access.step, end),
+        reports::collect(&cluster, &callers, access.step, end),
     );
     let (lacks, tokens) = (lacks.unwrap_or_default(), tokens.unwrap_or_default());
     for (flag, origin) in [("cert", Origin::CertFile as fn(String) -> Origin), ("cacert", Origin::CaFile)] {
@@ -46,7 +57,25 @@ pub(super) async fn collect(access: Access, timeout: Duration, flags: &Flags) ->
             chains.push(Chain { origin: origin(flags.text(flag)), certificates });
         }
     }
-    Facts { hashes, chains, accepted_cas, relayed, lacks, tokens, peer_ports, standby_backup, usage, ..facts }
+    let mut facts = Facts {
+        hashes,
+        chains,
+        accepted_cas,
+        relayed,
+        lacks,
+        tokens,
+        peer_ports,
+        standby_backup,
+        usage,
+        reports,
+        ..facts
+    };
+    if let Some(wait) = awaits_recurrence(&facts) {
+        sleep_until((Instant::now() + wait).min(end - access.step / 4)).await;
+        let later = reports::collect(&Cluster::of(&facts), &callers, Duration::ZERO, end).await;
+        facts.later_reports = later;
+    }
+    facts
 }
 
 /// Visits all members at least twice, to get rates. Symptoms that an election or a restart also has must outlast

@@ -2,6 +2,7 @@
 
 use super::metrics::Metrics;
 use super::variables::Variables;
+use extapi::facts::{MemberFacts, Setting};
 use extapi::usage::report::Vitals;
 use proto::etcdserverpb as pb;
 use std::collections::BTreeMap;
@@ -38,6 +39,10 @@ pub(super) struct Facts {
     pub relayed: BTreeMap<u64, Relayed>,
     /// The report of an oxetcd member that is short of space or has rules. Its sizes by prefix are current, or absent.
     pub usage: Option<extapi::usage::report::Report>,
+    /// By member ID: what the members that can report about themselves have said.
+    pub reports: BTreeMap<u64, Result<MemberFacts, Fault>>,
+    /// The same a few seconds later, if that could show whether something goes on.
+    pub later_reports: BTreeMap<u64, Result<MemberFacts, Fault>>,
 }
 
 /// What is known of a member's process and machine.
@@ -45,6 +50,8 @@ pub(super) struct Facts {
 pub(super) struct Host {
     /// See [`config::examined_settings`].
     pub settings: Vec<(String, String)>,
+    /// See [`config::effective_settings`]. Only from a command line or a process.
+    pub effective: Vec<Setting>,
     /// Otherwise only the command line is known, and variables may set more.
     pub has_all_settings: bool,
     /// The search for its process has not ended in time.
@@ -199,6 +206,8 @@ pub(super) enum Origin {
     CertFile(String),
     /// `--cacert`.
     CaFile(String),
+    /// The address of a client that has connected to a member.
+    Client(String),
 }
 
 impl Visit {
@@ -289,6 +298,9 @@ impl From<std::io::Error> for Fault {
             Ok(fault) => fault,
             Err(error) if certificate.is_some_and(|it| it.is_of_server) => {
                 Self::Untrusted(cause, error.to_string())
+            }
+            Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
+                Self::Failed(cause, "the server has closed the connection".to_owned())
             }
             Err(error) => Self::Failed(cause, error.to_string()),
         }

@@ -48,7 +48,15 @@ impl Host {
                 // A server must not make this machine read a file.
                 let config =
                     parse(&signature.command_line, &[], &|_| Err("it is on another host".to_owned()));
-                Self { settings: config.as_deref().map(settings).unwrap_or_default(), ..Self::default() }
+                let Some(config) = config else {
+                    let file =
+                        config_file_in(&signature.command_line).map(|path| ("config-file".to_owned(), path));
+                    return Self { settings: Vec::from_iter(file), ..Self::default() };
+                };
+                let mut effective = config::effective_settings(&config);
+                // A variable may set the others.
+                effective.retain(|setting| setting.origin != extapi::facts::Origin::Default);
+                Self { settings: settings(&config), effective, ..Self::default() }
             }
         }
     }
@@ -105,6 +113,15 @@ fn parse(
     }
 }
 
+fn config_file_in(command_line: &[String]) -> Option<String> {
+    let path = std::cell::Cell::new(None);
+    parse(command_line, &[], &|name| {
+        path.set(Some(name.to_owned()));
+        Err(String::new())
+    });
+    path.take()
+}
+
 fn settings(config: &Config) -> Vec<(String, String)> {
     config::examined_settings(config).into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
@@ -155,6 +172,7 @@ fn local(config: &Config, process: &Path, signature: &Signature) -> Host {
     Host {
         is_pending: false,
         settings: [settings(config), changed_files(config, process, signature.started)].concat(),
+        effective: config::effective_settings(config),
         has_all_settings: true,
         free_bytes: [free("/snap/db"), free(".wal")],
         peer_client_certificate: certificate

@@ -37,6 +37,13 @@ pub(super) fn text(report: &Report, colors: Colors) -> String {
         paragraphs.push(members(&report.members));
     }
     paragraphs.extend(report.findings.iter().map(|it| finding(it, colors)));
+    let section =
+        |title: &str, lines: String| if lines.is_empty() { lines } else { format!("{title}\n{lines}") };
+    let notes =
+        report.evidence.iter().map(|note| format!("  {}: {}\n", note.members.join(", "), note.message));
+    paragraphs.push(section("The members also report:", notes.collect()));
+    let lacks = report.recommendations.iter().map(|it| format!("  {}.\n", it.message));
+    paragraphs.push(section("No fault, but before production:", lacks.collect()));
     let title = colors.paint(Verdict::Incomplete, "NOT CHECKED");
     let gap = |gap: &super::report::Gap| format!("{title} {}: {}\n", names(&gap.checks), gap.reason);
     paragraphs.push(report.not_checked.iter().map(gap).collect());
@@ -68,7 +75,8 @@ fn members(members: &[MemberRow]) -> String {
             member.id.clone(),
             member.role.to_owned(),
             presence.to_owned(),
-            known(member.version.clone()),
+            known(member.version.clone())
+                + &member.release.as_ref().map(|it| format!(" (oxetcd {it})")).unwrap_or_default(),
             known(member.db_bytes.map(size_text)),
             known(member.endpoint.clone()),
         ]

@@ -11,6 +11,10 @@ pub(super) struct Report {
     pub members: Vec<MemberRow>,
     /// The critical ones first.
     pub findings: Vec<Finding>,
+    /// What the members have logged or rejected lately, and what may explain the findings.
+    pub evidence: Vec<Note>,
+    /// What the production checklist asks for, and the cluster lacks. It does not affect the verdict.
+    pub recommendations: Vec<Recommendation>,
     pub not_checked: Vec<Gap>,
     /// The checks that ran on all members and found nothing.
     pub passed: Vec<Check>,
@@ -37,6 +41,8 @@ pub(super) struct MemberRow {
     pub presence: Presence,
     pub endpoint: Option<String>,
     pub version: Option<String>,
+    /// Of oxetcd.
+    pub release: Option<String>,
     pub db_bytes: Option<u64>,
     pub db_in_use_bytes: Option<u64>,
     pub quota_bytes: Option<u64>,
@@ -60,6 +66,7 @@ pub(super) enum Check {
     Standby,
     Volumes,
     Settings,
+    Clients,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -83,6 +90,19 @@ pub(super) struct Finding {
     /// An election or a restart shows it too, for a moment.
     #[serde(skip)]
     pub may_pass: bool,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Note {
+    pub members: Vec<String>,
+    pub message: String,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Recommendation {
+    /// A stable name for scripts.
+    pub code: &'static str,
+    pub message: String,
 }
 
 /// An instruction, with the commands that carry it out.
@@ -133,7 +153,8 @@ impl Step {
 pub(super) struct Gap {
     pub checks: Vec<Check>,
     pub reason: String,
-    /// Whether it rules out the verdict `healthy`, as it does unless `--allow-unchecked` names its checks.
+    /// Whether it rules out the verdict `healthy`, as it does unless `--allow-unchecked` names its checks, or no operator
+    /// could close it.
     pub essential: bool,
 }
 
@@ -150,7 +171,7 @@ impl Verdict {
 }
 
 impl Check {
-    pub(super) const ALL: [Self; 15] = [
+    pub(super) const ALL: [Self; 16] = [
         Self::Quorum,
         Self::Members,
         Self::Alarms,
@@ -166,6 +187,7 @@ impl Check {
         Self::Standby,
         Self::Volumes,
         Self::Settings,
+        Self::Clients,
     ];
 }
 
@@ -187,6 +209,7 @@ impl From<Check> for &'static str {
             Check::Standby => "standby",
             Check::Volumes => "volumes",
             Check::Settings => "settings",
+            Check::Clients => "clients",
         }
     }
 }

@@ -20,7 +20,7 @@ pub(super) async fn collect(
         member.vitals.as_ref().is_some_and(|it| it.quota_bytes > 0 && it.db_bytes >= it.quota_bytes / 2)
     };
     let needs_sizes = cluster.members.iter().any(is_filling);
-    let is_wanted = |member: &&ExaminedMember| needs_sizes || member.host.values("rules").next().is_some();
+    let is_wanted = |member: &&ExaminedMember| needs_sizes || member.metric("oxetcd_prefix_usage").is_some();
     let member = cluster.examined().filter(|it| it.is_oxetcd() && it.status.is_some()).find(is_wanted)?;
     let (caller, revision) = (callers.get(&member.visit?.url)?, member.vitals.as_ref()?.revision);
     let deadline = end.min(Instant::now() + SCAN_WAIT);

@@ -3,6 +3,7 @@
 //! The scenarios mostly wait, so those of one test run concurrently, on oxetcd and on Go etcd.
 
 mod latent;
+mod reports;
 
 use crate::clusters::id_of;
 use interop::{

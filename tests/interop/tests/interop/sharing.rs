@@ -58,7 +58,7 @@ fn quotas_are_reloaded_and_recounted_beside_a_go_member() {
     own.ok_line("put /c/1 v");
     assert_eq!(own.ok_line("alarm list"), "");
     let doctor = programs.etcdctl(&endpoint);
-    assert!(findings(&doctor, "rules-differ")[0].contains("Go etcd enforces no rules"));
+    assert!(findings(&doctor, "settings-differ")[0].contains("Go etcd enforces no rules"));
     let full = &findings(&doctor, "prefix-quota-nearly-full")[0];
     assert!(full.contains("has reached its limit `history`") && full.contains("`keys`"), "{full}");
 

@@ -34,7 +34,39 @@ pub(super) fn check(exam: &mut Exam) {
     }
     for member in exam.cluster.examined() {
         exam.findings.extend(unseen_expiries(member, facts));
+        if member.report.is_some_and(|report| report.has_more_certificates) {
+            let reason = format!("on {}: its clients use more certificates than it lists", member.name);
+            exam.gaps.push(Gap::new(&[Check::Certificates], reason));
+        }
     }
+    of_clients(exam);
+}
+
+/// The certificates with which clients have connected. An open connection outlives its certificate and its CA.
+fn of_clients(exam: &mut Exam) {
+    let facts = exam.cluster.facts;
+    let reported =
+        exam.cluster.examined().filter_map(|member| member.report).flat_map(|it| &it.client_certificates);
+    let mut used = Vec::from_iter(reported.filter(|it| it.connections > 0 || it.defect.is_none()));
+    used.sort_by_key(|it| (it.not_after, &it.subject, &it.issuer, it.defect.is_none()));
+    used.dedup_by_key(|it| (it.not_after, &it.subject, &it.issuer));
+    let known = || facts.chains.iter().flat_map(|chain| chain.certificates.iter().flatten());
+    let findings = used.into_iter().filter_map(|it| {
+        let origin = Origin::Client(it.address.clone());
+        if let Some(defect) = &it.defect {
+            let message = format!(
+                "{} is connected with the certificate \"{}\" of \"{}\", and will be rejected when it reconnects: {defect}",
+                place(&origin), it.subject, it.issuer
+            );
+            let advice = "Give that client a new certificate and the current CA, and restart it. Until then, restart no member";
+            return Some(Finding::warning(Check::Certificates, "client-certificate-invalid", message).advise(advice));
+        }
+        let mut validity = Validity::default();
+        (validity.subject, validity.not_before, validity.not_after) = (it.subject.clone(), it.not_before, it.not_after);
+        let is_judged = known().any(|other| (&other.subject, other.not_after) == (&it.subject, it.not_after));
+        expiry(&validity, &origin, facts.now).filter(|_| !is_judged)
+    });
+    exam.findings.extend(findings.take(CLIENT_FINDINGS_MAX));
 }
 
 fn is_at(member: &ExaminedMember, origin: &Origin) -> bool {
@@ -74,7 +106,7 @@ fn unseen_expiries(member: &ExaminedMember, facts: &Facts) -> Vec<Finding> {
 pub(super) fn is_invalid_at(facts: &Facts, url: &str) -> bool {
     let is_involved = |chain: &&Chain| match &chain.origin {
         Origin::ClientUrl(own) => own == url,
-        Origin::PeerUrl(_) | Origin::MemberFile(..) => false,
+        Origin::PeerUrl(_) | Origin::MemberFile(..) | Origin::Client(_) => false,
         Origin::CertFile(_) | Origin::CaFile(_) => true,
     };
     let mut findings = facts.chains.iter().filter(is_involved).filter_map(|chain| first_expiry(chain, facts));
@@ -158,6 +190,7 @@ fn expiry(certificate: &Validity, origin: &Origin, now: i64) -> Option<Finding> 
             "Renew it, and overwrite that member's --peer-cert-file and --peer-key-file. No restart is needed"
         }
         Origin::MemberFile(..) => "Renew it, and overwrite that file and its key. No restart is needed",
+        Origin::Client(_) => "Renew it, and have that client load it",
         Origin::CertFile(_) => "Renew it, here and on the clients that share it",
         Origin::CaFile(_) => "Renew the CA, and distribute it to all members and clients. Go etcd must be restarted to load it",
     }))
@@ -168,6 +201,7 @@ pub(super) fn place(origin: &Origin) -> String {
         Origin::ClientUrl(url) => format!("the client URL {url}"),
         Origin::PeerUrl(url) => format!("the peer URL {url}"),
         Origin::MemberFile(name, flag) => format!("{name}'s {flag}"),
+        Origin::Client(address) => format!("the client at {address}"),
         Origin::CertFile(path) => format!("--cert {path}"),
         Origin::CaFile(path) => format!("--cacert {path}"),
     }
@@ -179,5 +213,7 @@ fn date(seconds: i64) -> String {
 }
 
 pub(super) const PEER_ADVICE: &str = "An expired peer certificate or a wrong clock can cause this too. Check --peer-cert-file and --peer-client-cert-file on all members";
+/// `etcdctl endpoint certificates` lists all.
+const CLIENT_FINDINGS_MAX: usize = 10;
 const DAY: i64 = 24 * 3600;
 const NOTICE_SECONDS: i64 = 30 * DAY;

@@ -240,15 +240,22 @@ fn serving_quorum<'a>(side: &[Holder<'a>]) -> Option<&'a [pb::Member]> {
 fn force(exam: &Exam, survivor: &ExaminedMember) -> Vec<Step> {
     let (name, own) = (&survivor.name, std::slice::from_ref(&survivor.name));
     let copy = format!("cp -a DATA_DIR/member DATA_DIR/member.{}", exam.cluster.facts.now);
-    let force = "etcd ITS_USUAL_FLAGS --force-new-cluster".to_owned();
+    let (text, force) = match survivor.config_file() {
+        Some(path) => (
+            format!(
+                "Then add `force-new-cluster: true` to {path}, and start {name}. When it serves, remove that line, and restart it"
+            ),
+            format!("etcd --config-file {}", shell_word(path)),
+        ),
+        None => (
+            format!("Then start {name} once as below. When it serves, restart it without that flag"),
+            "etcd ITS_USUAL_FLAGS --force-new-cluster".to_owned(),
+        ),
+    };
     let mut steps = vec![
         Step::new(format!("Copy the data of {name}, and its --wal-dir if it has one. On its host"), [copy])
             .on(Action::OnHost, own),
-        Step::new(
-            format!("Then start {name} once as below. When it serves, restart it without that flag"),
-            [force],
-        )
-        .on(Action::ForceNewCluster, own),
+        Step::new(text, [force]).on(Action::ForceNewCluster, own),
     ];
     if let (Some(urls), Some(url)) = (&survivor.moved_to, survivor.url()) {
         let update = format!("member update {:x} --peer-urls={}", survivor.id, shell_word(&urls.join(",")));

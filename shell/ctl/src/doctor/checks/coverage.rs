@@ -1,13 +1,14 @@
 //! What could not be examined, and what is wrong with the given endpoints.
 
 use super::super::cluster::{ExaminedMember, Presence};
-use super::super::facts::{Cause, Denial, Fault, Read, Visit};
+use super::super::facts::{Cause, Denial, Fault, Origin, Read, Visit};
 use super::super::report::{Action, Check, Finding, Gap, Step};
 use super::super::urls;
 use super::{Exam, certificates, choice, names, why_unreached};
+use std::collections::BTreeMap;
 
 /// The checks that need a member's `/metrics`.
-const FROM_METRICS: [Check; 8] = [
+const FROM_METRICS: [Check; 9] = [
     Check::Compaction,
     Check::Disks,
     Check::Links,
@@ -16,6 +17,7 @@ const FROM_METRICS: [Check; 8] = [
     Check::Standby,
     Check::Volumes,
     Check::Settings,
+    Check::Clients,
 ];
 
 pub(super) fn check(exam: &mut Exam) {
@@ -28,6 +30,7 @@ pub(super) fn check(exam: &mut Exam) {
         missing_metrics(exam);
         unseen_hosts(exam);
         unconfirmed_reads(exam);
+        missing_reports(exam);
     }
     given.iter().for_each(|visit| failed_endpoint(exam, visit, &given));
     // That is no matter of reachability, so clients fail there too.
@@ -111,6 +114,34 @@ fn missing_metrics(exam: &mut Exam) {
         names(&lacking)
     );
     exam.gaps.push(Gap::new(&checks, reason));
+}
+
+/// Go etcd and oxetcd 0.5.0 report nothing about their clients, and no operator can change that.
+fn missing_reports(exam: &mut Exam) {
+    let cluster = exam.cluster;
+    let mut causes = BTreeMap::<_, Vec<_>>::new();
+    for member in cluster.examined().filter(|_| cluster.is_listed) {
+        let cause = match cluster.facts.reports.get(&member.id) {
+            Some(Err(Fault::Denied(Denial::Other | Denial::NoUser, _))) => {
+                "a member's report needs the root role".to_owned()
+            }
+            Some(Err(Fault::Silent)) => "no report in time. Check its load, or raise --timeout".to_owned(),
+            Some(Err(fault)) => fault.to_string(),
+            _ => continue,
+        };
+        causes.entry(cause).or_default().push(member);
+    }
+    for (cause, members) in causes {
+        exam.gaps
+            .push(Gap::new(&[Check::Settings, Check::Clients], format!("on {}: {cause}", names(&members))));
+    }
+    let mute = Vec::from_iter(cluster.examined().filter(|it| it.metrics.is_some() && it.release().is_none()));
+    if mute.len() == cluster.examined().count() {
+        exam.not_applicable.push(Check::Clients);
+    } else if !mute.is_empty() {
+        let reason = format!("on {}: Go etcd and oxetcd 0.5.0 do not report whom they reject", names(&mute));
+        exam.gaps.push(Gap { essential: false, ..Gap::new(&[Check::Clients], reason) });
+    }
 }
 
 fn unconfirmed_reads(exam: &mut Exam) {
@@ -203,6 +234,12 @@ fn failed_endpoint(exam: &mut Exam, visit: &Visit, given: &[&Visit]) {
             "Give a client certificate that the server accepts, with --cert and --key"
         }
         _ if is_closed => "Start the member there, or correct --endpoints",
+        _ if exam.cluster.facts.accepted_cas.contains_key(&Origin::ClientUrl(visit.url.clone()))
+            && urls::has_tls(&visit.url) =>
+        {
+            "It speaks TLS, and closes the connection after the handshake. A member does that if its CRL lists the client certificate, \
+             or is unreadable; its server log says which, as \"rejected connection\". Otherwise check that this is a client URL"
+        }
         _ if urls::has_tls(&visit.url) => "Check that this is a client URL with TLS; otherwise use http://",
         _ => "Check that this is a client URL. If it has TLS, use https:// and --cacert",
     };

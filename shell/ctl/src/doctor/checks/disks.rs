@@ -68,7 +68,27 @@ pub(super) fn is_open(cluster: &Cluster) -> bool {
 }
 
 fn speed(member: &ExaminedMember) -> Speed {
-    OPERATIONS.iter().filter_map(|operation| operation.speed(member)).max().unwrap_or(Speed::Fine)
+    let probed =
+        member.report.into_iter().flat_map(|report| &report.fsyncs_ms).filter_map(|it| probed(it)).max();
+    let measured = OPERATIONS.iter().filter_map(|operation| operation.speed(member));
+    // A probe shows the disk as it is now, and the histograms as it has been since the start.
+    let is_current = |speed: &Speed| probed.is_none() || matches!(speed, Speed::Slow { is_recent: true, .. });
+    measured.filter(is_current).max().max(probed).unwrap_or(Speed::Fine)
+}
+
+/// From the times of a member's test fsyncs. `None` if they are too few to tell, as when the probe has failed.
+fn probed(times_ms: &[f64]) -> Option<Speed> {
+    let (count, wal) = (times_ms.len(), &OPERATIONS[0]);
+    let over = |seconds: f64| times_ms.iter().filter(|ms| **ms > seconds * 1e3).count();
+    let is_slow = (count >= 3 && 2 * over(wal.median) > count)
+        || over(wal.tails[1].1) >= 2
+        || over(wal.tails[0].1) == count;
+    if count > 0 && is_slow {
+        let mean = times_ms.iter().sum::<f64>() / count as f64;
+        let evidence = format!("a test fsync takes {mean:.0} ms or more, as the mean of {count}");
+        return Some(Speed::Slow { is_recent: true, evidence });
+    }
+    (count >= 3).then_some(Speed::Fine)
 }
 
 impl Operation {

@@ -113,6 +113,8 @@ fn link(a: &ExaminedMember, b: &ExaminedMember) -> Link {
     let count_min = if probes.len() == 2 { 2.0 } else { 8.0 };
     match measured.map(Histogram::median_exceeds).reduce(f64::min) {
         Some(seconds) if seconds < SLOW_ROUND_TRIP_SECONDS => Link::Fine,
+        // The histograms cover a member's whole run.
+        Some(_) if is_fast_now(a, b) && is_fast_now(b, a) => Link::Fine,
         Some(seconds) if probes.iter().all(|probes| probes.count() >= count_min) => Link::Slow(seconds),
         // A linearizable read takes a round trip too.
         _ if [a, b]
@@ -123,6 +125,12 @@ fn link(a: &ExaminedMember, b: &ExaminedMember) -> Link {
         }
         _ => Link::Unmeasured,
     }
+}
+
+fn is_fast_now(from: &ExaminedMember, to: &ExaminedMember) -> bool {
+    from.report
+        .and_then(|it| it.round_trips_ms.get(&to.id))
+        .is_some_and(|ms| *ms < SLOW_ROUND_TRIP_SECONDS * 1e3)
 }
 
 fn broken_links(links: &[[&ExaminedMember; 2]]) -> Option<Finding> {

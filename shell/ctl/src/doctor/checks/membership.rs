@@ -21,7 +21,7 @@ pub(super) fn check(exam: &mut Exam) {
         };
         exam.findings.extend(finding.map(|finding| finding.about(&[member]).if_it_lasts()));
     }
-    exam.findings.extend(downgrade(exam).or_else(|| mixed_versions(exam)));
+    exam.findings.extend(downgrade(exam).or_else(|| mixed_versions(exam)).or_else(|| mixed_releases(exam)));
 }
 
 fn down(exam: &Exam, member: &ExaminedMember) -> Finding {
@@ -85,19 +85,26 @@ fn unstarted(exam: &Exam, member: &ExaminedMember) -> Finding {
         let name = if other.id == member.id { own_name } else { &other.name };
         initial.extend(other.peer_urls.iter().map(|url| format!("{name}={url}")));
     }
-    let start = format!(
-        "etcd ITS_OTHER_FLAGS --name={} --initial-cluster-state=existing --initial-advertise-peer-urls={} --initial-cluster={}",
+    let flags = format!(
+        "--name={} --initial-cluster-state=existing --initial-advertise-peer-urls={} --initial-cluster={}",
         shell_word(own_name),
         shell_word(&urls),
         shell_word(&initial.join(","))
     );
+    let start = |text: &str| {
+        if exam.cluster.examined().any(|it| it.config_file().is_some()) {
+            Step::new(format!("{text}, with {flags}"), [])
+        } else {
+            Step::new(text, [format!("etcd ITS_OTHER_FLAGS {flags}")])
+        }
+    };
     let finding = Finding::warning(Check::Members, "member-never-started", message);
     let finding = if has_name {
         let finding =
-            finding.run("If its host has no data, or was restored from the same snapshot, start it", [start]);
+            finding.step(start("If its host has no data, or was restored from the same snapshot, start it"));
         choice::for_absent(exam, finding, member, "If it has the data of an earlier cluster")
     } else {
-        finding.run("Start it on a new data directory, under a name of your choice", [start])
+        finding.step(start("Start it on a new data directory, under a name of your choice"))
     };
     if exam.cluster.has_quorum() != Some(true) {
         return finding.advise(
@@ -183,6 +190,19 @@ fn mixed_versions(exam: &Exam) -> Option<Finding> {
     let advice =
         format!("Finish the upgrade: restart {} with the newer version, one at a time", names(&older));
     Some(Finding::warning(Check::Versions, "mixed-versions", message).about(&older).advise(advice))
+}
+
+/// Releases of oxetcd may match the same version of etcd.
+fn mixed_releases(exam: &Exam) -> Option<Finding> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for member in exam.cluster.examined().filter(|member| member.is_oxetcd()) {
+        groups.entry(member.release().unwrap_or("0.5.0 or earlier")).or_default().push(member);
+    }
+    let parts =
+        Vec::from_iter(groups.iter().map(|(release, members)| format!("{release} on {}", names(members))));
+    let message = format!("the members run different releases of oxetcd: {}", parts.join("; "));
+    let advice = "Finish the upgrade: restart the others with the newest release, one at a time";
+    (parts.len() > 1).then(|| Finding::warning(Check::Versions, "mixed-versions", message).advise(advice))
 }
 
 const LAG_ENTRIES_MAX: u64 = 1000;

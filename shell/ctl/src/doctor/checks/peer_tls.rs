@@ -8,7 +8,6 @@ use tls::Validity;
 
 pub(super) fn check(exam: &mut Exam) {
     let cluster = exam.cluster;
-    exam.findings.extend(cluster.examined().filter_map(unusable_files));
     let before = exam.findings.len();
     if cluster.has_peer_tls() {
         for member in &cluster.members {
@@ -130,22 +129,4 @@ fn failing_redials(cluster: &Cluster) -> Option<Finding> {
             .advise(advice)
             .if_it_lasts()
     })
-}
-
-fn unusable_files(member: &ExaminedMember) -> Option<Finding> {
-    let is_unusable = |name: &&str| {
-        member.metrics.and_then(|it| it.labelled("oxetcd_tls_files_usable", "use", name)) == Some(0.0)
-    };
-    let name = ["client", "peer", "peer_client"].into_iter().find(is_unusable)?;
-    let message = format!(
-        "{} cannot load its {name} TLS files; it keeps the previous ones, and would not start again",
-        member.name
-    );
-    let advice = "Correct the files before it restarts. Its server log has the cause, as \"failed to reload TLS files\"";
-    Some(
-        Finding::warning(Check::Certificates, "tls-files-unusable", message)
-            .about(&[member])
-            .advise(advice)
-            .if_it_lasts(),
-    )
 }

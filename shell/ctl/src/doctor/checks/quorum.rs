@@ -20,7 +20,8 @@ pub(super) fn check(exam: &mut Exam) {
             exam.gaps.push(Gap::new(&[Check::Quorum], "no member could be asked for a linearizable read"))
         }
     }
-    exam.findings.extend(cluster.examined().filter_map(frequent_elections).take(1));
+    let elections = cluster.examined().find_map(|member| frequent_elections(exam, member));
+    exam.findings.extend(elections);
 }
 
 fn no_quorum(exam: &Exam) -> Finding {
@@ -147,11 +148,19 @@ fn surplus_voters(exam: &Exam, voters: usize) -> Option<Finding> {
     Some(finding.run(format!("To do with fewer, remove one, such as {}", follower.name), [remove]))
 }
 
-fn frequent_elections(member: &ExaminedMember) -> Option<Finding> {
-    let changes = member.metric("etcd_server_leader_changes_seen_total")?;
-    let hours = member.uptime_seconds? / 3600.0;
-    (changes >= LEADER_CHANGES_MIN && changes >= LEADER_CHANGES_PER_HOUR * hours).then(|| {
-        let message = format!("{} has seen {changes} leaders in the {hours:.1} h since its start", member.name);
+fn frequent_elections(exam: &Exam, member: &ExaminedMember) -> Option<Finding> {
+    let (is_frequent, changes, period) = if let Some(history) = member.report.map(|it| &it.leader_changes) {
+        // More than a start and a rolling restart cause.
+        let count_min = exam.cluster.voters().count() as u64 + 3;
+        (history.is_rising(count_min), history.count() as f64, format!("the last {} s", history.span()))
+    } else {
+        let changes = member.metric("etcd_server_leader_changes_seen_total")?;
+        let hours = member.uptime_seconds? / 3600.0;
+        let is_frequent = changes >= LEADER_CHANGES_MIN && changes >= LEADER_CHANGES_PER_HOUR * hours;
+        (is_frequent, changes, format!("the {hours:.1} h since its start"))
+    };
+    is_frequent.then(|| {
+        let message = format!("{} has seen {changes} leaders in {period}", member.name);
         Finding::warning(Check::Quorum, "frequent-elections", message).about(&[member]).advise(
             "Look for a slow disk or link, a starved CPU, or a member that keeps restarting. On a slow network, raise \
              --heartbeat-interval and --election-timeout on all members",

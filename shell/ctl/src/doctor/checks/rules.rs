@@ -1,59 +1,16 @@
-//! The rules file: whether every member enforces the same one, and which prefixes are near their quota.
+//! The rules file: which prefixes are near their quota.
 
-use super::super::cluster::ExaminedMember;
 use super::super::report::{Check, Finding};
-use super::{Exam, names};
+use super::Exam;
 use extapi::usage::report::PrefixQuota;
-use std::collections::BTreeMap;
 use stdx::text::size_text;
 
 const USED_MAX: f64 = 0.8;
 const NAMED_PREFIXES_MAX: usize = 5;
 
 pub(super) fn check(exam: &mut Exam) {
-    let findings = [rejected(exam), differing(exam), near_quota(exam), too_large(exam)];
+    let findings = [near_quota(exam), too_large(exam)];
     exam.findings.extend(findings.into_iter().flatten());
-}
-
-fn rejected(exam: &Exam) -> Option<Finding> {
-    let members: Vec<_> =
-        exam.cluster.examined().filter(|it| it.metric("oxetcd_rules_file_usable") == Some(0.0)).collect();
-    let message = format!(
-        "the rules file of {} is invalid or unreadable, so earlier rules apply and a restart will fail",
-        names(&members)
-    );
-    let advice =
-        "The server log says why, in `rejected the rules file`. etcdutl check-rules checks a corrected file";
-    let finding = Finding::warning(Check::Settings, "rules-file-rejected", message);
-    (!members.is_empty()).then(|| finding.about(&members).advise(advice))
-}
-
-fn differing(exam: &Exam) -> Option<Finding> {
-    let mut groups = BTreeMap::<_, Vec<&ExaminedMember>>::new();
-    // Without its metrics, nothing is known of a member's rules.
-    for member in exam.cluster.examined().filter(|it| it.metric("etcd_server_id").is_some()) {
-        groups.entry(member.host.values("rules").next()).or_default().push(member);
-    }
-    if groups.len() < 2 {
-        return None;
-    }
-    let part = |(number, (rules, members)): (usize, (&Option<&str>, &Vec<&ExaminedMember>))| match rules {
-        None => format!("none on {}", names(members)),
-        Some(_) if number == usize::from(groups.contains_key(&None)) => {
-            format!("one set on {}", names(members))
-        }
-        Some(_) => format!("another on {}", names(members)),
-    };
-    let parts: Vec<_> = groups.iter().enumerate().map(part).collect();
-    let message = format!("a client meets other quotas and limits on each member: {}", parts.join("; "));
-    let mut finding = Finding::warning(Check::Settings, "rules-differ", message)
-        .about(&groups.values().flatten().copied().collect::<Vec<_>>())
-        .advise("Give all members the same --rules-file");
-    if groups.values().flatten().any(|member| !member.is_oxetcd()) {
-        finding =
-            finding.advise("Go etcd enforces no rules; replace it, or keep limited clients away from it");
-    }
-    Some(finding)
 }
 
 fn near_quota(exam: &Exam) -> Option<Finding> {

@@ -14,7 +14,6 @@ pub(super) fn check(exam: &mut Exam) {
             state(exam, member),
             corruption(member),
             memory_full(member),
-            rejections(exam, member),
             file_descriptors(exam, member),
             backup(member),
             lost_backup_history(member),
@@ -180,22 +179,9 @@ fn memory_full(member: &ExaminedMember) -> Option<Finding> {
     Some(Finding::critical(Check::State, "memory-full", message).advise(advice).if_it_lasts())
 }
 
-fn rejections(exam: &Exam, member: &ExaminedMember) -> Option<Finding> {
-    const REJECTED: &str = "oxetcd_requests_rejected_total";
-    let count = member.metric(REJECTED)? - member.earlier_metrics?.value(REJECTED)?;
-    (count > 0.0).then(|| {
-        let message = format!(
-            "{} has just rejected {count} requests for a memory, rate, size or lease limit, a prefix quota or a block",
-            member.name
-        );
-        Finding::warning(Check::State, "requests-rejected", message)
-            .run("Find the client that causes it", [exam.command("top --cluster")])
-    })
-}
-
 fn file_descriptors(exam: &Exam, member: &ExaminedMember) -> Option<Finding> {
     let (open, limit) = (member.metric("process_open_fds")?, member.metric("process_max_fds")?);
-    (limit > 0.0 && open >= 0.9 * limit).then(|| {
+    (limit > 0.0 && open >= 0.8 * limit).then(|| {
         let message = format!("{} uses {open} of its {limit} file descriptors", member.name);
         let finding = Finding::warning(Check::State, "file-descriptors", message)
             .advise("Restart it with a higher limit, such as LimitNOFILE=65536, or stop the client that leaks connections");

@@ -19,11 +19,7 @@ pub(super) fn check(exam: &mut Exam) {
         exam.findings.extend(findings.into_iter().flatten().map(|finding| finding.about(&[member])));
         exam.gaps.extend(changed_files(member));
     }
-    exam.findings.extend(differing_quotas(exam));
-    exam.findings.extend(differing_timeouts(exam));
     exam.findings.extend(differing_clocks(exam));
-    exam.findings.extend(differing_encryption(exam));
-    exam.findings.extend(differing_audit_logs(exam));
     tokens(exam);
 }
 
@@ -43,49 +39,6 @@ fn changed_files(member: &ExaminedMember) -> Option<Gap> {
     (!flags.is_empty()).then(|| Gap::new(&checks, reason))
 }
 
-fn differing_quotas(exam: &Exam) -> Option<Finding> {
-    let quotas: Vec<_> = exam
-        .cluster
-        .examined()
-        .filter_map(|it| Some((it.vitals.as_ref()?.quota_bytes, it)))
-        .filter(|(bytes, _)| *bytes > 0)
-        .collect();
-    let (least, member) = quotas.iter().min_by_key(|(bytes, _)| *bytes)?;
-    let message = format!(
-        "{} has a smaller quota than others, and stops the writes of all at {}",
-        member.name,
-        stdx::text::size_text(*least)
-    );
-    let finding = Finding::warning(Check::Settings, "quotas-differ", message).about(&[member]);
-    quotas
-        .iter()
-        .any(|(bytes, _)| bytes > least)
-        .then(|| finding.advise("Give all members the same --quota-backend-bytes"))
-}
-
-/// etcd requires five heartbeats per election timeout, but can check that only within one member.
-fn differing_timeouts(exam: &Exam) -> Option<Finding> {
-    let known = |name| {
-        let members = exam.cluster.examined().filter(|member| member.host.has_all_settings);
-        members.filter_map(move |member| Some((member.host.duration(name)?.as_millis(), member)))
-    };
-    let (heartbeat, slow) = known("heartbeat-interval-ms").max_by_key(|(millis, _)| *millis)?;
-    let (election, impatient) = known("election-timeout-ms").min_by_key(|(millis, _)| *millis)?;
-    if 5 * heartbeat <= election {
-        return None;
-    }
-    let message = format!(
-        "as the leader, {} sends a heartbeat only every {heartbeat} ms, and {} starts an election after {election} ms",
-        slow.name, impatient.name
-    );
-    let advice = "Give all members the same --heartbeat-interval and --election-timeout";
-    Some(
-        Finding::warning(Check::Settings, "timeouts-differ", message)
-            .about(&[slow, impatient])
-            .advise(advice),
-    )
-}
-
 fn differing_clocks(exam: &Exam) -> Option<Finding> {
     let cluster = exam.cluster;
     let known = || {
@@ -100,51 +53,6 @@ fn differing_clocks(exam: &Exam) -> Option<Finding> {
     (seconds >= 1.0).then(|| {
         Finding::warning(Check::Settings, "clocks-differ", message).about(&[ahead, behind]).advise(advice)
     })
-}
-
-fn differing_encryption(exam: &Exam) -> Option<Finding> {
-    let (with, without) = with_and_without(exam, |member| {
-        let setting = member.host.values("encrypts-backup").next()?;
-        member.host.has("has-backup-url", "true").then_some(setting == "true")
-    })?;
-    let message = format!(
-        "the continuous backup is encrypted on {}, but not on {}, which cannot archive, or up to release 0.5.0 uploads plaintext",
-        names(&with),
-        names(&without)
-    );
-    let advice =
-        format!("Give {} the same --backup-recipients, and restart one member at a time", names(&without));
-    let verify = "etcdutl backup verify BACKUP_URL --identity KEY_FILE".to_owned();
-    Some(
-        Finding::warning(Check::Settings, "backup-encryption-differs", message)
-            .about(&without)
-            .advise(advice)
-            .run("To see whether the archive has plaintext already", [verify]),
-    )
-}
-
-fn differing_audit_logs(exam: &Exam) -> Option<Finding> {
-    let (with, without) =
-        with_and_without(exam, |member| Some(member.metric("oxetcd_audit_written_lines_total").is_some()))?;
-    let message = format!(
-        "there is an audit log on {}, but requests to {} are not recorded",
-        names(&with),
-        names(&without)
-    );
-    let advice = format!("Set --audit-log on {}, and restart one member at a time", names(&without));
-    Some(Finding::warning(Check::Settings, "audit-logs-differ", message).about(&without).advise(advice))
-}
-
-/// The members that use a feature and those that do not, if there are both. Only a member's own report counts: the process of
-/// Go etcd may have variables that it ignores.
-fn with_and_without<'a>(
-    exam: &Exam<'a>,
-    uses: impl Fn(&ExaminedMember) -> Option<bool>,
-) -> Option<(Vec<&'a ExaminedMember<'a>>, Vec<&'a ExaminedMember<'a>>)> {
-    let [with, without]: [Vec<_>; 2] = [true, false].map(|wanted| {
-        exam.cluster.examined().filter(|it| it.reports_host() && uses(it) == Some(wanted)).collect()
-    });
-    (!with.is_empty() && !without.is_empty()).then_some((with, without))
 }
 
 /// A URL that all members advertise is a load balancer's, or local to each host.
@@ -167,7 +75,10 @@ fn forced(member: &ExaminedMember) -> Option<Finding> {
     member.host.has("force-new-cluster", "true").then(|| {
         let name = &member.name;
         let message = format!("{name} was started with --force-new-cluster; with other members, that flag makes its next start fail or split the cluster");
-        let text = format!("Remove the flag from the command line, environment or configuration file of {name}, and then restart it");
+        let text = match member.config_file() {
+            Some(path) => format!("Remove `force-new-cluster: true` from {path}, and then restart {name}"),
+            None => format!("Remove the flag from the command line or environment of {name}, and then restart it"),
+        };
         Finding::warning(Check::Settings, "force-new-cluster", message)
             .step(Step::new(text, []).on(Action::RemoveForceFlag, std::slice::from_ref(name)))
     })

@@ -2,6 +2,7 @@
 
 mod choices;
 mod limits;
+mod reports;
 
 use super::super::facts::{
     Cause, Chain, Denial, Fault, Hash, Hashes, LivenessFailure, Origin, Read, Relayed, Visit,

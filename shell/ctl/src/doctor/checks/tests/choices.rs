@@ -208,7 +208,7 @@ fn changed_or_missing_files_and_a_smaller_quota_are_not_healthy() {
     set(&mut facts, 1, "changed-file", "peer-cert-file");
     assert_eq!(check(&facts, Verdict::Incomplete, &[]).not_checked[0].checks, [Check::Certificates]);
     status(&mut facts, 1).db_size_quota = 1 << 30;
-    check(&facts, Verdict::Warning, &["quotas-differ"]);
+    check(&facts, Verdict::Warning, &["settings-differ"]);
     let without_wal =
         "oxetcd_setting_info{name=\"a\",value=\"b\"} 1\noxetcd_disk_free_bytes{directory=\"database\"} 1e12";
     assert_eq!(codes_with(without_wal), ["files-missing"]);

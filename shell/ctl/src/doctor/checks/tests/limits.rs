@@ -290,18 +290,6 @@ fn an_idle_link_must_outlast_the_shorter_read_timeout_of_its_ends() {
 }
 
 #[test]
-fn every_election_timeout_must_cover_five_heartbeats_of_every_member() {
-    for (heartbeat, verdict, codes) in
-        [(200, Verdict::Healthy, &[][..]), (201, Verdict::Warning, &["timeouts-differ"])]
-    {
-        let mut facts = healthy(3);
-        set(&mut facts, 1, "election-timeout-ms", 1000);
-        set(&mut facts, 3, "heartbeat-interval-ms", heartbeat);
-        check(&facts, verdict, codes);
-    }
-}
-
-#[test]
 fn a_client_url_of_another_member_is_wrong_unless_all_share_it() {
     for (first, verdict, codes) in
         [(2, Verdict::Warning, &["wrong-client-url"][..]), (1, Verdict::Healthy, &[])]
@@ -401,47 +389,4 @@ fn a_waiting_entry_that_was_seen_in_only_one_round_does_not_pass() {
     check(&facts, Verdict::Incomplete, &[]);
     std::mem::swap(&mut facts.earlier, &mut facts.visits);
     check(&facts, Verdict::Incomplete, &[]);
-}
-
-/// Three members with these lines in their metrics. An empty one stands for Go etcd or oxetcd 0.4.0.
-fn reporting(lines: [&str; 3]) -> Facts {
-    let mut facts = healthy(3);
-    for (id, lines) in (1..).zip(lines).filter(|(_, lines)| !lines.is_empty()) {
-        let free =
-            ["database", "wal"].map(|it| format!("oxetcd_disk_free_bytes{{directory=\"{it}\"}} 1e12\n"));
-        facts.visits[id - 1].metrics = Ok(metrics(id as u64, &[1, 2, 3], &(free.concat() + lines)));
-    }
-    facts
-}
-
-fn setting(name: &str, value: bool) -> String {
-    format!("oxetcd_setting_info{{name=\"{name}\",value=\"{value}\"}} 1\n")
-}
-
-#[test]
-fn a_member_that_archives_plaintext_is_named_if_another_encrypts() {
-    let of_release_0_5 = setting("has-backup-url", true);
-    let [encrypted, plain] = [true, false].map(|it| of_release_0_5.clone() + &setting("encrypts-backup", it));
-    let no_backup = setting("has-backup-url", false) + &setting("encrypts-backup", false);
-    let report =
-        check(&reporting([&encrypted, &plain, ""]), Verdict::Warning, &["backup-encryption-differs"]);
-    assert_eq!(report.findings[0].members, ["m2"]);
-    check(&reporting([&plain, &plain, &plain]), Verdict::Healthy, &[]);
-    check(&reporting([&encrypted, &no_backup, &of_release_0_5]), Verdict::Healthy, &[]);
-
-    // Go etcd ignores the variables that its process shows.
-    let mut facts = reporting([&encrypted, &encrypted, ""]);
-    set(&mut facts, 3, "has-backup-url", true);
-    set(&mut facts, 3, "encrypts-backup", false);
-    check(&facts, Verdict::Healthy, &[]);
-}
-
-#[test]
-fn a_member_that_could_keep_an_audit_log_is_named_if_another_does() {
-    let without = setting("has-backup-url", false);
-    let with = without.clone() + "oxetcd_audit_written_lines_total 0";
-    let report = check(&reporting([&with, &without, ""]), Verdict::Warning, &["audit-logs-differ"]);
-    assert_eq!(report.findings[0].members, ["m2"]);
-    check(&reporting([&with, &with, ""]), Verdict::Healthy, &[]);
-    check(&reporting([&without, &without, &without]), Verdict::Healthy, &[]);
 }
