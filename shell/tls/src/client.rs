@@ -22,7 +22,7 @@ use crate::files::Identity;
 use crate::parameters::Parameters;
 use crate::reloading::{Load, Reloading};
 use crate::revoked::Revoked;
-use crate::validity::{Loaded, RecordingResolver, Validity};
+use crate::validity::{Certificates, Loaded, RecordingResolver};
 use crate::verify::{AnyServer, Verifier};
 use crate::x509::path::TrustStore;
 
@@ -77,7 +77,7 @@ pub struct Client {
 struct Configs {
     usual: Arc<ClientConfig>,
     verifier: Option<Verifier>,
-    certificate: Option<Validity>,
+    certificates: Certificates,
 }
 
 impl Client {
@@ -96,7 +96,7 @@ impl Client {
 
     /// Reloads the files that have changed, as a handshake would, and describes them.
     pub fn loaded(&self) -> Loaded {
-        self.config.loaded(|configs| configs.certificate.clone())
+        self.config.loaded(|configs| &configs.certificates)
     }
 
     /// Why [`Client::loaded`] could not use the files.
@@ -192,6 +192,7 @@ fn config(options: &ClientOptions, load: Load) -> Result<Configs, Error> {
         Trust::File(path) => Some(TrustStore::read(Some(path), load)?),
         Trust::Anybody => None,
     };
+    let cas = trusted.as_ref().map(|trusted| trusted.in_file.clone()).unwrap_or_default();
     let verifier = trusted.map(|trusted| Verifier::new(trusted, &options.allowed));
     let installed: Arc<dyn ServerCertVerifier> = match verifier.clone() {
         Some(verifier) => Arc::new(verifier),
@@ -202,12 +203,13 @@ fn config(options: &ClientOptions, load: Load) -> Result<Configs, Error> {
         .expect("there are suites for each version that is left")
         .dangerous()
         .with_custom_certificate_verifier(installed);
-    let (identity, certificate) = options.identity.as_ref().map(|it| it.load(provider)).transpose()?.unzip();
+    let (identity, chain) = options.identity.as_ref().map(|it| it.load(provider)).transpose()?.unzip();
     let mut config = match identity {
         Some(identity) => builder.with_client_cert_resolver(Arc::new(identity)),
         None => builder.with_no_client_auth(),
     };
     config.alpn_protocols = options.protocol.iter().map(|protocol| protocol.name()).collect();
     config.resumption = Resumption::disabled();
-    Ok(Configs { usual: Arc::new(config), verifier, certificate: certificate.flatten() })
+    let certificates = Certificates { chain: chain.unwrap_or_default(), trusted: cas };
+    Ok(Configs { usual: Arc::new(config), verifier, certificates })
 }

@@ -63,10 +63,7 @@ impl Identity {
     }
 
     /// Reads the pair for handshakes. rustls's own check that the two match would reject an X.509 v1 certificate.
-    pub(crate) fn load(
-        &self,
-        provider: &CryptoProvider,
-    ) -> Result<(SingleCertAndKey, Option<Validity>), Error> {
+    pub(crate) fn load(&self, provider: &CryptoProvider) -> Result<(SingleCertAndKey, Vec<Validity>), Error> {
         let (certificates, key) = self.read()?;
         let unusable = |error| Error::certificate(&self.certificate, &error);
         let leaf = Certificate::read(&certificates[0]).map_err(unusable)?;
@@ -82,8 +79,8 @@ impl Identity {
             );
             return Err(Error::content(&self.key, reason));
         }
-        let validity = Validity::of_der(&certificates[0]);
-        Ok((CertifiedKey::new(certificates, key).into(), validity))
+        let chain = certificates.iter().filter_map(|der| Validity::of_der(der)).collect();
+        Ok((CertifiedKey::new(certificates, key).into(), chain))
     }
 }
 

@@ -289,6 +289,38 @@ fn the_limits_of_a_trusted_ca_apply() {
 }
 
 #[test]
+fn the_first_ca_to_expire_is_reported_until_it_leaves_its_file() {
+    let read = |path: &std::path::Path| std::fs::read(path).unwrap();
+    let root = Authority::new("root");
+    let old = Authority::edited("old", None, |ca| ca.not_after = rcgen::date_time_ymd(2040, 1, 1));
+    let middle =
+        Authority::edited("middle", Some(&root), |ca| ca.not_after = rcgen::date_time_ymd(2050, 1, 1));
+    let (leaf, bundle) = (middle.sign("leaf", "leaf", &[], 1), root.directory().join("bundle.pem"));
+    std::fs::write(
+        &leaf.certificate,
+        [&leaf.certificate, &middle.file(), &root.file()].map(|it| read(it)).concat(),
+    )
+    .unwrap();
+    std::fs::write(&bundle, [read(&root.file()), read(&old.file())].concat()).unwrap();
+    let client_authentication = ClientAuthentication::File(bundle.clone());
+    let server =
+        Server::new(ServerOptions { client_authentication, ..server_options(leaf.clone()) }).unwrap();
+    let options = ClientOptions { trust: Trust::File(bundle.clone()), ..client(&root, Some(leaf)) };
+    let client = Client::new(options).unwrap();
+    let check = |expected: [&str; 3]| {
+        for loaded in [server.loaded(), client.loaded()] {
+            assert_eq!(
+                [loaded.certificate, loaded.chain_ca, loaded.trusted_ca].map(|it| it.unwrap().subject),
+                expected
+            );
+        }
+    };
+    check(["CN=leaf", "CN=middle", "CN=old"]);
+    std::fs::write(&bundle, read(&root.file())).unwrap();
+    check(["CN=leaf", "CN=middle", "CN=root"]);
+}
+
+#[test]
 fn a_certificate_is_worthless_without_its_key() {
     use rustls::sign::{CertifiedKey, SingleCertAndKey};
     let authority = Authority::new("ca");

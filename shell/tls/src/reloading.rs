@@ -8,7 +8,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::error::Error;
-use crate::validity::{Loaded, Validity};
+use crate::validity::{Certificates, Loaded, Validity};
 
 /// Whether there is an earlier value to fall back on.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -71,10 +71,18 @@ impl<T> Reloading<T> {
     }
 
     /// Reloads the files if they have changed, and describes them.
-    pub(crate) fn loaded(&self, certificate: impl FnOnce(&T) -> Option<Validity>) -> Loaded {
-        let certificate = certificate(&self.newest_usable());
+    pub(crate) fn loaded(&self, certificates: impl FnOnce(&T) -> &Certificates) -> Loaded {
+        let value = self.newest_usable();
+        let Certificates { chain, trusted } = certificates(&value);
+        let first_to_expire = |cas: &[Validity]| cas.iter().min_by_key(|ca| ca.not_after).cloned();
         let state = self.state.lock();
-        Loaded { certificate, are_files_usable: state.complaint.is_none(), reloads: state.reloads }
+        Loaded {
+            certificate: chain.first().cloned(),
+            chain_ca: chain.get(1..).and_then(first_to_expire),
+            trusted_ca: first_to_expire(trusted),
+            are_files_usable: state.complaint.is_none(),
+            reloads: state.reloads,
+        }
     }
 
     /// Why the files could not be used when they were last read.

@@ -28,7 +28,7 @@ use crate::parameters::Parameters;
 use crate::reloading::{Load, Reloading};
 use crate::revocable::Revocable;
 use crate::revoked::Revoked;
-use crate::validity::{Loaded, Validity};
+use crate::validity::{Certificates, Loaded, Validity};
 use crate::verify::{PRESENTED, Verifier};
 use crate::x509::path::TrustStore;
 use crate::{Protocol, origin, sni};
@@ -146,7 +146,7 @@ impl Server {
     /// Reloads the files that have changed, as a handshake would, and describes them.
     pub fn loaded(&self) -> Loaded {
         self.revoked.iter().for_each(|crl| drop(crl.newest()));
-        let mut loaded = self.config.loaded(|configs| configs.certificate.clone());
+        let mut loaded = self.config.loaded(|configs| &configs.certificates);
         loaded.are_files_usable = self.complaint().is_none();
         loaded
     }
@@ -345,7 +345,7 @@ struct Configs {
     usual: Arc<ServerConfig>,
     /// For clients whose server name has to be masked.
     unmasking: Arc<ServerConfig>,
-    certificate: Option<Validity>,
+    certificates: Certificates,
     verifier: Option<Verifier>,
 }
 
@@ -355,15 +355,16 @@ fn configs(options: &ServerOptions, load: Load) -> Result<Configs, Error> {
         ClientAuthentication::System => Some(TrustStore::read(None, load)?),
         ClientAuthentication::File(path) => Some(TrustStore::read(Some(path), load)?),
     };
+    let cas = trusted.as_ref().map(|trusted| trusted.in_file.clone()).unwrap_or_default();
     let verifier = trusted.map(|trusted| Verifier::new(trusted, &options.allowed));
     let provider = &options.parameters.provider;
-    let (identity, certificate) = options.identity.load(provider)?;
+    let (identity, chain) = options.identity.load(provider)?;
     let identity = Arc::new(identity);
     let unmasking = verifier.as_ref().map(Verifier::unmasking);
     Ok(Configs {
         usual: config(options, provider.clone(), verifier.clone(), identity.clone()),
         unmasking: config(options, Arc::new(sni::unmasking(provider)), unmasking, identity),
-        certificate,
+        certificates: Certificates { chain, trusted: cas },
         verifier,
     })
 }

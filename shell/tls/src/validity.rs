@@ -36,10 +36,23 @@ pub struct Validity {
 pub struct Loaded {
     /// The certificate that it presents.
     pub certificate: Option<Validity>,
+    /// The first to expire of the CAs that follow it in its file.
+    pub chain_ca: Option<Validity>,
+    /// The first to expire of the CAs in the file of trusted ones.
+    pub trusted_ca: Option<Validity>,
     /// False while it keeps earlier files because the present ones cannot be loaded.
     pub are_files_usable: bool,
     /// How often it has reloaded them.
     pub reloads: u64,
+}
+
+/// The certificates of one load of the TLS files.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Certificates {
+    /// The presented certificate, then the CAs in its file.
+    pub chain: Vec<Validity>,
+    /// Empty unless the trusted CAs come from a file.
+    pub trusted: Vec<Validity>,
 }
 
 /// What a server shows in a handshake.

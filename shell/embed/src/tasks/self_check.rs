@@ -110,9 +110,13 @@ impl Checker {
         }
         for (name, loaded) in USES.into_iter().zip(&loaded) {
             let Some(loaded) = loaded else { continue };
+            let period = |it: &Validity| (it.not_before, it.not_after);
             let files = TlsFiles {
                 are_usable: loaded.are_files_usable,
-                validity: loaded.certificate.as_ref().map(|it| (it.not_before, it.not_after)),
+                validity: loaded.certificate.as_ref().map(period),
+                is_self_signed: loaded.certificate.as_ref().is_some_and(|it| it.subject == it.issuer),
+                chain_ca_validity: loaded.chain_ca.as_ref().map(period),
+                trusted_ca_validity: loaded.trusted_ca.as_ref().map(period),
             };
             found.tls_files.push((name, files));
         }

@@ -22,6 +22,22 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
                 .labelled(&labels, begin as f64);
             page.gauge("oxetcd_tls_not_after_seconds", "When the certificate expires, in Unix time.")
                 .labelled(&labels, end as f64);
+            page.gauge("oxetcd_tls_self_signed", "Whether the certificate is its own issuer.")
+                .labelled(&labels, files.is_self_signed);
+        }
+        for (file, validity) in [("chain", files.chain_ca_validity), ("trusted", files.trusted_ca_validity)] {
+            let Some((begin, end)) = validity else { continue };
+            let labels = [("file", file), ("use", name)];
+            page.gauge(
+                "oxetcd_tls_ca_not_before_seconds",
+                "When the first CA to expire became valid, in Unix time.",
+            )
+            .labelled(&labels, begin as f64);
+            page.gauge(
+                "oxetcd_tls_ca_not_after_seconds",
+                "When the first CA of a file expires, in Unix time.",
+            )
+            .labelled(&labels, end as f64);
         }
     }
     page.gauge("oxetcd_build_info", "The release of oxetcd.")

@@ -30,4 +30,10 @@ pub struct TlsFiles {
     pub are_usable: bool,
     /// The validity period of the certificate, in Unix seconds.
     pub validity: Option<(i64, i64)>,
+    /// Whether the certificate is its own issuer, as with auto-TLS.
+    pub is_self_signed: bool,
+    /// The validity period of the first CA to expire in the certificate's file.
+    pub chain_ca_validity: Option<(i64, i64)>,
+    /// The same in the file of trusted CAs.
+    pub trusted_ca_validity: Option<(i64, i64)>,
 }

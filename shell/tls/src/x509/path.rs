@@ -14,6 +14,7 @@ use crate::error::Error;
 use crate::files;
 use crate::pem::Pem;
 use crate::reloading::Load;
+use crate::validity::Validity;
 
 /// Issuers tried for one leaf, as in Go. It bounds the signature checks and the recursion that a stranger can cause.
 const CANDIDATES_MAX: usize = 100;
@@ -24,6 +25,8 @@ pub(crate) struct TrustStore {
     certificates: Vec<CertificateDer<'static>>,
     /// Their subjects, in the same order.
     subjects: Vec<DistinguishedName>,
+    /// The same certificates, if they are from a file.
+    pub in_file: Vec<Validity>,
     /// Why there are none.
     empty: Option<Error>,
 }
@@ -71,6 +74,7 @@ impl TrustStore {
                         tracing::warn!(%error, "certificates issued by this CA will be rejected");
                     }
                     self.add(&certificate);
+                    self.in_file.extend(Validity::of_der(&block.der));
                 }
                 Err(error) => {
                     let (label, cause) = (&block.label, crate::error_text::of_certificate(&error));
