@@ -316,3 +316,186 @@ tests:
           - {labels: '{alertname="EtcdPrefixIsNearItsQuota", prefix="/full/"}', value: 1}
           - {labels: '{alertname="EtcdPrefixIsOverItsQuota", prefix="/over/"}', value: 1}
           - {labels: '{alertname="EtcdRulesFileIsInvalid", instance="0"}', value: 1}
+  - name: certificates of a year; the clock starts at 0
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_tls_not_before_seconds{job="etcd", instance="31-days", use="client"}', values: '-28857600x5'}
+      - {series: 'oxetcd_tls_not_after_seconds{job="etcd", instance="31-days", use="client"}', values: '2678400x5'}
+      - {series: 'oxetcd_tls_not_before_seconds{job="etcd", instance="29-days", use="client"}', values: '-29030400x5'}
+      - {series: 'oxetcd_tls_not_after_seconds{job="etcd", instance="29-days", use="client"}', values: '2505600x5'}
+      - {series: 'oxetcd_tls_not_before_seconds{job="etcd", instance="6-days", use="peer"}', values: '-31017600x5'}
+      - {series: 'oxetcd_tls_not_after_seconds{job="etcd", instance="6-days", use="peer"}', values: '518400x5'}
+      - {series: 'oxetcd_tls_self_signed{job="etcd", instance="6-days", use="peer"}', values: '0x5'}
+      - {series: 'oxetcd_tls_not_before_seconds{job="etcd", instance="expired", use="client"}', values: '-31622400x5'}
+      - {series: 'oxetcd_tls_not_after_seconds{job="etcd", instance="expired", use="client"}', values: '-86400x5'}
+      - {series: 'oxetcd_tls_not_before_seconds{job="etcd", instance="auto", use="peer"}', values: '-31622400x5'}
+      - {series: 'oxetcd_tls_not_after_seconds{job="etcd", instance="auto", use="peer"}', values: '-86400x5'}
+      - {series: 'oxetcd_tls_self_signed{job="etcd", instance="auto", use="peer"}', values: '1x5'}
+      - {series: 'oxetcd_tls_files_usable{job="etcd", instance="broken", use="peer"}', values: '0x5'}
+      - {series: 'oxetcd_tls_files_usable{job="etcd", instance="renewing", use="peer"}', values: '1 1 1 1 0 0'}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdCertificateExpiresSoon", instance="29-days"}', value: 1}
+          - {labels: '{alertname="EtcdCertificateExpiresSoon", instance="6-days"}', value: 1}
+          - {labels: '{alertname="EtcdTLSIsAboutToFail", instance="6-days"}', value: 1}
+          - {labels: '{alertname="EtcdCertificateExpiresSoon", instance="expired"}', value: 1}
+          - {labels: '{alertname="EtcdTLSIsAboutToFail", instance="expired"}', value: 1}
+          - {labels: '{alertname="EtcdTLSFilesAreUnusable", instance="broken"}', value: 1}
+  - name: certificates of an hour, one of which is renewed after 40 minutes
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_tls_not_before_seconds{job="etcd", instance="good", use="client"}', values: '0x39 2400x20'}
+      - {series: 'oxetcd_tls_not_after_seconds{job="etcd", instance="good", use="client"}', values: '3600x39 6000x20'}
+      - {series: 'oxetcd_tls_not_before_seconds{job="etcd", instance="bad", use="client"}', values: '0x60'}
+      - {series: 'oxetcd_tls_not_after_seconds{job="etcd", instance="bad", use="client"}', values: '3600x60'}
+    promql_expr_test:
+      - eval_time: 39m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 52m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdCertificateExpiresSoon", instance="bad"}', value: 1}
+      - eval_time: 59m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdCertificateExpiresSoon", instance="bad"}', value: 1}
+          - {labels: '{alertname="EtcdTLSIsAboutToFail", instance="bad"}', value: 1}
+  - name: certificates of a day, before and after their first renewal, which may come with a new pod
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_tls_not_before_seconds{job="etcd", namespace="bad", instance="0", use="client"}', values: '0x70'}
+      - {series: 'oxetcd_tls_not_after_seconds{job="etcd", namespace="bad", instance="0", use="client"}', values: '86400x70'}
+      - {series: 'oxetcd_tls_not_before_seconds{job="etcd", namespace="bad", instance="1", use="client"}', values: '9x70'}
+      - {series: 'oxetcd_tls_not_after_seconds{job="etcd", namespace="bad", instance="1", use="client"}', values: '86409x70'}
+      - {series: 'oxetcd_tls_not_before_seconds{job="etcd", namespace="good", instance="0", use="client"}', values: '-57000x9 600x60'}
+      - {series: 'oxetcd_tls_not_after_seconds{job="etcd", namespace="good", instance="0", use="client"}', values: '29400x9 87000x60'}
+      - {series: 'oxetcd_tls_not_before_seconds{job="etcd", namespace="new-pod", instance="0", use="client"}', values: '-57000x9 stale'}
+      - {series: 'oxetcd_tls_not_after_seconds{job="etcd", namespace="new-pod", instance="0", use="client"}', values: '29400x9 stale'}
+      - {series: 'oxetcd_tls_not_before_seconds{job="etcd", namespace="new-pod", instance="1", use="client"}', values: '_x10 600x60'}
+      - {series: 'oxetcd_tls_not_after_seconds{job="etcd", namespace="new-pod", instance="1", use="client"}', values: '_x10 87000x60'}
+    promql_expr_test:
+      - eval_time: 70m
+        expr: count by (alertname, namespace) (ALERTS)
+        exp_samples:
+          - {labels: '{alertname="EtcdCertificateRenewalIsUnproven", namespace="bad"}', value: 2}
+  - name: CAs, of which some are short-lived
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_tls_ca_not_before_seconds{job="etcd", instance="31-days", use="client", file="trusted"}', values: '-259200000x5'}
+      - {series: 'oxetcd_tls_ca_not_after_seconds{job="etcd", instance="31-days", use="client", file="trusted"}', values: '2678400x5'}
+      - {series: 'oxetcd_tls_ca_not_before_seconds{job="etcd", instance="one-day", use="client", file="trusted"}', values: '0x5'}
+      - {series: 'oxetcd_tls_ca_not_after_seconds{job="etcd", instance="one-day", use="client", file="trusted"}', values: '86400x5'}
+      - {series: 'oxetcd_tls_ca_not_before_seconds{job="etcd", instance="6-days", use="client", file="trusted"}', values: '-259200000x5'}
+      - {series: 'oxetcd_tls_ca_not_after_seconds{job="etcd", instance="6-days", use="client", file="trusted"}', values: '518400x5'}
+      - {series: 'oxetcd_tls_ca_not_before_seconds{job="etcd", instance="short-lived", use="client", file="chain"}', values: '0x5'}
+      - {series: 'oxetcd_tls_ca_not_after_seconds{job="etcd", instance="short-lived", use="client", file="chain"}', values: '86400x5'}
+      - {series: 'oxetcd_tls_ca_not_before_seconds{job="etcd", instance="29-days", use="client", file="chain"}', values: '-259200000x5'}
+      - {series: 'oxetcd_tls_ca_not_after_seconds{job="etcd", instance="29-days", use="client", file="chain"}', values: '2505600x5'}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdCAExpiresSoon", instance="6-days"}', value: 1}
+          - {labels: '{alertname="EtcdTLSIsAboutToFail", instance="6-days"}', value: 1}
+          - {labels: '{alertname="EtcdCAExpiresSoon", instance="29-days"}', value: 1}
+  - name: a client's certificate enters its last week, also across a new pod, and a short-lived one never has more
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_client_certificate_not_after_seconds{job="etcd", namespace="bad", instance="old"}', values: '604860x1 stale'}
+      - {series: 'oxetcd_client_certificate_not_after_seconds{job="etcd", namespace="bad", instance="new"}', values: '_x2 604860x70'}
+      - {series: 'oxetcd_client_certificate_not_after_seconds{job="etcd", namespace="good", instance="0"}', values: '86400x72'}
+    promql_expr_test:
+      - eval_time: 70m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdClientCertificateExpiresSoon", namespace="bad"}', value: 1}
+  - name: clients and peers that are locked out, but not a mistyped password or a dropped line
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_rejections_total{job="etcd", instance="tls", cause="client_tls"}', values: '0+1x20'}
+      - {series: 'oxetcd_rejections_total{job="etcd", instance="login", cause="login"}', values: '0+1x20'}
+      - {series: 'oxetcd_rejections_total{job="etcd", instance="permission", cause="permission"}', values: '0+1x20'}
+      - {series: 'oxetcd_rejections_total{job="etcd", instance="quota", cause="quota"}', values: '0+1x20'}
+      - {series: 'oxetcd_rejections_total{job="etcd", instance="peer", cause="peer_tls"}', values: '0+1x20'}
+      - {series: 'oxetcd_rejections_total{job="etcd", instance="limit", cause="limit"}', values: '0+1x20'}
+      - {series: 'oxetcd_requests_rejected_total{job="etcd", instance="limit", reason="rate"}', values: '0+1x20'}
+      - {series: 'oxetcd_rejections_total{job="etcd", instance="good", cause="login"}', values: '0x8 3x11'}
+      - {series: 'oxetcd_rejections_total{job="etcd", instance="good", cause="log_line"}', values: '0+1x20'}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 13m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdRejectsClients", instance="tls"}', value: 1}
+          - {labels: '{alertname="EtcdRejectsClients", instance="login"}', value: 1}
+          - {labels: '{alertname="EtcdRejectsClients", instance="permission"}', value: 1}
+          - {labels: '{alertname="EtcdRejectsClients", instance="quota"}', value: 1}
+          - {labels: '{alertname="EtcdRejectsPeers", instance="peer"}', value: 1}
+          - {labels: '{alertname="EtcdRejectsRequests", instance="limit"}', value: 1}
+  - name: expired tokens count only if their clients do not log in again
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_rejections_total{job="etcd", namespace="good", instance="0", cause="token"}', values: '0+6x20'}
+      - {series: 'grpc_server_handled_total{job="etcd", namespace="good", instance="1", grpc_method="Authenticate", grpc_code="OK"}', values: '0+2x20'}
+      - {series: 'oxetcd_rejections_total{job="etcd", namespace="stuck", instance="0", cause="token"}', values: '0+60x20'}
+      - {series: 'grpc_server_handled_total{job="etcd", namespace="stuck", instance="0", grpc_method="Authenticate", grpc_code="OK"}', values: '0+2x20'}
+      - {series: 'oxetcd_rejections_total{job="etcd", namespace="no-logins", instance="0", cause="token"}', values: '0+1x20'}
+    promql_expr_test:
+      - eval_time: 18m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdRejectsTokens", namespace="stuck"}', value: 1}
+          - {labels: '{alertname="EtcdRejectsTokens", namespace="no-logins"}', value: 1}
+  - name: slow fsyncs, but not a single one on an idle member
+    interval: 1m
+    input_series:
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="bad", le="0.128"}', values: '0+98x20'}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="bad", le="0.256"}', values: '0+100x20'}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="bad", le="+Inf"}', values: '0+100x20'}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="good", le="0.128"}', values: '0+995x20'}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="good", le="0.256"}', values: '0+1000x20'}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="good", le="+Inf"}', values: '0+1000x20'}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="idle", le="0.128"}', values: '0x20'}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="idle", le="0.256"}', values: '0x8 1x11'}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="idle", le="+Inf"}', values: '0x8 1x11'}
+      - {series: 'oxetcd_disk_waiting_seconds{job="etcd", instance="hung"}', values: '0+60x20'}
+      - {series: 'oxetcd_disk_waiting_seconds{job="etcd", instance="good"}', values: '0x12 9 0x6'}
+    promql_expr_test:
+      - eval_time: 13m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdFsyncsAreSlow", instance="bad"}', value: 1}
+          - {labels: '{alertname="EtcdDiskIsStalled", instance="hung"}', value: 1}
+  - name: free disk space
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_disk_free_bytes{job="etcd", instance="no-second-database", directory="database"}', values: '2e9x70'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd", instance="no-second-database"}', values: '2e9x70'}
+      - {series: 'oxetcd_disk_free_bytes{job="etcd", instance="full", directory="wal"}', values: '5e7x70'}
+      - {series: 'oxetcd_disk_free_bytes{job="etcd", instance="filling", directory="wal"}', values: '1e11-5e8x70'}
+      - {series: 'oxetcd_disk_free_bytes{job="etcd", instance="good", directory="database"}', values: '9e9x30 7e9x39'}
+      - {series: 'oxetcd_disk_free_bytes{job="etcd", instance="good", directory="wal"}', values: '3e8x70'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd", instance="good"}', values: '2e9x70'}
+    promql_expr_test:
+      - eval_time: 65m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdDiskIsNearlyFull", instance="no-second-database"}', value: 1}
+          - {labels: '{alertname="EtcdDiskIsNearlyFull", instance="full"}', value: 1}
+          - {labels: '{alertname="EtcdDiskIsFull", instance="full"}', value: 1}
+          - {labels: '{alertname="EtcdDiskIsFillingUp", instance="filling"}', value: 1}
+  - name: leader changes, but not those of a rolling restart
+    interval: 1m
+    input_series:
+      - {series: 'etcd_server_leader_changes_seen_total{job="etcd", namespace="bad"}', values: '1x50 2+1x6 8x5'}
+      - {series: 'etcd_server_leader_changes_seen_total{job="etcd", namespace="good"}', values: '9x50 10+1x4 1x7'}
+    promql_expr_test:
+      - eval_time: 62m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdLeaderChangesOften", namespace="bad"}', value: 1}

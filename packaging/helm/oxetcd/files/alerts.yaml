@@ -213,3 +213,147 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has too little disk space to defragment'
           description: 'Enlarge its volume. See docs/maintenance.md.'
+      # Short-lived certificates are renewed automatically, usually with a third of their lifetime left.
+      # Peers do not verify the self-signed certificates of --peer-auto-tls.
+      - alert: EtcdCertificateExpiresSoon
+        expr: >-
+          oxetcd_tls_not_after_seconds{job=~".*etcd.*"} - time()
+          < clamp_max((oxetcd_tls_not_after_seconds{job=~".*etcd.*"} - oxetcd_tls_not_before_seconds{job=~".*etcd.*"}) / 5, 30 * 86400)
+          unless oxetcd_tls_self_signed{job=~".*etcd.*", use!="client"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The {{ $labels.use }} certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left'
+          description: 'Renew it. See "Rotate certificates" in docs/tls.md.'
+      # For these, the rule above leaves less than a day. That is enough only if something is known to renew them.
+      - alert: EtcdCertificateRenewalIsUnproven
+        expr: >-
+          oxetcd_tls_not_after_seconds{job=~".*etcd.*"} - time() < 86400
+          and oxetcd_tls_not_after_seconds{job=~".*etcd.*"} - oxetcd_tls_not_before_seconds{job=~".*etcd.*"} < 5 * 86400
+          unless on (cluster, namespace, job, use)
+          min by (cluster, namespace, job, use) (min_over_time(oxetcd_tls_not_after_seconds{job=~".*etcd.*"}[7d:15m]))
+          < min by (cluster, namespace, job, use) (oxetcd_tls_not_after_seconds{job=~".*etcd.*"})
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: 'The {{ $labels.use }} certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left, and no renewal was seen yet'
+          description: 'Renew it, or check what renews it. The first renewal ends this alert. See docs/tls.md.'
+      - alert: EtcdCAExpiresSoon
+        expr: >-
+          oxetcd_tls_ca_not_after_seconds{job=~".*etcd.*"} - time()
+          < clamp_max((oxetcd_tls_ca_not_after_seconds{job=~".*etcd.*"} - oxetcd_tls_ca_not_before_seconds{job=~".*etcd.*"}) / 5, 30 * 86400)
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A CA in the {{ $labels.use }} TLS files of {{ $labels.instance }} has {{ $value | humanizeDuration }} left'
+          description: 'Rotate it, or remove it from the file if it is retired. See "Rotate the CAs" in docs/tls.md.'
+      - alert: EtcdTLSIsAboutToFail
+        expr: >-
+          (oxetcd_tls_not_after_seconds{job=~".*etcd.*"} - time()
+          < clamp_max((oxetcd_tls_not_after_seconds{job=~".*etcd.*"} - oxetcd_tls_not_before_seconds{job=~".*etcd.*"}) / 20, 7 * 86400)
+          unless oxetcd_tls_self_signed{job=~".*etcd.*", use!="client"} == 1)
+          or oxetcd_tls_ca_not_after_seconds{job=~".*etcd.*"} - time()
+          < clamp_max((oxetcd_tls_ca_not_after_seconds{job=~".*etcd.*"} - oxetcd_tls_ca_not_before_seconds{job=~".*etcd.*"}) / 20, 7 * 86400)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            {{ if $labels.file }}A CA{{ else }}The certificate{{ end }} in the {{ $labels.use }} TLS files of {{ $labels.instance }}
+            has {{ $value | humanizeDuration }} left
+          description: 'New connections fail once it has expired. See docs/tls.md.'
+      # The lifetime is unknown here. While clients with short-lived certificates are connected, a week is never left.
+      - alert: EtcdClientCertificateExpiresSoon
+        expr: >-
+          oxetcd_client_certificate_not_after_seconds{job=~".*etcd.*"} - time() < 7 * 86400
+          and on (cluster, namespace, job)
+          max_over_time((oxetcd_client_certificate_not_after_seconds{job=~".*etcd.*"} - time())[14d:1h]) > 7 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: 'A client of {{ $labels.instance }} uses a certificate that has {{ $value | humanizeDuration }} left'
+          description: '`etcdctl doctor` names it. Renew it, and reconnect the client. See docs/tls.md.'
+      - alert: EtcdTLSFilesAreUnusable
+        expr: oxetcd_tls_files_usable{job=~".*etcd.*"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} cannot load its {{ $labels.use }} TLS files, and could not restart with them'
+          description: 'Its server log has the cause. The earlier files still apply. See docs/tls.md.'
+      # The second part leaves to EtcdRejectsRequests what that reports already.
+      - alert: EtcdRejectsClients
+        expr: >-
+          rate(oxetcd_rejections_total{job=~".*etcd.*", cause=~"client_tls|login|permission|limit|quota|too_large|http"}[5m]) > 0
+          unless (oxetcd_rejections_total{job=~".*etcd.*", cause=~"limit|quota|too_large"}
+          and ignoring (cause, reason) rate(oxetcd_requests_rejected_total{job=~".*etcd.*"}[5m]) > 0)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has been rejecting clients for 10 minutes, with the cause {{ $labels.cause }}'
+          description: '`etcdctl doctor` names the client and the error. See docs/troubleshooting.md.'
+      # Tokens expire all the time. A working client then logs in again, on any member.
+      - alert: EtcdRejectsTokens
+        expr: >-
+          sum by (cluster, namespace, job) (rate(oxetcd_rejections_total{job=~".*etcd.*", cause="token"}[5m])) > 0
+          unless sum by (cluster, namespace, job) (rate(oxetcd_rejections_total{job=~".*etcd.*", cause="token"}[5m]))
+          <= 10 * sum by (cluster, namespace, job) (rate(grpc_server_handled_total{job=~".*etcd.*", grpc_method="Authenticate", grpc_code="OK"}[5m]))
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Clients of {{ $labels.job }} keep sending invalid tokens, and do not log in again'
+          description: '`etcdctl doctor` names them. See docs/auth.md.'
+      - alert: EtcdRejectsPeers
+        expr: rate(oxetcd_rejections_total{job=~".*etcd.*", cause=~"peer_tls|peer"}[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has been rejecting peers for 10 minutes, with the cause {{ $labels.cause }}'
+          description: '`etcdctl doctor` names the peer and the error. See docs/troubleshooting.md.'
+      # 128 ms is the bound of a bucket, so the interpolation cannot cause a false alert.
+      - alert: EtcdFsyncsAreSlow
+        expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*etcd.*"}[5m])) > 0.128
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '1% of the WAL fsyncs of {{ $labels.instance }} take {{ $value | humanizeDuration }} or longer'
+          description: 'Writes wait for them. Give the WAL a faster disk, or one of its own. See docs/sizing.md.'
+      # An fsync enters the histogram only when it returns.
+      - alert: EtcdDiskIsStalled
+        expr: oxetcd_disk_waiting_seconds{job=~".*etcd.*"} > 5
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has been waiting for a write or fsync for {{ $value | humanizeDuration }}'
+          description: 'Check its disk. See docs/troubleshooting.md.'
+      # A defragmentation or a snapshot from the leader needs room for a second database. A WAL segment has 64 MB.
+      - alert: EtcdDiskIsNearlyFull
+        expr: >-
+          oxetcd_disk_free_bytes{job=~".*etcd.*"} < 256e6
+          or oxetcd_disk_free_bytes{job=~".*etcd.*", directory="database"}
+          < ignoring (directory) group_left () etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*etcd.*"} + 256e6
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The {{ $labels.directory }} volume of {{ $labels.instance }} has only {{ $value | humanize }}B free'
+          description: 'Enlarge it, or remove other files from it. See "A full disk" in docs/maintenance.md.'
+      - alert: EtcdDiskIsFillingUp
+        expr: predict_linear(oxetcd_disk_free_bytes{job=~".*etcd.*"}[30m], 4 * 3600) < 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: 'At this rate, the {{ $labels.directory }} volume of {{ $labels.instance }} is full within 4 hours'
+          description: 'Find out what grows there. See "A full disk" in docs/maintenance.md.'
+      - alert: EtcdDiskIsFull
+        expr: oxetcd_disk_free_bytes{job=~".*etcd.*"} < 64e6
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The {{ $labels.directory }} volume of {{ $labels.instance }} has only {{ $value | humanize }}B free'
+          description: 'The member exits when a write fails. See "A full disk" in docs/maintenance.md.'
+      # In a rolling restart of five members, one of them can see six leaders. increase() extrapolates, hence the half.
+      - alert: EtcdLeaderChangesOften
+        expr: max by (cluster, namespace, job) (increase(etcd_server_leader_changes_seen_total{job=~".*etcd.*"}[1h])) > 6.5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.job }} has had {{ $value | printf "%.0f" }} leader changes within an hour'
+          description: 'A disk, a link or a CPU is too slow, or a member keeps restarting. Run `etcdctl doctor`.'

@@ -39,9 +39,29 @@ fn start_pod(slot: &MemberSlot) -> [Server; 2] {
     [Server::spawn(openssl, &api), Server::start(pod, slot.path())]
 }
 
+/// A member that also listens with mTLS, and a client that stays connected there.
+fn start_secure(slot: &MemberSlot) -> [Server; 2] {
+    let (authority, [port]) = (interop::Authority::new(slot.path(), "ca"), interop::free_ports());
+    let (own, url) = (authority.sign("both", &["127.0.0.1"], 1), format!("https://127.0.0.1:{port}"));
+    let flags = [
+        &format!("--listen-client-urls=http://{},{url}", slot.endpoint()),
+        &format!("--cert-file={}", own.certificate),
+        &format!("--key-file={}", own.key),
+        &format!("--trusted-ca-file={}", authority.file()),
+        "--client-cert-auth",
+    ];
+    let member = slot.start(&ours("etcd"), &flags);
+    let mut watch = Command::new(ours("etcdctl"));
+    watch.args(["watch", "k", "--endpoints", &url, "--cacert", &authority.file()]);
+    watch.args(["--cert", &own.certificate, "--key", &own.key]);
+    let directory = slot.path().join("client");
+    std::fs::create_dir(&directory).expect("the scratch directory is writable");
+    [Server::spawn(watch, &directory), member]
+}
+
 #[test]
 fn every_query_of_the_dashboard_and_every_metric_of_the_alerts_has_data() {
-    let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7", "prometheus"]) else { return };
+    let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdctl-3.7", "prometheus"]) else { return };
     let etcd = ours("etcd");
     let slot = MemberSlot::new("prometheus").named("etcd-0");
     let waiting = MemberSlot::new("prometheus-waiting");
@@ -62,8 +82,10 @@ fn every_query_of_the_dashboard_and_every_metric_of_the_alerts_has_data() {
 
     let pod = MemberSlot::new("prometheus-pod");
     let _pod_and_api = start_pod(&pod);
+    let secure = MemberSlot::new("prometheus-tls");
+    let _secure_and_client = start_secure(&secure);
 
-    let others = [waiting.endpoint(), second.endpoint(), pod.endpoint()];
+    let others = [waiting.endpoint(), second.endpoint(), pod.endpoint(), secure.endpoint()];
     let targets = Vec::from_iter((0..3).map(|index| cluster.endpoint(index)).chain(others));
     let job = json!({"job_name": "etcd", "scrape_interval": "1s", "static_configs": [{"targets": targets}]});
     std::fs::write(slot.path().join("prometheus.yml"), json!({"scrape_configs": [job]}).to_string()).unwrap();
