@@ -166,7 +166,11 @@ fn the_slowest_requests_stay_for_a_minute_as_text() {
         [999.0, 998.0, 997.0]
     );
     assert_eq!((slow[0].time_ms, slow[0].client.as_str()), (941_000, r"cn:\xe2\x80\xae"));
-    assert_eq!(slow[0].key, format!(r"\x1b[2J{}...", "k".repeat(123)));
+    assert!(
+        slow[0].key.starts_with(&format!(r"\x1b[2J{}...{}#", "k".repeat(76), "k".repeat(36))),
+        "{slow:?}"
+    );
+    assert_eq!(slow[0].key, usage::text::shorten(key.as_bytes()));
     assert_eq!(summary(&meters, 75 * SECOND).slow_requests(0), []);
 }
 
@@ -238,4 +242,33 @@ fn a_transaction_is_divided_among_its_operations() {
         rows,
         [("/big/", 0.0, 2.0, 400_000.0), ("/list/", 1.0, 0.0, 90_010.0), ("/first/", 0.0, 1.0, 10.0)]
     );
+}
+
+#[test]
+fn a_failed_request_is_neither_a_read_nor_a_write() {
+    let put = Sample { kind: Kind::Write, ..get("c", "/a/k", 0) };
+    let operations = &[Operation { key: b"/a/k", kind: Kind::Write, ..Operation::default() }];
+    let mut meter = Meter::new(1, SLOW);
+    meter.account(&put);
+    for sample in [put, Sample { operations, ..put }, get("c", "/a/k", 0)] {
+        meter.account(&Sample { has_failed: true, ..sample });
+    }
+    let row = &summary(&[meter], SECOND).busiest_prefixes()[0];
+    assert_eq!([row.reads_per_second, row.writes_per_second, row.failed_per_second], [0.0, 1.0, 3.0]);
+}
+
+#[test]
+fn long_names_that_differ_in_the_middle_keep_their_own_rows_and_limits() {
+    let names = ["a", "b"].map(|middle| format!("user:{0}{middle}{0}", "配".repeat(60)));
+    let mut meter = Meter::new(1, SLOW);
+    for name in [&names[0], &names[0], &names[1]] {
+        meter.account(&get(name, "/k", 0));
+    }
+    let holdings = names.clone().map(|client| Holding { client, watchers: 1, ..Holding::default() });
+    let limits_of = |name: &[u8]| (name == names[1].as_bytes()).then(usage::report::ClientLimits::default);
+    let rows = summary(&[meter], SECOND).clients(&holdings, limits_of);
+    let figures: Vec<_> =
+        rows.iter().map(|row| (row.requests_per_second, row.watchers, row.limits.is_some())).collect();
+    assert_eq!(figures, [(2.0, 1, false), (1.0, 1, true)]);
+    assert_ne!(rows[0].client, rows[1].client);
 }

@@ -1,6 +1,6 @@
 //! The heaviest names of a stream in fixed memory: weighted Space-Saving, in sets of eight.
 
-use crate::usage::text::{Name, truncate};
+use crate::usage::text::{NAME_BYTES_MAX, Name};
 
 /// A value for each of the heaviest names.
 ///
@@ -32,10 +32,16 @@ impl<V: Default> HeavyHitters<V> {
         Self { seed, sets: [Set::default(); SETS], entries: Vec::with_capacity(SETS * WAYS) }
     }
 
-    /// Adds `weight` to the truncated `name`, and returns its value.
+    /// Adds `weight` to the [`Name`] of `name`, and returns its value.
     #[inline]
     pub fn add(&mut self, name: &[u8], weight: u64) -> &mut V {
-        let name = truncate(name);
+        let abbreviated;
+        let name = if name.len() <= NAME_BYTES_MAX {
+            name
+        } else {
+            abbreviated = Name::new(name);
+            abbreviated.as_bytes()
+        };
         let hash = hash(self.seed, name);
         let (set, tag) = (&mut self.sets[hash as usize % SETS], (hash >> 48) as u16);
         let entries = &mut self.entries;

@@ -61,6 +61,7 @@ pub(crate) struct PrefixCounts {
     pub cost: u64,
     pub reads: u64,
     pub writes: u64,
+    pub failed: u64,
     pub bytes: u64,
 }
 
@@ -170,9 +171,8 @@ impl Slot {
         }
         let counts = PrefixCounts {
             cost: work.saturating_mul(times),
-            reads: u64::from(sample.kind == Kind::Read) * times,
-            writes: u64::from(sample.kind == Kind::Write) * times,
             bytes: sample.received_bytes.saturating_add(sample.sent_bytes).saturating_mul(times),
+            ..PrefixCounts::of_operation(sample, sample.kind, times)
         };
         self.add_under(sample.key, &counts);
     }
@@ -193,9 +193,8 @@ impl Slot {
                 let bytes = of_response(sample.sent_bytes / readers).saturating_add(operation.bytes);
                 counts.add(&PrefixCounts {
                     cost: cost.saturating_mul(times),
-                    reads: u64::from(operation.kind == Kind::Read) * times,
-                    writes: u64::from(operation.kind == Kind::Write) * times,
                     bytes: bytes.saturating_mul(times),
+                    ..PrefixCounts::of_operation(sample, operation.kind, times)
                 });
             }
             self.add_under(run[0].key, &counts);
@@ -223,10 +222,21 @@ impl ClientCounts {
 }
 
 impl PrefixCounts {
+    /// `times` operations of this `kind` in `sample`, without their cost and bytes.
+    fn of_operation(sample: &Sample<'_>, kind: Kind, times: u64) -> Self {
+        match kind {
+            _ if sample.has_failed => Self { failed: times, ..Self::default() },
+            Kind::Read => Self { reads: times, ..Self::default() },
+            Kind::Write => Self { writes: times, ..Self::default() },
+            Kind::Other => Self::default(),
+        }
+    }
+
     pub fn add(&mut self, other: &Self) {
         self.cost = self.cost.saturating_add(other.cost);
         self.reads += other.reads;
         self.writes += other.writes;
+        self.failed += other.failed;
         self.bytes = self.bytes.saturating_add(other.bytes);
     }
 }

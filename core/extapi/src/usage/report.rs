@@ -25,6 +25,9 @@ pub struct Report {
     pub window_seconds: f64,
     /// Every member of the cluster, this one included.
     pub members: Vec<MemberReport>,
+    /// The alarms for which the whole cluster rejects writes: `CORRUPT`, `NOSPACE` or `SEALED`. An alarm need not name a member.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub alarms: Vec<String>,
     /// Prefixes by the size of their live keys and values plus that of their history.
     pub largest_prefixes: Vec<PrefixSize>,
     /// The revision that `largest_prefixes` describes; 0 until the first scan has ended.
@@ -134,6 +137,8 @@ pub enum MemberState {
     Stopping,
     /// A switchover has sealed its cluster. In the metrics this is `oxetcd_sealed`.
     Sealed,
+    /// Its keys fill its memory, so it rejects puts. `/health` reports this as `MEMORY FULL`.
+    MemoryFull,
     /// A state of a later release.
     #[serde(other)]
     Unknown,
@@ -190,7 +195,7 @@ pub struct Vitals {
     pub memory_budget_bytes: u64,
     /// RPCs received.
     pub requests_per_second: f64,
-    /// RPCs rejected by the memory budget, a limit, a block or the quota of a prefix.
+    /// RPCs rejected by the memory budget, a limit, a block, the quota of a prefix or an alarm.
     pub rejected_per_second: f64,
     /// Watchers on this member.
     pub watchers: u64,
@@ -253,6 +258,8 @@ pub struct PrefixLoad {
     pub reads_per_second: f64,
     /// Puts and deletes, also those in transactions.
     pub writes_per_second: f64,
+    /// Those of both kinds that failed, which the other two rates leave out.
+    pub failed_per_second: f64,
     /// Of requests and responses.
     pub bytes_per_second: f64,
 }
@@ -269,13 +276,13 @@ pub struct ClientLoad {
     pub method: String,
     /// RPCs, and messages on its streams.
     pub requests_per_second: f64,
-    /// Those rejected by the memory budget, a limit, a block or the quota of a prefix.
+    /// Those rejected by the memory budget, a limit, a block, the quota of a prefix or an alarm.
     pub rejected_per_second: f64,
     /// Of requests.
     pub received_bytes_per_second: f64,
     /// Of responses.
     pub sent_bytes_per_second: f64,
-    /// Keys that its requests scanned, deleted or revoked.
+    /// Keys that its requests scanned, wrote, deleted or revoked.
     pub keys_per_second: f64,
     /// What it holds of the memory budget now.
     pub memory_bytes: u64,

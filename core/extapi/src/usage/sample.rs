@@ -23,12 +23,14 @@ pub struct Sample<'a> {
     pub received_bytes: u64,
     /// The size of the response.
     pub sent_bytes: u64,
-    /// Keys scanned, deleted or revoked.
+    /// Keys scanned, written, deleted or revoked.
     pub keys: u64,
     /// Zero on streams.
     pub took: Duration,
-    /// The memory budget or a rate limit rejected it.
+    /// The memory budget, the rules or an alarm rejected it.
     pub is_rejected: bool,
+    /// It ended with any error, or its client gave up. It then counts neither as a read nor as a write.
+    pub has_failed: bool,
     /// When it ended, on the member's clock.
     pub now: Instant,
 }

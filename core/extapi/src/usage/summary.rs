@@ -2,7 +2,7 @@
 
 use crate::usage::meter::{ClientCounts, PrefixCounts, Slow, window_seconds};
 use crate::usage::report::{ClientLimits, ClientLoad, LaggingWatcher, MemberReport, PrefixLoad, SlowRequest};
-use crate::usage::text::{shorten, truncate};
+use crate::usage::text::{Name, shorten};
 use crate::usage::{Holding, Lag, Meter, ROWS_MAX, cost, prefix};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -21,7 +21,9 @@ pub struct Summary {
 
 /// A client with its requests and what it holds.
 #[derive(Clone, Copy, Default)]
-struct Client {
+struct Client<'a> {
+    /// Known while it is connected. The meters abbreviate long names.
+    full_name: Option<&'a str>,
     counts: ClientCounts,
     memory_bytes: u64,
     watchers: u64,
@@ -67,16 +69,20 @@ impl Summary {
             cost_per_second: self.rate(counts.cost),
             ..Client::default()
         };
-        let mut clients: BTreeMap<&[u8], Client> =
-            self.clients.iter().map(|(name, counts)| (name.as_slice(), client(counts))).collect();
+        let mut clients: BTreeMap<Vec<u8>, Client<'_>> =
+            self.clients.iter().map(|(name, counts)| (name.clone(), client(counts))).collect();
         let mut total = self.rate(self.cost);
         for holding in holdings {
-            let name = truncate(holding.client.as_bytes());
+            let name = Name::new(holding.client.as_bytes());
             // A client that only keeps a connection, such as the dashboard's viewer, gets no row.
-            if holding.watchers == 0 && cost::of_holding(holding) == 0 && !clients.contains_key(name) {
+            if holding.watchers == 0
+                && cost::of_holding(holding) == 0
+                && !clients.contains_key(name.as_bytes())
+            {
                 continue;
             }
-            let client = clients.entry(name).or_default();
+            let client = clients.entry(name.as_bytes().to_vec()).or_default();
+            client.full_name = Some(&holding.client);
             client.memory_bytes = client.memory_bytes.saturating_add(holding.memory_bytes);
             client.watchers = client.watchers.saturating_add(holding.watchers);
             client.cost_per_second += cost::of_holding(holding) as f64;
@@ -84,7 +90,7 @@ impl Summary {
         }
         let mut clients: Vec<_> = clients.iter().collect();
         clients.sort_by(|(_, a), (_, b)| b.cost_per_second.total_cmp(&a.cost_per_second));
-        let row = |(name, client): (&&[u8], &Client)| ClientLoad {
+        let row = |(name, client): (&Vec<u8>, &Client<'_>)| ClientLoad {
             client: shorten(name),
             address: client.counts.heaviest.address.map(|address| address.to_string()).unwrap_or_default(),
             method: client.counts.heaviest.method.to_owned(),
@@ -97,7 +103,7 @@ impl Summary {
             watchers: client.watchers,
             share: (client.cost_per_second / total.max(f64::MIN_POSITIVE)).min(1.0),
             cost_per_second: client.cost_per_second,
-            limits: limits_of(name),
+            limits: limits_of(client.full_name.map_or(name, str::as_bytes)),
         };
         clients.into_iter().take(ROWS_MAX).map(row).collect()
     }
@@ -113,6 +119,7 @@ impl Summary {
                 prefix: shorten(prefix),
                 reads_per_second: self.rate(counts.reads),
                 writes_per_second: self.rate(counts.writes),
+                failed_per_second: self.rate(counts.failed),
                 bytes_per_second: self.rate(counts.bytes),
             }
         };

@@ -1,5 +1,6 @@
 //! Keys and client names as printable text of bounded length.
 
+use stdx::fnv::fnv1a_64;
 use stdx::text::{is_invisible, push_hex_escapes};
 
 /// `bytes` with control characters, invisible and bidirectional formatting, backslashes and invalid UTF-8 as `\xNN`.
@@ -18,12 +19,12 @@ pub fn escape(bytes: &[u8]) -> String {
     text
 }
 
-/// As [`escape`]; from [`NAME_BYTES_MAX`] bytes on, the rest is replaced by `...`.
+/// The [`Name`] of `bytes`, escaped as by [`escape`].
 pub fn shorten(bytes: &[u8]) -> String {
-    if bytes.len() < NAME_BYTES_MAX { escape(bytes) } else { escape(&bytes[..NAME_BYTES_MAX - 1]) + "..." }
+    escape(Name::new(bytes).as_bytes())
 }
 
-/// The part of a key or client name that accounting looks at.
+/// The part of a key that is split into prefixes.
 #[inline]
 pub fn truncate(bytes: &[u8]) -> &[u8] {
     &bytes[..bytes.len().min(NAME_BYTES_MAX)]
@@ -32,9 +33,11 @@ pub fn truncate(bytes: &[u8]) -> &[u8] {
 /// Enough for the group, resource and namespace in a key of Kubernetes.
 pub const NAME_BYTES_MAX: usize = 128;
 
-/// A truncated key or client name, without an allocation.
+/// A key or client name in at most [`NAME_BYTES_MAX`] bytes, without an allocation.
+///
+/// A longer one becomes `START...END#HASH`, cut between characters. The hash keeps names apart that differ only in the middle.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Name {
+pub struct Name {
     len: u8,
     bytes: [u8; NAME_BYTES_MAX],
 }
@@ -42,17 +45,44 @@ pub(crate) struct Name {
 const _: () = assert!(NAME_BYTES_MAX <= u8::MAX as usize);
 
 impl Name {
+    /// `name`, abbreviated if it is too long.
     pub fn new(name: &[u8]) -> Self {
-        let (name, mut bytes) = (truncate(name), [0; NAME_BYTES_MAX]);
-        bytes[..name.len()].copy_from_slice(name);
-        Self { len: name.len() as u8, bytes }
+        let mut made = Self { len: 0, bytes: [0; NAME_BYTES_MAX] };
+        if name.len() <= NAME_BYTES_MAX {
+            made.push(name);
+            return made;
+        }
+        // In UTF-8, at most three bytes continue a character.
+        let begins_character = |at: &usize| name[*at] & 0xc0 != 0x80;
+        let start = (START_BYTES - 3..=START_BYTES).rfind(begins_character).unwrap_or(START_BYTES);
+        let end = name.len() - END_BYTES;
+        let end = (end..=end + 3).find(begins_character).unwrap_or(end);
+        for part in [&name[..start], b"...", &name[end..], b"#"] {
+            made.push(part);
+        }
+        let hash = fnv1a_64(name);
+        let folded = hash ^ (hash >> 32);
+        for digit in 0..HASH_DIGITS {
+            made.push(&[b"0123456789abcdef"[(folded >> (4 * digit)) as usize % 16]]);
+        }
+        made
     }
 
+    /// Not escaped.
     #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes[..usize::from(self.len)]
     }
+
+    fn push(&mut self, part: &[u8]) {
+        self.bytes[usize::from(self.len)..][..part.len()].copy_from_slice(part);
+        self.len += part.len() as u8;
+    }
 }
+
+const END_BYTES: usize = 36;
+const HASH_DIGITS: usize = 8;
+const START_BYTES: usize = NAME_BYTES_MAX - "...#".len() - END_BYTES - HASH_DIGITS;
 
 #[cfg(test)]
 mod tests {
@@ -88,7 +118,22 @@ mod tests {
     #[test]
     fn a_truncated_name_is_marked() {
         let long = [b'a'; 1000];
-        assert_eq!(shorten(&long[..127]), "a".repeat(127));
-        assert_eq!(shorten(Name::new(&long).as_bytes()), "a".repeat(127) + "...");
+        assert_eq!(shorten(&long[..128]), "a".repeat(128));
+        let text = shorten(&long);
+        assert!(
+            text.len() == 128 && text.starts_with(&format!("{}...{}#", "a".repeat(80), "a".repeat(36))),
+            "{text}"
+        );
+        assert_eq!(shorten(Name::new(&long).as_bytes()), text);
+    }
+
+    #[test]
+    fn a_long_name_is_cut_between_characters() {
+        for (character, padding) in
+            ["é", "配", "🚀"].into_iter().flat_map(|it| (0..4).map(move |len| (it, "a".repeat(len))))
+        {
+            let text = shorten(format!("{padding}{}{padding}", character.repeat(100)).as_bytes());
+            assert!(!text.contains('\\') && text.len() <= NAME_BYTES_MAX, "{text}");
+        }
     }
 }

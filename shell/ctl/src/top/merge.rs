@@ -36,6 +36,11 @@ pub(super) struct Overview {
     pub endpoints: Vec<EndpointRow>,
     /// Whether a member that responded knows a leader; `None` if none responded.
     pub has_leader: Option<bool>,
+    /// The alarms for which the cluster rejects writes.
+    pub alarms: Vec<String>,
+    /// Every response is from an earlier round.
+    #[serde(skip)]
+    pub is_stale: bool,
     /// By name.
     pub members: Vec<MemberRow>,
     pub largest_prefixes: Vec<PrefixSize>,
@@ -136,6 +141,7 @@ pub(super) fn merge(samples: &[&Sample]) -> Overview {
     slow_requests.sort_by(|a, b| b.item.took_ms.total_cmp(&a.item.took_ms));
     let mut lagging_watchers = on_members(&reports, |report| &report.lagging_watchers);
     lagging_watchers.sort_by_key(|row| Reverse(row.item.lag_revisions));
+    let is_stale = samples.iter().all(|sample| sample.is_late || sample.reading().is_none());
     let endpoint = |sample: &&Sample| EndpointRow {
         endpoint: stdx::gostd::redact::text(&sample.urls.join(",")).into_owned(),
         member_id: sample.member_id.clone(),
@@ -148,7 +154,9 @@ pub(super) fn merge(samples: &[&Sample]) -> Overview {
         window_seconds: reports.iter().map(|report| report.window_seconds).fold(0.0, f64::max),
         endpoints: samples.iter().map(endpoint).collect(),
         has_leader: readings.first().map(|best| best.has_leader()),
-        members: members(&readings, samples),
+        alarms: readings.first().map(|best| alarms(&best.report)).unwrap_or_default(),
+        is_stale,
+        members: members(&readings, samples, is_stale),
         largest_prefixes: scanned.map(|reading| reading.report.largest_prefixes.clone()).unwrap_or_default(),
         prefixes_revision: scanned.map_or(0, |reading| reading.report.prefixes_revision),
         quotas: quotas(&reports),
@@ -186,7 +194,14 @@ fn reporter(report: &Report) -> String {
     own(report).map_or(&*report.member_id, name_of).to_owned()
 }
 
-fn members(readings: &[&Reading], samples: &[&Sample]) -> Vec<MemberRow> {
+/// Those of the cluster and of its members, each once.
+fn alarms(report: &Report) -> Vec<String> {
+    let of_members = report.members.iter().flat_map(|member| &member.alarms);
+    let names: BTreeSet<_> = report.alarms.iter().chain(of_members).filter(|name| *name != "NONE").collect();
+    names.into_iter().cloned().collect()
+}
+
+fn members(readings: &[&Reading], samples: &[&Sample], is_stale: bool) -> Vec<MemberRow> {
     let Some(best) = readings.first() else { return Vec::new() };
     let mut listed = best.report.members.clone();
     for own in readings.iter().filter_map(|reading| own(&reading.report)) {
@@ -196,7 +211,13 @@ fn members(readings: &[&Reading], samples: &[&Sample]) -> Vec<MemberRow> {
     }
     let commit_index =
         best.report.members.iter().filter_map(|member| Some(member.vitals.as_ref()?.commit_index)).max();
+    let is_current = |reading: &Reading| {
+        samples.iter().any(|it| !it.is_late && it.reading().is_some_and(|it| std::ptr::eq(it, reading)))
+    };
     let row = |mut member: MemberReport| {
+        // An old response must not vouch for a peer that a current one finds unreachable.
+        let counts = |it: &&Reading| is_stale || is_current(it) || it.report.member_id == member.id;
+        let readings: Vec<_> = readings.iter().copied().filter(counts).collect();
         let measured = |reading: &&Reading| {
             reading
                 .report
@@ -222,7 +243,7 @@ fn members(readings: &[&Reading], samples: &[&Sample]) -> Vec<MemberRow> {
             None if samples.iter().any(has_failed) => Source::Unreachable,
             None => Source::Unknown,
         };
-        member.details = details(&member.id, readings);
+        member.details = details(&member.id, &readings);
         MemberRow { member, source }
     };
     let mut rows: Vec<_> = listed.into_iter().map(row).collect();
@@ -281,6 +302,7 @@ fn busiest_prefixes(reports: &[&Report]) -> Vec<PrefixLoad> {
         for load in by_prefix.iter().flat_map(|loads| outermost_under(prefix, loads)) {
             sum.reads_per_second += load.reads_per_second;
             sum.writes_per_second += load.writes_per_second;
+            sum.failed_per_second += load.failed_per_second;
             sum.bytes_per_second += load.bytes_per_second;
         }
         sum
@@ -352,7 +374,9 @@ fn client_cost(load: &ClientLoad) -> f64 {
 
 /// An estimate from the rates, on the scale of `core/extapi/src/usage/cost.rs`.
 fn prefix_cost(load: &PrefixLoad) -> f64 {
-    load.reads_per_second * READ_COST + load.writes_per_second * WRITE_COST + load.bytes_per_second
+    (load.reads_per_second + load.failed_per_second) * READ_COST
+        + load.writes_per_second * WRITE_COST
+        + load.bytes_per_second
 }
 
 const READ_COST: f64 = 7e3;

@@ -1,7 +1,7 @@
 //! `top --once`: one overview as text or JSON.
 
 use super::merge::Overview;
-use super::panels::{Panel, panels, scope};
+use super::panels::{Panel, alarm_notice, panels, scope};
 use super::poll::Poller;
 use crate::print::{Format, table};
 use crate::session::block_on;
@@ -29,6 +29,9 @@ pub(super) fn run(mut poller: Poller, is_cluster: bool, format: Format) -> Resul
 
 fn tables(overview: &Overview, format: Format) -> String {
     let mut text = scope(overview, "--cluster asks all") + "\n";
+    if let Some(notice) = alarm_notice(overview) {
+        text.insert_str(0, &(notice + "\n"));
+    }
     if overview.has_leader == Some(false) {
         text.insert_str(0, "NO LEADER: writes and linearizable reads fail on the members that responded\n");
     }

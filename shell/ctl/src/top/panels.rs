@@ -89,6 +89,12 @@ pub(super) fn scope(overview: &Overview, remedy: &str) -> String {
     if overview.members.iter().any(is_unasked) { format!("{scope}; {remedy}") } else { scope }
 }
 
+/// That the cluster rejects writes and why, if it does.
+pub(super) fn alarm_notice(overview: &Overview) -> Option<String> {
+    let names = overview.alarms.join(", ");
+    (!names.is_empty()).then(|| format!("{names}: the cluster rejects writes; run `etcdctl doctor`"))
+}
+
 const fn text(header: &'static str, rank: u8) -> Column {
     Column { header, is_number: false, rank }
 }
@@ -122,12 +128,6 @@ const MEMBERS: &[Column] = &[
 fn member(row: &MemberRow, overview: &Overview) -> Vec<Cell> {
     let member = &row.member;
     let details = &member.details;
-    let role = match (member.is_leader, member.is_learner) {
-        _ if details.standby.is_some() => plain("standby"),
-        (true, _) => toned("leader".to_owned(), Tone::Good),
-        (_, true) => plain("learner"),
-        _ => plain("follower"),
-    };
     let vitals = member.vitals.as_ref();
     let reported = vitals.filter(|_| row.source != Source::Status);
     let latency = |ms: f64| graded(milliseconds(ms), ms, FSYNC_LIMITS_MS);
@@ -158,18 +158,45 @@ fn member(row: &MemberRow, overview: &Overview) -> Vec<Cell> {
         reported.map(|vitals| count(vitals.watchers)),
         detail(backup_lag),
     ];
-    let mut cells = vec![plain(name_of(member)), plain(&member.id), role];
+    let mut cells = vec![plain(name_of(member)), plain(&member.id), role(row, overview)];
     cells.extend(figures.map(|cell| cell.unwrap_or_else(|| plain("-"))));
     cells.push(state(row, overview));
     cells
 }
 
-fn state(row: &MemberRow, overview: &Overview) -> Cell {
+/// A voter is called leader or follower only on current evidence.
+fn role(row: &MemberRow, overview: &Overview) -> Cell {
+    let (member, details) = (&row.member, &row.member.details);
+    let is_up = match row.source {
+        Source::Report | Source::Status => !is_late(row, overview),
+        Source::Peer => true,
+        Source::Unreachable | Source::Unknown => {
+            matches!(details.reachability, Some(Reachability::GoEtcd | Reachability::NoVitals))
+        }
+    };
+    let is_down = !is_up
+        && (row.source == Source::Unreachable || details.reachability == Some(Reachability::Unreachable));
+    let is_led = details.has_leader != Some(false) && overview.members.iter().any(|it| it.member.is_leader);
+    match (member.is_leader, member.is_learner) {
+        _ if details.standby.is_some() => plain("standby"),
+        (_, true) => plain("learner"),
+        (true, _) if !is_down && !overview.is_stale => toned("leader".to_owned(), Tone::Good),
+        (false, _) if is_up && is_led && !overview.is_stale => plain("follower"),
+        _ => plain("voter"),
+    }
+}
+
+/// Whether the member's figures are from an earlier round.
+fn is_late(row: &MemberRow, overview: &Overview) -> bool {
     let mut endpoints = overview.endpoints.iter().filter(|it| it.member_id.as_ref() == Some(&row.member.id));
+    overview.is_stale
+        || matches!(row.source, Source::Report | Source::Status) && endpoints.all(|it| it.is_late)
+}
+
+fn state(row: &MemberRow, overview: &Overview) -> Cell {
     let has_leader = row.member.details.has_leader.or(overview.has_leader);
     let (word, tone) = match (row.source, row.member.details.reachability) {
-        // Its figures are from an earlier round.
-        (Source::Report | Source::Status, _) if endpoints.all(|it| it.is_late) => ("waiting", Tone::Warning),
+        _ if is_late(row, overview) => ("waiting", Tone::Warning),
         (Source::Report | Source::Peer, _) if let Some(state) = row.member.details.state => match state {
             _ if has_leader == Some(false)
                 && !matches!(state, MemberState::Suspended | MemberState::Recovering) =>
@@ -180,6 +207,7 @@ fn state(row: &MemberRow, overview: &Overview) -> Cell {
             MemberState::Unverified => ("unverified", Tone::Warning),
             MemberState::Suspended => ("suspended", Tone::Bad),
             MemberState::Sealed => ("sealed", Tone::Bad),
+            MemberState::MemoryFull => ("memory full", Tone::Bad),
             MemberState::Stopping => ("stopping", Tone::Warning),
             _ => ("not ready", Tone::Warning),
         },
@@ -202,6 +230,9 @@ fn state(row: &MemberRow, overview: &Overview) -> Cell {
     };
     let alarms = row.member.alarms.join(",");
     match tone {
+        Tone::Good if alarms.is_empty() && !overview.alarms.is_empty() => {
+            toned("no writes".to_owned(), Tone::Bad)
+        }
         _ if alarms.is_empty() => toned(word.to_owned(), tone),
         Tone::Good => toned(alarms, Tone::Bad),
         _ => toned(format!("{word},{alarms}"), Tone::Bad),
@@ -297,13 +328,19 @@ fn quota(row: &PrefixQuota) -> Option<[Cell; 3]> {
     Some([graded(percent(part), part, USE_LIMITS), plain(&limit), rejections(row.rejected as f64)])
 }
 
-const BUSIEST: &[Column] =
-    &[text("PREFIX", 0), figure("READ/S", 0), figure("WRITE/S", 1), figure("BYTES/S", 2)];
+const BUSIEST: &[Column] = &[
+    text("PREFIX", 0),
+    figure("READ/S", 0),
+    figure("WRITE/S", 1),
+    figure("FAILED/S", 3),
+    figure("BYTES/S", 2),
+];
 
 fn busiest(overview: &Overview) -> Vec<Vec<Cell>> {
     rows(&overview.busiest_prefixes, |row| {
         let bytes = size(row.bytes_per_second as u64);
-        vec![plain(&row.prefix), rate(row.reads_per_second), rate(row.writes_per_second), bytes]
+        let failed = rejections(row.failed_per_second);
+        vec![plain(&row.prefix), rate(row.reads_per_second), rate(row.writes_per_second), failed, bytes]
     })
 }
 
@@ -405,7 +442,7 @@ mod tests {
     use super::super::fixtures::{detailed, loaded, overview, read, report, sent};
     use super::super::merge::Sample;
     use super::*;
-    use extapi::usage::report::Report;
+    use extapi::usage::report::{MemberDetails, Report};
 
     /// The cells under `header` in the first panel that has it.
     fn column(samples: &[Sample], header: &str) -> Vec<String> {
@@ -448,7 +485,11 @@ mod tests {
         for (at, reachability) in [(1, Reachability::GoEtcd), (2, Reachability::Unreachable)] {
             report.members[at].details.reachability = Some(reachability);
         }
-        assert_eq!(column(&[sent(&report)], "STATE"), ["ok", "Go etcd,NOSPACE", "unreachable,NOSPACE"]);
+        assert_eq!(
+            column(&[sent(&report)], "STATE"),
+            ["no writes", "Go etcd,NOSPACE", "unreachable,NOSPACE"]
+        );
+        assert_eq!(column(&[sent(&report)], "ROLE"), ["leader", "follower", "voter"]);
     }
 
     #[test]
@@ -494,5 +535,26 @@ mod tests {
         growing.members.truncate(2);
         growing.members[1].client_urls.clear();
         assert_eq!(scope(&overview(&[read(growing)]), "remedy"), "Clients of m1 only (1 of 2 members)");
+    }
+
+    #[test]
+    fn a_late_response_vouches_for_no_peer() {
+        let late = Sample { is_late: true, ..read(report(1)) };
+        assert_eq!(column(std::slice::from_ref(&late), "STATE"), ["waiting"; 3]);
+        assert_eq!(column(std::slice::from_ref(&late), "ROLE"), ["voter"; 3]);
+        let mut current = detailed(report(2));
+        current.members[2].vitals = None;
+        current.members[2].details =
+            MemberDetails { reachability: Some(Reachability::Unreachable), ..MemberDetails::default() };
+        assert_eq!(column(&[late, sent(&current)], "STATE"), ["waiting", "ok", "unreachable"]);
+    }
+
+    #[test]
+    fn an_alarm_of_no_member_leaves_none_ok() {
+        let samples = [read(Report { alarms: vec!["CORRUPT".to_owned()], ..report(1) })];
+        assert_eq!(column(&samples, "STATE"), ["no writes"; 3]);
+        assert!(
+            alarm_notice(&overview(&samples)).unwrap().starts_with("CORRUPT: the cluster rejects writes")
+        );
     }
 }

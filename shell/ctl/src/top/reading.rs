@@ -125,7 +125,8 @@ fn from_status(status: &pb::StatusResponse, mut listed: Vec<pb::Member>) -> Repo
         },
     };
     let members = listed.into_iter().map(member).collect();
-    Report { member_id: format!("{:x}", header.member_id), members, ..Report::default() }
+    let alarms = alarms.iter().map(|(alarm, _)| alarm.clone()).collect();
+    Report { member_id: format!("{:x}", header.member_id), members, alarms, ..Report::default() }
 }
 
 /// The Raft indexes, the revision and the sizes in `status`.
@@ -212,5 +213,6 @@ mod tests {
         assert!(leader.is_leader && leader.alarms == ["NOSPACE"] && leader.vitals.is_none());
         assert!(own.id == "1a" && report.member_id == "1a" && own.is_learner && own.alarms.is_empty());
         assert_eq!(own.vitals.as_ref().unwrap().db_bytes, 4096);
+        assert_eq!(from_status(&status, Vec::new()).alarms, ["NOSPACE"], "also without its member");
     }
 }

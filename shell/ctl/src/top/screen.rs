@@ -3,7 +3,7 @@
 mod grid;
 
 use super::merge::Overview;
-use super::panels::{PANEL_COUNT, Panel, Tone, panels, scope};
+use super::panels::{PANEL_COUNT, Panel, Tone, alarm_notice, panels, scope};
 use cli::format::duration_text;
 use ratatui::buffer::Buffer;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
@@ -120,7 +120,8 @@ impl Screen {
     }
 
     fn problems(&self) -> Vec<Line<'static>> {
-        let mut lines = Vec::new();
+        let notice = alarm_notice(&self.overview).map(|text| Line::styled(text, self.style(Tone::Bad)));
+        let mut lines = Vec::from_iter(notice);
         for row in &self.overview.endpoints {
             let (text, tone) = match &row.error {
                 Some(error) => (error.as_str(), Tone::Bad),
@@ -215,6 +216,8 @@ impl Screen {
     fn style(&self, tone: Tone) -> Style {
         let (color, style) = match tone {
             Tone::Plain => return Style::new(),
+            // Frozen figures must not look healthy.
+            Tone::Good if self.is_paused => return Style::new(),
             Tone::Good => (Color::Green, Style::new()),
             Tone::Warning => (Color::Yellow, Style::new().bold()),
             Tone::Bad => (Color::Red, Style::new().bold()),
@@ -290,7 +293,7 @@ mod tests {
         let mut screen = screen("\x1b[2J\u{9b}\u{202e}\n", true);
         for digit in '2'..='6' {
             press(&mut screen, &[KeyCode::Char(digit)]);
-            let shown = text(&mut screen, 200, 6);
+            let shown = text(&mut screen, 200, 12);
             // Once in the error and once in the row.
             assert!(shown.matches(r"\x1b[2J\xc2\x9b\xe2\x80\xae\x0a").count() >= 2, "{shown}");
             assert!(!shown.contains(['\x1b', '\u{9b}', '\u{202e}']), "{shown}");
@@ -330,13 +333,13 @@ mod tests {
         press(&mut screen, &[KeyCode::Char('3'), KeyCode::PageDown, KeyCode::PageDown]);
         let shown = text(&mut screen, 80, 24);
         assert!(
-            shown.contains("12-30 of 30") && shown.contains("app/key29") && !shown.contains("Members"),
+            shown.contains("13-30 of 30") && shown.contains("app/key29") && !shown.contains("Members"),
             "{shown}"
         );
         press(&mut screen, &[KeyCode::Up, KeyCode::Char('p')]);
         screen.show(Overview::default());
         let shown = text(&mut screen, 80, 24);
-        assert!(shown.contains("PAUSED") && shown.contains("11-29 of 30"), "{shown}");
+        assert!(shown.contains("PAUSED") && shown.contains("12-29 of 30"), "{shown}");
         press(&mut screen, &[KeyCode::Esc, KeyCode::Char('c')]);
         assert!(screen.is_cluster() && text(&mut screen, 80, 24).contains("Members"));
         assert!(screen.press(KeyCode::Char('q').into()).is_break());
@@ -350,5 +353,21 @@ mod tests {
             buffer.content.iter().any(|cell| (cell.fg, cell.bg) != (Color::Reset, Color::Reset))
         };
         assert!(is_colored(true) && !is_colored(false));
+    }
+
+    #[test]
+    fn a_paused_view_has_nothing_green() {
+        let mut screen = screen("app", true);
+        let has_green =
+            |screen: &mut Screen| drawn(screen, 80, 24).content.iter().any(|cell| cell.fg == Color::Green);
+        assert!(has_green(&mut screen));
+        press(&mut screen, &[KeyCode::Char('p')]);
+        assert!(!has_green(&mut screen));
+    }
+
+    #[test]
+    fn long_names_keep_their_ends() {
+        let shown = text(&mut screen(&"e\u{301}".repeat(90), true), 80, 24);
+        assert!(shown.contains("e\u{301}-client1 ") && shown.contains("e\u{301}…e\u{301}"), "{shown}");
     }
 }

@@ -31,6 +31,7 @@ pub(crate) struct Call<Q: Logged> {
     began_at: stdx::Instant,
     received_bytes: usize,
     is_rejected: bool,
+    has_succeeded: bool,
 }
 
 impl<Q: Logged> Call<Q> {
@@ -54,6 +55,7 @@ impl<Q: Logged> Call<Q> {
             request,
             outcome: Outcome::default(),
             is_rejected: false,
+            has_succeeded: false,
         }
     }
 
@@ -70,7 +72,10 @@ impl<Q: Logged> Call<Q> {
 
     pub fn failed(&mut self, status: Status) -> Status {
         self.is_rejected = status.code == Code::ResourceExhausted
-            && ServerError::parse(&status.message) != Some(ServerError::NoSpace);
+            || matches!(
+                ServerError::parse(&status.message),
+                Some(ServerError::Corrupt | ServerError::Sealed | ServerError::HandedOver)
+            );
         if let Some(record) = &mut self.record {
             record.failed(status.code as u8, status.message.clone());
         }
@@ -82,6 +87,7 @@ impl<Q: Logged> Call<Q> {
         self.outcome.bytes = result.as_ref().map_or(0, Reply::message_len);
         let reply = result.map_err(|status| self.failed(status))?;
         self.record.iter_mut().for_each(audit::PutRecord::succeeded);
+        self.has_succeeded = true;
         Ok(reply)
     }
 }
@@ -91,11 +97,24 @@ impl<Q: Logged> Drop for Call<Q> {
         let now = self.local.member().now();
         let took = now - self.began_at;
         self.account.count_bytes(self.outcome.bytes, now);
+        let has_failed = !self.has_succeeded;
         let mut operations = Vec::new();
         if let Some(txn) = self.request.as_txn() {
-            let has_failed = self.outcome.bytes > 0 && self.outcome.count == 0;
-            collect_operations(if has_failed { &txn.failure } else { &txn.success }, &mut operations);
+            let is_false = !has_failed && self.outcome.count == 0;
+            collect_operations(if is_false { &txn.failure } else { &txn.success }, &mut operations);
+            if operations.is_empty() && !self.subject.key.is_empty() {
+                // Only its comparisons have run.
+                let bytes = self.received_bytes as u64;
+                operations.push(Operation {
+                    key: &self.subject.key,
+                    kind: Kind::Read,
+                    bytes,
+                    reads_keys: true,
+                });
+            }
         }
+        // Apply counts the keys of all other writes.
+        let put_keys = u64::from(!has_failed && self.request.as_put().is_some());
         self.local.account(&Sample {
             operations: &operations,
             client: self.account.client().name(),
@@ -105,9 +124,10 @@ impl<Q: Logged> Drop for Call<Q> {
             kind: self.subject.kind,
             received_bytes: self.received_bytes as u64,
             sent_bytes: self.outcome.bytes as u64,
-            keys: self.account.take_keys(),
+            keys: self.account.take_keys() + put_keys,
             took,
             is_rejected: self.is_rejected,
+            has_failed,
             now,
         });
         if let Some(request) = self.request.as_put()

@@ -16,7 +16,7 @@ pub use report::usage_report;
 pub(crate) use report::{busiest_client, lags, register};
 pub use trends::{TREND_PATH, cluster_trends, trend_json};
 pub(crate) use vitals::sample_vitals;
-pub use vitals::{VITALS_PATH, vitals_json};
+pub use vitals::{VITALS_PATH, has_leader, vitals_json};
 
 use crate::shared::LocalMember;
 use crate::v3rpc::local::Local;

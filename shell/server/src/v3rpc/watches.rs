@@ -4,7 +4,7 @@ use crate::shared::ToNode;
 use crate::v3rpc::local::Local;
 use crate::v3rpc::watch_responses::WatchReplies;
 use extapi::usage::Lag;
-use extapi::usage::text::truncate;
+use extapi::usage::text::Name;
 use service::watch::{Activity, Sessions, WatchHost};
 use std::cmp::Reverse;
 use std::rc::Rc;
@@ -66,8 +66,10 @@ pub(crate) async fn lagging(local: &Local) -> Vec<Lag> {
     let (mut lags, mut after) = (Vec::new(), None);
     loop {
         after = local.sessions.lagging(after, |stream, lag| {
-            let (client, key) =
-                (stream.replies.account().client().name().to_string(), truncate(lag.key).to_vec());
+            let (client, key) = (
+                stream.replies.account().client().name().to_string(),
+                Name::new(lag.key).as_bytes().to_vec(),
+            );
             lags.push(Lag { client, key, watchers: lag.watchers as u64, lag_revisions: lag.revisions });
         });
         lags.sort_by_key(|lag| Reverse((lag.lag_revisions, lag.watchers)));

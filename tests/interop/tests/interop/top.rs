@@ -206,3 +206,33 @@ fn the_live_view_restores_the_terminal() {
         assert!(shown.ends_with("\x1b[?25h\x1b[?1049lstatus 0\r\nrestored\r\n"), "{signal:?}: {shown:?}");
     }
 }
+
+#[test]
+fn a_learner_does_not_report_a_leader_that_is_gone() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let etcd = ours("etcd");
+    let mut cluster = Cluster::start("top-learner", &[&etcd], &[]);
+    let learner = cluster.add_slot("m2");
+    let peer_urls = format!("--peer-urls={}", cluster.peer_url(learner));
+    programs.etcdctl(&cluster.endpoint(0)).ok(&["member", "add", "m2", "--learner", &peer_urls]);
+    // Fast failover forgets a killed leader, but not one that hangs.
+    cluster.run(learner, &etcd, &["--fast-failover=false"]);
+    json_when(&programs, &cluster.endpoint(learner), &[], |it| it["has_leader"] == true);
+    cluster.kill(0);
+    json_when(&programs, &cluster.endpoint(learner), &[], |it| {
+        it["has_leader"] == false && it["members"][0]["is_leader"] == false
+    });
+}
+
+#[test]
+fn a_transaction_that_only_compares_is_no_write() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let slot = MemberSlot::new("top-txn");
+    let (_server, endpoint) = (slot.start(&ours("etcd"), &[]), slot.endpoint());
+    json_when(&programs, &endpoint, &[], |it| {
+        let txn = "version(\"/a/k\") = \"7\"\n\nput /a/k v\n\n\n";
+        programs.etcdctl(&endpoint).run_with_input(&["txn"], txn).expect_success();
+        let row = &it["busiest_prefixes"][0];
+        row["writes_per_second"] == 0.0 && row["reads_per_second"].as_f64() > Some(0.0)
+    });
+}

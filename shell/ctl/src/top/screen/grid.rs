@@ -79,8 +79,15 @@ fn draw_columns(
 fn draw_cell(span: &Span<'_>, is_number: bool, area: Rect, buffer: &mut Buffer) {
     let (width, room) = (span.width(), usize::from(area.width));
     if width > room {
-        let (x, y) = buffer.set_stringn(area.x, area.y, &span.content, room - 1, span.style);
-        buffer.set_stringn(x, y, "…", 1, span.style);
+        // Long names often differ only at their ends.
+        let graphemes: Vec<_> = span.styled_graphemes(span.style).map(|it| it.symbol).collect();
+        let (mut start, mut end_width) = (graphemes.len(), 0);
+        while start > 0 && end_width + Span::raw(graphemes[start - 1]).width() <= room / 2 {
+            start -= 1;
+            end_width += Span::raw(graphemes[start]).width();
+        }
+        let (x, y) = buffer.set_stringn(area.x, area.y, &span.content, room - 1 - end_width, span.style);
+        buffer.set_stringn(x, y, format!("…{}", graphemes[start..].concat()), 1 + end_width, span.style);
     } else {
         let indent = if is_number { room - width } else { 0 };
         buffer.set_stringn(area.x + indent as u16, area.y, &span.content, room - indent, span.style);

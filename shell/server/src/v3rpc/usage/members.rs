@@ -1,6 +1,7 @@
 //! The members of a report: this member's vitals, and those of its peers.
 
 use super::{VITALS_PATH, peers, vitals};
+use crate::shared::LocalMember;
 use crate::v3rpc::local::Local;
 use extapi::usage::report::{Implementation, MemberDetails, MemberReport, Reachability, Vitals};
 use extapi::usage::text::escape;
@@ -8,7 +9,7 @@ use grpc::Status;
 use node::View;
 use proto::etcdserverpb::AlarmType;
 use rafthttp::PeerStats;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -29,13 +30,14 @@ impl Cache {
             self.refresh(local).await?;
         }
         let view = local.view()?;
+        let leader = vitals::leader(local.member(), &view);
         // Not from the cache, so that it agrees with `is_leader`.
-        self.details.entry(local.member().id).or_default().has_leader = Some(view.leader.is_some());
+        self.details.entry(local.member().id).or_default().has_leader = Some(leader.is_some());
         let row = |member: &membership::Member| MemberReport {
             id: member.id.to_string(),
             name: escape(member.name.as_bytes()),
             client_urls: member.client_urls.iter().map(|url| escape(url.as_bytes())).collect(),
-            is_leader: view.leader == Some(member.id),
+            is_leader: leader == Some(member.id),
             is_learner: member.is_learner,
             alarms: alarms(&view, member.id),
             lag_entries: None,
@@ -64,15 +66,23 @@ impl Cache {
     }
 }
 
+/// The names of the alarms that block writes. Those of former members, of no member and of a rollback do so too.
+pub(super) fn cluster_alarms(member: &LocalMember, view: &View) -> Vec<String> {
+    let blocking = [AlarmType::Nospace, AlarmType::Corrupt].map(i32::from);
+    let alarms = view.state.alarms.iter().filter(|alarm| blocking.contains(&alarm.kind));
+    // A standby has a copy of its primary's alarms, and accepts no writes anyway.
+    let names: BTreeSet<_> = alarms.filter(|_| !member.is_standby()).map(apply::Alarm::name).collect();
+    names.into_iter().map(str::to_owned).collect()
+}
+
 fn of_peer(id: MemberId, response: peers::Response, stats: &PeerStats) -> (Option<Vitals>, MemberDetails) {
-    let is_connected = stats.iter().any(|(peer, counters)| *peer == id && counters.is_active.get() > 0);
     let implementation = if stats.runs_go_etcd(id) { Implementation::Go } else { Implementation::Oxetcd };
     let sent =
         response.and_then(|json| serde_json::from_slice::<vitals::VitalsBody>(&json).map_err(|_| Some(200)));
     let (vitals, mut details, reachability) = match sent {
         Ok(sent) => (Some(sent.vitals), sent.details, Reachability::Ok),
         Err(status) => {
-            let stream = is_connected.then_some(implementation);
+            let stream = peers::is_connected(stats, id).then_some(implementation);
             (None, MemberDetails::default(), Reachability::without_vitals(status, stream))
         }
     };

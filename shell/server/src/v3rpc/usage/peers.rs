@@ -4,6 +4,7 @@ use crate::v3rpc::local::Local;
 use bytes::Bytes;
 use grpc::Status;
 use http::{Request, Uri};
+use rafthttp::PeerStats;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -11,6 +12,11 @@ use types::MemberId;
 
 /// The body, or else the HTTP status if the peer responded.
 pub(super) type Response = Result<Bytes, Option<u16>>;
+
+/// Whether this member has an open Raft stream from the peer `id`.
+pub(super) fn is_connected(stats: &PeerStats, id: MemberId) -> bool {
+    stats.iter().any(|(peer, counters)| *peer == id && counters.is_active.get() > 0)
+}
 
 /// Gets `path` from all peers at once, beginning before the future is polled.
 pub(super) fn get_from_all(

@@ -1,6 +1,6 @@
 //! This member's vitals, and the timer that samples them.
 
-use super::lifetime;
+use super::{lifetime, peers};
 use crate::shared::LocalMember;
 use extapi::standby::StandbyState;
 use extapi::usage::report::{MemberDetails, MemberState, Reachability, Vitals};
@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::time::sleep;
+use types::MemberId;
 
 /// The route on the peer port that serves [`vitals_json`]. Go etcd responds 404.
 pub const VITALS_PATH: &str = "/members/vitals";
@@ -27,6 +28,16 @@ pub(super) struct VitalsBody {
 /// This member's [`Vitals`] and [`MemberDetails`] in JSON; `None` before it has started, and during a repair.
 pub fn vitals_json(member: &LocalMember) -> Option<Vec<u8>> {
     serde_json::to_vec(&own(member, &*member.view()?)).ok()
+}
+
+/// Whether this member knows a leader. That is no secret: `/health` and `/metrics` tell it without a login.
+pub fn has_leader(member: &LocalMember) -> bool {
+    member.view().is_some_and(|view| leader(member, &view).is_some())
+}
+
+/// The leader that this member knows. A learner never campaigns, so its view keeps naming a leader that is gone.
+pub(super) fn leader(member: &LocalMember, view: &View) -> Option<MemberId> {
+    view.leader.filter(|leader| !view.is_learner || peers::is_connected(&member.stats.peers, *leader))
 }
 
 /// Periodically records the trend and samples the WAL fsync histogram. The histogram is cumulative, so the fsyncs of
@@ -77,9 +88,10 @@ pub(super) fn own(member: &LocalMember, view: &View) -> VitalsBody {
             node::Condition::Suspended => Some(MemberState::Suspended),
             node::Condition::Stopping => Some(MemberState::Stopping),
             _ if service::seal::reason(view).is_some() && !member.is_standby() => Some(MemberState::Sealed),
+            _ if member.overload.clients.budget().is_memory_full() => Some(MemberState::MemoryFull),
             _ => None,
         },
-        has_leader: Some(view.leader.is_some()),
+        has_leader: Some(leader(member, view).is_some()),
         leader_changes: Some(member.stats.member.leader_changes.get()),
         rss_bytes: rss_bytes(),
         has_backup: Some(backup.is_some()),
