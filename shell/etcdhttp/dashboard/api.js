@@ -6,6 +6,7 @@
  * @property {number} time_ms
  * @property {number} window_seconds
  * @property {Member[]} members
+ * @property {string[]} [alarms] Absent while there is none.
  * @property {PrefixSize[]} largest_prefixes
  * @property {number} prefixes_revision
  * @property {PrefixQuota[]} quotas
@@ -33,6 +34,8 @@
  * @property {number | null} rss_bytes
  * @property {boolean | null} has_backup
  * @property {number | null} backup_lag_seconds
+ * @property {string} [standby] Absent unless it is a standby.
+ * @property {number} [standby_lag_seconds]
  */
 
 /**
@@ -73,6 +76,15 @@
 /** @typedef {PrefixSize & PrefixLimits & {rejected: number}} PrefixQuota */
 
 /**
+ * @typedef {object} PrefixLoad
+ * @property {string} prefix
+ * @property {number} reads_per_second
+ * @property {number} writes_per_second
+ * @property {number} failed_per_second
+ * @property {number} bytes_per_second
+ */
+
+/**
  * @typedef {object} SlowRequest
  * @property {number} time_ms
  * @property {string} client
@@ -85,7 +97,6 @@
 /** @typedef {Partial<Vitals & Pick<Member, "lag_entries" | "rss_bytes" | "leader_changes">>} Figures */
 /** @typedef {{time_ms: number, members: Record<string, (Figures & {age_ms: number})[]>}} Trends */
 /** @typedef {{prefix: string, keys: number, bytes: number, history_bytes: number}} PrefixSize */
-/** @typedef {{prefix: string, reads_per_second: number, writes_per_second: number, bytes_per_second: number}} PrefixLoad */
 /** @typedef {{client: string, key: string, watchers: number, lag_revisions: number}} LaggingWatcher */
 
 const TIMEOUT_MS = 8000;
@@ -116,6 +127,15 @@ export function fetchReport(token) {
  */
 export function fetchTrends(token) {
   return request("trends", bearer(token));
+}
+
+/**
+ * Needs no login.
+ *
+ * @returns {Promise<{has_leader: boolean} | ApiError>}
+ */
+export function fetchLeader() {
+  return request("leader", {});
 }
 
 /**

@@ -1,7 +1,7 @@
 // Plots of the members' vitals.
 
 /** @import { History, Point } from "./history.js" */
-import { byId, element, shape } from "./dom.js";
+import { byId, element, shape, update } from "./dom.js";
 import { bytes, clock, colorOf, milliseconds, nameOf, number, percent } from "./format.js";
 import { currentHistory, GAP_MS } from "./history.js";
 
@@ -102,7 +102,7 @@ function draw() {
       const name = element("span", "muted", `${nameOf(member)} `);
       return element("span", "", [element("span", `dot ${colorOf(position)}`), name, text]);
     });
-    legend.replaceChildren(...entries);
+    update(legend, entries);
   }
 }
 

@@ -1,8 +1,10 @@
 // The tables of the page.
 
 /** @import { ClientLimits, Member, PrefixSize, Report, Vitals } from "./api.js" */
-import { byId, element, replace } from "./dom.js";
+/** @import { Badge } from "./health.js" */
+import { byId, element, update } from "./dom.js";
 import { bytes, clock, colorOf, milliseconds, nameOf, number, percent } from "./format.js";
+import { roleOf, stateOf } from "./health.js";
 
 /**
  * A header, the CSS class of the column, and the content of a cell.
@@ -21,42 +23,22 @@ const USE_LIMITS = [0.8, 0.95];
 const MISSING = "–";
 /** A figure that the member's release does not report. */
 const UNKNOWN = "unknown";
-/**
- * The tone and text of a member without vitals, by its reachability.
- *
- * @type {Map<string | null, [string, string]>}
- */
-const STATES = new Map([
-  ["go_etcd", ["muted", "Go etcd"]],
-  ["no_vitals", ["muted", "up"]],
-  ["not_ready", ["warning", "not ready"]],
-  ["slow", ["warning", "waiting"]],
-  ["unreachable", ["bad", "unreachable"]],
-]);
-
-/**
- * Whether the reporting member knows a leader.
- *
- * @param {Report} report
- */
-export function hasLeader(report) {
-  return report.members.some((member) => member.is_leader || (member.id === report.member_id && member.has_leader));
-}
 
 /**
  * @param {Report} report
  * @param {string} own The name of the reporting member.
+ * @param {boolean} isStale Whether the members may have changed unnoticed.
  */
-export function showTables(report, own) {
+export function showTables(report, own, isStale) {
   const recent = `on ${own}, last ${report.window_seconds.toFixed(0)} s`;
   const isScanned = report.prefixes_revision > 0;
-  byId("clients-scope").textContent = report.members.length > 1 ? `${recent}; each member lists its own` : recent;
-  byId("largest-scope").textContent = isScanned ? `at revision ${report.prefixes_revision}` : "";
-  byId("busiest-scope").textContent = recent;
-  byId("slow-scope").textContent = `on ${own}`;
-  byId("lagging-scope").textContent = `on ${own}`;
+  update(byId("clients-scope"), report.members.length > 1 ? `${recent}; each member lists its own` : recent);
+  update(byId("largest-scope"), isScanned ? `at revision ${report.prefixes_revision}` : "");
+  update(byId("busiest-scope"), recent);
+  update(byId("slow-scope"), `on ${own}`);
+  update(byId("lagging-scope"), `on ${own}`);
 
-  showMembers(report);
+  showMembers(report, isStale);
   table("clients", report.clients, "No recent requests.", [
     ["Client", "name", (row) => row.client],
     ["Share of load", "text", (row) => bar(row.share, percent(row.share))],
@@ -93,6 +75,7 @@ export function showTables(report, own) {
     ["Prefix", "name", (row) => row.prefix],
     ["Reads/s", "figure", (row) => number(row.reads_per_second)],
     ["Writes/s", "figure", (row) => number(row.writes_per_second)],
+    ["Failed/s", "figure", (row) => rejections(row.failed_per_second)],
     ["Bytes/s", "figure", (row) => bytes(row.bytes_per_second)],
   ]);
   table("slow", report.slow_requests, "No slow requests.", [
@@ -111,20 +94,43 @@ export function showTables(report, own) {
   ]);
 }
 
-/** @param {Report} report */
-function showMembers(report) {
+/** Chooses each table's layout for the present width. */
+export function fitTables() {
+  for (const parent of document.querySelectorAll(".rows")) {
+    // Phones also report a new height while they scroll.
+    if (parent.getAttribute("data-width") === String(innerWidth)) continue;
+    parent.classList.remove("stacked");
+    stackIfWide(parent);
+  }
+}
+
+/**
+ * A table that is too wide becomes blocks of labelled figures. It stays so when its figures shrink, so that it does not flicker.
+ *
+ * @param {Element} parent
+ */
+function stackIfWide(parent) {
+  parent.setAttribute("data-width", String(innerWidth));
+  if (parent.scrollWidth > parent.clientWidth) parent.classList.add("stacked");
+}
+
+/**
+ * @param {Report} report
+ * @param {boolean} isStale
+ */
+function showMembers(report, isStale) {
   /** @type {(cell: (vitals: Vitals) => string | HTMLElement) => (member: Member) => string | HTMLElement} */
   const vital = (cell) => (member) => (member.vitals ? cell(member.vitals) : MISSING);
   /** @type {(member: Member, value: number | null, format: (value: number) => string) => string} */
   const detail = (member, value, format) => (value !== null ? format(value) : member.vitals ? UNKNOWN : MISSING);
   /** @param {Member} member */
   const backupLag = (member) =>
-    member.has_backup === false ? "off" : detail(member, member.backup_lag_seconds, (lag) => `${number(lag)} s`);
+    member.has_backup === false ? "off" : detail(member, member.backup_lag_seconds, (age) => `${number(age)} s`);
   table("members", report.members, "No members.", [
     ["Member", "label", (member) => memberName(member, report)],
-    ["Role", "text", role],
-    ["State", "text", (member) => state(member, report)],
-    ["Lag", "figure", (member) => graded(member.lag_entries, number, LAG_LIMITS)],
+    ["Role", "text", (member) => role(roleOf(member, report, isStale))],
+    ["State", "text", (member) => badges(stateOf(member, report, isStale))],
+    ["Lag", "figure", lag],
     ["Peer RTT", "figure", (member) => (member.rtt_ms === null ? MISSING : milliseconds(member.rtt_ms))],
     ["Leader changes", "figure", (member) => detail(member, member.leader_changes, number)],
     ["fsync p50", "figure", vital((vitals) => graded(vitals.fsync_p50_ms, milliseconds, FSYNC_LIMITS_MS))],
@@ -182,24 +188,21 @@ function dashboardOf(member) {
   return undefined;
 }
 
-/** @param {Member} member */
-function role(member) {
-  if (member.is_leader) return element("span", "badge accent", "leader");
-  return member.is_learner ? "learner" : "follower";
+/** @param {string} name */
+function role(name) {
+  return name === "leader" ? element("span", "badge accent", name) : name;
 }
 
-/**
- * @param {Member} member
- * @param {Report} report
- */
-function state(member, report) {
-  const badges = member.alarms.map((alarm) => ["bad", alarm]);
-  if (!member.vitals) badges.unshift(STATES.get(member.reachability) ?? ["warning", "no data"]);
-  else if (!(member.has_leader ?? hasLeader(report))) badges.unshift(["bad", "no leader"]);
-  if (member.state) badges.push([member.state === "suspended" ? "bad" : "warning", member.state]);
-  if (badges.length === 0) badges.push(["good", "ok"]);
-  const made = badges.map(([className, text]) => element("span", `badge ${className}`, text));
+/** @param {Badge[]} list */
+function badges(list) {
+  const made = list.map(([className, text]) => element("span", `badge ${className}`, text));
   return element("span", "badges", made);
+}
+
+/** @param {Member} member */
+function lag(member) {
+  if (!member.standby) return graded(member.lag_entries, number, LAG_LIMITS);
+  return member.standby_lag_seconds === undefined ? MISSING : `${number(member.standby_lag_seconds)} s`;
 }
 
 /**
@@ -280,7 +283,12 @@ function table(id, rows, ifEmpty, columns) {
       return made;
     });
   const headers = columns.map(([header, kind]) => element("th", kind, header));
-  const lines = rows.map((row) => element("tr", "", cells(row)));
+  const lines = rows.map((row) => {
+    const line = element("tr", "", cells(row));
+    line.dataset.key = line.firstChild?.textContent ?? "";
+    return line;
+  });
   const parts = [element("thead", "", [element("tr", "", headers)]), element("tbody", "", lines)];
-  replace(byId(id), rows.length > 0 ? element("table", "", parts) : element("p", "empty", ifEmpty));
+  update(byId(id), [rows.length > 0 ? element("table", "", parts) : element("p", "empty", ifEmpty)]);
+  stackIfWide(byId(id));
 }

@@ -1,7 +1,7 @@
 //! `/dashboard`: a read-only page of the usage report (`--enable-dashboard`).
 //!
 //! The page's files are public and hold no data. Its script gets `trends` and polls `report`, with a name from `session` if
-//! auth is enabled. Scripts get a token from `token`.
+//! auth is enabled. Scripts get a token from `token`. The login form polls `leader`, which is public.
 
 mod sessions;
 
@@ -49,6 +49,7 @@ pub(crate) async fn handle(
         _ if ![Method::GET, Method::HEAD].contains(request.method()) => not_allowed("GET, HEAD"),
         "/report" => json_reply(v3rpc::usage::usage_report(local, caller()).await),
         "/trends" => json_reply(v3rpc::usage::cluster_trends(local, caller()).await),
+        "/leader" => json_reply(Ok(json!({ "has_leader": v3rpc::usage::has_leader(local.member()) }))),
         "/token" => json_reply(log_in(headers, connection).await.map(|token| json!({ "token": token }))),
         "/session" => json_reply(log_in(headers, connection).await.and_then(|token| {
             let name = local.new_token_prefix().map_err(|error| internal(error.message))?;
@@ -94,8 +95,10 @@ async fn log_in(headers: &HeaderMap, connection: &HttpConnection) -> Result<Stri
     v3rpc::audited::note(service::audit::Record::discard);
     // A login that nobody waits for must not keep its place in the queue for bcrypt.
     connection.end_with_client();
-    let (requests, mut responses) =
-        connection.call("/etcdserverpb.Auth/Authenticate", HeaderMap::new()).await?;
+    // Only a leader can confirm that the password is current. Without one, fail with that cause and not with a timeout.
+    let mut metadata = HeaderMap::new();
+    metadata.insert("hasleader", HeaderValue::from_static("true"));
+    let (requests, mut responses) = connection.call("/etcdserverpb.Auth/Authenticate", metadata).await?;
     requests.send_only(&request.encode_to_vec())?;
     responses.head().await?;
     let length = responses.message().await?.ok_or_else(|| internal("the RPC ended without a response"))?;
@@ -163,7 +166,7 @@ const ROOT: &str = "/dashboard";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// Path below [`ROOT`], content type, content.
-const FILES: [(&str, &str, &str); 10] = [
+const FILES: [(&str, &str, &str); 11] = [
     ("", "text/html; charset=utf-8", include_str!("../dashboard/index.html")),
     ("/style.css", "text/css; charset=utf-8", include_str!("../dashboard/style.css")),
     ("/icon.svg", "image/svg+xml", include_str!("../dashboard/icon.svg")),
@@ -172,6 +175,7 @@ const FILES: [(&str, &str, &str); 10] = [
     ("/dom.js", SCRIPT, include_str!("../dashboard/dom.js")),
     ("/format.js", SCRIPT, include_str!("../dashboard/format.js")),
     ("/history.js", SCRIPT, include_str!("../dashboard/history.js")),
+    ("/health.js", SCRIPT, include_str!("../dashboard/health.js")),
     ("/plots.js", SCRIPT, include_str!("../dashboard/plots.js")),
     ("/tables.js", SCRIPT, include_str!("../dashboard/tables.js")),
 ];

@@ -66,6 +66,21 @@ impl Browser {
         self.call("Emulation.setDeviceMetricsOverride", metrics);
     }
 
+    /// Presses the mouse button on the first element that matches `selector`, runs `meanwhile`, and releases the button.
+    pub fn click_slowly(&mut self, selector: &str, meanwhile: impl FnOnce(&mut Self)) {
+        let middle = format!(
+            "(it => ({{ x: it.x + it.width / 2, y: it.y + it.height / 2, button: 'left', clickCount: 1 }}))
+                (document.querySelector({}).getBoundingClientRect())",
+            json!(selector)
+        );
+        let mut event = self.evaluate(&middle);
+        event["type"] = json!("mousePressed");
+        self.call("Input.dispatchMouseEvent", event.clone());
+        meanwhile(self);
+        event["type"] = json!("mouseReleased");
+        self.call("Input.dispatchMouseEvent", event);
+    }
+
     /// The value of a JavaScript expression, awaited if it is a promise; `null` if it throws.
     pub fn evaluate(&mut self, expression: &str) -> Value {
         let parameters = json!({ "expression": expression, "returnByValue": true, "awaitPromise": true });

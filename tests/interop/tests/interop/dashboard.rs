@@ -2,11 +2,14 @@
 
 use crate::top::{VALUE, enable_auth, json_when};
 use interop::{Authority, Browser, Cluster, MemberSlot, Programs, free_ports, ours};
+use rustix::process::Signal;
 use serde_json::json;
 use std::process::Command;
 
 const MARKUP: &str = "<img src=x onerror=window.injected=1>";
 const HAS_NO_MARKUP: &str = "!window.injected && !document.querySelector('main img, h1 img')";
+/// The IDs of the tables that are wider than their cards, and an empty one for the page itself.
+const CUT_OFF: &str = "[...document.querySelectorAll('html, .rows')].filter(it => it.scrollWidth > it.clientWidth).map(it => it.id)";
 
 /// The status, and the head and body in lower case.
 fn curl(programs: &Programs, url: &str, flags: &[&str]) -> (u16, String) {
@@ -25,6 +28,20 @@ fn log_in(browser: &mut Browser, user: &str, password: &str) {
     browser.evaluate(&format!(
         "{{ const form = document.forms[0]; form.user.value = {user}; form.password.value = {password}; form.requestSubmit() }}"
     ));
+}
+
+/// Sends the Alarm RPC for the member with this ID in hex.
+fn alarm(programs: &Programs, url: &str, action: &str, kind: &str, id: &str) {
+    let id = u64::from_str_radix(id, 16).unwrap().to_string();
+    let body = json!({ "action": action, "memberID": id, "alarm": kind }).to_string();
+    assert_eq!(curl(programs, &format!("{url}/v3/maintenance/alarm"), &["-d", &body]).0, 200);
+}
+
+/// An expression for the texts under `header` in the table `id`, separated by commas.
+fn column(id: &str, header: &str) -> String {
+    format!(
+        "[...document.querySelectorAll('#{id} [data-header=\"{header}\"]')].map(it => it.textContent).join()"
+    )
 }
 
 #[test]
@@ -176,7 +193,12 @@ fn the_page_logs_root_in_without_the_gateway() {
         .run_with_input(&["--user=root:pw", "user", "passwd", "root", "--interactive=false"], "new\n")
         .expect_success();
     browser.wait_for("#login-error", "expired");
-    assert_eq!(browser.evaluate("document.querySelectorAll('table').length"), 0);
+    assert_eq!(browser.evaluate("document.querySelectorAll('table, .line, .legend *').length"), 0);
+    assert_eq!(
+        browser.evaluate("document.documentElement.textContent.includes('default')"),
+        false,
+        "the member's name"
+    );
     browser.evaluate(
         "{ const send = fetch; fetch = (url, options) => send(url, (globalThis.sent = options)); 0 }",
     );
@@ -203,9 +225,7 @@ fn the_page_opens_with_history_and_fits_alarms_of_a_mixed_cluster() {
     let own = format!("http://{}", cluster.endpoint(0));
     let members = json_when(&programs, &own, &[], |it| it["members"][2]["reachability"] == "go_etcd");
     for member in members["members"].as_array().unwrap() {
-        let id = u64::from_str_radix(member["id"].as_str().unwrap(), 16).unwrap().to_string();
-        let body = json!({ "action": "ACTIVATE", "memberID": id, "alarm": "NOSPACE" }).to_string();
-        assert_eq!(curl(&programs, &format!("{own}/v3/maintenance/alarm"), &["-d", &body]).0, 200);
+        alarm(&programs, &own, "ACTIVATE", "NOSPACE", member["id"].as_str().unwrap());
     }
     browser.resize(1366, 768);
     browser.open(&format!("{own}/version"));
@@ -229,9 +249,130 @@ fn the_page_opens_with_history_and_fits_alarms_of_a_mixed_cluster() {
     cluster.kill(2);
     browser.wait_for("#members tbody tr:last-child", "unreachable");
     browser.wait_for("#members tbody tr:first-child", "no leader");
-    let cut_off = "[...document.querySelectorAll('html, .rows')].filter(it => it.scrollWidth > it.clientWidth).map(it => it.id)";
-    assert_eq!(browser.evaluate(cut_off), json!([]));
+    assert_eq!(browser.evaluate(CUT_OFF), json!([]));
     browser.evaluate("document.querySelector('#members b').textContent = 'ip-10-0-0-1.'.repeat(12)");
-    assert_eq!(browser.evaluate(cut_off), json!([]));
+    assert_eq!(browser.evaluate(CUT_OFF), json!([]));
+    assert_eq!(browser.errors(), [""; 0]);
+}
+
+#[test]
+fn the_page_follows_a_failover_under_a_selection_and_never_shows_old_figures_as_live() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcd-3.7"]) else { return };
+    let Some(mut browser) = Browser::start("dashboard-failover") else { return };
+    let mut cluster = Cluster::with_slots("dashboard-failover", 3, &[]);
+    let (etcd, go) = (ours("etcd"), programs.path("etcd-3.7"));
+    cluster.begin(&[(&etcd, &["--enable-dashboard"]), (&etcd, &["--enable-dashboard"]), (&go, &[])]);
+    let report = json_when(&programs, &cluster.endpoint(0), &[], |it| it["members"][2]["name"] == "m3");
+    programs.etcdctl(&cluster.endpoints()).ok(&["move-leader", report["members"][2]["id"].as_str().unwrap()]);
+    let (roles, states) = (column("members", "Role"), column("members", "State"));
+    browser.resize(1366, 400);
+    browser.open(&format!("http://{}/dashboard", cluster.endpoint(0)));
+    browser.wait_until(&format!("{roles} === 'follower,follower,leader'"));
+
+    browser.evaluate("getSelection().selectAllChildren(document.querySelector('#members b'))");
+    cluster.kill(2);
+    browser.wait_until(&format!("/^(leader,follower|follower,leader),voter$/.test({roles})"));
+    browser.wait_until(&format!("{states} === 'ok,ok,unreachable'"));
+    assert_eq!(browser.evaluate("String(getSelection())"), "m1");
+
+    let etcdctl = programs.etcdctl(&cluster.endpoint(0));
+    browser.click_slowly("#members a", |browser| {
+        etcdctl.ok(&["put", "key", VALUE]);
+        browser.wait_for("#summary", "revision 2");
+    });
+    browser.wait_for("h1", "m2");
+
+    // The connection stays open, so no request fails for a long time.
+    cluster.server(1).signal(Signal::STOP);
+    browser
+        .wait_until(&format!("{states} === 'unknown,unknown,unknown' && !document.querySelector('.good')"));
+    browser.evaluate("scrollTo(0, 1000)");
+    let is_on_top = "['status', 'banner'].map(id => document.getElementById(id)).every(it => {
+        const { x, y } = it.getBoundingClientRect();
+        return scrollY > 0 && document.elementFromPoint(x + 9, y + 9) === it
+    })";
+    assert_eq!(browser.evaluate(is_on_top), true);
+    browser.wait_for("#banner", "The figures below are from");
+    cluster.server(1).signal(Signal::CONT);
+    browser.wait_for("#status", "Live");
+    assert_eq!(browser.errors(), [""; 0]);
+}
+
+#[test]
+fn one_alarm_shows_that_the_whole_cluster_rejects_writes() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcd-3.7"]) else { return };
+    let Some(mut browser) = Browser::start("dashboard-alarm") else { return };
+    let mut cluster = Cluster::with_slots("dashboard-alarm", 3, &[]);
+    let (etcd, go) = (ours("etcd"), programs.path("etcd-3.7"));
+    cluster.begin(&[(&etcd, &["--enable-dashboard"]), (&etcd, &[]), (&go, &[])]);
+    let own = format!("http://{}", cluster.endpoint(0));
+    let (etcdctl, states) = (programs.etcdctl(&own), column("members", "State"));
+    let report = json_when(&programs, &own, &[], |it| {
+        etcdctl.ok(&["put", &format!("/{}/key", "wide".repeat(20)), VALUE]);
+        it["members"][2]["name"] == "m3" && it["clients"][0]["keys_per_second"].as_f64() > Some(0.0)
+    });
+    browser.resize(390, 800);
+    browser.open(&format!("{own}/dashboard"));
+
+    // The second alarm is that of a former member.
+    for (kind, id, banner, expected) in [
+        ("NOSPACE", report["members"][2]["id"].as_str().unwrap(), "NOSPACE alarm on m3.", "Go etcdNOSPACE"),
+        ("CORRUPT", "f0", "CORRUPT alarm.", "Go etcd"),
+    ] {
+        alarm(&programs, &own, "ACTIVATE", kind, id);
+        browser.wait_for("#banner", &format!("The cluster rejects writes, because of a {banner}"));
+        browser.wait_until(&format!(
+            "{states} === 'no writes,no writes,{expected}' && !document.querySelector('.good')"
+        ));
+        let prefix = format!("/{kind}/");
+        json_when(&programs, &own, &[], |it| {
+            assert_ne!(etcdctl.run(&["put", &format!("{prefix}key"), VALUE]).code(), 0);
+            let row = it["busiest_prefixes"].as_array().unwrap().iter().find(|row| row["prefix"] == prefix);
+            row.is_some_and(|row| {
+                row["writes_per_second"] == 0.0 && row["failed_per_second"].as_f64() > Some(0.0)
+            }) && it["clients"][0]["rejected_per_second"].as_f64() > Some(0.0)
+        });
+        for endpoint in [0, 2].map(|index| cluster.endpoint(index)) {
+            json_when(&programs, &endpoint, &[], |it| it["alarms"] == json!([kind]));
+        }
+        assert!(etcdctl.ok(&["top"]).starts_with(&format!("{kind}: the cluster rejects writes")));
+        alarm(&programs, &own, "DEACTIVATE", kind, id);
+    }
+    browser.wait_for("#largest", "widewide");
+    for width in [390, 320, 700, 1120] {
+        browser.resize(width, 800);
+        browser.wait_until(&format!("innerWidth === {width} && {CUT_OFF}.length === 0"));
+    }
+    browser.wait_until(&format!("{states} === 'ok,ok,Go etcd' && document.getElementById('banner').hidden"));
+    assert_eq!(browser.errors(), [""; 0]);
+}
+
+#[test]
+fn without_a_leader_the_login_form_says_so_and_shows_nothing_else() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let Some(mut browser) = Browser::start("dashboard-quorum") else { return };
+    let etcd = ours("etcd");
+    let mut cluster =
+        Cluster::start("dashboard-quorum", &[&*etcd; 2], &["--enable-dashboard", "--bcrypt-cost=4"]);
+    let page = format!("http://{}/dashboard", cluster.endpoint(0));
+    enable_auth(&programs, &cluster.endpoint(0), "app");
+    browser.open(&page);
+    log_in(&mut browser, "root", "pw");
+    browser.wait_for("#members", "leader");
+
+    cluster.kill(1);
+    browser.wait_for("#banner", "no leader, so writes");
+    browser.evaluate("document.getElementById('logout').click()");
+    browser.wait_for("#banner", "no leader, so it cannot check a password");
+    log_in(&mut browser, "root", "pw");
+    browser.wait_for("#login-error", "no leader");
+    assert_eq!(browser.evaluate("/m1|m2/.test(document.documentElement.textContent)"), false);
+    assert!(curl(&programs, &format!("{page}/leader"), &[]).1.ends_with("\n{\"has_leader\":false}"));
+    assert_eq!(curl(&programs, &format!("{page}/report"), &[]).0, 401);
+
+    cluster.run(1, &etcd, &[]);
+    browser.wait_until("document.getElementById('banner').hidden");
+    log_in(&mut browser, "root", "pw");
+    browser.wait_for("#members", "leader");
     assert_eq!(browser.errors(), [""; 0]);
 }
