@@ -1,6 +1,9 @@
 //! `txn`: comparisons and requests read from standard input.
 
 mod compare;
+mod input;
+mod sections;
+mod stdin;
 pub(crate) mod words;
 
 use crate::print::{Format, answer};
@@ -8,19 +11,23 @@ use crate::session::{Session, block_on};
 use crate::{del, get, put};
 use cli::{Command, Failure, Flag, Invocation, Program, Resolved, print, try_resolve, warn};
 use client::Client;
+use input::Draft;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::request_op::Request;
-use std::io::BufRead;
-use stdx::gostd;
+use sections::Section;
+use std::io::{IsTerminal as _, Read as _};
+use std::time::Duration;
+use stdin::Stdin;
 
 pub(crate) const COMMAND: Command = Command {
     name: "txn",
     usage: "[options]",
     about: "Runs requests in one transaction, read from standard input",
     details: "Runs requests in one transaction, read from standard input: comparisons, then the requests to run if all of
-them hold, then the requests to run if not; an empty line ends each of the three.
+them hold, then the requests to run if not; an empty line ends each of the three, and so does the end of a file
+or pipe. A line that begins with # is a comment.
 
-etcdctl txn -i
+etcdctl txn <<'EOF'
 # compares:
 mod(\"key1\") > \"0\"
 
@@ -30,6 +37,7 @@ put key1 \"overwrote-key1\"
 # failure requests (get, put, del):
 put key1 \"created-key1\"
 put key2 \"some extra key\"
+EOF
 
 Comparisons are of the form TARGET(\"key\") OPERATOR \"value\". A TARGET is one of version, create, mod, value, lease
 (or ver, c, m, val); an OPERATOR is one of = != > <.",
@@ -55,43 +63,31 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     // A transaction may be typed slowly and run for long.
     let session = Session::without_time_limit(invocation, &Format::ALL)?;
     let client: Client = session.client()?;
-    let prompt = |text: &str| {
-        if invocation.flags.bool("interactive") {
-            print(format!("{text}\n"));
-        }
-    };
-    let mut input = std::io::stdin().lock();
-    prompt("compares:");
-    let compare = read_block(&mut input, |line| compare::parse(&gostd::arg::to_lossy(line)))?;
-    prompt("success requests (get, put, del):");
-    let success = read_block(&mut input, parse_request)?;
-    prompt("failure requests (get, put, del):");
-    let failure = read_block(&mut input, parse_request)?;
-    let request = pb::TxnRequest { compare, success, failure };
+    let request = read(invocation.flags.bool("interactive"))?;
     let response = block_on(client.txn(request))?.map_err(Failure::error)?;
     session.check_format(&Format::OF_KEYS)?;
     print(answer(&pb::response_op::Response::ResponseTxn(response), session.style));
     Ok(())
 }
 
-/// Reads lines up to an empty one.
-fn read_block<T>(
-    input: &mut impl BufRead,
-    parse: impl Fn(&str) -> Result<T, Failure>,
-) -> Result<Vec<T>, Failure> {
-    let mut items = Vec::new();
-    loop {
-        let mut line = Vec::new();
-        input.read_until(b'\n', &mut line).map_err(Failure::input)?;
-        if line.last() != Some(&b'\n') {
-            return Err(Failure::input("EOF"));
+fn read(has_prompts: bool) -> Result<pb::TxnRequest, Failure> {
+    let mut input = Stdin::buffered();
+    let mut draft = Draft::read(&mut input, |section| {
+        if has_prompts {
+            let choices = if section == Section::Compares { "" } else { " (get, put, del)" };
+            print(format!("{}{choices}:\n", section.name()));
         }
-        let line = gostd::arg::escape(&line);
-        match line.trim() {
-            "" => return Ok(items),
-            line => items.push(parse(line)?),
+    })?;
+    match (std::io::stdin().is_terminal(), draft.is_complete) {
+        // Ctrl-D cancels, as with Go's etcdctl.
+        (true, false) => return Err(Failure::input("EOF")),
+        (false, true) => {
+            input.get_mut().wait_at_most(REST_TIMEOUT);
+            draft.check_rest(&mut input.take(REST_BYTES_MAX))?;
         }
+        _ => {}
     }
+    draft.finish()
 }
 
 fn parse_request(line: &str) -> Result<pb::RequestOp, Failure> {
@@ -116,6 +112,10 @@ fn parse_request(line: &str) -> Result<pb::RequestOp, Failure> {
     };
     Ok(pb::RequestOp { request: Some(request) })
 }
+
+/// Bounds on the input after the third section. A program may keep its pipe open until it has read the response.
+const REST_TIMEOUT: Duration = Duration::from_secs(1);
+const REST_BYTES_MAX: u64 = 1 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -145,14 +145,5 @@ mod tests {
         assert_eq!(failure_of("foo bar"), (3, "invalid txn request: foo bar".to_owned()));
         assert_eq!(failure_of("get a --bogus"), (3, "invalid txn request: get a --bogus".to_owned()));
         assert_eq!(failure_of("put a").0, 128);
-    }
-
-    #[test]
-    fn a_block_ends_with_an_empty_line_and_not_before() {
-        let mut input = &b"  get a  \n \nrest"[..];
-        assert_eq!(read_block(&mut input, parse_request).unwrap().len(), 1);
-        assert_eq!(input, b"rest");
-        assert_eq!(read_block(&mut &b"get a"[..], parse_request).unwrap_err(), Failure::input("EOF"));
-        assert_eq!(read_block(&mut &b"get a\n"[..], parse_request).unwrap_err(), Failure::input("EOF"));
     }
 }

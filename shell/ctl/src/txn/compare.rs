@@ -6,6 +6,11 @@ use cli::format::{parse_int, quote, unquote_prefix};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 
+/// Whether `line` has text after the value of its comparison, which [`parse`] ignores.
+pub(super) fn has_rest(line: &str) -> bool {
+    line.split_once('(').is_some_and(|(_, rest)| Parts::scan(rest).has_rest)
+}
+
 /// Reads one comparison.
 pub(super) fn parse(line: &str) -> Result<pb::Compare, Failure> {
     let malformed = |detail: &str| Failure::input(format!("malformed comparison: {line}{detail}"));
@@ -41,9 +46,6 @@ pub(super) fn parse(line: &str) -> Result<pb::Compare, Failure> {
         "<" => CompareResult::Less,
         _ => return Err(malformed("")),
     };
-    if parts.has_rest {
-        cli::warning("ignored the text after the value of a comparison; write one comparison per line");
-    }
     Ok(pb::Compare {
         result: result.into(),
         target: target.into(),

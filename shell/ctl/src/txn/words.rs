@@ -5,7 +5,24 @@ use stdx::gostd::arg::{to_bytes, to_lossy};
 
 /// The words of `line`; `None` if an escape is not one of Go's. A quote that is never closed is skipped.
 pub(crate) fn split(line: &str) -> Option<Vec<Vec<u8>>> {
+    scan(line).map(|(words, _)| words)
+}
+
+/// Why the words of `line` are probably not the ones that were meant.
+pub(super) fn likely_mistake(line: &str) -> Option<&'static str> {
+    let (words, has_open_quote) = scan(line)?;
+    let has_comment = line.split_ascii_whitespace().any(|word| word == "#")
+        && words.iter().rev().skip(1).any(|word| word == b"#");
+    if has_comment {
+        return Some("# is an argument here; give a comment its own line");
+    }
+    has_open_quote.then_some("a quote is not closed; write a line break as \\n in double quotes")
+}
+
+/// The words, and whether a quote was skipped.
+fn scan(line: &str) -> Option<(Vec<Vec<u8>>, bool)> {
     let mut words = Vec::new();
+    let mut has_open_quote = false;
     let mut rest = line;
     while let Some(first) = rest.chars().next() {
         match first {
@@ -21,7 +38,8 @@ pub(crate) fn split(line: &str) -> Option<Vec<Vec<u8>>> {
                 rest = after;
             }
             _ if first == '"' || first == '\'' || first.is_ascii_whitespace() => {
-                rest = &rest[first.len_utf8()..]
+                has_open_quote |= !first.is_ascii_whitespace();
+                rest = &rest[first.len_utf8()..];
             }
             _ => {
                 let end = rest.find(|ch: char| ch.is_ascii_whitespace()).unwrap_or(rest.len());
@@ -30,7 +48,7 @@ pub(crate) fn split(line: &str) -> Option<Vec<Vec<u8>>> {
             }
         }
     }
-    Some(words)
+    Some((words, has_open_quote))
 }
 
 /// The length of the double-quoted string at the start of `text`, quotes included.

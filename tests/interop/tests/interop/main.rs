@@ -75,6 +75,7 @@ mod soak;
 mod stateful_set;
 mod tokens;
 mod top;
+mod txn_input;
 mod upkeep;
 mod url_discovery;
 mod usage_report;
