@@ -42,6 +42,7 @@ const TARGETS: &[Target] = &[
     Target { name: "tls_input", input_max: 1024 },
     Target { name: "backup_target", input_max: 512 },
     Target { name: "backup_time", input_max: 128 },
+    Target { name: "ctl_input", input_max: 256 },
     Target { name: "export_file", input_max: 512 },
     Target { name: "error_text", input_max: 256 },
     Target { name: "dns", input_max: 1024 },

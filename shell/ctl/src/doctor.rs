@@ -68,7 +68,8 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         _ => failure,
     })?;
     let access = visit::Access::new(&session, timeout)?;
-    let etcdctl = Etcdctl::new(&invocation.flags, std::env::var_os("ETCDCTL_ENDPOINTS").is_some());
+    let etcdctl = Etcdctl::new(&invocation.flags, std::env::var_os("ETCDCTL_ENDPOINTS").is_some())
+        .with(&session.context_flag());
     let collecting = collect::collect(access, timeout.saturating_sub(spent), &session.flags);
     let facts = Progress::during("Examining the cluster", || block_on(collecting))?;
     let report = checks::diagnose(&facts::Facts { allowed_gaps: allowed, ..facts }, &etcdctl);
@@ -97,7 +98,7 @@ fn allowed_gaps(names: &[String]) -> Result<Vec<Check>, Failure> {
 fn session_within(invocation: &Invocation, limit: Duration) -> Result<(Session, Duration), Failure> {
     const FORMATS: [Format; 3] = [Format::Simple, Format::Json, Format::Table];
     let has_user = invocation.flags.is_given("user") || std::env::var_os("ETCDCTL_USER").is_some();
-    if has_user && std::io::stdin().is_terminal() {
+    if (has_user || crate::context::has_user(&invocation.flags)) && std::io::stdin().is_terminal() {
         // The user may take any time to type a password.
         return Ok((Session::new(invocation, &FORMATS)?, Duration::ZERO));
     }

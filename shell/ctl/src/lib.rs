@@ -8,6 +8,7 @@ mod alarm;
 mod auth;
 mod check;
 mod compaction;
+mod context;
 mod del;
 mod diff;
 mod discovery;

@@ -8,7 +8,7 @@ use crate::log::{debug_line, log_line};
 use crate::login::{Prompt, credentials};
 use crate::print::{Format, Style};
 use crate::tree::PROGRAM;
-use crate::{discovery, watch};
+use crate::{context, discovery, watch};
 use cli::{Failure, Flags, Invocation, Security, code, warn};
 use client::{Client, Config, Credentials, PasswordFile};
 use keyset::Connection;
@@ -25,7 +25,7 @@ pub(crate) struct Session {
     pub config: Config,
     /// How answers are printed.
     pub style: Style,
-    /// The flags of the command, with what the environment added.
+    /// The flags of the command, with what the environment and the context added.
     pub flags: Flags,
 }
 
@@ -47,15 +47,18 @@ impl Session {
         prompt: Prompt,
     ) -> Result<Self, Failure> {
         let variables: Vec<_> = std::env::vars_os().collect();
-        let (flags, remarks) = flags_from(invocation, &variables)?;
+        let (mut flags, remarks) = flags_from(invocation, &variables)?;
         remarks.iter().for_each(warn);
+        context::apply(&invocation.flags, &variables, &mut flags)?;
         if flags.bool("debug") {
             PROGRAM
                 .root
                 .shared_flags
                 .iter()
                 // The lines are those of Go's etcdctl.
-                .filter(|flag| flag.name != PASSWORD_FILE || !flags.text(PASSWORD_FILE).is_empty())
+                .filter(|flag| {
+                    ![context::FLAG, PASSWORD_FILE].contains(&flag.name) || !flags.text(flag.name).is_empty()
+                })
                 .for_each(|flag| {
                     warn(format!(
                         "{}={}",
@@ -73,11 +76,13 @@ impl Session {
             let given = flags.int(name);
             usize::try_from(if given <= 0 { default } else { given }).unwrap_or(0)
         };
+        let endpoints = match discovery::endpoints(&flags)? {
+            found if found.is_empty() => cli::endpoints(&flags)?,
+            found => found,
+        };
+        context::announce(invocation, &variables, &flags, &endpoints);
         let config = Config {
-            endpoints: match discovery::endpoints(&flags)? {
-                found if found.is_empty() => cli::endpoints(&flags)?,
-                found => found,
-            },
+            endpoints,
             tls: tls.client,
             has_tls_by_default: tls.is_default,
             credentials: match flags.text("auth-jwt-token") {
@@ -113,6 +118,14 @@ impl Session {
     /// For a command that makes a change. As in Go, it makes the change even if it cannot print the response.
     pub(crate) fn check_format(&self, formats: &[Format]) -> Result<(), Failure> {
         check_format(self.style.format, formats)
+    }
+
+    /// ` --context=NAME`, or nothing. A command that is printed needs it, or might go to another context's cluster.
+    pub(crate) fn context_flag(&self) -> String {
+        match self.flags.text(context::FLAG) {
+            name if name.is_empty() => name,
+            name => format!(" --{}={name}", context::FLAG),
+        }
     }
 
     /// A client of all endpoints, logged in.
@@ -217,7 +230,7 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> Result<T, Failure>
     Ok(output)
 }
 
-fn variable_of(flag: &str) -> String {
+pub(crate) fn variable_of(flag: &str) -> String {
     format!("{VARIABLE_PREFIX}{}", flag.to_uppercase().replace('-', "_"))
 }
 
@@ -225,13 +238,13 @@ fn variable_of(flag: &str) -> String {
 /// Also returns remarks for stderr.
 ///
 /// A variable beside its flag ends the command; one that no flag takes, or an empty one, is remarked on.
-fn flags_from(
+pub(crate) fn flags_from(
     invocation: &Invocation,
     variables: &[(OsString, OsString)],
 ) -> Result<(Flags, Vec<String>), Failure> {
     let mut flags = invocation.flags.clone();
-    let shared: Vec<&str> =
-        invocation.path.iter().flat_map(|command| command.shared_flags).map(|flag| flag.name).collect();
+    let shared = invocation.path.iter().flat_map(|command| command.shared_flags).map(|flag| flag.name);
+    let shared: Vec<&str> = shared.filter(|name| *name != context::FLAG).collect();
     let flag_of = |variable: &str| shared.iter().find(|flag| variable_of(flag) == variable);
     let ours = variables.iter().filter(|(name, _)| name.as_bytes().starts_with(VARIABLE_PREFIX.as_bytes()));
     let mut remarks = Vec::new();
@@ -269,9 +282,9 @@ fn flags_from(
 }
 
 /// These choose the cluster. Go ignores an empty or malformed variable for them, and so acts on the member on localhost.
-const CLUSTER_FLAGS: [&str; 2] = ["discovery-srv", "endpoints"];
-/// What `watch` reads itself.
-const OTHER_VARIABLES: [&str; 2] = [watch::KEY_VARIABLE, watch::RANGE_END_VARIABLE];
+pub(crate) const CLUSTER_FLAGS: [&str; 2] = ["discovery-srv", "endpoints"];
+/// What `context` and `watch` read themselves.
+const OTHER_VARIABLES: [&str; 3] = [context::VARIABLE, watch::KEY_VARIABLE, watch::RANGE_END_VARIABLE];
 /// The field of a line that names a variable.
 const VARIABLE: &str = "environment-variable";
 const UNRECOGNIZED: &str = "unrecognized environment variable";
@@ -314,7 +327,9 @@ mod tests {
 
     #[test]
     fn a_negative_size_limit_means_the_default() {
-        let session = Session::new(&invocation_of("get a --max-request-bytes=-1"), &Format::ALL).unwrap();
+        let session =
+            Session::new(&invocation_of("get a --endpoints=a:1 --max-request-bytes=-1"), &Format::ALL)
+                .unwrap();
         assert_eq!(session.config.send_bytes_max, 2 << 20);
     }
 

@@ -37,8 +37,12 @@ fn save(invocation: &Invocation) -> Result<(), Failure> {
     let session = Session::without_time_limit(invocation, &Format::ALL)?;
     let [endpoint] = session.config.endpoints.as_slice() else {
         let endpoints = session.config.endpoints.join(" ");
+        let remedy = match session.context_flag() {
+            flag if flag.is_empty() => flag,
+            flag => format!("; choose one with{flag} --endpoints=URL"),
+        };
         return Err(interrupted(format!(
-            "snapshot must be requested to one selected node, not multiple [{endpoints}]"
+            "snapshot must be requested to one selected node, not multiple [{endpoints}]{remedy}"
         )));
     };
     let client = session.client().map_err(|failure| interrupted(failure.message))?;

@@ -1,9 +1,9 @@
 //! Every command of the original, and the global flags.
 
 use crate::{
-    alarm, auth, check, compaction, del, diff, doctor, downgrade, elect, endpoint, export, get, import,
-    lease, lock, ls, make_mirror, member, put, role, snapshot, standby, top, txn, upkeep, user, version,
-    watch,
+    alarm, auth, check, compaction, context, del, diff, doctor, downgrade, elect, endpoint, export, get,
+    import, lease, lock, ls, make_mirror, member, put, role, snapshot, standby, top, txn, upkeep, user,
+    version, watch,
 };
 use cli::{COMPLETION, Command, Failure, Flag, IfEmpty, Invocation, Kind, Program, options, print, warn};
 
@@ -33,6 +33,7 @@ static ROOT: Command = Command {
         Command { group: UTILITY, ..check::COMMAND },
         Command { group: KEYS, ..compaction::COMMAND },
         Command { group: UTILITY, ..COMPLETION },
+        Command { group: UTILITY, ..context::COMMAND },
         Command { group: CLUSTER, ..upkeep::DEFRAG },
         Command { group: KEYS, ..del::COMMAND },
         Command { group: KEYS, ..diff::COMMAND },
@@ -89,6 +90,7 @@ const GLOBAL_FLAGS: &[Flag] = &[
     Flag::text("cacert", "CA bundle to verify server certificates with"),
     Flag::text("cert", "TLS client certificate file"),
     Flag::duration("command-timeout", "5s", "timeout of commands that are not long-running"),
+    Flag::text("context", "named cluster to use; see `etcdctl context --help`"),
     Flag::switch("debug", "enable debug logging"),
     Flag::duration("dial-timeout", "2s", "timeout of a connection attempt"),
     Flag::text("discovery-srv", "domain whose DNS SRV records list the endpoints")

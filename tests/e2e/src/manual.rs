@@ -103,6 +103,7 @@ pages!(
     backup,
     clustering,
     configuration,
+    contexts,
     export,
     maintenance,
     migration,

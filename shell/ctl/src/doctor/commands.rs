@@ -26,6 +26,12 @@ impl Etcdctl {
         Self { flags, has_endpoints_variable }
     }
 
+    /// Adds `flags`, which begin with a space.
+    pub(super) fn with(mut self, flags: &str) -> Self {
+        self.flags += flags;
+        self
+    }
+
     /// The command line that sends `command` to `endpoints`.
     pub(super) fn at(&self, endpoints: &[&str], command: &str) -> String {
         let (endpoints, flags) = (cli::shell_word(&endpoints.join(",")), &self.flags);

@@ -68,7 +68,8 @@ fn replace(invocation: &Invocation) -> Result<(), Failure> {
         let target =
             if by_name.is_ok_and(|it| it.old == driver.replacement.old) { &driver.name } else { &*target };
         let resume = format!(
-            "resume with: etcdctl member replace {target} --peer-urls={}",
+            "resume with: etcdctl{} member replace {target} --peer-urls={}",
+            session.context_flag(),
             driver.replacement.peer_urls.join(",")
         );
         warn(format!("If interrupted, {resume}"));

@@ -77,6 +77,7 @@ fn without_descriptions(text: &str) -> String {
             "backup ",
             "cert ",
             "check-rules ",
+            "context ",
             "diff ",
             "doctor ",
             "export ",
