@@ -25,5 +25,21 @@ fn main() -> ExitCode {
         git_sha: option_env!("OXETCD_GIT_SHA").unwrap_or("unknown"),
         compiler: option_env!("OXETCD_RUSTC").unwrap_or("rustc"),
     };
-    std::process::exit(embed::run_program(&args, &env, build));
+    let code = embed::run_program(&args, &env, build);
+    if code != 0 {
+        cli::outline::redirect_words(&words_after_flags(&args), &[ctl::OUTLINE, utl::OUTLINE]);
+    }
+    std::process::exit(code);
+}
+
+/// The arguments from the first one that is neither a flag nor its value. The server takes none.
+fn words_after_flags(args: &[String]) -> Vec<&str> {
+    let mut args = args.iter().map(String::as_str).peekable();
+    while let Some(flag) = args.next_if(|arg| arg.starts_with('-')) {
+        let kind = config::find_flag(flag.trim_start_matches('-')).map(|flag| flag.kind);
+        if !flag.contains('=') && kind != Some(config::Kind::Bool) {
+            args.next();
+        }
+    }
+    args.collect()
 }

@@ -4,5 +4,5 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     cli::exit_on_stop_signals();
-    ctl::main()
+    ctl::main(&[utl::OUTLINE, proxy::OUTLINE])
 }

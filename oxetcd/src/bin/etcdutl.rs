@@ -4,5 +4,5 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     cli::exit_on_stop_signals();
-    utl::main()
+    utl::main(&[ctl::OUTLINE, proxy::OUTLINE])
 }

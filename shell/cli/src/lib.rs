@@ -18,6 +18,7 @@ mod flags;
 pub mod format;
 mod help;
 mod login;
+pub mod outline;
 mod output;
 mod progress;
 pub mod range_flags;

@@ -50,8 +50,11 @@ mod watch;
 
 use std::process::ExitCode;
 
-/// Runs the command that the arguments of this process ask for.
-pub fn main() -> ExitCode {
+/// The commands of this program; see [`mod@cli::outline`].
+pub const OUTLINE: &str = cli::outline!(tree::PROGRAM);
+
+/// Runs the command that the arguments of this process ask for. `others` are the outlines of the other programs.
+pub fn main(others: &[&str]) -> ExitCode {
     let args = cli::process_args();
     if args == [b"--version"] {
         version::print_all();
@@ -68,5 +71,7 @@ pub fn main() -> ExitCode {
     {
         return cli::perform(resolved);
     }
-    cli::perform(cli::try_resolve(&tree::PROGRAM, args).unwrap_or_else(legacy::with_hint))
+    let code = cli::perform(cli::try_resolve(&tree::PROGRAM, args.clone()).unwrap_or_else(legacy::with_hint));
+    cli::outline::redirect(&tree::PROGRAM, args, others);
+    code
 }

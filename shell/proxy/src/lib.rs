@@ -15,6 +15,9 @@ use std::process::ExitCode;
 /// The first words by which `etcd` is asked for one of these programs.
 pub const COMMANDS: [&str; 2] = ["gateway", "grpc-proxy"];
 
+/// The commands of `etcd`; see [`mod@cli::outline`].
+pub const OUTLINE: &str = cli::outline!(PROGRAM);
+
 /// Runs the command that the arguments of this process ask for, the first of which is one of [`COMMANDS`].
 pub fn main() -> ExitCode {
     // A proxy has no state to save.

@@ -37,8 +37,13 @@ pub use status::status as snapshot_status;
 
 use std::process::ExitCode;
 
-/// Runs the command that the arguments of this process ask for.
-pub fn main() -> ExitCode {
+/// The commands of this program; see [`mod@cli::outline`].
+pub const OUTLINE: &str = cli::outline!(tree::PROGRAM);
+
+/// Runs the command that the arguments of this process ask for. `others` are the outlines of the other programs.
+pub fn main(others: &[&str]) -> ExitCode {
     os::memory::disable_huge_pages();
-    cli::perform(cli::resolve(&tree::PROGRAM, cli::process_args()))
+    let code = cli::perform(cli::resolve(&tree::PROGRAM, cli::process_args()));
+    cli::outline::redirect(&tree::PROGRAM, cli::process_args(), others);
+    code
 }

@@ -84,3 +84,4 @@ mod v2_cluster;
 mod v2_proxy;
 mod v2v3;
 mod watch_command;
+mod wrong_program;
