@@ -128,8 +128,9 @@ fn is_named(connection: &HttpConnection, local: &Local) -> bool {
     name && local.member().logins.are_by_certificate() && has_users()
 }
 
-const NAMED_AT_GATEWAY: &str =
-    "CommonName of client sending a request against gateway will be ignored and not used as expected";
+/// Go etcd's text comes first, because APISIX looks for it.
+const NAMED_AT_GATEWAY: &str = "CommonName of client sending a request against gateway will be ignored and not used as \
+    expected; use a certificate without a CN, as from `etcdutl cert issue --dir DIR --user NAME --no-cn`, and log in with a password";
 
 async fn answer(request: &HttpRequest, local: &Local, site: &Site) -> HttpResponse {
     let member = local.member();

@@ -197,7 +197,13 @@ fn run(flags: &Flags) -> Result<std::convert::Infallible, String> {
         found if found.is_empty() => flags.list("endpoints"),
         found => found.into_iter().map(|found| found.url).collect(),
     };
-    let settings = settings(flags, endpoints, budget_bytes).map_err(|error| text(&error))?;
+    let settings = settings(flags, endpoints, budget_bytes).map_err(|error| match error {
+        tls::Error::NamesUser(..) => format!(
+            "{error}; every client would act as that user, so give --cert a certificate without a CN, as from \
+             `etcdutl cert issue --dir DIR --user NAME --no-cn --san HOST`"
+        ),
+        _ => text(&error),
+    })?;
     if !monitoring.is_empty() {
         tracing::info!("gRPC proxy server metrics URL serving");
     }

@@ -78,7 +78,14 @@ fn plan(
         layout::add_member(transaction, &mut ledger, member, [&client, &peer])?;
         layout::add_config(transaction, &member.name, cluster.config(member, "new")?);
     }
-    layout::add_user(transaction, &mut ledger, "root", &admin, &client, &cluster.endpoints())?;
+    layout::add_user(
+        transaction,
+        &mut ledger,
+        super::sign::Subject::User("root"),
+        &admin,
+        &client,
+        &cluster.endpoints(),
+    )?;
     ledger.save(transaction);
 
     let mut report =

@@ -1,27 +1,36 @@
-//! `cert issue`: the files of a user or of a new member.
+//! `cert issue`: the files of a user, a proxy or a new member.
 
 use super::ca::Ca;
 use super::cluster::Cluster;
 use super::inventory::Inventory;
-use super::layout::{self, CONFIG, Issuer, USERS_DIRECTORY, VARIABLES};
+use super::layout::{self, CLIENT_CA, CLIENT_CERTIFICATE, CONFIG, Issuer, PORTS, USERS_DIRECTORY, VARIABLES};
 use super::member;
 use super::pem::PemFile;
+use super::sign::Subject;
 use super::text::{bad_file, is_printable, path_word, word};
 use super::transaction::{self, Transaction};
 use super::{CA, DAYS, DAYS_DEFAULT, DIR, PEER_CA, SAN, days};
 use cli::{Arguments, Command, Failure, Flag, Flags, Invocation, Kind, note, warning};
+use std::path::{Path, PathBuf};
 
 pub(super) const COMMAND: Command = Command {
     name: "issue",
-    usage: "--dir DIR (--user NAME | --member NAME=HOST)",
-    about: "Issues the certificates of a user or a new member",
+    usage: "--dir DIR (--user NAME [--no-cn [--san HOST]] | --member NAME=HOST)",
+    about: "Issues the certificates of a user, a proxy or a new member",
     flags: &[
         CA,
         DAYS,
         DIR,
         Flag { kind: Kind::List, ..Flag::text("member", "NAME=HOST[:PORT] of the new member") },
+        Flag::switch(
+            "no-cn",
+            "omit the CN, as JSON clients such as Patroni and APISIX need, and grpc-proxy; clients then log in with a password",
+        ),
         PEER_CA,
-        SAN,
+        Flag {
+            about: "NAME=HOST: another host name or IP address of member NAME; with --no-cn, a HOST for a proxy's server certificate",
+            ..SAN
+        },
         Flag::text("user", "name of the RBAC user"),
     ],
     required: &["dir"],
@@ -33,7 +42,10 @@ pub(super) const COMMAND: Command = Command {
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let flags = &invocation.flags;
     let plan = match (flags.is_given("user"), flags.list("member").len()) {
-        (true, 0) if !flags.is_given("san") => plan_user,
+        (true, 0) if flags.bool("no-cn") || !flags.is_given("san") => plan_user,
+        (true, 0) => {
+            return Err(Failure::arguments("--user with --san is for a proxy, which needs --no-cn too"));
+        }
         (false, 1) => plan_member,
         _ => return Err(Failure::arguments("pass either --user, or one --member with any --san")),
     };
@@ -48,17 +60,76 @@ fn plan_user(transaction: &mut Transaction, flags: &Flags) -> Result<String, Fai
             "--user takes 1 to 64 printable characters, with no '/' and no leading '.' or '-'",
         ));
     }
+    let (has_cn, hosts) = (!flags.bool("no-cn"), proxy_hosts(flags, &name)?);
     let Inventory { files, cas, mut ledger, .. } = read_inventory(transaction, flags)?;
     let endpoints = Cluster::read(&transaction.root)?.endpoints();
-    let home = transaction.root.join(USERS_DIRECTORY).join(&name);
+    let home = user_directory(&transaction.root, &files, &name, has_cn);
     layout::check_unused(&home)?;
-    layout::add_user(transaction, &mut ledger, &name, &home, &issuer(&cas[0], &files, flags)?, &endpoints)?;
+    let issuer = issuer(&cas[0], &files, flags)?;
+    let subject = if has_cn { Subject::User(&name) } else { Subject::WithoutCn { name: &name, hosts: &[] } };
+    layout::add_user(transaction, &mut ledger, subject, &home, &issuer, &endpoints)?;
+    if !hosts.is_empty() {
+        let subject = Subject::WithoutCn { name: &name, hosts: &hosts };
+        layout::add_port(transaction, &mut ledger, subject, &home, &issuer, &PORTS[0])?;
+    }
     ledger.save(transaction);
-    let (home, name) = (path_word(&home)?, word(&name));
-    Ok(format!(
-        "Wrote {home}. With auth, create the user:\n  etcdctl user add {name} --no-password\n  \
-         etcdctl user grant-role {name} ROLE\n"
-    ))
+
+    let name = word(&name);
+    let grant = format!("  etcdctl user grant-role {name} ROLE\n");
+    let steps = match hosts.first() {
+        Some(host) => proxy_steps(&home, host, &endpoints)?,
+        None if has_cn => format!(
+            "With auth, create the user:\n  etcdctl user add {name} --no-password\n{grant}\
+             A client of the JSON gateway, such as Patroni or APISIX, needs --no-cn and a password instead.\n"
+        ),
+        None => format!(
+            "The certificate names no user, so with auth the client logs in with a password:\n  \
+             etcdctl user add {name}   # if it exists with --no-password, delete it first\n{grant}"
+        ),
+    };
+    Ok(format!("Wrote {}. {steps}", path_word(&home)?))
+}
+
+/// The values of `--san`, with or without the `NAME=` that a member's have.
+fn proxy_hosts(flags: &Flags, name: &str) -> Result<Vec<String>, Failure> {
+    let parse = |text: &String| {
+        member::parse_host(text.strip_prefix(&format!("{name}=")).unwrap_or(text))
+            .map_err(|why| Failure::arguments(format!("--san {text:?}: {why}")))
+    };
+    flags.list("san").iter().map(parse).collect()
+}
+
+/// A user may need a certificate with a CN and one without. The directory of the later one has a suffix.
+fn user_directory(root: &Path, files: &[PemFile], name: &str, has_cn: bool) -> PathBuf {
+    let home = root.join(USERS_DIRECTORY).join(name);
+    let earlier =
+        files.iter().find(|file| file.path == home.join(CLIENT_CERTIFICATE)).and_then(PemFile::leaf);
+    match earlier.map(|leaf| leaf.x509().subject().iter_common_name().count() > 0) {
+        Some(true) if !has_cn => home.with_added_extension("no-cn"),
+        Some(false) if has_cn => home.with_added_extension("cn"),
+        _ => home,
+    }
+}
+
+fn proxy_steps(home: &Path, host: &str, endpoints: &str) -> Result<String, Failure> {
+    let address = word(&if host.contains(':') { format!("[{host}]:23790") } else { format!("{host}:23790") });
+    let endpoints = if endpoints.is_empty() { "URLS".to_owned() } else { word(endpoints) };
+    let mut steps = format!(
+        "With auth, the proxy's clients log in with their passwords. Start it on {host}:\n  \
+         etcd grpc-proxy start --endpoints={endpoints} --listen-addr={address} --advertise-client-url={address}"
+    );
+    for (flag, file) in [
+        ("cacert", CLIENT_CA),
+        ("cert", CLIENT_CERTIFICATE),
+        ("key", "client.key"),
+        ("trusted-ca-file", CLIENT_CA),
+        ("client-crl-file", PORTS[0].crl),
+        ("cert-file", PORTS[0].certificate),
+        ("key-file", PORTS[0].key),
+    ] {
+        steps += &format!(" \\\n    --{flag}={}", path_word(&home.join(file))?);
+    }
+    Ok(steps + "\n")
 }
 
 fn plan_member(transaction: &mut Transaction, flags: &Flags) -> Result<String, Failure> {

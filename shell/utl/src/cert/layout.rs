@@ -48,9 +48,22 @@ pub(super) fn add_member(
         hosts.sort();
         hosts.dedup();
         let subject = Subject::Member { name: &member.name, hosts: &hosts };
-        issuer.add(transaction, ledger, subject, &home.join(port.certificate), port.bundle)?;
-        transaction.write(home.join(port.crl), crl::make(issuer.signer, &issuer.bundle, ledger)?, PUBLIC);
+        add_port(transaction, ledger, subject, &home, issuer, port)?;
     }
+    Ok(())
+}
+
+/// Adds the certificate, key, CA bundle and CRL with which a member or proxy serves `port`.
+pub(super) fn add_port(
+    transaction: &mut Transaction,
+    ledger: &mut Ledger,
+    subject: Subject<'_>,
+    home: &Path,
+    issuer: &Issuer<'_>,
+    port: &Port,
+) -> Result<(), Failure> {
+    issuer.add(transaction, ledger, subject, &home.join(port.certificate), port.bundle)?;
+    transaction.write(home.join(port.crl), crl::make(issuer.signer, &issuer.bundle, ledger)?, PUBLIC);
     Ok(())
 }
 
@@ -65,17 +78,17 @@ pub(super) fn add_config(transaction: &mut Transaction, name: &str, config: Stri
 pub(super) fn add_user(
     transaction: &mut Transaction,
     ledger: &mut Ledger,
-    name: &str,
+    subject: Subject<'_>,
     home: &Path,
     issuer: &Issuer<'_>,
     endpoints: &str,
 ) -> Result<(), Failure> {
-    issuer.add(transaction, ledger, Subject::User(name), &home.join("client.crt"), CLIENT_CA)?;
+    issuer.add(transaction, ledger, subject, &home.join(CLIENT_CERTIFICATE), CLIENT_CA)?;
     let mut variables = String::new();
     if !endpoints.is_empty() {
         variables += &format!("export ETCDCTL_ENDPOINTS={}\n", word(endpoints));
     }
-    for (variable, file) in [("CACERT", CLIENT_CA), ("CERT", "client.crt"), ("KEY", "client.key")] {
+    for (variable, file) in [("CACERT", CLIENT_CA), ("CERT", CLIENT_CERTIFICATE), ("KEY", "client.key")] {
         variables += &format!("export ETCDCTL_{variable}={}\n", path_word(&home.join(file))?);
     }
     transaction.write(home.join(VARIABLES), variables, PUBLIC);
@@ -148,6 +161,7 @@ pub(super) const PORTS: [Port; 2] = [
 pub(super) const ADMIN_DIRECTORY: &str = "admin";
 pub(super) const CA_DIRECTORY: &str = "ca";
 pub(super) const USERS_DIRECTORY: &str = "users";
+pub(super) const CLIENT_CERTIFICATE: &str = "client.crt";
 pub(super) const CLIENT_CA: &str = "client-ca.crt";
 pub(super) const PEER_CA: &str = "peer-ca.crt";
 pub(super) const CONFIG: &str = "etcd.yaml";

@@ -134,7 +134,7 @@ fn add_san(members: &mut [CertifiedMember], text: &str) -> Result<(), &'static s
 }
 
 /// The canonical spelling of an IP address or host name.
-fn parse_host(text: &str) -> Result<String, &'static str> {
+pub(super) fn parse_host(text: &str) -> Result<String, &'static str> {
     let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
     if let Ok(address) = bare.parse::<IpAddr>().map(|address| address.to_canonical()) {
         let needs_zone = matches!(address, IpAddr::V6(address) if address.is_unicast_link_local());

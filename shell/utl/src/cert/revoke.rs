@@ -7,6 +7,7 @@ use super::inventory::Inventory;
 use super::ledger::Entry;
 use super::pem::PemFile;
 use super::publish::publish;
+use super::sign::USERS_ORGANIZATION;
 use super::text::{bad_file, shown};
 use super::transaction::{self, Transaction};
 use super::{CA, DIR, PEER_CA, inventory, named_paths};
@@ -33,24 +34,25 @@ pub(super) const COMMAND: Command = Command {
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let flags = &invocation.flags;
-    let name = match (flags.is_given("user"), flags.is_given("member"), invocation.args.is_empty()) {
-        (true, false, true) => Some(holder_name("CN", &flags.bytes("user"))),
-        (false, true, true) => Some(holder_name("OU", &flags.bytes("member"))),
-        (false, false, false) => None,
+    let names = match (flags.is_given("user"), flags.is_given("member"), invocation.args.is_empty()) {
+        (true, false, true) => ["CN", &format!("O={USERS_ORGANIZATION}, OU")]
+            .map(|attribute| holder_name(attribute, &flags.bytes("user")))
+            .into(),
+        (false, true, true) => vec![holder_name("OU", &flags.bytes("member"))],
+        (false, false, false) => Vec::new(),
         _ => return Err(Failure::arguments("pass either --user, or --member, or the files to revoke")),
     };
-    transaction::run(invocation, &flags.path("dir"), |transaction| {
-        plan(transaction, invocation, name.as_deref())
-    })
+    transaction::run(invocation, &flags.path("dir"), |transaction| plan(transaction, invocation, &names))
 }
 
+/// `holders` are the names that the certificates of one user or member may have.
 pub(super) fn plan(
     transaction: &mut Transaction,
     invocation: &Invocation,
-    name: Option<&str>,
+    holders: &[String],
 ) -> Result<String, Failure> {
     let mut inventory = Inventory::read(&transaction.root, &invocation.flags)?;
-    let mut keys = name.map_or_else(|| Ok(BTreeSet::new()), |name| keys_of_name(&inventory, name))?;
+    let mut keys = keys_of_holders(&inventory, holders)?;
     for path in named_paths(&transaction.root, invocation)? {
         if transaction.root.starts_with(&path) {
             return Err(bad_file(&path, "it has all certificates; name some, or use `etcdutl cert rotate`"));
@@ -88,11 +90,11 @@ pub(super) fn plan(
     Ok(report + &written + NEXT_STEPS)
 }
 
-fn keys_of_name(inventory: &Inventory, name: &str) -> Result<BTreeSet<KeyDigest>, Failure> {
+fn keys_of_holders(inventory: &Inventory, holders: &[String]) -> Result<BTreeSet<KeyDigest>, Failure> {
     let cas: Vec<_> = inventory.cas.iter().flat_map(Ca::certificates).collect();
-    let entries = inventory.ledger.entries_of(&cas).filter(|entry| entry.name == name);
+    let entries = inventory.ledger.entries_of(&cas).filter(|entry| holders.contains(&entry.name));
     let keys: BTreeSet<_> = entries.map(|entry| entry.key).collect();
-    if keys.is_empty() {
+    if let Some(name) = holders.first().filter(|_| keys.is_empty()) {
         return Err(Failure::error(format!(
             "no certificate of the CA is on record for \"{name}\"; check the name with `etcdutl cert list`, pass a copy of \
              the certificate, or replace the CA with `etcdutl cert rotate`"

@@ -23,10 +23,15 @@ pub(super) struct Identity {
     pub above: Vec<Certificate>,
 }
 
-/// Whom a new certificate is for. Only a user gets a CN, because etcd takes any CN for an RBAC user.
+/// Whom a new certificate is for. Only `User` gets a CN, because etcd takes any CN for an RBAC user.
 #[derive(Clone, Copy)]
 pub(super) enum Subject<'a> {
     User(&'a str),
+    /// A client that logs in with a password, or a proxy. With `hosts`, the certificate is a server's too.
+    WithoutCn {
+        name: &'a str,
+        hosts: &'a [String],
+    },
     Member {
         name: &'a str,
         hosts: &'a [String],
@@ -75,12 +80,17 @@ impl Identity {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         // Members dial each other, and Go's JSON gateway dials its own member with the server certificate.
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        if let Subject::WithoutCn { .. } = subject {
+            params.distinguished_name.push(DnType::OrganizationName, USERS_ORGANIZATION);
+        }
         match subject {
             Subject::User(name) => params.distinguished_name.push(DnType::CommonName, name),
             Subject::Probe => params.distinguished_name.push(DnType::OrganizationalUnitName, "etcdutl"),
-            Subject::Member { name, hosts } => {
+            Subject::Member { name, hosts } | Subject::WithoutCn { name, hosts } => {
                 params.distinguished_name.push(DnType::OrganizationalUnitName, name);
-                params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+                if !hosts.is_empty() {
+                    params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+                }
                 params.subject_alt_names = CertificateParams::new(hosts).map_err(failed)?.subject_alt_names;
             }
         }
@@ -225,6 +235,8 @@ fn malformed() -> Failure {
     failed("a field cannot be encoded; issue a new certificate instead")
 }
 
+/// In the subject of a user's certificate without a CN. It tells the user from a member of the same name.
+pub(super) const USERS_ORGANIZATION: &str = "etcd users";
 const CA_DAYS_MIN: i64 = 3650;
 const SUBJECT_KEY_ID: &[u64] = &[2, 5, 29, 14];
 const BIT_STRING: u8 = 0x03;

@@ -9,6 +9,11 @@ fn go_etcd_runs_on_the_generated_files_through_a_ca_rotation() {
 }
 
 #[test]
+fn json_clients_and_proxies_log_in_with_certificates_without_a_cn() {
+    run("clients", include_str!("init_clients.sh"), &["etcd", "etcdctl", "etcdutl", "etcd-3.7"]);
+}
+
+#[test]
 fn the_root_of_an_intermediate_ca_is_reported_and_once_trimmed_admits_nobody() {
     run(
         "intermediate",

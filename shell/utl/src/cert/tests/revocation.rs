@@ -40,6 +40,43 @@ fn a_name_is_revoked_with_all_its_replaced_certificates_and_keys() {
 }
 
 #[test]
+fn certificates_without_a_cn_are_renewed_rotated_and_revoked_with_their_user() {
+    if lacks_openssl() {
+        return;
+    }
+    let pki = Directory::initialized("no-cn");
+    for options in ["m1", "m1 --no-cn", "proxy --no-cn --san proxy.test,proxy=::1", "proxy"] {
+        pki.run(&format!("cert issue --dir @ --user {options}"));
+        pki.rejects(&format!("cert issue --dir @ --user {options}"), "not empty");
+    }
+    pki.rejects("cert issue --dir @ --user x --san h", "needs --no-cn");
+    pki.rejects("cert issue --dir @ --user x --no-cn --san h:1", "IP address");
+    pki.shell("cp users/m1.no-cn/client.crt first");
+    pki.run("cert renew --dir @ --new-keys");
+    for stage in ["trust", "reissue", "retire"] {
+        pki.run(&format!("cert rotate {stage} --dir @ --offline"));
+    }
+    assert_eq!(pki.certificate("users/m1.no-cn/client.crt").subject(), "O=etcd users, OU=m1");
+    assert_eq!(pki.certificate("users/proxy.cn/client.crt").subject(), "CN=proxy");
+    pki.shell(
+        "verify m1/client-ca.crt -x509_strict -purpose sslclient users/*/client.crt
+         verify users/proxy/client-ca.crt -x509_strict -purpose sslserver -verify_hostname proxy.test -verify_ip ::1 users/proxy/server.crt
+         if verify m1/client-ca.crt -verify_ip 127.0.0.1 users/proxy/server.crt; then exit 1; fi
+         ! verify m1/client-ca.crt -purpose sslserver users/proxy/client.crt",
+    );
+
+    let files = "first m1/server.crt users/{m1,m1.no-cn,proxy}/client.crt users/proxy/server.crt";
+    pki.run("cert revoke --dir @ --user m1");
+    let revoked = "first users/m1/client.crt users/m1.no-cn/client.crt ";
+    assert_eq!(pki.listed("users/proxy/client-ca.crl", files), revoked);
+    pki.run("cert revoke --dir @ --user proxy");
+    assert_eq!(
+        pki.listed("m2/client-ca.crl", files),
+        format!("{revoked}users/proxy/client.crt users/proxy/server.crt ")
+    );
+}
+
+#[test]
 fn a_copy_or_key_is_revoked_without_its_successor() {
     if lacks_openssl() {
         return;
@@ -93,7 +130,7 @@ fn a_directory_without_a_record_gets_crls_that_list_keys_and_keep_earlier_entrie
     );
     let (invocation, mut transaction) =
         (pki.invocation("cert revoke --dir @"), Transaction::begin(&pki.0).unwrap());
-    let report = crate::cert::revoke::plan(&mut transaction, &invocation, Some("CN=alice")).unwrap();
+    let report = crate::cert::revoke::plan(&mut transaction, &invocation, &["CN=alice".into()]).unwrap();
     assert!(report.contains("not on record") && report.contains("m1/etcd.yaml; restart"), "{report}");
     drop(transaction);
 
