@@ -154,7 +154,7 @@ enum Task {
     Footprint(footprint::Options),
     /// Runs seeded operator actions on Go etcd, then on the programs of ./build (or OXETCD_BIN), which must serve where Go does. Needs root.
     Runbooks(runbooks::Options),
-    /// Migrates the v2 cluster of Patroni and PostgreSQL from Go etcd 3.5 to oxetcd (or OXETCD_BIN), then fails over.
+    /// Migrates the v2 cluster of Patroni and PostgreSQL from Go etcd 3.5 to oxetcd (or OXETCD_BIN), then fails over; also on the v3 API with auth.
     Patroni,
     /// Migrates the cluster of Vault, Traefik and CoreDNS from Go etcd to oxetcd (or OXETCD_BIN), then kills its leader.
     Apps {

@@ -1,22 +1,25 @@
-//! Collects the programs for `tests/patroni/run.sh` and runs it.
+//! Collects the programs for the scripts in `tests/patroni` and runs them.
 
 use crate::{conda, process, tools};
 use anyhow::{Context, ensure};
 use std::path::PathBuf;
 use std::process::Command;
 
-/// Migrates the cluster of two Patroni nodes from Go etcd 3.5 to oxetcd, then kills the primary.
+/// Migrates the cluster of two Patroni nodes from Go etcd 3.5 to oxetcd, then kills the primary. Then fails over on
+/// the v3 API, with a cluster from `etcdutl init` and auth.
 ///
 /// # Errors
 /// When a program cannot be built or installed, or a check fails.
 pub fn run() -> anyhow::Result<()> {
-    let etcd = match std::env::var_os("OXETCD_BIN") {
-        Some(bin) => std::path::absolute(bin)?.join("etcd"),
-        None => process::build(&["--bin=etcd"])?.join("etcd"),
+    let bin = match std::env::var_os("OXETCD_BIN") {
+        Some(bin) => std::path::absolute(bin)?,
+        None => process::build(&["--bin=etcd", "--bin=etcdctl", "--bin=etcdutl"])?,
     };
+    let (etcd, postgres) = (bin.join("etcd"), postgres_directory()?);
     ensure!(etcd.is_file(), "{} does not exist; check OXETCD_BIN", etcd.display());
-    let arguments = [tools::go_reference("etcd-3.5")?, etcd, postgres_directory()?];
-    process::run(Command::new(process::root().join("tests/patroni/run.sh")).args(arguments))
+    let script = |name: &str| Command::new(process::root().join("tests/patroni").join(name));
+    process::run(script("run.sh").args([&tools::go_reference("etcd-3.5")?, &etcd, &postgres]))?;
+    process::run(script("etcd3.sh").args([&tools::go_reference("etcd-3.7")?, &bin, &postgres]))
 }
 
 /// The directory of the server programs, which Debian keeps out of `PATH`.
