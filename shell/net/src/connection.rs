@@ -25,6 +25,8 @@ pub struct Peer {
     pub address: Option<SocketAddr>,
     /// The common name of its certificate, which was verified.
     pub common_name: Option<String>,
+    /// Whether it has a verified certificate, with or without a common name.
+    pub has_certificate: bool,
     /// Whether the connection is.
     pub is_encrypted: bool,
 }

@@ -57,6 +57,7 @@ async fn accept<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
 ) -> Option<(Upgraded, Option<tls::Protocol>)> {
     let accepted = server.accept(io, peer.address).await?;
     (peer.common_name, peer.is_encrypted) = (accepted.common_name, true);
+    peer.has_certificate = accepted.has_certificate;
     Some((Box::new(accepted.stream), accepted.protocol))
 }
 

@@ -31,7 +31,7 @@ pub(crate) async fn meet(server: &Server, client: &Client, host: &str) -> Outcom
     let remote: SocketAddr = "127.0.0.1:4000".parse().unwrap();
     let (near, far) = duplex(1 << 16);
     let serving = async {
-        let Accepted { mut stream, protocol, common_name } = server.accept(far, Some(remote)).await?;
+        let Accepted { mut stream, protocol, common_name, .. } = server.accept(far, Some(remote)).await?;
         let mut word = [0; 4];
         stream.read_exact(&mut word).await.unwrap();
         stream.write_all(&word).await.unwrap();

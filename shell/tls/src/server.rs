@@ -99,6 +99,8 @@ pub struct Accepted<IO> {
     pub protocol: Option<Protocol>,
     /// The common name of the client's certificate, which was verified. `None` without a certificate or such a name.
     pub common_name: Option<String>,
+    /// Whether the client has a certificate, which was verified.
+    pub has_certificate: bool,
 }
 
 /// Why a connection is refused, and what is known of it.
@@ -265,7 +267,12 @@ impl Server {
             None => None,
         };
         let Some([first, ..]) = connection.peer_certificates() else {
-            return Ok(Accepted { stream: Revocable::new(stream, None, None), protocol, common_name: None });
+            return Ok(Accepted {
+                stream: Revocable::new(stream, None, None),
+                protocol,
+                common_name: None,
+                has_certificate: false,
+            });
         };
         // It was read before, or the handshake had failed.
         let certificate = Certificate::read(first)
@@ -281,7 +288,12 @@ impl Server {
         let crl = self.revoked.clone().filter(|_| self.role == Role::Clients);
         let chain = connection.peer_certificates().filter(|_| self.role == Role::Clients);
         let listed = chain.and_then(|chain| self.in_use.add(chain, remote));
-        Ok(Accepted { stream: Revocable::new(stream, crl, listed), protocol, common_name })
+        Ok(Accepted {
+            stream: Revocable::new(stream, crl, listed),
+            protocol,
+            common_name,
+            has_certificate: true,
+        })
     }
 
     /// Peers' handshakes share a thread with Raft (contract C12). Those of clients can be too many for a thread switch each.

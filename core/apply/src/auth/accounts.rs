@@ -254,12 +254,13 @@ impl Auth {
         if account.is_root { Ok(()) } else { Err(Refusal::Denied) }
     }
 
-    /// Whether somebody may do what any user may.
+    /// Whether somebody may do what any user may. A certificate without a CN has an auth revision but no name, and counts.
     ///
     /// # Errors
     /// [`Refusal::NoIdentity`]; none while authentication is off.
     pub fn permit_any_user(&self, who: &Identity) -> Outcome {
-        if self.is_enabled && who.user.is_empty() { Err(Refusal::NoIdentity) } else { Ok(()) }
+        let is_anonymous = who.user.is_empty() && who.auth_revision == 0;
+        if self.is_enabled && is_anonymous { Err(Refusal::NoIdentity) } else { Ok(()) }
     }
 
     /// Turns authentication on.

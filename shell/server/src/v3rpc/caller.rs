@@ -16,17 +16,18 @@ pub(crate) type Caller = service::Caller<Local>;
 /// The sender of the RPC with this `context`.
 pub(crate) fn caller_of(local: &Rc<Local>, context: &Context, account: Rc<Account>) -> Caller {
     let token = context.header("token").or_else(|| context.header("authorization"));
-    let credentials = match (token, &context.peer.common_name) {
-        (Some(value), _) => token_of(value.as_bytes()),
+    let credentials = match token {
+        Some(value) => token_of(value.as_bytes()),
         // A gateway's own certificate must not authenticate the requests that it forwards, which have this header
         // (CVE-2018-16886).
-        (None, Some(name))
-            if local.member().logins.settings.by_certificate
-                && !context.headers.contains_key("grpcgateway-accept") =>
+        None if context.peer.has_certificate
+            && local.member().logins.settings.by_certificate
+            && !context.headers.contains_key("grpcgateway-accept") =>
         {
-            Credentials::Certificate(name.as_str().into())
+            // As in Go etcd, a certificate without a CN is an unknown user and not anonymous. grpc-proxy relies on that.
+            Credentials::Certificate(context.peer.common_name.as_deref().unwrap_or_default().into())
         }
-        (None, _) => Credentials::None,
+        None => Credentials::None,
     };
     Caller {
         host: local.clone(),

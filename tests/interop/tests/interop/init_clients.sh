@@ -27,11 +27,13 @@ admin auth enable
 "$utl" cert issue --dir pki --user app
 "$utl" cert issue --dir pki --user app --no-cn
 
+port=2379
 # json PATH CURL_ARGUMENTS...
 json() {
     curl -sS --fail-with-body --http1.1 --cacert "$user/client-ca.crt" --cert "$user/client.crt" --key "$user/client.key" \
-        "https://$host:2379$1" "${@:2}"
+        "https://$host:$port$1" "${@:2}"
 }
+rpc() { "$ctl" --endpoints "https://$host:$port" --cacert "$user/client-ca.crt" --cert "$user/client.crt" --key "$user/client.key" "$@"; }
 log_in() { json /v3/auth/authenticate -d '{"name":"app","password":"secret"}'; }
 with_token() { json "/v3/$1" -H "Authorization: $token" -d "$2" "${@:3}"; }
 encoded() { printf %s "$1" | base64; }
@@ -59,8 +61,17 @@ for host in 127.0.0.2 127.0.0.3; do
     retry grep DELETE "$host.events"
 done
 
+# A proxy's own RPCs have no token. It checks its health with a read, and may follow the member list.
+for host in 127.0.0.2 127.0.0.3; do
+    fails_with 'permission denied' rpc get /apisix/routes/
+    fails_with 'permission denied' rpc put /apisix/routes/ x
+    fails_with 'user name is empty' rpc user list
+    rpc member list
+    fails_with 'user name is empty' json /v3/cluster/member/list -d '{}'
+done
+
 fails_with '--no-cn --san HOST' "$etcd" grpc-proxy start --cert pki/users/app/client.crt --key pki/users/app/client.key
-proxied() { "$ctl" --endpoints "https://$host:23790" --cacert "$user/client-ca.crt" --cert "$user/client.crt" --key "$user/client.key" "$@"; }
+proxied() { port=23790 rpc "$@"; }
 # Each proxy runs the command that `cert issue` prints.
 declare -A proxy=([127.0.0.4]=$etcd [127.0.0.5]=$go_etcd)
 etcd() { "${proxy[$host]}" "$@"; }
@@ -70,8 +81,9 @@ for host in "${!proxy[@]}"; do
     retry proxied --user app:secret put /apisix/via "$host"
     proxied --user app:secret get /apisix/via | grep "$host"
     fails_with 'permission denied' proxied --user app:secret put /other x
-    # The proxy does not forward the CN of root. Go etcd and oxetcd word the rejection differently.
-    user=pki/admin fails_with 'Error: etcdserver: ' proxied get /apisix/via
+    # The proxy does not forward the CN of root.
+    user=pki/admin fails_with 'permission denied' proxied get /apisix/via
+    port=23790 retry json /proxy/health
 done
 
 "$utl" cert revoke --dir pki --user app
