@@ -262,6 +262,13 @@ impl Config {
         u64::try_from(self.election_timeout.as_millis() / heartbeat).unwrap_or(u64::MAX)
     }
 
+    /// The shortest TTL of a lease in seconds: one and a half election timeouts in whole ticks, rounded up.
+    pub fn min_lease_ttl(&self) -> i64 {
+        let heartbeat_ms = u64::try_from(self.heartbeat_interval.as_millis()).unwrap_or(u64::MAX);
+        let ttl_ms = (self.election_ticks().saturating_mul(3) / 2).saturating_mul(heartbeat_ms);
+        i64::try_from(ttl_ms.div_ceil(1000)).unwrap_or(i64::MAX)
+    }
+
     /// Puts `host`, the machine's address on its default route, where a default URL would advertise `localhost` while
     /// the member listens on every address. Returns whether it was used.
     ///

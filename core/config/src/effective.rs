@@ -126,7 +126,7 @@ mod tests {
     fn unknown_keys_and_hidden_flags_are_listed() {
         let config = config("--config-file f --max-txn-ops 9", "max_wals: 3");
         let listed = Vec::from_iter(config.ignored.iter().map(|it| (&*it.name, it.meant.as_deref())));
-        assert_eq!(listed, [("max_wals", Some("max-wals")), ("--max-txn-ops", None)]);
+        assert_eq!(listed, [("max_wals", Some("max-wals")), ("--max-txn-ops", Some("max-txn-ops"))]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! No key is dropped silently: it sets something, stops the start, or logs a warning.
 
 mod encoding;
+mod entries;
 mod keys;
 mod node;
 mod own;
@@ -10,6 +11,7 @@ mod scalar;
 pub(crate) mod yaml;
 
 pub use encoding::{FILE_BYTES_MAX, decode_file};
+pub use entries::{FileEntries, FileValue, read_entries, write_entries};
 pub(crate) use keys::FILE_ONLY;
 pub(crate) use node::{Node, is_yes};
 

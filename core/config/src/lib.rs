@@ -21,6 +21,7 @@ mod flag;
 mod flags;
 mod gates;
 mod help;
+mod ignored;
 mod limits;
 mod logging;
 mod namespace;
@@ -34,14 +35,15 @@ pub use config::{AutoCompaction, ClusterState, Config, Quota};
 pub use effective::{changed_settings, effective_settings};
 pub use error::Error;
 pub use examined::{examined_settings, files_read_at_start};
-pub use file::{FILE_BYTES_MAX, decode_file};
+pub use file::{FILE_BYTES_MAX, FileEntries, FileValue, decode_file, read_entries, write_entries};
 pub use flag::{Class, Flag, Kind, Section, Successor};
 pub use flags::{all as all_flags, find as find_flag};
 pub use gates::{GATES, Gate, Gates, Stage};
 pub use help::{Build, SHORT_USAGE, flags_text, version_text};
+pub use ignored::advice_for_file;
 pub use logging::{Level, Logging, Rotation, Style};
 pub use notice::{Failure, Field, Notice};
-pub use rules::Rules;
+pub use rules::{Rules, parse_size};
 pub use settings::{Origin, Setting, Settings, Value};
 pub use stdx::gostd::GoDuration;
 pub use types::{Scheme, Url, join_urls};
@@ -139,6 +141,7 @@ fn prepare(
         settings.insert(Setting { value: Value::Text(path.clone()), text: path.clone(), ..named });
         notices.push(Notice::info(FILE_COUNTS).text("path", path));
         notices.extend(warnings);
+        ignored::report(command_line.clone(), env, settings, notices);
         keep_own_flags(command_line, env, settings, notices)?;
     } else {
         environment::read(env, settings, notices)?;
@@ -160,13 +163,10 @@ fn keep_own_flags(
     let names: Vec<_> = own.filter_map(Flag::env_name).collect();
     let env: Vec<_> = env.iter().filter(|(name, _)| names.contains(name)).cloned().collect();
     environment::read(&env, &mut given, notices)?;
-    for setting in given.iter().filter(|setting| setting.is_given() && setting.flag.name != "config-file") {
-        let flag = format!("--{}", setting.flag.name);
-        if setting.flag.section != Section::Own {
-            let line = Notice::warn("flag is ignored because a configuration file is used");
-            notices.push(line.ignoring(&flag, extapi::facts::Origin::Flag, None).text("flag", flag));
-        } else if !setting.text.is_empty() {
-            // An empty value is a script's unset variable, and must not cancel what the file says.
+    for setting in given.iter().filter(|setting| setting.is_given() && setting.flag.section == Section::Own) {
+        // An empty value is a script's unset variable, and must not cancel what the file says.
+        if !setting.text.is_empty() {
+            let flag = format!("--{}", setting.flag.name);
             settings.insert(setting.clone());
             let line = Notice::info("oxetcd-only flag overrides the configuration file");
             let value = redact::value(setting.flag.name, &setting.text);

@@ -6,6 +6,8 @@ mod amount;
 #[cfg(test)]
 mod tests;
 
+pub use amount::size as parse_size;
+
 use crate::file::yaml::{self, Lines};
 use crate::file::{Node, decode_file, is_yes};
 use admission::prefix::{PrefixRule, PrefixRules, Resource};

@@ -146,6 +146,8 @@ impl Setting {
 #[derive(Clone, Debug)]
 pub struct Settings {
     by_name: BTreeMap<&'static str, Setting>,
+    /// The flags and variables for a recovery that differ from the configuration file, and have no effect.
+    pub(crate) ignored: Vec<Setting>,
 }
 
 impl Settings {
@@ -162,6 +164,7 @@ impl Settings {
                 .chain(crate::file::FILE_ONLY)
                 .map(|flag| (flag.name, setting(flag)))
                 .collect(),
+            ignored: Vec::new(),
         }
     }
 

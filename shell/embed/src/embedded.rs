@@ -63,7 +63,7 @@ impl Builder {
         match config::parse(&flags, &[], &crate::read_config_file) {
             Ok((Action::Run(config), notices)) => {
                 for notice in notices.iter().filter(|notice| notice.level >= config::Level::Warn) {
-                    tracing::warn!("{}", notice.message);
+                    tracing::warn!(details = ?notice.fields, "{}", notice.message);
                 }
                 check_own_flags(&config).map_err(StartError::Flags)?;
                 Ok(Self { config, pages: Pages::default(), extensions: Extensions::default() })

@@ -129,6 +129,11 @@ fn serve(
     let words = gostd::redact::arguments(std::iter::once(&program).chain(args));
     tracing::info!(args = log::Json::strings(words).value(), "Running: ");
     write_notices(log, notices);
+    if let Some(path) = config_file(config) {
+        // Remedies name flags, which this member would ignore.
+        let (value, context) = (config::advice_for_file, path.to_owned());
+        log.annotate(log::Annotation { name: "config-file-keys", value, context });
+    }
     advertise_own_address(config);
     let running = match begin(config, build, log, signals) {
         Ok(Some(running)) => running,
@@ -151,6 +156,10 @@ fn serve(
         }
     }
     finish(config, log, &ended)
+}
+
+fn config_file(config: &Config) -> Option<&str> {
+    Some(config.settings.text("config-file")).filter(|path| !path.is_empty())
 }
 
 /// Logs why the member stopped, and returns the exit code.
@@ -310,6 +319,12 @@ fn announce_ready(config: &Config, running: &Running) {
     );
     tracing::info!("ready to serve client requests");
     notify_ready();
+    if let Some(path) = config_file(config).filter(|_| config.settings.bool("force-new-cluster")) {
+        tracing::warn!(
+            path,
+            "remove force-new-cluster from the configuration file now; with it, the member does not restart once it has peers"
+        );
+    }
     let (grpc, http) = (&config.listen_client_urls, &config.listen_client_http_urls);
     let traffic = if http.is_empty() { "grpc+http" } else { "grpc" };
     let urls = grpc.iter().map(|url| (url, traffic)).chain(http.iter().map(|url| (url, "http")));

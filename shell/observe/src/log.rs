@@ -33,7 +33,7 @@ mod sampler;
 
 use std::io;
 use std::panic::Location;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tracing_subscriber::layer::SubscriberExt as _;
 
@@ -48,7 +48,7 @@ pub use output::file_path;
 pub use rotation::Rotation;
 pub use sampler::Sampler;
 
-use encode::{Caller, Encoder, Head};
+use encode::{Caller, Encoder, Fields, Head};
 use queue::Queue;
 
 /// Why logging cannot start.
@@ -119,6 +119,18 @@ struct Shared {
     level: Level,
     encoder: Encoder,
     queue: Arc<Queue>,
+    annotation: OnceLock<Annotation>,
+}
+
+/// A field that is added to warnings and errors. See [`Log::annotate`].
+#[derive(Debug)]
+pub struct Annotation {
+    /// The name of the field.
+    pub name: &'static str,
+    /// Gets the message and the encoded fields of a line, and `context`. Returns the value of the field, if the line needs it.
+    pub value: fn(&str, &str) -> Option<String>,
+    /// The second argument of `value`.
+    pub context: String,
 }
 
 impl Drop for Shared {
@@ -159,7 +171,9 @@ impl Log {
             .name("log".to_owned())
             .spawn(move || writing.write_to(outputs, report))
             .map_err(Error::Thread)?;
-        Ok(Self { shared: Arc::new(Shared { level: options.level, encoder, queue }) })
+        Ok(Self {
+            shared: Arc::new(Shared { level: options.level, encoder, queue, annotation: OnceLock::new() }),
+        })
     }
 
     /// Makes this the log of the whole program.
@@ -170,6 +184,11 @@ impl Log {
         clock::INSTALLED.get_or_init(|| self.encoder().clock);
         let subscriber = tracing_subscriber::registry().with(self.layer());
         tracing::subscriber::set_global_default(subscriber).map_err(|_| Error::Installed)
+    }
+
+    /// Adds `annotation` to later warnings and errors. Only the first call counts.
+    pub fn annotate(&self, annotation: Annotation) {
+        self.shared.annotation.get_or_init(|| annotation);
     }
 
     /// The layer that feeds this log from `tracing`.
@@ -195,7 +214,7 @@ impl Log {
             encoded.push(name, *value);
         }
         let head = Head { level, logger: None, caller };
-        self.append(&self.shared.encoder.line(&head, message, &encoded));
+        self.append(&head, message, encoded);
     }
 
     /// Lines dropped so far because the queue was full.
@@ -213,8 +232,14 @@ impl Log {
         &self.shared.encoder
     }
 
-    fn append(&self, line: &str) {
-        self.shared.queue.push(line.as_bytes());
+    fn append(&self, head: &Head<'_>, message: &str, mut fields: Fields) {
+        if head.level >= Level::Warn
+            && let Some(Annotation { name, value, context }) = self.shared.annotation.get()
+            && let Some(text) = value(&format!("{message} {}", fields.as_str()), context)
+        {
+            fields.push_text(name, &text);
+        }
+        self.shared.queue.push(self.encoder().line(head, message, &fields).as_bytes());
     }
 }
 

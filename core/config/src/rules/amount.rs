@@ -8,8 +8,11 @@ pub(super) fn count(text: &str) -> Result<i64, &'static str> {
     unlimited(text).or(whole).ok_or("write a whole number, such as 10000, or `unlimited`")
 }
 
-/// Bytes, with a decimal or binary unit.
-pub(super) fn size(text: &str) -> Result<i64, &'static str> {
+/// Bytes, with a decimal or binary unit. `unlimited` is the highest number.
+///
+/// # Errors
+/// The remedy for any other text.
+pub fn size(text: &str) -> Result<i64, &'static str> {
     let digits = text.trim_end_matches(|it: char| it.is_ascii_alphabetic());
     let unit = text[digits.len()..].to_ascii_lowercase();
     let unit = unit.strip_suffix('b').unwrap_or(&unit);

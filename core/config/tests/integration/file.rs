@@ -173,11 +173,86 @@ fn whatever_is_ignored_logs_a_warning() {
             format!("{unknown}client-cert-auth did-you-mean=client-transport-security.client-cert-auth"),
             format!("{unknown}peer-transport-security.crl-file did-you-mean=PeerTLSInfo.CRLFile"),
             format!("{unknown}typo"),
-            "Warn flag is ignored because a configuration file is used flag=--name".to_owned(),
+            "Warn environment variable is ignored because a configuration file is used \
+             environment-variable=ETCD_DATA_DIR to-use-it=set `data-dir: \"ignored\"` in /etc/etcd.yml"
+                .to_owned(),
+            "Warn flag is ignored because a configuration file is used flag=--name \
+             to-use-it=set `name: \"ignored\"` in /etc/etcd.yml"
+                .to_owned(),
         ]
     );
     let old = extra(&start("experimental-initial-corrupt-check: 'true'").unwrap().1);
     assert!(old[1].contains("has no effect key=experimental-initial-corrupt-check error="), "{old:?}");
+}
+
+#[test]
+fn an_ignored_recovery_is_reported_with_its_key_and_has_no_effect() {
+    let reported = |flags, env: &[_], text| {
+        let (config, notices) = start_with(flags, env, text).unwrap();
+        (config.settings.bool("force-new-cluster"), extra(&notices)[1..].join("\n"))
+    };
+    let variable = [("ETCD_FORCE_NEW_CLUSTER", "1")];
+    for (flags, env) in [("--force-new-cluster", &[][..]), ("", &variable)] {
+        let (is_forced, line) = reported(flags, env, "");
+        assert!(!is_forced && line.starts_with("Error"), "{line}");
+        assert!(line.ends_with("set `force-new-cluster: true` in /etc/etcd.yml"), "{line}");
+    }
+    assert_eq!(reported("", &variable, "force-new-cluster: true"), (true, String::new()));
+    assert!(reported("", &[("ETCD_MAX_WALS", "bad")], "").1.ends_with("=ETCD_MAX_WALS"));
+    let nested = reported("--discovery-endpoints=a:1", &[], "").1;
+    assert!(nested.contains("`discovery-config: {client: {endpoints: [\"a:1\"]}}`"), "{nested}");
+}
+
+#[test]
+fn no_cluster_is_founded_against_an_ignored_flag() {
+    let obstacle = |flags, env: &[_], text| {
+        start_with(flags, env, text).unwrap().0.obstacle_to_founding(|dir| dir == "full").unwrap_or_default()
+    };
+    let (file, pair) = ("name: a\ninitial-cluster: a=http://a:1", "a=http://a:1,b=http://b:1");
+    let (state, packaged) = (("ETCD_INITIAL_CLUSTER_STATE", "existing"), ("ETCD_DATA_DIR", "full"));
+    for (flags, env, text, keys) in [
+        ("", &[state, packaged, ("ETCD_NAME", "host")][..], file, "`initial-cluster-state: \"existing\"`"),
+        ("--data-dir full", &[], file, "`data-dir: \"full\"`"),
+        ("--force-new-cluster", &[packaged], file, "`data-dir: \"full\"`, `force-new-cluster: true`"),
+        ("", &[("ETCD_INITIAL_CLUSTER", pair)], "name: a", &*format!("`initial-cluster: \"{pair}\"`")),
+        ("--discovery-srv x", &[], "name: a", "`discovery-srv: \"x\"`"),
+    ] {
+        let found = obstacle(flags, env, text);
+        assert!(found.contains(&format!("Set {keys} in /etc/etcd.yml")), "{flags} {env:?}: {found}");
+    }
+    for (flags, env, text) in [
+        ("--force-new-cluster --data-dir empty", &[][..], file),
+        ("", &[packaged, ("ETCD_INITIAL_CLUSTER", pair)], file),
+        ("--initial-cluster-state new", &[], "initial-cluster-state: existing"),
+    ] {
+        assert_eq!(obstacle(flags, env, text), "", "{flags} {env:?}");
+    }
+}
+
+#[test]
+fn advice_names_the_keys_of_the_flags_that_a_file_hides() {
+    let advice = |text| config::advice_for_file(text, "f");
+    assert_eq!(
+        advice("check --peer-cert-file, use --initial-cluster-state=existing (or --force-new-cluster).")
+            .unwrap(),
+        "in f, --force-new-cluster is `force-new-cluster: true`, --initial-cluster-state=existing is \
+         `initial-cluster-state: existing`, --peer-cert-file is `peer-transport-security.cert-file`"
+    );
+    assert_eq!(advice("--auto-rejoin, --config-file, a--name, member replace --force"), None);
+}
+
+#[test]
+fn entries_are_the_same_after_they_are_written() {
+    let text = "\u{feff}PRE-VOTE: no\r\nname: 'no'\r\nx y: {a: [1, ~]}\r\nmax-wals: 010\r\na.b: 1\r\nwal-dir:\r\n\
+                data-dir: \"\\x85\\\"\"\r\nPeer-Transport-Security: {typo: 1, allowed-cn: [a], cert-file: c}";
+    let entries = config::read_entries(text).unwrap();
+    let written = config::write_entries(&entries);
+    assert_eq!(
+        written,
+        "name: \"no\"\ndata-dir: \"\\u0085\\\"\"\nmax-wals: 8\npre-vote: false\npeer-transport-security:\n  \
+         cert-file: \"c\"\n  allowed-cn: [\"a\"]\n  typo: 1\n\"x y\": {\"a\": [1, null]}\n"
+    );
+    assert_eq!(config::write_entries(&config::read_entries(&written).unwrap()), written);
 }
 
 #[test]

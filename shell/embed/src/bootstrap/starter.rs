@@ -114,6 +114,11 @@ impl<'a> Starter<'a> {
         {
             tracing::warn!(error, "cannot run on this data directory; turning to the other members");
         }
+        if acts_as_founder(verdict)
+            && let Some(obstacle) = &self.options.obstacle_to_founding
+        {
+            return Err(StartError::Flags(obstacle.clone()).into());
+        }
         let place = match verdict {
             Verdict::Ask(question) => return self.ask(question).map(|()| None),
             Verdict::Wait(awaited) => return Ok(self.wait(awaited).map(|()| None)?),
@@ -280,7 +285,11 @@ impl<'a> Starter<'a> {
             Awaited::ArchivedCluster => {
                 const REASON: &str = "this member has no data, and --backup-url holds a backup; waiting for a peer that runs that cluster";
                 if self.serve_probes()?.set_reason(REASON) {
-                    tracing::warn!("if-they-have-no-data" = BESIDE_BACKUP, "{REASON}");
+                    tracing::warn!(
+                        "if-it-was-added" = "restart it with --initial-cluster-state=existing and the current --initial-cluster",
+                        "if-they-have-no-data" = BESIDE_BACKUP,
+                        "{REASON}"
+                    );
                 }
             }
             Awaited::Quorum => {
@@ -370,6 +379,18 @@ impl<'a> Starter<'a> {
             _ => self.start.rejection().expect("only boot finds the other reasons").clone().into(),
         }
     }
+}
+
+/// Whether `verdict` rests on the member being a founder. Only one that is about to found a cluster asks for the archive.
+fn acts_as_founder(verdict: Verdict) -> bool {
+    matches!(
+        verdict,
+        Verdict::Bootstrap
+            | Verdict::FoundAlone
+            | Verdict::Restore
+            | Verdict::Ask(Question::Archive)
+            | Verdict::Refuse(Reason::Bootstrapped)
+    )
 }
 
 /// Whether the member founds a cluster alone, at a peer URL that members on other hosts may still be dialling.

@@ -38,8 +38,6 @@ pub(super) fn boot_config(config: &Config) -> Result<BootConfig, String> {
         let members = config.initial_members(&addresses).map_err(|error| error.to_string())?;
         members.iter().map(|(name, urls)| (name.clone(), texts(urls))).collect()
     };
-    let heartbeat = u64::try_from(config.heartbeat_interval.as_millis()).unwrap_or(u64::MAX);
-    let min_ttl_ms = (config.election_ticks().saturating_mul(3) / 2).saturating_mul(heartbeat);
     let count = |value: u64| usize::try_from(value).unwrap_or(usize::MAX);
     let flags = &config.settings;
     let client_limits = ClientLimits::of(config)?;
@@ -69,8 +67,7 @@ pub(super) fn boot_config(config: &Config) -> Result<BootConfig, String> {
             ..client_limits.buffer_limits()
         },
         compaction_batch_limit: count(config.compaction_batch_limit),
-        // One and a half election timeouts in whole ticks, rounded up to whole seconds.
-        min_lease_ttl: i64::try_from(min_ttl_ms.div_ceil(1000)).unwrap_or(i64::MAX),
+        min_lease_ttl: config.min_lease_ttl(),
         max_learners: count(u64::try_from(config.settings.int("max-learners")).unwrap_or(0)),
         checkpoints_leases: flags.gates().is_on("LeaseCheckpoint"),
         checks_reconfiguration: config.strict_reconfig_check,

@@ -94,6 +94,7 @@ pub fn options(config: &Config) -> Result<Options, String> {
         never_sync: config.unsafe_no_fsync,
         locks_pages: config.settings.bool("memory-mlock"),
         listed: listed.map(|(name, urls)| (name.to_owned(), urls.to_vec())).collect(),
+        obstacle_to_founding: config.obstacle_to_founding(|dir| to_path(dir).join("member").is_dir()),
         rejoin,
         stateful_set,
         waits_for_peers: false,

@@ -104,6 +104,8 @@ pub struct Options {
     pub locks_pages: bool,
     /// The names and peer URLs in `--initial-cluster`, if it parses. `BootConfig` has them only for an empty directory.
     pub listed: Vec<(String, Vec<String>)>,
+    /// Why the member must not found a cluster if it has no data. See [`config::Config::obstacle_to_founding`].
+    pub(crate) obstacle_to_founding: Option<String>,
     /// `--auto-rejoin`.
     pub rejoin: Option<Rejoin>,
     /// `--stateful-set`.

@@ -146,6 +146,10 @@ pub(crate) struct Fields {
 }
 
 impl Fields {
+    pub(crate) fn as_str(&self) -> &str {
+        &self.text
+    }
+
     pub(crate) fn push(&mut self, name: &str, value: Value<'_>) {
         match value {
             Value::Text(text) => self.push_text(name, text),

@@ -56,7 +56,7 @@ impl<S: Subscriber> Layer<S> for LogLayer {
         let caller =
             Caller { file: metadata.file().unwrap_or_default(), line: metadata.line().unwrap_or_default() };
         let head = Head { level, logger: metadata.target().strip_prefix(LOGGER), caller };
-        self.log.append(&self.log.encoder().line(&head, &visitor.message, &visitor.fields));
+        self.log.append(&head, &visitor.message, visitor.fields);
     }
 }
 

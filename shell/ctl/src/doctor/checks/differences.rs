@@ -84,13 +84,18 @@ fn title(name: &str) -> &str {
     }
 }
 
-/// Kubernetes and container images set variables such as `ETCD_PORT` for other purposes, so those are only listed by `endpoint config`.
+/// Kubernetes and container images set variables such as `ETCD_PORT` for other purposes, so unknown ones are only listed by `endpoint config`.
 fn ignored(member: &ExaminedMember) -> Option<Finding> {
-    let ignored = member.report?.ignored.iter().filter(|it| it.origin != Origin::Variable).take(NAMED_MAX);
+    let ignored = member
+        .report?
+        .ignored
+        .iter()
+        .filter(|it| it.origin != Origin::Variable || it.meant.is_some())
+        .take(NAMED_MAX);
     let parts = Vec::from_iter(ignored.map(|it| match (it.origin, &it.meant) {
         (Origin::File, Some(meant)) => format!("the unknown key {}, which should be {meant}", it.name),
         (Origin::File, None) => format!("the unknown key {}", it.name),
-        _ => format!("the flag {}, which its configuration file hides", it.name),
+        _ => format!("{}, which its configuration file hides", it.name),
     }));
     let message = format!("{} ignores {}", member.name, parts.join("; "));
     let advice = format!("Correct {}, and restart {}", member.config_file()?, member.name);
