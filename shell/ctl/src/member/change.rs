@@ -70,10 +70,14 @@ fn add(invocation: &Invocation) -> Result<(), Failure> {
     warn_of_namesakes(&name, added.id, &response.members);
     let answer = Answer { header: response.header, member: Some(&added), members: &response.members };
     let place = if added.is_learner { "added as learner to" } else { "added to" };
-    let simple = simple(added.id, place, response.header)
-        + &environment(&name, &invocation.flags.text("peer-urls"), added.id, &response.members);
+    let settings = JoinSettings::new(&name, &invocation.flags.text("peer-urls"), added.id, &response.members);
+    let simple = simple(added.id, place, response.header) + &settings.variables();
     session.check_format(&Format::OF_CHANGES)?;
     print(text(&answer, session.style, &simple, || response.encode_to_vec()));
+    // Go's etcdctl writes nothing to stderr here, and scripts rely on that.
+    if session.style.format == Format::Simple && cli::is_interactive() {
+        cli::warn(settings.file_keys());
+    }
     Ok(())
 }
 
@@ -88,17 +92,39 @@ fn warn_of_namesakes(name: &str, added: u64, members: &[pb::Member]) {
     }
 }
 
-/// What the new member is to be started with.
-pub(super) fn environment(name: &str, peer_urls: &str, added: u64, members: &[pb::Member]) -> String {
-    let entries = members.iter().flat_map(|member| {
-        let name = if member.id == added { name } else { &member.name };
-        member.peer_ur_ls.iter().map(move |url| format!("{name}={url}"))
-    });
-    let cluster = entries.collect::<Vec<_>>().join(",");
-    let line = |variable: &str, value: &str| format!("ETCD_{variable}={}\n", quote(value.as_bytes()));
-    ["\n".to_owned(), line("NAME", name), line("INITIAL_CLUSTER", &cluster)].concat()
-        + &line("INITIAL_ADVERTISE_PEER_URLS", peer_urls)
-        + &line("INITIAL_CLUSTER_STATE", "existing")
+/// What the new member is to be started with, by the names of the flags.
+pub(super) struct JoinSettings([(&'static str, String); 4]);
+
+impl JoinSettings {
+    pub(super) fn new(name: &str, peer_urls: &str, added: u64, members: &[pb::Member]) -> Self {
+        let entries = members.iter().flat_map(|member| {
+            let name = if member.id == added { name } else { &member.name };
+            member.peer_ur_ls.iter().map(move |url| format!("{name}={url}"))
+        });
+        Self([
+            ("name", name.to_owned()),
+            ("initial-cluster", entries.collect::<Vec<_>>().join(",")),
+            ("initial-advertise-peer-urls", peer_urls.to_owned()),
+            ("initial-cluster-state", "existing".to_owned()),
+        ])
+    }
+
+    /// As Go's etcdctl prints them.
+    pub(super) fn variables(&self) -> String {
+        let line = |(flag, value): &(&str, String)| {
+            format!("ETCD_{}={}\n", flag.to_uppercase().replace('-', "_"), quote(value.as_bytes()))
+        };
+        format!("\n{}", self.0.iter().map(line).collect::<String>())
+    }
+
+    /// As lines of a configuration file. Go's quoting is valid YAML.
+    pub(super) fn file_keys(&self) -> String {
+        let lines = self.0.each_ref().map(|(key, value)| format!("{key}: {}", quote(value.as_bytes())));
+        format!(
+            "\nA member with --config-file ignores these variables. Set in its file instead:\n{}",
+            lines.join("\n")
+        )
+    }
 }
 
 fn remove(invocation: &Invocation) -> Result<(), Failure> {

@@ -1,11 +1,11 @@
 //! `member replace`: drives [`membership::replace`] through the Cluster API.
 
-use super::change::{Answer, environment, simple, text};
+use super::change::{Answer, JoinSettings, simple, text};
 use crate::print::Format;
 use crate::session::{Session, block_on};
 use cli::{Command, Failure, Flag, Invocation, Kind, print, warn};
 use client::{Client, Config, Survey};
-use membership::replace::{Observation, Replacement, Step};
+use membership::replace::{Observation, Obstacle, Replacement, Step};
 use prost::Message;
 use proto::etcdserverpb as pb;
 use std::time::{Duration, Instant};
@@ -89,7 +89,12 @@ fn probe_timeout(session: &Session) -> Duration {
 fn next(replacement: &Replacement, survey: &Survey) -> Result<Step, Failure> {
     replacement
         .next(Observation { members: &survey.list.members, healthy: &survey.healthy() })
-        .map_err(Failure::error)
+        .map_err(|obstacle| match obstacle {
+            Obstacle::NoQuorum { .. } => Failure::error(format!(
+                "{obstacle}. A survivor with --config-file needs `force-new-cluster: true` in that file instead of the flag"
+            )),
+            other => Failure::error(other),
+        })
 }
 
 struct Driver<'a> {
@@ -169,8 +174,9 @@ impl<'a> Driver<'a> {
             Step::Start(id) => {
                 if self.announced.replace(id) != Some(id) {
                     let settings =
-                        environment(&self.name, &self.replacement.peer_urls.join(","), id.0, members);
-                    self.tell(&(simple(id.0, "added as learner to", *header) + &settings));
+                        JoinSettings::new(&self.name, &self.replacement.peer_urls.join(","), id.0, members);
+                    self.tell(&(simple(id.0, "added as learner to", *header) + &settings.variables()));
+                    warn(settings.file_keys());
                 }
                 self.wait(format!(
                     "Waiting for learner {id}: start it with these settings and a new data directory; keep the old one"
