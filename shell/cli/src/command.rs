@@ -40,7 +40,7 @@ pub struct Command {
     pub flags: &'static [Flag],
     /// Flags of it and of all commands below.
     pub shared_flags: &'static [Flag],
-    /// Flags that must be given.
+    /// Flags that must be given. Of `a|b`, either one is enough, and an error names the first.
     pub required: &'static [&'static str],
     /// Which positional arguments are taken.
     pub arguments: Arguments,
@@ -226,7 +226,7 @@ fn validate_below(path: &[&'static Command]) {
     let command = path[path.len() - 1];
     let flags = Flags::of(path);
     flags.validate();
-    for required in command.required {
+    for required in command.required.iter().flat_map(|names| names.split('|')) {
         assert!(
             flags.by_name(required).is_some(),
             "{} requires --{required}, which it does not have",

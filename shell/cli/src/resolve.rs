@@ -155,8 +155,8 @@ pub fn try_resolve(program: &'static Program, args: Vec<Vec<u8>>) -> Result<Reso
     let missing: Vec<String> = command
         .required
         .iter()
-        .filter(|name| !flags.is_given(name))
-        .map(|name| quote(name.as_bytes()))
+        .filter(|names| !names.split('|').any(|name| flags.is_given(name)))
+        .map(|names| quote(names.split('|').next().unwrap_or(names).as_bytes()))
         .collect();
     if !missing.is_empty() {
         return refused(&format!("required flag(s) {} not set", missing.join(", ")));

@@ -14,6 +14,7 @@ mod take_over;
 mod time;
 mod verify;
 
+use crate::member_file;
 use cli::{Command, Failure, Flag, Invocation, warning};
 use node::{BackupConfig, BootError, RestoreError};
 use std::sync::Arc;
@@ -38,7 +39,8 @@ pub(crate) const COMMAND: Command = Command {
         Flag::text("wal-dir", "path of the WAL directory").may_be_empty(),
         Flag::switch("with-v3", "also copy the v3 data; the member must be stopped").default("true"),
     ],
-    required: &["backup-dir", "data-dir"],
+    shared_flags: &[member_file::FLAG],
+    required: &["backup-dir", "data-dir|config-file"],
     run: Some(backup),
     ..Command::EMPTY
 };
@@ -48,7 +50,7 @@ pub(crate) const COMMAND: Command = Command {
 /// # Errors
 /// The data directory cannot be read, or the backup cannot be written.
 pub fn backup(invocation: &Invocation) -> Result<(), Failure> {
-    let flags = &invocation.flags;
+    let flags = &member_file::apply(invocation)?;
     let optional = |name| Some(flags.path(name)).filter(|dir| !dir.as_os_str().is_empty());
     let mut config = BackupConfig::default();
     (config.data_dir, config.wal_dir) = (flags.path("data-dir"), optional("wal-dir"));

@@ -1,7 +1,7 @@
 //! `defrag`: the database file of a stopped member made anew, without its free pages.
 
 use crate::database::open_to_write;
-use crate::log;
+use crate::{log, member_file};
 use backend::{Defragmentation, FileState};
 use cli::format::duration_text;
 use cli::{Command, Failure, Flag, Invocation, Progress};
@@ -15,14 +15,15 @@ use vfs::{Disk, Job, drive};
 pub(crate) const COMMAND: Command = Command {
     name: "defrag",
     about: "Defragments the backend database of a stopped member",
-    flags: &[Flag::text("data-dir", "data directory of a stopped member")],
-    required: &["data-dir"],
+    flags: &[member_file::FLAG, Flag::text("data-dir", "data directory of a stopped member")],
+    required: &["data-dir|config-file"],
     run: Some(run),
     ..Command::EMPTY
 };
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
-    defragment_directory(&invocation.flags.escaped("data-dir"), invocation.flags.duration("timeout"))
+    let flags = member_file::apply(invocation)?;
+    defragment_directory(&flags.escaped("data-dir"), flags.duration("timeout"))
 }
 
 /// Makes the database of the member that is stopped in `data_dir` anew, without free pages.

@@ -14,6 +14,7 @@ mod defrag;
 mod get;
 mod hashkv;
 mod log;
+mod member_file;
 mod migrate;
 mod new_directory;
 mod preflight;
@@ -26,6 +27,7 @@ mod sealed;
 mod status;
 mod stored_keys;
 mod tree;
+mod variables;
 mod verify;
 mod version;
 

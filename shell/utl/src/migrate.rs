@@ -1,7 +1,7 @@
 //! `migrate`: the storage version of a stopped member changed.
 
 use crate::database::open_to_write;
-use crate::log;
+use crate::{log, member_file};
 use bolt::Db;
 use cli::format::parse_int;
 use cli::{Command, Failure, Flag, Invocation};
@@ -19,17 +19,18 @@ pub(crate) const COMMAND: Command = Command {
 To downgrade, use `etcdctl downgrade enable` on the running cluster: it also lowers the cluster version, which the older release
 needs.",
     flags: &[
+        member_file::FLAG,
         Flag::text("data-dir", "data directory of a stopped member"),
         Flag::switch("force", "set the version even if the migration fails (unsafe)"),
         Flag::text("target-version", "storage version to migrate to, as X.Y (3.5 or later)").one_of(&["3.5", "3.6", "3.7"]),
     ],
-    required: &["data-dir", "target-version"],
+    required: &["data-dir|config-file", "target-version"],
     run: Some(run),
     ..Command::EMPTY
 };
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
-    let flags = &invocation.flags;
+    let flags = &member_file::apply(invocation)?;
     let target = target(&flags.text("target-version"))?;
     let member = flags.path("data-dir").join("member");
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());

@@ -20,7 +20,8 @@ pub(crate) const COMMAND: Command = Command {
     details: "Checks a running cluster or the data directory of a stopped member, and changes nothing. Exits with 0 and \
               prints the migration steps if there is no obstacle. After two dashes it takes the member's flags, and \
               ETCD_* variables from the environment: it then runs the server's start-up validation and connects to \
-              each peer with the member's certificates. Run it on the member's host, as its user.",
+              each peer with the member's certificates. Run it on the member's host, as its user. The connection flags \
+              default to etcdctl's ETCDCTL_* variables.",
     flags: &[
         Flag::text("cacert", "CA bundle to verify servers with"),
         Flag::text("cert", "client certificate file"),
@@ -62,7 +63,9 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
 }
 
 async fn check(invocation: &Invocation) -> Result<Survey, Failure> {
-    let (data_dir, endpoints) = (invocation.flags.escaped("data-dir"), invocation.flags.list("endpoints"));
+    let (flags, data_dir) = (crate::variables::apply(invocation)?, invocation.flags.escaped("data-dir"));
+    // The variable does not conflict with --data-dir.
+    let endpoints = if data_dir.is_empty() { &flags } else { &invocation.flags }.list("endpoints");
     let parsed = match invocation.dashes_at {
         Some(_) => member::parse(&invocation.args),
         None => Err(Finding::new(
@@ -75,7 +78,7 @@ async fn check(invocation: &Invocation) -> Result<Survey, Failure> {
     let mut survey = match (data_dir.as_str(), endpoints.as_slice()) {
         ("", []) => return Err(Failure::arguments("one of --data-dir and --endpoints is needed")),
         (directory, []) => stopped(directory, wal_dir.as_deref())?,
-        ("", endpoints) => running::ask(&cli::without_passwords(endpoints)?, &invocation.flags).await?,
+        ("", endpoints) => running::ask(&cli::without_passwords(endpoints)?, &flags).await?,
         _ => return Err(Failure::arguments("--data-dir and --endpoints are mutually exclusive")),
     };
     let Survey { facts, topology, findings, .. } = &mut survey;
@@ -91,7 +94,7 @@ async fn check(invocation: &Invocation) -> Result<Survey, Failure> {
         Err(finding) => findings.push(finding),
     }
     if !is_live && topology.members.len() > 1 {
-        let dialing = dialing.map_or_else(|| running::page_dialing(&invocation.flags), Ok)?;
+        let dialing = dialing.map_or_else(|| running::page_dialing(&flags), Ok)?;
         findings.extend(peer_releases(facts, topology, dialing).await);
     }
     Ok(survey)

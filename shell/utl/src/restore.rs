@@ -1,7 +1,11 @@
 //! `snapshot restore`: the data directory of a new member from a snapshot.
 
-use crate::log;
-use cli::{Command, Failure, Flag, Invocation, Progress, warn};
+mod inherited;
+
+pub(crate) use inherited::Inherited;
+
+use crate::{log, member_file};
+use cli::{Command, Failure, Flag, Invocation, Progress, shell_word, warn};
 use config::{Founder, Url};
 use node::{Copied, RestoreConfig, RestoreError, Restored, restore_snapshot};
 use os::RealDisk;
@@ -14,6 +18,7 @@ pub(crate) const COMMAND: Command = Command {
     usage: "<filename> --data-dir {output dir} [options]",
     about: "Restores a member's data directory from a snapshot file",
     flags: FLAGS,
+    shared_flags: &[member_file::FLAG],
     run: Some(restore),
     ..Command::EMPTY
 };
@@ -44,7 +49,9 @@ pub fn restore(invocation: &Invocation) -> Result<(), Failure> {
     if invocation.args.len() != 1 {
         return Err(Failure::arguments("snapshot restore requires exactly one argument"));
     }
-    let config = read(invocation)?;
+    let (mut config, inherited) = (read(invocation)?, Inherited::of(&invocation.flags));
+    inherited.fit_to_snapshot(&mut config)?;
+    let others = inherited.advice_for_snapshot(&config);
     let wal_dir = config.wal_dir.clone().unwrap_or_else(|| config.data_dir.join("member/wal"));
     let places = [
         ("path", log::path(&config.snapshot)),
@@ -53,8 +60,9 @@ pub fn restore(invocation: &Invocation) -> Result<(), Failure> {
         ("snap-dir", log::path(&config.data_dir.join("member/snap"))),
     ];
     let bump = config.revisions_added;
-    let restored = make(config)?;
+    let restored = make(config).inspect_err(|error| log_remedy(error, inherited)).map_err(Failure::error)?;
     report_file(&restored, bump);
+    others.iter().for_each(warn);
     let fields: Vec<_> = places.into_iter().chain([("revision", restored.revision.to_string())]).collect();
     log::info("restored snapshot", &fields);
     Ok(())
@@ -92,7 +100,7 @@ pub(crate) fn log_members(Restored { cluster, members, .. }: &Restored) {
 }
 
 pub(crate) fn read(invocation: &Invocation) -> Result<RestoreConfig, Failure> {
-    let flags = &invocation.flags;
+    let flags = &member_file::apply(invocation)?;
     let revisions_added = flags.uint("bump-revision");
     if (revisions_added > 0) != flags.bool("mark-compacted") {
         // The error is Go's, which misnames the flag.
@@ -110,6 +118,11 @@ pub(crate) fn read(invocation: &Invocation) -> Result<RestoreConfig, Failure> {
                 other => Failure::error(other),
             }
         })?;
+    if members.len() > 1 && member_file::forces_new_cluster(flags)? {
+        return Err(Failure::arguments(
+            "--config-file has `force-new-cluster: true`, with which the restored member would drop the others; remove that key",
+        ));
+    }
     let texts = |urls: &[Url]| urls.iter().map(|url| url.as_str().to_owned()).collect::<Vec<_>>();
     let path = |name: &str| Some(flags.path(name)).filter(|path| !path.as_os_str().is_empty());
     Ok(RestoreConfig {
@@ -125,18 +138,27 @@ pub(crate) fn read(invocation: &Invocation) -> Result<RestoreConfig, Failure> {
     })
 }
 
-fn make(config: RestoreConfig) -> Result<Restored, Failure> {
+fn make(config: RestoreConfig) -> Result<Restored, RestoreError> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
     let shared = disk.clone();
     let mut progress = Progress::new("restoring the snapshot");
     let report = move |Copied { bytes, of_bytes }| progress.show(bytes, of_bytes);
     let job = Job::new(move |cx| async move { restore_snapshot(&cx, shared, config, report).await });
-    drive(&*disk, job).inspect_err(log_remedy).map_err(Failure::error)
+    drive(&*disk, job)
 }
 
 /// The errors themselves are Go's, which scripts may match.
-fn log_remedy(error: &RestoreError) {
+pub(crate) fn log_remedy(error: &RestoreError, inherited: Inherited) {
     let remedy = match error {
+        RestoreError::DataDirInUse(path) | RestoreError::WalDirExists(path) if inherited.has_directories => {
+            let path = path.components().as_path().to_string_lossy();
+            let kept = format!("{path}.{}", os::clock::wall_ms() / 1000);
+            return warn(format!(
+                "Stop all members. Then move this directory away and keep it, and repeat the command:\n  mv {} {}",
+                shell_word(&path),
+                shell_word(&kept)
+            ));
+        }
         RestoreError::DataDirInUse(_) => "name a new directory with --data-dir",
         RestoreError::NoDigest => {
             "the file is truncated; only a copy of member/snap/db needs --skip-hash-check"

@@ -1,9 +1,9 @@
 //! `salvage`: keeps the data of a stopped member whose database is corrupt or missing.
 
-use crate::database;
 use crate::print::Format;
+use crate::{database, member_file};
 use bolt::{Change, Mismatch};
-use cli::{Command, Failure, Flag, Invocation, Progress, print};
+use cli::{Command, Failure, Flag, Flags, Invocation, Progress, print};
 use node::salvage::{FromWal, MemberSettings, Record, Salvage};
 use os::RealDisk;
 use std::path::Path;
@@ -15,6 +15,7 @@ pub(crate) const COMMAND: Command = Command {
     name: "salvage",
     about: "Lists the keys on corrupt database pages of a stopped member, and makes the database usable again",
     flags: &[
+        member_file::FLAG,
         Flag::text("data-dir", "data directory of a stopped member"),
         Flag::text("wal-dir", "WAL directory, if it is outside the data directory"),
         Flag::switch(ACCEPT, "salvage the database even if keys or values may have changed"),
@@ -31,7 +32,7 @@ pub(crate) const COMMAND: Command = Command {
         .default("2"),
         Flag::switch("dry-run", "only report what is affected"),
     ],
-    required: &["data-dir"],
+    required: &["data-dir|config-file"],
     run: Some(run),
     ..Command::EMPTY
 };
@@ -40,7 +41,7 @@ const ACCEPT: &str = "accept-changed-data";
 const ACCEPT_LOSS: &str = "accept-data-loss";
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
-    let (flags, disk) = (&invocation.flags, RealDisk::new());
+    let (flags, disk) = (&member_file::apply(invocation)?, RealDisk::new());
     if !invocation.args.is_empty() {
         return Err(Failure::arguments("salvage takes no arguments; use --data-dir"));
     }
@@ -51,7 +52,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let db = data_dir.join("member/snap/db");
     let lock = database::lock_shared(&db, flags.duration("timeout"))?;
     if flags.bool("from-wal") {
-        return run_from_wal(invocation, &data_dir, &db);
+        return run_from_wal(flags, &data_dir, &db);
     }
     if flags.bool(ACCEPT_LOSS) {
         return Err(Failure::arguments(format!("--{ACCEPT_LOSS} requires --from-wal")));
@@ -80,8 +81,8 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     Ok(())
 }
 
-fn run_from_wal(invocation: &Invocation, data_dir: &Path, db: &Path) -> Result<(), Failure> {
-    let (flags, disk, member) = (&invocation.flags, RealDisk::new(), data_dir.join("member"));
+fn run_from_wal(flags: &Flags, data_dir: &Path, db: &Path) -> Result<(), Failure> {
+    let (disk, member) = (RealDisk::new(), data_dir.join("member"));
     let wal_dir = Some(flags.path("wal-dir")).filter(|path| !path.as_os_str().is_empty());
     let max_learners = usize::try_from(flags.int("max-learners"))
         .map_err(|_| Failure::arguments("--max-learners must not be negative"))?;
@@ -119,6 +120,7 @@ fn run_from_wal(invocation: &Invocation, data_dir: &Path, db: &Path) -> Result<(
     let kept = kept.map_err(|error| Failure::error(format!("salvage failed: {error}")))?;
     let kept: Vec<_> = kept.iter().map(|path| format!("Kept {}.\n", path.display())).collect();
     print(format!("Rebuilt the database from the WAL.\n{}{next}.\n", kept.concat()));
+    member_file::explain(flags, next);
     Ok(())
 }
 

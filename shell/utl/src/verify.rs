@@ -1,7 +1,7 @@
 //! `verify`: looks for corruption in a stopped data directory or a snapshot file.
 
-use crate::database;
 use crate::print::Format;
+use crate::{database, member_file};
 use cli::{Command, Failure, Flag, Invocation, Progress, print};
 use node::offline_check::{self, Check, Verdict};
 use os::RealDisk;
@@ -11,6 +11,7 @@ pub(crate) const COMMAND: Command = Command {
     usage: "<data directory or snapshot file>",
     about: "Checks a stopped data directory or a snapshot file for corruption",
     flags: &[
+        member_file::FLAG,
         Flag::text("data-dir", "path of the data directory, instead of the argument"),
         Flag::text("wal-dir", "path of the WAL directory, if it is outside the data directory"),
     ],
@@ -20,7 +21,7 @@ pub(crate) const COMMAND: Command = Command {
 };
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
-    let flags = &invocation.flags;
+    let flags = &member_file::apply(invocation)?;
     let given = |name| Some(flags.path(name)).filter(|path| !path.as_os_str().is_empty());
     let path = match (invocation.args.len(), given("data-dir")) {
         (1, None) => invocation.file(0).unwrap_or_default(),
@@ -59,6 +60,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     };
     drop(phase);
     print(show(&checks));
+    member_file::explain(flags, &text(&checks));
     crate::warn_if_sealed(&db);
     match worst(&checks) {
         Verdict::Verified | Verdict::Partial => Ok(()),

@@ -30,7 +30,8 @@ pub(super) const COMMAND: Command = Command {
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let (target, scratch) = (point::target(&invocation.flags)?, Scratch::new()?);
-    let output = invocation.file(1).unwrap_or_default();
+    let lacks_url = invocation.flags.is_given("config-file") && invocation.args.len() == 1;
+    let output = invocation.file(usize::from(!lacks_url)).unwrap_or_default();
     let taken =
         || Failure::error(format!("{} exists; move it away, or give another file name", output.display()));
     let prefix = keyset::flags::prefix(&invocation.flags)?;

@@ -56,7 +56,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let flags = &invocation.flags;
     let (prefix, target) = (keyset::flags::required_prefix(flags)?, point::target(flags)?);
     Format::among(&flags.text("write-out"), &Report::FORMATS)?;
-    let config = connect::config(flags)?;
+    let config = connect::config(invocation)?;
     let scratch = Scratch::new()?;
     // Rebuilding the database can take minutes, and should not end with a wrong password.
     let connection = Connection::open(config, &prefix, flags.duration("retry-timeout"))?;

@@ -4,6 +4,7 @@ use super::scratch::Scratch;
 use super::source::{self, IDENTITY, Listing, RETRY_FOR, Source, TIMELINE, now_us, time_text};
 use super::{point, snapshot};
 use crate::new_directory::NewDirectory;
+use crate::restore::Inherited;
 use crate::{log, restore};
 use archive::{Restoration, RestoreRecord, Takeover, Ticket};
 use cli::{Command, Failure, Flag, Flags, Invocation, Progress, warn};
@@ -14,7 +15,7 @@ use types::REVISIONS_ADDED;
 
 pub(super) const COMMAND: Command = Command {
     name: "restore",
-    usage: "<URL> --data-dir {output dir} [--take-over] [--to-revision N | --to-time T] [options]",
+    usage: "(<URL> --data-dir {output dir} | --config-file FILE) [--take-over] [--to-revision N | --to-time T] [options]",
     about: "Restores a member's data directory from a continuous backup, or from the URL of a snapshot file",
     details: "Without --bump-revision it raises the revision past all earlier ones, and marks it compacted.\n\
               --bump-revision 0 keeps the revision and the history.",
@@ -38,7 +39,10 @@ const FLAGS: &[Flag] = &[
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let (target, scratch) = (point::target(&invocation.flags)?, Scratch::new()?);
     let (mut config, url) = (restore::read(invocation)?, source::target(invocation, 1)?);
-    let mut directory = NewDirectory::begin(&config, Builder::BackupRestore).map_err(Failure::error)?;
+    let inherited = Inherited::of(&invocation.flags);
+    let mut directory = NewDirectory::begin(&config, Builder::BackupRestore)
+        .inspect_err(|error| restore::log_remedy(error, inherited))
+        .map_err(Failure::error)?;
     config.snapshot = scratch.place_in(&directory.scratch_dir())?;
     // A bucket can have both an object and a prefix of one name. The continuous backup comes first.
     let mut source = match Source::list(&url, &invocation.flags)? {
@@ -49,6 +53,8 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         }
     };
     let restoration = point::build(&mut source, target, &config.snapshot, config.checks_digest)?;
+    inherited.check_members(&config)?;
+    let members_flag = inherited.members_flag(&config);
     bump_revision(&mut config, &invocation.flags, &restoration, &source)?;
     let record = RestoreRecord::of(&config, &restoration);
     let (takeover, ticket) = takeover(&source, &invocation.flags)?;
@@ -91,7 +97,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     });
     if restored.members.len() > 1 {
         warn(format!(
-            "Restore the other members from the same archive with --timeline {} --to-index {} --bump-revision {bump}{}{}, \
+            "Restore the other members from the same archive with --timeline {} --to-index {} --bump-revision {bump}{}{}{members_flag}, \
              before you start any. The cluster ID must be {} for each: members that were restored differently get different IDs, and do not join.",
             restoration.label,
             restoration.point.link.index,

@@ -3,6 +3,7 @@
 use super::scratch::Scratch;
 use super::source::open_store;
 use crate::new_directory::NewDirectory;
+use crate::restore::Inherited;
 use crate::{log, restore};
 use archive::{Store, StoreError};
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
@@ -55,7 +56,12 @@ pub(super) fn restore(
         };
         config.revisions_added = types::REVISIONS_ADDED + since;
     }
-    create_member(target, config, directory, scratch)
+    let inherited = Inherited::of(&invocation.flags);
+    inherited.fit_to_snapshot(&mut config)?;
+    let others = inherited.advice_for_snapshot(&config);
+    create_member(target, config, directory, scratch)?;
+    others.iter().for_each(cli::warn);
+    Ok(())
 }
 
 /// Copies the snapshot at `target` to `file`, whose name in messages is `path`. If there is one, `flags` must have none of

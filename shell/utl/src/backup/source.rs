@@ -43,8 +43,13 @@ pub(super) enum Listing {
     Rejected(StoreError),
 }
 
-/// The URL that is the first of so many `arguments`.
+/// The URL that is the first of so many `arguments`. With `--config-file` it may be left out.
 pub(super) fn target(invocation: &Invocation, arguments: usize) -> Result<Target, Failure> {
+    if invocation.args.len() + 1 == arguments
+        && let Some(url) = crate::member_file::backup_url(&invocation.flags)?
+    {
+        return Target::parse(&url).map_err(Failure::arguments);
+    }
     let Some(url) = invocation.text(0).filter(|_| invocation.args.len() == arguments) else {
         let more = if arguments > 1 { ", and a file name" } else { "" };
         return Err(Failure::arguments(format!(

@@ -13,8 +13,9 @@ pub(super) fn parse(args: &[Vec<u8>]) -> Result<(Box<Config>, Vec<Finding>), Fin
     let env: Vec<_> = std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect();
     let (config, notices) = dry_run::parse(&args, &env)
         .map_err(|why| Finding::new(Grade::Obstacle, format!("oxetcd rejects the flags: {why}")))?;
-    let is_about_input =
-        |message: &str| ["flag ", "configuration file "].iter().any(|it| message.starts_with(it));
+    let is_about_input = |message: &str| {
+        ["flag ", "configuration file ", "environment variable "].iter().any(|it| message.starts_with(it))
+    };
     let odd = notices.iter().filter(|notice| notice.level >= Level::Warn && is_about_input(&notice.message));
     Ok((config, odd.map(|notice| Finding::new(Grade::Remark, shown(notice))).collect()))
 }

@@ -1,28 +1,13 @@
 //! How to connect to the live cluster, from etcdctl's flags and variables.
 
-use cli::{Failure, Flags, Security, credentials, warn};
+use cli::{Failure, Invocation, Security, credentials, warn};
 use client::{Config, Credentials};
 use std::io::{IsTerminal as _, Read as _, stdin};
-use std::os::unix::ffi::OsStrExt as _;
 
-/// The flags that default to an `ETCDCTL_*` variable.
-const SHARED_WITH_ETCDCTL: [&str; 11] = [
-    "auth-jwt-token",
-    "cacert",
-    "cert",
-    "command-timeout",
-    "dial-timeout",
-    "endpoints",
-    "insecure-skip-tls-verify",
-    "insecure-transport",
-    "key",
-    "password",
-    "user",
-];
 const PASSWORD_BYTES_MAX: u64 = 4096;
 
-pub(super) fn config(flags: &Flags) -> Result<Config, Failure> {
-    let flags = with_variables(flags)?;
+pub(super) fn config(invocation: &Invocation) -> Result<Config, Failure> {
+    let flags = crate::variables::apply(invocation)?;
     if !flags.is_given("endpoints") {
         return Err(Failure::arguments(
             "name the cluster to write to, with --endpoints or ETCDCTL_ENDPOINTS",
@@ -47,20 +32,6 @@ pub(super) fn config(flags: &Flags) -> Result<Config, Failure> {
         send_bytes_max: usize::MAX,
         ..Config::default()
     })
-}
-
-/// A flag overrides its variable.
-fn with_variables(flags: &Flags) -> Result<Flags, Failure> {
-    let mut all = flags.clone();
-    for name in SHARED_WITH_ETCDCTL.into_iter().filter(|name| !flags.is_given(name)) {
-        let variable = format!("ETCDCTL_{}", name.to_uppercase().replace('-', "_"));
-        if let Some(value) = std::env::var_os(&variable).filter(|value| !value.is_empty()) {
-            all.set(name, &stdx::gostd::arg::escape(value.as_bytes())).map_err(|why| {
-                Failure::arguments(format!("invalid {variable}: {why}; correct or unset it"))
-            })?;
-        }
-    }
-    Ok(all)
 }
 
 fn ask_password() -> Result<String, Failure> {
