@@ -1,6 +1,7 @@
 //! Finds the certificates and CAs of a directory. Signatures tell what belongs to a CA, so any layout works.
 
 use super::ca::Ca;
+use super::cluster::warn_of_forcing;
 use super::layout::{CA_DIRECTORY, CLIENT_CA, PEER_CA};
 use super::ledger::Ledger;
 use super::pem::PemFile;
@@ -48,6 +49,7 @@ impl Inventory {
         let links = files_below(root)?.into_iter().filter(|path| path.is_symlink());
         let links = links.filter_map(|path| Some(Link { target: path.canonicalize().ok()?, path })).collect();
         warn_of_wide_bundles(root, &files);
+        warn_of_forcing(root)?;
         Ok(Self { files, cas, ledger, links })
     }
 }

@@ -1,7 +1,8 @@
 //! `cert issue`: the files of a user, a proxy or a new member.
 
 use super::ca::Ca;
-use super::cluster::Cluster;
+use super::cluster::{Cluster, output_directories};
+use super::inherit::Inheritance;
 use super::inventory::Inventory;
 use super::layout::{self, CLIENT_CA, CLIENT_CERTIFICATE, CONFIG, Issuer, PORTS, USERS_DIRECTORY, VARIABLES};
 use super::member;
@@ -21,6 +22,7 @@ pub(super) const COMMAND: Command = Command {
         CA,
         DAYS,
         DIR,
+        Flag::text("like", "if the members' settings differ, the one whose settings the new member gets"),
         Flag { kind: Kind::List, ..Flag::text("member", "NAME=HOST[:PORT] of the new member") },
         Flag::switch(
             "no-cn",
@@ -42,12 +44,13 @@ pub(super) const COMMAND: Command = Command {
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let flags = &invocation.flags;
     let plan = match (flags.is_given("user"), flags.list("member").len()) {
+        (true, 0) if flags.is_given("like") => return Err(Failure::arguments("--like goes with --member")),
         (true, 0) if flags.bool("no-cn") || !flags.is_given("san") => plan_user,
         (true, 0) => {
             return Err(Failure::arguments("--user with --san is for a proxy, which needs --no-cn too"));
         }
         (false, 1) => plan_member,
-        _ => return Err(Failure::arguments("pass either --user, or one --member with any --san")),
+        _ => return Err(Failure::arguments("pass either --user, or one --member with any --san and --like")),
     };
     transaction::run(invocation, &flags.path("dir"), |transaction| plan(transaction, flags))
 }
@@ -148,22 +151,38 @@ fn plan_member(transaction: &mut Transaction, flags: &Flags) -> Result<String, F
     ledger.save(transaction);
 
     let [client_url, peer_url] = member.urls();
-    let mut report = format!("Wrote {}. Add the member:\n", path_word(&home)?);
-    report += &format!("  etcdctl member add {} --learner --peer-urls {}\n", member.name, word(&peer_url));
     let mut cluster = Cluster::read(&transaction.root)?;
-    if cluster.members.is_empty() {
-        report += "Start it with these certificates and CRLs, and the settings that `member add` prints.\n";
+    let (name, peer_url) = (&member.name, word(&peer_url));
+    // `member replace` also adds a member that the cluster no longer has.
+    let is_replacement = cluster.has_listed(name);
+    let mut report = format!("Wrote {}. ", path_word(&home)?);
+    report += &if is_replacement {
+        format!(
+            "Run this, and start the member while it waits:\n  etcdctl member replace {name} --peer-urls {peer_url}\n"
+        )
+    } else {
+        format!("Add the member:\n  etcdctl member add {name} --learner --peer-urls {peer_url}\n")
+    };
+    if cluster.members.is_empty() && !flags.is_given("like") {
+        report += "Start it with these certificates and CRLs, and the settings that the command prints.\n";
     } else {
         cluster.members.push(member.advertised());
         member::check_distinct(&cluster.members)?;
-        layout::add_config(transaction, &member.name, cluster.config(member, "existing")?);
+        let inheritance = Inheritance::of(&cluster, member, flags)?;
         report +=
             &format!("If it prints other members than initial-cluster in {CONFIG} has, correct the file.\n");
-        report += &cluster.start_steps(&transaction.root, &members)?;
+        report +=
+            &cluster.start_steps(&transaction.root, &members, &output_directories(&inheritance.entries))?;
+        inheritance.add_to(transaction, name)?;
     }
-    report +=
-        &format!("Then promote it, and add {client_url} to the clients' endpoints, as in {VARIABLES}:\n");
-    Ok(report + "  etcdctl member promote ID   # if Go etcd leads, with only the leader as endpoint\n")
+    if !is_replacement {
+        // etcdctl reads a hexadecimal name as an ID.
+        let target = if name.bytes().all(|byte| byte.is_ascii_hexdigit()) { "ID" } else { name };
+        report += &format!(
+            "Then promote it:\n  etcdctl member promote {target}   # if Go etcd leads, with only the leader as endpoint\n"
+        );
+    }
+    Ok(report + &format!("Add {client_url} to the clients' endpoints, as in {VARIABLES}.\n"))
 }
 
 /// Rejects a CA directory that was restored from before a rotation. A CA that the operator names may be new to the directory.

@@ -1,6 +1,7 @@
 //! The files in the directory of a new member or user.
 
 use super::certificate::Certificate;
+use super::cluster::parse_config;
 use super::crl;
 use super::ledger::{Ledger, Source};
 use super::member::CertifiedMember;
@@ -8,6 +9,7 @@ use super::sign::{Identity, Subject};
 use super::text::{bad_file, path_word, word};
 use super::transaction::{PUBLIC, SECRET, Transaction, files_below};
 use cli::Failure;
+use config::FileEntries;
 use std::path::Path;
 
 /// A member's files for one of its ports, and the settings that name them.
@@ -21,6 +23,13 @@ pub(super) struct Port {
     pub crl_flag: &'static str,
     /// In `etcd.yaml`, Go etcd takes a CRL only under the name of its own field.
     pub crl_section: &'static str,
+}
+
+impl Port {
+    /// The key `name` in the port's section of `etcd.yaml`.
+    pub(super) fn security_key(&self, name: &str) -> String {
+        format!("{}-transport-security.{name}", self.name)
+    }
 }
 
 /// How the certificates of one port are issued.
@@ -67,11 +76,17 @@ pub(super) fn add_port(
     Ok(())
 }
 
-/// Adds the configuration file of the member with this `name`, and the rules file that it names.
-pub(super) fn add_config(transaction: &mut Transaction, name: &str, config: String) {
-    let home = transaction.root.join(name);
-    transaction.write(home.join(CONFIG), config, PUBLIC);
-    transaction.write(home.join(RULES), NO_RULES.to_owned(), PUBLIC);
+/// Adds the configuration file of the member with this `name`.
+pub(super) fn add_config(
+    transaction: &mut Transaction,
+    name: &str,
+    entries: &FileEntries,
+    mode: u32,
+) -> Result<(), Failure> {
+    let (path, text) = (transaction.root.join(name).join(CONFIG), config::write_entries(entries));
+    parse_config(&path, &text)?;
+    transaction.write(path, text, mode);
+    Ok(())
 }
 
 /// Adds a user's certificate, key, CA bundle and `ETCDCTL_` variables. `endpoints` is empty if they are unknown.
@@ -167,7 +182,7 @@ pub(super) const PEER_CA: &str = "peer-ca.crt";
 pub(super) const CONFIG: &str = "etcd.yaml";
 pub(super) const RULES: &str = "rules.yaml";
 /// No rule yet, but one can be added without a restart.
-const NO_RULES: &str = "\
+pub(super) const NO_RULES: &str = "\
 # Quotas by prefix and limits by client. The member reloads this file; keep it the same on all members.
 # prefixes:
 #   /team-a/: {bytes: 100MB, keys: 100000, history: 200MB}

@@ -9,7 +9,7 @@ pub(super) struct CertifiedMember {
     /// The advertised host, then those of `--san`.
     pub hosts: Vec<String>,
     /// The peer port is the next one.
-    client_port: u16,
+    pub client_port: u16,
 }
 
 /// A member's name and advertised URLs.
@@ -110,20 +110,35 @@ impl CertifiedMember {
         self.urls_at(&self.hosts[0])
     }
 
-    /// The client and peer URL to listen on. etcd binds no host name but `localhost`.
+    /// The client and peer URL to listen on.
     pub(super) fn listen_urls(&self) -> [String; 2] {
-        let host = &self.hosts[0];
-        self.urls_at(if host == "localhost" || host.parse::<IpAddr>().is_ok() { host } else { "0.0.0.0" })
+        self.urls_at(listen_host(&self.hosts[0]))
+    }
+
+    /// The URL to listen on for metrics, at the port after the peer port. `None` if there is no such port.
+    pub(super) fn metrics_url(&self) -> Option<String> {
+        let port = self.client_port.checked_add(METRICS_PORT_OFFSET)?;
+        Some(format!("http://{}:{port}", bracketed(listen_host(&self.hosts[0]))))
     }
 
     pub(super) fn is_loopback(&self) -> bool {
         self.hosts[0] == "localhost" || self.hosts[0].parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
     }
 
-    fn urls_at(&self, host: &str) -> [String; 2] {
-        let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+    /// The client and peer URL at another `host`.
+    pub(super) fn urls_at(&self, host: &str) -> [String; 2] {
+        let host = bracketed(host);
         [self.client_port, self.client_port + 1].map(|port| format!("https://{host}:{port}"))
     }
+}
+
+/// What a member that advertises `host` listens on. etcd binds no host name but `localhost`.
+pub(super) fn listen_host(host: &str) -> &str {
+    if host == "localhost" || host.parse::<IpAddr>().is_ok() { host } else { "0.0.0.0" }
+}
+
+fn bracketed(host: &str) -> String {
+    if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
 }
 
 fn add_san(members: &mut [CertifiedMember], text: &str) -> Result<(), &'static str> {
@@ -158,5 +173,7 @@ fn is_label(text: &str) -> bool {
 
 /// A member named `default` would open the data of the unconfigured RPM service.
 const RESERVED: [&str; 4] = [ADMIN_DIRECTORY, CA_DIRECTORY, "default", USERS_DIRECTORY];
+/// From the client port.
+pub(super) const METRICS_PORT_OFFSET: u16 = 2;
 const NAME_BYTES_MAX: usize = 63;
 const HOST_BYTES_MAX: usize = 253;

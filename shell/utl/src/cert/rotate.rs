@@ -9,7 +9,7 @@ use super::sign::{Identity, random_id};
 use super::text::{bad_file, shown};
 use super::transaction::{self, SECRET, Transaction};
 use super::{CA, DAYS_DEFAULT, DIR, NEW_KEYS, PEER_CA, days};
-use cli::{Command, Failure, Flag, Flags, Invocation, Kind};
+use cli::{Command, Failure, Flag, Flags, Invocation, Kind, shell_flag};
 
 pub(super) const COMMAND: Command = Command {
     name: "rotate",
@@ -76,9 +76,9 @@ fn trust(transaction: &mut Transaction, flags: &Flags) -> Result<String, Failure
         }
     }
     if report.is_empty() && cas.iter().all(|ca| ca.active_successor(&files).is_some()) {
-        return Ok(AFTER_REISSUE.to_owned());
+        return Ok(AFTER_REISSUE.to_owned() + &command("retire", flags));
     }
-    Ok(report + AFTER_TRUST)
+    Ok(report + AFTER_TRUST + &command("reissue", flags))
 }
 
 /// Has the successors sign every certificate of the old CAs.
@@ -105,7 +105,7 @@ fn reissue(transaction: &mut Transaction, flags: &Flags) -> Result<String, Failu
     }
     probe::check_members(transaction, flags, &rotations, Expectation::TrustsNewCa)?;
     ledger.save(transaction);
-    Ok(report + AFTER_REISSUE)
+    Ok(report + AFTER_REISSUE + &command("retire", flags))
 }
 
 /// Removes the old CAs from the bundles, and puts the successors in their place.
@@ -199,6 +199,14 @@ fn check_replaceable(ca: &Ca, files: &[PemFile]) -> Result<(), Failure> {
     Ok(())
 }
 
+/// The line that runs `stage` on the same directory, CAs and members.
+fn command(stage: &str, flags: &Flags) -> String {
+    let value = |name| if name == "endpoints" { flags.list(name).join(",") } else { flags.text(name) };
+    let given = ["dir", "ca", "peer-ca", "endpoints"].into_iter().filter(|name| flags.is_given(name));
+    let words: Vec<_> = given.filter_map(|name| shell_flag(name, &value(name))).collect();
+    format!("  etcdutl cert rotate {stage} {}\n", words.join(" "))
+}
+
 fn update(transaction: &mut Transaction, file: &PemFile) -> String {
     transaction.write(file.path.clone(), file.text(), SECRET);
     format!("Updated {}\n", shown(&file.path))
@@ -206,10 +214,10 @@ fn update(transaction: &mut Transaction, file: &PemFile) -> String {
 
 const AFTER_TRUST: &str = "Stage 1 of 3 is done: the CA bundles have the old and the new CA.\n\
     Copy them to all members and clients. Restart the clients, and Go etcd members one at a time.\n\
-    Then run the stage `reissue`. It checks the members, but cannot check the clients.\n";
+    Then run the stage `reissue`. It checks the members, but cannot check the clients:\n";
 const AFTER_REISSUE: &str = "Stage 2 of 3 is done: the new CA has signed the certificates.\n\
     Copy them to all members and clients. Restart the clients that do not reload them.\n\
-    Then run the stage `retire`. It checks the members, but cannot check the clients.\n";
+    Then run the stage `retire`. It checks the members, but cannot check the clients:\n";
 const AFTER_RETIRE: &str = "Stage 3 of 3 is done: the CA bundles no longer have the old CA.\n\
     Copy them to all members and clients. Restart the clients, and Go etcd members one at a time.\n\
     Until then they still trust the old CA.\n";

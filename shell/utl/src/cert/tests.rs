@@ -2,6 +2,7 @@
 
 mod existing;
 mod revocation;
+mod settings;
 
 use super::certificate::Certificate;
 use super::pem::PemFile;

@@ -26,9 +26,9 @@ fails_with() {
 }
 
 "$utl" init --member root=127.0.0.2 --member no=localhost:3379 --member 010=127.0.0.3 \
-    --output "$pki" --config-dir "$hosts" --data-dir data
+    --output "$pki" --config-dir "$hosts" --data-dir data --auto-compaction-retention 1h --quota-backend-bytes 1GB --listen-metrics
 # Its client port serves only gRPC.
-echo 'listen-client-http-urls: https://localhost:3381' >>"$pki/no/etcd.yaml"
+echo 'listen-client-http-urls: https://localhost:3382' >>"$pki/no/etcd.yaml"
 mkdir "$hosts"
 copy root no 010
 for name in root no 010; do start $name; done
@@ -70,7 +70,8 @@ old_version
 copy root no 010
 fails_with curl: old_version
 
-"$utl" cert issue --dir "$pki" --member new=127.0.0.4
+fails_with listen-client-http-urls "$utl" cert issue --dir "$pki" --member new=127.0.0.4
+"$utl" cert issue --dir "$pki" --member new=127.0.0.4 --like root
 retry "$ctl" member add new --learner --peer-urls https://127.0.0.4:2380
 copy new
 start new
@@ -87,7 +88,7 @@ version_as laptop 127.0.0.4:2379
 "$utl" cert revoke --dir "$pki" --user alice
 "$utl" cert revoke --dir "$pki" --member new
 copy root no 010
-for address in 127.0.0.2:2379 127.0.0.3:2379 localhost:3381; do
+for address in 127.0.0.2:2379 127.0.0.3:2379 localhost:3382; do
     fails_with curl: version_as laptop $address
     version_as "$pki/admin" $address
 done
