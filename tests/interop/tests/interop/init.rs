@@ -1,4 +1,4 @@
-//! The files of `etcdutl init` and `etcdutl cert` with Go etcd.
+//! The files of `etcdutl init` and `etcdutl cert`, with Go etcd and through the life of a cluster.
 
 use interop::{Programs, Scratch, skip};
 use std::process::Command;
@@ -11,6 +11,14 @@ fn go_etcd_runs_on_the_generated_files_through_a_ca_rotation() {
 #[test]
 fn json_clients_and_proxies_log_in_with_certificates_without_a_cn() {
     run("clients", include_str!("init_clients.sh"), &["etcd", "etcdctl", "etcdutl", "etcd-3.7"]);
+}
+
+#[test]
+fn the_printed_commands_take_a_cluster_through_add_replace_quorum_loss_restore_and_rotation() {
+    if Command::new("age-keygen").arg("--version").output().is_err() {
+        return skip("age-keygen is needed");
+    }
+    run("life-cycle", include_str!("init_life_cycle.sh"), &["etcd", "etcdctl", "etcdutl"]);
 }
 
 #[test]
