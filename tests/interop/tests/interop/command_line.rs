@@ -89,6 +89,7 @@ fn without_descriptions(text: &str) -> String {
             "standby ",
             "top ",
             "verify ",
+            "--config-file ",
             "--stop-on-loss ",
         ]
         .iter()
