@@ -202,6 +202,8 @@ pub(super) enum Origin {
     PeerUrl(String),
     /// A flag of the member with this name.
     MemberFile(String, &'static str),
+    /// The same for a CA bundle.
+    CaOfMember(String, &'static str),
     /// `--cert`.
     CertFile(String),
     /// `--cacert`.

@@ -46,7 +46,14 @@ impl Metrics {
 
     /// The series of `name` whose `label` has `value`.
     pub(super) fn labelled(&self, name: &str, label: &str, value: &str) -> Option<f64> {
-        self.named(name).find(|sample| sample.label(label) == Some(value)).map(|sample| sample.value)
+        self.matching(name, &[(label, value)])
+    }
+
+    /// The series of `name` that has all these `labels`.
+    pub(super) fn matching(&self, name: &str, labels: &[(&str, &str)]) -> Option<f64> {
+        let has_all =
+            |sample: &&Sample| labels.iter().all(|(label, value)| sample.label(label) == Some(value));
+        self.named(name).find(has_all).map(|sample| sample.value)
     }
 
     /// The values of two labels, for each series of `name`.

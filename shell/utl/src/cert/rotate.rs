@@ -217,7 +217,8 @@ const AFTER_TRUST: &str = "Stage 1 of 3 is done: the CA bundles have the old and
     Then run the stage `reissue`. It checks the members, but cannot check the clients:\n";
 const AFTER_REISSUE: &str = "Stage 2 of 3 is done: the new CA has signed the certificates.\n\
     Copy them to all members and clients. Restart the clients that do not reload them.\n\
-    Then run the stage `retire`. It checks the members, but cannot check the clients:\n";
+    `etcdctl endpoint certificates --cluster` shows which clients still use the old CA.\n\
+    Then run the stage `retire`. It checks the members, but not the clients:\n";
 const AFTER_RETIRE: &str = "Stage 3 of 3 is done: the CA bundles no longer have the old CA.\n\
     Copy them to all members and clients. Restart the clients, and Go etcd members one at a time.\n\
     Until then they still trust the old CA.\n";

@@ -76,6 +76,7 @@ lose m2 m3
 has_advice() { fails doctor.out etcdctl doctor && grep -F 'force-new-cluster: true' doctor.out | grep -F "$PWD/pki/m1/etcd.yaml"; }
 retry has_advice
 stop m1
+follow doctor.out 'cp -a'
 echo 'force-new-cluster: true' >>pki/m1/etcd.yaml
 start m1
 retry grep -q 'remove force-new-cluster from' m1.log

@@ -4,6 +4,7 @@ use super::super::cluster::{ExaminedMember, Presence};
 use super::super::facts::{Chain, Facts, Origin};
 use super::super::report::{Check, Finding, Gap, Severity};
 use super::{Exam, names};
+use std::collections::BTreeSet;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tls::Validity;
@@ -39,7 +40,34 @@ pub(super) fn check(exam: &mut Exam) {
             exam.gaps.push(Gap::new(&[Check::Certificates], reason));
         }
     }
+    of_cas(exam);
     of_clients(exam);
+}
+
+/// The CAs in the members' files, which no handshake shows.
+fn of_cas(exam: &mut Exam) {
+    let facts = exam.cluster.facts;
+    let known = facts.chains.iter().flat_map(|chain| {
+        chain.certificates.iter().flatten().filter(|it| is_in_use(it, chain, &facts.chains))
+    });
+    let mut judged = BTreeSet::from_iter(known.map(|it| it.not_after));
+    for member in exam.cluster.examined() {
+        for (port, flag) in [("client", "--trusted-ca-file"), ("peer", "--peer-trusted-ca-file")] {
+            let time =
+                |name| Some(member.metrics?.matching(name, &[("file", "trusted"), ("use", port)])? as i64);
+            let Some(period) =
+                time("oxetcd_tls_ca_not_before_seconds").zip(time("oxetcd_tls_ca_not_after_seconds"))
+            else {
+                continue;
+            };
+            let mut ca = Validity::default();
+            (ca.not_before, ca.not_after) = period;
+            // A bundle may keep an expired CA that nothing uses. If something does, its rejections show.
+            if (ca.not_before..ca.not_after).contains(&facts.now) && judged.insert(ca.not_after) {
+                exam.findings.extend(expiry(&ca, &Origin::CaOfMember(member.name.clone(), flag), facts.now));
+            }
+        }
+    }
 }
 
 /// The certificates with which clients have connected. An open connection outlives its certificate and its CA.
@@ -106,7 +134,7 @@ fn unseen_expiries(member: &ExaminedMember, facts: &Facts) -> Vec<Finding> {
 pub(super) fn is_invalid_at(facts: &Facts, url: &str) -> bool {
     let is_involved = |chain: &&Chain| match &chain.origin {
         Origin::ClientUrl(own) => own == url,
-        Origin::PeerUrl(_) | Origin::MemberFile(..) | Origin::Client(_) => false,
+        Origin::PeerUrl(_) | Origin::MemberFile(..) | Origin::CaOfMember(..) | Origin::Client(_) => false,
         Origin::CertFile(_) | Origin::CaFile(_) => true,
     };
     let mut findings = facts.chains.iter().filter(is_involved).filter_map(|chain| first_expiry(chain, facts));
@@ -192,7 +220,7 @@ fn expiry(certificate: &Validity, origin: &Origin, now: i64) -> Option<Finding> 
         Origin::MemberFile(..) => "Renew it, and overwrite that file and its key. No restart is needed",
         Origin::Client(_) => "Renew it, and have that client load it",
         Origin::CertFile(_) => "Renew it, here and on the clients that share it",
-        Origin::CaFile(_) => "Renew the CA, and distribute it to all members and clients. Go etcd must be restarted to load it",
+        Origin::CaFile(_) | Origin::CaOfMember(..) => "Renew the CA, and distribute it to all members and clients. Go etcd must be restarted to load it",
     }))
 }
 
@@ -201,6 +229,7 @@ pub(super) fn place(origin: &Origin) -> String {
         Origin::ClientUrl(url) => format!("the client URL {url}"),
         Origin::PeerUrl(url) => format!("the peer URL {url}"),
         Origin::MemberFile(name, flag) => format!("{name}'s {flag}"),
+        Origin::CaOfMember(name, flag) => format!("a CA in {name}'s {flag}"),
         Origin::Client(address) => format!("the client at {address}"),
         Origin::CertFile(path) => format!("--cert {path}"),
         Origin::CaFile(path) => format!("--cacert {path}"),

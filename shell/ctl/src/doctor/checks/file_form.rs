@@ -1,5 +1,7 @@
 //! Gives advice in the form that the members read. A configuration file hides flags, so its keys take their place.
+//! The data directory in such a file is filled in.
 
+use super::super::report::{Action, safe};
 use super::Exam;
 use config::Kind;
 
@@ -17,6 +19,17 @@ pub(super) fn rewrite(exam: &mut Exam) {
         count if count > 0 && count == known.len() => Form::Keys,
         _ => Form::Both,
     };
+    for step in exam.findings.iter_mut().flat_map(|finding| &mut finding.fix) {
+        let mut named =
+            known.iter().filter(|it| step.action == Some(Action::OnHost) && step.members == [&*it.name]);
+        if let (Some(member), None) = (named.next(), named.next())
+            && let Some(directory) =
+                member.report.map(|it| it.setting("data-dir")).filter(|it| it.starts_with('/'))
+        {
+            let directory = safe(cli::shell_word(directory));
+            step.commands.iter_mut().for_each(|command| *command = command.replace("DATA_DIR", &directory));
+        }
+    }
     let steps = exam.findings.iter_mut().flat_map(|finding| &mut finding.fix).map(|step| &mut step.text);
     for text in steps.chain(exam.recommendations.iter_mut().map(|it| &mut it.message)) {
         *text = Vec::from_iter(

@@ -196,3 +196,14 @@ fn what_production_needs_is_listed_and_is_no_fault() {
     let codes = Vec::from_iter(found.recommendations.iter().map(|it| it.code));
     assert_eq!(codes, ["no-client-mtls", "no-peer-mtls", "no-auth", "backup-unencrypted"]);
 }
+
+#[test]
+fn a_ca_in_the_files_of_a_member_counts_until_it_has_expired() {
+    let codes = |days: i64| {
+        let series = |name, time| {
+            format!("oxetcd_tls_ca_not_{name}_seconds{{file=\"trusted\",use=\"peer\"}} {time}\n")
+        };
+        codes_with(&(series("before", NOW - 900 * DAY) + &series("after", NOW + days * DAY)))
+    };
+    assert_eq!([300, 3, -1].map(codes), [vec![], vec!["certificate-expiring"], vec![]]);
+}
