@@ -48,7 +48,7 @@ pub(super) fn check(exam: &mut Exam) {
     let reporting = Vec::from_iter(cluster.examined().filter(|member| member.report.is_some()));
     let mut add =
         |code, message: String| exam.recommendations.push(Recommendation { code, message: safe(message) });
-    if cluster.is_listed && !cluster.is_standby() && cluster.voters().count() == 1 {
+    if cluster.is_listed && !cluster.is_standby() && cluster.voter_set().len() == 1 {
         add("one-voter", "Run three or five voters, each on its own machine".to_owned());
     }
     for (code, lacks, advice) in OF_EACH_MEMBER {

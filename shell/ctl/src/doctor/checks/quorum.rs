@@ -151,7 +151,7 @@ fn surplus_voters(exam: &Exam, voters: usize) -> Option<Finding> {
 fn frequent_elections(exam: &Exam, member: &ExaminedMember) -> Option<Finding> {
     let (is_frequent, changes, period) = if let Some(history) = member.report.map(|it| &it.leader_changes) {
         // More than a start and a rolling restart cause.
-        let count_min = exam.cluster.voters().count() as u64 + 3;
+        let count_min = exam.cluster.voter_set().len() as u64 + 3;
         (history.is_rising(count_min), history.count() as f64, format!("the last {} s", history.span()))
     } else {
         let changes = member.metric("etcd_server_leader_changes_seen_total")?;

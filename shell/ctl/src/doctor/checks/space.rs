@@ -65,7 +65,7 @@ pub(super) fn with_search(exam: &Exam, finding: Finding) -> Finding {
 /// Adds the steps for a database that live keys fill.
 pub(super) fn with_deletion(exam: &Exam, finding: Finding) -> Finding {
     // A prefix that had to be escaped or shortened would select other keys.
-    let exact = holder(exam).map(|row| &row.prefix).filter(|it| !it.contains('\\') && !it.ends_with("..."));
+    let exact = holder(exam).map(|row| &row.prefix).filter(|it| !it.contains('\\') && !it.contains("..."));
     let list = exam.command(&format!("ls -- {}", cli::shell_word(exact.map_or("", |it| it))));
     finding
         .run("Live keys take the space, so a compaction would free next to nothing. See which they are", [list])
