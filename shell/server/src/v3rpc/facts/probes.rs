@@ -41,8 +41,8 @@ impl Probes {
             return;
         }
         let (deadline, mut runs) = (Instant::now() + limit, Vec::new());
-        for volume in volumes.iter().cloned() {
-            let place = Some(volume.clone());
+        for volume in volumes {
+            let (place, volume) = (Some(volume.clone()), volume.clone());
             let work = move |run: &_| {
                 fsync(&volume, run).map_err(|error| format!("{}: {}", volume.display(), os::words(&error)))
             };
