@@ -121,9 +121,31 @@ fn show(
         }
     }
     print(match session.style.format {
-        Format::Json => format!("{}\n", Value::from(objects)),
+        Format::Json => inert(&Value::from(objects).to_string()) + "\n",
         Format::Table => table(headers, &rows),
         _ => comma_lines(&rows),
     });
     if has_failed { Err(Failure { code: code::ERROR, message: String::new() }) } else { Ok(()) }
+}
+
+/// JSON escapes only the C0 controls, but a terminal acts on others too.
+fn inert(json: &str) -> String {
+    let escaped = |character: char| match stdx::text::is_invisible(character) {
+        true => character.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect(),
+        false => character.to_string(),
+    };
+    json.chars().map(escaped).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_keeps_a_name_and_has_no_control_character() {
+        let name = json!("a\u{9b}\u{202e}\u{e0041}\\é");
+        let text = inert(&name.to_string());
+        assert!(!text.contains(['\u{9b}', '\u{202e}']), "{text}");
+        assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), name);
+    }
 }

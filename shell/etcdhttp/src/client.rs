@@ -47,7 +47,13 @@ fn rejection_cause(path: &str, response: &HttpResponse, site: &Site) -> Option<C
     match response.status().as_u16() {
         _ if is_probe => Some(Cause::Probe),
         _ if site.settings.pages.find(path).is_some() => None,
-        _ if is_json && gateway::serves(path) => None,
+        status
+            if site.settings.has_gateway
+                && gateway::serves(path)
+                && (is_json || matches!(status, 404 | 405)) =>
+        {
+            None
+        }
         401 => Some(Cause::Permission),
         503 => Some(Cause::Unavailable),
         _ if is_json => None,

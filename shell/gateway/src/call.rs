@@ -28,9 +28,19 @@ pub(crate) async fn answer(
     dialect: Dialect,
 ) -> HttpResponse {
     let Some(route) = Route::of_path(path) else {
+        connection.count_failure(
+            &head.headers,
+            path,
+            &Status::new(Code::NotFound, "the JSON gateway has no such path"),
+        );
         return not_found(dialect);
     };
     if !is_post(head) {
+        connection.count_failure(
+            &head.headers,
+            path,
+            &Status::new(Code::Unimplemented, "the JSON gateway takes only POST"),
+        );
         return method_not_allowed(dialect);
     }
     let bytes = if route.flow == Flow::Unary { REQUEST_BYTES } else { STREAM_BYTES };
@@ -41,6 +51,7 @@ pub(crate) async fn answer(
             let status =
                 Status { code: Code::Unavailable, ..connection.reject(charge.account(), Rejection::Memory) };
             connection.count_rejected(path, &status);
+            connection.count_failure(&head.headers, path, &status);
             return stream_error(&status, dialect);
         }
         "/etcdserverpb.Watch/Watch" => connection.yield_when_stalled(charge.account(), grpc::WATCH_GRACE),
@@ -56,7 +67,10 @@ pub(crate) async fn answer(
             stream(route, &head.headers, requests, &connection, charge, dialect).await
         }
     };
-    answered.unwrap_or_else(|status| error(&status, dialect))
+    answered.unwrap_or_else(|status| {
+        connection.count_failure(&head.headers, route.method().path, &status);
+        error(&status, dialect)
+    })
 }
 
 /// Forms may name another method than the one that they are sent with.

@@ -70,8 +70,14 @@ impl HttpConnection {
 
     /// Counts in the metrics of the method `path` that a request for it was rejected before the RPC.
     pub fn count_rejected(&self, path: &str, status: &Status) {
-        self.activity.accounts.ending(&self.activity.accounts.latest(), path, status);
         self.loopback.count_rejected(path, status.code);
+    }
+
+    /// Counts that a request for `path` fails with `status`, unless that is the counted error of its RPC.
+    pub fn count_failure(&self, headers: &HeaderMap, path: &str, status: &Status) {
+        if !status.is_counted {
+            self.activity.accounts.ending(&self.account(headers), path, status);
+        }
     }
 
     /// Lets the connection be closed once the client has read nothing of the present response for `grace`, while others wait

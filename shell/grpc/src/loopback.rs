@@ -214,7 +214,7 @@ impl CallAnswers {
         };
         let (head, body) = response.await.map_err(|error| lost(&error))?.into_parts();
         match status::read_from(&head.headers) {
-            Some(status) if status.code != Code::Ok => return Err(status),
+            Some(status) if status.code != Code::Ok => return Err(Status { is_counted: true, ..status }),
             Some(_) => {}
             None if head.status == StatusCode::OK => self.state = Answers::Open(body, Bytes::new()),
             None => return Err(Status::new(Code::Unknown, format!("responded with {}", head.status))),
@@ -274,7 +274,7 @@ impl CallAnswers {
                     self.state = Answers::Ended;
                     return match trailers.as_ref().and_then(status::read_from) {
                         Some(status) if status.code == Code::Ok => Ok(None),
-                        Some(status) => Err(status),
+                        Some(status) => Err(Status { is_counted: true, ..status }),
                         None => Err(Status::new(Code::Internal, "the RPC ended without a status")),
                     };
                 }

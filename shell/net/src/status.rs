@@ -13,12 +13,14 @@ pub struct Status {
     pub message: Cow<'static, str>,
     /// Whether the request was a health check that expects this error. It is not sent.
     pub is_expected: bool,
+    /// Whether it has ended an RPC within this server, and so was counted. It is not sent.
+    pub is_counted: bool,
 }
 
 impl Status {
     /// A status of `code` with `message`.
     pub fn new(code: Code, message: impl Into<Cow<'static, str>>) -> Status {
-        Status { code, message: message.into(), is_expected: false }
+        Status { code, message: message.into(), is_expected: false, is_counted: false }
     }
 
     /// The caller's deadline has passed, in Go's words.

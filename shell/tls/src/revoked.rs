@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::OnceLock;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use rustls::pki_types::CertificateDer;
@@ -16,9 +17,9 @@ use crate::files;
 use crate::pem::Pem;
 
 /// The CRLs of a file. As in etcd, neither signature nor expiry is checked, and the first CRL applies to every issuer. etcd
-/// ignores further ones; here each applies to its own issuer.
+/// ignores further ones; here each applies to its own issuer. The text is its [`Revoked::summary`].
 #[derive(Debug)]
-pub(crate) struct Revoked(Vec<Crl>);
+pub(crate) struct Revoked(Vec<Crl>, OnceLock<String>);
 
 /// The contents of a CRL. Its signature is not checked.
 #[derive(Clone, Debug)]
@@ -103,7 +104,19 @@ impl Revoked {
     }
 
     pub(crate) fn parse(bytes: &[u8]) -> Option<Revoked> {
-        Crl::parse_file(bytes).map(Revoked)
+        Crl::parse_file(bytes).map(|crls| Revoked(crls, OnceLock::new()))
+    }
+
+    /// The number of revoked certificates, and a digest of all that is revoked. CRLs that were only signed again have the same.
+    pub(crate) fn summary(&self) -> String {
+        self.1.get_or_init(|| self.summarize()).clone()
+    }
+
+    fn summarize(&self) -> String {
+        let serials = BTreeSet::from_iter(self.0.iter().flat_map(|crl| crl.entries.keys()));
+        let keys = BTreeSet::from_iter(self.0.iter().flat_map(|crl| crl.keys.iter().flatten()));
+        let KeyDigest([a, b, c, d, ..]) = KeyDigest::of(format!("{serials:?}{keys:?}").as_bytes());
+        format!("{} revoked ({:08x})", serials.len(), u32::from_be_bytes([a, b, c, d]))
     }
 
     fn contains(&self, certificate: &Certificate<'_>) -> bool {

@@ -158,6 +158,11 @@ impl Server {
         self.config.complaint().or_else(|| self.revoked.as_ref()?.complaint())
     }
 
+    /// What its CRL revokes, in a few words that differ if that differs. `None` without a usable CRL.
+    pub fn revoked(&self) -> Option<String> {
+        Some(self.revoked.as_ref()?.newest().ok()?.summary())
+    }
+
     /// The sorted names of the CAs whose client certificates it accepts.
     pub fn accepted_cas(&self) -> Vec<String> {
         use x509_parser::prelude::{FromDer as _, X509Name};

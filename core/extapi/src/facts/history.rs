@@ -79,13 +79,21 @@ impl History {
 
     /// The longest of the last three pauses between events, in seconds.
     pub fn pause(&self) -> u64 {
-        self.moments.array_windows().take(3).map(|[new, old]| old.0.saturating_sub(new.0)).max().unwrap_or(0)
+        self.pauses()[2]
+    }
+
+    /// The last three, shortest first. A missing one is 0.
+    fn pauses(&self) -> [u64; 3] {
+        let mut all = self.moments.array_windows().map(|[new, old]| old.0.saturating_sub(new.0));
+        let mut pauses = std::array::from_fn(|_| all.next().unwrap_or(0));
+        pauses.sort_unstable();
+        pauses
     }
 
     /// Whether there were at least `count_min` events, and no pause since then shows that they have ended: one of 10 s, and
-    /// twice as long as the earlier ones.
+    /// twice as long as the usual one. One long pause does not make that usual.
     pub fn is_rising(&self, count_min: u64) -> bool {
-        self.count() >= count_min && self.age() <= self.pause().saturating_mul(2).max(QUIET_SECONDS_MIN)
+        self.count() >= count_min && self.age() <= self.pauses()[1].saturating_mul(2).max(QUIET_SECONDS_MIN)
     }
 
     /// Whether events came in at least `seconds_min` different seconds, and the next is not overdue.
@@ -114,6 +122,7 @@ mod tests {
     #[test]
     fn an_old_event_does_not_keep_a_later_flood_rising() {
         assert!(!history([0].into_iter().chain(200..205), 215).is_rising(3));
+        assert!(!history([0, 0, 0, 40, 40, 40], 51).is_rising(3));
     }
 
     #[test]

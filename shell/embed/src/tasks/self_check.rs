@@ -141,6 +141,11 @@ impl Checker {
                 facts.settings.push(Setting::of_content(name, server.accepted_cas().join("; ")));
             }
         }
+        for (name, server) in [("client-crl", &self.clients), ("peer-crl", &self.peers)] {
+            facts
+                .settings
+                .extend(server.as_ref().and_then(|it| it.revoked()).map(|it| Setting::of_content(name, it)));
+        }
         let mut report = |subject, error| facts.problems.push(Problem { subject, error: Some(error) });
         let of_servers =
             [&self.clients, &self.peers].into_iter().flatten().filter_map(|server| server.complaint());

@@ -79,8 +79,9 @@ impl<Q: Logged> Call<Q> {
         if let Some(record) = &mut self.record {
             record.failed(status.code as u8, status.message.clone());
         }
-        // As `etcdctl endpoint health` reads, for which a denial shows that the member works.
-        Status { is_expected: self.method == "Range" && self.subject.key == "health", ..status }
+        let is_expected = self.method == "Range"
+            && crate::v3rpc::rejections::is_health_check(&self.account, &self.subject.key);
+        Status { is_expected, ..status }
     }
 
     pub fn end(&mut self, result: Result<Reply, Status>) -> Result<Reply, Status> {

@@ -15,6 +15,15 @@ pub(crate) fn note_failed_login(user: &str) {
     LOGIN.set(Some(user.to_owned()));
 }
 
+/// Whether a read of `key` is a health check, for which a denial shows that the member works. `etcdctl endpoint health` reads
+/// `health`. grpc-proxy, which is no user, reads and watches `a` in its namespace.
+pub(crate) fn is_health_check(account: &Account, key: &[u8]) -> bool {
+    key == b"health"
+        || ((key == b"a" || key.ends_with(b"/a"))
+            && account.user().is_none()
+            && account.common_name().is_none())
+}
+
 /// Counts that the RPC `path` of `account`, or one request on its stream, has failed.
 #[cold]
 pub(crate) fn count(account: &Account, path: &str, status: &Status) {

@@ -16,6 +16,8 @@ pub(crate) async fn watch(
     caller: Caller,
 ) -> Result<(), Status> {
     let mut messages = Messages::of("Watch");
+    let replies = WatchReplies::new(&caller, replies);
+    let is_health_check = replies.is_health_check.clone();
     let next_request = async || {
         let Some(request) =
             requests.next().await.inspect_err(|error| receive_failed(&caller, StreamApi::Watch, error))?
@@ -26,13 +28,13 @@ pub(crate) async fn watch(
             Some(RequestUnion::CreateRequest(create)) => &create.key[..],
             _ => &[],
         };
+        is_health_check.set(crate::v3rpc::rejections::is_health_check(&caller.account, key));
         // The result is ignored, because `serve` counts requests and yields by itself.
         messages.received(&caller, key);
         Ok(Some(request))
     };
     let interval = caller.member().limits.progress_interval;
-    let Err(end) =
-        service::watch::serve(&caller, WatchReplies::new(&caller, replies), interval, next_request).await;
+    let Err(end) = service::watch::serve(&caller, replies, interval, next_request).await;
     Err(end.into_error(status))
 }
 

@@ -26,13 +26,22 @@ pub struct WatchReplies {
     uncounted: Cell<usize>,
     /// Its position in the last [`Coalescer`] that it used.
     slot: Cell<usize>,
+    /// Whether the request that is being handled is a health check.
+    pub(crate) is_health_check: Rc<Cell<bool>>,
 }
 
 impl WatchReplies {
     pub(crate) fn new(local: &Rc<Local>, replies: Replies) -> Self {
         let message_bytes_max = local.member().limits.request_bytes_max + MESSAGE_OVERHEAD_BYTES;
         replies.yield_when_stalled(grpc::WATCH_GRACE);
-        Self { local: local.clone(), replies, message_bytes_max, uncounted: Cell::new(0), slot: Cell::new(0) }
+        Self {
+            local: local.clone(),
+            replies,
+            message_bytes_max,
+            uncounted: Cell::new(0),
+            slot: Cell::new(0),
+            is_health_check: Rc::default(),
+        }
     }
 
     /// Accounts for events, many at a time.
@@ -50,10 +59,8 @@ impl Responses for WatchReplies {
 
     fn send(&self, response: WatchResponse) {
         if !response.cancel_reason.is_empty() {
-            count_cancellation(
-                &self.replies,
-                &Status::new(Code::InvalidArgument, response.cancel_reason.clone()),
-            );
+            let reason = Status::new(Code::InvalidArgument, response.cancel_reason.clone());
+            count_cancellation(&self.replies, &Status { is_expected: self.is_health_check.get(), ..reason });
         }
         let _gone = self.replies.send(response);
     }

@@ -72,6 +72,7 @@ done
 
 fails_with '--no-cn --san HOST' "$etcd" grpc-proxy start --cert pki/users/app/client.crt --key pki/users/app/client.key
 proxied() { port=23790 rpc "$@"; }
+count_denials() { for member in 127.0.0.2 127.0.0.3; do host=$member json /metrics; done | grep 'cause="permission"'; }
 # Each proxy runs the command that `cert issue` prints.
 declare -A proxy=([127.0.0.4]=$etcd [127.0.0.5]=$go_etcd)
 etcd() { "${proxy[$host]}" "$@"; }
@@ -83,7 +84,9 @@ for host in "${!proxy[@]}"; do
     fails_with 'permission denied' proxied --user app:secret put /other x
     # The proxy does not forward the CN of root.
     user=pki/admin fails_with 'permission denied' proxied get /apisix/via
+    denials=$(count_denials)
     port=23790 retry json /proxy/health
+    [ "$(count_denials)" = "$denials" ]
 done
 
 "$utl" cert revoke --dir pki --user app

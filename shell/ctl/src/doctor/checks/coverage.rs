@@ -139,7 +139,10 @@ fn missing_reports(exam: &mut Exam) {
     if mute.len() == cluster.examined().count() {
         exam.not_applicable.push(Check::Clients);
     } else if !mute.is_empty() {
-        let reason = format!("on {}: Go etcd and oxetcd 0.5.0 do not report whom they reject", names(&mute));
+        let reason = format!(
+            "on {}: Go etcd and earlier releases of oxetcd do not report whom they reject",
+            names(&mute)
+        );
         exam.gaps.push(Gap { essential: false, ..Gap::new(&[Check::Clients], reason) });
     }
 }

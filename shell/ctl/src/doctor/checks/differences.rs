@@ -1,6 +1,7 @@
 //! A setting that differs between members is a finding unless it is per member. So is one that a member does not use as it is written.
 
 use super::super::cluster::ExaminedMember;
+use super::super::facts::{Denial, Fault};
 use super::super::report::{Check, Finding};
 use super::{Exam, names};
 use extapi::facts::{Origin, Setting};
@@ -12,6 +13,7 @@ const LIMITS: [&str; 2] = ["rules", "client-rate-limits"];
 
 pub(super) fn check(exam: &mut Exam) {
     exam.findings.extend(differing(exam));
+    exam.findings.extend(deaf_to_certificates(exam));
     for member in exam.cluster.examined() {
         exam.findings
             .extend([ignored(member), pending(member)].into_iter().flatten().map(|it| it.about(&[member])));
@@ -66,7 +68,7 @@ fn differing(exam: &Exam) -> Option<Finding> {
     let odd = Vec::from_iter(exam.cluster.examined().filter(is_odd));
     let mut finding = Finding::warning(Check::Settings, "settings-differ", format!("the members differ: {}", parts.join("; ")))
         .about(&odd)
-        .advise("Give all members the same values, and restart one at a time. Rules and CAs are reloaded without a restart");
+        .advise("Give all members the same values, and restart one at a time. Rules, CAs and CRLs are reloaded without a restart");
     if LIMITS.iter().any(|name| all.contains_key(*name)) && exam.cluster.examined().any(|it| !it.is_oxetcd())
     {
         finding =
@@ -75,9 +77,29 @@ fn differing(exam: &Exam) -> Option<Finding> {
     (!all.is_empty()).then_some(finding)
 }
 
+/// Such a member denies the report that would show the difference.
+fn deaf_to_certificates(exam: &Exam) -> Option<Finding> {
+    let cluster = exam.cluster;
+    let sees_no_user = |it: &&ExaminedMember| {
+        matches!(cluster.facts.reports.get(&it.id), Some(Err(Fault::Denied(Denial::NoUser, _))))
+    };
+    let deaf = Vec::from_iter(cluster.examined().filter(sees_no_user));
+    let other = cluster.examined().find(|it| it.report.is_some_and(|report| report.is_auth_enabled))?;
+    let message = format!(
+        "the members differ: {} takes a client certificate's CN as the user, but not {}",
+        other.name,
+        names(&deaf)
+    );
+    let advice = format!("Set --client-cert-auth on {}, and check its spelling there", names(&deaf));
+    (!deaf.is_empty())
+        .then(|| Finding::warning(Check::Settings, "settings-differ", message).about(&deaf).advise(advice))
+}
+
 fn title(name: &str) -> &str {
     match name {
-        "rules" => "the fingerprint of the rules file",
+        "rules" => "the fingerprint of the rules in force",
+        "client-crl" => "the client CRL",
+        "peer-crl" => "the peer CRL",
         "client-cas" => "the list of trusted client CAs",
         "peer-cas" => "the list of trusted peer CAs",
         other => other,

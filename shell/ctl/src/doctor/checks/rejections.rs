@@ -30,7 +30,7 @@ pub(super) fn meaning(cause: Cause) -> Meaning {
     match cause {
         Cause::ClientTls => Rejected(
             "TLS handshakes",
-            "Give that client an https:// URL, the current CA and a valid certificate, and restart it. After `remote error`, it is the \
+            "Unless that client is meant to be locked out, give it an https:// URL, the current CA and a valid certificate, and restart it. After `remote error`, it is the \
              client that rejects the member's certificate",
         ),
         Cause::Login => Rejected(
@@ -76,6 +76,7 @@ pub(super) fn meaning(cause: Cause) -> Meaning {
 
 /// The rejections of one client on all members, which may each see only some of its attempts.
 struct Client<'a> {
+    /// Those that still reject it.
     members: Vec<&'a ExaminedMember<'a>>,
     newest: &'a Rejections,
     history: History,
@@ -93,7 +94,7 @@ pub(super) fn check(exam: &mut Exam) {
             Meaning::Symptom | Meaning::Harmless => continue,
         };
         let mut clients = clients(exam.cluster, cause);
-        clients.retain(|client| is_rising(cause, &client.history));
+        clients.retain(|client| is_rising(cause, client));
         clients.sort_by_key(|client| Reverse(client.history.count()));
         let is_involved =
             |it: &&ExaminedMember| clients.iter().flat_map(|it| &it.members).any(|other| other.id == it.id);
@@ -113,16 +114,14 @@ pub(super) fn check(exam: &mut Exam) {
     }
 }
 
-fn is_rising(cause: Cause, history: &History) -> bool {
-    match cause {
-        Cause::AuditLine | Cause::LogLine => history.is_rising(1),
-        Cause::Token => {
-            history.is_rising(1)
-                && history.moments.len() >= TOKEN_SECONDS_MIN
-                && history.pause() <= TOKEN_PAUSE_MAX
-        }
-        _ => history.is_rising(COUNT_MIN),
-    }
+fn is_rising(cause: Cause, Client { members, history, .. }: &Client) -> bool {
+    let has_enough = match cause {
+        Cause::AuditLine | Cause::LogLine => true,
+        Cause::Token => history.moments.len() >= TOKEN_SECONDS_MIN && history.pause() <= TOKEN_PAUSE_MAX,
+        _ => history.count() >= COUNT_MIN,
+    };
+    // By each member's own history, so that the restart of another one cannot revive the finding.
+    has_enough && !members.is_empty()
 }
 
 fn clients<'a>(cluster: &'a Cluster<'a>, cause: Cause) -> Vec<Client<'a>> {
@@ -134,7 +133,6 @@ fn clients<'a>(cluster: &'a Cluster<'a>, cause: Cause) -> Vec<Client<'a>> {
             if row.history.age() < client.newest.history.age() {
                 client.newest = row;
             }
-            // A member that has stopped rejecting it is not named.
             client.members.extend(row.history.is_rising(1).then_some(member));
             client.history.merge(&row.history);
         }

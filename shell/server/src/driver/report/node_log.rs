@@ -33,7 +33,7 @@ pub(crate) fn write(event: Event, took: Duration, member: &LocalMember, config: 
         Event::Applied(entry) => log_applied(&entry),
         Event::ApplyFailed { .. } if !FAILED_REQUESTS.admits() => {}
         Event::ApplyFailed { request, refusal } => {
-            warn!(?took, request, response = "", error = internal_text(refusal), "failed to apply request");
+            warn!(target: observe::events::COUNTED, ?took, request, response = "", error = internal_text(refusal), "failed to apply request");
         }
         Event::WalCorrupt { path, offset, reason } => {
             member.stats.repair.detected.add(1);

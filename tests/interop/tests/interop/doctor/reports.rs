@@ -66,6 +66,18 @@ fn reject_clients(stage: &Stage) {
         !metrics.contains("oxetcd_rejections_total{cause=\"login\"} 0")
             && metrics.contains("cause=\"quota\"} 0")
     );
+    let others = || {
+        interop::http::get(&slot.endpoint(), "/metrics")
+            .body
+            .lines()
+            .find(|it| it.contains("cause=\"other\""))
+            .map(str::to_owned)
+    };
+    let before = others();
+    interop::http::send(&slot.endpoint(), "POST /v3/kv/put", &[], r#"{"key":"a2V5"}"#);
+    assert_eq!(others(), before, "the error of an RPC counts once, under its own cause");
+    interop::http::send(&slot.endpoint(), "POST /v3/kv/put", &[], r#"{"key":"!"}"#);
+    assert_ne!(others(), before);
     wait_until_within(LIMIT, "the findings clear", || !doctor().codes().contains(&"requests-rejected"));
 }
 
@@ -105,6 +117,10 @@ fn replace_the_ca_under_a_client(stage: &Stage) {
     };
     provoke("requests-rejected", reconnect, doctor).says("rejects TLS handshakes").says("(CN=app: tls:");
 
+    let config = || etcdctl.ok(&[&as_admin[..], &["endpoint", "config"]].concat());
+    assert!(config().contains("client-crl, 1 revoked"));
+    new.revoke(&[8, 9]);
+    wait_until_within(LIMIT, "the new CRL is reported", || config().contains("client-crl, 2 revoked"));
     std::fs::remove_file(crl).expect("the file can be removed");
     let report = doctor();
     assert!(report.text.contains("its CRL") && !report.text.contains("use http://"), "{}", report.text);

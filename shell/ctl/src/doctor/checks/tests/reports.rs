@@ -207,3 +207,11 @@ fn a_ca_in_the_files_of_a_member_counts_until_it_has_expired() {
     };
     assert_eq!([300, 3, -1].map(codes), [vec![], vec!["certificate-expiring"], vec![]]);
 }
+
+#[test]
+fn a_member_that_alone_sees_no_user_in_the_certificate_differs() {
+    let mut facts = reporting([""; 3]);
+    report(&mut facts, 1).is_auth_enabled = true;
+    facts.reports.insert(2, Err(Fault::Denied(Denial::NoUser, "user name is empty".into())));
+    assert_eq!(check(&facts, Verdict::Warning, &["settings-differ"]).findings[0].members, ["m2"]);
+}
