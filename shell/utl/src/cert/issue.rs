@@ -1,6 +1,7 @@
 //! `cert issue`: the files of a user, a proxy or a new member.
 
 use super::ca::Ca;
+use super::certificate::holder_name;
 use super::cluster::{Cluster, output_directories};
 use super::inherit::Inheritance;
 use super::inventory::Inventory;
@@ -135,7 +136,7 @@ fn proxy_steps(home: &Path, host: &str, endpoints: &str) -> Result<String, Failu
     Ok(steps + "\n")
 }
 
-fn plan_member(transaction: &mut Transaction, flags: &Flags) -> Result<String, Failure> {
+pub(super) fn plan_member(transaction: &mut Transaction, flags: &Flags) -> Result<String, Failure> {
     let members = member::from_flags(flags)?;
     let member = &members[0];
     let Inventory { files, cas, mut ledger, .. } = read_inventory(transaction, flags)?;
@@ -147,6 +148,8 @@ fn plan_member(transaction: &mut Transaction, flags: &Flags) -> Result<String, F
             "one CA signs for both ports, so every user's certificate can connect as a peer; give --peer-ca, or set --peer-cert-allowed-cn",
         );
     }
+    let holder = holder_name("OU", member.name.as_bytes());
+    let was_issued = ledger.entries().any(|entry| entry.name == holder);
     layout::add_member(transaction, &mut ledger, member, [&client, &peer])?;
     ledger.save(transaction);
 
@@ -154,7 +157,7 @@ fn plan_member(transaction: &mut Transaction, flags: &Flags) -> Result<String, F
     let mut cluster = Cluster::read(&transaction.root)?;
     let (name, peer_url) = (&member.name, word(&peer_url));
     // `member replace` also adds a member that the cluster no longer has.
-    let is_replacement = cluster.has_listed(name);
+    let is_replacement = was_issued || cluster.has_listed(name);
     let mut report = format!("Wrote {}. ", path_word(&home)?);
     report += &if is_replacement {
         format!(
@@ -182,7 +185,11 @@ fn plan_member(transaction: &mut Transaction, flags: &Flags) -> Result<String, F
             "Then promote it:\n  etcdctl member promote {target}   # if Go etcd leads, with only the leader as endpoint\n"
         );
     }
-    Ok(report + &format!("Add {client_url} to the clients' endpoints, as in {VARIABLES}.\n"))
+    report += &format!("Add {client_url} to the clients' endpoints, as in {VARIABLES}.\n");
+    if is_replacement {
+        report += &format!("If {name} had another address, remove its old endpoint from them.\n");
+    }
+    Ok(report)
 }
 
 /// Rejects a CA directory that was restored from before a rotation. A CA that the operator names may be new to the directory.

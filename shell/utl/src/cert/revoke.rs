@@ -4,6 +4,7 @@ use super::ca::Ca;
 use super::certificate::{Certificate, holder_name};
 use super::crl::without_zeros;
 use super::inventory::Inventory;
+use super::layout::CONFIG;
 use super::ledger::Entry;
 use super::pem::PemFile;
 use super::publish::publish;
@@ -11,7 +12,7 @@ use super::sign::USERS_ORGANIZATION;
 use super::text::{bad_file, shown};
 use super::transaction::{self, Transaction};
 use super::{CA, DIR, PEER_CA, inventory, named_paths};
-use cli::{Command, Failure, Flag, Invocation, note, warning};
+use cli::{Command, Failure, Flag, Flags, Invocation, note, shell_word, warning};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use tls::KeyDigest;
@@ -87,7 +88,31 @@ pub(super) fn plan(
     }
     point_out_survivors(&inventory, &names);
     inventory.ledger.save(transaction);
-    Ok(report + &written + NEXT_STEPS)
+    let cut_off = members_cut_off(&transaction.root, &inventory, &keys, &invocation.flags);
+    Ok(report + &written + &cut_off + NEXT_STEPS)
+}
+
+/// What to do about each member in `root` whose current certificates have one of the revoked `keys`.
+fn members_cut_off(root: &Path, inventory: &Inventory, keys: &BTreeSet<KeyDigest>, flags: &Flags) -> String {
+    let revoked =
+        inventory.files.iter().filter(|file| file.leaf().is_some_and(|it| keys.contains(&it.key_digest())));
+    let homes: BTreeSet<_> = revoked.filter_map(|file| file.path.parent()).collect();
+    let word = |path: &Path| shell_word(&shown(path));
+    let mut renew = format!("etcdutl cert renew --dir {}", word(root));
+    for name in [CA.name, PEER_CA.name].into_iter().filter(|name| flags.is_given(name)) {
+        renew += &format!(" --{name} {}", word(&flags.path(name)));
+    }
+    let mut text = String::new();
+    for home in homes.into_iter().filter(|home| home.join(CONFIG).exists()) {
+        let home = word(home);
+        text += &format!(
+            "The member in {home} now uses a revoked certificate, so the new CRLs cut it off.\n\
+             If it is to stay, give it new keys, and copy its directory to its host before you copy the CRLs to the others:\n  \
+             {renew} --new-keys {home}\n\
+             Otherwise remove it with `etcdctl member remove`, and move its directory out of --dir.\n"
+        );
+    }
+    text
 }
 
 fn keys_of_holders(inventory: &Inventory, holders: &[String]) -> Result<BTreeSet<KeyDigest>, Failure> {

@@ -149,6 +149,34 @@ fn a_directory_without_a_record_gets_crls_that_list_keys_and_keep_earlier_entrie
 }
 
 #[test]
+fn replacing_a_member_names_its_old_endpoint_and_revoking_its_successor_names_the_remedy() {
+    let pki = Directory::initialized("revoke-successor");
+    let issue = |member: &str| {
+        let invocation = pki.invocation(&format!("cert issue --dir @ --member {member}"));
+        crate::cert::issue::plan_member(&mut Transaction::begin(&pki.0).unwrap(), &invocation.flags).unwrap()
+    };
+    let revoke = || {
+        let (invocation, mut transaction) =
+            (pki.invocation("cert revoke --dir @"), Transaction::begin(&pki.0).unwrap());
+        crate::cert::revoke::plan(&mut transaction, &invocation, &["OU=m3".into()]).unwrap()
+    };
+    assert!(!issue("m3=127.0.0.3").contains("old endpoint"));
+    pki.run("cert issue --dir @ --member m3=127.0.0.3");
+    pki.shell("rm -r m3");
+    assert!(!revoke().contains("now uses"));
+    let report = issue("m3=127.0.0.4");
+    assert!(report.contains("member replace m3") && report.contains("remove its old endpoint"), "{report}");
+
+    pki.run("cert issue --dir @ --member m3=127.0.0.4");
+    let report = revoke();
+    assert!(report.contains("/m3 now uses a revoked certificate"), "{report}");
+    pki.run("cert revoke --dir @ --member m3");
+    let old = pki.certificate("m3/peer.crt");
+    pki.run(report.lines().find_map(|line| line.strip_prefix("  etcdutl ")).unwrap());
+    assert!(!pki.certificate("m3/peer.crt").has_key_of(&old));
+}
+
+#[test]
 fn a_doubtful_revocation_changes_nothing() {
     if lacks_openssl() {
         return;
