@@ -32,12 +32,17 @@ pub(crate) fn apply(invocation: &Invocation) -> Result<Flags, Failure> {
 
 /// The file's `backup-url`; `None` without `--config-file`.
 pub(crate) fn backup_url(flags: &Flags) -> Result<Option<String>, Failure> {
-    match read(flags)?.map(|config| config.settings.text("backup-url").to_owned()) {
-        Some(url) if url.is_empty() => {
+    match optional_backup_url(flags)? {
+        None if flags.is_given(FLAG.name) => {
             Err(Failure::arguments("--config-file has no backup-url; give the URL as the first argument"))
         }
         url => Ok(url),
     }
+}
+
+/// The file's `backup-url`; `None` also if the file has none.
+pub(crate) fn optional_backup_url(flags: &Flags) -> Result<Option<String>, Failure> {
+    Ok(read(flags)?.map(|config| config.settings.text("backup-url").to_owned()).filter(|url| !url.is_empty()))
 }
 
 pub(crate) fn forces_new_cluster(flags: &Flags) -> Result<bool, Failure> {

@@ -1,8 +1,12 @@
 //! `snapshot restore`: the data directory of a new member from a snapshot.
 
+mod archived;
+mod command_line;
 mod inherited;
 
-pub(crate) use inherited::Inherited;
+pub(crate) use archived::highest_revision;
+pub(crate) use command_line::CommandLine;
+pub(crate) use inherited::{Inherited, Origin, advice_for_others, fit_to_snapshot, print_next_steps};
 
 use crate::{log, member_file};
 use cli::{Command, Failure, Flag, Invocation, Progress, shell_word, warn};
@@ -50,8 +54,7 @@ pub fn restore(invocation: &Invocation) -> Result<(), Failure> {
         return Err(Failure::arguments("snapshot restore requires exactly one argument"));
     }
     let (mut config, inherited) = (read(invocation)?, Inherited::of(&invocation.flags));
-    inherited.fit_to_snapshot(&mut config)?;
-    let others = inherited.advice_for_snapshot(&config);
+    let command = fit_to_snapshot(invocation, &mut config)?;
     let wal_dir = config.wal_dir.clone().unwrap_or_else(|| config.data_dir.join("member/wal"));
     let places = [
         ("path", log::path(&config.snapshot)),
@@ -62,7 +65,7 @@ pub fn restore(invocation: &Invocation) -> Result<(), Failure> {
     let bump = config.revisions_added;
     let restored = make(config).inspect_err(|error| log_remedy(error, inherited)).map_err(Failure::error)?;
     report_file(&restored, bump);
-    others.iter().for_each(warn);
+    print_next_steps(&invocation.flags, command.as_ref(), &restored);
     let fields: Vec<_> = places.into_iter().chain([("revision", restored.revision.to_string())]).collect();
     log::info("restored snapshot", &fields);
     Ok(())

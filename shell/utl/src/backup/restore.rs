@@ -4,7 +4,7 @@ use super::scratch::Scratch;
 use super::source::{self, IDENTITY, Listing, RETRY_FOR, Source, TIMELINE, now_us, time_text};
 use super::{point, snapshot};
 use crate::new_directory::NewDirectory;
-use crate::restore::Inherited;
+use crate::restore::{CommandLine, Inherited, Origin};
 use crate::{log, restore};
 use archive::{Restoration, RestoreRecord, Takeover, Ticket};
 use cli::{Command, Failure, Flag, Flags, Invocation, Progress, warn};
@@ -53,11 +53,10 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         }
     };
     let restoration = point::build(&mut source, target, &config.snapshot, config.checks_digest)?;
-    inherited.check_members(&config)?;
-    let members_flag = inherited.members_flag(&config);
     bump_revision(&mut config, &invocation.flags, &restoration, &source)?;
-    let record = RestoreRecord::of(&config, &restoration);
     let (takeover, ticket) = takeover(&source, &invocation.flags)?;
+    let command = fit_to_file(invocation, &mut config, &restoration, &source, takeover.is_some())?;
+    let record = RestoreRecord::of(&config, &restoration);
     let bump = config.revisions_added;
     let (data_dir, contents) = (config.data_dir.clone(), restoration.contents.clone());
     let write = || {
@@ -95,9 +94,11 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         "The cluster does not own this backup. If it replaces production and keeps the --backup-url, run etcdutl backup \
          take-over once it has started."
     });
-    if restored.members.len() > 1 {
+    if let Some(command) = command.filter(|_| restored.members.len() > 1) {
+        warn(restore::advice_for_others(&command, &restored));
+    } else if restored.members.len() > 1 {
         warn(format!(
-            "Restore the other members from the same archive with --timeline {} --to-index {} --bump-revision {bump}{}{}{members_flag}, \
+            "Restore the other members from the same archive with --timeline {} --to-index {} --bump-revision {bump}{}{}, \
              before you start any. The cluster ID must be {} for each: members that were restored differently get different IDs, and do not join.",
             restoration.label,
             restoration.point.link.index,
@@ -136,13 +137,50 @@ fn bump_revision(
             (config.initial_cluster.len() == 1).then(|| now_us().saturating_sub(restoration.point.time_us));
         let own = RestoreRecord::of(config, restoration);
         config.revisions_added = own.raised(&earlier, newest, age_us) - own.revision;
-    } else if restoration.point.revision.saturating_add_unsigned(config.revisions_added) < newest {
+    } else if restoration.point.revision.saturating_add_unsigned(config.revisions_added) < newest
+        // Otherwise `fit_to_file` rejects it.
+        && (config.revisions_added == 0 || !flags.is_given("config-file"))
+    {
         warn(format!(
             "Warning: the archive reaches revision {newest}, so with this --bump-revision the cluster uses revisions again; \
              restart its watchers, or leave the flag out"
         ));
     }
     Ok(())
+}
+
+/// [`Inherited::settle`] for a point of the archive. `None` without `--config-file`.
+fn fit_to_file(
+    invocation: &Invocation,
+    config: &mut RestoreConfig,
+    restoration: &Restoration,
+    source: &Source,
+    takes_over: bool,
+) -> Result<Option<CommandLine>, Failure> {
+    let flags = &invocation.flags;
+    if !flags.is_given("config-file") {
+        return Ok(None);
+    }
+    let mut command = CommandLine::of(invocation);
+    // These may mean something else to the next member.
+    for name in ["to-revision", "to-time", "take-over", "take-over-once"] {
+        command.remove(name);
+    }
+    if takes_over {
+        command.switch_on("take-over");
+    }
+    command.set("timeline", &restoration.label);
+    command.set("to-index", &restoration.point.link.index.to_string());
+    command.set_bump(config.revisions_added);
+    let has_fresh_bump = !flags.is_given("bump-revision");
+    let highest_revision = if has_fresh_bump || config.revisions_added == 0 {
+        0
+    } else {
+        restore::highest_revision(&*source.store, source.newest_revision)
+    };
+    let origin =
+        Origin { revision: restoration.point.revision.unsigned_abs(), highest_revision, has_fresh_bump };
+    Inherited::of(flags).settle(config, &origin, command).map(Some)
 }
 
 /// The takeover that `flags` ask for, and the name to use up for it.

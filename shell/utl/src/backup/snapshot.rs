@@ -3,12 +3,11 @@
 use super::scratch::Scratch;
 use super::source::open_store;
 use crate::new_directory::NewDirectory;
-use crate::restore::Inherited;
 use crate::{log, restore};
 use archive::{Store, StoreError};
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use cli::{Failure, Flags, Invocation, Progress};
-use node::{RestoreConfig, RestoreError};
+use node::{RestoreConfig, RestoreError, Restored};
 use objects::Target;
 use std::fmt::Display;
 use std::fs::{File, OpenOptions};
@@ -56,11 +55,9 @@ pub(super) fn restore(
         };
         config.revisions_added = types::REVISIONS_ADDED + since;
     }
-    let inherited = Inherited::of(&invocation.flags);
-    inherited.fit_to_snapshot(&mut config)?;
-    let others = inherited.advice_for_snapshot(&config);
-    create_member(target, config, directory, scratch)?;
-    others.iter().for_each(cli::warn);
+    let command = restore::fit_to_snapshot(invocation, &mut config)?;
+    let restored = create_member(target, config, directory, scratch)?;
+    restore::print_next_steps(&invocation.flags, command.as_ref(), &restored);
     Ok(())
 }
 
@@ -160,7 +157,7 @@ fn create_member(
     config: RestoreConfig,
     mut directory: NewDirectory,
     scratch: &Scratch,
-) -> Result<(), Failure> {
+) -> Result<Restored, Failure> {
     let (data_dir, bump) = (log::path(&config.data_dir), config.revisions_added);
     let write = || directory.fill(config, None).and_then(|restored| directory.finish().map(|()| restored));
     let restored =
@@ -174,7 +171,7 @@ fn create_member(
         })?;
     restore::report_file(&restored, bump);
     log::info("restored snapshot", &[("data-dir", data_dir), ("revision", restored.revision.to_string())]);
-    Ok(())
+    Ok(restored)
 }
 
 fn disk_error(path: &Path, error: &io::Error) -> String {

@@ -149,7 +149,7 @@ fn later_steps(root: &Path, cluster: &Cluster, production: &Production) -> Resul
          etcdctl member replace NAME\n  \
          etcdutl cert renew --dir {dir}\n  \
          etcdutl cert rotate trust --dir {dir}\n\
-         To restore, stop all members, and run for each on its host, as its user:\n  {}\n",
+         To restore, stop all members, and run this on one host as the member's user. It prints what to run next:\n  {}\n",
         production.restore_command(&file)
     ))
 }

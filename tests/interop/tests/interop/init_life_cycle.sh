@@ -106,19 +106,53 @@ for name in m1 m2 m3; do
     fails in-use.out restore $name
     follow in-use.out 'mv '
 done
+# as NAME OUTPUT: runs m1's restore in OUTPUT for the member NAME.
+as() { eval "$(printed "$2" 'etcdutl .* restore ' | sed "s,pki/m1/,pki/$1/,; s,drill-m1,drill-$1,")"; }
 fails stale.out restore m1
-restore m1 "$(printed stale.out --initial-cluster=)" 2>restore.out
-for name in m2 m3; do restore $name "$(sed -n 's/^Restore the other .* with \(--.*\), before you.*/\1/p' restore.out)"; done
+as m1 stale.out 2>restore.out
+for name in m2 m3; do as $name restore.out; done
 for name in m1 m2 m3; do start $name; done
 serves archived
 
-# The founders' snapshot restores agree with each other, but not with the old cluster.
-drill() { etcdutl snapshot restore snapshot.db --config-file "pki/$1/etcd.yaml" --data-dir "drill-$1" "${@:2}" 2>&1; }
-fails stale.out drill m1
-founders=$(grep -A 1 "or the file's" stale.out | tail -n 1 | tr -d " ")
-for name in m1 m2; do drill $name "$founders"; done | grep -oP '"cluster-id": "\K\w+' | sort -u >ids
-[ "$(wc -l <ids)" = 1 ]
-fails ids.out grep -f ids replace-m2.out
+# A repeated restore needs a new token, and a bump above the revisions of the last one. One failure names all that is missing.
+drill() { etcdutl "$@" --config-file pki/m1/etcd.yaml --data-dir drill-m1; }
+low=(--bump-revision 1000000000 --mark-compacted)
+revision() { grep -oP '"revision": \K\d+' "$1"; }
+for source in 'snapshot restore snapshot.db' "backup restore file://$PWD/snapshot.db" 'backup restore --identity backup.key --to-revision 2'; do
+    read -ra words <<<"$source"
+    fails low.out drill "${words[@]}" "${low[@]}"
+    [ "$(grep -cE 'other voters|new --initial-cluster-token|would miss writes' low.out)" = 3 ]
+    [ ! -e drill-m1 ]
+    as m1 low.out 2>first.out
+    as m3 first.out 2>second.out
+    [ "$(revision first.out)" -gt $(($(revision restore.out) + 1000000000)) ]
+    [ "$(revision first.out)" = "$(revision second.out)" ]
+    grep -ohP '"cluster-id": "\K\w+' first.out second.out | sort -u >>ids
+    rm -r drill-m1 drill-m3
+done
+[ "$(wc -l <ids)" = 3 ]
+[ "$(sort -u ids | wc -l)" = 3 ]
+
+# A sole member gets a new cluster ID each time, and needs no archive.
+mkdir -p lost
+sed "s,$PWD/archive,$PWD/lost/archive," pki/m1/etcd.yaml >lost/etcd.yaml
+for name in a b; do
+    etcdutl snapshot restore snapshot.db --config-file lost/etcd.yaml --data-dir lost/$name \
+        --initial-cluster m1=https://127.0.0.1:2380 "${low[@]}" 2>$name.out
+done
+grep 'cannot check --bump-revision' a.out
+[ "$(grep -ohP '"cluster-id": "\K\w+' a.out b.out | sort -u | wc -l)" = 2 ]
+
+# A cluster from a snapshot takes its archive over. Without a bump it keeps the snapshot's revision.
+lose m1 m2 m3
+fails token.out etcdutl snapshot restore snapshot.db --config-file pki/m1/etcd.yaml
+for name in m3 m2 m1; do as $name token.out 2>snapshot.out; done
+grep 'uses the revisions after' snapshot.out
+for name in m1 m2 m3; do start $name; done
+serves archived
+cluster=$(grep -oP 'timeline of cluster \K\w+' snapshot.out)
+timeline() { follow snapshot.out 'backup list' | grep -m 1 -oP "\d+-0*$cluster\S*"; }
+eval "$(printed snapshot.out 'backup take-over' | sed "s/TIMELINE/$(retry timeline)/")" | grep "$cluster owns"
 
 # Rotate the CAs.
 cp -r pki/admin old
