@@ -8,7 +8,9 @@ fn the_program_that_has_the_command_is_named() {
     for (line, code, hint) in [
         ("etcdctl init --member a=b", 1, Some("run `etcdutl init`")),
         ("etcdctl -w json cert list --dir pki", 1, Some("run `etcdutl cert list`")),
-        ("etcdctl snapshot get file key", 0, Some("run `etcdutl snapshot get`")),
+        ("etcdctl snapshot get file key", 1, Some("run `etcdutl snapshot get`")),
+        ("etcdctl snapshot get --help", 0, Some("run `etcdutl snapshot get`")),
+        ("etcdutl snapshot save file", 1, Some("run `etcdctl snapshot save`")),
         ("etcdctl help hashkv", 0, Some("run `etcdutl hashkv`")),
         ("etcdctl grpc-proxy start", 1, Some("run `etcd grpc-proxy start`")),
         ("etcdutl --endpoints a:1 member list", 1, Some("run `etcdctl member list`")),
