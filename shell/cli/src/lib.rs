@@ -36,7 +36,9 @@ pub use flags::{Flags, Invocation};
 pub use help::{help, options};
 pub use login::credentials;
 pub use os::signals::exit_on_stop_signals;
-pub use output::{advise, is_interactive, note, print, warn, warning};
+pub use output::{
+    advise, complete_commands, complete_commands_with, is_interactive, note, print, warn, warning,
+};
 pub use progress::Progress;
 pub use resolve::{Rejection, Resolved, perform, process_args, resolve, try_resolve};
 pub use security::Security;

@@ -1,6 +1,7 @@
 //! Writing what a command has to say. Secrets are masked on stderr; stdout carries data, and is left as it is.
 
 use std::io::{ErrorKind, IsTerminal, Write, stderr, stdout};
+use std::sync::OnceLock;
 use stdx::gostd::redact;
 
 /// Writes to stdout, at once.
@@ -13,12 +14,12 @@ pub fn print(bytes: impl AsRef<[u8]>) {
 
 /// Writes a line to stderr.
 pub fn warn(line: impl AsRef<str>) {
-    check(writeln!(stderr().lock(), "{}", redact::text(line.as_ref())));
+    check(writeln!(stderr().lock(), "{}", shown(line.as_ref())));
 }
 
 /// Writes `Warning: text` to stderr. A closed stderr does not end the command.
 pub fn warning(text: impl AsRef<str>) {
-    let _ = writeln!(stderr().lock(), "Warning: {}", redact::text(text.as_ref()));
+    let _ = writeln!(stderr().lock(), "Warning: {}", shown(text.as_ref()));
 }
 
 /// As [`warning`], but only if [`is_interactive`]. For a command that Go's tools run in silence, and that loses no data:
@@ -47,7 +48,25 @@ fn is_shell_job() -> bool {
 
 /// As [`warning`], for `Note: text`.
 pub fn note(text: impl AsRef<str>) {
-    let _ = writeln!(stderr().lock(), "Note: {}", redact::text(text.as_ref()));
+    let _ = writeln!(stderr().lock(), "Note: {}", shown(text.as_ref()));
+}
+
+type Completion = Box<dyn Fn(&str) -> String + Send + Sync>;
+
+static COMPLETION: OnceLock<Completion> = OnceLock::new();
+
+/// Has `complete` add flags to the commands that messages suggest, also those of libraries and servers. The first call decides.
+pub fn complete_commands_with(complete: impl Fn(&str) -> String + Send + Sync + 'static) {
+    let _ = COMPLETION.set(Box::new(complete));
+}
+
+/// `message` after the function of [`complete_commands_with`]. What this module writes to stderr gets that by itself.
+pub fn complete_commands(message: &str) -> String {
+    COMPLETION.get().map_or_else(|| message.to_owned(), |complete| complete(message))
+}
+
+fn shown(message: &str) -> String {
+    complete_commands(&redact::text(message))
 }
 
 /// What a shell shows for a process that the pipe signal ended.

@@ -26,6 +26,8 @@ pub struct Config {
     pub has_tls_by_default: bool,
     /// The password or token to authenticate with. Without it, the server may take the user from the client certificate.
     pub credentials: Option<Credentials>,
+    /// Whether an endpoint without TLS is an error if there are `credentials`.
+    pub credentials_need_tls: bool,
     /// Timeout of a TCP handshake; zero disables it. A whole connection attempt, with proxy, TLS handshake and server preface,
     /// gets at least 20 s, as in Go.
     pub dial_timeout: Duration,
@@ -55,6 +57,7 @@ impl Default for Config {
             tls: None,
             has_tls_by_default: false,
             credentials: None,
+            credentials_need_tls: false,
             dial_timeout: Duration::from_secs(2),
             call_timeout: Some(Duration::from_secs(5)),
             keepalive_time: Duration::from_secs(2),
@@ -98,7 +101,7 @@ impl Client {
     /// Creates a client. It connects on its first RPC.
     ///
     /// # Errors
-    /// [`Error::NoEndpoints`], [`Error::Tls`]; [`Error::BadEndpoint`] if all endpoints are malformed.
+    /// [`Error::NoEndpoints`], [`Error::NoTls`], [`Error::Tls`]; [`Error::BadEndpoint`] if all endpoints are malformed.
     pub fn new(config: Config) -> Result<Self> {
         Self::build(config, true)
     }
@@ -282,6 +285,12 @@ fn targets(config: &Config, endpoints: &[String]) -> Result<Vec<Target>> {
     // In Go, `https://a:1,b:1` has TLS to both.
     let by_default = config.has_tls_by_default || first.encryption() == Encryption::Always;
     let is_encrypted = |endpoint: &Endpoint| endpoint.encryption().applies(by_default);
+    if config.credentials_need_tls
+        && config.credentials.is_some()
+        && let Some(plain) = endpoints.iter().find(|endpoint| !is_encrypted(endpoint))
+    {
+        return Err(Error::NoTls(plain.to_string()));
+    }
     let tls = match &config.tls {
         None if endpoints.iter().any(is_encrypted) => {
             let options = tls::ClientOptions { protocol: Some(Protocol::Http2), ..Default::default() };
@@ -299,6 +308,15 @@ fn targets(config: &Config, endpoints: &[String]) -> Result<Vec<Target>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn credentials_that_need_tls_go_to_no_plain_endpoint() {
+        let credentials = Some(Credentials::password("a".to_owned(), "b".to_owned()));
+        let config = Config { credentials, credentials_need_tls: true, ..Config::default() };
+        let plain = ["http://a:1".to_owned()];
+        assert_eq!(targets(&config, &plain).err(), Some(Error::NoTls("http://a:1".to_owned())));
+        assert!(targets(&Config { credentials: None, ..config }, &plain).is_ok());
+    }
 
     fn block_on<T>(future: impl Future<Output = T>) -> T {
         tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)

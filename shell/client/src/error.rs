@@ -19,6 +19,9 @@ pub enum Error {
     /// The endpoint is malformed.
     #[error("etcdclient: bad endpoint {0:?}")]
     BadEndpoint(String),
+    /// The endpoint lacks the TLS that [`crate::Config::credentials_need_tls`] asks for.
+    #[error("etcdclient: {0} has no TLS, and these credentials are sent only over TLS; use an https:// URL")]
+    NoTls(String),
     /// The token has characters that cannot be sent.
     #[error("etcdclient: the auth token must be printable ASCII")]
     BadToken,

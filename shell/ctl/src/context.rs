@@ -1,8 +1,10 @@
 //! `context`: the endpoints and credentials of several clusters, each under a name. Go's etcdctl has no contexts.
 
 mod announce;
+mod child;
 mod create;
 mod env_file;
+mod reach;
 mod select;
 mod settings;
 mod store;
@@ -10,7 +12,9 @@ mod store;
 mod tests;
 
 pub(crate) use announce::announce;
-pub(crate) use select::{apply, has_user};
+pub(crate) use child::{hand_down, remember};
+pub(crate) use reach::Context;
+pub(crate) use select::{apply, has_default, has_user};
 
 use crate::print::Format;
 use crate::session::{CLUSTER_FLAGS, flags_from, variable_of};
@@ -23,6 +27,8 @@ use store::{Name, Store};
 
 pub(crate) const FLAG: &str = "context";
 pub(crate) const VARIABLE: &str = "ETCDCTL_CONTEXT";
+/// Replaces the choice of `context use` below `lock` and `watch`; empty for no context. Go's etcdctl would warn of `ETCDCTL_*`.
+const PARENT_VARIABLE: &str = "OXETCD_PARENT_CONTEXT";
 
 pub(crate) const COMMAND: Command = Command {
     name: "context",
@@ -140,7 +146,8 @@ fn set_current(invocation: &Invocation) -> Result<(), Failure> {
     let variables = environment();
     Store::locate(&variables)?.set_current(name.as_ref())?;
     print(name.map_or_else(|| NO_CONTEXT.to_owned(), |name| format!("Using context {name}\n")));
-    let overriding = CLUSTER_FLAGS.into_iter().chain([FLAG]).map(variable_of);
+    let overriding =
+        CLUSTER_FLAGS.into_iter().chain([FLAG]).map(variable_of).chain([PARENT_VARIABLE.to_owned()]);
     for name in overriding.filter(|name| variable(&variables, name).is_some()) {
         warning(format!("{name} is set and overrides this choice; unset it"));
     }

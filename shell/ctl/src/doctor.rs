@@ -7,7 +7,6 @@
 mod checks;
 mod cluster;
 mod collect;
-mod commands;
 mod facts;
 #[cfg(test)]
 mod fixtures;
@@ -25,10 +24,10 @@ mod usage;
 mod variables;
 mod visit;
 
+use crate::commands;
 use crate::print::Format;
 use crate::session::{Session, block_on};
 use cli::{Arguments, Command, Failure, Flag, Invocation, Progress, print};
-use commands::Etcdctl;
 use report::Check;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
@@ -68,11 +67,9 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         _ => failure,
     })?;
     let access = visit::Access::new(&session, timeout)?;
-    let etcdctl = Etcdctl::new(&invocation.flags, std::env::var_os("ETCDCTL_ENDPOINTS").is_some())
-        .with(&session.context_flag());
     let collecting = collect::collect(access, timeout.saturating_sub(spent), &session.flags);
     let facts = Progress::during("Examining the cluster", || block_on(collecting))?;
-    let report = checks::diagnose(&facts::Facts { allowed_gaps: allowed, ..facts }, &etcdctl);
+    let report = checks::diagnose(&facts::Facts { allowed_gaps: allowed, ..facts }, &session.etcdctl);
     match session.style.format {
         Format::Json => print(serde_json::to_string(&report).map_err(Failure::error)? + "\n"),
         _ => print(output::text(&report, output::Colors::of_stdout())),

@@ -46,7 +46,8 @@ pub(crate) const FLAGS: &[Flag] = &[Flag::switch("cluster", "query every client 
 pub(crate) fn endpoints(session: &Session) -> Result<Vec<String>, Failure> {
     if !session.flags.bool("cluster") {
         // As in Go, `--discovery-srv` does not extend a health check or a defragmentation to other members.
-        if !session.flags.text("discovery-srv").is_empty() {
+        // Those then go to localhost, which is not the cluster of a context.
+        if session.context.is_none() && !session.flags.text("discovery-srv").is_empty() {
             return cli::endpoints(&session.flags);
         }
         return Ok(session.config.endpoints.clone());

@@ -35,6 +35,7 @@ pub(crate) fn command(words: &[Vec<u8>], variables: Vec<(&'static str, Vec<u8>)>
     let mut command = Command::new(words_of_os.next().unwrap_or_default());
     command.args(words_of_os).stdin(Stdio::null());
     command.envs(variables.into_iter().map(|(name, value)| (name, OsString::from_vec(value))));
+    crate::context::hand_down(&mut command);
     command
 }
 

@@ -7,6 +7,7 @@
 mod alarm;
 mod auth;
 mod check;
+mod commands;
 mod compaction;
 mod context;
 mod del;

@@ -3,6 +3,8 @@
 pub(crate) mod census;
 pub(crate) mod timeout;
 
+use crate::commands::Etcdctl;
+use crate::context::Context;
 use crate::legacy::{API_VARIABLE, api_note};
 use crate::log::{debug_line, log_line};
 use crate::login::{Prompt, credentials};
@@ -27,6 +29,10 @@ pub(crate) struct Session {
     pub style: Style,
     /// The flags of the command, with what the environment and the context added.
     pub flags: Flags,
+    /// The context, if the command uses one.
+    pub context: Option<Context>,
+    /// How to write a command for the operator.
+    pub etcdctl: Etcdctl,
 }
 
 const VARIABLE_PREFIX: &str = "ETCDCTL_";
@@ -49,7 +55,7 @@ impl Session {
         let variables: Vec<_> = std::env::vars_os().collect();
         let (mut flags, remarks) = flags_from(invocation, &variables)?;
         remarks.iter().for_each(warn);
-        context::apply(&invocation.flags, &variables, &mut flags)?;
+        let (context, etcdctl) = settle(invocation, &variables, &mut flags)?;
         if flags.bool("debug") {
             PROGRAM
                 .root
@@ -67,7 +73,10 @@ impl Session {
                     ))
                 });
         }
-        flags.reject_empty()?;
+        // A context that was dropped has left an empty name.
+        if context.is_some() || !flags.is_given(context::FLAG) {
+            flags.reject_empty()?;
+        }
         let tls = discovery::require_domain(Security::new(&flags, "")?, &flags)?;
         let format = Format::parse(&flags.text("write-out"))
             .ok_or_else(|| Failure::feature("unsupported output format"))?;
@@ -77,6 +86,10 @@ impl Session {
             usize::try_from(if given <= 0 { default } else { given }).unwrap_or(0)
         };
         let endpoints = match discovery::endpoints(&flags)? {
+            found if found.is_empty() && context.is_some() && !flags.is_given("endpoints") => {
+                let message = client::Error::NoEndpoints.to_string();
+                return Err(Failure { code: code::BAD_CONNECTION, message });
+            }
             found if found.is_empty() => cli::endpoints(&flags)?,
             found => found,
         };
@@ -94,6 +107,7 @@ impl Session {
                 }
                 token => Some(Credentials::token(&token).map_err(Failure::error)?),
             },
+            credentials_need_tls: context.as_ref().is_some_and(Context::has_tls),
             dial_timeout: flags.duration("dial-timeout"),
             call_timeout: Some(flags.duration("command-timeout")),
             keepalive_time: flags.duration("keepalive-time"),
@@ -105,7 +119,7 @@ impl Session {
         };
         let style = Style { format, is_hex: flags.bool("hex"), is_value_only: false };
         timeout::explain_on_failure(vec![("", config.clone())]);
-        Ok(Self { config, style, flags })
+        Ok(Self { config, style, flags, context, etcdctl })
     }
 
     /// The same for a command that may take as long as it likes: `--command-timeout` does not bound its calls.
@@ -118,14 +132,6 @@ impl Session {
     /// For a command that makes a change. As in Go, it makes the change even if it cannot print the response.
     pub(crate) fn check_format(&self, formats: &[Format]) -> Result<(), Failure> {
         check_format(self.style.format, formats)
-    }
-
-    /// ` --context=NAME`, or nothing. A command that is printed needs it, or might go to another context's cluster.
-    pub(crate) fn context_flag(&self) -> String {
-        match self.flags.text(context::FLAG) {
-            name if name.is_empty() => name,
-            name => format!(" --{}={name}", context::FLAG),
-        }
     }
 
     /// A client of all endpoints, logged in.
@@ -154,7 +160,13 @@ impl Session {
     pub(crate) fn at_destination(&self, credentials: Option<Credentials>) -> Result<Self, Failure> {
         let Security { client: tls, is_default: has_tls_by_default } = Security::new(&self.flags, "dest-")?;
         Ok(Self {
-            config: Config { tls, has_tls_by_default, credentials, ..self.config.clone() },
+            config: Config {
+                tls,
+                has_tls_by_default,
+                credentials,
+                credentials_need_tls: false,
+                ..self.config.clone()
+            },
             ..self.clone()
         })
     }
@@ -185,6 +197,24 @@ impl Session {
         let file = password_file(&self.flags).ok().filter(|_| !has_other);
         file.and_then(|file| file.explain(error)).unwrap_or_else(|| error.to_string())
     }
+}
+
+/// Applies the context to `flags`, and makes the commands that this process runs or prints follow it.
+fn settle(
+    invocation: &Invocation,
+    variables: &[(OsString, OsString)],
+    flags: &mut Flags,
+) -> Result<(Option<Context>, Etcdctl), Failure> {
+    let context = context::apply(&invocation.flags, variables, flags)?;
+    context::remember(context.as_ref());
+    let etcdctl = Etcdctl::new(&invocation.flags, flags, context.as_ref());
+    let is_own = invocation.path.iter().any(|command| OWN_COMMANDS.contains(&command.name));
+    // Without contexts, Go's commands print Go's messages.
+    if is_own || flags.is_given(context::FLAG) || context::has_default(variables) {
+        let etcdctl = etcdctl.clone();
+        cli::complete_commands_with(move |message| etcdctl.complete(message));
+    }
+    Ok((context, etcdctl))
 }
 
 fn check_format(format: Format, formats: &[Format]) -> Result<(), Failure> {
@@ -283,6 +313,23 @@ pub(crate) fn flags_from(
 
 /// These choose the cluster. Go ignores an empty or malformed variable for them, and so acts on the member on localhost.
 pub(crate) const CLUSTER_FLAGS: [&str; 2] = ["discovery-srv", "endpoints"];
+/// All flags that say where the cluster is.
+pub(crate) const LOCATING_FLAGS: [&str; 4] =
+    ["endpoints", "discovery-srv", "discovery-srv-name", "insecure-discovery"];
+/// Commands that connect, and that Go's etcdctl lacks.
+const OWN_COMMANDS: [&str; 11] = [
+    "certificates",
+    "config",
+    "diff",
+    "doctor",
+    "export",
+    "import",
+    "ls",
+    "prune",
+    "replace",
+    "standby",
+    "top",
+];
 /// What `context` and `watch` read themselves.
 const OTHER_VARIABLES: [&str; 3] = [context::VARIABLE, watch::KEY_VARIABLE, watch::RANGE_END_VARIABLE];
 /// The field of a line that names a variable.

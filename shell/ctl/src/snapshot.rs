@@ -37,10 +37,9 @@ fn save(invocation: &Invocation) -> Result<(), Failure> {
     let session = Session::without_time_limit(invocation, &Format::ALL)?;
     let [endpoint] = session.config.endpoints.as_slice() else {
         let endpoints = session.config.endpoints.join(" ");
-        let remedy = match session.context_flag() {
-            flag if flag.is_empty() => flag,
-            flag => format!("; choose one with{flag} --endpoints=URL"),
-        };
+        let remedy = session.context.as_ref().map_or_else(String::new, |context| {
+            format!("; choose one with --context={} --endpoints=URL", context.name())
+        });
         return Err(interrupted(format!(
             "snapshot must be requested to one selected node, not multiple [{endpoints}]{remedy}"
         )));

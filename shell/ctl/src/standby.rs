@@ -87,7 +87,7 @@ fn status(invocation: &Invocation) -> Result<(), Failure> {
     let read = status.base_read_bytes.zip(status.base_bytes);
     let lines = [
         ("State", Some(status.state.clone())),
-        ("Problem", status.problem.clone()),
+        ("Problem", status.problem.as_deref().map(cli::complete_commands)),
         ("Base snapshot", read.map(|(done, size)| format!("{done} of {size} bytes read"))),
         ("Lag", status.lag_seconds.map(|seconds| format!("{seconds:.1}s"))),
         ("Primary", status.primary.clone()),

@@ -41,7 +41,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     };
     let session = Session::new(invocation, &Format::ALL)?;
     let prefix = session.flags.text("prefix");
-    check_unused(&session, &prefix, &format!("etcdctl{} del --prefix {prefix}", session.context_flag()))?;
+    check_unused(&session, &prefix, &format!("etcdctl del --prefix {prefix}"))?;
     let before = memory(&session, "before")?;
     let pair_bytes = 2 * HALF_BYTES;
     print(format!(

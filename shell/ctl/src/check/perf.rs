@@ -42,7 +42,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     };
     let session = Session::new(invocation, &Format::ALL)?;
     let prefix = session.flags.text("prefix");
-    check_unused(&session, &prefix, &format!("'etcdctl{} del --prefix {prefix}'", session.context_flag()))?;
+    check_unused(&session, &prefix, &format!("'etcdctl del --prefix {prefix}'"))?;
     let outcome = block_on(run_load(&session, &prefix, load))??;
     clean_up(&session, &prefix)?;
     let has_no_errors = report_errors(&outcome);

@@ -10,7 +10,7 @@ pub(crate) fn announce(invocation: &Invocation, variables: &Variables, flags: &F
         return;
     }
     let endpoints = escape(endpoints.join(",").as_bytes());
-    if flags.is_given(FLAG) {
+    if !flags.text(FLAG).is_empty() {
         cli::note(format!("changing cluster {} at {endpoints}", flags.text(FLAG)));
     } else if cli::is_interactive()
         && let Ok(Some(name)) = select::default(variables)

@@ -56,7 +56,7 @@ impl Home {
         let names = ["context", "endpoints", "discovery-srv", "user", "password-file"];
         let values: Vec<_> =
             names.iter().filter(|name| flags.is_given(name)).map(|name| flags.shown(name)).collect();
-        Ok(values.join(" ").replace(self.0.path().to_str().unwrap(), "@"))
+        Ok(values.join(" ").trim().replace(self.0.path().to_str().unwrap(), "@"))
     }
 }
 
@@ -76,7 +76,11 @@ fn a_command_with_endpoints_gets_nothing_from_a_context_that_it_does_not_name() 
     for (line, expected) in [
         ("", "prod [prod:1] alice @/secret"),
         ("--user=", "prod [prod:1] alice @/secret"),
-        ("ETCDCTL_PASSWORD_FILE=/other", "prod [prod:1] alice /other"),
+        ("--context=prod --password-file=/other", "prod [prod:1] alice /other"),
+        ("ETCDCTL_PASSWORD=p --context=prod --user=bob", "prod [prod:1] bob"),
+        ("OXETCD_PARENT_CONTEXT=dev", "dev dev.test"),
+        ("OXETCD_PARENT_CONTEXT=", ""),
+        ("OXETCD_PARENT_CONTEXT= ETCDCTL_CONTEXT=dev", "dev dev.test"),
         ("ETCDCTL_CONTEXT=dev", "dev dev.test"),
         ("ETCDCTL_CONTEXT=prod --context=dev", "dev dev.test"),
         ("--endpoints=own:1", "[own:1]"),
@@ -85,8 +89,8 @@ fn a_command_with_endpoints_gets_nothing_from_a_context_that_it_does_not_name() 
         ("ETCDCTL_ENDPOINTS=own:1", "[own:1]"),
         ("ETCDCTL_ENDPOINTS=", "[]"),
         ("ETCDCTL_CONTEXT=prod --endpoints=own:1", "[own:1]"),
-        ("--context=prod --endpoints=one:1", "prod [one:1] alice @/secret"),
-        ("--context=dev --endpoints=one:1", "dev [one:1]"),
+        ("--context=prod --endpoints=http://prod:1", "prod [http://prod:1] alice @/secret"),
+        ("--context=dev --endpoints=one:1", "[one:1]"),
         ("--context=prod --user=bob", "prod [prod:1] bob"),
         ("HOME=@/secret", ""),
         ("HOME=", ""),
@@ -102,6 +106,12 @@ fn a_command_that_may_mean_two_clusters_is_rejected() {
         ("--cacert=ca.crt", "add --context=prod or --endpoints"),
         ("--user=root:secret", "add --context=prod or --endpoints"),
         ("--auth-jwt-token=t", "add --context=prod or --endpoints"),
+        ("--password=secret", "add --context=prod or --endpoints"),
+        ("ETCDCTL_PASSWORD=secret", "ETCDCTL_PASSWORD is set"),
+        ("ETCDCTL_PASSWORD_FILE=/other", "ETCDCTL_PASSWORD_FILE is set"),
+        ("--context=prod --endpoints=prod:1,one:1", "--endpoints may be another cluster"),
+        ("--context=prod --discovery-srv=own.test", "--discovery-srv may be another cluster"),
+        ("--context=dev --discovery-srv-name=other", "--discovery-srv-name may be another cluster"),
         ("ETCDCTL_USER=root", "ETCDCTL_USER is set"),
         ("ETCDCTL_ENDPOINTS=own:1 --context=prod", "ETCDCTL_ENDPOINTS is set"),
         ("ETCDCTL_ENDPOINTS=own:1 ETCDCTL_CONTEXT=prod", "unset one of them"),
@@ -112,6 +122,47 @@ fn a_command_that_may_mean_two_clusters_is_rejected() {
         ("--context=prod --cacert=", "empty string"),
     ] {
         rejected(home.target(line), reason);
+    }
+}
+
+#[test]
+fn a_child_without_a_context_knows_that_the_shell_has_one() {
+    let home = Home::new();
+    assert!(super::has_default(&home.parse("OXETCD_PARENT_CONTEXT= get").1));
+    assert!(!super::has_default(&home.parse("OXETCD_PARENT_CONTEXT= HOME=@/other get").1));
+}
+
+#[test]
+fn only_the_ca_of_a_context_admits_other_endpoints() {
+    let home = Home::new();
+    for (name, ca) in [("ca", r#","cacert":"/ca""#), ("public", "")] {
+        let text = format!(r#"{{"endpoints":"https://lb:1","user":"alice"{ca}}}"#);
+        fs::write(home.path(&format!(".config/etcdctl/contexts/{name}.json")), text).unwrap();
+    }
+    for line in ["ca --endpoints=https://m:1", "ca --endpoints=m:1", "public --endpoints=https://lb:1/"] {
+        home.target(&format!("--context={line}")).unwrap();
+    }
+    for line in [
+        "ca --endpoints=http://lb:1",
+        "ca --endpoints=https://m:1,http://m:2",
+        "ca --endpoints=https://m:1 --cacert=/other",
+        "ca --endpoints=https://m:1 --insecure-skip-tls-verify",
+        "public --endpoints=https://m:1",
+        "public --endpoints=lb:1",
+    ] {
+        rejected(home.target(&format!("--context={line}")), "may be another cluster");
+    }
+    // What doctor prints for the URL of a member.
+    for (name, url, flags) in [
+        ("ca", "https://m:1", "--context=ca"),
+        ("ca", "http://m:1", "--context=ca"),
+        ("public", "https://m:1", "--user=alice"),
+    ] {
+        let (invocation, variables) = home.parse(&format!("--context={name} doctor"));
+        let mut all = invocation.flags.clone();
+        let context = apply(&invocation.flags, &variables, &mut all).unwrap();
+        let etcdctl = crate::commands::Etcdctl::new(&invocation.flags, &all, context.as_ref());
+        assert_eq!(etcdctl.at(&[url], "defrag"), format!("etcdctl --endpoints={url} {flags} defrag"));
     }
 }
 

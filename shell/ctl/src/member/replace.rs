@@ -68,9 +68,9 @@ fn replace(invocation: &Invocation) -> Result<(), Failure> {
         let target =
             if by_name.is_ok_and(|it| it.old == driver.replacement.old) { &driver.name } else { &*target };
         let resume = format!(
-            "resume with: etcdctl{} member replace {target} --peer-urls={}",
-            session.context_flag(),
-            driver.replacement.peer_urls.join(",")
+            "resume with: etcdctl member replace {} --peer-urls={}",
+            cli::shell_word(target),
+            cli::shell_word(&driver.replacement.peer_urls.join(","))
         );
         warn(format!("If interrupted, {resume}"));
         match invocation.flags.duration("wait-timeout") {

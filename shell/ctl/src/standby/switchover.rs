@@ -54,6 +54,11 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         ));
     }
     let session = Session::without_time_limit(invocation, &[Format::Simple, Format::Json])?;
+    if let Some(context) =
+        session.context.as_ref().filter(|it| it.has_credentials() && !it.admits(&[&standby]))
+    {
+        return Err(context.rejection("standby"));
+    }
     let text = block_on(async {
         let sites = Connections::new(&session, standby)?;
         if invocation.flags.bool("abort") {
@@ -70,7 +75,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
 
 /// A closed stderr must not end the command while the primary is sealed. Ctrl-C closes it in a pipeline.
 fn say(line: &str) {
-    let _ = writeln!(std::io::stderr(), "{}", stdx::gostd::redact::text(line));
+    let _ = writeln!(std::io::stderr(), "{}", cli::complete_commands(&stdx::gostd::redact::text(line)));
 }
 
 fn failure(mut error: switchover::Error) -> Failure {

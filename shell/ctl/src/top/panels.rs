@@ -92,7 +92,9 @@ pub(super) fn scope(overview: &Overview, remedy: &str) -> String {
 /// That the cluster rejects writes and why, if it does.
 pub(super) fn alarm_notice(overview: &Overview) -> Option<String> {
     let names = overview.alarms.join(", ");
-    (!names.is_empty()).then(|| format!("{names}: the cluster rejects writes; run `etcdctl doctor`"))
+    (!names.is_empty()).then(|| {
+        format!("{names}: the cluster rejects writes; run `{}`", cli::complete_commands("etcdctl doctor"))
+    })
 }
 
 const fn text(header: &'static str, rank: u8) -> Column {

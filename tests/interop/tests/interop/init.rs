@@ -9,6 +9,11 @@ fn go_etcd_runs_on_the_generated_files_through_a_ca_rotation() {
 }
 
 #[test]
+fn children_printed_commands_and_credentials_stay_with_the_cluster_of_their_context() {
+    run("contexts", include_str!("init_contexts.sh"), &["etcd", "etcdctl", "etcdutl"]);
+}
+
+#[test]
 fn json_clients_and_proxies_log_in_with_certificates_without_a_cn() {
     run("clients", include_str!("init_clients.sh"), &["etcd", "etcdctl", "etcdutl", "etcd-3.7"]);
 }
