@@ -37,9 +37,9 @@ pub trait Admission {
 #[derive(Clone, Copy)]
 pub(crate) struct Ending<'a>(&'a Status);
 
-impl<'a> Ending<'a> {
-    pub fn status(self) -> &'a Status {
-        self.0
+impl Ending<'_> {
+    pub fn write_to(self, headers: &mut HeaderMap) {
+        crate::status::write_to(self.0, headers);
     }
 }
 

@@ -79,14 +79,14 @@ impl Responder {
     pub(crate) fn unknown_encoding(mut self, status: Ending<'_>) {
         let mut head = self.head(StatusCode::OK);
         head.headers_mut().insert(GRPC_ACCEPT_ENCODING, GZIP);
-        status::write_to(status, head.headers_mut());
+        status.write_to(head.headers_mut());
         note_departure(self.stream.send_response(head, true).map(drop));
     }
 
     /// As [`Responder::status`], with an HTTP status for requests that are not valid gRPC.
     pub(crate) fn refusal(mut self, http_status: StatusCode, status: Ending<'_>) {
         let mut head = self.head(http_status);
-        status::write_to(status, head.headers_mut());
+        status.write_to(head.headers_mut());
         note_departure(self.stream.send_response(head, true).map(drop));
     }
 

@@ -21,7 +21,6 @@ use crate::frame::{Frame, Response};
 use crate::gzip::{self, Encoding};
 use crate::reply::LongMessage;
 use crate::services::Method;
-use crate::status;
 
 /// The sending half of a streaming RPC. Clones can be used on the same thread.
 ///
@@ -339,7 +338,7 @@ impl Outlet {
             Half::Open(mut stream) if self.left.get() > 0 => stream.send_reset(self.reset_reason.get()),
             Half::Open(mut stream) => {
                 let mut trailers = HeaderMap::with_capacity(2);
-                status::write_to(status, &mut trailers);
+                status.write_to(&mut trailers);
                 note_departure(stream.send_trailers(trailers));
             }
             Half::Ended => {}

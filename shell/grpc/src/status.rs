@@ -1,6 +1,5 @@
 //! The status of an RPC in its header form.
 
-use crate::accounts::Ending;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use net::{Code, Status};
 
@@ -12,11 +11,7 @@ pub(crate) fn header_value(code: Code) -> HeaderValue {
 }
 
 /// Writes `grpc-status` and `grpc-message`.
-pub(crate) fn write_to(ending: Ending<'_>, headers: &mut HeaderMap) {
-    write_status(ending.status(), headers);
-}
-
-fn write_status(status: &Status, headers: &mut HeaderMap) {
+pub(crate) fn write_to(status: &Status, headers: &mut HeaderMap) {
     headers.insert(GRPC_STATUS, header_value(status.code));
     if !status.message.is_empty() {
         headers.insert(GRPC_MESSAGE, percent_encode(&status.message));
@@ -118,7 +113,7 @@ mod tests {
             let status = Status::new(Code::NotFound, message);
             let mut headers = HeaderMap::new();
             assert_eq!(read_from(&headers), None);
-            write_status(&status, &mut headers);
+            write_to(&status, &mut headers);
             assert_eq!(read_from(&headers), Some(status));
         }
         assert_eq!(percent_decode(b"%41%zz%4"), "A%zz%4");

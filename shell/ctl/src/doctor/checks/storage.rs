@@ -245,11 +245,16 @@ fn with_other_defragmentations(mut finding: Finding, members: &[&ExaminedMember]
             let text = format!("The learner {} rejects defrag. Stop it, and run on its host", member.name);
             finding = finding.run(text, [OFFLINE_DEFRAG.to_owned()]);
         } else if member.url().is_none() {
-            finding = finding
-                .run(format!("On the host of {}", member.name), [format!("etcdctl defrag {LONG_TIMEOUT}")]);
+            finding = finding.run(format!("On the host of {}", member.name), [local_defrag(member)]);
         }
     }
     finding
+}
+
+/// For the host of `member`. Without endpoints, it would follow a context there.
+fn local_defrag(member: &ExaminedMember) -> String {
+    let url = member.client_urls.first().map_or("127.0.0.1:2379", String::as_str);
+    format!("etcdctl --endpoints={} defrag {LONG_TIMEOUT}", cli::shell_word(url))
 }
 
 /// Adds the steps for members of unknown size. One that is down has to apply the compaction before a defrag frees anything.
@@ -269,8 +274,7 @@ fn with_unmeasured_members(exam: &Exam, mut finding: Finding) -> Finding {
             finding.run(text, [OFFLINE_DEFRAG.to_owned()])
         } else {
             let defrag = format!("defrag {LONG_TIMEOUT}");
-            let command =
-                url.map_or_else(|| format!("etcdctl {defrag}"), |url| exam.etcdctl.at(&[url], &defrag));
+            let command = url.map_or_else(|| local_defrag(member), |url| exam.etcdctl.at(&[url], &defrag));
             finding.run(format!("{text}. {remedy}"), [command])
         };
     }

@@ -129,9 +129,10 @@ fn replace_the_ca_under_a_client(stage: &Stage) {
 fn edit_the_configuration_file(stage: &Stage) {
     let slot = MemberSlot::new(&stage.name("file"));
     let (file, client, peer) = (slot.path().join("etcd.yaml"), slot.endpoint(), slot.peer_url());
+    let data = slot.data().display().to_string();
     let write = |more: &str| {
         let text = format!(
-            "data-dir: data\nlisten-client-urls: http://{client}\nadvertise-client-urls: http://{client}\nlisten-peer-urls: {peer}\n\
+            "data-dir: {data}\nlisten-client-urls: http://{client}\nadvertise-client-urls: http://{client}\nlisten-peer-urls: {peer}\n\
              initial-advertise-peer-urls: {peer}\ninitial-cluster: default={peer}\nroot_password: {SECRET}\nmax-wals: 7\n{more}\n"
         );
         std::fs::write(&file, text).expect("the file can be written");
