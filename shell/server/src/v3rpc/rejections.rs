@@ -16,10 +16,10 @@ pub(crate) fn note_failed_login(user: &str) {
 }
 
 /// Whether a read of `key` is a health check, for which a denial shows that the member works. `etcdctl endpoint health` reads
-/// `health`. grpc-proxy, which is no user, reads and watches `a` in its namespace.
+/// `health`. grpc-proxy, which is no user, reads and watches `a` in its namespace, and Go's also watches `__lostleader`.
 pub(crate) fn is_health_check(account: &Account, key: &[u8]) -> bool {
     key == b"health"
-        || ((key == b"a" || key.ends_with(b"/a"))
+        || ((key == b"a" || key.ends_with(b"/a") || key.ends_with(b"__lostleader"))
             && account.user().is_none()
             && account.common_name().is_none())
 }
