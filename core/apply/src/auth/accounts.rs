@@ -254,7 +254,7 @@ impl Auth {
         if account.is_root { Ok(()) } else { Err(Refusal::Denied) }
     }
 
-    /// Whether somebody may do what any user may. A certificate without a CN has an auth revision but no name, and counts.
+    /// Whether the caller may do what any user may. A certificate without a CN has an auth revision but no name, and counts.
     ///
     /// # Errors
     /// [`Refusal::NoIdentity`]; none while authentication is off.
