@@ -13,6 +13,7 @@ mod ci;
 mod codegen;
 mod compare;
 mod conda;
+mod cpu;
 mod debian;
 mod dist;
 mod footprint;

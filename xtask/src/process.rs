@@ -1,7 +1,9 @@
 //! Running other programs: one way to start them, one way to fail.
 
+use crate::cpu;
 use anyhow::{Context, bail};
 use std::ffi::OsStr;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -91,7 +93,7 @@ pub fn target() -> PathBuf {
 /// When it cannot be started or ends with anything but success.
 pub fn run(command: &mut Command) -> anyhow::Result<()> {
     let shown = shown(command);
-    let status = command.status().with_context(|| format!("cannot start `{shown}`"))?;
+    let status = cpu::wait(&mut command.spawn().with_context(|| format!("cannot start `{shown}`"))?)?;
     if !status.success() {
         bail!("`{shown}` failed: {status}");
     }
@@ -104,12 +106,15 @@ pub fn run(command: &mut Command) -> anyhow::Result<()> {
 /// As [`run`], and when the output is not UTF-8.
 pub fn output(command: &mut Command) -> anyhow::Result<String> {
     let shown = shown(command);
-    let output =
-        command.stderr(Stdio::inherit()).output().with_context(|| format!("cannot start `{shown}`"))?;
-    if !output.status.success() {
-        bail!("`{shown}` failed: {}", output.status);
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::inherit());
+    let mut child = command.spawn().with_context(|| format!("cannot start `{shown}`"))?;
+    let mut output = Vec::new();
+    child.stdout.take().context("its output is piped")?.read_to_end(&mut output)?;
+    let status = cpu::wait(&mut child)?;
+    if !status.success() {
+        bail!("`{shown}` failed: {status}");
     }
-    String::from_utf8(output.stdout).with_context(|| format!("output of `{shown}` is not UTF-8"))
+    String::from_utf8(output).with_context(|| format!("output of `{shown}` is not UTF-8"))
 }
 
 /// True if `program` can be started, that is, it is installed.

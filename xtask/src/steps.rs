@@ -2,7 +2,7 @@
 //!
 //! Tests of real servers mostly wait, and compilers and the simulator only compute, so the two kinds run side by side.
 
-use crate::{process, table, tally};
+use crate::{cpu, process, table, tally};
 use std::sync::Mutex;
 use std::time::Instant;
 
@@ -34,6 +34,7 @@ struct Finished {
     /// Seconds since the run began.
     began: u64,
     seconds: u64,
+    cpu_seconds: f64,
 }
 
 struct Run {
@@ -87,7 +88,7 @@ impl Run {
             let is_ok = tally::check(&format!("cargo xtask ci --only {name}"), run);
             let seconds = self.began.elapsed().as_secs() - began;
             eprintln!("ci: {name} {} in {seconds} s", if is_ok { "done" } else { "FAILED" });
-            self.finished().push(Finished { name, is_ok, began, seconds });
+            self.finished().push(Finished { name, is_ok, began, seconds, cpu_seconds: cpu::take() });
         }
     }
 
@@ -96,13 +97,16 @@ impl Run {
         let row = |step: &Step| match finished.iter().find(|it| it.name == step.name) {
             Some(it) => {
                 let result = if it.is_ok { "done" } else { "FAILED" };
-                [it.name.into(), table::minutes(it.began), table::minutes(it.seconds), result.into()]
+                let cpu = format!("{:.0}", it.cpu_seconds);
+                [it.name.into(), table::minutes(it.began), table::minutes(it.seconds), cpu, result.into()]
             }
-            None => [step.name, "", "", "not run"].map(String::from),
+            None => [step.name, "", "", "", "not run"].map(String::from),
         };
-        let total = ["total", "", &table::minutes(self.began.elapsed().as_secs()), ""].map(String::from);
+        let cpu = format!("{:.0}", finished.iter().map(|it| it.cpu_seconds).sum::<f64>());
+        let total =
+            ["total", "", &table::minutes(self.began.elapsed().as_secs()), &cpu, ""].map(String::from);
         table::render(
-            ["Step", "Began at", "Time", "Result"],
+            ["Step", "Began at", "Time", "CPU seconds", "Result"],
             stages.iter().flat_map(Stage::steps).map(row).chain([total]),
         )
     }

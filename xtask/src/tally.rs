@@ -1,6 +1,6 @@
 //! Counts the tests and checks that passed, failed and were skipped, for the last lines of a run.
 
-use crate::process;
+use crate::{cpu, process};
 use anyhow::{Context, bail, ensure};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,8 +8,8 @@ use std::fmt::{self, Display};
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
-/// The most lines of each panic that are repeated before the summary.
-const PANIC_LINES_MAX: usize = 15;
+/// So many lines from the start of each panic are repeated before the summary, and so many from its end.
+const PANIC_LINES: usize = 12;
 
 /// The results of one thread.
 #[derive(Debug, Default)]
@@ -160,7 +160,7 @@ pub fn run_tests(command: &mut Command) -> anyhow::Result<()> {
             report.push(line.into_owned());
         }
     }
-    let status = tests.wait()?;
+    let status = cpu::wait(&mut tests)?;
     let skipped = std::fs::read_to_string(&skips)?;
     with(|tally| tally.read_skips(&skipped));
     std::fs::remove_file(skips)?;
@@ -172,21 +172,25 @@ pub fn run_tests(command: &mut Command) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The start of each panic message in libtest's report. Backtraces and other output would push the causes out of a log's tail.
+/// Both ends of each panic message in libtest's report. Backtraces and other output would push the causes out of a log's tail.
 fn panics(report: Vec<String>) -> Vec<String> {
-    let (mut kept, mut room) = (Vec::new(), 0);
-    for line in report {
+    let mut messages: Vec<Vec<String>> = Vec::new();
+    let mut is_in_message = false;
+    for line in report.into_iter().filter(|line| !line.is_empty()) {
         if line.starts_with("thread '") && line.contains(" panicked at ") {
-            room = PANIC_LINES_MAX;
+            messages.push(Vec::new());
+            is_in_message = true;
         } else if ["stack backtrace:", "---- ", "failures:"].iter().any(|end| line.starts_with(end)) {
-            room = 0;
+            is_in_message = false;
         }
-        if room > 0 && !line.is_empty() {
-            room -= 1;
-            kept.push(line);
+        if is_in_message && let Some(message) = messages.last_mut() {
+            message.push(line);
         }
     }
-    kept
+    for message in messages.iter_mut().filter(|message| message.len() > 2 * PANIC_LINES) {
+        message.splice(PANIC_LINES..message.len() - PANIC_LINES, ["[...]".to_owned()]);
+    }
+    messages.concat()
 }
 
 /// Prints the summary, and exits with status 1 if anything failed, so that no other line follows it.
@@ -232,6 +236,14 @@ mod tests {
                 "second"
             ]
         );
+    }
+
+    #[test]
+    fn the_summary_has_the_end_of_a_long_trace() {
+        let report =
+            format!("thread 'a' (7) panicked at a.rs:1:1:\n{}the cause\n", "+ command\n".repeat(200));
+        let kept = panics(report.lines().map(String::from).collect());
+        assert_eq!((kept.len(), kept.last().unwrap().as_str()), (2 * PANIC_LINES + 1, "the cause"));
     }
 
     #[test]

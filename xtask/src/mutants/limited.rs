@@ -1,5 +1,6 @@
 //! Runs a program within limits, because a mutant may make it loop, block or allocate without end.
 
+use crate::cpu::{self, Usage};
 use anyhow::Context;
 use std::io::{IsTerminal, Read};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -47,7 +48,8 @@ fn watch(child: &mut Child, cpu_seconds_max: f64, label: &str) -> anyhow::Result
     loop {
         std::thread::sleep(POLL);
         // Before `try_wait`, which removes an exited child from /proc.
-        let (cpu_seconds, resident_bytes) = usage(child).context("cannot read the CPU time from /proc")?;
+        let Usage { cpu_seconds, resident_bytes } =
+            cpu::usage(child).context("cannot read the CPU time from /proc")?;
         if cpu_seconds.floor() > before.floor() {
             show_progress(&format!("{label}: {cpu_seconds:.0} s"));
         }
@@ -60,15 +62,6 @@ fn watch(child: &mut Child, cpu_seconds_max: f64, label: &str) -> anyhow::Result
             return Ok((status, cpu_seconds));
         }
     }
-}
-
-/// CPU seconds and resident bytes.
-fn usage(child: &Child) -> Option<(f64, u64)> {
-    let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.id())).ok()?;
-    // Numbered as in proc(5). The second field is the name, which may have spaces.
-    let field = |number: usize| stat.rsplit_once(") ")?.1.split(' ').nth(number - 3)?.parse::<u64>().ok();
-    let cpu_seconds = (field(14)? + field(15)?) as f64 / rustix::param::clock_ticks_per_second() as f64;
-    Some((cpu_seconds, field(24)? * rustix::param::page_size() as u64))
 }
 
 /// Replaces the last line of a terminal.
