@@ -70,7 +70,7 @@ func normalize(request, ours, theirs proto.Message, state *state) {
 			return cmp.Or(cmp.Compare(a.Alarm, b.Alarm), cmp.Compare(a.MemberID, b.MemberID))
 		})
 	case *pb.LeaseTimeToLiveResponse:
-		normalizeTimeToLive(ours, theirs.(*pb.LeaseTimeToLiveResponse))
+		normalizeTimeToLive(ours, theirs.(*pb.LeaseTimeToLiveResponse), state)
 	case *pb.LeaseLeasesResponse:
 		normalizeLeases(ours, theirs.(*pb.LeaseLeasesResponse), state)
 	}

@@ -21,6 +21,8 @@ type state struct {
 	unhashable, uncompactable map[int64]bool
 	// expiries has the Unix time at which each lease expires.
 	expiries map[int64]int64
+	// mayBeRenewed has the leases that a lock or election RPC has used since their grant.
+	mayBeRenewed map[int64]bool
 	// longestKey and keyBytes bound the keys of this script.
 	longestKey int
 	alarms     []alarm

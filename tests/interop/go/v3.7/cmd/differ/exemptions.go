@@ -23,6 +23,8 @@ var (
 		"Go's protobuf library chooses by a hash of the binary")
 	leaseClock = exempt("a remaining TTL within 10 s of Go's, and the order of leases that expire within 10 s of each other",
 		"the two servers get a request at different times")
+	sessionRenewal = exempt("a shorter remaining TTL than Go's, and the place in the list of leases, after a lock or election RPC with that lease",
+		"Go starts a keep-alive for the lease and cancels it at once, which sometimes renews it")
 	fileSizes = exempt("dbSize and dbSizeInUse, if both are plausible",
 		"they depend on the timing of backend commits")
 	raftIndexes = exempt("the Raft indexes of Status, if both are plausible",

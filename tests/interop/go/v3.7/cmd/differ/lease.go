@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
@@ -63,6 +64,21 @@ func (d *dice) seatWrite() call {
 	return call{electionResign, &v3electionpb.ResignRequest{Leader: leader}}
 }
 
+// sessionLease returns the lease of a lock or election request, or else 0.
+func sessionLease(request any) int64 {
+	switch request := request.(type) {
+	case *v3lockpb.LockRequest:
+		return request.Lease
+	case *v3electionpb.CampaignRequest:
+		return request.Lease
+	case *v3electionpb.ProclaimRequest:
+		return request.GetLeader().GetLease()
+	case *v3electionpb.ResignRequest:
+		return request.GetLeader().GetLease()
+	}
+	return 0
+}
+
 func (d *dice) leaseRead() call {
 	switch d.IntN(3) {
 	case 0:
@@ -79,8 +95,12 @@ const clockSlack = 10
 
 func isAboutSameTime(a, b int64) bool { return max(a-b, b-a) <= clockSlack }
 
-func normalizeTimeToLive(ours, theirs *pb.LeaseTimeToLiveResponse) {
+func normalizeTimeToLive(ours, theirs *pb.LeaseTimeToLiveResponse, state *state) {
 	if leaseClock.applies(theirs.GrantedTTL > 0 && ours.TTL != theirs.TTL && isAboutSameTime(ours.TTL, theirs.TTL)) {
+		ours.TTL = theirs.TTL
+	}
+	isUnrenewed := isAboutSameTime(ours.TTL, state.expiries[ours.ID]-time.Now().Unix())
+	if sessionRenewal.applies(state.mayBeRenewed[ours.ID] && isUnrenewed && ours.TTL < theirs.TTL) {
 		ours.TTL = theirs.TTL
 	}
 	sortBoth(ours.Keys, theirs.Keys, bytes.Compare)
@@ -89,7 +109,11 @@ func normalizeTimeToLive(ours, theirs *pb.LeaseTimeToLiveResponse) {
 // normalizeLeases sorts two lists by ID, unless their order of expiry differs by more than the clocks explain.
 func normalizeLeases(ours, theirs *pb.LeaseLeasesResponse, state *state) {
 	expireTogether := func(a, b *pb.LeaseStatus) bool { return isAboutSameTime(state.expiries[a.ID], state.expiries[b.ID]) }
-	if leaseClock.applies(slices.EqualFunc(ours.Leases, theirs.Leases, expireTogether)) {
+	unrenewed := func(leases []*pb.LeaseStatus) []*pb.LeaseStatus {
+		return slices.DeleteFunc(slices.Clone(leases), func(lease *pb.LeaseStatus) bool { return state.mayBeRenewed[lease.ID] })
+	}
+	if leaseClock.applies(slices.EqualFunc(ours.Leases, theirs.Leases, expireTogether)) ||
+		sessionRenewal.applies(slices.EqualFunc(unrenewed(ours.Leases), unrenewed(theirs.Leases), expireTogether)) {
 		byID := func(a, b *pb.LeaseStatus) int { return int(a.ID - b.ID) }
 		slices.SortFunc(ours.Leases, byID)
 		slices.SortFunc(theirs.Leases, byID)

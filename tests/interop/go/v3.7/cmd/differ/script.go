@@ -28,6 +28,7 @@ func (s script) begin() *state {
 	return &state{
 		revision: 1, longestKey: 1 + int(s.seed%5),
 		unhashable: map[int64]bool{}, uncompactable: map[int64]bool{}, expiries: map[int64]int64{},
+		mayBeRenewed: map[int64]bool{},
 	}
 }
 
@@ -118,6 +119,7 @@ func (d *dice) read() call {
 
 // learn takes from the answer to a write what the next steps build on.
 func (s *state) learn(write exchange) error {
+	s.mayBeRenewed[sessionLease(write.call.request)] = true
 	if write.theirs.code != codes.OK {
 		return nil
 	}
@@ -136,6 +138,7 @@ func (s *state) learn(write exchange) error {
 		}
 	case *pb.LeaseGrantRequest:
 		s.expiries[request.ID] = time.Now().Unix() + request.TTL
+		delete(s.mayBeRenewed, request.ID)
 	case *pb.AlarmRequest:
 		s.learnAlarms(request, answers[0].(*pb.AlarmResponse))
 	}
