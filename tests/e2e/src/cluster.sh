@@ -1,5 +1,6 @@
 # Starts three members and replaces the second, with the commands that an operator types. Runs in a directory
 # with bin/etcd and bin/etcdctl; what it prints is checked by walkthrough.rs.
+ip link set lo up
 mkdir etcd_cluster
 cd etcd_cluster || exit 1
 etcd=../bin/etcd
@@ -20,13 +21,17 @@ member() {
         --initial-cluster "$CLUSTER" \
         --initial-cluster-state "$CLUSTER_STATE" --initial-cluster-token "$TOKEN" 2>log"$1" &
 }
-trap 'kill $(jobs -p) 2>/dev/null; wait' EXIT
+# Prints the output of the first attempt that succeeds. A change of members is rejected until the others have been connected for 5 s.
+retry() {
+    until output=$("$@"); do sleep 0.2; done
+    echo "$output"
+}
 
 member 1 2380 2379
 member 2 2382 2381
 m2=$!
 member 3 2384 2383
-sleep 5
+retry $etcdctl --endpoints=$ENDPOINTS endpoint health >&2
 $etcdctl --endpoints=$ENDPOINTS member list
 echo "client used endpoints:"
 echo "$ENDPOINTS"
@@ -35,19 +40,17 @@ EP=$ENDPOINTS
 ec() { ../bin/etcdctl --endpoints=$EP "$@"; }
 ec put foo "Hello, World"
 ec get foo
-sleep 2 # a member counts as healthy when it has been connected for five seconds; typing takes longer
 m2_id=$(ec member list | grep m2 | awk -F ',' '{print $1}')
-ec member remove "$m2_id"
+retry ec member remove "$m2_id"
 wait $m2
 echo "m2 ended with $?"
-sleep 5
-ec member list
+retry ec member list
 # The new ID depends on the time, and is padded with spaces to 16 characters.
-../bin/etcdctl --endpoints=127.0.0.1:2379,127.0.0.1:2383 member add m4 --peer-urls=http://127.0.0.1:2386 |
+retry ../bin/etcdctl --endpoints=127.0.0.1:2379,127.0.0.1:2383 member add m4 --peer-urls=http://127.0.0.1:2386 |
     sed -E 's/^Member [ 0-9a-f]{16} added/Member ID added/'
 CLUSTER="m1=http://127.0.0.1:2380,m4=http://127.0.0.1:2386,m3=http://127.0.0.1:2384"
 CLUSTER_STATE=existing
 member 4 2386 2385
-sleep 5
+EP=127.0.0.1:2385 retry ec endpoint health >&2
 ec member list | sed 's/^[0-9a-f]*, started, m4/ID, started, m4/' | sort
 EP=127.0.0.1:2385 ec get foo

@@ -4,12 +4,10 @@
 //! use fixed ports and cannot leak a process. A `text` block directly after an `sh` block is that block's whole standard
 //! output, with `...` for any text within a line. A page that mentions `GO_ETCD` gets the path of Go etcd 3.6 in that variable.
 
-use interop::{Programs, Scratch, ours, skip};
+use interop::{Programs, Scratch, isolated_script, ours};
 use std::path::Path;
-use std::process::Command;
 
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs");
-const NAMESPACES: [&str; 5] = ["--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child"];
 const END_OF_BLOCK: &str = "==end-of-block==";
 
 #[derive(Debug, PartialEq)]
@@ -50,22 +48,15 @@ fn run_page(name: &str) {
     let go_etcd = page.contains("GO_ETCD").then_some("etcd-3.6");
     let needed: Vec<_> = ["etcd", "etcdctl", "etcdutl"].into_iter().chain(go_etcd).collect();
     let Some(programs) = Programs::find(&needed) else { return };
-    let mut tools = vec!["ip"];
-    tools.extend(["curl", "jq", "openssl"].into_iter().filter(|tool| page.contains(tool)));
-    let find_tools = format!("type {}", tools.join(" "));
-    let probe = Command::new("unshare").args(NAMESPACES).args(["bash", "-c", &find_tools]).output();
-    if !probe.is_ok_and(|output| output.status.success()) {
-        return skip(&format!("user namespaces and {} are needed", tools.join(", ")));
-    }
     let examples = examples(&page);
     assert!(examples.iter().any(|example| example.output.is_some()), "{name}.md shows no output");
 
     let blocks: Vec<_> =
         examples.iter().map(|example| format!("{}printf {END_OF_BLOCK}\n", example.commands)).collect();
-    let script = format!("ip link set lo up\n{}", blocks.concat());
+    let script = format!("set -euo pipefail\nip link set lo up\n{}", blocks.concat());
+    let tools: Vec<_> = ["curl", "jq", "openssl"].into_iter().filter(|tool| page.contains(tool)).collect();
+    let Some(mut command) = isolated_script(name, &script, &tools) else { return };
     let scratch = Scratch::new(&format!("manual-{name}"));
-    let mut command = Command::new("unshare");
-    command.args(NAMESPACES).args(["timeout", "100", "bash", "-euo", "pipefail", "-c", &script]);
     command.current_dir(scratch.path()).env_clear().env("TMPDIR", scratch.path());
     command.envs(go_etcd.map(|name| ("GO_ETCD", programs.path(name))));
     command.env("PATH", format!("{}:{}", ours("").display(), std::env::var("PATH").expect("PATH is set")));

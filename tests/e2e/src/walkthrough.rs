@@ -3,7 +3,7 @@
 #[path = "../../../core/config/tests/integration/flags_of_3_5.rs"]
 mod flags_of_3_5;
 
-use interop::{MemberSlot, Outcome, Programs, Scratch, Server, ours, skip};
+use interop::{MemberSlot, Outcome, Programs, Scratch, Server, isolated_script, ours, skip};
 use rustix::process::Signal;
 use std::net::TcpListener;
 use std::os::unix::process::ExitStatusExt as _;
@@ -196,16 +196,14 @@ fn the_second_half_of_the_tour_works_with_our_etcdctl() {
 /// Bootstraps three members and replaces the second.
 fn cluster_script(etcdctl: &str) {
     let Some(programs) = Programs::find(&["etcd", etcdctl]) else { return };
-    let Some(_ports) = default_ports() else { return };
+    let Some(mut command) = isolated_script("cluster", include_str!("cluster.sh"), &[]) else { return };
     let scratch = Scratch::new("cluster-script");
     let bin = scratch.path().join("bin");
     std::fs::create_dir(&bin).expect("a directory can be made");
     for (name, program) in [("etcd", "etcd"), ("etcdctl", etcdctl)] {
         std::os::unix::fs::symlink(programs.path(program), bin.join(name)).expect("a link can be made");
     }
-    let mut command = Command::new("timeout");
-    command.args(["50", "bash", "-c", include_str!("cluster.sh")]).current_dir(scratch.path());
-    let Outcome { stdout, stderr, .. } = programs.run_command(&mut command);
+    let Outcome { stdout, stderr, .. } = programs.run_command(command.current_dir(scratch.path()));
     let expected = "\
 264ae6bc59e99892, started, m1, http://127.0.0.1:2380, http://127.0.0.1:2379, false
 5f34407dddde893e, started, m3, http://127.0.0.1:2384, http://127.0.0.1:2383, false

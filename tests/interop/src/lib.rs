@@ -14,6 +14,7 @@
 //! | stop, restart, add or restore members, or find the leader | the other methods of [`Cluster`] |
 //! | join slots by hand | [`initial_cluster_flag`] |
 //! | run etcdctl | [`Programs::etcdctl`] or [`Programs::go_etcdctl`], then [`Etcdctl::ok`] or [`Etcdctl::run`] |
+//! | run a bash script on fixed ports | [`isolated_script`] |
 //! | send an HTTP request, or read a metric | [`http`], [`metric`] |
 //! | wait | [`wait_until`], [`wait_for`], [`eventually`]; for a line of the server log, [`Server::wait_for`] |
 //! | balance, delay or cut connections | [`Relay`] |
@@ -37,6 +38,7 @@ mod relay;
 mod release;
 #[cfg(feature = "certificates")]
 mod s3_server;
+mod script;
 mod server;
 mod wait;
 
@@ -55,5 +57,6 @@ pub use relay::{Action, Chunk, Link, Relay, Traffic};
 pub use release::Release;
 #[cfg(feature = "certificates")]
 pub use s3_server::S3Server;
+pub use script::isolated_script;
 pub use server::{READY, Server};
-pub use wait::{eventually, holds_within, wait_for, wait_until, wait_until_within};
+pub use wait::{HANG_TIMEOUT, eventually, holds_within, wait_for, wait_until, wait_until_within};

@@ -160,6 +160,10 @@ pub(crate) fn run(command: &mut Command, input: &str) -> Outcome {
     let shown = std::iter::once(command.get_program())
         .chain(command.get_args())
         .map(OsStr::to_string_lossy)
+        // A script would bury the output.
+        .map(|word| {
+            word.split_once('\n').map_or_else(|| word.to_string(), |(first, _)| format!("{first}..."))
+        })
         .collect::<Vec<_>>()
         .join(" ");
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());

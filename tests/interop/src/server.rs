@@ -1,5 +1,6 @@
 //! A running server: waited for, ended, and its log.
 
+use crate::wait::HANG_TIMEOUT;
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -8,9 +9,6 @@ use std::time::{Duration, Instant};
 
 /// The line in which etcd says that clients are served.
 pub const READY: &str = "ready to serve client requests";
-
-/// How long a server may take to start or to end.
-const LIMIT: Duration = Duration::from_secs(60);
 
 /// How much of a log a failure shows.
 const LINES_SHOWN: usize = 12;
@@ -104,7 +102,11 @@ impl Server {
             if let Some(status) = self.child.try_wait().expect("a child can be asked") {
                 panic!("the server ended with {status}; {}", self.last_lines());
             }
-            assert!(start.elapsed() < LIMIT, "no {text:?} within {LIMIT:?}; {}", self.last_lines());
+            assert!(
+                start.elapsed() < HANG_TIMEOUT,
+                "no {text:?} within {HANG_TIMEOUT:?}; {}",
+                self.last_lines()
+            );
             std::thread::sleep(POLL);
         }
     }
@@ -138,8 +140,8 @@ impl Server {
                 return status;
             }
             assert!(
-                start.elapsed() < LIMIT,
-                "the server did not end within {LIMIT:?}; {}",
+                start.elapsed() < HANG_TIMEOUT,
+                "the server did not end within {HANG_TIMEOUT:?}; {}",
                 self.last_lines()
             );
             std::thread::sleep(POLL);

@@ -3,16 +3,19 @@
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
+/// Ends a wait that hangs. It must not judge speed, so it is far above what a busy machine needs.
+pub const HANG_TIMEOUT: Duration = Duration::from_mins(5);
+
 /// Polls until `condition` holds. `what` describes it in the message of a timeout.
 ///
 /// # Panics
-/// After a minute.
+/// After [`HANG_TIMEOUT`].
 #[track_caller]
 pub fn wait_until(what: &str, condition: impl FnMut() -> bool) {
-    wait_until_within(TIMEOUT, what, condition);
+    wait_until_within(HANG_TIMEOUT, what, condition);
 }
 
-/// As [`wait_until`], for a condition that needs more time, or a test that allows less.
+/// As [`wait_until`], with another timeout.
 ///
 /// # Panics
 /// After `timeout`.
@@ -29,7 +32,7 @@ pub fn holds_within(timeout: Duration, mut condition: impl FnMut() -> bool) -> b
 /// Polls until `attempt` returns a value. `what` describes it in the message of a timeout.
 ///
 /// # Panics
-/// After a minute.
+/// After [`HANG_TIMEOUT`].
 #[track_caller]
 pub fn wait_for<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     eventually(|| attempt().ok_or(what))
@@ -38,12 +41,12 @@ pub fn wait_for<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
 /// Repeats `attempt` until it succeeds.
 ///
 /// # Panics
-/// After a minute, with the last error.
+/// After [`HANG_TIMEOUT`], with the last error.
 #[track_caller]
 pub fn eventually<T, E: Debug>(attempt: impl FnMut() -> Result<T, E>) -> T {
-    match poll(TIMEOUT, attempt) {
+    match poll(HANG_TIMEOUT, attempt) {
         Ok(value) => value,
-        Err(error) => panic!("timed out after {TIMEOUT:?}: {error:?}"),
+        Err(error) => panic!("timed out after {HANG_TIMEOUT:?}: {error:?}"),
     }
 }
 
@@ -58,5 +61,4 @@ fn poll<T, E>(timeout: Duration, mut attempt: impl FnMut() -> Result<T, E>) -> R
     }
 }
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

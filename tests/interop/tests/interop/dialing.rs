@@ -1,22 +1,13 @@
 //! Outgoing connections of whole programs. Each scenario of `dialing.sh` has its own network and an empty `/etc`.
 
-use interop::{Programs, Scratch, skip};
-use std::process::Command;
+use interop::{Programs, Scratch, isolated_script};
 
 fn scenario(name: &str) {
     let names = ["etcd", "etcdctl", "etcd-3.7", "etcdctl-3.7"];
     let Some(programs) = Programs::find(&names) else { return };
-    let namespaces = ["--map-root-user", "--mount", "--net"];
-    let probe = Command::new("unshare").args(namespaces).args(["tinyproxy", "-v"]).output();
-    if !probe.is_ok_and(|output| output.status.success()) {
-        return skip("namespaces and tinyproxy are needed");
-    }
+    let Some(mut command) = isolated_script(name, include_str!("dialing.sh"), &["tinyproxy"]) else { return };
     let scratch = Scratch::new(name);
-    let mut command = Command::new("timeout");
-    command.args(["60", "unshare"]).args(namespaces).current_dir(scratch.path());
-    command
-        .args(["bash", "-c", include_str!("dialing.sh"), name])
-        .args(names.map(|name| programs.path(name)));
+    command.current_dir(scratch.path()).args(names.map(|name| programs.path(name)));
     programs.run_command(&mut command).expect_success();
 }
 

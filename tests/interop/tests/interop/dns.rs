@@ -1,32 +1,23 @@
 //! Members and clients that find each other: through DNS, beside those of Go, and through another cluster.
 
-use interop::{MemberSlot, Programs, Scratch, Server, ours, skip};
-use std::process::Command;
+use interop::{MemberSlot, Programs, Scratch, Server, isolated_script, ours};
 
 #[test]
 fn members_and_clients_find_each_other_through_dns() {
     let names = ["etcd", "etcdctl", "etcd-3.7", "etcdctl-3.7", "java-client"];
     let Some(programs) = Programs::find(&names) else { return };
-    // The port of DNS and the file that names the server are those of the machine, but for whoever has namespaces.
-    let namespaces = ["--map-root-user", "--mount", "--net"];
-    let has_namespaces = Command::new("unshare").args(namespaces).arg("true").status();
-    if !has_namespaces.is_ok_and(|status| status.success())
-        || Command::new("dnsmasq").arg("-v").output().is_err()
-    {
-        return skip("namespaces and dnsmasq are needed");
-    }
     let run = |etcd: &str, etcdctl: &str| {
+        let mut command = isolated_script("dns_cluster", include_str!("dns_cluster.sh"), &["dnsmasq"])?;
         let scratch = Scratch::new("dns");
-        let mut command = Command::new("timeout");
-        command.args(["60", "unshare"]).args(namespaces).current_dir(scratch.path());
-        command.args(["bash", "-c", include_str!("dns_cluster.sh"), "dns_cluster"]);
-        command.args([etcd, etcdctl, "java-client"].map(|name| programs.path(name)));
-        programs.run_command(&mut command).expect_success()
+        command
+            .current_dir(scratch.path())
+            .args([etcd, etcdctl, "java-client"].map(|name| programs.path(name)));
+        Some(programs.run_command(&mut command).expect_success())
     };
-    let expected = run("etcd-3.7", "etcdctl-3.7");
+    let Some(expected) = run("etcd-3.7", "etcdctl-3.7") else { return };
     let is_whole = ["m3.example.test", "\ndone\n"].iter().all(|part| expected.contains(part));
     assert!(expected.starts_with("k\nv\n") && is_whole, "{expected}");
-    assert_eq!(run("etcd", "etcdctl"), expected);
+    assert_eq!(run("etcd", "etcdctl"), Some(expected));
 }
 
 /// Through another etcd, which asks who wants to know.

@@ -24,7 +24,7 @@ const SECRET: &str = "s3cr3t";
 /// For a state that takes a while to come about.
 const LIMIT: Duration = Duration::from_secs(120);
 /// Findings about the machine, which other tests can make true.
-const OF_A_BUSY_MACHINE: [&str; 3] = ["slow-disk", "slow-link", "slow-reads"];
+const OF_A_BUSY_MACHINE: [&str; 4] = ["slow-disk", "slow-link", "slow-reads", "slow-requests"];
 
 #[test]
 fn failed_members_and_links_are_named() {

@@ -1,6 +1,6 @@
 //! The files of `etcdutl init` and `etcdutl cert`, with Go etcd and through the life of a cluster.
 
-use interop::{Programs, Scratch, skip};
+use interop::{Programs, Scratch, isolated_script, skip};
 use std::process::Command;
 
 #[test]
@@ -38,15 +38,8 @@ fn the_root_of_an_intermediate_ca_is_reported_and_once_trimmed_admits_nobody() {
 /// Runs `script` with the paths of the programs `names` as its arguments.
 fn run(name: &str, script: &str, names: &[&'static str]) {
     let Some(programs) = Programs::find(names) else { return };
-    let namespaces = ["--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child"];
-    let probe =
-        Command::new("unshare").args(namespaces).args(["bash", "-c", "type ip curl openssl"]).output();
-    if !probe.is_ok_and(|output| output.status.success()) {
-        return skip("user namespaces, ip, curl and openssl are needed");
-    }
+    let Some(mut command) = isolated_script("init", script, &["curl", "openssl"]) else { return };
     let scratch = Scratch::new(name);
-    let mut command = Command::new("unshare");
-    command.args(namespaces).args(["timeout", "110", "bash", "-c", script, "init"]);
     command.args(names.iter().map(|name| programs.path(name))).current_dir(scratch.path());
     command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
     programs.run_command(&mut command).expect_success();

@@ -40,7 +40,7 @@ pub(crate) fn with_old_error_fields(text: &str, order: fn(&mut Value)) -> String
 /// Repeats `probe` on new Go members until no deadline has the unusual error that [`Gateway::ask_go`] explains.
 pub(crate) fn usual_transcript(probe: impl Fn() -> String) -> String {
     let is_usual = |section: &str| {
-        !section.contains("[Grpc-Timeout: 200m]")
+        !section.contains("[Grpc-Timeout: 3000m]")
             || section.contains(r#""code":4,"#) && section.contains(r#""context deadline exceeded""#)
     };
     let mut transcripts = (0..10).map(|_| probe());

@@ -20,8 +20,8 @@ fn fill(programs: &Programs, endpoint: &str, megabytes: u64) {
 
 /// Without the endpoint.
 fn hash(programs: &Programs, endpoint: &str) -> String {
-    programs.etcdctl(endpoint).ok(&["get", "none"]);
-    programs.etcdctl(endpoint).ok(&["endpoint", "hashkv"]).replace(endpoint, "")
+    programs.etcdctl(endpoint).ok(&["--command-timeout=5m", "get", "none"]);
+    programs.etcdctl(endpoint).ok(&["--command-timeout=5m", "endpoint", "hashkv"]).replace(endpoint, "")
 }
 
 /// The number in the last field `name` of a server log.

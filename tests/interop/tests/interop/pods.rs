@@ -1,24 +1,17 @@
 //! `--stateful-set` against a file that stands in for the API server. `cargo xtask chart` has the real one, and a kubelet.
 
-use interop::{Authority, Programs, Scratch, skip};
-use std::process::Command;
+use interop::{Authority, Programs, Scratch, isolated_script};
 
 /// Runs a scenario of `pods.sh` in its own network.
 fn scenario(name: &str) {
     let names = ["etcd", "etcdctl-3.7"];
     let Some(programs) = Programs::find(&names) else { return };
-    let namespaces = ["--map-root-user", "--mount", "--net", "--pid", "--fork", "--kill-child"];
-    let probe = Command::new("unshare").args(namespaces).args(["openssl", "version"]).output();
-    if !probe.is_ok_and(|output| output.status.success()) {
-        return skip("namespaces and openssl are needed");
-    }
+    let Some(mut command) = isolated_script(name, include_str!("pods.sh"), &["openssl"]) else { return };
     let scratch = Scratch::new(name);
     let authority = Authority::new(scratch.path(), "ca");
     let certificate = authority.sign("peer", &["127.0.0.1", "*.headless.test"], 1);
     let nameless = authority.sign("nameless", &["127.0.0.1"], 2);
-    let mut command = Command::new("timeout");
-    command.args(["-sKILL", "300", "unshare"]).args(namespaces).current_dir(scratch.path());
-    command.args(["bash", "-c", include_str!("pods.sh"), name]).args(names.map(|name| programs.path(name)));
+    command.current_dir(scratch.path()).args(names.map(|name| programs.path(name)));
     command.args([
         authority.file(),
         certificate.certificate,

@@ -69,9 +69,13 @@ fn a_live_cluster_migrates_from_go_and_back() {
     let held = ["--hold-cluster-version=3.5", "--snapshot-catchup-entries=1", "--snapshot-count=20"];
     let flags = ["--enable-v2", "--snapshot-count=500", "--unsafe-no-fsync", "--strict-reconfig-check=false"];
     let mut cluster = Cluster::start("v2-migration", &[&go, &go, &go], &flags);
-    let (first, endpoints) = (cluster.endpoint(0), cluster.endpoints());
+    let first = cluster.endpoint(0);
     let (hidden_index, _) = eventually(|| send(&first, "PUT", "dir/_hidden?value=h&ttl=1000"));
-    let writer = std::thread::spawn(move || client(&endpoints, &IS_DONE));
+    let start_writer = |endpoints: String| {
+        IS_DONE.store(false, Ordering::Relaxed);
+        std::thread::spawn(move || client(&endpoints, &IS_DONE))
+    };
+    let writer = start_writer(cluster.endpoints());
 
     cluster.stop(2);
     outrun(&first);
@@ -87,7 +91,11 @@ fn a_live_cluster_migrates_from_go_and_back() {
     member(&["update", id, &urls()]);
     send(&cluster.endpoint(2), "PUT", "added?value=1").expect("an unstarted member is no obstacle");
     member(&["remove", id]);
+    // The stores are read one after the other, so they can be equal only between writes.
+    IS_DONE.store(true, Ordering::Relaxed);
+    let mut acknowledged = writer.join().unwrap();
     agreed(&cluster);
+    let writer = start_writer(cluster.endpoints());
     for index in [1, 0] {
         cluster.stop(index);
         cluster.run(index, &own, &held);
@@ -106,7 +114,8 @@ fn a_live_cluster_migrates_from_go_and_back() {
         cluster.run(index, &go, &[]);
     }
     IS_DONE.store(true, Ordering::Relaxed);
-    let (acknowledged, keys) = (writer.join().unwrap(), agreed(&cluster));
+    acknowledged.extend(writer.join().unwrap());
+    let keys = agreed(&cluster);
     assert!(!acknowledged.is_empty() && acknowledged.iter().all(|key| keys.contains(key)), "{keys}");
     let hidden = send(&cluster.endpoint(2), "GET", "dir/_hidden").unwrap().1;
     assert!(hidden["modifiedIndex"] == hidden_index && hidden["ttl"].as_u64() > Some(0), "{hidden}");

@@ -157,7 +157,8 @@ var gatewayCalls = []gatewayRequest{
 	{path: "/v3/maintenance/downgrade", body: `{"action":"VALIDATE","version":"3.6"}`},
 	{path: "/v3/maintenance/downgrade", body: `{"action":"CANCEL"}`},
 	{path: "/v3/lock/lock", body: `{"name":"bG9jaw=="}`},
-	{path: "/v3/lock/lock", body: `{"name":"bG9jaw=="}`, headers: []string{"Grpc-Timeout: 200m"}},
+	// The grant and the put must finish before the deadline, or the later revisions differ.
+	{path: "/v3/lock/lock", body: `{"name":"bG9jaw=="}`, headers: []string{"Grpc-Timeout: 3000m"}},
 	{path: "/v3/lock/lock", body: `{"name":"bG9jaw==","lease":"9"}`},
 	{path: "/v3/lock/unlock", body: `{"key":"bG9jaw=="}`},
 	{path: "/v3/election/leader", body: `{"name":"ZWxlY3Rpb24="}`},
