@@ -14,28 +14,18 @@ jobs:
       matrix:
         # The steps of a shard share a build, and their time limits add up to less than the job's.
         include:
-          - steps: bench patroni site-losses restores releases
+          - steps: backups clients faults docs
             build: test
-          - steps: switchovers upgrade apps model docs
-            build: test
-          - steps: bit-flips client-matrix robustness soak
-            build: test
-          - steps: suites sim
+          - steps: sim model suites
             build: test
           - steps: chart
             build: test
-          - steps: mutants
-            build: mutants
-          - steps: build leader-losses mixes
+          - steps: mutants fuzz
+            build: instrumented
+          - steps: runbooks memory install
             build: quick
-          - steps: footprint runbooks
-            build: quick
-          - steps: fuzz
-            build: fuzz
-          - steps: packages kubernetes
+          - steps: packages
             build: release
-          - steps: cargo-install
-            build: none
     runs-on: ubuntu-24.04
     timeout-minutes: 355
     container:
@@ -56,7 +46,7 @@ jobs:
         run: echo 1280 >/proc/sys/fs/inotify/max_user_instances
       - uses: actions/checkout@v5
         with:
-          # The upgrade, chart and runbooks steps build the last release.
+          # The backups, chart and runbooks steps build the last release.
           fetch-depth: 0
       - uses: ./.github/actions/languages
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"

@@ -2,6 +2,7 @@
 
 mod bounded;
 mod record;
+mod scope;
 mod steps;
 #[cfg(test)]
 mod tests;
@@ -67,8 +68,8 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         }
         results.run(&open, Subject::current)?;
     }
-    print!("\n{}", results.table(STEPS));
     let subject = Subject::current()?;
+    print!("\n{}", results.table(STEPS, &subject));
     let names: Vec<_> =
         chosen.iter().filter(|step| !results.has_passed(step, &subject)).map(|step| step.name).collect();
     ensure!(
@@ -109,7 +110,7 @@ impl Results {
     }
 
     fn has_passed(&self, step: &Step, subject: &Subject) -> bool {
-        Record::read(&self.path(step, "json")).is_some_and(|record| record.qualifies(subject))
+        Record::read(&self.path(step, "json")).is_some_and(|record| record.qualifies(step, subject))
     }
 
     /// Runs `steps`, and records their results.
@@ -121,7 +122,9 @@ impl Results {
         for (number, step) in (1..).zip(steps) {
             let (path, log, began) = (self.path(step, "json"), self.path(step, "log"), Instant::now());
             eprintln!("qualify: [{number}/{}] {}, logging to {}", steps.len(), step.name, log.display());
-            let mut record = Record { subject: current()?, outcome: Outcome::Unfinished, seconds: 0 };
+            let commands = step.commands.iter().map(|&command| command.to_owned()).collect();
+            let mut record =
+                Record { subject: current()?, commands, outcome: Outcome::Unfinished, seconds: 0 };
             record.write(&path)?;
             record.outcome = bounded::run(step, record.subject.seed(), &log)?;
             record.seconds = began.elapsed().as_secs();
@@ -141,10 +144,12 @@ impl Results {
         Ok(())
     }
 
-    fn table(&self, steps: &[Step]) -> String {
+    fn table(&self, steps: &[Step], current: &Subject) -> String {
         let row = |step: &Step| match Record::read(&self.path(step, "json")) {
-            Some(Record { subject, outcome, seconds }) => {
-                [step.name.into(), subject.to_string(), outcome.word().into(), table::minutes(seconds)]
+            Some(record) => {
+                let is_outdated = record.outcome == Outcome::Passed && !record.qualifies(step, current);
+                let result = if is_outdated { "outdated" } else { record.outcome.word() };
+                [step.name.into(), record.subject.to_string(), result.into(), table::minutes(record.seconds)]
             }
             None => [step.name, "", "not run", ""].map(String::from),
         };

@@ -22,7 +22,11 @@ pub fn run(step: &Step, seed: u64, log: &Path) -> anyhow::Result<Outcome> {
     let mut command = process::tool("setpriv");
     command.args(["--pdeathsig=TERM", "timeout", "--kill-after=30", &step.limit_seconds.to_string()]);
     // With a trap, the shell waits for a command that cleans up after the signal.
-    command.args(["sh", "-ec", &format!("trap 'exit 143' TERM; set -x\n{}", step.commands.join("\n"))]);
+    command.args([
+        "bash",
+        "-ec",
+        &format!("trap 'exit 143' TERM; PS4='+ at $SECONDS s: '; set -x\n{}", step.commands.join("\n")),
+    ]);
     // With CI=true a skipped test is a failure.
     command.current_dir(process::root()).env("CI", "true").env("SEED", seed.to_string());
     command.process_group(0).stdin(Stdio::null()).stderr(file.try_clone()?).stdout(file);

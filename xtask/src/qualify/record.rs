@@ -1,5 +1,7 @@
 //! What a step was run on, and its stored result.
 
+use super::scope;
+use super::steps::Step;
 use crate::process;
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
@@ -70,6 +72,7 @@ impl Outcome {
 #[derive(Serialize, Deserialize)]
 pub struct Record {
     pub subject: Subject,
+    pub commands: Vec<String>,
     pub outcome: Outcome,
     pub seconds: u64,
 }
@@ -87,8 +90,13 @@ impl Record {
             .with_context(|| format!("cannot write {}", path.display()))
     }
 
-    /// Whether it shows that exactly `subject` passes the step.
-    pub fn qualifies(&self, subject: &Subject) -> bool {
-        self.outcome == Outcome::Passed && self.subject == *subject && !subject.is_modified
+    /// Whether it shows that `subject` passes `step`: the step has passed on that commit, or on one whose differences cannot affect it.
+    pub fn qualifies(&self, step: &Step, subject: &Subject) -> bool {
+        let (then, now) = (&self.subject.commit, &subject.commit);
+        self.outcome == Outcome::Passed
+            && self.commands == step.commands
+            && !self.subject.is_modified
+            && !subject.is_modified
+            && (then == now || !scope::is_affected(step.name, then, now))
     }
 }

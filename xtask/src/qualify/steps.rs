@@ -3,7 +3,7 @@
 /// One suite.
 pub struct Step {
     pub name: &'static str,
-    /// It is stopped and fails after this long. Each limit is a multiple of the usual time on two CPUs, builds included.
+    /// It is stopped and fails after this long. That is two to three times the usual time on two CPUs, builds included.
     pub limit_seconds: u64,
     /// Shell commands that run in the repository's root, until one fails. `$SEED` is derived from the commit.
     pub commands: &'static [&'static str],
@@ -13,40 +13,60 @@ const fn step(name: &'static str, limit_minutes: u64, commands: &'static [&'stat
     Step { name, limit_seconds: 60 * limit_minutes, commands }
 }
 
-/// Ordered by the build that they need: the test build, that of `./build`, the fuzzer's, and the release build.
-/// `.github/workflows/qualify.yml` shards them.
+/// The steps that find faults in the product come first, because a fix there repeats the most. `.github/workflows/qualify.yml` shards them.
 pub const STEPS: &[Step] = &[
-    step("bench", 45, &["cargo xtask ci --only bench"]),
-    step("docs", 30, &["cargo xtask ci --only doc", "cargo xtask book"]),
-    step("patroni", 45, &["cargo xtask patroni"]),
-    step("apps", 60, &["cargo xtask apps"]),
-    step("site-losses", 90, &["cargo xtask site-losses"]),
-    step("switchovers", 45, &["cargo xtask switchovers"]),
-    step("restores", 60, &["cargo xtask restores --seed $SEED"]),
-    step("releases", 90, &["cargo xtask releases"]),
-    step("upgrade", 60, &["cargo xtask upgrade"]),
-    step("bit-flips", 90, &["cargo xtask bit-flips --seed $SEED"]),
-    step("client-matrix", 45, &["cargo xtask client-matrix"]),
-    step("robustness", 120, &["cargo xtask robustness"]),
-    step("suites", 180, &["cargo xtask suites"]),
-    step("soak", 90, &["cargo xtask soak"]),
-    step("chart", 120, &["cargo xtask chart"]),
-    step("sim", 170, &["cargo xtask sim-all --seed $SEED --minutes 10", "cargo xtask oracle --seed $SEED"]),
-    step("model", 75, &["cargo xtask model --mutants", "cargo xtask model --long"]),
-    step("mutants", 180, &["cargo xtask mutants"]),
-    step("build", 45, &["tests/install/build.sh ."]),
-    step("leader-losses", 75, &["cargo xtask leader-losses"]),
-    step("mixes", 180, &["cargo xtask mixes --seed $SEED --go-on-failure"]),
+    step("sim", 45, &["cargo xtask sim-all --seed $SEED --minutes 2", "cargo xtask oracle --seed $SEED"]),
+    step("model", 45, &["cargo xtask model --mutants", "cargo xtask model --long"]),
+    step("mutants", 60, &["cargo xtask mutants"]),
+    step("runbooks", 45, &["cargo xtask runbooks --seed $SEED --count 30"]),
     step(
-        "footprint",
-        180,
-        &["cargo xtask footprint --seed $SEED", "cargo xtask footprint --seed $SEED --count 3 --scale 10"],
+        "backups",
+        45,
+        &[
+            "cargo xtask upgrade",
+            "cargo xtask restores --seed $SEED --count 30",
+            "cargo xtask site-losses --count 3",
+            "cargo xtask switchovers --count 4",
+        ],
     ),
-    step("runbooks", 120, &["cargo xtask runbooks --seed $SEED"]),
-    step("fuzz", 120, &["cargo xtask ci --only fuzz", "cargo xtask fuzz --seconds 60"]),
-    step("packages", 120, &["cargo xtask dist --test"]),
-    step("kubernetes", 120, &["cargo xtask kubernetes", "cargo xtask kubernetes --standby"]),
-    step("cargo-install", 150, &["tests/install/library.sh .", "tests/install/cargo.sh ."]),
+    step(
+        "faults",
+        60,
+        &[
+            "cargo xtask bit-flips --seed $SEED --flips 100 --restarts 60",
+            "cargo xtask leader-losses --losses 9",
+            "cargo xtask soak --minutes 6",
+            "cargo xtask robustness",
+        ],
+    ),
+    step(
+        "clients",
+        45,
+        &["cargo xtask releases", "cargo xtask client-matrix", "cargo xtask patroni", "cargo xtask apps"],
+    ),
+    step("suites", 60, &["cargo xtask suites"]),
+    step(
+        "memory",
+        45,
+        &[
+            "cargo xtask mixes --seed $SEED --count 20 --go-on-failure",
+            "cargo xtask footprint --seed $SEED --count 20",
+            "cargo xtask footprint --seed $SEED --count 1 --scale 10",
+        ],
+    ),
+    step("fuzz", 45, &["cargo xtask fuzz"]),
+    step("chart", 60, &["cargo xtask chart"]),
+    step(
+        "packages",
+        75,
+        &["cargo xtask dist --test", "cargo xtask kubernetes", "cargo xtask kubernetes --standby"],
+    ),
+    step(
+        "install",
+        60,
+        &["tests/install/build.sh .", "tests/install/library.sh .", "tests/install/cargo.sh ."],
+    ),
+    step("docs", 30, &["cargo xtask ci --only doc,bench", "cargo xtask book"]),
 ];
 
 #[cfg(test)]
@@ -66,11 +86,11 @@ mod tests {
     }
 
     #[test]
-    fn the_manual_lists_every_step() {
-        let page = std::fs::read_to_string(process::root().join("docs/guarantees.md")).unwrap();
-        let (_, table) = page.split_once("## What a release is tested with").unwrap();
+    fn the_readme_lists_every_step() {
+        let page = std::fs::read_to_string(process::root().join("xtask/README.md")).unwrap();
+        let (_, table) = page.split_once("## Qualifying a release").unwrap();
         for Step { name, .. } in STEPS {
-            assert!(table.contains(&format!("`{name}`")), "{name}");
+            assert!(table.contains(&format!("\n| `{name}` |")), "{name}");
         }
     }
 

@@ -20,7 +20,7 @@ fn a_failure_stops_its_step_but_not_the_run_and_only_a_pass_is_skipped_later() {
     let results = results("failure");
     results.run(&[&FAILING, &PASSING], || Ok(commit("a"))).unwrap();
     assert!(results.has_passed(&PASSING, &commit("a")) && !results.has_passed(&FAILING, &commit("a")));
-    let table = results.table(&[FAILING, PASSING, Step { name: "unknown", ..PASSING }]);
+    let table = results.table(&[FAILING, PASSING, Step { name: "unknown", ..PASSING }], &commit("a"));
     for row in
         ["| failing | 000000ff | FAILED ", "| passing | 000000ff | passed ", "| unknown |          | not run"]
     {
@@ -41,12 +41,22 @@ fn a_pass_counts_only_for_the_unmodified_commit_that_it_began_and_ended_on() {
 }
 
 #[test]
+fn a_pass_does_not_count_for_other_commands() {
+    let results = results("commands");
+    results.run(&[&PASSING], || Ok(commit("a"))).unwrap();
+    assert!(results.table(&[Step { commands: &["true"], ..PASSING }], &commit("a")).contains("outdated"));
+}
+
+#[test]
 fn an_interrupted_step_loses_its_earlier_pass() {
     let results = results("interrupted");
     results.run(&[&PASSING], || Ok(commit("a"))).unwrap();
     let mut once = Some(commit("a"));
     assert!(results.run(&[&PASSING], || once.take().context("interrupted")).is_err());
-    assert!(!results.has_passed(&PASSING, &commit("a")) && results.table(&[PASSING]).contains("unfinished"));
+    assert!(
+        !results.has_passed(&PASSING, &commit("a"))
+            && results.table(&[PASSING], &commit("a")).contains("unfinished")
+    );
 }
 
 #[test]
@@ -56,7 +66,7 @@ fn a_step_that_hangs_times_out_and_leaves_no_process() {
     let (results, step) = (results("hang"), Step { name: "hanging", limit_seconds: 1, commands });
     results.run(&[&step], || Ok(commit("a"))).unwrap();
     process::run(Command::new("flock").arg("--wait=60").arg(results.path(&step, "log")).arg("true")).unwrap();
-    assert!(results.table(&[step]).contains("TIMED OUT"));
+    assert!(results.table(&[step], &commit("a")).contains("TIMED OUT"));
 }
 
 #[test]
