@@ -89,6 +89,17 @@ pub async fn ask_for_lists(peers: &impl Peers, urls: Vec<&str>, limit: Duration)
     responses.map(|(url, (cluster, members))| MemberList::new(url, cluster, members)).collect()
 }
 
+/// As [`ask_for_lists`], of the peers that confirm a linearizable read, and so have a quorum. Go etcd 3.4 confirms none.
+pub async fn ask_for_confirmed_lists(
+    peers: &impl Peers,
+    urls: Vec<&str>,
+    limit: Duration,
+) -> Vec<MemberList> {
+    let reads = all(urls.iter().map(|url| timeout(peers, limit, peers.downgrade_is_enabled(url)))).await;
+    let confirmed = urls.iter().zip(reads).filter(|(_, read)| read.flatten().is_some());
+    ask_for_lists(peers, confirmed.map(|(url, _)| *url).collect(), limit).await
+}
+
 /// The place of a member without data in a cluster that exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assignment {

@@ -238,6 +238,21 @@ impl Start {
         }
     }
 
+    /// Takes the responses to [`Question::Leader`]: the lists of the peers that have confirmed a linearizable read. `identity` is
+    /// the directory's. If they list it at other URLs than the `advertised` ones, it is a copy, which they never dial.
+    pub fn take_confirmed_lists(
+        &mut self,
+        identity: Option<(ClusterId, MemberId)>,
+        advertised: &[String],
+        lists: &[MemberList],
+    ) {
+        let has_this_member = |list: &MemberList| {
+            let is_here = |member: &Member| member.peer_urls.iter().any(|url| advertised.contains(url));
+            list.members.iter().any(|member| identity == Some((list.cluster, member.id)) && is_here(member))
+        };
+        self.peers = if lists.iter().any(has_this_member) { Peers::Quorum } else { Peers::Silent };
+    }
+
     /// Takes the response to [`Question::Place`].
     pub fn take_place(&mut self) {
         self.peers = Peers::Listed;

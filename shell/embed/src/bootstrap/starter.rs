@@ -180,6 +180,7 @@ impl<'a> Starter<'a> {
                 }
             }
             Question::Lists => self.ask_for_lists()?,
+            Question::Leader => self.ask_for_leader()?,
             Question::Place => {
                 founders::discover(&mut self.options)?;
                 self.place = Some(joining::find_place(&self.options)?);
@@ -238,6 +239,18 @@ impl<'a> Starter<'a> {
             .start
             .earlier_place()
             .map(|(joining, members)| JoinInfo { joining, members: members.to_vec() });
+        Ok(())
+    }
+
+    fn ask_for_leader(&mut self) -> Result<(), JoinError> {
+        let (disk, boot) = (RealDisk::new(), &self.options.boot);
+        let identity = node::recorded::identity(&disk, &boot.data_dir, boot.wal_dir.as_deref());
+        let mut others = node::recorded::members(&disk, &boot.data_dir);
+        others.retain(|member| identity.is_some_and(|(_, own)| own != member.id));
+        let urls = others.iter().flat_map(|member| &member.peer_urls).map(String::as_str).collect();
+        // If this member led, the others need time for an election.
+        let lists = joining::confirmed_lists(&self.options, urls, POLL_TIMEOUTS[1])?;
+        self.start.take_confirmed_lists(identity, &self.options.advertise_peer_urls, &lists);
         Ok(())
     }
 
@@ -362,6 +375,11 @@ impl<'a> Starter<'a> {
             Reason::Archived => StartError::Failed(format!(
                 "this member has no data, and would start an empty cluster although --backup-url holds a backup. {BESIDE_BACKUP}"
             )),
+            Reason::QuorumAlive => StartError::Flags(
+                "the other members of this cluster have a quorum, so --force-new-cluster would split it; remove that flag. To \
+                 keep only this member's data, and lose any later writes of the others, stop them first"
+                    .into(),
+            ),
             Reason::StandbyJoins => StartError::Flags(
                 "a standby is a new cluster of one member; to join a cluster, remove --standby-url".into(),
             ),

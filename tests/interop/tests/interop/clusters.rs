@@ -405,6 +405,23 @@ fn one_member_goes_on_with_the_data_of_a_lost_cluster() {
 }
 
 #[test]
+fn a_new_cluster_is_not_forced_while_the_others_have_a_quorum() {
+    let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
+    let own = ours("etcd");
+    for (name, others) in [("own", own.clone()), ("go", programs.path("etcd-3.7"))] {
+        let mut cluster = Cluster::start(&format!("alive-{name}"), &[&own, &others, &others], &[]);
+        cluster.stop(0);
+        let etcdctl = programs.go_etcdctl(&cluster.endpoint(1));
+        wait_until("a write", || etcdctl.run(&["put", "k", "later"]).code() == 0);
+        crate::rejoin::assert_rejected(&mut cluster, 0, &["--force-new-cluster"], &["have a quorum"]);
+        assert_eq!(etcdctl.ok(&["get", "k", "--print-value-only"]), "later\n");
+        // One that runs without a quorum is no obstacle.
+        cluster.kill(2);
+        cluster.run(0, &own, &["--force-new-cluster"]);
+    }
+}
+
+#[test]
 fn a_new_cluster_is_forced_once_and_not_again_by_a_snapshot() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7", "probe"]) else { return };
     let own = ours("etcd");

@@ -11,7 +11,7 @@ use super::evidence::Peers::{
     self, Absent, AllEmpty, HasRun, Listed, NeverRan, NotAsked, Original, OtherPort, Partner, Quorum,
     QuorumLost, Silent, Stalled, Unconfirmed,
 };
-use Question::{Address, Lists, OwnUrl, Place, QuorumLoss, Statuses};
+use Question::{Address, Leader, Lists, OwnUrl, Place, QuorumLoss, Statuses};
 use Verdict::{
     Ask, Bootstrap, ContinueAlone, FoundAlone, Recover, Refuse, Repair, Replace, Restore, Review, Serve, Wait,
 };
@@ -54,6 +54,8 @@ pub enum Question {
     Lists,
     /// Which of their members is this one? See [`super::Start::take_place`].
     Place,
+    /// Do they have a leader without this member? See [`super::Start::take_confirmed_lists`].
+    Leader,
     /// Do they run, or wait without data? See [`super::Start::take_statuses`].
     Statuses,
     /// Has a quorum lost its data? See [`super::Start::take_quorum_loss`].
@@ -104,6 +106,8 @@ pub enum Reason {
     UrlTaken,
     /// It would found an empty cluster beside a backup.
     Archived,
+    /// It would force a new cluster, although its peers have a quorum.
+    QuorumAlive,
 }
 
 /// A row applies to any of its directories, with all of its flags, and any of its responses.
@@ -161,6 +165,9 @@ pub(super) const TABLE: &[Row] = &[
     // The runtime performs these two, as they need the peer transport.
     (&[BackendLost], &[], ANY, Repair),
     (&[Disputed], &[], ANY, Review),
+    // The others may have later writes, and would exit as removed members.
+    (UNCHECKED, &[Force], &[NotAsked], Ask(Leader)),
+    (UNCHECKED, &[Force], &[Quorum], Refuse(Reason::QuorumAlive)),
     // `--auto-rejoin` and its companions.
     (UNCHECKED, &[Survivor], &[NotAsked], Ask(QuorumLoss)),
     (UNCHECKED, &[Survivor], &[QuorumLost], ContinueAlone),

@@ -77,6 +77,17 @@ pub(crate) fn member_lists(
     }))
 }
 
+/// See [`join::ask_for_confirmed_lists`].
+pub(crate) fn confirmed_lists(
+    options: &Options,
+    urls: Vec<&str>,
+    timeout: Duration,
+) -> Result<Vec<MemberList>, JoinError> {
+    let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
+    let peers = HttpPeers::new(options.limits.dialing.clone());
+    Ok(runtime.block_on(join::ask_for_confirmed_lists(&peers, urls, timeout)))
+}
+
 /// See [`join::lists_any`].
 pub(crate) fn lists_any(options: &Options, members: &[Member]) -> Result<bool, JoinError> {
     let (boot, client) = (&options.boot, Client::new(options.limits.dialing.clone()));
