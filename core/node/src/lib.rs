@@ -53,7 +53,7 @@ pub use offline::migrate::{
     MigrateError, STORAGE_VERSION_MIN, STORAGE_VERSION_STORED, migrate, set_storage_version,
 };
 pub use offline::replay::{Contents, Replay, ReplayError, position_of};
-pub use offline::stored_keys::{StoredKeys, StoredKeysError};
+pub use offline::stored_keys::{StoredKeys, StoredKeysError, writes_only_in_wal};
 pub use offline::survey::{survey, survey_wal, survey_with_topology};
 pub use offline::{offline_check, preflight, salvage, unfinished};
 pub use recovery::boot::force_new_cluster::forget_forcing;

@@ -13,7 +13,7 @@ use cli::{Command, Failure, Flag, Invocation, Progress, shell_word, warn};
 use config::{Founder, Url};
 use node::{Copied, RestoreConfig, RestoreError, Restored, restore_snapshot};
 use os::RealDisk;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use vfs::{Disk, Job, drive};
 
@@ -54,6 +54,7 @@ pub fn restore(invocation: &Invocation) -> Result<(), Failure> {
         return Err(Failure::arguments("snapshot restore requires exactly one argument"));
     }
     let (mut config, inherited) = (read(invocation)?, Inherited::of(&invocation.flags));
+    check_wal(&config.snapshot)?;
     let command = fit_to_snapshot(invocation, &mut config)?;
     let wal_dir = config.wal_dir.clone().unwrap_or_else(|| config.data_dir.join("member/wal"));
     let places = [
@@ -69,6 +70,20 @@ pub fn restore(invocation: &Invocation) -> Result<(), Failure> {
     let fields: Vec<_> = places.into_iter().chain([("revision", restored.revision.to_string())]).collect();
     log::info("restored snapshot", &fields);
     Ok(())
+}
+
+/// Rejects the database of a data directory whose WAL has later writes, as after a crash.
+fn check_wal(file: &Path) -> Result<(), Failure> {
+    let Some(data_dir) = crate::stored_keys::data_dir_of(file) else { return Ok(()) };
+    match node::writes_only_in_wal(&RealDisk::new(), &data_dir) {
+        0 => Ok(()),
+        count => Err(Failure::error(format!(
+            "the member's WAL has writes that {} lacks (up to {count}), and they may have been acknowledged. To keep them, \
+             start a copy of the data directory with --force-new-cluster, and run etcdctl snapshot save. To go on without \
+             them, copy the file out of the data directory, and restore the copy",
+            file.display()
+        ))),
+    }
 }
 
 /// Logs the new members, and warns of a seal, and of revisions that are used again without a `bump`.

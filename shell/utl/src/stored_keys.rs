@@ -65,7 +65,7 @@ pub(crate) fn range(keys: &StoredKeys, path: &Path, request: RangeRequest) -> Re
 }
 
 /// The data directory whose database is `file`, also if that is named by a link or relative to `member/snap`.
-fn data_dir_of(file: &Path) -> Option<PathBuf> {
+pub(crate) fn data_dir_of(file: &Path) -> Option<PathBuf> {
     let above = |path: &Path| {
         let data_dir = path.ancestors().nth(Path::new(MEMBER_DB).components().count());
         data_dir.filter(|_| path.ends_with(MEMBER_DB)).map(Path::to_owned)

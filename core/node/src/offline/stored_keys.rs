@@ -6,6 +6,7 @@ use crate::recovery::boot::log_content::{LogContent, read_log};
 use crate::recovery::database::checksums::checksums_path;
 use crate::recovery::database::restore::Scan;
 use crate::recovery::paths::Paths;
+use crate::recovery::recorded;
 use apply::Payload;
 use backend::{Bucket, Data, FileState};
 use mvcc::{RangeRead, Store, View};
@@ -186,15 +187,26 @@ fn lag(consistent: u64, log: &LogContent, received: Option<PathBuf>) -> Option<S
             log.last_index()
         ));
     }
-    // The commit index on disk may lag behind acknowledged writes, so all entries count.
-    let writes =
-        log.entries.iter().filter(|entry| entry.index > consistent && may_change_keys(entry)).count();
+    let writes = writes_after(consistent, log);
     (writes > 0).then(|| {
         format!(
             "the database lags its WAL: the output omits up to {writes} write{} after index {consistent}; {REMEDY}",
             if writes == 1 { "" } else { "s" }
         )
     })
+}
+
+/// How many writes the WAL in `data_dir` has that its database lacks; 0 if either is missing or unreadable.
+pub fn writes_only_in_wal(disk: &dyn Disk, data_dir: &Path) -> usize {
+    let paths = Paths::new(data_dir, None);
+    let count =
+        || Some(writes_after(recorded::consistent_index(disk, &paths)?, &read_log(disk, &paths).ok()?));
+    count().unwrap_or(0)
+}
+
+/// The commit index on disk may lag behind acknowledged writes, so all entries count.
+fn writes_after(consistent: u64, log: &LogContent) -> usize {
+    log.entries.iter().filter(|entry| entry.index > consistent && may_change_keys(entry)).count()
 }
 
 /// Go etcd does not commit its consistent index for every entry, so other entries remain after a graceful shutdown too.

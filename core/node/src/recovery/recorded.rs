@@ -59,9 +59,13 @@ pub(crate) fn own_id(
 
 /// Whether the backend can be read, and has applied an entry.
 pub(crate) fn has_applied_entries(disk: &dyn Disk, paths: &Paths) -> bool {
-    unreadable::check(disk, paths).is_ok()
-        && open_to_read(disk, paths, &paths.db)
-            .is_ok_and(|root| scan_buckets(&root, &[Bucket::Meta]).consistent().0 > 0)
+    consistent_index(disk, paths).is_some_and(|index| index > 0)
+}
+
+/// The last entry that the backend has applied, if it can be read.
+pub(crate) fn consistent_index(disk: &dyn Disk, paths: &Paths) -> Option<u64> {
+    unreadable::check(disk, paths).ok()?;
+    Some(scan_buckets(&open_to_read(disk, paths, &paths.db).ok()?, &[Bucket::Meta]).consistent().0)
 }
 
 /// Scans these small `buckets`, each up to its first read error.

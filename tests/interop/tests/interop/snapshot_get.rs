@@ -172,6 +172,14 @@ fn a_database_in_use_is_rejected_and_one_that_lags_its_wal_gets_a_warning() {
         fs::remove_dir_all(slot.data().join("member")).unwrap();
         fs::rename(&member, slot.data().join("member")).unwrap();
         check(&db, &wal_dir, "old", "Warning: the database lags its WAL: the output omits up to 1 write ");
+
+        fs::rename(&wal, slot.data().join("member/wal")).unwrap();
+        let restore = |file: &Path| {
+            let flags = format!("--skip-hash-check --data-dir={}/restored", text(slot.path()));
+            run(&programs, "etcdutl", &["snapshot", "restore", text(file)], &flags)
+        };
+        check_rejected(&restore(&db), "lacks (up to 1)");
+        restore(&copy).expect_success();
     }
 }
 
