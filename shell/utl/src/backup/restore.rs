@@ -55,6 +55,14 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let restoration = point::build(&mut source, target, &config.snapshot, config.checks_digest)?;
     bump_revision(&mut config, &invocation.flags, &restoration, &source)?;
     let (takeover, ticket) = takeover(&source, &invocation.flags)?;
+    let is_name_used = takeover.is_none() && !invocation.flags.text("take-over-once").is_empty();
+    // Several members are restored one by one, and only the first uses the name up.
+    if is_name_used && target != archive::Target::Latest && config.initial_cluster.len() == 1 {
+        return Err(Failure::error(
+            "the takeover name was used before, so this revision or time is probably left over from that restore, and would \
+             undo all writes since. Remove the revision or time to restore the newest state, or choose a new name to go back again",
+        ));
+    }
     let command = fit_to_file(invocation, &mut config, &restoration, &source, takeover.is_some())?;
     let record = RestoreRecord::of(&config, &restoration);
     let bump = config.revisions_added;

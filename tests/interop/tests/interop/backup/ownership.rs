@@ -85,6 +85,9 @@ fn a_member_does_not_start_empty_beside_its_backup_and_a_takeover_in_its_flags_w
     assert_eq!(programs.go_etcdctl(&endpoint).ok(&["get", "key", "--print-value-only"]), "value\n");
     archived(&endpoint);
     let other = MemberSlot::new("drill");
+    let with_point = [&flags[..], &["--initial-restore-to-revision=2"]].concat();
+    let outcome = programs.run_command(&mut archive.command(&other, &with_point));
+    assert!(outcome.code() != 0 && outcome.stderr.contains("left over from that restore"), "{outcome:?}");
     let mut drill = archive.start(&other, &flags);
     drill.wait_for(NOT_OWNER);
     assert!(archived(&other.endpoint()) > revision(&endpoint) + 1_000_000_000);
