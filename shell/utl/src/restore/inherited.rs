@@ -68,7 +68,7 @@ impl Inherited {
         }
         let (bump, highest) = (config.revisions_added, origin.highest_revision);
         let raised = origin.revision.saturating_add(bump);
-        if bump > 0 && raised < highest {
+        if raised < highest {
             problems.push(format!(
                 "the continuous backup has revision {highest}, and a --bump-revision of {bump} reaches only {raised}, so watchers \
                  would miss writes"
@@ -103,6 +103,9 @@ pub(crate) fn fit_to_snapshot(
     let mut origin = Origin { revision: 0, highest_revision: 0, has_fresh_bump: false };
     if config.revisions_added > 0 {
         command.set_bump(config.revisions_added);
+    }
+    // Only an explicit `--bump-revision 0` may use revisions again.
+    if config.revisions_added > 0 || !flags.is_given("bump-revision") {
         origin.revision = open(config).and_then(|root| last_revision(&root)).unwrap_or(0);
         origin.highest_revision = archived::highest_revision_for_file(flags)?;
     }

@@ -143,9 +143,11 @@ done
 grep 'cannot check --bump-revision' a.out
 [ "$(grep -ohP '"cluster-id": "\K\w+' a.out b.out | sort -u | wc -l)" = 2 ]
 
-# A cluster from a snapshot takes its archive over. Without a bump it keeps the snapshot's revision.
+# A cluster from a snapshot takes its archive over. It keeps the snapshot's revision only on request.
 lose m1 m2 m3
-fails token.out etcdutl snapshot restore snapshot.db --config-file pki/m1/etcd.yaml
+fails unbumped.out etcdutl snapshot restore snapshot.db --config-file pki/m1/etcd.yaml
+grep 'would miss writes' unbumped.out
+fails token.out etcdutl snapshot restore snapshot.db --config-file pki/m1/etcd.yaml --bump-revision 0
 for name in m3 m2 m1; do as $name token.out 2>snapshot.out; done
 grep 'uses the revisions after' snapshot.out
 for name in m1 m2 m3; do start $name; done
