@@ -151,8 +151,6 @@ pub struct Source {
     pub download: Option<(u64, u64)>,
     /// The primary has v2 keys, which no archive holds.
     pub lacks_v2_keys: bool,
-    /// The standby decrypts the archive, and its own backup would not be encrypted.
-    pub drops_encryption: bool,
     /// The bases that this process has read.
     pub bases: u64,
     /// Its failed attempts.
@@ -204,12 +202,7 @@ impl Status {
             )
         });
         let v2 = "the primary has v2 keys, which are not archived and not on the standby";
-        let plain = "this member has --standby-identity and no --backup-recipients, so its own backup is not encrypted";
-        let fixed = [(self.source.lacks_v2_keys, v2), (self.source.drops_encryption, plain)];
-        other
-            .into_iter()
-            .chain(fixed.into_iter().filter(|(holds, _)| *holds).map(|(_, text)| text.into()))
-            .collect()
+        other.into_iter().chain(self.source.lacks_v2_keys.then(|| v2.into())).collect()
     }
 
     fn lag(&self, at: &Position, wall_us: u64) -> Duration {

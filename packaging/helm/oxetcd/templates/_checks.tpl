@@ -41,6 +41,10 @@
   {{- if and (not .url) (or .toTime .toRevision .timeline .takeOverOnce) }}{{ fail "the settings in restore have no effect; set restore.url" }}{{ end -}}
   {{- if and .toTime .toRevision }}{{ fail "set restore.toTime or restore.toRevision, not both" }}{{ end -}}
 {{- end -}}
+{{- $decrypts := or (and $standby .Values.standby.identitySecret) (and .Values.restore.url .Values.restore.identitySecret) -}}
+{{- if and $decrypts .Values.backup.url (not .Values.backup.recipients) -}}
+  {{- fail "identitySecret decrypts a backup, and backup.url would archive the same data in plaintext; set backup.recipients" -}}
+{{- end -}}
 {{- if $standby -}}
   {{- if ne (int .Values.replicas) 1 -}}
     {{- fail "a standby is a single member; set replicas=1, or to grow it, run `etcdctl standby promote` and then clear standby.url" -}}

@@ -78,6 +78,18 @@ impl BackupFlags {
     }
 }
 
+/// Rejects a backup in plaintext of data that the member decrypts with the key in the flag `identity`.
+pub(crate) fn check_stays_encrypted(config: &config::Config, identity: &str) -> Result<(), String> {
+    let is_set = |name: &str| !config.settings.text(name).trim().is_empty();
+    if is_set(identity) && is_set("backup-url") && !is_set("backup-recipients") {
+        return Err(format!(
+            "--{identity} decrypts a backup, and --backup-url would archive the same data in plaintext; set \
+             --backup-recipients, or add --backup-url once --{identity} is no longer needed"
+        ));
+    }
+    Ok(())
+}
+
 /// A backup that waits for its member to be ready.
 pub(crate) struct OpenedBackup {
     flags: BackupFlags,

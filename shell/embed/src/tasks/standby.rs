@@ -1,5 +1,6 @@
 //! `--standby-url`: the thread that follows the primary's backup, and the wait for a promotion.
 
+use crate::tasks::backup::check_stays_encrypted;
 use archive::{Follower, FollowerEvent, FollowerHost, FollowerSettings};
 use node::standby::Standby;
 use server::shared::LocalMember;
@@ -17,7 +18,6 @@ pub struct StandbyFlags {
     target: objects::Target,
     settings: FollowerSettings,
     lag_max: Duration,
-    drops_encryption: bool,
 }
 
 impl StandbyFlags {
@@ -48,10 +48,8 @@ impl StandbyFlags {
             settings.identities = Some(Arc::new(keys));
         }
         let lag_max = flags.duration("standby-max-lag").as_duration();
-        let is_plain =
-            !flags.text("backup-url").is_empty() && flags.text("backup-recipients").trim().is_empty();
-        let drops_encryption = is_plain && settings.identities.is_some();
-        Ok(Some(Self { target, settings, lag_max, drops_encryption }))
+        check_stays_encrypted(config, "standby-identity")?;
+        Ok(Some(Self { target, settings, lag_max }))
     }
 
     /// Opens the target, which needs no network.
@@ -62,7 +60,6 @@ impl StandbyFlags {
         os::entropy::fill(&mut nonce).map_err(|error| format!("cannot read random bytes: {error}"))?;
         let source = stdx::fnv::fnv1a_64(self.target.to_string().as_bytes());
         let standby = Arc::new(Standby::new(source, u64::from_le_bytes(nonce), self.lag_max));
-        standby.report(|source| source.drops_encryption = self.drops_encryption);
         Ok(OpenedStandby { flags, store, standby })
     }
 }

@@ -19,6 +19,7 @@ pub const REJECTED: &[(&str, &str)] = &[
     ("replicas=1,standby.url=file:///var/backup", "is not on a volume"),
     ("replicas=1,standby.url=s3://bucket,restore.url=s3://bucket", "clear restore.url or standby.url"),
     ("replicas=1,standby.url=s3://bucket,recovery.survivor=etcd-0", "clear recovery.survivor"),
+    ("restore.url=s3://old,restore.identitySecret=age,backup.url=s3://new", "set backup.recipients"),
     ("image.tags=1", "has no value image.tags"),
     ("auth.rbac.create=true", "has no value auth.rbac"),
     ("metrics.prometheusRule.enable=true", "has no value metrics.prometheusRule.enable"),

@@ -36,6 +36,7 @@ impl Restore {
                 Err(format!("--initial-restore-{name} needs --initial-restore-url"))
             });
         }
+        crate::tasks::backup::check_stays_encrypted(config, "initial-restore-identity")?;
         let mut arguments: Vec<_> = given.iter().map(|name| format!("--{name}={}", text(name))).collect();
         if text("bump-revision").bytes().any(|digit| digit != b'0') {
             arguments.push("--mark-compacted".to_owned());

@@ -83,11 +83,15 @@ fn a_standby_takes_a_new_key_without_a_restart() {
     std::fs::write(&file, &old).unwrap();
     let server = start(&old);
     let own = format!("--backup-url=file://{}/own", second.path().display());
-    let mut standby =
-        archive.start_standby(&second, &[&format!("--standby-identity={}", file.display()), &own]);
+    for source in ["standby", "initial-restore"] {
+        let url = format!("--{source}-url=file://{}", archive.path().display());
+        let identity = format!("--{source}-identity={}", file.display());
+        let outcome =
+            programs.run_command(&mut second.command(&programs.path("etcd"), &[&url, &identity, &own]));
+        assert!(outcome.code() != 0 && outcome.stderr.contains("same data in plaintext"), "{outcome:?}");
+    }
+    let mut standby = archive.start_standby(&second, &[&format!("--standby-identity={}", file.display())]);
     followed(&second.endpoint(), 2);
-    let status = programs.etcdctl(&second.endpoint()).run(&["standby", "status"]);
-    assert!(status.stderr.contains("its own backup is not encrypted"), "{status:?}");
     server.stop();
 
     let _server = start(&new);
