@@ -21,6 +21,7 @@ use crate::error_text::of_handshake;
 use crate::files::Identity;
 use crate::parameters::Parameters;
 use crate::reloading::{Load, Reloading};
+use crate::revocable::{Check, Revocable};
 use crate::revoked::Revoked;
 use crate::validity::{Certificates, Loaded, RecordingResolver};
 use crate::verify::{AnyServer, Verifier};
@@ -136,6 +137,12 @@ impl Client {
         IO: AsyncRead + AsyncWrite + Unpin,
     {
         self.connect_with(io, host, None).await
+    }
+
+    /// Makes a stream of [`Client::connect`] fail once the CRL of [`Client::with_crl_of`] lists the server.
+    pub(crate) fn until_revoked<IO: Unpin>(&self, stream: ClientStream<IO>) -> Revocable<ClientStream<IO>> {
+        let check = self.revoked.as_ref().map(|crl| Check::new(crl, stream.get_ref().1, true));
+        Revocable::new(stream, check, None)
     }
 
     /// As [`Client::connect`]. If the server asks for a certificate, `accepted_cas` gets the names of the CAs that it lists.

@@ -14,7 +14,7 @@ impl dial::Tls for Handshaker<'_> {
                 Some(client) => client,
                 None => Client::of_system().map_err(io::Error::other)?,
             };
-            Ok(Box::new(client.connect(io, host).await?) as dial::Stream)
+            Ok(Box::new(client.until_revoked(client.connect(io, host).await?)) as dial::Stream)
         })
     }
 }

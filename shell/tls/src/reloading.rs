@@ -70,6 +70,11 @@ impl<T> Reloading<T> {
         state.complaint.clone().map_or_else(|| Ok(state.value.clone()), Err)
     }
 
+    /// The value that the files had when they were last read. It never waits for them, and is `None` during a read.
+    pub(crate) fn last_read(&self) -> Option<Arc<T>> {
+        Some(self.state.try_lock()?.value.clone())
+    }
+
     /// Reloads the files if they have changed, and describes them.
     pub(crate) fn loaded(&self, certificates: impl FnOnce(&T) -> &Certificates) -> Loaded {
         let value = self.newest_usable();

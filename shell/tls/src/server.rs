@@ -26,7 +26,7 @@ use crate::hello::{self, Hello};
 use crate::in_use::InUse;
 use crate::parameters::Parameters;
 use crate::reloading::{Load, Reloading};
-use crate::revocable::Revocable;
+use crate::revocable::{Check, Revocable};
 use crate::revoked::Revoked;
 use crate::validity::{Certificates, Loaded, Validity};
 use crate::verify::{PRESENTED, Verifier};
@@ -94,7 +94,7 @@ pub struct Server {
 #[derive(Debug)]
 pub struct Accepted<IO> {
     /// Reads and writes.
-    pub stream: Revocable<IO>,
+    pub stream: Revocable<ServerStream<IO>>,
     /// What the client and we agreed to speak, if it named anything.
     pub protocol: Option<Protocol>,
     /// The common name of the client's certificate, which was verified. `None` without a certificate or such a name.
@@ -289,12 +289,11 @@ impl Server {
             let (addresses, dns_names) = (certificate.addresses(), certificate.dns_names());
             return Err(Box::new(Rejected { server_name, addresses, dns_names, reason, has_left: false }));
         }
-        // Raft's thread must not look at files.
-        let crl = self.revoked.clone().filter(|_| self.role == Role::Clients);
+        let check = self.revoked.as_ref().map(|crl| Check::new(crl, connection, self.role != Role::Clients));
         let chain = connection.peer_certificates().filter(|_| self.role == Role::Clients);
         let listed = chain.and_then(|chain| self.in_use.add(chain, remote));
         Ok(Accepted {
-            stream: Revocable::new(stream, crl, listed),
+            stream: Revocable::new(stream, check, listed),
             protocol,
             common_name,
             has_certificate: true,

@@ -168,3 +168,11 @@ grep curl: old.out
 # etcdutl connects with etcdctl's variables.
 etcdutl preflight >preflight.out || true
 grep 'all members have the same users' preflight.out
+
+# A revoked member loses its open connections, both those that it has dialed and those that it has accepted.
+etcdutl cert revoke --dir pki --member m3
+on() { ETCDCTL_ENDPOINTS=https://127.0.0.$1:2379 etcdctl "${@:2}"; }
+for name in m1 m2; do retry grep -q 'closed a peer connection whose certificate was revoked' $name.log; done
+retry fails revoked.out on 3 --command-timeout 1s put key revoked
+retry on 1 put key secret
+[ "$(on 3 get key --consistency s --print-value-only)" != secret ]
