@@ -33,6 +33,21 @@ pub struct Options {
     pub write_timeout: Duration,
 }
 
+/// Why a request got no response.
+#[derive(Debug)]
+pub struct SendError {
+    /// What has failed.
+    pub cause: io::Error,
+    /// The request is a read, or the server cannot have received it. So a second attempt cannot repeat a write.
+    pub is_repeatable: bool,
+}
+
+impl From<SendError> for io::Error {
+    fn from(error: SendError) -> Self {
+        error.cause
+    }
+}
+
 /// Sends requests. It belongs to one thread.
 pub struct Client {
     options: Options,
@@ -48,17 +63,24 @@ impl Client {
     /// Sends `request`, whose URI is a path, to the URL `server`. A `Host` header is kept.
     ///
     /// # Errors
-    /// No response arrived. The server may have received the request.
-    pub async fn send(self: &Rc<Self>, server: &str, request: &Request<Bytes>) -> io::Result<Response<Body>> {
+    /// No response arrived.
+    pub async fn send(
+        self: &Rc<Self>,
+        server: &str,
+        request: &Request<Bytes>,
+    ) -> Result<Response<Body>, SendError> {
+        let failed =
+            |cause, is_unsent| SendError { cause, is_repeatable: is_unsent || request.method().is_safe() };
         loop {
             let idle = self.idle.take(server);
             let is_reused = idle.is_some();
             let mut connection = match idle {
                 Some(connection) => connection,
-                None => self.connect(server).await?,
+                None => self.connect(server).await.map_err(|error| failed(error, true))?,
             };
             let outgoing = request.clone().map(crate::Body::from);
-            match within(self.options.read_timeout, connection.send(outgoing)).await? {
+            let sent = within(self.options.read_timeout, connection.send(outgoing)).await;
+            match sent.map_err(|error| failed(error, false))? {
                 Ok(response) => {
                     return Ok(response.map(|incoming| Body {
                         incoming,
@@ -69,7 +91,7 @@ impl Client {
                 }
                 // The server closed the idle connection, and a second attempt cannot repeat a write.
                 Err(error) if is_reused && (request.method().is_safe() || error.is_unsent) => {}
-                Err(error) => return Err(with_cause(error.cause)),
+                Err(error) => return Err(failed(with_cause(error.cause), error.is_unsent)),
             }
         }
     }

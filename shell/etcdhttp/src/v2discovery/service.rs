@@ -106,7 +106,8 @@ impl Service {
     async fn follow_redirects(&self, mut request: Request<Bytes>) -> Result<Response<Vec<u8>>, Failure> {
         let mut server = self.server.clone();
         for _ in 0..REDIRECTS_MAX {
-            let (head, body) = self.client.send(&server, &request).await?.into_parts();
+            let (head, body) =
+                self.client.send(&server, &request).await.map_err(|error| error.cause)?.into_parts();
             if head.status.is_server_error() || head.status == StatusCode::TOO_MANY_REQUESTS {
                 return Err(io::Error::other(format!("the service responded with {}", head.status)).into());
             }

@@ -1,4 +1,4 @@
-//! Forwards one request to the first member that responds.
+//! Forwards one request to the first member that responds. A write goes to at most one that can have received it.
 
 use crate::v2proxy::{Proxy, now, stats};
 use bytes::Bytes;
@@ -46,10 +46,16 @@ impl Proxy {
                     self.stats.borrow_mut().handled(method, response.status(), now() - began);
                     return Ok(relay(response));
                 }
-                Err(error) => {
+                Err(net::client::SendError { cause: error, is_repeatable }) => {
                     self.stats.borrow_mut().dropped(method, "failed_sending_request");
                     if self.endpoints.borrow_mut().fail(endpoint, now(), self.settings.failure_wait) {
                         tracing::info!(endpoint, %error, "marked endpoint unavailable");
+                    }
+                    if !is_repeatable {
+                        let text = format!(
+                            "no response from {endpoint}, which may have applied the request: {error}"
+                        );
+                        return Err((StatusCode::BAD_GATEWAY, text));
                     }
                 }
             }

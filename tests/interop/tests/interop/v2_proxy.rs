@@ -111,6 +111,21 @@ fn it_learns_all_members_and_skips_one_that_hangs() {
 }
 
 #[test]
+fn a_write_without_a_response_goes_to_no_second_member() {
+    let Some(programs) = Programs::find(&["etcd", "etcd-3.5"]) else { return };
+    let mut cluster = Cluster::start("v2-once", &[programs.path("etcd-3.5").as_path(); 3], &QUICK_V2);
+    (1..3).for_each(|index| poll(&format!("{}/members", cluster.peer_url(0)), &cluster.endpoint(index)));
+    let slot = MemberSlot::new("v2-once-proxy");
+    let flags = format!("--proxy=on --proxy-read-timeout=3000 {}", cluster.initial_cluster_flag(0..1));
+    let _proxy = proxy(&slot, &programs.path("etcd"), &flags);
+    let order = curl(&format!("{}/v2/config/local/proxy", slot.endpoint()));
+    let first = (0..3).min_by_key(|index| order.find(&cluster.endpoint(*index)).unwrap()).unwrap();
+    cluster.server(first).signal(Signal::STOP);
+    expect(&format!("{}/v2/keys/queue -d value=once", slot.endpoint()), "may have applied the request");
+    poll(&format!("{}/v2/keys/queue?quorum=true", cluster.endpoint((first + 1) % 3)), "404 ");
+}
+
+#[test]
 fn it_finds_a_member_that_starts_later_and_breaks_a_forwarding_loop() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
     let (member, slot) = (MemberSlot::new("v2-loop"), MemberSlot::new("v2-loop-proxy"));
