@@ -82,20 +82,17 @@ impl Replacement {
     pub fn of_target(target: &str, peer_urls: &[String], members: &[Member]) -> Result<Self, Obstacle> {
         let id = u64::from_str_radix(target, 16).ok();
         let named: Vec<_> = members.iter().filter(|member| member.name == target).collect();
-        let unstarted: Vec<_> = members.iter().filter(|member| is_unstarted_learner(member)).collect();
-        let (old, urls) =
-            match (members.iter().find(|member| Some(member.id) == id), &named[..], &unstarted[..]) {
-                (Some(member), ..) => (Some(member.id), &member.peer_ur_ls[..]),
-                (_, [member], _) => {
-                    let resumes = member.is_learner
-                        && (peer_urls.is_empty() || shares_url(&member.peer_ur_ls, peer_urls));
-                    ((!resumes).then_some(member.id), &member.peer_ur_ls[..])
-                }
-                (_, [_, ..], _) => return Err(Obstacle::Ambiguous(target.to_owned())),
-                _ if !peer_urls.is_empty() => (None, peer_urls),
-                (.., [learner]) => (None, &learner.peer_ur_ls[..]),
-                _ => return Err(Obstacle::Unknown(target.to_owned())),
-            };
+        let (old, urls) = match (members.iter().find(|member| Some(member.id) == id), &named[..]) {
+            (Some(member), _) => (Some(member.id), &member.peer_ur_ls[..]),
+            (_, [member]) => {
+                let resumes =
+                    member.is_learner && (peer_urls.is_empty() || shares_url(&member.peer_ur_ls, peer_urls));
+                ((!resumes).then_some(member.id), &member.peer_ur_ls[..])
+            }
+            (_, [_, ..]) => return Err(Obstacle::Ambiguous(target.to_owned())),
+            _ if !peer_urls.is_empty() => (None, peer_urls),
+            _ => return Err(Obstacle::Unknown(target.to_owned())),
+        };
         let peer_urls = if peer_urls.is_empty() { urls } else { peer_urls }.to_vec();
         Ok(Self { old: old.map(MemberId), peer_urls, is_forced: false })
     }
@@ -216,7 +213,9 @@ mod tests {
             };
             assert_eq!(resume("3", &["u3".into()]), Ok(step));
             assert_eq!(resume("m3", &["u3".into()]), Ok(step));
-            assert_eq!(resume("m3", &[]), third.map(|_| step).ok_or(Obstacle::Unknown("m3".into())));
+            // A learner that has not started has no name, and may be unrelated.
+            let named = third.filter(|(_, name, _)| !name.is_empty());
+            assert_eq!(resume("m3", &[]), named.map(|_| step).ok_or(Obstacle::Unknown("m3".into())));
         }
     }
 
